@@ -44,6 +44,8 @@ type Config struct {
 	// servers may have other keys, or none. Existing plaintext stays readable. A data
 	// directory cannot go back to plaintext. Default: plaintext.
 	AtRest *atrest.Keys
+	// KeyFile, if it has a path, provides the keys when AtRest is nil.
+	KeyFile KeyFile
 
 	// Logger receives the log of raft and of the store. Default: slog.Default.
 	Logger *slog.Logger

@@ -126,7 +126,12 @@ func Open(cfg Config) (_ *Store, err error) {
 		}
 	}
 	s.logger = cfg.Logger.With("server", s.id)
-	if s.log.sealer, err = openSealer(cfg.DataDir, cfg.AtRest); err != nil {
+	if cfg.AtRest == nil && cfg.KeyFile.Path != "" {
+		if s.cfg.AtRest, err = s.openKeyFile(); err != nil {
+			return nil, err
+		}
+	}
+	if s.log.sealer, err = openSealer(cfg.DataDir, s.cfg.AtRest); err != nil {
 		return nil, err
 	}
 	free := cfg.disk.free
@@ -143,7 +148,7 @@ func Open(cfg Config) (_ *Store, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
-	s.snaps = &snapshotStore{files, filepath.Join(cfg.DataDir, "snapshots"), cfg.AtRest}
+	s.snaps = &snapshotStore{files, filepath.Join(cfg.DataDir, "snapshots"), s.cfg.AtRest}
 	// Raft makes its files readable to all, and DataDir may have existed before.
 	if err := os.Chmod(filepath.Join(cfg.DataDir, "snapshots"), 0o700); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)

@@ -90,11 +90,14 @@ type Config struct {
 	// ManifestKey, when set, signs the manifest of each revision, so that relays and data
 	// planes can verify it. All servers of a cluster need the same key.
 	ManifestKey ed25519.PrivateKey
-	// AtRest encrypts the log and the snapshots on this server's disk; nil does not. See
-	// raftstore.Config.
-	AtRest *atrest.Keys
+	// AtRest encrypts the log and the snapshots on this server's disk. Default: the keys in
+	// AtRestKeyFile, whose default is at-rest.key in DataDir, made at the first start. AtRestWrapper, if
+	// set, encrypts that file. See [raftstore.KeyFile].
+	AtRest        *atrest.Keys
+	AtRestKeyFile string
+	AtRestWrapper atrest.Wrapper
 	// SecretsFile names the managers of secrets to which groups may refer; see package secrets.
-	// Changes take effect without a restart. It needs AtRest, unless Insecure is set.
+	// Changes take effect without a restart. It needs an encrypted DataDir, unless Insecure is set.
 	SecretsFile string
 	// AuditFile, when set, gets the audit records of this server as lines of JSON, beside the replicated
 	// state.
@@ -159,9 +162,6 @@ func (c Config) validate() error {
 	}
 	if (c.Keys == nil || c.Keys.Len() == 0) && !c.joined {
 		errs = append(errs, errors.New("no API key: nobody could call the admin port"))
-	}
-	if c.SecretsFile != "" && c.AtRest == nil && !c.Insecure {
-		errs = append(errs, errors.New("a file of secret managers is given, and no key that encrypts the log, in which their secrets stand"))
 	}
 	if err := (secrets.Managers{File: c.SecretsFile}).Check(); err != nil {
 		errs = append(errs, fmt.Errorf("secret managers: %w", err))

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -182,7 +183,15 @@ func (s *Server) openStore() (err error) {
 		SnapshotInterval:  s.cfg.SnapshotInterval,
 		DiskTimeout:       s.cfg.DiskTimeout,
 		MinFreeBytes:      s.cfg.MinFreeBytes,
+
+		KeyFile: raftstore.KeyFile{
+			Path:   cmp.Or(s.cfg.AtRestKeyFile, filepath.Join(s.cfg.DataDir, "at-rest.key")),
+			Create: s.cfg.AtRestKeyFile == "", Wrapper: s.cfg.AtRestWrapper,
+		},
 	})
+	if err == nil && s.cfg.SecretsFile != "" && !s.store.Encrypted() && !s.cfg.Insecure {
+		return errors.New("a file of secret managers is given, and no key that encrypts the log, in which their secrets stand")
+	}
 	return err
 }
 

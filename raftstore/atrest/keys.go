@@ -19,8 +19,8 @@ type Keys struct {
 	recipient  age.Recipient // of the first
 }
 
-// Load reads a key file. It must be readable by its owner alone.
-func Load(path string) (*Keys, error) {
+// ReadFile returns the content of a key file. It must be readable by its owner alone.
+func ReadFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("key file: %w", err)
@@ -31,6 +31,15 @@ func Load(path string) (*Keys, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("key file: %w", err)
+	}
+	return text, nil
+}
+
+// Load reads a key file that is not wrapped.
+func Load(path string) (*Keys, error) {
+	text, err := ReadFile(path)
+	if err != nil {
+		return nil, err
 	}
 	keys, err := Parse(text)
 	if err != nil {

@@ -25,7 +25,7 @@ const Overhead = 3 + chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 func (k *Keys) NewSealer() (*Sealer, []byte, error) {
 	key := make([]byte, chacha20poly1305.KeySize)
 	_, _ = rand.Read(key) // which never fails
-	wrapped, err := k.wrap(key)
+	wrapped, err := k.Wrap(key)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -36,12 +36,12 @@ func (k *Keys) NewSealer() (*Sealer, []byte, error) {
 // OpenSealer returns the Sealer of an encrypted data key. If the first of the keys does not
 // decrypt it, rewrapped is the data key encrypted for that one; else nil.
 func (k *Keys) OpenSealer(wrapped []byte) (_ *Sealer, rewrapped []byte, err error) {
-	key, err := k.unwrap(wrapped)
+	key, err := k.Unwrap(wrapped)
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, err := k.only().unwrap(wrapped); errors.Is(err, ErrKey) {
-		if rewrapped, err = k.wrap(key); err != nil {
+	if _, err := k.only().Unwrap(wrapped); errors.Is(err, ErrKey) {
+		if rewrapped, err = k.Wrap(key); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -57,7 +57,8 @@ func newSealer(key []byte) (*Sealer, error) {
 	return &Sealer{aead}, nil
 }
 
-func (k *Keys) wrap(key []byte) ([]byte, error) {
+// Wrap encrypts another key.
+func (k *Keys) Wrap(key []byte) ([]byte, error) {
 	var out bytes.Buffer
 	w, err := k.Encrypt(&out)
 	if err == nil {
@@ -67,19 +68,20 @@ func (k *Keys) wrap(key []byte) ([]byte, error) {
 		err = w.Close()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("encrypt the data key: %w", err)
+		return nil, fmt.Errorf("encrypt the key: %w", err)
 	}
 	return out.Bytes(), nil
 }
 
-func (k *Keys) unwrap(wrapped []byte) ([]byte, error) {
+// Unwrap is the inverse of Wrap.
+func (k *Keys) Unwrap(wrapped []byte) ([]byte, error) {
 	r, err := k.Decrypt(bytes.NewReader(wrapped))
 	if err != nil {
-		return nil, fmt.Errorf("decrypt the data key: %w", err)
+		return nil, fmt.Errorf("decrypt the key: %w", err)
 	}
-	key, err := io.ReadAll(io.LimitReader(r, 1<<10))
+	key, err := io.ReadAll(io.LimitReader(r, 1<<20))
 	if err != nil {
-		return nil, fmt.Errorf("decrypt the data key: %w", err)
+		return nil, fmt.Errorf("decrypt the key: %w", err)
 	}
 	return key, nil
 }

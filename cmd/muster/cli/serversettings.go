@@ -14,7 +14,6 @@ import (
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/manifest"
 	"github.com/musterhq/muster/raftstore"
-	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/xds"
@@ -63,7 +62,10 @@ func serverSettings() []setting {
 		{key: "tls_hosts", help: "more names and addresses for a certificate of the cluster's own authority, separated by commas"},
 		duration("certificate_lifetime", 30*24*time.Hour, "how long certificates of the cluster's own authority last; they are renewed after half of it"),
 		{key: "manifest_key_file", help: "PEM file of the Ed25519 key that signs each revision for relays, the same on all servers; empty signs nothing"},
-		{key: "at_rest_key_file", help: "age identities, mode 0600, that encrypt the log and the snapshots on disk: the first encrypts, all decrypt; empty leaves them in plaintext"},
+		{key: "at_rest_key_file", help: "age identities, mode 0600, that encrypt the log and the snapshots on disk: the first encrypts, all decrypt (default: at-rest.key in data_dir, made at the first start)"},
+		{key: "at_rest_passphrase_file", help: "file with a passphrase that encrypts that key file (or the passphrase itself in " + atRestPassphraseEnv + ")"},
+		{key: "at_rest_wrap_command", help: "command that encrypts that key file from stdin to stdout, as with a KMS; split at spaces, no shell"},
+		{key: "at_rest_unwrap_command", help: "command that decrypts it again, at each start"},
 		{key: "secrets_file", help: "file of the secret managers to which groups may refer, the same on all servers; empty names none"},
 		{key: "insecure", help: "allow plaintext, on loopback addresses", fallback: "false", kind: boolSetting},
 
@@ -139,15 +141,14 @@ func (a *app) serverConfig(v settingValues) (cfg server.Config, firstKey string,
 	if err != nil {
 		return server.Config{}, "", err
 	}
-	var atRest *atrest.Keys
-	if file := a.file(v, "at_rest_key_file"); file != "" {
-		if atRest, err = atrest.Load(file); err != nil {
-			return server.Config{}, "", &usageError{err: fmt.Errorf("at_rest_key_file: %w", err), try: "age-keygen -o KEYFILE"}
-		}
+	wrapper, err := a.atRestWrapper(v)
+	if err != nil {
+		return server.Config{}, "", err
 	}
 	return server.Config{
 		ManifestKey:   manifestKey,
-		AtRest:        atRest,
+		AtRestKeyFile: a.file(v, "at_rest_key_file"),
+		AtRestWrapper: wrapper,
 		SecretsFile:   a.file(v, "secrets_file"),
 		AuditFile:     a.file(v, "audit_file"),
 		ServerID:      v["server_id"],

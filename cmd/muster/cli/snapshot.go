@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -15,6 +14,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/spf13/cobra"
 )
 
@@ -26,9 +26,9 @@ func (a *app) snapshotCommand() *cobra.Command {
 		Use:   "snapshot",
 		Short: "Back up and restore the whole cluster",
 		Long: `Back up the whole cluster to one file, and restore it. A snapshot has all groups with
-their history, including private keys and credentials in plaintext: protect it like
-those, or encrypt it. It does not include the servers' own configuration, certificates
-and API keys.`,
+their history, private keys and credentials, the hashes of API keys, and the key of the
+cluster's authority: encrypt it when you save it. It does not include the servers' own
+settings, certificates and key files.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -42,18 +42,26 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 		Use:   "save FILE",
 		Short: "Write all committed data to a file",
 		Long: `Write all committed data to a file with mode 0600, or to stdout with -. The file appears
-under its name only when it is complete, checked and on disk.`,
+under its name only when it is complete, checked and on disk.
+
+With a key or a passphrase the file is encrypted, in the format of age. Nothing else is
+needed to restore it, on any machine. Without one it holds every secret in clear.`,
 		Example: `  muster snapshot save muster.snap
-  muster snapshot save /backup/muster-$(date +%F).snap
-  muster snapshot save - | age -r age1... > muster.snap.age`,
+  muster snapshot save /backup/muster-$(date +%F).snap --recipient age1...
+  muster snapshot save - --passphrase-file phrase.txt > muster.snap`,
 		Args: exactArgs("FILE"),
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
+	givenKeys := a.snapshotKeyFlags(cmd, true)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
 		if name == "-" && a.env.StdoutTTY {
 			return &usageError{err: errors.New("will not write a snapshot to a terminal"), try: "muster snapshot save FILE"}
+		}
+		keys, err := givenKeys()
+		if err != nil {
+			return err
 		}
 		c, err := a.connect()
 		if err != nil {
@@ -64,7 +72,7 @@ under its name only when it is complete, checked and on disk.`,
 			var info *musterv1.SnapshotInfo
 			out := &countingWriter{w: a.env.Stdout}
 			err := c.saveFrom(cmd.Context(), func(s *snapshotStream) (err error) {
-				info, err = s.copyTo(out)
+				info, _, err = s.encryptTo(out, keys)
 				if out.n > 0 && (retriable(err) || errors.Is(err, errSilent)) {
 					// Written output cannot be taken back, so there is no retry.
 					err = &failure{err: fmt.Errorf("the snapshot was truncated after %d bytes: %s", out.n, message(err)), code: exitUnavailable}
@@ -75,6 +83,7 @@ under its name only when it is complete, checked and on disk.`,
 				return err
 			}
 			a.say("Saved %s.", describeSnapshot(info))
+			a.sayInClear(keys != nil)
 			return nil
 		}
 		path := a.env.path(name)
@@ -83,10 +92,11 @@ under its name only when it is complete, checked and on disk.`,
 				return &failure{err: fmt.Errorf("%s exists", name), code: exitConflict, try: "muster snapshot save " + shellQuote(name) + " --overwrite"}
 			}
 		}
-		info, err := c.saveFile(cmd.Context(), path)
+		info, err := c.saveFile(cmd.Context(), path, keys)
 		if err != nil {
 			return err
 		}
+		a.sayInClear(keys != nil)
 		return a.print(info, func(t *table) {
 			t.text("saved %s to %s", describeSnapshot(info), name)
 		})
@@ -96,7 +106,7 @@ under its name only when it is complete, checked and on disk.`,
 
 // saveFile writes a snapshot to a temporary file, checks it and renames it to path, so that an
 // incomplete backup never appears there.
-func (c *client) saveFile(ctx context.Context, path string) (_ *musterv1.SnapshotInfo, err error) {
+func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (_ *musterv1.SnapshotInfo, err error) {
 	dir := filepath.Dir(path)
 	tmp, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // mode 0600
 	if err != nil {
@@ -107,6 +117,7 @@ func (c *client) saveFile(ctx context.Context, path string) (_ *musterv1.Snapsho
 		_ = os.Remove(tmp.Name()) // already renamed on success
 	}()
 	var info *musterv1.SnapshotInfo
+	var back *atrest.Keys
 	err = c.saveFrom(ctx, func(s *snapshotStream) error {
 		if err := tmp.Truncate(0); err != nil {
 			return fmt.Errorf("save snapshot: %w", err)
@@ -115,7 +126,7 @@ func (c *client) saveFile(ctx context.Context, path string) (_ *musterv1.Snapsho
 			return fmt.Errorf("save snapshot: %w", err)
 		}
 		var err error
-		info, err = s.copyTo(tmp)
+		info, back, err = s.encryptTo(tmp, keys)
 		return err
 	})
 	if err != nil {
@@ -128,9 +139,9 @@ func (c *client) saveFile(ctx context.Context, path string) (_ *musterv1.Snapsho
 		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
 	// Check the file on disk, not the data in memory.
-	kept, err := raftstore.InspectSnapshot(bufio.NewReaderSize(tmp, snapshotChunk))
+	kept, err := inspect("the written file", tmp, back)
 	if err != nil {
-		return nil, fmt.Errorf("the written file is damaged: %w", err)
+		return nil, err
 	}
 	if !sameSnapshot(kept, info) {
 		return nil, errors.New("the written file differs from the data that the server sent")
@@ -158,20 +169,30 @@ func (a *app) snapshotInspectCommand() *cobra.Command {
 		Short: "Check a snapshot file and list its contents",
 		Long: `Check a whole snapshot file, or stdin with -, and list its groups with their revisions and
 last changes. It needs no server. The exit code is 2 if the file is damaged.`,
-		Example: "  muster snapshot inspect muster.snap\n  age -d muster.snap.age | muster snapshot inspect -",
+		Example: "  muster snapshot inspect muster.snap\n  muster snapshot inspect muster.snap --identity-file backup.key",
 		Args:    exactArgs("FILE"),
 	}
 	a.outputFlag(cmd)
+	givenKeys := a.snapshotKeyFlags(cmd, false)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		keys, err := givenKeys()
+		if err != nil {
+			return err
+		}
 		file, err := a.openSnapshot(args[0])
 		if err != nil {
 			return err
 		}
 		defer file.Close()
-		kept, groups, err := raftstore.InspectGroups(file)
+		plain, encrypted, err := decrypted(args[0], file, keys)
+		if err != nil {
+			return err
+		}
+		kept, groups, err := raftstore.InspectGroups(plain)
 		if err != nil {
 			return &failure{err: fmt.Errorf("%s: %w", args[0], err), code: exitInvalid}
 		}
+		a.sayInClear(encrypted)
 		info := snapshotInfo(kept)
 		info.Contents = groups
 		return a.print(info, func(t *table) {
@@ -202,15 +223,20 @@ before anything is replaced. The epoch rises above the cluster's and the snapsho
 that data planes accept the restored groups as newer. The cluster can be the original one
 or a new one.`,
 		Example: `  muster snapshot restore muster.snap
-  age -d muster.snap.age | muster snapshot restore - --yes`,
+  muster snapshot restore - --yes --passphrase-file phrase.txt < muster.snap`,
 		Args: exactArgs("FILE"),
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	givenKeys := a.snapshotKeyFlags(cmd, false)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
 		if name == "-" && !yes {
 			return &usageError{err: errors.New("cannot both read the snapshot and ask on stdin"), try: "muster snapshot restore - --yes"}
+		}
+		keys, err := givenKeys()
+		if err != nil {
+			return err
 		}
 		file, err := a.openSnapshot(name)
 		if err != nil {
@@ -224,7 +250,7 @@ or a new one.`,
 			}
 			defer file.Close()
 		}
-		kept, err := inspect(name, file)
+		kept, err := inspect(name, file, keys)
 		if err != nil {
 			return err
 		}
@@ -246,7 +272,11 @@ or a new one.`,
 		if _, err := file.(io.Seeker).Seek(0, io.SeekStart); err != nil {
 			return fmt.Errorf("read snapshot: %w", err)
 		}
-		info, err := c.restore(cmd.Context(), file)
+		plain, _, err := decrypted(name, file, keys)
+		if err != nil {
+			return err
+		}
+		info, err := c.restore(cmd.Context(), plain)
 		if err != nil {
 			return err
 		}
@@ -322,7 +352,11 @@ func keepAside(r io.Reader) (io.ReadCloser, error) {
 }
 
 // inspect checks a whole snapshot.
-func inspect(name string, r io.Reader) (raftstore.SnapshotInfo, error) {
+func inspect(name string, r io.Reader, keys *atrest.Keys) (raftstore.SnapshotInfo, error) {
+	r, _, err := decrypted(name, r, keys)
+	if err != nil {
+		return raftstore.SnapshotInfo{}, err
+	}
 	info, err := raftstore.InspectSnapshot(r)
 	if err != nil {
 		return info, &failure{err: fmt.Errorf("%s: %w", name, err), code: exitInvalid}

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/atrest"
+)
+
+// These hold a passphrase if no file does.
+const (
+	atRestPassphraseEnv   = "MUSTER_AT_REST_PASSPHRASE"
+	snapshotPassphraseEnv = "MUSTER_SNAPSHOT_PASSPHRASE"
+)
+
+// passphrase reads a passphrase from a file or the environment; nil if there is none.
+func (a *app) passphrase(file, env string) (*atrest.Keys, error) {
+	phrase := a.env.getenv(env)
+	if file != "" {
+		text, err := os.ReadFile(a.env.path(file))
+		if err != nil {
+			return nil, usagef("read the passphrase: %s", err)
+		}
+		if phrase = strings.TrimRight(string(text), "\r\n"); phrase == "" {
+			return nil, usagef("%s holds no passphrase", file)
+		}
+	}
+	if phrase == "" {
+		return nil, nil
+	}
+	return atrest.Passphrase(phrase)
+}
+
+// atRestWrapper returns what encrypts a server's key file; nil if nothing does.
+func (a *app) atRestWrapper(v settingValues) (atrest.Wrapper, error) {
+	c := atrest.Commands{WrapWith: v["at_rest_wrap_command"], UnwrapWith: v["at_rest_unwrap_command"], Dir: a.env.Dir}
+	phrase, err := a.passphrase(v["at_rest_passphrase_file"], atRestPassphraseEnv)
+	switch {
+	case err != nil:
+		return nil, err
+	case (c.WrapWith == "") != (c.UnwrapWith == ""):
+		return nil, usagef("at_rest_wrap_command and at_rest_unwrap_command belong together")
+	case c.WrapWith != "" && phrase != nil:
+		return nil, usagef("both a passphrase and at_rest_wrap_command are given: leave one out")
+	case c.WrapWith != "":
+		return c, nil
+	case phrase != nil:
+		return phrase, nil
+	}
+	return nil, nil
+}
+
+// snapshotKeyFlags adds the flags for the key of a snapshot. The function returns the key; nil if none is
+// given.
+func (a *app) snapshotKeyFlags(cmd *cobra.Command, saves bool) func() (*atrest.Keys, error) {
+	var recipient, identityFile, passphraseFile string
+	fl := cmd.Flags()
+	if saves {
+		fl.StringVar(&recipient, "recipient", "", "public key of age to encrypt to, age1...")
+	}
+	fl.StringVar(&identityFile, "identity-file", "", "file with the snapshot's secret key, as age-keygen writes it")
+	fl.StringVar(&passphraseFile, "passphrase-file", "", "file with the snapshot's passphrase (or the passphrase itself in "+snapshotPassphraseEnv+")")
+	return func() (keys *atrest.Keys, err error) {
+		var given []string
+		for _, name := range []string{"recipient", "identity-file", "passphrase-file"} {
+			if !fl.Changed(name) {
+				continue
+			}
+			if fl.Lookup(name).Value.String() == "" { // an unset variable must not make a backup in clear
+				return nil, usagef("--%s is empty", name)
+			}
+			given = append(given, "--"+name)
+		}
+		switch {
+		case len(given) > 1:
+			return nil, usagef("%s exclude each other", strings.Join(given, " and "))
+		case recipient != "":
+			keys, err = atrest.PublicKey(recipient)
+		case identityFile != "":
+			keys, err = atrest.Load(a.env.path(identityFile))
+		default:
+			return a.passphrase(passphraseFile, snapshotPassphraseEnv)
+		}
+		if err != nil {
+			return nil, usagef("%s: %s", given[0], err)
+		}
+		return keys, nil
+	}
+}
+
+// encryptTo writes the snapshot to w, in clear if keys is nil. It returns the keys that read it back.
+func (s *snapshotStream) encryptTo(w io.Writer, keys *atrest.Keys) (*musterv1.SnapshotInfo, *atrest.Keys, error) {
+	if keys == nil {
+		info, err := s.copyTo(w)
+		return info, nil, err
+	}
+	secret, back, err := keys.EncryptReadable(w)
+	if err != nil {
+		return nil, nil, fmt.Errorf("encrypt the snapshot: %w", err)
+	}
+	info, err := s.copyTo(secret)
+	if err != nil {
+		return nil, nil, err
+	}
+	return info, back, secret.Close()
+}
+
+// decrypted returns the plaintext of a snapshot, which may be in clear. keys may be nil.
+func decrypted(name string, file io.Reader, keys *atrest.Keys) (_ io.Reader, encrypted bool, err error) {
+	r := bufio.NewReaderSize(file, snapshotChunk)
+	if head, _ := r.Peek(atrest.MagicSize); !atrest.IsStream(head) { // the next read reports an error
+		return r, false, nil
+	}
+	if keys == nil {
+		return nil, true, &usageError{err: fmt.Errorf("%s is encrypted", name), try: "--identity-file FILE or --passphrase-file FILE"}
+	}
+	plain, err := keys.Decrypt(r)
+	if errors.Is(err, atrest.ErrKey) {
+		return nil, true, usagef("%s is encrypted with another key or passphrase", name)
+	}
+	if err != nil {
+		return nil, true, usagef("%s is damaged: %s", name, err)
+	}
+	return plain, true, nil
+}
+
+// sayInClear warns of a snapshot that is not encrypted.
+func (a *app) sayInClear(encrypted bool) {
+	if !encrypted {
+		a.say("The snapshot is not encrypted: it holds every secret in clear. Save it with --recipient or --passphrase-file to encrypt it.")
+	}
+}
