@@ -104,6 +104,16 @@ grpc: $(foreach c,$(GRPC_CLIENTS),.tmp/grpc/$(c)/installed) ## Install the proxy
 	$(MVN) --batch-mode --quiet -f .tmp/grpc/java/pom.xml package
 	touch $@
 
+.PHONY: oidc
+oidc: .tmp/oidc/installed ## Test `muster login` at a real identity provider, which comes from npm.
+	MUSTER_TEST_OIDC=$(CURDIR)/.tmp/oidc/provider.mjs $(GO) test -count 1 -run TestLogin ./cmd/muster/cli
+
+.tmp/oidc/installed: test/oidc/package.json test/oidc/provider.mjs
+	mkdir -p .tmp/oidc
+	cp $^ .tmp/oidc/
+	$(NPM) install --prefix .tmp/oidc --no-package-lock --ignore-scripts --no-audit --no-fund --loglevel error
+	touch $@
+
 .PHONY: bench
 bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write docs/benchmarks.md.
 	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section Figures -out $(CURDIR)/docs/benchmarks.md

@@ -66,6 +66,9 @@ type Config struct {
 	Keys *auth.Keys
 	// KeysFile, when set, is the file of Keys. Changes take effect without a restart.
 	KeysFile string
+	// OIDCFile, when set, names the identity provider at which people sign in, and their roles; see
+	// package idp. Changes take effect without a restart.
+	OIDCFile string
 	// AdminTLS and XDSTLS are the certificate files of the two ports. A port without them
 	// must be on loopback, with Insecure.
 	AdminTLS, XDSTLS auth.TLSFiles

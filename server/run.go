@@ -180,6 +180,9 @@ func (s *Server) followFiles(parts *children) (running []*child) {
 			return s.cfg.Keys.Follow(ctx, s.cfg.KeysFile, reloadInterval, s.cfg.Logger)
 		}))
 	}
+	if s.people != nil {
+		running = append(running, parts.start("identity provider", func(ctx context.Context) error { return s.people.Run(ctx, reloadInterval) }))
+	}
 	for _, t := range []*auth.TLS{s.adminTLS, s.xdsTLS} {
 		if t != nil {
 			running = append(running, parts.start("certificate reload", func(ctx context.Context) error {

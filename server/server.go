@@ -22,6 +22,7 @@ import (
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/idp"
 	"github.com/musterhq/muster/server/joinapi"
 	"github.com/musterhq/muster/server/ops"
 	"github.com/musterhq/muster/server/publish"
@@ -46,6 +47,7 @@ type Server struct {
 	admin   *admin.Service
 	auth    *auth.Authenticator
 	records *audit.Log
+	people  *idp.Provider // nil without one
 
 	adminLn, xdsLn, opsLn net.Listener
 	adminTLS, xdsTLS      *auth.TLS       // nil for plaintext
@@ -68,6 +70,14 @@ func New(cfg Config) (_ *Server, err error) {
 			_ = s.Close()
 		}
 	}()
+	guard := auth.Config{Keys: cfg.Keys, Audit: s.audit}
+	var provider func() *musterv1.GetIdentityProviderResponse
+	if cfg.OIDCFile != "" {
+		if s.people, err = idp.New(cfg.OIDCFile, time.Now, cfg.Logger); err != nil {
+			return nil, fmt.Errorf("identity provider: %w", err)
+		}
+		guard.People, provider = s.people.Identify, s.people.Client
+	}
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
@@ -111,6 +121,7 @@ func New(cfg Config) (_ *Server, err error) {
 		Secrets:  secrets.Managers{File: cfg.SecretsFile},
 		Now:      time.Now,
 		Keys:     cfg.Keys,
+		Provider: provider,
 		Outdated: s.present.outdated,
 		ServerID: cfg.ServerID,
 		Version:  cfg.Version,
@@ -123,7 +134,8 @@ func New(cfg Config) (_ *Server, err error) {
 	}); err != nil {
 		return nil, err
 	}
-	s.auth = auth.New(auth.Config{Keys: cfg.Keys, Store: s.store, Audit: s.audit})
+	guard.Store = s.store
+	s.auth = auth.New(guard)
 	s.calls = newCallMetrics(s.metrics, cfg.Logger)
 	return s, nil
 }

@@ -225,3 +225,18 @@ func (s *Service) CanI(ctx context.Context, req *musterv1.CanIRequest) (*musterv
 	resp.Allowed, resp.Why = caller.May(action, group)
 	return resp, nil
 }
+
+// GetIdentityProvider implements AccessService.
+func (s *Service) GetIdentityProvider(context.Context, *musterv1.GetIdentityProviderRequest) (*musterv1.GetIdentityProviderResponse, error) {
+	if s.cfg.Provider == nil {
+		return nil, toStatus(fmt.Errorf("%w: this server has no identity provider: use an API key, or set its oidc_file", raftstore.ErrRefused))
+	}
+	return s.cfg.Provider(), nil
+}
+
+// SignIn implements AccessService.
+func (s *Service) SignIn(ctx context.Context, _ *musterv1.SignInRequest) (*musterv1.SignInResponse, error) {
+	caller, _ := auth.FromContext(ctx)
+	auth.Note(ctx, "action", "sign in", "as", auth.Describe(caller.Grants()...))
+	return &musterv1.SignInResponse{Name: caller.Name, Grants: caller.Grants()}, nil
+}

@@ -37,6 +37,8 @@ const (
 	// are remembered.
 	signInInterval = 24 * time.Hour
 	maxSignIns     = 10_000
+	// loginInterval is the same for calls of SignIn, with which any viewer could fill the records.
+	loginInterval = time.Minute
 )
 
 // Store is the replicated store.
@@ -101,9 +103,18 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 		return
 	}
 	by := signIn{call.Caller.Name, from}
-	if last, known := l.signIns.Get(by); !known || now.Sub(last) >= signInInterval {
+	last, known := l.signIns.Get(by)
+	switch {
+	case call.Method != musterv1.AccessService_SignIn_FullMethodName:
+		if !known || now.Sub(last) >= signInInterval {
+			l.signIns.Add(by, now)
+			l.add(now, record(auth.ActionSignIn, auth.ResultOK, ""))
+		}
+	case call.Refusal == "":
+		if known && now.Sub(last) < loginInterval {
+			return
+		}
 		l.signIns.Add(by, now)
-		l.add(now, record(auth.ActionSignIn, auth.ResultOK, ""))
 	}
 	if call.Refusal == "" && len(call.Notes) == 0 && call.Change == nil {
 		return

@@ -3,6 +3,7 @@ package auth
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -180,11 +181,12 @@ func permits(g *musterv1.Grant, a Action) (rule *musterv1.Rule, allowed bool) {
 // May reports whether the caller may do something in a group, or with nil in all groups and the
 // cluster itself. why names the role or rule that allows it, or the role that would.
 func (id Identity) May(a Action, group *musterv1.Group) (allowed bool, why string) {
-	rule, allowed := permits(id.grant(), a)
-	if !allowed || !sees(id.grant(), group) {
-		return false, id.refusal(a, group == nil)
+	held := id.in(group)
+	rule, allowed := permits(held, a)
+	if !allowed {
+		return false, id.refusal(held, a, group == nil)
 	}
-	by, where := "role "+Role(id.grant().GetRole()).String(), "all groups"
+	by, where := "role "+Role(held.GetRole()).String(), "all groups"
 	if rule != nil {
 		by = fmt.Sprintf("rule %s:%s", rule.GetVerb(), rule.GetKind())
 	}
@@ -194,23 +196,43 @@ func (id Identity) May(a Action, group *musterv1.Group) (allowed bool, why strin
 	return true, fmt.Sprintf("%s has %s for %s", id.Name, by, where)
 }
 
-// refusal says why the caller may not do something, and which role may.
-func (id Identity) refusal(a Action, everywhere bool) string {
-	held, needed := "role "+Role(id.grant().GetRole()).String(), "role "+a.role().String()
+// refusal says why the caller may not do something, and which role may. there is what the caller
+// has where it was asked for.
+func (id Identity) refusal(there *musterv1.Grant, a Action, everywhere bool) string {
+	held, needed := "role "+Role(there.GetRole()).String(), "role "+a.role().String()
+	if there == nil {
+		held = "role " + Role(id.anywhere().GetRole()).String() + " for some groups only"
+	}
 	if everywhere {
 		needed += " for all groups"
-		if !id.grant().GetAllGroups() {
-			held += " for some groups only"
-		}
 	}
 	return fmt.Sprintf("%s has %s, which may not %s: %s may", id.Name, held, a, needed)
 }
 
 // Allows reports whether the caller may do something in a group.
 func (id Identity) Allows(a Action, group *musterv1.Group) bool {
-	_, allowed := permits(id.grant(), a)
-	return allowed && sees(id.grant(), group)
+	_, allowed := permits(id.in(group), a)
+	return allowed
 }
 
 // Sees reports whether the caller may know of a group.
-func (id Identity) Sees(group *musterv1.Group) bool { return id.Grant == nil || sees(id.Grant, group) }
+func (id Identity) Sees(group *musterv1.Group) bool { return id.Grant == nil || id.in(group) != nil }
+
+// Describe returns grants in words: `viewer of all groups; viewer+write:route of shop,pay`.
+func Describe(grants ...*musterv1.Grant) string {
+	var all []string
+	for _, g := range grants {
+		role, groups := Role(g.GetRole()).String(), slices.Clone(g.GetGroups())
+		for _, r := range g.GetRules() {
+			role += "+" + r.GetVerb() + ":" + r.GetKind()
+		}
+		for _, name := range slices.Sorted(maps.Keys(g.GetLabels())) {
+			groups = append(groups, name+"="+g.GetLabels()[name])
+		}
+		if g.GetAllGroups() {
+			groups = []string{"all groups"}
+		}
+		all = append(all, role+" of "+strings.Join(groups, ","))
+	}
+	return strings.Join(all, "; ")
+}

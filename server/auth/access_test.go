@@ -143,6 +143,7 @@ AccessService/CreateApiKey     admin   -
 AccessService/ListApiKeys      admin   -
 AccessService/RevokeApiKey     admin   -
 AccessService/RotateApiKey     admin   -
+AccessService/SignIn           viewer  viewer
 AccessService/CanI             viewer  viewer
 AccessService/ListAuditRecords viewer  viewer
 JoinTokenService/CreateJoinToken  admin admin
@@ -158,7 +159,7 @@ func TestAuthenticator_EveryMethodRoleAndGroup(t *testing.T) {
 	}
 	a := New(Config{Keys: NewKeys(), Store: store})
 	rank := func(role string) int { r, _ := ParseRole(role); return r.rank() }
-	listed := map[string]bool{}
+	listed := map[string]bool{"/muster.v1.AccessService/GetIdentityProvider": true} // needs no role
 	for line := range strings.Lines(strings.TrimSpace(methodTable)) {
 		cells := strings.Fields(line)
 		method := "/muster.v1." + cells[0]

@@ -31,21 +31,35 @@ func (c *call) decide(req any) error {
 	case req == nil && n.scope == inGroup:
 		return nil // the first message decides
 	}
-	g := c.record.Caller.grant()
-	if n.scope == inAll && !sees(g, nil) {
-		return denied(n.Action, c.record.Caller.refusal(n.Action, true))
+	caller := c.record.Caller
+	if c.held = caller.anywhere(); c.held == nil {
+		return denied(n.Action, caller.Name+" has no role: the servers' oidc_file gives none to this person or their groups")
 	}
-	if a, refused := n.refused(g, req); refused {
-		return denied(a, c.record.Caller.refusal(a, n.scope == inAll))
+	everywhere := caller.in(nil)
+	if n.scope == inAll {
+		c.held = everywhere
 	}
-	if g.GetAllGroups() || n.scope != inGroup || c.record.Group == "" { // without a group the method lists what the caller sees, or refuses
+	// This comes before the group is looked up, so that a refusal does not show whether it exists.
+	if err := c.check(n, req); err != nil {
+		return err
+	}
+	if n.scope != inGroup || c.record.Group == "" { // without a group the method lists what the caller sees, or refuses
 		return nil
 	}
-	if c.group = c.find(g, c.record.Group); c.group == nil {
+	if role := Role(everywhere.GetRole()); everywhere == c.held || role.includes(RoleEditor) && role.includes(n.role()) {
+		return nil // the group makes no difference
+	}
+	if c.group = c.find(c.record.Group); c.group == nil {
 		setGroup(req, noGroup)
 		return nil
 	}
 	setGroup(req, c.group.GetId())
+	if there := caller.in(c.group); there != c.held {
+		c.held = there
+		if err := c.check(n, req); err != nil {
+			return err
+		}
+	}
 	if regroups(req, c.group) {
 		return denied(Action{Write, KindGroup}, "the name and the labels of a group are for role editor for all groups: others find the group by them")
 	}
@@ -57,8 +71,13 @@ func (c *call) authorizeMore(m any) error {
 	if changes, _ := changesOf(m); len(changes) == 0 || c.hidden != "" || c.cfg.Authorize != nil {
 		return nil
 	}
-	if a, refused := needs[c.record.Method].refused(c.record.Caller.grant(), m); refused {
-		return denied(a, c.record.Caller.refusal(a, false))
+	return c.check(needs[c.record.Method], m)
+}
+
+// check refuses a request that needs more than the caller holds.
+func (c *call) check(n need, req any) error {
+	if a, refused := n.refused(c.held, req); refused {
+		return denied(a, c.record.Caller.refusal(c.held, a, n.scope == inAll))
 	}
 	return nil
 }
@@ -82,15 +101,15 @@ func denied(a Action, why string) error {
 	return st.Err()
 }
 
-// find returns a group by id or name, or nil if the grant is not for it or there is none.
-func (c *call) find(g *musterv1.Grant, idOrName string) *musterv1.Group {
+// find returns a group by id or name, or nil if the caller may not see it or there is none.
+func (c *call) find(idOrName string) *musterv1.Group {
 	if c.cfg.Store == nil {
 		c.hidden = idOrName
 		return nil
 	}
 	for fresh := false; ; fresh = true {
 		group, found := c.cfg.Store.State().Group(idOrName)
-		if found && sees(g, group.Meta()) {
+		if found && c.record.Caller.in(group.Meta()) != nil {
 			return group.Meta()
 		}
 		if fresh {

@@ -4,7 +4,7 @@
 // `authorization: Bearer`). Keys are random and kept only as SHA-256 hashes, in the
 // replicated state and in a server's key file, of mode 0600. A key has a name, which
 // becomes the author of the revisions it commits, and a grant: a [Role] for some groups or
-// all, and rules beyond it.
+// all, and rules beyond it. People present an ID token in its place, and can have several grants.
 //
 // An [Authenticator] intercepts every gRPC call: it identifies the caller, decides by the
 // caller's grant, the method and the request, and passes a [Record] of the ended call to

@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -69,10 +70,55 @@ type Identity struct {
 	// a role for some groups only.
 	Role Role
 	// Grant is what the caller may do; nil for what Role says. It is shared; do not modify it.
+	// A person can have several, and this one allows nothing: ask [Identity.May].
 	Grant *musterv1.Grant
+
+	several *[]*musterv1.Grant // of a person; a pointer keeps identities comparable
 }
 
-// grant returns what the caller may do.
+// Person returns the identity of somebody who may do what any of the grants allows.
+func Person(name string, grants ...*musterv1.Grant) Identity {
+	id := Identity{Name: name, Grant: &musterv1.Grant{}, several: &grants}
+	id.Role = Role(id.in(nil).GetRole())
+	return id
+}
+
+// Grants returns all that the caller may do. They are shared; do not modify them.
+func (id Identity) Grants() []*musterv1.Grant {
+	if id.several != nil {
+		return *id.several
+	}
+	return []*musterv1.Grant{id.grant()}
+}
+
+// in returns the caller's role and rules in a group, or with nil in all groups; nil if there are none.
+func (id Identity) in(group *musterv1.Group) *musterv1.Grant {
+	return id.sum(func(g *musterv1.Grant) bool { return sees(g, group) })
+}
+
+// anywhere returns the strongest role and all rules that the caller has in any group.
+func (id Identity) anywhere() *musterv1.Grant {
+	return id.sum(func(*musterv1.Grant) bool { return true })
+}
+
+// sum returns the strongest role and all rules of the chosen grants. Its groups have no meaning.
+func (id Identity) sum(chosen func(*musterv1.Grant) bool) (sum *musterv1.Grant) {
+	for _, g := range id.Grants() {
+		switch {
+		case !chosen(g):
+		case sum == nil:
+			sum = g
+		default:
+			sum = &musterv1.Grant{Role: sum.GetRole(), Rules: slices.Concat(sum.GetRules(), g.GetRules())}
+			if Role(g.GetRole()).includes(Role(sum.GetRole())) {
+				sum.Role = g.GetRole()
+			}
+		}
+	}
+	return sum
+}
+
+// grant returns what the holder of a key may do.
 func (id Identity) grant() *musterv1.Grant {
 	if id.Grant != nil {
 		return id.Grant

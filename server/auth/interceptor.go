@@ -28,6 +28,8 @@ type Config struct {
 	// Store has the cluster's keys and groups. Without one there are only the keys of Keys, and
 	// those with a role for some groups may do nothing.
 	Store Store
+	// People, if set, returns the person whom an ID token names. Callers see its errors.
+	People func(ctx context.Context, token string) (Identity, error)
 	// Authorize, if set, decides in place of the callers' roles. It refuses a call with a gRPC
 	// status, or returns nil. It also decides for callers without a key. A stream is authorised
 	// when it begins, without a group, and again when its first message names one.
@@ -115,6 +117,7 @@ type call struct {
 	record *Record
 	keyErr error           // why there is no caller
 	group  *musterv1.Group // that the request names; nil for callers with a role for all groups
+	held   *musterv1.Grant // the caller's role and rules for this call
 	hidden string          // the name of a group that the caller may not see
 }
 
@@ -123,9 +126,9 @@ func (a *Authenticator) begin(ctx context.Context, method string) *call {
 	c.ctx = context.WithValue(ctx, recordKey{}, c.record)
 	md, _ := metadata.FromIncomingContext(ctx)
 	if secret, ok := secretOf(md.Get("x-api-key"), md.Get("authorization")); !ok {
-		c.keyErr = status.Error(codes.Unauthenticated, "no API key: send it as x-api-key")
-	} else if id, ok := a.authenticate(secret); !ok {
-		c.keyErr = errWrongKey
+		c.keyErr = errNoKey
+	} else if id, err := a.identify(ctx, secret); err != nil {
+		c.keyErr = err
 	} else {
 		c.record.Caller = id
 		c.ctx = WithIdentity(c.ctx, id)
@@ -133,7 +136,22 @@ func (a *Authenticator) begin(ctx context.Context, method string) *call {
 	return c
 }
 
-// authenticate returns the identity of a secret.
+// identify returns the identity of an API key or an ID token, or a gRPC status.
+func (a *Authenticator) identify(ctx context.Context, secret string) (Identity, error) {
+	if id, ok := a.authenticate(secret); ok {
+		return id, nil
+	}
+	if a.cfg.People == nil || strings.Count(secret, ".") != 2 {
+		return Identity{}, errWrongKey
+	}
+	id, err := a.cfg.People(ctx, secret)
+	if err != nil {
+		return Identity{}, status.Error(codes.Unauthenticated, err.Error())
+	}
+	return id, nil
+}
+
+// authenticate returns the identity of an API key.
 func (a *Authenticator) authenticate(secret string) (Identity, bool) {
 	if a.cfg.Store != nil {
 		// What the state says of a key goes before the copies in files.
@@ -160,13 +178,16 @@ func (c *call) authorize(req any) error {
 	if err == nil || c.keyErr == nil {
 		return err
 	}
-	if errors.Is(c.keyErr, errWrongKey) {
+	if !errors.Is(c.keyErr, errNoKey) {
 		c.brake.hold(c.ctx, peerIP(c.ctx))
 	}
 	return c.keyErr
 }
 
-var errWrongKey = status.Error(codes.Unauthenticated, "the API key is not valid")
+var (
+	errNoKey    = status.Error(codes.Unauthenticated, "no API key: send it as x-api-key")
+	errWrongKey = status.Error(codes.Unauthenticated, "the API key is not valid")
+)
 
 // errPanicked is the outcome that a call keeps if its handler panics.
 var errPanicked = status.Error(codes.Internal, "the call panicked")
@@ -194,9 +215,9 @@ func (a *Authenticator) HTTP(demand Permission, next http.Handler) http.Handler 
 			return
 		}
 		secret, sent := secretOf(r.Header.Values("X-Api-Key"), r.Header.Values("Authorization"))
-		id, ok := a.authenticate(secret)
+		id, err := a.identify(r.Context(), secret)
 		switch {
-		case !ok:
+		case err != nil:
 			if from, err := netip.ParseAddrPort(r.RemoteAddr); sent && err == nil {
 				a.brake.hold(r.Context(), from.Addr())
 			}

@@ -66,6 +66,9 @@ var needs = map[string]need{
 	// The group may be gone. Answers hold what the caller may see.
 	"/muster.v1.AccessService/ListAuditRecords": {inAny, Action{Read, KindGroup}},
 
+	"/muster.v1.AccessService/GetIdentityProvider": {scope: public},
+	"/muster.v1.AccessService/SignIn":              {inAny, Action{Read, KindGroup}},
+
 	// Without a group in the request the methods decide, by the group of the token.
 	"/muster.v1.JoinTokenService/CreateJoinToken": {inGroup, Action{Write, KindJoinToken}},
 	"/muster.v1.JoinTokenService/ListJoinTokens":  {inGroup, Action{Read, KindJoinToken}},

@@ -24,9 +24,8 @@ func (a *app) canICommand() *cobra.Command {
 	var why, allGroups bool
 	cmd := &cobra.Command{
 		Use:   "can-i VERB KIND",
-		Short: "Tell whether your API key may do something, by the exit code",
-		Long: `Tell whether your API key may do something in a group. The exit code is 0 if it may and 1 if
-not.
+		Short: "Tell whether you may do something, by the exit code",
+		Long: `Tell whether you may do something in a group. The exit code is 0 if you may and 1 if not.
 
 Verbs are read, write (create or change), delete and reveal (read secrets). Kinds are those
 of a group's objects, * for all of them, group, data-plane, and of the cluster: server,

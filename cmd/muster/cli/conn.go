@@ -93,6 +93,7 @@ func loopback(host string) bool {
 type target struct {
 	endpoints []endpoint
 	apiKey    string
+	anonymous bool // without a key, calls do not use the sign-in either
 	caFile    string
 	certFile  string
 	keyFile   string

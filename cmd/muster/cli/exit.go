@@ -91,7 +91,7 @@ func classify(err error) (code int, try string) {
 	case codes.FailedPrecondition:
 		return exitConflict, ""
 	case codes.Unauthenticated:
-		return exitDenied, "set MUSTER_API_KEY, pass --api-key-file, or use a context that holds the key"
+		return exitDenied, "set MUSTER_API_KEY, pass --api-key-file, or use a context that holds the key; or muster login"
 	case codes.PermissionDenied:
 		return exitDenied, ""
 	case codes.DeadlineExceeded:

@@ -103,11 +103,15 @@ const answerTimeout = 3 * time.Second
 // Invoke implements grpc.ClientConnInterface: it adds the API key and repeats calls where that is
 // safe. Every write has a request_id, so a repeated one returns the first answer.
 func (s *servers) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
-	ctx, cancel := context.WithTimeout(withKey(ctx, s.target.apiKey), s.app.requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.app.requestTimeout)
 	defer cancel()
+	ctx, err := s.withCaller(ctx)
+	if err != nil {
+		return err
+	}
 	wait := answerTimeout
 	several := len(s.conns) > 1
-	err := s.retry(ctx, func() error {
+	err = s.retry(ctx, func() error {
 		conn, _ := s.current()
 		attempt, cancel := ctx, context.CancelFunc(func() {})
 		if several {
@@ -137,8 +141,12 @@ var errSilent = errors.New("the server did not answer in time")
 
 // NewStream implements grpc.ClientConnInterface. Callers that can resume wrap it in retry.
 func (s *servers) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	ctx, err := s.withCaller(ctx)
+	if err != nil {
+		return nil, err
+	}
 	conn, _ := s.current()
-	return conn.NewStream(withKey(ctx, s.target.apiKey), desc, method, opts...)
+	return conn.NewStream(ctx, desc, method, opts...)
 }
 
 // preferLed selects the first server that has a leader, if any: a server without one may have an
@@ -167,7 +175,11 @@ func (c *client) preferLed(ctx context.Context) {
 }
 
 func (c *client) statusAt(ctx context.Context, at int) (*musterv1.GetClusterStatusResponse, error) {
-	ctx, cancel := context.WithTimeout(withKey(ctx, c.target.apiKey), min(answerTimeout, c.app.requestTimeout))
+	ctx, err := c.servers.withCaller(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(answerTimeout, c.app.requestTimeout))
 	defer cancel()
 	return musterv1.NewClusterServiceClient(c.servers.conns[at]).GetClusterStatus(ctx, &musterv1.GetClusterStatusRequest{})
 }

@@ -54,7 +54,11 @@ func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check 
 // xdsPort asks one server for its xDS port, once. It returns nil without an answer, or for an older
 // server.
 func (s *servers) xdsPort(ctx context.Context, at int) *musterv1.XDSPort {
-	ctx, cancel := context.WithTimeout(withKey(ctx, s.target.apiKey), min(2*time.Second, s.app.requestTimeout))
+	ctx, err := s.withCaller(ctx)
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(2*time.Second, s.app.requestTimeout))
 	defer cancel()
 	info, _ := musterv1.NewAdminServiceClient(s.conns[at]).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
 	return info.GetXds()

@@ -834,6 +834,220 @@ func (x *CanIResponse) GetWhy() string {
 	return ""
 }
 
+type GetIdentityProviderRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetIdentityProviderRequest) Reset() {
+	*x = GetIdentityProviderRequest{}
+	mi := &file_muster_v1_access_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetIdentityProviderRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetIdentityProviderRequest) ProtoMessage() {}
+
+func (x *GetIdentityProviderRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetIdentityProviderRequest.ProtoReflect.Descriptor instead.
+func (*GetIdentityProviderRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{13}
+}
+
+// GetIdentityProviderResponse describes a public client of an OpenID Connect provider.
+type GetIdentityProviderResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Issuer   string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	ClientId string                 `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	// For providers that give one to public clients, too. It is no secret.
+	ClientSecret string `protobuf:"bytes,3,opt,name=client_secret,json=clientSecret,proto3" json:"client_secret,omitempty"`
+	// Beside `openid`. Empty: those of `email`, `profile`, `groups` and `offline_access` that the provider has.
+	Scopes []string `protobuf:"bytes,4,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	// More parameters of the authorization request.
+	Parameters map[string]string `protobuf:"bytes,5,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// PEM certificates that the provider's must chain to; empty: the system's.
+	Ca            string `protobuf:"bytes,6,opt,name=ca,proto3" json:"ca,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetIdentityProviderResponse) Reset() {
+	*x = GetIdentityProviderResponse{}
+	mi := &file_muster_v1_access_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetIdentityProviderResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetIdentityProviderResponse) ProtoMessage() {}
+
+func (x *GetIdentityProviderResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetIdentityProviderResponse.ProtoReflect.Descriptor instead.
+func (*GetIdentityProviderResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *GetIdentityProviderResponse) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *GetIdentityProviderResponse) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *GetIdentityProviderResponse) GetClientSecret() string {
+	if x != nil {
+		return x.ClientSecret
+	}
+	return ""
+}
+
+func (x *GetIdentityProviderResponse) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
+func (x *GetIdentityProviderResponse) GetParameters() map[string]string {
+	if x != nil {
+		return x.Parameters
+	}
+	return nil
+}
+
+func (x *GetIdentityProviderResponse) GetCa() string {
+	if x != nil {
+		return x.Ca
+	}
+	return ""
+}
+
+type SignInRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignInRequest) Reset() {
+	*x = SignInRequest{}
+	mi := &file_muster_v1_access_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignInRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignInRequest) ProtoMessage() {}
+
+func (x *SignInRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignInRequest.ProtoReflect.Descriptor instead.
+func (*SignInRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{15}
+}
+
+type SignInResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The author of what the caller does.
+	Name          string   `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Grants        []*Grant `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignInResponse) Reset() {
+	*x = SignInResponse{}
+	mi := &file_muster_v1_access_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignInResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignInResponse) ProtoMessage() {}
+
+func (x *SignInResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignInResponse.ProtoReflect.Descriptor instead.
+func (*SignInResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SignInResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SignInResponse) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
 var File_muster_v1_access_proto protoreflect.FileDescriptor
 
 const file_muster_v1_access_proto_rawDesc = "" +
@@ -893,21 +1107,40 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\x05group\x18\x03 \x01(\tR\x05group\":\n" +
 	"\fCanIResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why*g\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\x1c\n" +
+	"\x1aGetIdentityProviderRequest\"\xb6\x02\n" +
+	"\x1bGetIdentityProviderResponse\x12\x16\n" +
+	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1b\n" +
+	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12#\n" +
+	"\rclient_secret\x18\x03 \x01(\tR\fclientSecret\x12\x16\n" +
+	"\x06scopes\x18\x04 \x03(\tR\x06scopes\x12V\n" +
+	"\n" +
+	"parameters\x18\x05 \x03(\v26.muster.v1.GetIdentityProviderResponse.ParametersEntryR\n" +
+	"parameters\x12\x0e\n" +
+	"\x02ca\x18\x06 \x01(\tR\x02ca\x1a=\n" +
+	"\x0fParametersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x0f\n" +
+	"\rSignInRequest\"N\n" +
+	"\x0eSignInResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
+	"\x06grants\x18\x02 \x03(\v2\x10.muster.v1.GrantR\x06grants*g\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_VIEWER\x10\x01\x12\x0f\n" +
 	"\vROLE_EDITOR\x10\x02\x12\x0e\n" +
 	"\n" +
 	"ROLE_ADMIN\x10\x03\x12\x17\n" +
-	"\x13ROLE_SECRETS_READER\x10\x042\xe6\x03\n" +
+	"\x13ROLE_SECRETS_READER\x10\x042\x8b\x05\n" +
 	"\rAccessService\x12O\n" +
 	"\fCreateApiKey\x12\x1e.muster.v1.CreateApiKeyRequest\x1a\x1f.muster.v1.CreateApiKeyResponse\x12L\n" +
 	"\vListApiKeys\x12\x1d.muster.v1.ListApiKeysRequest\x1a\x1e.muster.v1.ListApiKeysResponse\x12O\n" +
 	"\fRevokeApiKey\x12\x1e.muster.v1.RevokeApiKeyRequest\x1a\x1f.muster.v1.RevokeApiKeyResponse\x12O\n" +
 	"\fRotateApiKey\x12\x1e.muster.v1.RotateApiKeyRequest\x1a\x1f.muster.v1.RotateApiKeyResponse\x127\n" +
 	"\x04CanI\x12\x16.muster.v1.CanIRequest\x1a\x17.muster.v1.CanIResponse\x12[\n" +
-	"\x10ListAuditRecords\x12\".muster.v1.ListAuditRecordsRequest\x1a#.muster.v1.ListAuditRecordsResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x10ListAuditRecords\x12\".muster.v1.ListAuditRecordsRequest\x1a#.muster.v1.ListAuditRecordsResponse\x12d\n" +
+	"\x13GetIdentityProvider\x12%.muster.v1.GetIdentityProviderRequest\x1a&.muster.v1.GetIdentityProviderResponse\x12=\n" +
+	"\x06SignIn\x12\x18.muster.v1.SignInRequest\x1a\x19.muster.v1.SignInResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_access_proto_rawDescOnce sync.Once
@@ -922,58 +1155,69 @@ func file_muster_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_muster_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_muster_v1_access_proto_goTypes = []any{
-	(Role)(0),                        // 0: muster.v1.Role
-	(*Grant)(nil),                    // 1: muster.v1.Grant
-	(*Rule)(nil),                     // 2: muster.v1.Rule
-	(*ApiKey)(nil),                   // 3: muster.v1.ApiKey
-	(*CreateApiKeyRequest)(nil),      // 4: muster.v1.CreateApiKeyRequest
-	(*CreateApiKeyResponse)(nil),     // 5: muster.v1.CreateApiKeyResponse
-	(*ListApiKeysRequest)(nil),       // 6: muster.v1.ListApiKeysRequest
-	(*ListApiKeysResponse)(nil),      // 7: muster.v1.ListApiKeysResponse
-	(*RevokeApiKeyRequest)(nil),      // 8: muster.v1.RevokeApiKeyRequest
-	(*RevokeApiKeyResponse)(nil),     // 9: muster.v1.RevokeApiKeyResponse
-	(*RotateApiKeyRequest)(nil),      // 10: muster.v1.RotateApiKeyRequest
-	(*RotateApiKeyResponse)(nil),     // 11: muster.v1.RotateApiKeyResponse
-	(*CanIRequest)(nil),              // 12: muster.v1.CanIRequest
-	(*CanIResponse)(nil),             // 13: muster.v1.CanIResponse
-	nil,                              // 14: muster.v1.Grant.LabelsEntry
-	(*timestamppb.Timestamp)(nil),    // 15: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 16: google.protobuf.Duration
-	(*ListAuditRecordsRequest)(nil),  // 17: muster.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil), // 18: muster.v1.ListAuditRecordsResponse
+	(Role)(0),                           // 0: muster.v1.Role
+	(*Grant)(nil),                       // 1: muster.v1.Grant
+	(*Rule)(nil),                        // 2: muster.v1.Rule
+	(*ApiKey)(nil),                      // 3: muster.v1.ApiKey
+	(*CreateApiKeyRequest)(nil),         // 4: muster.v1.CreateApiKeyRequest
+	(*CreateApiKeyResponse)(nil),        // 5: muster.v1.CreateApiKeyResponse
+	(*ListApiKeysRequest)(nil),          // 6: muster.v1.ListApiKeysRequest
+	(*ListApiKeysResponse)(nil),         // 7: muster.v1.ListApiKeysResponse
+	(*RevokeApiKeyRequest)(nil),         // 8: muster.v1.RevokeApiKeyRequest
+	(*RevokeApiKeyResponse)(nil),        // 9: muster.v1.RevokeApiKeyResponse
+	(*RotateApiKeyRequest)(nil),         // 10: muster.v1.RotateApiKeyRequest
+	(*RotateApiKeyResponse)(nil),        // 11: muster.v1.RotateApiKeyResponse
+	(*CanIRequest)(nil),                 // 12: muster.v1.CanIRequest
+	(*CanIResponse)(nil),                // 13: muster.v1.CanIResponse
+	(*GetIdentityProviderRequest)(nil),  // 14: muster.v1.GetIdentityProviderRequest
+	(*GetIdentityProviderResponse)(nil), // 15: muster.v1.GetIdentityProviderResponse
+	(*SignInRequest)(nil),               // 16: muster.v1.SignInRequest
+	(*SignInResponse)(nil),              // 17: muster.v1.SignInResponse
+	nil,                                 // 18: muster.v1.Grant.LabelsEntry
+	nil,                                 // 19: muster.v1.GetIdentityProviderResponse.ParametersEntry
+	(*timestamppb.Timestamp)(nil),       // 20: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 21: google.protobuf.Duration
+	(*ListAuditRecordsRequest)(nil),     // 22: muster.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),    // 23: muster.v1.ListAuditRecordsResponse
 }
 var file_muster_v1_access_proto_depIdxs = []int32{
 	0,  // 0: muster.v1.Grant.role:type_name -> muster.v1.Role
-	14, // 1: muster.v1.Grant.labels:type_name -> muster.v1.Grant.LabelsEntry
+	18, // 1: muster.v1.Grant.labels:type_name -> muster.v1.Grant.LabelsEntry
 	2,  // 2: muster.v1.Grant.rules:type_name -> muster.v1.Rule
 	1,  // 3: muster.v1.ApiKey.grant:type_name -> muster.v1.Grant
-	15, // 4: muster.v1.ApiKey.created_at:type_name -> google.protobuf.Timestamp
-	15, // 5: muster.v1.ApiKey.expires_at:type_name -> google.protobuf.Timestamp
-	15, // 6: muster.v1.ApiKey.used_at:type_name -> google.protobuf.Timestamp
+	20, // 4: muster.v1.ApiKey.created_at:type_name -> google.protobuf.Timestamp
+	20, // 5: muster.v1.ApiKey.expires_at:type_name -> google.protobuf.Timestamp
+	20, // 6: muster.v1.ApiKey.used_at:type_name -> google.protobuf.Timestamp
 	3,  // 7: muster.v1.CreateApiKeyRequest.key:type_name -> muster.v1.ApiKey
 	3,  // 8: muster.v1.ListApiKeysResponse.keys:type_name -> muster.v1.ApiKey
 	3,  // 9: muster.v1.ListApiKeysResponse.file_keys:type_name -> muster.v1.ApiKey
-	16, // 10: muster.v1.RotateApiKeyRequest.overlap:type_name -> google.protobuf.Duration
+	21, // 10: muster.v1.RotateApiKeyRequest.overlap:type_name -> google.protobuf.Duration
 	3,  // 11: muster.v1.RotateApiKeyResponse.key:type_name -> muster.v1.ApiKey
-	4,  // 12: muster.v1.AccessService.CreateApiKey:input_type -> muster.v1.CreateApiKeyRequest
-	6,  // 13: muster.v1.AccessService.ListApiKeys:input_type -> muster.v1.ListApiKeysRequest
-	8,  // 14: muster.v1.AccessService.RevokeApiKey:input_type -> muster.v1.RevokeApiKeyRequest
-	10, // 15: muster.v1.AccessService.RotateApiKey:input_type -> muster.v1.RotateApiKeyRequest
-	12, // 16: muster.v1.AccessService.CanI:input_type -> muster.v1.CanIRequest
-	17, // 17: muster.v1.AccessService.ListAuditRecords:input_type -> muster.v1.ListAuditRecordsRequest
-	5,  // 18: muster.v1.AccessService.CreateApiKey:output_type -> muster.v1.CreateApiKeyResponse
-	7,  // 19: muster.v1.AccessService.ListApiKeys:output_type -> muster.v1.ListApiKeysResponse
-	9,  // 20: muster.v1.AccessService.RevokeApiKey:output_type -> muster.v1.RevokeApiKeyResponse
-	11, // 21: muster.v1.AccessService.RotateApiKey:output_type -> muster.v1.RotateApiKeyResponse
-	13, // 22: muster.v1.AccessService.CanI:output_type -> muster.v1.CanIResponse
-	18, // 23: muster.v1.AccessService.ListAuditRecords:output_type -> muster.v1.ListAuditRecordsResponse
-	18, // [18:24] is the sub-list for method output_type
-	12, // [12:18] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	19, // 12: muster.v1.GetIdentityProviderResponse.parameters:type_name -> muster.v1.GetIdentityProviderResponse.ParametersEntry
+	1,  // 13: muster.v1.SignInResponse.grants:type_name -> muster.v1.Grant
+	4,  // 14: muster.v1.AccessService.CreateApiKey:input_type -> muster.v1.CreateApiKeyRequest
+	6,  // 15: muster.v1.AccessService.ListApiKeys:input_type -> muster.v1.ListApiKeysRequest
+	8,  // 16: muster.v1.AccessService.RevokeApiKey:input_type -> muster.v1.RevokeApiKeyRequest
+	10, // 17: muster.v1.AccessService.RotateApiKey:input_type -> muster.v1.RotateApiKeyRequest
+	12, // 18: muster.v1.AccessService.CanI:input_type -> muster.v1.CanIRequest
+	22, // 19: muster.v1.AccessService.ListAuditRecords:input_type -> muster.v1.ListAuditRecordsRequest
+	14, // 20: muster.v1.AccessService.GetIdentityProvider:input_type -> muster.v1.GetIdentityProviderRequest
+	16, // 21: muster.v1.AccessService.SignIn:input_type -> muster.v1.SignInRequest
+	5,  // 22: muster.v1.AccessService.CreateApiKey:output_type -> muster.v1.CreateApiKeyResponse
+	7,  // 23: muster.v1.AccessService.ListApiKeys:output_type -> muster.v1.ListApiKeysResponse
+	9,  // 24: muster.v1.AccessService.RevokeApiKey:output_type -> muster.v1.RevokeApiKeyResponse
+	11, // 25: muster.v1.AccessService.RotateApiKey:output_type -> muster.v1.RotateApiKeyResponse
+	13, // 26: muster.v1.AccessService.CanI:output_type -> muster.v1.CanIResponse
+	23, // 27: muster.v1.AccessService.ListAuditRecords:output_type -> muster.v1.ListAuditRecordsResponse
+	15, // 28: muster.v1.AccessService.GetIdentityProvider:output_type -> muster.v1.GetIdentityProviderResponse
+	17, // 29: muster.v1.AccessService.SignIn:output_type -> muster.v1.SignInResponse
+	22, // [22:30] is the sub-list for method output_type
+	14, // [14:22] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_access_proto_init() }
@@ -988,7 +1232,7 @@ func file_muster_v1_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_access_proto_rawDesc), len(file_muster_v1_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

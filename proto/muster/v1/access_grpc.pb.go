@@ -19,12 +19,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	AccessService_CreateApiKey_FullMethodName     = "/muster.v1.AccessService/CreateApiKey"
-	AccessService_ListApiKeys_FullMethodName      = "/muster.v1.AccessService/ListApiKeys"
-	AccessService_RevokeApiKey_FullMethodName     = "/muster.v1.AccessService/RevokeApiKey"
-	AccessService_RotateApiKey_FullMethodName     = "/muster.v1.AccessService/RotateApiKey"
-	AccessService_CanI_FullMethodName             = "/muster.v1.AccessService/CanI"
-	AccessService_ListAuditRecords_FullMethodName = "/muster.v1.AccessService/ListAuditRecords"
+	AccessService_CreateApiKey_FullMethodName        = "/muster.v1.AccessService/CreateApiKey"
+	AccessService_ListApiKeys_FullMethodName         = "/muster.v1.AccessService/ListApiKeys"
+	AccessService_RevokeApiKey_FullMethodName        = "/muster.v1.AccessService/RevokeApiKey"
+	AccessService_RotateApiKey_FullMethodName        = "/muster.v1.AccessService/RotateApiKey"
+	AccessService_CanI_FullMethodName                = "/muster.v1.AccessService/CanI"
+	AccessService_ListAuditRecords_FullMethodName    = "/muster.v1.AccessService/ListAuditRecords"
+	AccessService_GetIdentityProvider_FullMethodName = "/muster.v1.AccessService/GetIdentityProvider"
+	AccessService_SignIn_FullMethodName              = "/muster.v1.AccessService/SignIn"
 )
 
 // AccessServiceClient is the client API for AccessService service.
@@ -47,6 +49,11 @@ type AccessServiceClient interface {
 	// ListAuditRecords says who did what, in the groups that the caller may see. What is about the cluster, an
 	// admin of all groups sees.
 	ListAuditRecords(ctx context.Context, in *ListAuditRecordsRequest, opts ...grpc.CallOption) (*ListAuditRecordsResponse, error)
+	// GetIdentityProvider says where people get an ID token, which they send in place of an API key. It needs
+	// no key.
+	GetIdentityProvider(ctx context.Context, in *GetIdentityProviderRequest, opts ...grpc.CallOption) (*GetIdentityProviderResponse, error)
+	// SignIn returns the caller's name and roles, and adds an audit record of them. Other calls do not depend on it.
+	SignIn(ctx context.Context, in *SignInRequest, opts ...grpc.CallOption) (*SignInResponse, error)
 }
 
 type accessServiceClient struct {
@@ -117,6 +124,26 @@ func (c *accessServiceClient) ListAuditRecords(ctx context.Context, in *ListAudi
 	return out, nil
 }
 
+func (c *accessServiceClient) GetIdentityProvider(ctx context.Context, in *GetIdentityProviderRequest, opts ...grpc.CallOption) (*GetIdentityProviderResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetIdentityProviderResponse)
+	err := c.cc.Invoke(ctx, AccessService_GetIdentityProvider_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessServiceClient) SignIn(ctx context.Context, in *SignInRequest, opts ...grpc.CallOption) (*SignInResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignInResponse)
+	err := c.cc.Invoke(ctx, AccessService_SignIn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AccessServiceServer is the server API for AccessService service.
 // All implementations must embed UnimplementedAccessServiceServer
 // for forward compatibility.
@@ -137,6 +164,11 @@ type AccessServiceServer interface {
 	// ListAuditRecords says who did what, in the groups that the caller may see. What is about the cluster, an
 	// admin of all groups sees.
 	ListAuditRecords(context.Context, *ListAuditRecordsRequest) (*ListAuditRecordsResponse, error)
+	// GetIdentityProvider says where people get an ID token, which they send in place of an API key. It needs
+	// no key.
+	GetIdentityProvider(context.Context, *GetIdentityProviderRequest) (*GetIdentityProviderResponse, error)
+	// SignIn returns the caller's name and roles, and adds an audit record of them. Other calls do not depend on it.
+	SignIn(context.Context, *SignInRequest) (*SignInResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }
 
@@ -164,6 +196,12 @@ func (UnimplementedAccessServiceServer) CanI(context.Context, *CanIRequest) (*Ca
 }
 func (UnimplementedAccessServiceServer) ListAuditRecords(context.Context, *ListAuditRecordsRequest) (*ListAuditRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditRecords not implemented")
+}
+func (UnimplementedAccessServiceServer) GetIdentityProvider(context.Context, *GetIdentityProviderRequest) (*GetIdentityProviderResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetIdentityProvider not implemented")
+}
+func (UnimplementedAccessServiceServer) SignIn(context.Context, *SignInRequest) (*SignInResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SignIn not implemented")
 }
 func (UnimplementedAccessServiceServer) mustEmbedUnimplementedAccessServiceServer() {}
 func (UnimplementedAccessServiceServer) testEmbeddedByValue()                       {}
@@ -294,6 +332,42 @@ func _AccessService_ListAuditRecords_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AccessService_GetIdentityProvider_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetIdentityProviderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).GetIdentityProvider(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_GetIdentityProvider_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).GetIdentityProvider(ctx, req.(*GetIdentityProviderRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AccessService_SignIn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignInRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).SignIn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_SignIn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).SignIn(ctx, req.(*SignInRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AccessService_ServiceDesc is the grpc.ServiceDesc for AccessService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -324,6 +398,14 @@ var AccessService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListAuditRecords",
 			Handler:    _AccessService_ListAuditRecords_Handler,
+		},
+		{
+			MethodName: "GetIdentityProvider",
+			Handler:    _AccessService_GetIdentityProvider_Handler,
+		},
+		{
+			MethodName: "SignIn",
+			Handler:    _AccessService_SignIn_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

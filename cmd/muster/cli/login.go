@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/login"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/auth"
+)
+
+// loginTimeout is how long a person has to sign in.
+const loginTimeout = 10 * time.Minute
+
+func (a *app) loginCommand() *cobra.Command {
+	var device bool
+	var port uint16
+	cmd := &cobra.Command{
+		Use:   "login",
+		Short: "Sign in at the servers' identity provider",
+		Long: `Sign in at the OpenID Connect provider that the servers name: in a browser, or on a machine
+without one by a code that you enter on another device. BROWSER names the browser's program.
+
+Commands for these servers then need no API key. They renew the sign-in for as long as the
+provider allows. It is stored in $XDG_CONFIG_HOME/muster/logins.json, which only its owner
+can read.`,
+		Example: "  muster login --addr https://a:7443,https://b:7443\n  muster login --device",
+		Args:    noArgs,
+	}
+	cmd.Flags().BoolVar(&device, "device", false, "show a code to enter on another device (default: if there is no browser)")
+	cmd.Flags().Uint16Var(&port, "port", 0, "port of 127.0.0.1 to which the browser returns, for providers that need a fixed one")
+	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+		file, err := a.logins()
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), loginTimeout)
+		defer cancel()
+		c.servers.target.anonymous = true // an earlier sign-in may have ended
+		provider, err := c.access.GetIdentityProvider(ctx, &musterv1.GetIdentityProviderRequest{})
+		if err != nil {
+			return err
+		}
+		what := "sign in at " + provider.GetIssuer()
+		flow, err := login.Begin(ctx, provider)
+		if err != nil {
+			return loginFailure(what, err)
+		}
+		var session *login.Session
+		if device || !cmd.Flags().Changed("device") && port == 0 && a.browser() == "" && flow.HasDevice() {
+			session, err = flow.Device(ctx, func(page, code string) { a.say("Open %s and enter the code %s", shown(page), shown(code)) })
+		} else {
+			session, err = flow.Browser(ctx, port, a.openPage)
+		}
+		if err != nil {
+			return loginFailure(what, err)
+		}
+		c.servers.target.apiKey = session.IDToken
+		who, err := c.access.SignIn(ctx, &musterv1.SignInRequest{})
+		if err != nil {
+			return err
+		}
+		if _, err := file.Replace(c.target.urls(), session); err != nil {
+			return err
+		}
+		a.say("Signed in as %s: %s.", shown(who.GetName()), shown(auth.Describe(who.GetGrants()...)))
+		if session.RefreshToken == "" {
+			a.say("The sign-in ends in %s: the provider gave no refresh token.", shortDuration(session.Expires.Sub(a.env.Now())))
+		}
+		if c.target.apiKey != "" {
+			a.say("An API key is set, too. Commands use that key for as long as it is set.")
+		}
+		return nil
+	})
+	return cmd
+}
+
+func (a *app) logoutCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "logout",
+		Short:   "Remove your sign-in from this machine, and revoke it at the provider",
+		Example: "  muster logout",
+		Args:    noArgs,
+		RunE: a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+			file, err := a.logins()
+			if err != nil {
+				return err
+			}
+			sessions, err := file.Replace(c.target.urls(), nil)
+			if err != nil {
+				return err
+			}
+			if len(sessions) == 0 {
+				a.say("You are not signed in at %s.", c.target)
+				return nil
+			}
+			a.say("Signed out of %s.", c.target)
+			for _, s := range sessions {
+				if err := s.Revoke(cmd.Context()); err != nil {
+					a.say("The refresh token is removed here, but not revoked: %s.", shown(err.Error()))
+				}
+			}
+			return nil
+		}),
+	}
+}
+
+func (a *app) logins() (login.File, error) {
+	contexts, err := a.contextsPath()
+	return login.File(filepath.Join(filepath.Dir(contexts), "logins.json")), err
+}
+
+// urls have the scheme, so that a token for a server with TLS is never sent without.
+func (t target) urls() []string {
+	return each(t.endpoints, func(ep endpoint) string { return "http" + mark(ep.tls, "s") + "://" + ep.hostport })
+}
+
+// withCaller adds the API key to a call, or else the ID token of a sign-in. It is asked for each
+// call, as a command may run longer than a token lasts.
+func (s *servers) withCaller(ctx context.Context) (context.Context, error) {
+	secret := s.target.apiKey
+	if file, err := s.app.logins(); secret == "" && !s.target.anonymous && err == nil {
+		if secret, err = file.Token(ctx, s.target.urls(), s.app.env.Now()); err != nil {
+			return ctx, loginFailure("renew your sign-in", err)
+		}
+	}
+	return withKey(ctx, secret), nil
+}
+
+func loginFailure(what string, err error) error {
+	f := &failure{err: fmt.Errorf("cannot %s: %w", what, err), code: exitUnavailable}
+	if login.Refused(err) {
+		f.code, f.try = exitDenied, "muster login"
+	} else if errors.Is(err, context.DeadlineExceeded) {
+		f.code = exitTimeout
+	}
+	return f
+}
+
+// browser returns the program that opens pages; empty if the user would not see them.
+func (a *app) browser() string {
+	switch {
+	case a.env.getenv("BROWSER") != "":
+		return a.env.getenv("BROWSER")
+	case a.env.getenv("SSH_CONNECTION") != "":
+		return ""
+	case runtime.GOOS == "darwin":
+		return "open"
+	}
+	return mark(a.env.getenv("DISPLAY")+a.env.getenv("WAYLAND_DISPLAY") != "", "xdg-open")
+}
+
+func (a *app) openPage(page string) {
+	a.say("Sign in with a browser on this machine:\n  %s", shown(page))
+	if program := a.browser(); program != "" {
+		if open := exec.Command(program, page); open.Start() == nil {
+			_ = open.Process.Release() // the browser outlives this command
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package idp
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/auth"
+)
+
+// namePrefix keeps people, who may choose their names at some providers, from passing for an API key.
+const namePrefix = "oidc:"
+
+// file is the content of a server's oidc_file.
+type file struct {
+	Issuer       string            `yaml:"issuer"`
+	ClientID     string            `yaml:"client_id"`
+	ClientSecret string            `yaml:"public_client_secret"`
+	CAFile       string            `yaml:"ca_file"`
+	Scopes       []string          `yaml:"scopes"`
+	Parameters   map[string]string `yaml:"parameters"`
+	NameClaim    string            `yaml:"name_claim"`
+	GroupsClaim  string            `yaml:"groups_claim"`
+	Roles        []binding         `yaml:"roles"`
+	Blocked      []string          `yaml:"blocked"`
+
+	ca string // the certificates of CAFile
+}
+
+// binding gives a role to people.
+type binding struct {
+	MembersOf []string `yaml:"members_of"`
+	People    []string `yaml:"people"`
+
+	Role      string            `yaml:"role"`
+	Groups    []string          `yaml:"groups"`
+	Labels    map[string]string `yaml:"labels"`
+	AllGroups bool              `yaml:"all_groups"`
+	Allow     []string          `yaml:"allow"`
+
+	grant *musterv1.Grant
+}
+
+func readFile(name string) (*file, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	f := &file{NameClaim: "email", GroupsClaim: "groups"}
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	decoder.KnownFields(true)
+	if err = decoder.Decode(f); err == nil {
+		err = f.prepare()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return f, nil
+}
+
+func (f *file) prepare() error {
+	if err := CheckURL(f.Issuer); err != nil {
+		return fmt.Errorf("issuer: %w", err)
+	}
+	if f.ClientID == "" {
+		return errors.New("client_id is missing")
+	}
+	for i := range f.Roles {
+		if err := f.Roles[i].prepare(); err != nil {
+			return fmt.Errorf("roles[%d]: %w", i, err)
+		}
+	}
+	if f.CAFile == "" {
+		return nil
+	}
+	text, err := os.ReadFile(f.CAFile)
+	if err != nil {
+		return fmt.Errorf("ca_file: %w", err)
+	}
+	// Anybody gets to see them, and the file may hold a key, too.
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if _, err := x509.ParseCertificate(block.Bytes); err == nil {
+			f.ca += string(pem.EncodeToMemory(block))
+		}
+	}
+	if f.ca == "" {
+		return fmt.Errorf("ca_file: %s holds no PEM certificate", f.CAFile)
+	}
+	return nil
+}
+
+func (b *binding) prepare() error {
+	if len(b.MembersOf)+len(b.People) == 0 {
+		return errors.New("needs members_of or people")
+	}
+	role, err := auth.ParseRole(b.Role)
+	if err != nil {
+		return err
+	}
+	b.grant = &musterv1.Grant{Role: musterv1.Role(role), Groups: b.Groups, Labels: b.Labels, AllGroups: b.AllGroups}
+	for _, text := range b.Allow {
+		rule, err := auth.ParseRule(text)
+		if err != nil {
+			return err
+		}
+		b.grant.Rules = append(b.grant.Rules, rule)
+	}
+	return auth.CheckGrant(b.grant)
+}
+
+// person returns whom the claims of a verified token name, with their roles.
+func (f *file) person(claims map[string]any) (auth.Identity, error) {
+	name, _ := claims[f.NameClaim].(string)
+	if err := auth.CheckKeyName(name); err != nil {
+		return auth.Identity{}, fmt.Errorf("claim %q of the ID token: %w; see name_claim and scopes in the servers' oidc_file", f.NameClaim, err)
+	}
+	if verified, said := claims["email_verified"]; f.NameClaim == "email" && said && verified != true && verified != "true" {
+		return auth.Identity{}, fmt.Errorf("the identity provider has not verified the address %s", name)
+	}
+	if slices.Contains(f.Blocked, name) || slices.Contains(f.Blocked, namePrefix+name) {
+		return auth.Person(namePrefix + name), nil
+	}
+	groups, isList := claims[f.GroupsClaim].([]any)
+	if !isList { // some providers write a single group as a text
+		groups = []any{claims[f.GroupsClaim]}
+	}
+	member := func(of string) bool { return slices.Contains(groups, any(of)) }
+	var grants []*musterv1.Grant
+	for _, b := range f.Roles {
+		if slices.Contains(b.People, name) || slices.ContainsFunc(b.MembersOf, member) {
+			grants = append(grants, b.grant)
+		}
+	}
+	return auth.Person(namePrefix+name, grants...), nil
+}
