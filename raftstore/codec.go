@@ -69,11 +69,13 @@ const (
 	typeChangeJoining = 23
 	// Audit records: older servers skip them.
 	typeAddAudit = 24
+	// The quota of a group: older servers must stop at it.
+	typeSetQuota = 25
 )
 
 // NewestEntry is the newest type of log entry that this version reads, of those at which older ones
 // stop. Servers tell each other.
-const NewestEntry = typeChangeJoining
+const NewestEntry = typeSetQuota
 
 func commandType(cmd *musterv1.Command) uint16 {
 	switch cmd.GetCommand().(type) {
@@ -110,6 +112,8 @@ func commandType(cmd *musterv1.Command) uint16 {
 		return typeChangeJoining
 	case *musterv1.Command_AddAudit:
 		return typeAddAudit
+	case *musterv1.Command_SetQuota:
+		return typeSetQuota
 	}
 	return 0
 }
@@ -208,7 +212,7 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 		return nil, err
 	}
 	version, flags, typ := entry[2], entry[3], binary.BigEndian.Uint16(entry[4:])
-	known := typ >= typeCreateGroup && typ <= typeChangeJoining || typ == typeAddAudit
+	known := typ >= typeCreateGroup && typ <= typeSetQuota
 	if version != codecVersion || flags&^flagsKnown != 0 || !known {
 		if flags&flagRequired == 0 {
 			return nil, errSkip

@@ -70,6 +70,9 @@ func examples() map[string]*musterv1.Command {
 				Grant: &musterv1.Grant{Role: musterv1.Role_ROLE_VIEWER, Groups: []string{"g"}, Rules: []*musterv1.Rule{{Verb: "write", Kind: "route"}}},
 			}},
 		}}},
+		"set_quota": {Author: "ann", Time: at, Command: &musterv1.Command_SetQuota{SetQuota: &musterv1.SetQuotaCommand{
+			Group: "g", Quota: &musterv1.Quota{Objects: proto.Uint64(100), Bytes: proto.Uint64(0), ChangesPerMinute: proto.Uint32(60)},
+		}}},
 		"add_audit": {Author: "srv-1", Time: at, Command: &musterv1.Command_AddAudit{AddAudit: &musterv1.AuditBatch{
 			Id: []byte("0123456789abcdef"), Records: []byte("encoded records"),
 		}}},

@@ -290,7 +290,7 @@ func (p *presence) outdated(ctx context.Context) error {
 		if version == "" {
 			version = "not known yet"
 		}
-		return fmt.Errorf("%w: server %q (version %s) may be older than API keys in the log, at which it would stop. Upgrade it first; a key in a key file needs no upgrade", raftstore.ErrRefused, id, version)
+		return fmt.Errorf("%w: server %q (version %s) may be older than this kind of log entry, at which it would stop. Upgrade it first; a key in a key file needs no upgrade", raftstore.ErrRefused, id, version)
 	}
 	return nil
 }

@@ -340,6 +340,7 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	next := &Group{meta: proto.CloneOf(g.meta), view: t.view}
 	next.meta.Revision = t.stamp.revision
 	next.meta.Resources = uint64(t.view.Len())
+	next.bytes = g.bytesAfter(t.differ)
 	next.history = g.history.with(newRecord(info, t.view, cmd.GetMark()), g.meta.GetHistoryLimit())
 	return next
 }

@@ -20,6 +20,8 @@ type Group struct {
 	meta    *musterv1.Group
 	view    View
 	history history
+	// bytes is the size of the resources. Only a group with a quota of bytes pays for counting them; else it is 0.
+	bytes uint64
 }
 
 // Change is one resource's difference between two revisions. Before is nil

@@ -271,6 +271,7 @@ func (b *builder) endGroup() error {
 			}
 		}
 	}
+	g.bytes = g.bytesAfter(nil)
 	s := b.state
 	s.groups, _, _ = s.groups.Insert([]byte(g.ID()), g)
 	s.names, _, _ = s.names.Insert([]byte(g.meta.GetName()), g.ID())

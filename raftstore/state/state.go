@@ -171,6 +171,8 @@ func (s *State) apply(cmd *musterv1.Command) (*State, Result) {
 		return s.changeGroup(c.UpdateGroup, GroupFields(), cmd.GetTime())
 	case *musterv1.Command_ChangeGroup:
 		return s.changeGroup(c.ChangeGroup.GetGroup(), c.ChangeGroup.GetFields(), cmd.GetTime())
+	case *musterv1.Command_SetQuota:
+		return s.setQuota(c.SetQuota)
 	case *musterv1.Command_DeleteGroup:
 		return s.deleteGroup(c.DeleteGroup)
 	case *musterv1.Command_Commit:

@@ -45,6 +45,7 @@ const (
 	ReasonGroupDropped       = "GROUP_DROPPED"
 	ReasonSecretsNotReadable = auth.ReasonSecretsNotReadable
 	ReasonKeyNotFound        = "API_KEY_NOT_FOUND"
+	ReasonQuotaExceeded      = "QUOTA_EXCEEDED"
 	ReasonInternal           = "INTERNAL"
 )
 
@@ -135,6 +136,7 @@ func classify(err error) mapped {
 		conflict *state.RevisionConflict
 		trimmed  *state.TrimmedError
 		live     *dataPlanesError
+		quota    *quotaError
 		reached  *fleet.NotReachedError
 	)
 	msg := err.Error()
@@ -178,6 +180,12 @@ func classify(err error) mapped {
 	case errors.As(err, &live):
 		return mapped{codes.FailedPrecondition, ReasonDataPlanesLive, msg,
 			map[string]string{"group": live.group, "connected": strconv.Itoa(live.n)}, nil}
+	case errors.As(err, &quota):
+		m := mapped{codes.ResourceExhausted, ReasonQuotaExceeded, msg, map[string]string{"group": quota.group}, nil}
+		if quota.wait > 0 {
+			m.details = []protoadapt.MessageV2{&errdetails.RetryInfo{RetryDelay: durationpb.New(quota.wait)}}
+		}
+		return m
 	case errors.As(err, &reached):
 		return mapped{codes.DeadlineExceeded, ReasonNotReached, msg, nil, []protoadapt.MessageV2{reached.Last}}
 	case errors.Is(err, fleet.ErrGroupDropped):

@@ -23,7 +23,7 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 		return nil, toStatus(err)
 	}
 	g := proto.CloneOf(req.GetGroup())
-	g.ChangedAt, g.DataPlanes = nil, nil
+	g.ChangedAt, g.DataPlanes, g.Quota = nil, nil, nil
 	state.NormalizeGroup(g)
 	if err := s.checkKeysOfEarlier(ctx, g.GetId()); err != nil {
 		return nil, toStatus(err)
@@ -87,6 +87,11 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	cmd := s.command(ctx, req.GetRequestId())
 	g := proto.CloneOf(req.GetGroup())
 	g.Id = s.groupID(g.GetId())
+	if caller, _ := auth.FromContext(ctx); !caller.Allows(auth.Action{Verb: auth.Write, Kind: auth.KindGroup}, nil) {
+		if err := s.countChange(g.GetId()); err != nil { // this, too, is an entry in everybody's log
+			return nil, toStatus(err)
+		}
+	}
 	cmd.Command = &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{Group: g, Fields: fields}}
 	res, err := s.apply(ctx, cmd)
 	auth.NoteChange(ctx, auth.Change{Group: g.GetId(), Objects: "fields " + strings.Join(fields, ", ")})

@@ -139,7 +139,7 @@ func (s *Service) commitSecrets(ctx context.Context, group string, secrets map[s
 		message = fmt.Sprintf("%d new secrets", len(refs))
 	}
 	tx := &transaction{
-		group: group, secrets: secrets,
+		group: group, secrets: secrets, counted: true,
 		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
 			return &musterv1.CommitCommand{Message: message}, nil, nil
 		},

@@ -85,8 +85,8 @@ type Config struct {
 	Keys *auth.Keys
 	// Provider returns where people sign in. Nil means nowhere.
 	Provider func() *musterv1.GetIdentityProviderResponse
-	// Outdated returns an error while a server of the cluster could not read API keys in the
-	// log. Nil means never.
+	// Outdated returns an error while a server of the cluster could not read all log entries of
+	// this version. Nil means never.
 	Outdated func(context.Context) error
 }
 
@@ -100,6 +100,7 @@ type Service struct {
 	musterv1.UnimplementedJoinTokenServiceServer
 	cfg       Config
 	pipelines pipelines
+	rates     changeRates
 
 	draining context.Context // ends with Drain
 	drain    context.CancelFunc

@@ -28,6 +28,7 @@ type transaction struct {
 	group     string // id or name
 	requestID string
 	dryRun    bool
+	counted   bool // against the quota of changes, or need not be
 	// command returns the command for the group as it is, and warnings about its objects.
 	command func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error)
 	// secrets are those that the transaction needs and the group may not have, by reference.
@@ -150,6 +151,12 @@ func (s *Service) propose(ctx context.Context, tx *transaction) (*proposal, erro
 		p.resp = p.answer(p.outcome.Answer)
 		return p, nil
 	}
+	if !tx.counted {
+		if p.invalid = s.countChange(p.group.ID()); p.invalid != nil {
+			return p, nil
+		}
+		tx.counted = true
+	}
 	// The state machine refuses the command on any other content than this.
 	commit := p.command.GetCommit()
 	commit.ExpectedRevision, commit.JudgedOn = proto.Uint64(p.group.Revision()), proto.Uint64(p.group.Mark())
@@ -211,6 +218,9 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 		return nil, err
 	}
 	if err == nil && len(e.outcome.Changes) > 0 {
+		if err := s.checkRoom(g, e.outcome.Group); err != nil {
+			return nil, err
+		}
 		if problems, err = s.checkSecrets(e.outcome.Group, e.outcome.Changes); err != nil {
 			return nil, err
 		}

@@ -32,11 +32,12 @@ const (
 	KindAPIKey     = "api-key"
 	KindJoinToken  = "join-token"
 	KindConnection = "connection"
+	KindQuota      = "quota"
 )
 
 var (
 	verbs      = []string{Read, Write, Delete, Reveal}
-	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindConnection}
+	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindConnection, KindQuota}
 )
 
 // ParseAction reads a verb and a kind, which may be in the plural.
@@ -78,7 +79,7 @@ func ParseRule(s string) (*musterv1.Rule, error) {
 
 // OfCluster reports whether the action is about the cluster, not about groups.
 func (a Action) OfCluster() bool {
-	return !a.ofObjects() && a.Kind != KindGroup && a.Kind != KindDataPlane && a.Kind != KindJoinToken
+	return !a.ofObjects() && a.Kind != KindGroup && a.Kind != KindDataPlane && a.Kind != KindJoinToken && a != Action{Read, KindQuota}
 }
 
 // CheckGrant returns an error for a grant that no key may have.
@@ -117,7 +118,7 @@ func (a Action) ofObjects() bool { return !slices.Contains(otherKinds, a.Kind) }
 // role returns the weakest role that may do it.
 func (a Action) role() Role {
 	switch {
-	case a.Kind == KindSnapshot, a.Kind == KindAPIKey, a.Kind == KindJoinToken, a.Kind == KindConnection, a.Kind == KindServer && a.Verb != Read:
+	case a.Kind == KindSnapshot, a.Kind == KindAPIKey, a.Kind == KindJoinToken, a.Kind == KindConnection, (a.Kind == KindServer || a.Kind == KindQuota) && a.Verb != Read:
 		return RoleAdmin // a snapshot holds every secret of every group
 	case a.Verb == Read:
 		return RoleViewer

@@ -144,6 +144,8 @@ AccessService/ListApiKeys      admin   -
 AccessService/RevokeApiKey     admin   -
 AccessService/RotateApiKey     admin   -
 AccessService/SignIn           viewer  viewer
+AccessService/GetQuota         viewer  viewer
+AccessService/SetQuota         admin   -
 AccessService/CanI             viewer  viewer
 AccessService/ListAuditRecords viewer  viewer
 JoinTokenService/CreateJoinToken  admin admin

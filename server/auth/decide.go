@@ -60,8 +60,8 @@ func (c *call) decide(req any) error {
 			return err
 		}
 	}
-	if regroups(req, c.group) {
-		return denied(Action{Write, KindGroup}, "the name and the labels of a group are for role editor for all groups: others find the group by them")
+	if why := reserved(req, c.group); why != "" {
+		return denied(Action{Write, KindGroup}, why)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -68,6 +69,9 @@ var needs = map[string]need{
 
 	"/muster.v1.AccessService/GetIdentityProvider": {scope: public},
 	"/muster.v1.AccessService/SignIn":              {inAny, Action{Read, KindGroup}},
+
+	"/muster.v1.AccessService/GetQuota": {inGroup, Action{Read, KindQuota}},
+	"/muster.v1.AccessService/SetQuota": {inAll, Action{Write, KindQuota}},
 
 	// Without a group in the request the methods decide, by the group of the token.
 	"/muster.v1.JoinTokenService/CreateJoinToken": {inGroup, Action{Write, KindJoinToken}},
@@ -162,16 +166,21 @@ func revealed(request any) []string {
 	return nil
 }
 
-// regroups reports whether a request changes the name or labels of a group, by which others
-// find it and get their roles.
-func regroups(request any, group *musterv1.Group) bool {
+// reserved returns why a request for a group is only for editors of all groups; empty if it is not.
+func reserved(request any, group *musterv1.Group) string {
 	r, ok := request.(*musterv1.UpdateGroupRequest)
 	if !ok {
-		return false
+		return ""
 	}
 	replaced := func(field string) bool {
 		return len(r.GetUpdateMask()) == 0 || slices.Contains(r.GetUpdateMask(), field)
 	}
-	name := cmp.Or(r.GetGroup().GetName(), group.GetId())
-	return replaced("name") && name != group.GetName() || replaced("labels") && !maps.Equal(r.GetGroup().GetLabels(), group.GetLabels())
+	name, history := cmp.Or(r.GetGroup().GetName(), group.GetId()), cmp.Or(r.GetGroup().GetHistoryLimit(), state.DefaultHistoryLimit)
+	switch {
+	case replaced("name") && name != group.GetName(), replaced("labels") && !maps.Equal(r.GetGroup().GetLabels(), group.GetLabels()):
+		return "the name and the labels of a group are for role editor for all groups: others find the group by them"
+	case replaced("history_limit") && history > group.GetHistoryLimit() && group.GetQuota() != nil:
+		return "a longer history for a group with a quota is for role editor for all groups: it takes room, too"
+	}
+	return ""
 }

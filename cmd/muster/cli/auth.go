@@ -28,8 +28,8 @@ func (a *app) canICommand() *cobra.Command {
 		Long: `Tell whether you may do something in a group. The exit code is 0 if you may and 1 if not.
 
 Verbs are read, write (create or change), delete and reveal (read secrets). Kinds are those
-of a group's objects, * for all of them, group, data-plane, and of the cluster: server,
-snapshot, api-key, connection.`,
+of a group's objects, * for all of them, group, data-plane, join-token, quota, and of the
+cluster: server, snapshot, api-key, connection.`,
 		Example: `  muster auth can-i write routes -g shop
   muster auth can-i write groups --all-groups --why   # create them`,
 		Args: exactArgs("VERB", "KIND"),

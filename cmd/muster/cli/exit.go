@@ -9,6 +9,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/server/admin"
 )
 
 const (
@@ -80,6 +82,9 @@ func classify(err error) (code int, try string) {
 	s, ok := status.FromError(err)
 	if !ok {
 		return exitInvalid, ""
+	}
+	if info, _ := detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonQuotaExceeded {
+		return exitConflict, "muster group quota " + shellQuote(info.GetMetadata()["group"]) + "; an admin of all groups can raise it"
 	}
 	switch s.Code() {
 	case codes.InvalidArgument, codes.OutOfRange:

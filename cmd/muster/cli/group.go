@@ -26,7 +26,7 @@ func (a *app) groupCommand() *cobra.Command {
 		Args:    noArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.groupCreateCommand(), a.groupGetCommand(), a.groupListCommand(), a.groupUpdateCommand(), a.groupDeleteCommand())
+	cmd.AddCommand(a.groupCreateCommand(), a.groupGetCommand(), a.groupListCommand(), a.groupUpdateCommand(), a.groupQuotaCommand(), a.groupDeleteCommand())
 	return cmd
 }
 

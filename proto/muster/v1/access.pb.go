@@ -1048,11 +1048,214 @@ func (x *SignInResponse) GetGrants() []*Grant {
 	return nil
 }
 
+type GetQuotaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id or name.
+	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetQuotaRequest) Reset() {
+	*x = GetQuotaRequest{}
+	mi := &file_muster_v1_access_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetQuotaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetQuotaRequest) ProtoMessage() {}
+
+func (x *GetQuotaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetQuotaRequest.ProtoReflect.Descriptor instead.
+func (*GetQuotaRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *GetQuotaRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type GetQuotaResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Quota         *Quota                 `protobuf:"bytes,1,opt,name=quota,proto3" json:"quota,omitempty"`
+	UsedObjects   uint64                 `protobuf:"varint,2,opt,name=used_objects,json=usedObjects,proto3" json:"used_objects,omitempty"`
+	UsedBytes     uint64                 `protobuf:"varint,3,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetQuotaResponse) Reset() {
+	*x = GetQuotaResponse{}
+	mi := &file_muster_v1_access_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetQuotaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetQuotaResponse) ProtoMessage() {}
+
+func (x *GetQuotaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetQuotaResponse.ProtoReflect.Descriptor instead.
+func (*GetQuotaResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *GetQuotaResponse) GetQuota() *Quota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+func (x *GetQuotaResponse) GetUsedObjects() uint64 {
+	if x != nil {
+		return x.UsedObjects
+	}
+	return 0
+}
+
+func (x *GetQuotaResponse) GetUsedBytes() uint64 {
+	if x != nil {
+		return x.UsedBytes
+	}
+	return 0
+}
+
+type SetQuotaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id or name.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Absent fields stay as they are.
+	Quota         *Quota `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`
+	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetQuotaRequest) Reset() {
+	*x = SetQuotaRequest{}
+	mi := &file_muster_v1_access_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetQuotaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetQuotaRequest) ProtoMessage() {}
+
+func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
+func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *SetQuotaRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SetQuotaRequest) GetQuota() *Quota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+func (x *SetQuotaRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type SetQuotaResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetQuotaResponse) Reset() {
+	*x = SetQuotaResponse{}
+	mi := &file_muster_v1_access_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetQuotaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetQuotaResponse) ProtoMessage() {}
+
+func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
+func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{20}
+}
+
 var File_muster_v1_access_proto protoreflect.FileDescriptor
 
 const file_muster_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x16muster/v1/access.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/audit.proto\"\xfb\x01\n" +
+	"\x16muster/v1/access.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\"\xfb\x01\n" +
 	"\x05Grant\x12#\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x0f.muster.v1.RoleR\x04role\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\x124\n" +
@@ -1124,14 +1327,27 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\rSignInRequest\"N\n" +
 	"\x0eSignInResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
-	"\x06grants\x18\x02 \x03(\v2\x10.muster.v1.GrantR\x06grants*g\n" +
+	"\x06grants\x18\x02 \x03(\v2\x10.muster.v1.GrantR\x06grants\"'\n" +
+	"\x0fGetQuotaRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"|\n" +
+	"\x10GetQuotaResponse\x12&\n" +
+	"\x05quota\x18\x01 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12!\n" +
+	"\fused_objects\x18\x02 \x01(\x04R\vusedObjects\x12\x1d\n" +
+	"\n" +
+	"used_bytes\x18\x03 \x01(\x04R\tusedBytes\"n\n" +
+	"\x0fSetQuotaRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12&\n" +
+	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"\x12\n" +
+	"\x10SetQuotaResponse*g\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_VIEWER\x10\x01\x12\x0f\n" +
 	"\vROLE_EDITOR\x10\x02\x12\x0e\n" +
 	"\n" +
 	"ROLE_ADMIN\x10\x03\x12\x17\n" +
-	"\x13ROLE_SECRETS_READER\x10\x042\x8b\x05\n" +
+	"\x13ROLE_SECRETS_READER\x10\x042\x95\x06\n" +
 	"\rAccessService\x12O\n" +
 	"\fCreateApiKey\x12\x1e.muster.v1.CreateApiKeyRequest\x1a\x1f.muster.v1.CreateApiKeyResponse\x12L\n" +
 	"\vListApiKeys\x12\x1d.muster.v1.ListApiKeysRequest\x1a\x1e.muster.v1.ListApiKeysResponse\x12O\n" +
@@ -1140,7 +1356,9 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\x04CanI\x12\x16.muster.v1.CanIRequest\x1a\x17.muster.v1.CanIResponse\x12[\n" +
 	"\x10ListAuditRecords\x12\".muster.v1.ListAuditRecordsRequest\x1a#.muster.v1.ListAuditRecordsResponse\x12d\n" +
 	"\x13GetIdentityProvider\x12%.muster.v1.GetIdentityProviderRequest\x1a&.muster.v1.GetIdentityProviderResponse\x12=\n" +
-	"\x06SignIn\x12\x18.muster.v1.SignInRequest\x1a\x19.muster.v1.SignInResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x06SignIn\x12\x18.muster.v1.SignInRequest\x1a\x19.muster.v1.SignInResponse\x12C\n" +
+	"\bGetQuota\x12\x1a.muster.v1.GetQuotaRequest\x1a\x1b.muster.v1.GetQuotaResponse\x12C\n" +
+	"\bSetQuota\x12\x1a.muster.v1.SetQuotaRequest\x1a\x1b.muster.v1.SetQuotaResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_access_proto_rawDescOnce sync.Once
@@ -1155,7 +1373,7 @@ func file_muster_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_muster_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_muster_v1_access_proto_goTypes = []any{
 	(Role)(0),                           // 0: muster.v1.Role
 	(*Grant)(nil),                       // 1: muster.v1.Grant
@@ -1175,49 +1393,60 @@ var file_muster_v1_access_proto_goTypes = []any{
 	(*GetIdentityProviderResponse)(nil), // 15: muster.v1.GetIdentityProviderResponse
 	(*SignInRequest)(nil),               // 16: muster.v1.SignInRequest
 	(*SignInResponse)(nil),              // 17: muster.v1.SignInResponse
-	nil,                                 // 18: muster.v1.Grant.LabelsEntry
-	nil,                                 // 19: muster.v1.GetIdentityProviderResponse.ParametersEntry
-	(*timestamppb.Timestamp)(nil),       // 20: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 21: google.protobuf.Duration
-	(*ListAuditRecordsRequest)(nil),     // 22: muster.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),    // 23: muster.v1.ListAuditRecordsResponse
+	(*GetQuotaRequest)(nil),             // 18: muster.v1.GetQuotaRequest
+	(*GetQuotaResponse)(nil),            // 19: muster.v1.GetQuotaResponse
+	(*SetQuotaRequest)(nil),             // 20: muster.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),            // 21: muster.v1.SetQuotaResponse
+	nil,                                 // 22: muster.v1.Grant.LabelsEntry
+	nil,                                 // 23: muster.v1.GetIdentityProviderResponse.ParametersEntry
+	(*timestamppb.Timestamp)(nil),       // 24: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 25: google.protobuf.Duration
+	(*Quota)(nil),                       // 26: muster.v1.Quota
+	(*ListAuditRecordsRequest)(nil),     // 27: muster.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),    // 28: muster.v1.ListAuditRecordsResponse
 }
 var file_muster_v1_access_proto_depIdxs = []int32{
 	0,  // 0: muster.v1.Grant.role:type_name -> muster.v1.Role
-	18, // 1: muster.v1.Grant.labels:type_name -> muster.v1.Grant.LabelsEntry
+	22, // 1: muster.v1.Grant.labels:type_name -> muster.v1.Grant.LabelsEntry
 	2,  // 2: muster.v1.Grant.rules:type_name -> muster.v1.Rule
 	1,  // 3: muster.v1.ApiKey.grant:type_name -> muster.v1.Grant
-	20, // 4: muster.v1.ApiKey.created_at:type_name -> google.protobuf.Timestamp
-	20, // 5: muster.v1.ApiKey.expires_at:type_name -> google.protobuf.Timestamp
-	20, // 6: muster.v1.ApiKey.used_at:type_name -> google.protobuf.Timestamp
+	24, // 4: muster.v1.ApiKey.created_at:type_name -> google.protobuf.Timestamp
+	24, // 5: muster.v1.ApiKey.expires_at:type_name -> google.protobuf.Timestamp
+	24, // 6: muster.v1.ApiKey.used_at:type_name -> google.protobuf.Timestamp
 	3,  // 7: muster.v1.CreateApiKeyRequest.key:type_name -> muster.v1.ApiKey
 	3,  // 8: muster.v1.ListApiKeysResponse.keys:type_name -> muster.v1.ApiKey
 	3,  // 9: muster.v1.ListApiKeysResponse.file_keys:type_name -> muster.v1.ApiKey
-	21, // 10: muster.v1.RotateApiKeyRequest.overlap:type_name -> google.protobuf.Duration
+	25, // 10: muster.v1.RotateApiKeyRequest.overlap:type_name -> google.protobuf.Duration
 	3,  // 11: muster.v1.RotateApiKeyResponse.key:type_name -> muster.v1.ApiKey
-	19, // 12: muster.v1.GetIdentityProviderResponse.parameters:type_name -> muster.v1.GetIdentityProviderResponse.ParametersEntry
+	23, // 12: muster.v1.GetIdentityProviderResponse.parameters:type_name -> muster.v1.GetIdentityProviderResponse.ParametersEntry
 	1,  // 13: muster.v1.SignInResponse.grants:type_name -> muster.v1.Grant
-	4,  // 14: muster.v1.AccessService.CreateApiKey:input_type -> muster.v1.CreateApiKeyRequest
-	6,  // 15: muster.v1.AccessService.ListApiKeys:input_type -> muster.v1.ListApiKeysRequest
-	8,  // 16: muster.v1.AccessService.RevokeApiKey:input_type -> muster.v1.RevokeApiKeyRequest
-	10, // 17: muster.v1.AccessService.RotateApiKey:input_type -> muster.v1.RotateApiKeyRequest
-	12, // 18: muster.v1.AccessService.CanI:input_type -> muster.v1.CanIRequest
-	22, // 19: muster.v1.AccessService.ListAuditRecords:input_type -> muster.v1.ListAuditRecordsRequest
-	14, // 20: muster.v1.AccessService.GetIdentityProvider:input_type -> muster.v1.GetIdentityProviderRequest
-	16, // 21: muster.v1.AccessService.SignIn:input_type -> muster.v1.SignInRequest
-	5,  // 22: muster.v1.AccessService.CreateApiKey:output_type -> muster.v1.CreateApiKeyResponse
-	7,  // 23: muster.v1.AccessService.ListApiKeys:output_type -> muster.v1.ListApiKeysResponse
-	9,  // 24: muster.v1.AccessService.RevokeApiKey:output_type -> muster.v1.RevokeApiKeyResponse
-	11, // 25: muster.v1.AccessService.RotateApiKey:output_type -> muster.v1.RotateApiKeyResponse
-	13, // 26: muster.v1.AccessService.CanI:output_type -> muster.v1.CanIResponse
-	23, // 27: muster.v1.AccessService.ListAuditRecords:output_type -> muster.v1.ListAuditRecordsResponse
-	15, // 28: muster.v1.AccessService.GetIdentityProvider:output_type -> muster.v1.GetIdentityProviderResponse
-	17, // 29: muster.v1.AccessService.SignIn:output_type -> muster.v1.SignInResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	26, // 14: muster.v1.GetQuotaResponse.quota:type_name -> muster.v1.Quota
+	26, // 15: muster.v1.SetQuotaRequest.quota:type_name -> muster.v1.Quota
+	4,  // 16: muster.v1.AccessService.CreateApiKey:input_type -> muster.v1.CreateApiKeyRequest
+	6,  // 17: muster.v1.AccessService.ListApiKeys:input_type -> muster.v1.ListApiKeysRequest
+	8,  // 18: muster.v1.AccessService.RevokeApiKey:input_type -> muster.v1.RevokeApiKeyRequest
+	10, // 19: muster.v1.AccessService.RotateApiKey:input_type -> muster.v1.RotateApiKeyRequest
+	12, // 20: muster.v1.AccessService.CanI:input_type -> muster.v1.CanIRequest
+	27, // 21: muster.v1.AccessService.ListAuditRecords:input_type -> muster.v1.ListAuditRecordsRequest
+	14, // 22: muster.v1.AccessService.GetIdentityProvider:input_type -> muster.v1.GetIdentityProviderRequest
+	16, // 23: muster.v1.AccessService.SignIn:input_type -> muster.v1.SignInRequest
+	18, // 24: muster.v1.AccessService.GetQuota:input_type -> muster.v1.GetQuotaRequest
+	20, // 25: muster.v1.AccessService.SetQuota:input_type -> muster.v1.SetQuotaRequest
+	5,  // 26: muster.v1.AccessService.CreateApiKey:output_type -> muster.v1.CreateApiKeyResponse
+	7,  // 27: muster.v1.AccessService.ListApiKeys:output_type -> muster.v1.ListApiKeysResponse
+	9,  // 28: muster.v1.AccessService.RevokeApiKey:output_type -> muster.v1.RevokeApiKeyResponse
+	11, // 29: muster.v1.AccessService.RotateApiKey:output_type -> muster.v1.RotateApiKeyResponse
+	13, // 30: muster.v1.AccessService.CanI:output_type -> muster.v1.CanIResponse
+	28, // 31: muster.v1.AccessService.ListAuditRecords:output_type -> muster.v1.ListAuditRecordsResponse
+	15, // 32: muster.v1.AccessService.GetIdentityProvider:output_type -> muster.v1.GetIdentityProviderResponse
+	17, // 33: muster.v1.AccessService.SignIn:output_type -> muster.v1.SignInResponse
+	19, // 34: muster.v1.AccessService.GetQuota:output_type -> muster.v1.GetQuotaResponse
+	21, // 35: muster.v1.AccessService.SetQuota:output_type -> muster.v1.SetQuotaResponse
+	26, // [26:36] is the sub-list for method output_type
+	16, // [16:26] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_access_proto_init() }
@@ -1226,13 +1455,14 @@ func file_muster_v1_access_proto_init() {
 		return
 	}
 	file_muster_v1_audit_proto_init()
+	file_muster_v1_group_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_access_proto_rawDesc), len(file_muster_v1_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,8 @@ const (
 	AccessService_ListAuditRecords_FullMethodName    = "/muster.v1.AccessService/ListAuditRecords"
 	AccessService_GetIdentityProvider_FullMethodName = "/muster.v1.AccessService/GetIdentityProvider"
 	AccessService_SignIn_FullMethodName              = "/muster.v1.AccessService/SignIn"
+	AccessService_GetQuota_FullMethodName            = "/muster.v1.AccessService/GetQuota"
+	AccessService_SetQuota_FullMethodName            = "/muster.v1.AccessService/SetQuota"
 )
 
 // AccessServiceClient is the client API for AccessService service.
@@ -54,6 +56,11 @@ type AccessServiceClient interface {
 	GetIdentityProvider(ctx context.Context, in *GetIdentityProviderRequest, opts ...grpc.CallOption) (*GetIdentityProviderResponse, error)
 	// SignIn returns the caller's name and roles, and adds an audit record of them. Other calls do not depend on it.
 	SignIn(ctx context.Context, in *SignInRequest, opts ...grpc.CallOption) (*SignInResponse, error)
+	// GetQuota returns a group's quota, and what it uses.
+	GetQuota(ctx context.Context, in *GetQuotaRequest, opts ...grpc.CallOption) (*GetQuotaResponse, error)
+	// SetQuota changes a group's quota. It needs the role admin for all groups. Transactions beyond a quota fail
+	// with ResourceExhausted and the reason QUOTA_EXCEEDED, and with google.rpc.RetryInfo if waiting helps.
+	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaResponse, error)
 }
 
 type accessServiceClient struct {
@@ -144,6 +151,26 @@ func (c *accessServiceClient) SignIn(ctx context.Context, in *SignInRequest, opt
 	return out, nil
 }
 
+func (c *accessServiceClient) GetQuota(ctx context.Context, in *GetQuotaRequest, opts ...grpc.CallOption) (*GetQuotaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetQuotaResponse)
+	err := c.cc.Invoke(ctx, AccessService_GetQuota_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessServiceClient) SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetQuotaResponse)
+	err := c.cc.Invoke(ctx, AccessService_SetQuota_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AccessServiceServer is the server API for AccessService service.
 // All implementations must embed UnimplementedAccessServiceServer
 // for forward compatibility.
@@ -169,6 +196,11 @@ type AccessServiceServer interface {
 	GetIdentityProvider(context.Context, *GetIdentityProviderRequest) (*GetIdentityProviderResponse, error)
 	// SignIn returns the caller's name and roles, and adds an audit record of them. Other calls do not depend on it.
 	SignIn(context.Context, *SignInRequest) (*SignInResponse, error)
+	// GetQuota returns a group's quota, and what it uses.
+	GetQuota(context.Context, *GetQuotaRequest) (*GetQuotaResponse, error)
+	// SetQuota changes a group's quota. It needs the role admin for all groups. Transactions beyond a quota fail
+	// with ResourceExhausted and the reason QUOTA_EXCEEDED, and with google.rpc.RetryInfo if waiting helps.
+	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }
 
@@ -202,6 +234,12 @@ func (UnimplementedAccessServiceServer) GetIdentityProvider(context.Context, *Ge
 }
 func (UnimplementedAccessServiceServer) SignIn(context.Context, *SignInRequest) (*SignInResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignIn not implemented")
+}
+func (UnimplementedAccessServiceServer) GetQuota(context.Context, *GetQuotaRequest) (*GetQuotaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetQuota not implemented")
+}
+func (UnimplementedAccessServiceServer) SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetQuota not implemented")
 }
 func (UnimplementedAccessServiceServer) mustEmbedUnimplementedAccessServiceServer() {}
 func (UnimplementedAccessServiceServer) testEmbeddedByValue()                       {}
@@ -368,6 +406,42 @@ func _AccessService_SignIn_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AccessService_GetQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetQuotaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).GetQuota(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_GetQuota_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).GetQuota(ctx, req.(*GetQuotaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AccessService_SetQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetQuotaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).SetQuota(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_SetQuota_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).SetQuota(ctx, req.(*SetQuotaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AccessService_ServiceDesc is the grpc.ServiceDesc for AccessService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -406,6 +480,14 @@ var AccessService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignIn",
 			Handler:    _AccessService_SignIn_Handler,
+		},
+		{
+			MethodName: "GetQuota",
+			Handler:    _AccessService_GetQuota_Handler,
+		},
+		{
+			MethodName: "SetQuota",
+			Handler:    _AccessService_SetQuota_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

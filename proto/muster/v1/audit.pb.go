@@ -26,7 +26,7 @@ const (
 type AuditRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	At    *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
-	// The name of the API key; empty without a valid one.
+	// The name of the API key or person; empty without a valid one.
 	Author string `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
 	// The IP address of the caller.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
@@ -44,7 +44,9 @@ type AuditRecord struct {
 	// How many equal calls the record stands for; 0 is one.
 	Times uint32 `protobuf:"varint,9,opt,name=times,proto3" json:"times,omitempty"`
 	// The id of the server that answered.
-	Server        string `protobuf:"bytes,10,opt,name=server,proto3" json:"server,omitempty"`
+	Server string `protobuf:"bytes,10,opt,name=server,proto3" json:"server,omitempty"`
+	// The call was refused, and its author may not see the group. Only callers who see all groups get the record.
+	Outsider      bool `protobuf:"varint,11,opt,name=outsider,proto3" json:"outsider,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -147,6 +149,13 @@ func (x *AuditRecord) GetServer() string {
 		return x.Server
 	}
 	return ""
+}
+
+func (x *AuditRecord) GetOutsider() bool {
+	if x != nil {
+		return x.Outsider
+	}
+	return false
 }
 
 // AuditRecords is what AuditBatch holds encoded.
@@ -421,7 +430,7 @@ var File_muster_v1_audit_proto protoreflect.FileDescriptor
 
 const file_muster_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/audit.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x93\x02\n" +
+	"\x15muster/v1/audit.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xaf\x02\n" +
 	"\vAuditRecord\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x12\x18\n" +
@@ -433,7 +442,8 @@ const file_muster_v1_audit_proto_rawDesc = "" +
 	"\x06detail\x18\b \x01(\tR\x06detail\x12\x14\n" +
 	"\x05times\x18\t \x01(\rR\x05times\x12\x16\n" +
 	"\x06server\x18\n" +
-	" \x01(\tR\x06server\"@\n" +
+	" \x01(\tR\x06server\x12\x1a\n" +
+	"\boutsider\x18\v \x01(\bR\boutsider\"@\n" +
 	"\fAuditRecords\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.muster.v1.AuditRecordR\arecords\"R\n" +
 	"\n" +

@@ -43,6 +43,7 @@ type Command struct {
 	//	*Command_ChangeApiKeys
 	//	*Command_AddAudit
 	//	*Command_ChangeJoining
+	//	*Command_SetQuota
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -187,6 +188,15 @@ func (x *Command) GetChangeJoining() *ChangeJoiningCommand {
 	return nil
 }
 
+func (x *Command) GetSetQuota() *SetQuotaCommand {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetQuota); ok {
+			return x.SetQuota
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -228,6 +238,10 @@ type Command_ChangeJoining struct {
 	ChangeJoining *ChangeJoiningCommand `protobuf:"bytes,23,opt,name=change_joining,json=changeJoining,proto3,oneof"`
 }
 
+type Command_SetQuota struct {
+	SetQuota *SetQuotaCommand `protobuf:"bytes,25,opt,name=set_quota,json=setQuota,proto3,oneof"`
+}
+
 func (*Command_CreateGroup) isCommand_Command() {}
 
 func (*Command_UpdateGroup) isCommand_Command() {}
@@ -245,6 +259,8 @@ func (*Command_ChangeApiKeys) isCommand_Command() {}
 func (*Command_AddAudit) isCommand_Command() {}
 
 func (*Command_ChangeJoining) isCommand_Command() {}
+
+func (*Command_SetQuota) isCommand_Command() {}
 
 // ChangeJoiningCommand is one change of how processes join.
 type ChangeJoiningCommand struct {
@@ -713,6 +729,59 @@ func (x *ChangeGroupCommand) GetFields() []string {
 	return nil
 }
 
+// SetQuotaCommand replaces the limits that it names of a group's quota.
+type SetQuotaCommand struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Quota         *Quota                 `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetQuotaCommand) Reset() {
+	*x = SetQuotaCommand{}
+	mi := &file_muster_v1_command_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetQuotaCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetQuotaCommand) ProtoMessage() {}
+
+func (x *SetQuotaCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_command_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetQuotaCommand.ProtoReflect.Descriptor instead.
+func (*SetQuotaCommand) Descriptor() ([]byte, []int) {
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SetQuotaCommand) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SetQuotaCommand) GetQuota() *Quota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
 type DeleteGroupCommand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -724,7 +793,7 @@ type DeleteGroupCommand struct {
 
 func (x *DeleteGroupCommand) Reset() {
 	*x = DeleteGroupCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[7]
+	mi := &file_muster_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +805,7 @@ func (x *DeleteGroupCommand) String() string {
 func (*DeleteGroupCommand) ProtoMessage() {}
 
 func (x *DeleteGroupCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[7]
+	mi := &file_muster_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +818,7 @@ func (x *DeleteGroupCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupCommand.ProtoReflect.Descriptor instead.
 func (*DeleteGroupCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteGroupCommand) GetId() string {
@@ -787,7 +856,7 @@ type CommitCommand struct {
 
 func (x *CommitCommand) Reset() {
 	*x = CommitCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[8]
+	mi := &file_muster_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +868,7 @@ func (x *CommitCommand) String() string {
 func (*CommitCommand) ProtoMessage() {}
 
 func (x *CommitCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[8]
+	mi := &file_muster_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +881,7 @@ func (x *CommitCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCommand.ProtoReflect.Descriptor instead.
 func (*CommitCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CommitCommand) GetGroup() string {
@@ -881,7 +950,7 @@ type RaiseEpochCommand struct {
 
 func (x *RaiseEpochCommand) Reset() {
 	*x = RaiseEpochCommand{}
-	mi := &file_muster_v1_command_proto_msgTypes[9]
+	mi := &file_muster_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +962,7 @@ func (x *RaiseEpochCommand) String() string {
 func (*RaiseEpochCommand) ProtoMessage() {}
 
 func (x *RaiseEpochCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[9]
+	mi := &file_muster_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +975,7 @@ func (x *RaiseEpochCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseEpochCommand.ProtoReflect.Descriptor instead.
 func (*RaiseEpochCommand) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RaiseEpochCommand) GetAtLeast() uint64 {
@@ -940,7 +1009,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_muster_v1_command_proto_msgTypes[10]
+	mi := &file_muster_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1021,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[10]
+	mi := &file_muster_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1034,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -1144,7 +1213,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_v1_command_proto_msgTypes[11]
+	mi := &file_muster_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1225,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[11]
+	mi := &file_muster_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1238,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1219,7 +1288,7 @@ type SnapshotSecret struct {
 
 func (x *SnapshotSecret) Reset() {
 	*x = SnapshotSecret{}
-	mi := &file_muster_v1_command_proto_msgTypes[12]
+	mi := &file_muster_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1300,7 @@ func (x *SnapshotSecret) String() string {
 func (*SnapshotSecret) ProtoMessage() {}
 
 func (x *SnapshotSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[12]
+	mi := &file_muster_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1313,7 @@ func (x *SnapshotSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSecret.ProtoReflect.Descriptor instead.
 func (*SnapshotSecret) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotSecret) GetGroup() string {
@@ -1279,7 +1348,7 @@ type SnapshotResource struct {
 
 func (x *SnapshotResource) Reset() {
 	*x = SnapshotResource{}
-	mi := &file_muster_v1_command_proto_msgTypes[13]
+	mi := &file_muster_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1291,7 +1360,7 @@ func (x *SnapshotResource) String() string {
 func (*SnapshotResource) ProtoMessage() {}
 
 func (x *SnapshotResource) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[13]
+	mi := &file_muster_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1304,7 +1373,7 @@ func (x *SnapshotResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResource.ProtoReflect.Descriptor instead.
 func (*SnapshotResource) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotResource) GetGroup() string {
@@ -1341,7 +1410,7 @@ type SnapshotRevision struct {
 
 func (x *SnapshotRevision) Reset() {
 	*x = SnapshotRevision{}
-	mi := &file_muster_v1_command_proto_msgTypes[14]
+	mi := &file_muster_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1422,7 @@ func (x *SnapshotRevision) String() string {
 func (*SnapshotRevision) ProtoMessage() {}
 
 func (x *SnapshotRevision) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[14]
+	mi := &file_muster_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1435,7 @@ func (x *SnapshotRevision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRevision.ProtoReflect.Descriptor instead.
 func (*SnapshotRevision) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotRevision) GetGroup() string {
@@ -1400,7 +1469,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_muster_v1_command_proto_msgTypes[15]
+	mi := &file_muster_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1481,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[15]
+	mi := &file_muster_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1494,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SnapshotRequest) GetRequestId() string {
@@ -1454,7 +1523,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_v1_command_proto_msgTypes[16]
+	mi := &file_muster_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1466,7 +1535,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_command_proto_msgTypes[16]
+	mi := &file_muster_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1479,7 +1548,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -1500,7 +1569,7 @@ var File_muster_v1_command_proto protoreflect.FileDescriptor
 
 const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\"\xb1\x05\n" +
+	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\"\xec\x05\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -1516,7 +1585,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\fchange_group\x18\x0f \x01(\v2\x1d.muster.v1.ChangeGroupCommandH\x00R\vchangeGroup\x12I\n" +
 	"\x0fchange_api_keys\x18\x16 \x01(\v2\x1f.muster.v1.ChangeApiKeysCommandH\x00R\rchangeApiKeys\x124\n" +
 	"\tadd_audit\x18\x18 \x01(\v2\x15.muster.v1.AuditBatchH\x00R\baddAudit\x12H\n" +
-	"\x0echange_joining\x18\x17 \x01(\v2\x1f.muster.v1.ChangeJoiningCommandH\x00R\rchangeJoiningB\t\n" +
+	"\x0echange_joining\x18\x17 \x01(\v2\x1f.muster.v1.ChangeJoiningCommandH\x00R\rchangeJoining\x129\n" +
+	"\tset_quota\x18\x19 \x01(\v2\x1a.muster.v1.SetQuotaCommandH\x00R\bsetQuotaB\t\n" +
 	"\acommand\"\xdc\x01\n" +
 	"\x14ChangeJoiningCommand\x12;\n" +
 	"\tauthority\x18\x01 \x01(\v2\x1b.muster.v1.ClusterAuthorityH\x00R\tauthority\x129\n" +
@@ -1543,7 +1613,10 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"T\n" +
 	"\x12ChangeGroupCommand\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x16\n" +
-	"\x06fields\x18\x02 \x03(\tR\x06fields\":\n" +
+	"\x06fields\x18\x02 \x03(\tR\x06fields\"O\n" +
+	"\x0fSetQuotaCommand\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12&\n" +
+	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\":\n" +
 	"\x12DeleteGroupCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"\x96\x03\n" +
@@ -1617,7 +1690,7 @@ func file_muster_v1_command_proto_rawDescGZIP() []byte {
 	return file_muster_v1_command_proto_rawDescData
 }
 
-var file_muster_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_muster_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_muster_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: muster.v1.Command
 	(*ChangeJoiningCommand)(nil),  // 1: muster.v1.ChangeJoiningCommand
@@ -1626,70 +1699,74 @@ var file_muster_v1_command_proto_goTypes = []any{
 	(*RotateApiKeyCommand)(nil),   // 4: muster.v1.RotateApiKeyCommand
 	(*ApiKeysUsedCommand)(nil),    // 5: muster.v1.ApiKeysUsedCommand
 	(*ChangeGroupCommand)(nil),    // 6: muster.v1.ChangeGroupCommand
-	(*DeleteGroupCommand)(nil),    // 7: muster.v1.DeleteGroupCommand
-	(*CommitCommand)(nil),         // 8: muster.v1.CommitCommand
-	(*RaiseEpochCommand)(nil),     // 9: muster.v1.RaiseEpochCommand
-	(*SnapshotRecord)(nil),        // 10: muster.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 11: muster.v1.SnapshotHeader
-	(*SnapshotSecret)(nil),        // 12: muster.v1.SnapshotSecret
-	(*SnapshotResource)(nil),      // 13: muster.v1.SnapshotResource
-	(*SnapshotRevision)(nil),      // 14: muster.v1.SnapshotRevision
-	(*SnapshotRequest)(nil),       // 15: muster.v1.SnapshotRequest
-	(*SnapshotTrailer)(nil),       // 16: muster.v1.SnapshotTrailer
-	nil,                           // 17: muster.v1.CommitCommand.SecretsEntry
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
-	(*Group)(nil),                 // 19: muster.v1.Group
-	(*AuditBatch)(nil),            // 20: muster.v1.AuditBatch
-	(*ClusterAuthority)(nil),      // 21: muster.v1.ClusterAuthority
-	(*JoinToken)(nil),             // 22: muster.v1.JoinToken
-	(*ApiKey)(nil),                // 23: muster.v1.ApiKey
-	(*Change)(nil),                // 24: muster.v1.Change
-	(*StoredResource)(nil),        // 25: muster.v1.StoredResource
-	(*ResourceKey)(nil),           // 26: muster.v1.ResourceKey
-	(*Revision)(nil),              // 27: muster.v1.Revision
+	(*SetQuotaCommand)(nil),       // 7: muster.v1.SetQuotaCommand
+	(*DeleteGroupCommand)(nil),    // 8: muster.v1.DeleteGroupCommand
+	(*CommitCommand)(nil),         // 9: muster.v1.CommitCommand
+	(*RaiseEpochCommand)(nil),     // 10: muster.v1.RaiseEpochCommand
+	(*SnapshotRecord)(nil),        // 11: muster.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 12: muster.v1.SnapshotHeader
+	(*SnapshotSecret)(nil),        // 13: muster.v1.SnapshotSecret
+	(*SnapshotResource)(nil),      // 14: muster.v1.SnapshotResource
+	(*SnapshotRevision)(nil),      // 15: muster.v1.SnapshotRevision
+	(*SnapshotRequest)(nil),       // 16: muster.v1.SnapshotRequest
+	(*SnapshotTrailer)(nil),       // 17: muster.v1.SnapshotTrailer
+	nil,                           // 18: muster.v1.CommitCommand.SecretsEntry
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*Group)(nil),                 // 20: muster.v1.Group
+	(*AuditBatch)(nil),            // 21: muster.v1.AuditBatch
+	(*ClusterAuthority)(nil),      // 22: muster.v1.ClusterAuthority
+	(*JoinToken)(nil),             // 23: muster.v1.JoinToken
+	(*ApiKey)(nil),                // 24: muster.v1.ApiKey
+	(*Quota)(nil),                 // 25: muster.v1.Quota
+	(*Change)(nil),                // 26: muster.v1.Change
+	(*StoredResource)(nil),        // 27: muster.v1.StoredResource
+	(*ResourceKey)(nil),           // 28: muster.v1.ResourceKey
+	(*Revision)(nil),              // 29: muster.v1.Revision
 }
 var file_muster_v1_command_proto_depIdxs = []int32{
-	18, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
-	19, // 1: muster.v1.Command.create_group:type_name -> muster.v1.Group
-	19, // 2: muster.v1.Command.update_group:type_name -> muster.v1.Group
-	7,  // 3: muster.v1.Command.delete_group:type_name -> muster.v1.DeleteGroupCommand
-	8,  // 4: muster.v1.Command.commit:type_name -> muster.v1.CommitCommand
-	9,  // 5: muster.v1.Command.raise_epoch:type_name -> muster.v1.RaiseEpochCommand
+	19, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
+	20, // 1: muster.v1.Command.create_group:type_name -> muster.v1.Group
+	20, // 2: muster.v1.Command.update_group:type_name -> muster.v1.Group
+	8,  // 3: muster.v1.Command.delete_group:type_name -> muster.v1.DeleteGroupCommand
+	9,  // 4: muster.v1.Command.commit:type_name -> muster.v1.CommitCommand
+	10, // 5: muster.v1.Command.raise_epoch:type_name -> muster.v1.RaiseEpochCommand
 	6,  // 6: muster.v1.Command.change_group:type_name -> muster.v1.ChangeGroupCommand
 	2,  // 7: muster.v1.Command.change_api_keys:type_name -> muster.v1.ChangeApiKeysCommand
-	20, // 8: muster.v1.Command.add_audit:type_name -> muster.v1.AuditBatch
+	21, // 8: muster.v1.Command.add_audit:type_name -> muster.v1.AuditBatch
 	1,  // 9: muster.v1.Command.change_joining:type_name -> muster.v1.ChangeJoiningCommand
-	21, // 10: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
-	22, // 11: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
-	23, // 12: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
-	3,  // 13: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
-	4,  // 14: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
-	5,  // 15: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
-	18, // 16: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
-	18, // 17: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
-	18, // 18: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
-	19, // 19: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
-	24, // 20: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
-	17, // 21: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
-	11, // 22: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
-	19, // 23: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
-	13, // 24: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
-	14, // 25: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
-	15, // 26: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
-	16, // 27: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
-	12, // 28: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
-	23, // 29: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
-	21, // 30: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
-	22, // 31: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
-	20, // 32: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
-	25, // 33: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
-	26, // 34: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
-	27, // 35: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	7,  // 10: muster.v1.Command.set_quota:type_name -> muster.v1.SetQuotaCommand
+	22, // 11: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
+	23, // 12: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
+	24, // 13: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
+	3,  // 14: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
+	4,  // 15: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
+	5,  // 16: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
+	19, // 17: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
+	19, // 18: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
+	19, // 19: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
+	20, // 20: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
+	25, // 21: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
+	26, // 22: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
+	18, // 23: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
+	12, // 24: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
+	20, // 25: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
+	14, // 26: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
+	15, // 27: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
+	16, // 28: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
+	17, // 29: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
+	13, // 30: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
+	24, // 31: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
+	22, // 32: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
+	23, // 33: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
+	21, // 34: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
+	27, // 35: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
+	28, // 36: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
+	29, // 37: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_command_proto_init() }
@@ -1712,6 +1789,7 @@ func file_muster_v1_command_proto_init() {
 		(*Command_ChangeApiKeys)(nil),
 		(*Command_AddAudit)(nil),
 		(*Command_ChangeJoining)(nil),
+		(*Command_SetQuota)(nil),
 	}
 	file_muster_v1_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*ChangeJoiningCommand_Authority)(nil),
@@ -1725,8 +1803,8 @@ func file_muster_v1_command_proto_init() {
 		(*ChangeApiKeysCommand_Rotate)(nil),
 		(*ChangeApiKeysCommand_Used)(nil),
 	}
-	file_muster_v1_command_proto_msgTypes[8].OneofWrappers = []any{}
-	file_muster_v1_command_proto_msgTypes[10].OneofWrappers = []any{
+	file_muster_v1_command_proto_msgTypes[9].OneofWrappers = []any{}
+	file_muster_v1_command_proto_msgTypes[11].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Group)(nil),
 		(*SnapshotRecord_Resource)(nil),
@@ -1744,7 +1822,7 @@ func file_muster_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_command_proto_rawDesc), len(file_muster_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -137,7 +137,9 @@ type Group struct {
 	// Set by the server, where groups are read: when the current revision was made.
 	ChangedAt *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=changed_at,json=changedAt,proto3" json:"changed_at,omitempty"`
 	// Set by the server, where groups are read: how many data planes are connected.
-	DataPlanes    *uint32 `protobuf:"varint,15,opt,name=data_planes,json=dataPlanes,proto3,oneof" json:"data_planes,omitempty"`
+	DataPlanes *uint32 `protobuf:"varint,15,opt,name=data_planes,json=dataPlanes,proto3,oneof" json:"data_planes,omitempty"`
+	// What the group may use. Only `muster group quota` sets it.
+	Quota         *Quota `protobuf:"bytes,20,opt,name=quota,proto3" json:"quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +279,83 @@ func (x *Group) GetDataPlanes() uint32 {
 	return 0
 }
 
+func (x *Group) GetQuota() *Quota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+// Quota bounds what one group takes of the servers. 0 is no limit.
+type Quota struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many objects the group may hold.
+	//
+	// Example: 5000
+	Objects *uint64 `protobuf:"varint,1,opt,name=objects,proto3,oneof" json:"objects,omitempty"`
+	// How large its objects may be together, as they are stored, without the history.
+	//
+	// Example: 10485760
+	Bytes *uint64 `protobuf:"varint,2,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	// How many revisions it may get in a minute.
+	//
+	// Example: 60
+	ChangesPerMinute *uint32 `protobuf:"varint,3,opt,name=changes_per_minute,json=changesPerMinute,proto3,oneof" json:"changes_per_minute,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Quota) Reset() {
+	*x = Quota{}
+	mi := &file_muster_v1_group_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quota) ProtoMessage() {}
+
+func (x *Quota) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_group_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quota.ProtoReflect.Descriptor instead.
+func (*Quota) Descriptor() ([]byte, []int) {
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Quota) GetObjects() uint64 {
+	if x != nil && x.Objects != nil {
+		return *x.Objects
+	}
+	return 0
+}
+
+func (x *Quota) GetBytes() uint64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
+func (x *Quota) GetChangesPerMinute() uint32 {
+	if x != nil && x.ChangesPerMinute != nil {
+		return *x.ChangesPerMinute
+	}
+	return 0
+}
+
 // Change is one step of a transaction.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -291,7 +370,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_muster_v1_group_proto_msgTypes[1]
+	mi := &file_muster_v1_group_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -303,7 +382,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[1]
+	mi := &file_muster_v1_group_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -316,7 +395,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{1}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Change) GetAction() isChange_Action {
@@ -378,7 +457,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_muster_v1_group_proto_msgTypes[2]
+	mi := &file_muster_v1_group_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -390,7 +469,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[2]
+	mi := &file_muster_v1_group_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -403,7 +482,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ResourceChange) GetKey() *ResourceKey {
@@ -452,7 +531,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_muster_v1_group_proto_msgTypes[3]
+	mi := &file_muster_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -464,7 +543,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[3]
+	mi := &file_muster_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -477,7 +556,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Revision) GetRevision() uint64 {
@@ -551,7 +630,7 @@ type StoredResource struct {
 
 func (x *StoredResource) Reset() {
 	*x = StoredResource{}
-	mi := &file_muster_v1_group_proto_msgTypes[4]
+	mi := &file_muster_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -563,7 +642,7 @@ func (x *StoredResource) String() string {
 func (*StoredResource) ProtoMessage() {}
 
 func (x *StoredResource) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[4]
+	mi := &file_muster_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -576,7 +655,7 @@ func (x *StoredResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResource.ProtoReflect.Descriptor instead.
 func (*StoredResource) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StoredResource) GetResource() *Resource {
@@ -625,7 +704,7 @@ var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\x84\x05\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xac\x05\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -646,11 +725,20 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"changed_at\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\tchangedAt\x12$\n" +
 	"\vdata_planes\x18\x0f \x01(\rH\x00R\n" +
-	"dataPlanes\x88\x01\x01\x1a9\n" +
+	"dataPlanes\x88\x01\x01\x12&\n" +
+	"\x05quota\x18\x14 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_data_planes\"m\n" +
+	"\f_data_planes\"\xa1\x01\n" +
+	"\x05Quota\x12\x1d\n" +
+	"\aobjects\x18\x01 \x01(\x04H\x00R\aobjects\x88\x01\x01\x12\x19\n" +
+	"\x05bytes\x18\x02 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x121\n" +
+	"\x12changes_per_minute\x18\x03 \x01(\rH\x02R\x10changesPerMinute\x88\x01\x01B\n" +
+	"\n" +
+	"\b_objectsB\b\n" +
+	"\x06_bytesB\x15\n" +
+	"\x13_changes_per_minute\"m\n" +
 	"\x06Change\x12'\n" +
 	"\x03put\x18\x01 \x01(\v2\x13.muster.v1.ResourceH\x00R\x03put\x120\n" +
 	"\x06delete\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyH\x00R\x06deleteB\b\n" +
@@ -698,38 +786,40 @@ func file_muster_v1_group_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_muster_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_muster_v1_group_proto_goTypes = []any{
 	(ChangeResult)(0),             // 0: muster.v1.ChangeResult
 	(*Group)(nil),                 // 1: muster.v1.Group
-	(*Change)(nil),                // 2: muster.v1.Change
-	(*ResourceChange)(nil),        // 3: muster.v1.ResourceChange
-	(*Revision)(nil),              // 4: muster.v1.Revision
-	(*StoredResource)(nil),        // 5: muster.v1.StoredResource
-	nil,                           // 6: muster.v1.Group.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
-	(*Resource)(nil),              // 8: muster.v1.Resource
-	(*ResourceKey)(nil),           // 9: muster.v1.ResourceKey
+	(*Quota)(nil),                 // 2: muster.v1.Quota
+	(*Change)(nil),                // 3: muster.v1.Change
+	(*ResourceChange)(nil),        // 4: muster.v1.ResourceChange
+	(*Revision)(nil),              // 5: muster.v1.Revision
+	(*StoredResource)(nil),        // 6: muster.v1.StoredResource
+	nil,                           // 7: muster.v1.Group.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*Resource)(nil),              // 9: muster.v1.Resource
+	(*ResourceKey)(nil),           // 10: muster.v1.ResourceKey
 }
 var file_muster_v1_group_proto_depIdxs = []int32{
-	6,  // 0: muster.v1.Group.labels:type_name -> muster.v1.Group.LabelsEntry
-	7,  // 1: muster.v1.Group.created_at:type_name -> google.protobuf.Timestamp
-	7,  // 2: muster.v1.Group.updated_at:type_name -> google.protobuf.Timestamp
-	7,  // 3: muster.v1.Group.changed_at:type_name -> google.protobuf.Timestamp
-	8,  // 4: muster.v1.Change.put:type_name -> muster.v1.Resource
-	9,  // 5: muster.v1.Change.delete:type_name -> muster.v1.ResourceKey
-	9,  // 6: muster.v1.ResourceChange.key:type_name -> muster.v1.ResourceKey
-	0,  // 7: muster.v1.ResourceChange.result:type_name -> muster.v1.ChangeResult
-	8,  // 8: muster.v1.ResourceChange.before:type_name -> muster.v1.Resource
-	8,  // 9: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
-	7,  // 10: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
-	3,  // 11: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
-	8,  // 12: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	7,  // 0: muster.v1.Group.labels:type_name -> muster.v1.Group.LabelsEntry
+	8,  // 1: muster.v1.Group.created_at:type_name -> google.protobuf.Timestamp
+	8,  // 2: muster.v1.Group.updated_at:type_name -> google.protobuf.Timestamp
+	8,  // 3: muster.v1.Group.changed_at:type_name -> google.protobuf.Timestamp
+	2,  // 4: muster.v1.Group.quota:type_name -> muster.v1.Quota
+	9,  // 5: muster.v1.Change.put:type_name -> muster.v1.Resource
+	10, // 6: muster.v1.Change.delete:type_name -> muster.v1.ResourceKey
+	10, // 7: muster.v1.ResourceChange.key:type_name -> muster.v1.ResourceKey
+	0,  // 8: muster.v1.ResourceChange.result:type_name -> muster.v1.ChangeResult
+	9,  // 9: muster.v1.ResourceChange.before:type_name -> muster.v1.Resource
+	9,  // 10: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
+	8,  // 11: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
+	4,  // 12: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
+	9,  // 13: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_group_proto_init() }
@@ -739,18 +829,19 @@ func file_muster_v1_group_proto_init() {
 	}
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_group_proto_msgTypes[0].OneofWrappers = []any{}
-	file_muster_v1_group_proto_msgTypes[1].OneofWrappers = []any{
+	file_muster_v1_group_proto_msgTypes[1].OneofWrappers = []any{}
+	file_muster_v1_group_proto_msgTypes[2].OneofWrappers = []any{
 		(*Change_Put)(nil),
 		(*Change_Delete)(nil),
 	}
-	file_muster_v1_group_proto_msgTypes[4].OneofWrappers = []any{}
+	file_muster_v1_group_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_group_proto_rawDesc), len(file_muster_v1_group_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

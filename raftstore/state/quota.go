@@ -1,0 +1,54 @@
+package state
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// setQuota only stores a quota. The leader checks transactions against it before it proposes them.
+func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
+	g, found := s.groups.Get([]byte(c.GetGroup()))
+	if !found {
+		return s, Result{Err: &NotFoundError{Group: c.GetGroup()}}
+	}
+	changed := *g
+	changed.meta = proto.CloneOf(g.meta)
+	proto.Merge(changed.meta, &musterv1.Group{Quota: c.GetQuota()})
+	if q := changed.meta.GetQuota(); q.GetObjects() == 0 && q.GetBytes() == 0 && q.GetChangesPerMinute() == 0 {
+		changed.meta.Quota = nil
+	}
+	changed.bytes = changed.bytesAfter(nil)
+	return s.withGroup(&changed), Result{Group: changed.meta}
+}
+
+// Bytes returns the size of the group's encoded resources. It costs O(resources) unless the group
+// has a quota of bytes.
+func (g *Group) Bytes() uint64 {
+	size := g.bytes
+	if size == 0 {
+		for e := range g.view.Entries() {
+			size += e.size()
+		}
+	}
+	return size
+}
+
+// bytesAfter returns the field bytes of the group after some changes.
+func (g *Group) bytesAfter(changes []Change) uint64 {
+	if g.meta.GetQuota().GetBytes() == 0 {
+		return 0
+	}
+	size := g.Bytes()
+	for _, c := range changes {
+		size = size + c.After.size() - c.Before.size()
+	}
+	return size
+}
+
+func (e *Entry) size() uint64 {
+	if e == nil {
+		return 0
+	}
+	return uint64(proto.Size(e.Resource))
+}

@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+)
+
+func TestQuota_HoldsForConcurrentWritersAndAfterARestore(t *testing.T) {
+	h := newHarness(t)
+	h.group("g")
+	h.commit(put(serviceOf("first", "a.example.com")), put(routeOf("r", "first", "/")))
+	quota := &musterv1.Quota{Objects: proto.Uint64(10), Bytes: proto.Uint64(1 << 20)}
+	if _, err := h.svc.SetQuota(t.Context(), &musterv1.SetQuotaRequest{Group: "g", Quota: quota}); err != nil {
+		t.Fatal(err)
+	}
+	h.commit(put(routeOf("r", "first", "/longer")))
+	h.commit(del(musterv1.Kind_KIND_SERVICE, "first"), put(serviceOf("second", "a.example.com")))
+	var writers sync.WaitGroup
+	for i := range 30 {
+		writers.Go(func() {
+			_, _ = h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{put(serviceOf(fmt.Sprint("s", i), "a.example.com"))}})
+		})
+	}
+	writers.Wait()
+	restored, err := state.Restore(h.store.State().Snapshot())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, st := range []*state.State{h.store.State(), restored} {
+		g, _ := st.Group("g")
+		size := 0
+		for e := range g.View().Entries() {
+			size += proto.Size(e.Resource)
+		}
+		if g.View().Len() != 10 || g.Bytes() != uint64(size) || !proto.Equal(g.Meta().GetQuota(), quota) {
+			t.Errorf("%d objects, %d bytes counted of %d, quota %v", g.View().Len(), g.Bytes(), size, g.Meta().GetQuota())
+		}
+	}
+}
+
+func TestChangeRates(t *testing.T) {
+	var rates changeRates
+	began := time.Now()
+	for i, c := range []struct {
+		group    string
+		at, wait time.Duration // seconds
+	}{{"a", 0, 0}, {"a", 0, 0}, {"a", 0, 30}, {"b", 0, 0}, {"a", 29, 1}, {"a", 30, 0}, {"a", 30, 30}, {"a", 900, 0}, {"a", 900, 0}, {"a", 900, 30}} {
+		if wait := rates.take(c.group, 2, began.Add(c.at*time.Second)); wait != c.wait*time.Second {
+			t.Errorf("change %d waits %s", i, wait)
+		}
+	}
+	if len(rates.full) != 1 {
+		t.Errorf("idle groups are remembered: %v", rates.full)
+	}
+}
