@@ -157,7 +157,7 @@ func sees(g *musterv1.Grant, group *musterv1.Group) bool {
 		return true
 	}
 	for name, value := range g.GetLabels() {
-		if group.GetLabels()[name] != value {
+		if has, found := group.GetLabels()[name]; !found || has != value {
 			return false
 		}
 	}
@@ -183,6 +183,9 @@ func permits(g *musterv1.Grant, a Action) (rule *musterv1.Rule, allowed bool) {
 // cluster itself. why names the role or rule that allows it, or the role that would.
 func (id Identity) May(a Action, group *musterv1.Group) (allowed bool, why string) {
 	held := id.in(group)
+	if held == nil && a == (Action{Read, KindServer}) && id.anywhere() != nil {
+		return true, "every role may read servers"
+	}
 	rule, allowed := permits(held, a)
 	if !allowed {
 		return false, id.refusal(held, a, group == nil)

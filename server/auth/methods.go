@@ -116,6 +116,9 @@ func (n need) refused(g *musterv1.Grant, request any) (Action, bool) {
 			return n.Action, true
 		}
 	}
+	if _, back := request.(*musterv1.RollbackRequest); back && !may(Action{Delete, KindAny}) {
+		return Action{Delete, KindAny}, true // what was created since
+	}
 	for _, c := range changes {
 		a := Action{Write, resource.KindName(resource.KeyOf(c.GetPut()).Kind)}
 		if c.GetDelete() != nil {
