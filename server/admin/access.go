@@ -186,11 +186,14 @@ func (s *Service) RotateApiKey(ctx context.Context, req *musterv1.RotateApiKeyRe
 	}
 	now := s.cfg.Now()
 	rotate := &musterv1.RotateApiKeyCommand{Name: req.GetName(), Sha256: req.GetSha256(), OldExpiresAt: timestamppb.New(now.Add(overlap))}
+	var newest *musterv1.ApiKey // an earlier rotation has cut the life of the others short
 	for k := range st.APIKeys() {
-		// The successor lives as long as the key was to live.
-		if k.GetName() == req.GetName() && k.ExpiresAt != nil && state.APIKeyWorks(k, now) {
-			rotate.NewExpiresAt = timestamppb.New(now.Add(k.GetExpiresAt().AsTime().Sub(k.GetCreatedAt().AsTime())))
+		if k.GetName() == req.GetName() && state.APIKeyWorks(k, now) && k.GetCreatedAt().AsTime().After(newest.GetCreatedAt().AsTime()) {
+			newest = k
 		}
+	}
+	if end := newest.GetExpiresAt(); end != nil { // the successor lives as long as the key was to live
+		rotate.NewExpiresAt = timestamppb.New(now.Add(end.AsTime().Sub(newest.GetCreatedAt().AsTime())))
 	}
 	auth.Note(ctx, "action", "rotate an API key", "name", req.GetName())
 	err = s.changeKeys(ctx, req.GetRequestId(), &musterv1.ChangeApiKeysCommand{Change: &musterv1.ChangeApiKeysCommand_Rotate{Rotate: rotate}})

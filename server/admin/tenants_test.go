@@ -275,6 +275,17 @@ func TestCreateGroup_KeysOfAnEarlierGroupDoNotOpenIt(t *testing.T) {
 	}
 }
 
+func TestRotateApiKey_TwiceKeepsTheLifetime(t *testing.T) {
+	h := tenants(t)
+	for i := range byte(2) {
+		hash := sha256.Sum256([]byte{i})
+		resp, err := h.svc.RotateApiKey(t.Context(), &musterv1.RotateApiKeyRequest{Name: "viewer", Sha256: hash[:], Overlap: durationpb.New(time.Hour)})
+		if err != nil || resp.GetKey().GetExpiresAt() != nil {
+			t.Fatalf("rotation %d of a key without an end: %v, %v", i, resp, err)
+		}
+	}
+}
+
 // regroup sets the group that a request names, and reports whether it can name one.
 func regroup(m protoreflect.Message, group string) bool {
 	f := m.Descriptor().Fields().ByName("group")
