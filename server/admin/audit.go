@@ -95,7 +95,7 @@ func seesRecords(ctx context.Context, st *state.State) func(*musterv1.AuditRecor
 			}
 			from[r.GetGroup()] = since
 		}
-		return !r.GetAt().AsTime().Before(since)
+		return !r.GetAt().AsTime().Before(since) && (!r.GetOutsider() || caller.Sees(nil))
 	}
 }
 

@@ -132,6 +132,11 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 	switch {
 	case call.Refusal != "":
 		r.Result, r.Detail = auth.ResultRefused, cut(call.Refusal, maxDetail)
+		meta := &musterv1.Group{Id: r.GetGroup()}
+		if g, found := l.cfg.Store.State().Group(call.Group); found {
+			meta = g.Meta()
+		}
+		r.Outsider = call.Group != "" && !call.Caller.Sees(meta)
 	case call.Code != codes.OK:
 		r.Result, r.Detail = auth.ResultFailed, cut(strings.TrimSpace(call.Code.String()+" "+r.Detail), maxDetail)
 	}
