@@ -67,6 +67,11 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 	}
 	eventually(t, "the data plane has the new secret", func() bool { return strings.Contains(dp.text(), "canary-green") })
 
+	eventually(t, "there is an audit record of it", func() bool {
+		resp, err := musterv1.NewAccessServiceClient(n.conn).ListAuditRecords(n.ctx(), &musterv1.ListAuditRecordsRequest{Authors: []string{"muster"}})
+		return err == nil && len(resp.GetRecords()) == 1 && resp.GetRecords()[0].GetDetail() == "new secrets: $secret://files/1/token"
+	})
+
 	write("token", "canary\x01red")
 	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || !strings.Contains(err.Error(), "does not fit") || strings.Contains(err.Error(), "canary") {
 		t.Errorf("a faulty secret: %v", err)

@@ -122,6 +122,7 @@ func New(cfg Config) (_ *Server, err error) {
 		Now:      time.Now,
 		Keys:     cfg.Keys,
 		Provider: provider,
+		Audit:    s.audit,
 		Outdated: s.present.outdated,
 		ServerID: cfg.ServerID,
 		Version:  cfg.Version,

@@ -26,7 +26,7 @@ func (s *Service) CreateApiKey(ctx context.Context, req *musterv1.CreateApiKeyRe
 	if err := s.checkKey(ctx, key); err != nil {
 		return nil, toStatus(err)
 	}
-	auth.Note(ctx, "action", "create an API key", "name", key.GetName(), "role", auth.Role(key.GetGrant().GetRole()).String())
+	auth.Note(ctx, "action", "create an API key", "name", key.GetName(), "role", auth.Describe(key.GetGrant()))
 	err := s.changeKeys(ctx, req.GetRequestId(), &musterv1.ChangeApiKeysCommand{Change: &musterv1.ChangeApiKeysCommand_Create{Create: &musterv1.ApiKey{
 		Name: key.GetName(), Grant: key.GetGrant(), Sha256: key.GetSha256(), ExpiresAt: key.GetExpiresAt(), InFiles: key.GetInFiles(),
 	}}})

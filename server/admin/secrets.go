@@ -146,7 +146,13 @@ func (s *Service) commitSecrets(ctx context.Context, group string, secrets map[s
 	}
 	ctx, cancel := context.WithTimeout(auth.WithIdentity(ctx, auth.Identity{Name: secretsAuthor}), commitTimeout)
 	defer cancel()
-	_, err := s.commit(ctx, tx)
+	resp, err := s.commit(ctx, tx)
+	if err == nil && s.cfg.Audit != nil {
+		s.cfg.Audit(ctx, auth.Record{
+			Call:   auth.Call{Caller: auth.Identity{Name: secretsAuthor}, Method: musterv1.AdminService_Commit_FullMethodName},
+			Change: &auth.Change{Group: group, Revision: resp.GetRevision(), Objects: message},
+		})
+	}
 	var invalid *invalidError
 	if !errors.As(err, &invalid) {
 		return err

@@ -83,6 +83,8 @@ type Config struct {
 	XDS               *musterv1.XDSPort
 	// Keys are the API keys in this server's key file. Nil means none.
 	Keys *auth.Keys
+	// Audit, if set, gets the changes that the server makes without a call.
+	Audit func(context.Context, auth.Record)
 	// Provider returns where people sign in. Nil means nowhere.
 	Provider func() *musterv1.GetIdentityProviderResponse
 	// Outdated returns an error while a server of the cluster could not read all log entries of

@@ -105,6 +105,7 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 	by := signIn{call.Caller.Name, from}
 	last, known := l.signIns.Get(by)
 	switch {
+	case !from.IsValid(): // the server itself
 	case call.Method != musterv1.AccessService_SignIn_FullMethodName:
 		if !known || now.Sub(last) >= signInInterval {
 			l.signIns.Add(by, now)
