@@ -105,6 +105,8 @@ type Config struct {
 	// AuditFile, when set, gets the audit records of this server as lines of JSON, beside the replicated
 	// state.
 	AuditFile string
+	// AuditOTLP, when set, is the URL of a collector that gets them, too; see [audit.Config].
+	AuditOTLP, AuditOTLPHeadersFile string
 	// Insecure allows plaintext, on loopback addresses.
 	Insecure bool
 

@@ -132,6 +132,7 @@ func New(cfg Config) (_ *Server, err error) {
 	})
 	if s.records, err = audit.New(audit.Config{
 		ServerID: cfg.ServerID, Store: s.store, File: cfg.AuditFile, Now: time.Now, Logger: cfg.Logger,
+		OTLP: cfg.AuditOTLP, OTLPHeadersFile: cfg.AuditOTLPHeadersFile,
 	}); err != nil {
 		return nil, err
 	}

@@ -47,13 +47,17 @@ type Store interface {
 	State() *state.State
 }
 
-// Config configures a Log. File is optional.
+// Config configures a Log. The files and OTLP are optional.
 type Config struct {
 	// ServerID is in each record.
 	ServerID string
 	Store    Store
 	// File gets each record as a line of JSON. It is opened for each write, so it can be rotated.
-	File   string
+	File string
+	// OTLP is the URL of a collector that gets each record, by OTLP over HTTP, with the headers of
+	// OTLPHeadersFile: a line `Name: value` for each.
+	OTLP, OTLPHeadersFile string
+
 	Now    func() time.Time
 	Logger *slog.Logger
 }
@@ -61,6 +65,7 @@ type Config struct {
 // Log collects records. Its methods may be called concurrently.
 type Log struct {
 	cfg     Config
+	export  *exporter // nil without a collector
 	signIns *lru.Cache[signIn, time.Time]
 
 	mu      sync.Mutex
@@ -83,6 +88,12 @@ type signIn struct {
 func New(cfg Config) (*Log, error) {
 	l := &Log{cfg: cfg, repeats: newRepeats(cfg.Now())}
 	l.signIns, _ = lru.New[signIn, time.Time](maxSignIns) // fails only for a size below 1
+	if cfg.OTLP != "" {
+		var err error
+		if l.export, err = newExporter(cfg); err != nil {
+			return nil, err
+		}
+	}
 	return l, l.appendToFile(nil)
 }
 
@@ -202,17 +213,34 @@ func (l *Log) take(end bool) []*musterv1.AuditRecord {
 
 // Run writes the records until ctx ends, and then those that are left.
 func (l *Log) Run(ctx context.Context) error {
+	var exporting sync.WaitGroup
+	if l.export != nil {
+		exporting.Go(func() { repeat(ctx, l.export.flush) })
+	}
+	repeat(ctx, l.Write)
+	exporting.Wait()
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWrite)
+	defer cancel()
+	l.write(last, true)
+	if l.export != nil {
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWrite) // without a leader the first has run out
+		defer cancel()
+		l.export.flush(last)
+		l.export.client.CloseIdleConnections()
+	}
+	return nil
+}
+
+// repeat calls write every writeInterval until ctx ends.
+func repeat(ctx context.Context, write func(context.Context)) {
 	ticker := time.NewTicker(writeInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWrite)
-			defer cancel()
-			l.write(last, true)
-			return nil
+			return
 		case <-ticker.C:
-			l.write(ctx, false)
+			write(ctx)
 		}
 	}
 }
@@ -224,6 +252,9 @@ func (l *Log) write(ctx context.Context, end bool) {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	fresh := l.take(end)
+	if l.export != nil {
+		l.export.add(fresh)
+	}
 	if len(fresh) > 0 {
 		if err := l.appendToFile(fresh); err != nil {
 			l.cfg.Logger.Error("audit records are missing in the audit file", "records", len(fresh), "error", err)

@@ -108,6 +108,8 @@ func serverSettings() []setting {
 		{key: "log_level", help: "debug, info, warn or error", fallback: "info"},
 		{key: "log_format", help: "text or json", fallback: "text"},
 		{key: "audit_file", help: "file that gets this server's audit records as lines of JSON; empty writes none"},
+		{key: "audit_otlp_url", help: "URL of a collector that gets them by OTLP over HTTP, such as https://collector:4318; empty sends none"},
+		{key: "audit_otlp_headers_file", help: "file of HTTP headers for that collector, one on each line"},
 	}
 }
 
@@ -213,6 +215,9 @@ func (a *app) serverConfig(v settingValues) (cfg server.Config, firstKey string,
 		CertificateLifetime: v.duration("certificate_lifetime"),
 		ShutdownGrace:       v.duration("shutdown_grace"),
 		Logger:              logger,
+
+		AuditOTLP:            v["audit_otlp_url"],
+		AuditOTLPHeadersFile: a.file(v, "audit_otlp_headers_file"),
 	}, firstKey, nil
 }
 

@@ -1,0 +1,68 @@
+package audit
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/server/auth"
+)
+
+func TestLog_RecordsWaitForTheCollector(t *testing.T) {
+	got := make(chan string, maxWaiting)
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		logs := &logsv1.LogsData{}
+		if r.URL.Path != "/v1/logs" || r.Header.Get("Authorization") != "Bearer right" || proto.Unmarshal(body, logs) != nil {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		for _, record := range logs.GetResourceLogs()[0].GetScopeLogs()[0].GetLogRecords() {
+			got <- record.GetBody().GetStringValue()
+		}
+	}))
+	defer collector.Close()
+	h := newHarness(t, "")
+	cfg := h.cfg
+	cfg.OTLP, cfg.OTLPHeadersFile = collector.URL, filepath.Join(t.TempDir(), "headers")
+	token := func(token string) {
+		if err := os.WriteFile(cfg.OTLPHeadersFile, []byte("Authorization: Bearer "+token+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	token("wrong")
+	l, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	commit := func(revision uint64) {
+		l.Add(t.Context(), auth.Record{Call: auth.Call{Caller: auth.Identity{Name: "ann"}}, Change: &auth.Change{Group: "shop", Revision: revision}})
+	}
+	const many = 2*exportRecords + 1
+	for i := range uint64(many) {
+		commit(i + 1)
+	}
+	l.Write(t.Context())
+	if l.export.flush(t.Context()); len(got) != 0 || len(h.store.records(t)) != many {
+		t.Fatalf("while the collector refuses, it has %d records and the state %d", len(got), len(h.store.records(t)))
+	}
+	token("right")
+	l.export.flush(t.Context())
+	commit(many + 1) // goes out at the stop
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	if err := l.Run(stopped); err != nil || len(got) != many+1 {
+		t.Fatalf("%d records, %v", len(got), err)
+	}
+	if first := <-got; !strings.Contains(first, `"group":"shop","revision":1,`) {
+		t.Error(first)
+	}
+}
