@@ -203,6 +203,8 @@ const (
 	adminKey  = "admin-key"
 	editorKey = "editor-key"
 	viewerKey = "viewer-key"
+	// personToken is of somebody with two roles, for the groups alpha and team=a.
+	personToken = "an.id.token"
 )
 
 type harness struct {
@@ -239,7 +241,10 @@ func newHarness(t *testing.T) *harness {
 	})
 	h.svc = svc
 	keys := auth.NewKeys(auth.NewKey("ann", auth.RoleAdmin, adminKey), auth.NewKey("ed", auth.RoleEditor, editorKey), auth.NewKey("vi", auth.RoleViewer, viewerKey))
-	guard := auth.New(auth.Config{Keys: keys, Store: h.store})
+	guard := auth.New(auth.Config{Keys: keys, Store: h.store, People: func(context.Context, string) (auth.Identity, error) {
+		return auth.Person("al", &musterv1.Grant{Role: musterv1.Role_ROLE_ADMIN, Groups: []string{"alpha"}},
+			&musterv1.Grant{Role: musterv1.Role_ROLE_VIEWER, Labels: map[string]string{"team": "a"}}), nil
+	}})
 	srv := grpc.NewServer(grpc.UnaryInterceptor(guard.Unary), grpc.StreamInterceptor(guard.Stream))
 	svc.Register(srv)
 	ln := bufconn.Listen(1 << 20)

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"pgregory.net/rapid"
 
+	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
@@ -74,12 +75,26 @@ func tenants(t *testing.T) *harness {
 	}
 	records, err := proto.Marshal(&musterv1.AuditRecords{Records: []*musterv1.AuditRecord{
 		{At: timestamppb.Now(), Author: "al-admin", Action: "commit", Group: "alpha"}, {Author: "secret-admin", Action: "commit", Group: "bravo"},
+		{At: timestamppb.Now(), Author: "secret-key", Action: "get-group", Group: "alpha", Outsider: true},
 		{Author: "secret-admin", Action: "delete-group", Group: "gone"}, {Author: "secret-admin", Action: "save-snapshot"},
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	h.apply("srv-1", &musterv1.Command{Command: &musterv1.Command_AddAudit{AddAudit: &musterv1.AuditBatch{Records: records}}})
+	authority, err := join.NewAuthority("muster", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	kept, _ := authority.Kept()
+	for _, change := range []*musterv1.ChangeJoiningCommand{
+		{Change: &musterv1.ChangeJoiningCommand_Authority{Authority: kept}},
+		{Change: &musterv1.ChangeJoiningCommand_CreateToken{CreateToken: &musterv1.JoinToken{ // fill guesses this hash
+			Sha256: make([]byte, 32), Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "bravo", ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)),
+		}}},
+	} {
+		h.apply("secret-admin", &musterv1.Command{Command: &musterv1.Command_ChangeJoining{ChangeJoining: change}})
+	}
 	key := func(name string, g *musterv1.Grant) {
 		hash := sha256.Sum256([]byte(name))
 		h.apply("ann", &musterv1.Command{Command: &musterv1.Command_ChangeApiKeys{ChangeApiKeys: &musterv1.ChangeApiKeysCommand{
@@ -176,7 +191,7 @@ var spaces = regexp.MustCompile(`\s+`) // protojson varies its spaces
 func TestTenants_NoCallReadsOrChangesAnotherGroup(t *testing.T) {
 	h := tenants(t)
 	var methods []protoreflect.MethodDescriptor
-	for _, name := range []string{"AdminService", "FleetService", "ClusterService", "AccessService"} {
+	for _, name := range []string{"AdminService", "FleetService", "ClusterService", "AccessService", "JoinTokenService"} {
 		d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName("muster.v1." + name))
 		if err != nil {
 			t.Fatal(err)
@@ -219,7 +234,7 @@ func TestTenants_NoCallReadsOrChangesAnotherGroup(t *testing.T) {
 			h.alpha()
 		}
 		d := rapid.SampledFrom(methods).Draw(t, "method")
-		key := rapid.SampledFrom(append(auth.RoleNames(), "labelled")).Draw(t, "key")
+		key := rapid.SampledFrom(append(auth.RoleNames(), "labelled", personToken)).Draw(t, "key")
 		typ, err := protoregistry.GlobalTypes.FindMessageByName(d.Input().FullName())
 		if err != nil {
 			t.Fatal(err)
@@ -227,7 +242,7 @@ func TestTenants_NoCallReadsOrChangesAnotherGroup(t *testing.T) {
 		request := typ.New()
 		fill(t, request, 0)
 		seen := h.call(key, d, request.Interface())
-		if strings.Contains(seen, "secret") && !strings.Contains(seen, "role secrets-reader") && !strings.Contains(seen, "read secrets of") {
+		if strings.Contains(seen, "secret-") {
 			t.Fatalf("%s calls %s with %v and sees\n%s", key, d.Name(), request, seen)
 		}
 		// Whoever asks for a group that does not exist gets the same answer.
@@ -243,12 +258,14 @@ func TestTenants_NoCallReadsOrChangesAnotherGroup(t *testing.T) {
 			}
 		}
 		after, _ := h.store.State().Group("Bravo Ltd")
-		if after != before || len(h.fleet.List("bravo", fleet.ListOptions{})) != 2 {
+		_, token := h.store.State().JoinToken([32]byte{}, time.Now())
+		itsKey, _ := h.store.State().APIKey(sha256.Sum256([]byte("secret-key")))
+		if after != before || !token || itsKey == nil || itsKey.ExpiresAt != nil || len(h.fleet.List("bravo", fleet.ListOptions{})) != 2 {
 			t.Fatalf("%s calls %s with %v and changes the other group", key, d.Name(), request)
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		for range 5 {
+		for range 20 {
 			step(t)
 		}
 	})
