@@ -12,8 +12,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"golang.org/x/net/http/httpguts"
 )
 
 // direct sends requests without a body over plaintext HTTP/1.1, in the goroutine that serves
@@ -43,10 +41,10 @@ type directConn struct {
 	raw      syscall.RawConn
 	address  string
 	in       *bufio.Reader
-	out      *bufio.Writer
+	out      []byte // room for a request
 	requests int64
 	since    time.Time // when it became idle
-	wrote    bool      // some of the request
+	final    bool      // the request is invalid, or some of it was written
 	head     int64     // how many more bytes may be read; negative for no limit
 }
 
@@ -57,11 +55,6 @@ func newDirect(cfg *transportConfig, d dialer) *direct {
 // roundTrip sends a request to the host of its URL. The end of ctx ends it, the reading of the
 // response's body included. A request of which something was written is not sent again.
 func (d *direct) roundTrip(ctx context.Context, req *http.Request) (*http.Response, error) {
-	for name, values := range req.Header {
-		if !httpguts.ValidHeaderFieldName(name) || slices.ContainsFunc(values, func(v string) bool { return !httpguts.ValidHeaderFieldValue(v) }) {
-			return nil, fmt.Errorf("header %q is invalid", name)
-		}
-	}
 	for {
 		c, reused := d.take(req.URL.Host), true
 		if c == nil {
@@ -79,7 +72,7 @@ func (d *direct) roundTrip(ctx context.Context, req *http.Request) (*http.Respon
 			return resp, nil
 		}
 		_ = c.Close()
-		if c.wrote || !reused || ctx.Err() != nil {
+		if c.final || !reused || ctx.Err() != nil {
 			return nil, err
 		}
 	}
@@ -95,13 +88,13 @@ func newDirectConn(conn net.Conn, address string) (*directConn, error) {
 		return nil, errors.Join(err, conn.Close())
 	}
 	c := &directConn{Conn: conn, raw: raw, address: address}
-	c.in, c.out = bufio.NewReader(c), bufio.NewWriter(c)
+	c.in, c.out = bufio.NewReader(c), make([]byte, 4<<10)
 	return c, nil
 }
 
 // exchange sends the request and reads the response up to its body.
 func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request) (*http.Response, error) {
-	c.wrote, c.head = false, d.cfg.maxHeaderBytes
+	c.head = d.cfg.maxHeaderBytes
 	if c.head <= 0 {
 		c.head = maxAnswerHead
 	}
@@ -124,14 +117,17 @@ func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request)
 }
 
 func (c *directConn) send(req *http.Request) (*http.Response, error) {
-	if err := req.Write(c.out); err != nil {
+	head, err := appendRequest(c.out[:0], req)
+	if err != nil {
+		c.final = true
 		return nil, err
 	}
-	if err := c.out.Flush(); err != nil {
+	n, err := c.Write(head)
+	if c.final = n > 0; err != nil {
 		return nil, err
 	}
 	for {
-		resp, err := http.ReadResponse(c.in, req)
+		resp, err := readResponse(c.in, req)
 		if err != nil || resp.StatusCode >= 200 || resp.StatusCode == http.StatusSwitchingProtocols {
 			return resp, err
 		}
@@ -148,13 +144,6 @@ func (c *directConn) Read(b []byte) (int, error) {
 	}
 	n, err := c.Conn.Read(b[:min(int64(len(b)), c.head)])
 	c.head -= int64(n)
-	return n, err
-}
-
-// Write implements net.Conn.
-func (c *directConn) Write(b []byte) (int, error) {
-	n, err := c.Conn.Write(b)
-	c.wrote = c.wrote || n > 0
 	return n, err
 }
 

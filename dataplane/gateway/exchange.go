@@ -47,6 +47,7 @@ type exchange struct {
 	newMethod string            // for the upstream, unless empty
 	newBody   *string           // replaces the answer's, unless nil
 	pseudo    [1]string         // backs headerValues of pseudo headers
+	values    []string          // room for single
 	account
 	counted bool  // by the plugin prometheus
 	span    *span // nil unless the route has its requests traced
@@ -103,6 +104,24 @@ func (x *exchange) headerValue(name string) (string, bool) {
 		return values[0], true
 	}
 	return "", false
+}
+
+// single returns the values of a header that has one. Many share an allocation.
+func (x *exchange) single(value string) []string {
+	if len(x.values) == 0 {
+		x.values = make([]string, 12)
+	}
+	one := x.values[:1:1]
+	one[0], x.values = value, x.values[1:]
+	return one
+}
+
+// clientText returns the client's address.
+func (x *exchange) clientText() string {
+	if text, _, _ := strings.Cut(x.in.RemoteAddr, ":"); x.client == x.peer.Addr() && strings.Contains(text, ".") {
+		return text // net/http has written it
+	}
+	return x.client.String()
 }
 
 // fullPath returns the path with the query.

@@ -123,7 +123,7 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 	}
 	header := headerName(trusted[2])
 	return func(x *exchange, _ http.Header) string {
-		if !from.MatchString(x.peer.String()) {
+		if x.in.Header[header] == nil || !from.MatchString(x.peer.String()) {
 			return ""
 		}
 		return strings.Join(x.in.Header[header], ",")

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/musterhq/muster/wire"
 )
@@ -71,6 +72,8 @@ func (f *format) eval(x *exchange, resp http.Header) string {
 		return f.literal
 	case 1:
 		return f.parts[0](x, resp)
+	case 2:
+		return f.parts[0](x, resp) + f.parts[1](x, resp)
 	}
 	var b strings.Builder
 	for _, p := range f.parts {
@@ -127,7 +130,7 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 	case "UNIQUE_ID":
 		return plain(func(*exchange) string { return newUUID() })
 	case "START_TIME":
-		return plain(func(x *exchange) string { return x.started.UTC().Format("2006-01-02T15:04:05.000Z") })
+		return plain(func(x *exchange) string { return startTime(x.started) })
 	case "ROUTE_NAME":
 		return plain(func(x *exchange) string {
 			if x.route == nil {
@@ -170,7 +173,7 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 	case "DOWNSTREAM_REMOTE_ADDRESS":
 		return plain(func(x *exchange) string { return netip.AddrPortFrom(x.client, x.clientPort()).String() })
 	case "DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT":
-		return plain(func(x *exchange) string { return x.client.String() })
+		return plain((*exchange).clientText)
 	case "DOWNSTREAM_DIRECT_REMOTE_ADDRESS":
 		return plain(func(x *exchange) string { return x.peer.String() })
 	case "DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT":
@@ -240,6 +243,12 @@ func pathOperator(text, arg string, limit int) (func(*exchange, http.Header) str
 func (x *exchange) requestedPath() string {
 	path, _, _ := strings.Cut(cmp.Or(x.originalPath, x.path), "?")
 	return path
+}
+
+// startTime writes a time in UTC with milliseconds. Package time is fast with RFC3339 only.
+func startTime(t time.Time) string {
+	b, ms := t.UTC().AppendFormat(make([]byte, 0, 32), time.RFC3339), t.Nanosecond()/1e6
+	return string(append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z'))
 }
 
 // newUUID returns a random UUID.

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -139,6 +140,9 @@ func New(cfg Config) (*Gateway, error) {
 // Run serves until ctx ends, and then finishes the requests in flight, for at most the
 // drain timeout. It returns after everything that it started. It can be called once.
 func (g *Gateway) Run(ctx context.Context) error {
+	// Go collects garbage whenever the heap has doubled: with a small configuration, every few
+	// hundred requests. These bytes count as heap and are never touched.
+	defer runtime.KeepAlive(make([]byte, 16<<20))
 	defer g.close()
 	group, ctx := errgroup.WithContext(ctx)
 	if g.cfg.StatusAddr != "" {

@@ -41,7 +41,11 @@ func (m *mutation) apply(x *exchange, h, resp http.Header) {
 		maps.DeleteFunc(h, func(name string, _ []string) bool { return m.matching(strings.ToLower(name)) })
 		return
 	}
-	old, exists := h[m.name]
+	var old []string
+	var exists bool
+	if m.action != corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD {
+		old, exists = h[m.name]
+	}
 	if exists && m.action == corev3.HeaderValueOption_ADD_IF_ABSENT || !exists && m.action == corev3.HeaderValueOption_OVERWRITE_IF_EXISTS {
 		return
 	}
@@ -54,7 +58,7 @@ func (m *mutation) apply(x *exchange, h, resp http.Header) {
 		h[m.name] = append(old[:len(old):len(old)], value)
 		return
 	}
-	h[m.name] = []string{value}
+	h[m.name] = x.single(value)
 }
 
 func newAppend(o *corev3.HeaderValueOption) (mutation, error) {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/textproto"
+	"slices"
 	"strings"
 
 	"github.com/musterhq/muster/wire"
@@ -41,8 +42,8 @@ func (s *listenerServer) handle(x *exchange) {
 		x.scheme = "https"
 	}
 	x.peer = addrPortOf(r.RemoteAddr)
-	if l, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
-		x.local = addrPortOf(l.String())
+	if l, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
+		x.local = plainAddrPort(l.AddrPort())
 	}
 	if x.method == http.MethodConnect {
 		x.answer(&reply{status: http.StatusNotFound, closing: true}) // no route matches a CONNECT
@@ -329,8 +330,10 @@ func (x *exchange) identify() {
 	if !x.chain.useRemoteAddress {
 		return
 	}
-	for _, name := range internalHeaders {
-		delete(h, name)
+	for name := range h {
+		if strings.HasPrefix(name, "X-Envoy-") && slices.Contains(internalHeaders, name) {
+			delete(h, name)
+		}
 	}
 	forwarded := h["X-Forwarded-For"]
 	if addr := forwardedAt(forwarded, x.chain.trustedHops); addr.IsValid() {
@@ -344,12 +347,12 @@ func (x *exchange) identify() {
 		forwarded = append(forwarded, peer)
 	}
 	if len(forwarded) > 0 {
-		h["X-Forwarded-For"] = []string{strings.Join(forwarded, ",")}
+		h["X-Forwarded-For"] = x.single(strings.Join(forwarded, ","))
 	}
 	if x.chain.trustedHops == 0 || h["X-Forwarded-Proto"] == nil {
 		h["X-Forwarded-Proto"] = []string{x.scheme}
 	}
-	h["X-Envoy-External-Address"] = []string{x.client.String()}
+	h["X-Envoy-External-Address"] = x.single(x.clientText())
 	if x.chain.generateRequestID {
 		h["X-Request-Id"] = []string{newUUID()}
 	}
@@ -412,10 +415,11 @@ func (x *exchange) serve() {
 }
 
 func addrPortOf(s string) netip.AddrPort {
-	ap, err := netip.ParseAddrPort(s)
-	if err != nil {
-		return netip.AddrPort{}
-	}
-	// No prefix contains an address with a zone.
+	ap, _ := netip.ParseAddrPort(s) // invalid on failure
+	return plainAddrPort(ap)
+}
+
+// plainAddrPort removes what would keep an address out of every prefix: a zone, and IPv4 in IPv6.
+func plainAddrPort(ap netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(ap.Addr().Unmap().WithZone(""), ap.Port())
 }
