@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/textproto"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -34,7 +35,7 @@ func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 				return nil, fmt.Errorf("header %q is invalid", name)
 			}
 			if v != "" || name != "User-Agent" {
-				b = append(append(append(append(b, "\r\n"...), name...), ": "...), v...)
+				b = appendHeader(b, name, v)
 			}
 		}
 	}
@@ -48,55 +49,82 @@ func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 	return append(b, "\r\n\r\n"...), nil
 }
 
-// readResponse is http.ReadResponse, with a shortcut for the usual response.
+// appendHeader ends a line and appends a header. As in net/http, line breaks become blanks.
+func appendHeader(b []byte, name, value string) []byte {
+	b = append(append(append(append(b, "\r\n"...), name...), ": "...), value...)
+	for i := len(b) - len(value); i < len(b); i++ {
+		if b[i] == '\r' || b[i] == '\n' {
+			b[i] = ' '
+		}
+	}
+	return b
+}
+
+// readResponse is http.ReadResponse, with a shortcut for a 200 with a body of a known length.
 func readResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
 	if _, err := in.Peek(1); err != nil {
 		return nil, err
 	}
-	held, _ := in.Peek(in.Buffered()) // reads nothing
-	if end := bytes.Index(held, []byte("\r\n\r\n")); end >= 0 && req.Method != http.MethodHead {
-		if resp := usualResponse(string(held[:end+2])); resp != nil {
-			_, _ = in.Discard(end + 4)
-			resp.Body = &sizedBody{R: in, N: resp.ContentLength}
-			return resp, nil
-		}
+	first, h, size := peekUsualHead(in, 0)
+	length, err := strconv.ParseUint(h.Get("Content-Length"), 10, 63)
+	if first != "HTTP/1.1 200 OK" || err != nil || length == 0 || req.Method == http.MethodHead {
+		return http.ReadResponse(in, req)
 	}
-	return http.ReadResponse(in, req)
+	_, err = in.Discard(size)
+	return &http.Response{
+		Status: "200 OK", StatusCode: http.StatusOK, ProtoMajor: 1, ProtoMinor: 1, Header: h,
+		ContentLength: int64(length), Body: &sizedBody{R: in, N: int64(length)},
+	}, err
 }
 
-// usualResponse parses the head of a 200 that has a body of a known length, keeps its
-// connection and names no header twice. It returns nil for every other, valid or not.
-func usualResponse(head string) *http.Response {
-	head, ok := strings.CutPrefix(head, "HTTP/1.1 200 OK\r\n")
-	if !ok {
-		return nil
+// addedHeaders is about how many headers the gateway adds to a request.
+const addedHeaders = 10
+
+// readUsualRequest reads a valid request of HTTP/1.1 that has no body and asks nothing of its
+// connection. For every other it returns false and has read nothing.
+func readUsualRequest(in *bufio.Reader, r *http.Request) bool {
+	first, h, size := peekUsualHead(in, addedHeaders)
+	method, rest, _ := strings.Cut(first, " ")
+	target, version, _ := strings.Cut(rest, " ")
+	host := h.Get("Host")
+	if version != "HTTP/1.1" || !knownMethods[method] || method == http.MethodHead || !strings.HasPrefix(target, "/") ||
+		!validAuthority(host) || h["Content-Length"] != nil || h["Expect"] != nil {
+		return false
 	}
-	values := make([]string, strings.Count(head, "\n"))
-	h := make(http.Header, len(values))
-	var length uint64
+	var err error
+	if r.URL, err = url.ParseRequestURI(target); err != nil {
+		return false
+	}
+	delete(h, "Host")
+	r.Method, r.RequestURI, r.Host, r.Header = method, target, host, h
+	_, err = in.Discard(size)
+	return err == nil
+}
+
+// peekUsualHead returns the first line of a message, its headers with room for more, and the
+// bytes that both take. It returns nothing unless they have come whole, name no header twice and
+// have none that net/http acts on, but Content-Length.
+func peekUsualHead(in *bufio.Reader, more int) (first string, h http.Header, size int) {
+	held, _ := in.Peek(in.Buffered()) // cannot fail
+	end := bytes.Index(held, []byte("\r\n\r\n"))
+	if end < 0 {
+		return "", nil, 0
+	}
+	first, rest, _ := strings.Cut(string(held[:end+2]), "\r\n")
+	values := make([]string, strings.Count(rest, "\n"))
+	h = make(http.Header, len(values)+more)
 	for i := range values {
 		var line string
-		line, head, _ = strings.Cut(head, "\r\n")
+		line, rest, _ = strings.Cut(rest, "\r\n")
 		name, value, ok := strings.Cut(line, ":")
-		if !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
-			return nil
-		}
 		name, values[i] = textproto.CanonicalMIMEHeaderKey(name), textproto.TrimString(value)
-		switch {
-		case name == "Transfer-Encoding", name == "Pragma", name == "Connection" && values[i] != "keep-alive":
-			return nil
-		case name == "Content-Length":
-			var err error
-			if length, err = strconv.ParseUint(values[i], 10, 63); err != nil {
-				return nil
-			}
-		}
 		h[name] = values[i : i+1 : i+1]
+		if !ok || len(h) <= i || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) ||
+			name == "Transfer-Encoding" || name == "Pragma" || name == "Connection" && values[i] != "keep-alive" {
+			return "", nil, 0
+		}
 	}
-	if length == 0 || len(h) < len(values) {
-		return nil
-	}
-	return &http.Response{Status: "200 OK", StatusCode: http.StatusOK, ProtoMajor: 1, ProtoMinor: 1, Header: h, ContentLength: int64(length)}
+	return first, h, end + 4
 }
 
 // sizedBody is a body with a Content-Length.

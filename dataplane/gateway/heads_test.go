@@ -40,6 +40,35 @@ func FuzzReadResponse(f *testing.F) {
 	})
 }
 
+// FuzzReadUsualRequest shows that a request is read as net/http reads it, or is left to net/http.
+func FuzzReadUsualRequest(f *testing.F) {
+	for _, head := range []string{
+		"GET /a?b HTTP/1.1\r\nhost: a:1\r\nAccept: */* ", "GET / HTTP/1.0\r\nHost: a", "GET /%zz HTTP/1.1\r\nHost: a", "GET http://b/ HTTP/1.1\r\nHost: a",
+		"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2", "POST / HTTP/1.1\r\nHost: a\r\ntransfer-encoding: chunked", "GET / HTTP/1.1\r\nHost: a\r\nHost: b",
+		"GET / HTTP/1.1\r\nHost: a\r\nA: 1\nContent-Length: 2", "GET / HTTP/1.1\r\nHost: a\r\nConnection: close", "GET / HTTP/1.1\r\nHost: a\r\nContent-Length : 2",
+	} {
+		f.Add(head + "\r\n\r\nnext")
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		show := func(r *http.Request, in io.Reader) string {
+			rest, _ := io.ReadAll(in)
+			return fmt.Sprintf("%s %s %s %q %d %t %q", r.Method, r.RequestURI, r.Host, r.Header, r.ContentLength, r.Close, rest)
+		}
+		in, other := bufio.NewReader(strings.NewReader(text)), bufio.NewReader(strings.NewReader(text))
+		_, _ = in.Peek(1)
+		got, want := &http.Request{}, &http.Request{}
+		if readUsualRequest(in, got) {
+			var err error
+			if want, err = http.ReadRequest(other); err != nil {
+				t.Fatalf("took %q, which net/http refuses: %v", text, err)
+			}
+		}
+		if got, want := show(got, in), show(want, other); got != want {
+			t.Errorf("%q:\n got %s\nwant %s", text, got, want)
+		}
+	})
+}
+
 func TestAppendRequest_IsReadLikeThatOfNetHTTP(t *testing.T) {
 	read := func(text []byte) string {
 		r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(text)))

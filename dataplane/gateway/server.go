@@ -25,10 +25,10 @@ type listenerServer struct {
 	http    *http.Server
 	tls     bool
 	closing atomic.Bool   // drain has begun
-	done    chan struct{} // closed when Serve has returned
+	done    chan struct{} // closed when Serve has returned and the fast path has no connections
 
 	requests inFlight           // those being answered, upgraded connections included
-	upgrades context.Context    // ends upgraded connections, which http.Server does not track
+	upgrades context.Context    // ends the connections that http.Server does not track: upgraded ones, and the fast path's
 	cut      context.CancelFunc // of upgrades
 }
 
@@ -115,7 +115,9 @@ func (s *listenerServer) start() {
 		if s.tls {
 			err = s.http.ServeTLS(s.socket, "", "")
 		} else {
-			err = s.http.Serve(s.socket)
+			fast := startFastPath(s)
+			defer fast.running.Wait()
+			err = s.http.Serve(fast)
 		}
 		if !errors.Is(err, http.ErrServerClosed) && !s.closing.Load() {
 			s.gw.log.Error("listener ended", "listener", s.name, "error", err)
@@ -149,6 +151,10 @@ func (g *Gateway) drain(s *listenerServer) {
 		if err := s.http.Shutdown(ctx); err != nil && !errors.Is(err, net.ErrClosed) {
 			g.log.Warn("requests were cut off", "listener", s.name, "error", err)
 			_ = s.http.Close() // after Shutdown it only closes what is left
+		}
+		select {
+		case <-s.done:
+		case <-ctx.Done():
 		}
 		s.cut()
 		<-s.done

@@ -1,0 +1,175 @@
+package gateway
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"runtime/debug"
+	"sync"
+	"time"
+)
+
+// fastPath serves the usual requests of a plaintext listener without http.Server, which alone
+// takes twice the CPU that nginx takes for all of a request. At the first other request it hands
+// the connection to http.Server, whose net.Listener it is. So net/http judges all that is unusual.
+type fastPath struct {
+	net.Listener
+	on       *listenerServer
+	handed   chan accepted
+	draining context.Context // ends with Close
+	drain    context.CancelFunc
+	running  sync.WaitGroup
+}
+
+type accepted struct {
+	conn net.Conn
+	err  error
+}
+
+// watchDelay is how long a request takes before its client is watched for hanging up. Most
+// requests have ended by then, and need no second goroutine.
+const watchDelay = 20 * time.Millisecond
+
+func startFastPath(s *listenerServer) *fastPath {
+	f := &fastPath{Listener: s.socket, on: s, handed: make(chan accepted)}
+	f.draining, f.drain = context.WithCancel(context.Background())
+	f.running.Go(func() {
+		for {
+			conn, err := f.Listener.Accept()
+			if err == nil {
+				f.running.Go(func() { f.serve(conn) })
+			} else if !f.hand(accepted{err: err}) { // http.Server pauses, or gives up and calls Close
+				return
+			}
+		}
+	})
+	return f
+}
+
+// hand reports whether http.Server took a connection or an error.
+func (f *fastPath) hand(a accepted) bool {
+	select {
+	case f.handed <- a:
+		return true
+	case <-f.draining.Done():
+		return false
+	}
+}
+
+// Accept implements net.Listener.
+func (f *fastPath) Accept() (net.Conn, error) {
+	select {
+	case a := <-f.handed:
+		return a.conn, a.err
+	case <-f.draining.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener. Connections end after their current requests.
+func (f *fastPath) Close() error {
+	f.drain()
+	return f.Listener.Close()
+}
+
+func (f *fastPath) serve(conn net.Conn) {
+	c := &bufferedConn{conn, bufio.NewReader(conn)}
+	if !f.serveUsual(c) || !f.hand(accepted{conn: c}) {
+		_ = conn.Close()
+	}
+}
+
+// serveUsual answers requests, and reports whether the next one is for http.Server.
+func (f *fastPath) serveUsual(c *bufferedConn) bool {
+	defer context.AfterFunc(f.draining, func() { _ = c.SetReadDeadline(past) })()
+	defer context.AfterFunc(f.on.upgrades, func() { _ = c.Close() })()
+	ctx, gone := context.WithCancel(context.WithValue(f.on.upgrades, http.LocalAddrContextKey, c.LocalAddr()))
+	defer gone()
+	blank := (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody, RemoteAddr: c.RemoteAddr().String()}).WithContext(ctx)
+	out := bufio.NewWriter(c.Conn)
+	watch := newHangUpWatch(c, gone)
+	for wait := headerTimeout; ; wait = clientIdle {
+		// In this order, so that the deadline of a drain stays.
+		if c.SetReadDeadline(time.Now().Add(wait)) != nil || f.draining.Err() != nil {
+			return false
+		}
+		if _, err := c.in.Peek(1); err != nil {
+			return false
+		}
+		r := *blank
+		if !readUsualRequest(c.in, &r) {
+			return true
+		}
+		w := &fastResponse{conn: c, out: out, header: http.Header{}, draining: &f.on.closing}
+		watch.start()
+		reusable := f.answer(w, &r)
+		watch.stop()
+		if !reusable || ctx.Err() != nil {
+			return false
+		}
+	}
+}
+
+// answer reports whether the connection can take another request.
+func (f *fastPath) answer(w *fastResponse, r *http.Request) bool {
+	defer func() {
+		if p := recover(); p != nil && p != http.ErrAbortHandler {
+			f.on.gw.log.Error("a request ended in a panic", "panic", p, "stack", string(debug.Stack()))
+		}
+	}()
+	f.on.ServeHTTP(w, r)
+	return w.finish()
+}
+
+// hangUpWatch reads from a connection while a request is answered, to notice that the client has
+// gone.
+type hangUpWatch struct {
+	conn  *bufferedConn
+	timer *time.Timer
+	steps chan struct{} // one before the read, one after it
+}
+
+func newHangUpWatch(c *bufferedConn, gone func()) *hangUpWatch {
+	w := &hangUpWatch{conn: c, steps: make(chan struct{}, 2)}
+	w.timer = time.AfterFunc(time.Hour, func() {
+		_ = c.SetReadDeadline(time.Time{})
+		w.steps <- struct{}{}
+		if _, err := c.in.Peek(1); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+			gone()
+		}
+		w.steps <- struct{}{}
+	})
+	w.timer.Stop()
+	return w
+}
+
+func (w *hangUpWatch) start() { w.timer.Reset(watchDelay) }
+
+// stop returns when the watch reads no more.
+func (w *hangUpWatch) stop() {
+	if !w.timer.Stop() {
+		<-w.steps
+		_ = w.conn.SetReadDeadline(past)
+		<-w.steps
+	}
+}
+
+// bufferedConn is a connection whose next bytes can be looked at.
+type bufferedConn struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+// Read implements net.Conn.
+func (c *bufferedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+// CloseWrite lets net/http end a connection so that the client can still read the response.
+func (c *bufferedConn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return nil
+}
