@@ -48,6 +48,15 @@ release: ## Build dist/: the program for linux and darwin, Debian packages, chec
 test: ## Run all tests that need no other software, with the race detector.
 	$(GO) test -race -timeout 8m ./...
 
+VAULT_VERSION := 2.0.1
+
+.PHONY: test-vault
+test-vault: .tmp/vault/$(VAULT_VERSION)/bin/vault ## Look secrets up in a real Vault, which micromamba installs.
+	MUSTER_TEST_VAULT=$(CURDIR)/$< $(GO) test -count 1 ./server/secrets
+
+.tmp/vault/%/bin/vault:
+	micromamba create --quiet --yes --prefix $(CURDIR)/.tmp/vault/$* --channel conda-forge vault=$*
+
 .PHONY: e2e
 e2e: envoy grpc ## Run the end-to-end tests on the newest and the oldest supported Envoy.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_GRPC="$(grpc_clients)" \
