@@ -84,12 +84,13 @@ var mayImport = map[string][]string{
 	"resource":           {"wire", "proto"},
 	"convert":            {"resource", "wire", "proto"},
 	"raftstore":          {"resource", "wire", "proto"},
-	"server/compile":     {"raftstore/state", "resource", "wire", "proto"},
+	"extension":          {"wire", "proto"},
+	"server/compile":     {"extension/settings", "raftstore/state", "resource", "wire", "proto"},
 	"server/snapshot":    {"server/compile", "raftstore/state", "resource", "wire", "proto"},
 	"manifest":           {"wire", "proto"},
 	"join":               {"proto"},
 	"dataplane":          {"manifest", "resource", "wire", "proto"},
-	"dataplane/gateway":  {"dataplane", "resource", "wire", "proto"},
+	"dataplane/gateway":  {"extension", "dataplane", "resource", "wire", "proto"},
 	"server/ops":         {"server/fleet"},
 	"server/xds/session": {"server/compile", "server/snapshot", "resource", "wire", "proto"},
 	"server":             {"join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
@@ -98,7 +99,7 @@ var mayImport = map[string][]string{
 		"dataplane", "manifest", "resource", "wire", "proto",
 	},
 	"examples": {"dataplane", "proto"},
-	"cmd":      {"join", "convert", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
+	"cmd":      {"extension", "join", "convert", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
 	"test":     {"cmd", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
 }
 
@@ -151,7 +152,7 @@ func TestTestsDoNotImportAgainstTheDirection(t *testing.T) {
 }
 
 // pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "manifest", "resource", "convert", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+var pureRooms = []string{"wire", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
 func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{

@@ -3,6 +3,7 @@ package dataplane
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -245,4 +246,14 @@ func (u *Upstream) release(c *sharedConn, bad bool) {
 	if unused {
 		_ = c.Close() // only fails when closed already
 	}
+}
+
+// Conn returns the connection to the server that the client follows at the moment, as
+// [Upstream.Use] does.
+func (c *Client) Conn() (conn grpc.ClientConnInterface, release func(failed bool), err error) {
+	server := c.Status().Server
+	if server == "" {
+		return nil, nil, errors.New("dataplane: no server is connected")
+	}
+	return c.upstream.Use(server)
 }

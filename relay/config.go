@@ -69,6 +69,9 @@ type Config struct {
 	Profiles bool
 	// Agent: the relay serves only the data plane that has its ID.
 	Agent bool
+	// OnSecret, when set, gets each changed xDS Secret before data planes get its revision: encoded, or nil
+	// for a removed one. It is for an agent, which has one group. Errors are logged.
+	OnSecret func(name string, secret []byte) error
 
 	// Limits and Timing apply to the sessions with data planes, Upstreaming to the client of the upstream.
 	Limits      xds.Limits

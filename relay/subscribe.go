@@ -60,6 +60,7 @@ type subscriber struct {
 	run func(func(ctx context.Context) error)
 	// published counts publications: the reporter sees by it that there is news.
 	published atomic.Uint64
+	secrets   secretWatch
 }
 
 func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, grpc bool) (*subscription, error) {
@@ -119,6 +120,7 @@ func (p publication) publish(s *snapshot.Snapshot) {
 		p.sub.served.Store(&v)
 		return
 	}
+	p.secrets.update(p.cfg, s)
 	// The fleet goes first: it must know a version before data planes acknowledge it.
 	p.fleet.Published(s.Group(), v)
 	p.hub.Publish(s)

@@ -126,8 +126,14 @@ func tree[T, D any](c *change, typeURL string, from *iradix.Tree[T], decode func
 }
 
 func (c *change) secrets() {
+	t := c.u.Types[dataplane.SecretType]
+	for _, name := range t.Remove {
+		_ = c.g.plugins.Apply(name, nil) // a removal cannot fail
+	}
 	c.next.secrets = tree(c, dataplane.SecretType, c.old.secrets, c.g.decodeSecret,
-		func(_ string, s, _ *secret) (*secret, error) { return s, nil })
+		func(name string, s, _ *secret) (*secret, error) {
+			return s, c.g.plugins.Apply(name, t.Upsert[name].GetValue())
+		})
 }
 
 func (c *change) extensions() {

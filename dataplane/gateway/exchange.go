@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/musterhq/muster/extension"
 )
 
 // exchange is one request with its response. It belongs to the goroutine that serves the
@@ -51,6 +53,8 @@ type exchange struct {
 	account
 	counted bool  // by the plugin prometheus
 	span    *span // nil unless the route has its requests traced
+
+	extended *extension.Request // nil unless plugins of package extension see the request
 
 	// While forwarding.
 	ctx       context.Context // ends with the client or a timeout

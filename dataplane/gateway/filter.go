@@ -22,6 +22,7 @@ func filterTypes() []filterType {
 		bufferType,
 		compressorType,
 		corsType,
+		extProcType,
 		faultType,
 		headerMutationType,
 		jwtType,

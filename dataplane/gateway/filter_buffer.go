@@ -9,6 +9,8 @@ import (
 
 	bufferv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/buffer/v3"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/extension"
 )
 
 var bufferType = filterType{
@@ -44,24 +46,42 @@ func (l bodyLimit) request(x *exchange) *reply {
 		}
 		return nil
 	}
+	switch _, err := x.holdBody(int64(l)); {
+	case errors.Is(err, extension.ErrTooLarge):
+		return tooLong
+	case err != nil:
+		return badRequest
+	}
+	return nil
+}
+
+// holdBody reads the whole body of the request, which the upstream gets nevertheless.
+func (x *exchange) holdBody(limit int64) ([]byte, error) {
+	if x.in.ContentLength > limit {
+		return nil, extension.ErrTooLarge
+	}
 	var held bytes.Buffer
 	rc := http.NewResponseController(x.w)
 	for {
 		if x.chain.streamIdle > 0 {
 			_ = rc.SetReadDeadline(time.Now().Add(x.chain.streamIdle)) // net/http has it for both protocols
 		}
-		_, err := io.CopyN(&held, x.in.Body, min(heldAtOnce, int64(l)+1-int64(held.Len())))
+		_, err := io.CopyN(&held, x.in.Body, min(heldAtOnce, limit+1-int64(held.Len())))
 		switch {
-		case int64(held.Len()) > int64(l):
-			return tooLong
+		case int64(held.Len()) > limit:
+			return nil, extension.ErrTooLarge
 		case errors.Is(err, io.EOF):
 			_ = rc.SetReadDeadline(time.Time{})
-			x.in.Body, x.in.ContentLength = io.NopCloser(&held), int64(held.Len())
-			return nil
+			x.setBody(held.Bytes())
+			return held.Bytes(), nil
 		case err != nil:
-			return badRequest
+			return nil, err
 		}
 	}
+}
+
+func (x *exchange) setBody(body []byte) {
+	x.in.Body, x.in.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 }
 
 // heldAtOnce is how many bytes must come within the idle timeout.

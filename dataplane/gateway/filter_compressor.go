@@ -88,18 +88,22 @@ type compressorFilter struct {
 
 func (f *compressorFilter) begin(override any) activeFilter {
 	if e, ok := override.(*encoding); ok {
-		return &compression{f, e}
+		return &compression{compressorFilter: f, encoding: e}
 	}
-	return &compression{f, f.own}
+	return &compression{compressorFilter: f, encoding: f.own}
 }
 
 // compression compresses one response.
 type compression struct {
 	*compressorFilter
 	*encoding
+	accepted []string // Accept-Encoding, before later filters change it
 }
 
-func (c *compression) request(*exchange) *reply { return nil }
+func (c *compression) request(x *exchange) *reply {
+	c.accepted = x.in.Header["Accept-Encoding"]
+	return nil
+}
 
 func (c *compression) response(x *exchange, h http.Header) {
 	if x.method == http.MethodHead || x.status == http.StatusNoContent || x.status == http.StatusNotModified || x.status < 200 || !c.compressible(h) {
@@ -108,7 +112,7 @@ func (c *compression) response(x *exchange, h http.Header) {
 	if vary := h["Vary"]; !hasToken(vary, "accept-encoding") {
 		h["Vary"] = []string{strings.Join(append(vary, "Accept-Encoding"), ", ")}
 	}
-	if !accepts(x.in.Header["Accept-Encoding"], c.name) {
+	if !accepts(c.accepted, c.name) {
 		return
 	}
 	h["Content-Encoding"] = []string{c.name}

@@ -18,6 +18,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/extension/builtin"
 )
 
 // Config configures a Gateway. Servers, Group, NodeID and one of TLS and Insecure
@@ -84,6 +86,7 @@ type Gateway struct {
 	metrics       *metrics
 	logDir        *os.Root // nil without a directory for logs
 	writers       writers
+	plugins       *extension.Host
 
 	ctx    context.Context // ends clusters, names and checks
 	cancel context.CancelFunc
@@ -129,6 +132,7 @@ func New(cfg Config) (*Gateway, error) {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
 	g.client = client
+	g.plugins = builtin.New(extension.Env{Group: cfg.Group, NodeID: cfg.NodeID, Logger: g.log, Metrics: g.metrics.registry, Control: client.Conn})
 	if cfg.LogDir != "" {
 		if g.logDir, err = os.OpenRoot(cfg.LogDir); err != nil {
 			return nil, fmt.Errorf("gateway: directory for logs: %w", err)
@@ -143,6 +147,9 @@ func (g *Gateway) Run(ctx context.Context) error {
 	// Go collects garbage whenever the heap has doubled: with a small configuration, every few
 	// hundred requests. These bytes count as heap and are never touched.
 	defer runtime.KeepAlive(make([]byte, 16<<20))
+	var plugins sync.WaitGroup
+	plugins.Go(func() { g.plugins.Run(g.ctx) }) // until the last request has ended
+	defer plugins.Wait()
 	defer g.close()
 	group, ctx := errgroup.WithContext(ctx)
 	if g.cfg.StatusAddr != "" {

@@ -392,6 +392,7 @@ func canonicalNames(names ...string) []string {
 
 // serve runs the filters and answers.
 func (x *exchange) serve() {
+	defer func() { x.extended.Done() }()
 	x.selectFilters()
 	if !x.upgradeAllowed() {
 		x.answer(&reply{status: http.StatusForbidden, closing: true})

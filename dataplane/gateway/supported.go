@@ -147,7 +147,7 @@ envoy.config.route.v3.FilterConfig: config disabled
 envoy.config.route.v3.VirtualHost: name domains routes typed_per_filter_config request_headers_to_add request_headers_to_remove response_headers_to_add response_headers_to_remove
 envoy.config.core.v3.Metadata: filter_metadata
 envoy.config.route.v3.Tracing: custom_tags
-envoy.config.route.v3.Route: name metadata tracing match route redirect direct_response typed_per_filter_config request_headers_to_add request_headers_to_remove response_headers_to_add response_headers_to_remove
+envoy.config.route.v3.Route: name request_body_buffer_limit metadata tracing match route redirect direct_response typed_per_filter_config request_headers_to_add request_headers_to_remove response_headers_to_add response_headers_to_remove
 envoy.config.route.v3.RouteMatch: prefix path safe_regex path_separated_prefix case_sensitive headers query_parameters cookies filter_state runtime_fraction
 envoy.config.route.v3.HeaderMatcher: name present_match string_match invert_match treat_missing_header_as_empty
 envoy.config.route.v3.QueryParameterMatcher: name string_match present_match

@@ -188,6 +188,7 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 		Action:                 &routev3.Route_Route{Route: action},
 		Metadata:               routeMetadata(c.service, c.route, o.Metadata),
 		TypedPerFilterConfig:   o.PerFilter,
+		RequestBodyBufferLimit: o.BodyBuffer,
 		RequestHeadersToAdd:    append(retriesHeader(up), o.RequestHeaders...),
 		RequestHeadersToRemove: []string{wire.RouteKeyHeader},
 		ResponseHeadersToAdd:   o.ResponseHeaders,

@@ -317,6 +317,9 @@ const warningLimit = 50
 
 // warn returns what the data plane cannot honour of its subscriptions.
 func (p *plane) warn(g *group) []string {
+	if len(p.streams) > 0 && p.info.Warnings != nil {
+		return p.info.Warnings()
+	}
 	if len(p.streams) == 0 || g.warnings == nil {
 		return p.warnings
 	}

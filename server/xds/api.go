@@ -48,6 +48,9 @@ type Stream struct {
 	Address string
 	// ConnectedAt is when the stream's first request was accepted.
 	ConnectedAt time.Time
+	// Warnings, if set, returns what the data plane cannot honour of the group's newest revision. It does
+	// not block.
+	Warnings func() []string
 }
 
 // Sole reports whether a data plane has one stream of this kind: that of ADS, or of a type that

@@ -207,6 +207,9 @@ func (st *stream) begin(b []byte) error {
 		}
 		return err
 	}
+	if c.Family == session.Envoy && !node.GetMetadata().GetFields()[wire.MetadataAgent].GetBoolValue() {
+		info.Warnings = func() []string { return needAgent(feed.Current()) }
+	}
 	if feed.Current() == nil {
 		feed.Close()
 		st.srv.metrics.refused(reasonNotReady)

@@ -113,6 +113,7 @@ type plane struct {
 	id    string // its node id
 	gate  behaviour.Gate
 	envoy *envoy.Process // nil for the embedded gateway
+	agent *agentHere     // nil without one
 }
 
 // planes starts the Envoys and an embedded gateway in a group. It leaves out Envoys without
@@ -145,6 +146,11 @@ func (s *site) startEnvoyAt(t *testing.T, group string, binary envoy.Binary, add
 		id:   fmt.Sprintf("envoy-%s-%d", binary.Name(), port[0]),
 		gate: behaviour.Gate{HTTP: net.JoinHostPort(address, strconv.Itoa(port[0])), HTTPS: net.JoinHostPort(address, strconv.Itoa(port[1]))},
 	}
+	servers := strings.Join(s.XDSAddrs, ",")
+	if strings.HasPrefix(group, withAgents) {
+		p.agent = s.agentHere(t, group, p.id)
+		servers, more = p.agent.addr, append(more, "--agent-socket", p.agent.socket)
+	}
 	args := append([]string{
 		"bootstrap", "envoy", "--group", group,
 		"--node-id", p.id,
@@ -152,7 +158,7 @@ func (s *site) startEnvoyAt(t *testing.T, group string, binary envoy.Binary, add
 		"--http-port", strconv.Itoa(port[0]),
 		"--https-port", strconv.Itoa(port[1]),
 		"--admin-port", strconv.Itoa(port[2]),
-		"--xds-address", strings.Join(s.XDSAddrs, ","),
+		"--xds-address", servers,
 	}, more...)
 	if binary.SotW {
 		args = append(args, "--sotw")

@@ -53,6 +53,8 @@ type Envoy struct {
 	// LogDir is the directory for the files of the plugin file-logger, as an absolute path;
 	// empty for stdout. It has to be there.
 	LogDir string
+	// AgentSocket is the Unix socket of the agent that runs plugins for this Envoy; empty for none.
+	AgentSocket string
 	// Started, when set, is when this Envoy starts, so that it can take over from another one
 	// with the same NodeID.
 	Started time.Time
@@ -100,6 +102,9 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	}
 	if e.LogDir != "" {
 		metadata[wire.MetadataLogDir] = e.LogDir
+	}
+	if e.AgentSocket != "" {
+		metadata[wire.MetadataAgent] = true
 	}
 	if e.PerType {
 		metadata[wire.MetadataCluster] = xdsCluster
@@ -160,6 +165,9 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 		return nil, err
 	}
 	clusters := []*clusterv3.Cluster{servers}
+	if e.AgentSocket != "" {
+		clusters = append(clusters, e.agent(servers))
+	}
 	if e.AdminPort != 0 {
 		clusters = append(clusters, e.quiet())
 	}

@@ -1,8 +1,16 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
 	"net"
+	"path/filepath"
+	"strings"
 
+	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/extension/agent"
+	"github.com/musterhq/muster/extension/builtin"
+	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/relay"
 	"github.com/spf13/cobra"
 )
@@ -16,7 +24,8 @@ func (a *app) agentCommand() *cobra.Command {
 		Short: "Run a small relay beside one Envoy, for times without a control plane, and the Envoy itself",
 		Long: `Run an agent: a relay of one group on the loopback address of one Envoy. It keeps the last
 configuration on disk, so that the Envoy can start and serve while no control plane
-answers. It connects with the data plane's own certificate.
+answers. It connects with the data plane's own certificate. It also runs the plugins that
+Envoy cannot run alone.
 
 With --envoy the agent runs the Envoy, too: it starts it again when it ends, and a new file
 in place of the program takes over the connections of the old one. Arguments after -- are
@@ -24,7 +33,8 @@ Envoy's. Without --envoy, start an Envoy with the same --node-id yourself.`,
 		Example: `  muster agent --join-token "$(cat token)" --data-dir /var/lib/muster-agent --envoy /usr/bin/envoy -- --concurrency 2
   muster agent -g edge --servers a:7943,b:7943 --data-dir /var/lib/muster-agent --node-id gw-1 \
       --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key
-  muster bootstrap envoy -g edge --node-id gw-1 --xds-address 127.0.0.1:7943 > envoy.yaml`,
+  muster bootstrap envoy -g edge --node-id gw-1 --xds-address 127.0.0.1:7943 \
+      --agent-socket /var/lib/muster-agent/agent.sock > envoy.yaml`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if e.path != "" && cmd.ArgsLenAtDash() == 0 {
 				return nil
@@ -57,10 +67,38 @@ Envoy's. Without --envoy, start an Envoy with the same --node-id yourself.`,
 		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.env.path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store
 		cfg.Agent, cfg.RebalanceAfter = true, -1 // there is no other address to try
 		defer ignoreHangups(cfg.Logger)()
-		if e.path != "" {
-			return a.runWithEnvoy(cmd, cfg, p.keeper, e, args)
-		}
-		return a.runRelay(cmd, cfg, p.keeper, "Agent %s on %s, below %s. Ctrl-C stops it.")
+		return a.runAgent(cmd, cfg, p.keeper, e, args)
 	}
 	return cmd
+}
+
+// runAgent runs the relay, the plugins and perhaps the Envoy.
+func (a *app) runAgent(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, e agentEnvoy, args []string) error {
+	var host *extension.Host
+	cfg.OnSecret = func(name string, secret []byte) error { return host.Apply(name, secret) }
+	r, err := relay.New(cfg)
+	if err != nil {
+		return &failure{err: err, code: exitInvalid, try: cmd.CommandPath() + " --help"}
+	}
+	host = builtin.New(extension.Env{Group: cfg.Groups[0], NodeID: cfg.ID, Logger: cfg.Logger, Metrics: r.Metrics(), Control: r.Conn})
+	plugins := agent.Start(host)
+	defer plugins.Stop() // after the Envoy, whose last requests need them
+	given := e.socket != ""
+	e.socket = a.env.path(cmp.Or(e.socket, filepath.Join(cfg.DataDir, "agent.sock")))
+	if err := plugins.Listen(e.socket); err != nil {
+		if given {
+			return &failure{err: errors.Join(err, r.Close()), code: exitInvalid, try: "another --socket"}
+		}
+		// The data directory may be read-only, or its path too long for a socket.
+		cfg.Logger.Error("the agent runs no plugins; name another path with --socket", "error", err)
+		e.socket = ""
+	}
+	if e.path != "" {
+		return a.runWithEnvoy(cmd, r, cfg, keeper, e, args)
+	}
+	a.say("Agent %s on %s, below %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
+	if err := renewing(cmd.Context(), keeper, r.Run); err != nil {
+		return &failure{err: err, code: exitUnavailable}
+	}
+	return nil
 }

@@ -17,13 +17,14 @@ import (
 
 // agentEnvoy are the flags of the Envoy that an agent runs.
 type agentEnvoy struct {
-	path                           string
+	path, socket                   string
 	listenAddress                  string
 	httpPort, httpsPort, adminPort int
 }
 
 func (e *agentEnvoy) add(fl *pflag.FlagSet) {
 	fl.StringVar(&e.path, "envoy", "", "program of the Envoy to run; empty runs none")
+	fl.StringVar(&e.socket, "socket", "", "Unix socket on which the Envoy calls plugins, open to the agent's user and group (default agent.sock in --data-dir)")
 	fl.StringVar(&e.listenAddress, "listen-address", "", "address on which the Envoy serves (default all, of IPv4 and IPv6)")
 	fl.IntVar(&e.httpPort, "http-port", 0, "the Envoy's HTTP port (default 9080)")
 	fl.IntVar(&e.httpsPort, "https-port", 0, "the Envoy's HTTPS port (default 9443)")
@@ -31,13 +32,9 @@ func (e *agentEnvoy) add(fl *pflag.FlagSet) {
 }
 
 // runWithEnvoy runs an agent and its Envoy until the command is interrupted or the agent fails.
-func (a *app) runWithEnvoy(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, e agentEnvoy, args []string) error {
-	r, err := relay.New(cfg)
-	if err != nil {
-		return &failure{err: err, code: exitInvalid, try: cmd.CommandPath() + " --help"}
-	}
+func (a *app) runWithEnvoy(cmd *cobra.Command, r *relay.Relay, cfg relay.Config, keeper *join.Keeper, e agentEnvoy, args []string) error {
 	envoy := bootstrap.Envoy{
-		Group: cfg.Groups[0], NodeID: cfg.ID, Servers: []string{r.Addr().String()},
+		Group: cfg.Groups[0], NodeID: cfg.ID, Servers: []string{r.Addr().String()}, AgentSocket: e.socket,
 		ListenAddress: e.listenAddress, HTTPPort: e.httpPort, HTTPSPort: e.httpsPort, AdminPort: e.adminPort,
 		MaxConnections: bootstrap.DefaultMaxConnections, MaxHeapMB: bootstrap.DefaultMaxHeapMB,
 	}
@@ -51,7 +48,7 @@ func (a *app) runWithEnvoy(cmd *cobra.Command, cfg relay.Config, keeper *join.Ke
 		})
 		stop() // an agent without its Envoy is of no use
 	}()
-	err = renewing(ctx, keeper, r.Run)
+	err := renewing(ctx, keeper, r.Run)
 	stop()
 	if err = errors.Join(err, <-ended); err != nil {
 		return &failure{err: err, code: exitUnavailable}

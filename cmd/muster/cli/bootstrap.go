@@ -55,6 +55,7 @@ new files are renamed into place. Run it on Envoy's machine, or copy the directo
 	fl.IntVar(&e.HTTPSPort, "https-port", 0, "HTTPS port (default 9443)")
 	fl.StringVar(&e.ListenAddress, "listen-address", "", "address to serve on (default all, of IPv4 and IPv6)")
 	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy sees it, for the files of the plugin file-logger (default stdout)")
+	fl.StringVar(&e.AgentSocket, "agent-socket", "", "the --socket of the agent beside this Envoy, for plugins that Envoy cannot run alone")
 	fl.StringVar(&tls.SDSDir, "sds-dir", "", "directory, as Envoy sees it, for files that let Envoy reload a renewed certificate")
 	fl.IntVar(&e.AdminPort, "admin-port", 9901, "port of Envoy's admin interface, on 127.0.0.1; 0 picks one")
 	fl.IntVar(&e.MaxConnections, "max-connections", bootstrap.DefaultMaxConnections, "most client connections at a time")

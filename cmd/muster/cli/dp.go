@@ -311,7 +311,7 @@ func (a *app) remarks(t *table, dps []*musterv1.DataPlane, called names) {
 			add(dp.GetId(), remark)
 		}
 		for _, w := range dp.GetWarnings() {
-			add(dp.GetId(), ": "+w)
+			add(dp.GetId(), ": "+called.in(w))
 		}
 	}
 	for _, remark := range order {

@@ -65,7 +65,34 @@ func (n names) learnChanges(changes []*musterv1.ResourceChange) names {
 	return n
 }
 
-// refused learns the names of what data planes refuse. What cannot be asked for keeps
+// generatedKey finds the key of an object with a generated id in a warning.
+var generatedKey = regexp.MustCompile(`\b[a-z_]+/[0-9a-f]{40}\b`)
+
+// in returns a warning with names in place of keys.
+func (n names) in(warning string) string {
+	return generatedKey.ReplaceAllStringFunc(warning, func(text string) string {
+		key, _ := resource.ParseKey(text)
+		return cmp.Or(n[key], text)
+	})
+}
+
+// remarked lists the objects that a data plane refuses or warns of.
+func remarked(dp *musterv1.DataPlane) []resource.Key {
+	var keys []resource.Key
+	for _, r := range dp.GetRefusals() {
+		if len(r.GetObjects()) > 0 {
+			keys = append(keys, resource.KeyFromProto(r.GetObjects()[0]))
+		}
+	}
+	for _, text := range generatedKey.FindAllString(strings.Join(dp.GetWarnings(), " "), -1) {
+		if key, err := resource.ParseKey(text); err == nil {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// refused learns the names of what data planes refuse or warn of. What cannot be asked for keeps
 // its key.
 func (c *client) refused(ctx context.Context, dps []*musterv1.DataPlane) names {
 	const most = 20
@@ -73,12 +100,8 @@ func (c *client) refused(ctx context.Context, dps []*musterv1.DataPlane) names {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for _, dp := range dps {
-		for _, r := range dp.GetRefusals() {
-			if len(r.GetObjects()) == 0 || len(called) == most {
-				continue
-			}
-			key := resource.KeyFromProto(r.GetObjects()[0])
-			if _, asked := called[key]; asked || !generated.MatchString(key.ID[strings.LastIndexByte(key.ID, '/')+1:]) {
+		for _, key := range remarked(dp) {
+			if _, asked := called[key]; asked || len(called) == most || !generated.MatchString(key.ID[strings.LastIndexByte(key.ID, '/')+1:]) {
 				continue
 			}
 			called[key] = ""

@@ -78,7 +78,7 @@ a flag wins over the environment, the environment over the file.`,
 			return err
 		}
 		defer a.reloadOnHangup(cmd, cfg.Logger, settings, file, values)()
-		return a.runRelay(cmd, cfg, keeper, "Relay %s on %s, below %s. Ctrl-C stops it.")
+		return a.runRelay(cmd, cfg, keeper)
 	}
 	return cmd
 }
@@ -132,7 +132,7 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 }
 
 // runRelay runs a relay until the command is interrupted. keeper may be nil.
-func (a *app) runRelay(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, banner string) error {
+func (a *app) runRelay(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper) error {
 	r, err := relay.New(cfg)
 	if err != nil {
 		try := cmd.CommandPath() + " --help"
@@ -141,7 +141,7 @@ func (a *app) runRelay(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper
 		}
 		return &failure{err: err, code: exitInvalid, try: try}
 	}
-	a.say(banner, cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
+	a.say("Relay %s on %s, below %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
 	if err := renewing(cmd.Context(), keeper, r.Run); err != nil {
 		return &failure{err: err, code: exitUnavailable}
 	}

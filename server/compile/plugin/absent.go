@@ -10,18 +10,13 @@ import (
 
 // notKnown is the problem with a plugin that muster does not have.
 func (s *Plugins) notKnown(name string) resource.Problem {
-	if hint, ofAPISIX := insteadOf[name]; ofAPISIX || slices.Contains(absent, name) {
-		return resource.Problem{Code: resource.CodeUnsupported, Message: fmt.Sprintf("APISIX has the plugin %s, muster does not yet", name), Hint: hint}
+	if slices.Contains(absent, name) {
+		return resource.Problem{Code: resource.CodeUnsupported, Message: fmt.Sprintf("APISIX has the plugin %s, muster does not yet", name)}
 	}
 	return resource.Problem{
 		Code: resource.CodeUnknown, Message: fmt.Sprintf("unknown plugin %q", name),
 		Hint: "known are " + strings.Join(s.Names(), ", "),
 	}
-}
-
-// insteadOf says what does today what a plugin of APISIX does.
-var insteadOf = map[string]string{
-	"hmac-auth": "callers can be told apart by key-auth, basic-auth or jwt-auth",
 }
 
 // withoutEffect says what there is instead of a plugin that muster lacks and that only watches
@@ -56,8 +51,8 @@ var absent = strings.Fields(`
 	acl ai ai-aliyun-content-moderation ai-aws-content-moderation ai-prompt-decorator
 	ai-prompt-guard ai-prompt-template ai-proxy ai-proxy-multi ai-rag ai-rate-limiting
 	ai-request-rewrite attach-consumer-label authz-casbin authz-casdoor authz-keycloak aws-lambda
-	azure-functions batch-requests body-transformer cas-auth chaitin-waf degraphql dubbo-proxy
+	azure-functions batch-requests body-transformer cas-auth chaitin-waf dubbo-proxy
 	echo etcd-logger ext-plugin-post-req ext-plugin-post-resp ext-plugin-pre-req grpc-transcode
 	grpc-web http-dubbo jwe-decrypt kafka-proxy lago ldap-auth mcp-bridge mqtt-proxy ocsp-stapling
-	opa openfunction openwhisk public-api request-validation saml-auth serverless-post-function
+	openfunction openwhisk public-api saml-auth serverless-post-function
 	serverless-pre-function wolf-rbac workflow`)

@@ -10,6 +10,7 @@ import (
 	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -48,6 +49,8 @@ type Output struct {
 	// Guards reports whether a plugin keeps some callers out. Requests that only the
 	// upstream would take for the route's are refused then.
 	Guards bool
+	// BodyBuffer is how much of a request's body Envoy must be able to hold, nil for what the connection allows.
+	BodyBuffer *wrapperspb.UInt64Value
 	// Preflight is the filter that answers preflight requests, "" without one.
 	Preflight string
 	// Parts are what the object adds to shared configurations.

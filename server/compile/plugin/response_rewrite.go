@@ -7,6 +7,7 @@ import (
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/extension/settings"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -17,7 +18,12 @@ func responseRewrite() Plugin {
 a 403.
 
 Values of headers may hold the variables of proxy-rewrite. While a route of the group changes
-status or body, Envoy runs a Lua script for each response, which costs it some µs.`,
+status or body, Envoy runs a Lua script for each response, which costs it some µs.
+
+filters hold a body back until it is whole, and break off one of more than 8 MiB. The upstream is asked for
+the whole body without compression; if it compresses anyway, the client gets 502. gRPC passes unchanged, and so do
+the refusals of authentication and of other plugins in the agent.
+For filters, Envoy needs [an agent](extensions.md); without one it answers 503.`,
 		Example: `
 services:
   - name: shop
@@ -50,7 +56,17 @@ services:
 					},
 					"additionalProperties": {}
 				},
-				"filters": {"x-unsupported": "muster does not search bodies; give the whole body"},
+				"filters": {"type": "array", "minItems": 1, "description": "Replacements in the body, in order.", "items": {
+					"type": "object",
+					"properties": {
+						"regex":   {"type": "string", "minLength": 1, "description": "What is replaced, in the syntax of RE2."},
+						"replace": {"type": "string", "description": "What takes its place; $1 or ${1} is a group, $$ a dollar sign."},
+						"scope":   {"type": "string", "default": "once", "enum": ["once", "global"], "description": "Whether the first match is replaced, or all."},
+						"options": {"type": "string", "default": "jo", "pattern": "^[imsjou]*$", "description": "The flags i, m and s; j, o and u change nothing."}
+					},
+					"required": ["regex", "replace"]
+				}},
+				` + unused(`max_resp_body_size`) + `,
 				"vars": {"x-unsupported": "Envoy's filters are switched on by route; make a route with vars of its own"}
 			}
 		}`),
@@ -61,16 +77,19 @@ services:
 			if found, _ := mutations(config.GetFields()["headers"].GetStructValue()); len(found) > 0 {
 				out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: found}})
 			}
-			settings := map[string]*structpb.Value{}
+			if filters := config.GetFields()["filters"]; filters != nil {
+				out.call("response-rewrite", map[string]any{"filters": filters.AsInterface()}, failClosed)
+			}
+			changes := map[string]*structpb.Value{}
 			if status := config.GetFields()["status_code"]; status != nil {
 				out.NewStatus = !out.global()
-				settings["status"] = structpb.NewStringValue(strconv.Itoa(int(status.GetNumberValue())))
+				changes["status"] = structpb.NewStringValue(strconv.Itoa(int(status.GetNumberValue())))
 			}
 			if body, given, _ := newBody(config); given {
-				settings["body"] = structpb.NewStringValue(scriptText(body))
+				changes["body"] = structpb.NewStringValue(scriptText(body))
 			}
-			if len(settings) > 0 {
-				out.changeResponses(settings)
+			if len(changes) > 0 {
+				out.changeResponses(changes)
 			}
 		},
 	}
@@ -90,6 +109,16 @@ func checkResponseRewrite(config Config) resource.Problems {
 	_, problems := mutations(config.GetFields()["headers"].GetStructValue())
 	if _, _, err := newBody(config); err != nil {
 		problems = append(problems, problemAt("body", resource.CodeInvalid, "is not encoded in base64", "leave body_base64 out if it is plain text")...)
+	}
+	var c struct{ Filters []settings.Filter }
+	config.decode(&c)
+	for i, f := range c.Filters {
+		if _, err := f.Compile(); err != nil {
+			problems = append(problems, problemAt("filters["+strconv.Itoa(i)+"].regex", resource.CodeInvalid, err.Error(), "RE2 has no lookarounds and no backreferences")...)
+		}
+	}
+	if c.Filters != nil && config.GetFields()["body"] != nil {
+		problems = append(problems, problemAt("filters", resource.CodeConflict, "body replaces what filters would search", "leave one out")...)
 	}
 	return problems
 }

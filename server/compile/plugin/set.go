@@ -237,15 +237,20 @@ func (s *Plugins) config(plugin string, where resource.Where, config *structpb.S
 	return c
 }
 
-// decode reads a configuration that was found good, with the schema's defaults.
-func (c Config) decode(into any) {
+// withDefaults returns the fields, with the schema's defaults.
+func (c Config) withDefaults() map[string]any {
 	fields := c.AsMap()
 	for name, field := range c.schema.Properties {
 		if _, given := fields[name]; !given && field.Default != nil {
 			fields[name] = field.Default
 		}
 	}
-	if text, err := json.Marshal(fields); err == nil {
+	return fields
+}
+
+// decode reads a configuration that was found good, with the schema's defaults.
+func (c Config) decode(into any) {
+	if text, err := json.Marshal(c.withDefaults()); err == nil {
 		_ = json.Unmarshal(text, into) // its schema made sure of the types
 	}
 }

@@ -31,6 +31,10 @@ func TestCheck_Problems(t *testing.T) {
 		want   []string // path: code: part of the message
 	}{
 		{"nope", resource.WhereRoute, `{}`, []string{`: unknown: unknown plugin "nope"`}},
+		{"request-validation", resource.WhereRoute, `{body_schema: {type: 7}}`, []string{"body_schema: invalid: is no JSON Schema"}},
+		{"request-validation", resource.WhereRoute, `{body_schema: {$ref: "other.json"}}`, []string{"body_schema: invalid: no URLLoader"}},
+		{"response-rewrite", resource.WhereRoute, `{filters: [{regex: "(?=a)", replace: b}]}`, []string{"filters[0].regex: invalid: unsupported Perl syntax"}},
+		{"opa", resource.WhereRoute, `{host: "opa:8181", policy: p}`, []string{"host: invalid: is no URL"}},
 		{"openid-connect", resource.WhereRoute, `{bearer_only: true}`, []string{"discovery: required: is required"}},
 		{"openid-connect", resource.WhereRoute, `{discovery: "https://x.auth0.com"}`, []string{"client_id: required: for a login", "client_secret: required: for a login", "redirect_uri: required: for a login"}},
 		{"openid-connect", resource.WhereRoute, `{discovery: "https://id.test", client_id: a, client_secret: b, redirect_uri: "/a?b", logout_path: bye, scope: email}`, []string{

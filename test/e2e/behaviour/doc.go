@@ -4,7 +4,7 @@
 // A case is a txtar archive in testdata. The text before the first file states the
 // promise. config.yaml is the group's configuration, as `muster apply` reads it; steps.yaml
 // lists requests and the expected responses; other files are configurations that a step
-// applies.
+// applies. In a case whose name begins with agent_, each Envoy has an agent.
 //
 // In configurations a dollar sign marks a value that the test supplies:
 //

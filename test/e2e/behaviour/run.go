@@ -195,7 +195,9 @@ func (d *differences) seen(got upstream.Echo, want Seen) {
 	d.text("seen.path", got.Path, want.Path)
 	d.text("seen.host", got.Host, want.Host)
 	d.text("seen.proto", got.Proto, want.Proto)
-	d.text("seen.body", got.Body, want.Body)
+	if want.Body != "" {
+		d.header("seen.body", got.Body, true, &want.Body)
+	}
 	d.text("seen.sni", got.SNI, want.SNI)
 	d.text("seen.client_cert", got.ClientCert, want.ClientCert)
 	for name, value := range want.Headers {

@@ -48,6 +48,8 @@ type Behaviour struct {
 	Drop bool `yaml:"drop"`
 	// Headers are added to the answer.
 	Headers map[string]string `yaml:"headers"`
+	// Body replaces the description of the request.
+	Body string `yaml:"body"`
 	// Cookies is a number of additional header lines of 1 KiB each.
 	Cookies int `yaml:"cookies"`
 	// Down stops listening and closes all connections.
@@ -231,6 +233,10 @@ func (b *Backend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Add("Set-Cookie", fmt.Sprintf("c%d=%s", i, strings.Repeat("v", 1<<10)))
 	}
 	w.WriteHeader(orOK(behaviour.Status))
+	if behaviour.Body != "" {
+		_, _ = io.WriteString(w, behaviour.Body)
+		return
+	}
 	_ = json.NewEncoder(w).Encode(echo)
 }
 

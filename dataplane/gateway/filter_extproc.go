@@ -1,0 +1,130 @@
+package gateway
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+
+	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/wire"
+)
+
+// extProcType runs in this process the plugins for which Envoy calls its agent.
+var extProcType = filterType{
+	config: (*extprocv3.ExternalProcessor)(nil), perRoute: (*extprocv3.ExtProcPerRoute)(nil),
+	fields: `
+envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor: grpc_service failure_mode_allow processing_mode message_timeout max_message_timeout allow_mode_override status_on_error
+envoy.extensions.filters.http.ext_proc.v3.ProcessingMode: response_header_mode
+envoy.extensions.filters.http.ext_proc.v3.ExtProcPerRoute: overrides
+envoy.extensions.filters.http.ext_proc.v3.ExtProcOverrides: grpc_initial_metadata failure_mode_allow
+envoy.config.core.v3.GrpcService: envoy_grpc
+envoy.config.core.v3.GrpcService.EnvoyGrpc: cluster_name
+`,
+	newFilter: func(_ *Gateway, m proto.Message, _ httpFilter) (httpFilter, error) {
+		if m.(*extprocv3.ExternalProcessor).GetGrpcService().GetEnvoyGrpc().GetClusterName() != wire.AgentCluster {
+			return nil, errors.New("grpc_service: only the cluster " + wire.AgentCluster + " is supported")
+		}
+		return extProcFilter{}, nil
+	},
+	newOverride: func(m proto.Message) (any, error) { return m.(*extprocv3.ExtProcPerRoute).GetOverrides(), nil },
+}
+
+type extProcFilter struct{}
+
+func (extProcFilter) begin(any) activeFilter { return &pluginCall{} }
+
+// pluginCall is the filter for one request.
+type pluginCall struct{ resp extension.Response }
+
+// steps returns those of the global rules and the route: Envoy merges the configurations of this filter.
+func (x *exchange) steps() (steps extension.Steps, failClosed bool, err error) {
+	for _, per := range [...]map[string]perFilter{x.routeConfig.perFilter, x.route.perFilter} {
+		o, _ := per[wire.ExtensionFilter].override.(*extprocv3.ExtProcOverrides)
+		if allow := o.GetFailureModeAllow(); allow != nil {
+			failClosed = !allow.GetValue()
+		}
+		for _, named := range o.GetGrpcInitialMetadata() {
+			if err == nil {
+				steps, err = x.gw.plugins.WithStep(steps, named.GetKey(), named.GetValue())
+			}
+		}
+	}
+	return steps, failClosed, err
+}
+
+func (c *pluginCall) request(x *exchange) *reply {
+	steps, failClosed, err := x.steps()
+	if err != nil && failClosed { // Apply has refused the configuration, and said why
+		return &reply{status: http.StatusServiceUnavailable, reason: "ext_proc_error"}
+	}
+	r := &extension.Request{
+		Method: cmp.Or(x.newMethod, x.method), Scheme: cmp.Or(x.in.Header.Get("X-Forwarded-Proto"), x.scheme),
+		Host: x.host, Path: x.path, Query: x.query, Header: x.in.Header, Client: cmp.Or(x.real, x.client),
+	}
+	if r.Upgrade = x.upgrade != ""; x.in.ContentLength != 0 && !r.Upgrade {
+		r.ReadBody = func() ([]byte, error) { return x.holdBody(wire.MaxBody) }
+	}
+	x.extended = r
+	if answer := steps.Run(x.in.Context(), r); answer != nil {
+		return &reply{status: answer.Status, header: answer.Header, body: string(answer.Body), reason: wire.PluginAnswered}
+	}
+	if body, set := r.NewBody(); set {
+		x.setBody(body)
+	}
+	if r.Query != x.query {
+		x.query, x.hasQuery = r.Query, r.Query != ""
+	}
+	if r.WantsResponse() {
+		x.active = slices.Concat([]activeFilter{&pluginBody{resp: &c.resp}}, x.active)
+	}
+	return nil
+}
+
+func (c *pluginCall) response(x *exchange, h http.Header) {
+	if x.extended != nil && x.extended.WantsResponse() {
+		c.resp.Status, c.resp.Header = x.status, h
+		x.extended.Respond(&c.resp)
+		x.status = c.resp.Status
+	}
+}
+
+// pluginBody passes the body of a response through the plugins. As the first filter it wraps the
+// writer last, and so gets the body before it is compressed.
+type pluginBody struct {
+	http.ResponseWriter
+	resp *extension.Response
+}
+
+func (*pluginBody) request(*exchange) *reply { return nil }
+
+func (w *pluginBody) response(x *exchange, _ http.Header) {
+	if w.resp.WantsBody() && x.newBody == nil {
+		w.ResponseWriter, x.w = x.w, w
+	}
+}
+
+func (w *pluginBody) Write(p []byte) (int, error) { return len(p), w.pass(p, false) }
+
+func (w *pluginBody) pass(p []byte, last bool) error {
+	p, err := w.resp.Pass(p, last)
+	if len(p) > 0 {
+		_, err = w.ResponseWriter.Write(p)
+	}
+	return err
+}
+
+// Unwrap is for http.ResponseController.
+func (w *pluginBody) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// Close writes what was held back.
+func (w *pluginBody) Close() error {
+	err := w.pass(nil, true)
+	if c, ok := w.ResponseWriter.(interface{ Close() error }); ok {
+		return errors.Join(err, c.Close())
+	}
+	return err
+}

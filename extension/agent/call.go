@@ -1,0 +1,234 @@
+package agent
+
+import (
+	"errors"
+	"io"
+	"runtime/debug"
+	"strconv"
+	"sync"
+	"time"
+
+	filterv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
+	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/service/ext_proc/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/wire"
+)
+
+// slow is how long steps may take before Envoy is asked for more time. Its own timeout is short, so that
+// it soon gives up on an agent that hangs.
+const slow = 250 * time.Millisecond
+
+// errEnded must stand for every early end of a call: one that ends without an error lets the request pass.
+var errEnded = errors.New("the call ended before the plugins had decided")
+
+type processor struct{ host *extension.Host }
+
+// Process serves the one call of a request.
+func (p processor) Process(stream extprocv3.ExternalProcessor_ProcessServer) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			p.host.Logger.Error("a plugin failed", "panic", cause, "stack", string(debug.Stack()))
+			err = errEnded
+		}
+	}()
+	var steps extension.Steps
+	named, _ := metadata.FromIncomingContext(stream.Context())
+	for key, ids := range named {
+		if steps, err = p.host.WithStep(steps, key, ids[0]); err != nil {
+			return err
+		}
+	}
+	first, err := stream.Recv()
+	if err != nil || first.GetRequestHeaders() == nil || len(steps) == 0 {
+		return errEnded
+	}
+	c := &call{stream: stream, r: requestOf(first.GetRequestHeaders())}
+	defer c.r.Done()
+	if !first.GetRequestHeaders().GetEndOfStream() && !c.r.Upgrade {
+		c.r.ReadBody = c.readBody
+	}
+	if passed, err := c.request(steps); err != nil || !passed {
+		return err
+	}
+	return c.response()
+}
+
+// call is the stream of one request.
+type call struct {
+	stream extprocv3.ExternalProcessor_ProcessServer
+	r      *extension.Request
+	atBody bool // Envoy waits for the reply to the body, not to the headers
+
+	mu    sync.Mutex  // keeps the timer's message apart from the reply
+	timer *time.Timer // nil unless steps are working
+}
+
+// startWork asks Envoy for more time unless stopWork comes soon.
+func (c *call) startWork() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.timer = time.AfterFunc(slow, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.timer != nil {
+			_ = c.stream.Send(&extprocv3.ProcessingResponse{OverrideMessageTimeout: durationpb.New(wire.MaxCallTime)}) // or the reply fails, too
+		}
+	})
+}
+
+func (c *call) stopWork() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.timer != nil {
+		c.timer.Stop()
+		c.timer = nil
+	}
+}
+
+func (c *call) run(steps extension.Steps) *extension.Response {
+	c.startWork()
+	defer c.stopWork()
+	return steps.Run(c.stream.Context(), c.r)
+}
+
+// withResponse is the mode in which Envoy sends the headers of the response. Asking for trailers keeps the
+// call open until the request ends.
+func withResponse() *filterv3.ProcessingMode {
+	return &filterv3.ProcessingMode{ResponseHeaderMode: filterv3.ProcessingMode_SEND, ResponseTrailerMode: filterv3.ProcessingMode_SEND}
+}
+
+func (c *call) readBody() ([]byte, error) {
+	if n, _ := strconv.Atoi(c.r.Header.Get("Content-Length")); n > wire.MaxBody {
+		return nil, extension.ErrTooLarge
+	}
+	c.stopWork()
+	// Only this reply can set the mode, and later steps may want the response.
+	mode := withResponse()
+	mode.RequestBodyMode = filterv3.ProcessingMode_BUFFERED
+	if err := c.stream.Send(&extprocv3.ProcessingResponse{
+		Response: &extprocv3.ProcessingResponse_RequestHeaders{RequestHeaders: &extprocv3.HeadersResponse{}}, ModeOverride: mode,
+	}); err != nil {
+		return nil, err
+	}
+	m, err := c.stream.Recv()
+	if headerOf(m.GetResponseHeaders()).Get(":status") == "413" { // Envoy's buffer is full
+		return nil, extension.ErrTooLarge
+	}
+	if err != nil || m.GetRequestBody() == nil {
+		return nil, errEnded
+	}
+	c.atBody = true
+	c.startWork()
+	if len(m.GetRequestBody().GetBody()) > wire.MaxBody {
+		return nil, extension.ErrTooLarge
+	}
+	return m.GetRequestBody().GetBody(), nil
+}
+
+// request runs the steps, tells Envoy the outcome, and reports whether the request goes on.
+func (c *call) request(steps extension.Steps) (passed bool, err error) {
+	r := c.r
+	header, query := r.Header.Clone(), r.Query
+	if answer := c.run(steps); answer != nil {
+		return false, c.stream.Send(&extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ImmediateResponse{
+			ImmediateResponse: &extprocv3.ImmediateResponse{
+				Status:  &typev3.HttpStatus{Code: typev3.StatusCode(answer.Status)},
+				Headers: mutation(nil, answer.Header), Body: answer.Body, Details: wire.PluginAnswered,
+			},
+		}})
+	}
+	changes := &extprocv3.CommonResponse{}
+	if body, set := r.NewBody(); set {
+		changes.BodyMutation = newBody(body)
+		if !c.atBody {
+			changes.Status = extprocv3.CommonResponse_CONTINUE_AND_REPLACE
+		}
+	}
+	if r.Query != query {
+		r.Header[":path"] = []string{r.URI()}
+	}
+	changes.HeaderMutation = mutation(header, r.Header)
+	reply := &extprocv3.ProcessingResponse{}
+	if c.atBody {
+		reply.Response = &extprocv3.ProcessingResponse_RequestBody{RequestBody: &extprocv3.BodyResponse{Response: changes}}
+	} else {
+		reply.Response = &extprocv3.ProcessingResponse_RequestHeaders{RequestHeaders: &extprocv3.HeadersResponse{Response: changes}}
+		if r.WantsResponse() || r.WantsDone() {
+			reply.ModeOverride = withResponse()
+		}
+	}
+	return true, c.stream.Send(reply)
+}
+
+// response follows the response for as long as a step has use for it.
+func (c *call) response() error {
+	resp := &extension.Response{}
+	for c.r.WantsResponse() || resp.WantsBody() || c.r.WantsDone() {
+		m, err := c.stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		var reply *extprocv3.ProcessingResponse
+		switch {
+		case err != nil:
+		case m.GetResponseHeaders() != nil:
+			reply = c.responseHeaders(resp, m.GetResponseHeaders())
+		case m.GetResponseBody() != nil:
+			reply, err = c.responseBody(resp, m.GetResponseBody())
+		case resp.Rewrites():
+			err = errors.New("cannot rewrite a body that has trailers")
+		default:
+			reply = &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseTrailers{ResponseTrailers: &extprocv3.TrailersResponse{}}}
+		}
+		if err != nil {
+			return err
+		}
+		if err := c.stream.Send(reply); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *call) responseHeaders(resp *extension.Response, m *extprocv3.HttpHeaders) *extprocv3.ProcessingResponse {
+	resp.Header = headerOf(m)
+	status, _ := strconv.Atoi(take(resp.Header, ":status"))
+	before := resp.Header.Clone()
+	resp.Status = status
+	c.r.Respond(resp)
+	if m.GetEndOfStream() {
+		_, _ = resp.Pass(nil, true) // nothing is never too large
+	}
+	if resp.Status != status {
+		resp.Header[":status"] = []string{strconv.Itoa(resp.Status)}
+	}
+	reply := &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseHeaders{
+		ResponseHeaders: &extprocv3.HeadersResponse{Response: &extprocv3.CommonResponse{HeaderMutation: mutation(before, resp.Header)}},
+	}}
+	if resp.WantsBody() {
+		// Envoy's own buffer would hold only 64 KiB for a client of HTTP/2.
+		reply.ModeOverride = withResponse()
+		reply.ModeOverride.ResponseBodyMode = filterv3.ProcessingMode_STREAMED
+	}
+	return reply
+}
+
+func (c *call) responseBody(resp *extension.Response, m *extprocv3.HttpBody) (*extprocv3.ProcessingResponse, error) {
+	c.startWork()
+	defer c.stopWork()
+	rewrites := resp.Rewrites()
+	part, err := resp.Pass(m.GetBody(), m.GetEndOfStream())
+	changes := &extprocv3.CommonResponse{}
+	if rewrites {
+		changes.BodyMutation = newBody(part)
+	}
+	return &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseBody{ResponseBody: &extprocv3.BodyResponse{Response: changes}}}, err
+}
+
+func newBody(body []byte) *extprocv3.BodyMutation {
+	return &extprocv3.BodyMutation{Mutation: &extprocv3.BodyMutation_Body{Body: body}}
+}

@@ -1,0 +1,2 @@
+// Package builtin lists the plugins of package extension that gateways and agents have.
+package builtin

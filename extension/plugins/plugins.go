@@ -1,0 +1,106 @@
+package plugins
+
+import (
+	"encoding/json"
+	"net/url"
+	"strings"
+
+	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/wire"
+)
+
+// Checks returns the plugins that decide whether a request may pass, in order.
+func Checks(h *extension.Host) []extension.Plugin {
+	web := newWeb(h.Logger)
+	return []extension.Plugin{
+		{Name: settings.HMACKeys, New: decode(settings.HMACKey{})},
+		{Name: "hmac-auth", New: decode(hmacAuth{host: h}), Authenticates: true},
+		{Name: "request-validation", New: decode(validation{})},
+		{Name: "opa", New: decode(opa{service: service{web: web}}), Run: web.run},
+	}
+}
+
+// Content returns the plugins that work on what has passed, in order.
+func Content() []extension.Plugin {
+	return []extension.Plugin{
+		{Name: "response-rewrite", New: decode(responseFilters{})},
+		{Name: "degraphql", New: decode(degraphql{})},
+	}
+}
+
+// decode reads each configuration into a copy of base, and calls its method prepare if it has one.
+func decode[T any](base T) func(string, []byte) (any, error) {
+	return func(_ string, text []byte) (any, error) {
+		config := base
+		if err := json.Unmarshal(text, &config); err != nil {
+			return nil, err
+		}
+		if p, ok := any(&config).(interface{ prepare() error }); ok {
+			return &config, p.prepare()
+		}
+		return &config, nil
+	}
+}
+
+// bodyLimit is part of the configurations that read bodies.
+type bodyLimit struct {
+	MaxBody float64 `json:"max_req_body_size"`
+}
+
+// body returns the body of a request, or else the answer to it.
+func (l bodyLimit) body(r *extension.Request) ([]byte, *extension.Response) {
+	body, err := r.Body()
+	if l.MaxBody > 0 && float64(len(body)) > l.MaxBody {
+		err = extension.ErrTooLarge
+	}
+	if err != nil {
+		return nil, extension.Unreadable(err)
+	}
+	return body, nil
+}
+
+// oneOrList is a header or argument as API7 has it in JSON.
+func oneOrList(values []string) any {
+	if len(values) == 1 {
+		return values[0]
+	}
+	list := make([]any, len(values))
+	for i, v := range values {
+		list[i] = v
+	}
+	return list
+}
+
+// headersOf returns the headers of a request in lower case, without those that only data planes know.
+func headersOf(r *extension.Request) map[string]any {
+	all := map[string]any{"host": r.Host}
+	for name, values := range r.Header {
+		if name = strings.ToLower(name); !strings.HasPrefix(name, wire.PrivateHeaderPrefix) && !strings.HasPrefix(name, "x-envoy-") {
+			all[name] = oneOrList(values)
+		}
+	}
+	return all
+}
+
+// argumentsOf reads a query or a form. url.ParseQuery would hide from a check the arguments with
+// a semicolon or a bad escape, which the upstream gets nevertheless.
+func argumentsOf(query string) map[string]any {
+	unescape := func(s string) string {
+		if plain, err := url.QueryUnescape(s); err == nil {
+			return plain
+		}
+		return s
+	}
+	args := url.Values{}
+	for arg := range strings.SplitSeq(query, "&") {
+		if name, value, _ := strings.Cut(arg, "="); name != "" {
+			args.Add(unescape(name), unescape(value))
+		}
+	}
+	all := make(map[string]any, len(args))
+	for name, values := range args {
+		all[name] = oneOrList(values)
+	}
+	return all
+}

@@ -1,0 +1,107 @@
+package extension
+
+import (
+	"errors"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+)
+
+// ConsumerHeader names the consumer that a request was authenticated as. No client can set it.
+const ConsumerHeader = "X-Consumer-Username"
+
+// ErrTooLarge is the error of a body that is too long to be held.
+var ErrTooLarge = errors.New("the body is too large")
+
+// Request is a request as steps see it. They may change Header and Query.
+type Request struct {
+	Method, Scheme string
+	// Host is as the client sent it, perhaps with a port.
+	Host string
+	// Path is normalised and still escaped. Query has no question mark.
+	Path, Query string
+	Header      http.Header
+	// Client is the client's address, as trusted proxies and real-ip say.
+	Client netip.Addr
+	// Upgrade: the client asks for another protocol. What follows the headers is no body, and has no end.
+	Upgrade bool
+	// ReadBody is how the data plane reads the whole body, nil if there is none. Steps call Body.
+	ReadBody func() ([]byte, error)
+
+	body          []byte
+	bodyErr       error
+	read, newBody bool
+	onResponse    []func(*Response)
+	onDone        []func()
+}
+
+// Consumer returns the username of the consumer, "" if no plugin has found one.
+func (r *Request) Consumer() string { return r.Header.Get(ConsumerHeader) }
+
+// URI returns the path with the query.
+func (r *Request) URI() string {
+	if r.Query == "" {
+		return r.Path
+	}
+	return r.Path + "?" + r.Query
+}
+
+// Body waits for the whole body. One of more than wire.MaxBody bytes gives ErrTooLarge. After an
+// error the step must answer, as by Unreadable.
+func (r *Request) Body() ([]byte, error) {
+	if !r.read && r.ReadBody != nil {
+		r.body, r.bodyErr = r.ReadBody()
+		r.read = true
+	}
+	return r.body, r.bodyErr
+}
+
+// SetBody replaces the body, after a call of Body.
+func (r *Request) SetBody(body []byte) {
+	r.body, r.newBody = body, true
+	r.Header.Set("Content-Length", strconv.Itoa(len(body)))
+}
+
+// OnResponse has f see the response before its headers are sent, also the answer of a step. The
+// last function that was added runs first.
+func (r *Request) OnResponse(f func(*Response)) { r.onResponse = append(r.onResponse, f) }
+
+// OnDone has f run when the request has ended, in whatever way.
+func (r *Request) OnDone(f func()) { r.onDone = append(r.onDone, f) }
+
+// The other methods are for data planes.
+
+// NewBody returns the body that a step has set.
+func (r *Request) NewBody() (body []byte, set bool) { return r.body, r.newBody }
+
+// WantsResponse reports whether Respond has something to do.
+func (r *Request) WantsResponse() bool { return len(r.onResponse) > 0 }
+
+// WantsDone reports whether Done has something to do.
+func (r *Request) WantsDone() bool { return len(r.onDone) > 0 }
+
+// Respond shows the steps the status and headers of the response.
+func (r *Request) Respond(resp *Response) {
+	if resp.Header == nil {
+		resp.Header = http.Header{}
+	}
+	for _, f := range slices.Backward(r.onResponse) {
+		f(resp)
+	}
+	r.onResponse = nil
+	if resp.Status == http.StatusSwitchingProtocols {
+		resp.rewrites, resp.copies = nil, nil
+	}
+}
+
+// Done ends the request, which may be nil.
+func (r *Request) Done() {
+	if r == nil {
+		return
+	}
+	for _, f := range slices.Backward(r.onDone) {
+		f()
+	}
+	r.onDone = nil
+}

@@ -1,0 +1,94 @@
+package extension
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+)
+
+// MaxResponse is the length of the longest response body that steps can rewrite or copy, in bytes.
+const MaxResponse = 8 << 20
+
+// Response is the answer of a step, or the response that Request.OnResponse shows. There steps may
+// change Status and Header.
+type Response struct {
+	Status int
+	Header http.Header
+	// Body is that of a step's answer only.
+	Body []byte
+
+	rewrites []func([]byte) []byte
+	copies   []func([]byte)
+	held     []byte
+}
+
+// Text returns an answer in plain text.
+func Text(status int, body string) *Response {
+	return &Response{Status: status, Header: http.Header{}, Body: []byte(body)}
+}
+
+// JSON returns an answer as API7 words its refusals: an object with one text.
+func JSON(status int, field, text string) *Response {
+	body, _ := json.Marshal(map[string]string{field: text}) // strings always encode
+	return Text(status, string(body))
+}
+
+// Unreadable returns the answer to an error of Request.Body.
+func Unreadable(err error) *Response {
+	if errors.Is(err, ErrTooLarge) {
+		return Text(http.StatusRequestEntityTooLarge, "Payload Too Large")
+	}
+	return Text(http.StatusBadRequest, "")
+}
+
+// RewriteBody holds the body back until it is whole, and sends what f makes of it. f must not change its
+// argument. A body of more than MaxResponse bytes breaks the response off: f may be there to hide something.
+func (r *Response) RewriteBody(f func([]byte) []byte) {
+	r.Header.Del("Content-Length")
+	r.rewrites = append(r.rewrites, f)
+}
+
+// CopyBody gives f the upstream's body once all of it has passed, unless it has more than MaxResponse bytes.
+func (r *Response) CopyBody(f func([]byte)) { r.copies = append(r.copies, f) }
+
+// The other methods are for data planes.
+
+// WantsBody reports whether Pass has use for more of the body.
+func (r *Response) WantsBody() bool { return r.Rewrites() || len(r.copies) > 0 }
+
+// Rewrites reports whether Pass returns something else than it gets.
+func (r *Response) Rewrites() bool { return len(r.rewrites) > 0 }
+
+// Pass takes the next part of the body, and returns what to send in its place.
+func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
+	if len(r.held)+len(part) > MaxResponse {
+		if r.Rewrites() {
+			return nil, ErrTooLarge
+		}
+		r.held, r.copies = nil, nil
+	}
+	if r.WantsBody() {
+		r.held = append(r.held, part...)
+	}
+	if !last {
+		if r.Rewrites() {
+			return nil, nil
+		}
+		return part, nil
+	}
+	for _, f := range r.copies {
+		f(r.held)
+	}
+	if r.Rewrites() {
+		part = r.rewritten(r.held)
+	}
+	r.held, r.copies, r.rewrites = nil, nil, nil
+	return part, nil
+}
+
+func (r *Response) rewritten(body []byte) []byte {
+	for _, f := range r.rewrites {
+		body = f(body)
+	}
+	return body
+}

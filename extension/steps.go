@@ -1,0 +1,66 @@
+package extension
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/musterhq/muster/wire"
+)
+
+// Step is what a configuration of a plugin does with requests. It is called concurrently.
+type Step interface {
+	// Request may change the request. If it returns a response, the client gets that, and no
+	// later step runs. The response must be the request's own: others may change it.
+	Request(ctx context.Context, r *Request) *Response
+}
+
+// Steps are those of one request, in order.
+type Steps []rankedStep
+
+type rankedStep struct {
+	Step
+	rank int
+}
+
+// WithStep adds the step that an entry of a call's metadata names, if it names one. Authentication comes
+// first, then the steps of global rules, then those of the route.
+func (h *Host) WithStep(steps Steps, key, id string) (Steps, error) {
+	plugin, ofRoute := strings.CutPrefix(key, wire.RouteStep)
+	if !ofRoute {
+		var global bool
+		if plugin, global = strings.CutPrefix(key, wire.GlobalStep); !global {
+			return steps, nil
+		}
+	}
+	rank, err := h.index(plugin)
+	if err != nil {
+		return nil, err
+	}
+	step, ok := h.Recent(plugin, id).(Step)
+	if !ok {
+		return nil, fmt.Errorf("%s has no configuration for %s", plugin, id)
+	}
+	if !h.plugins[rank].Authenticates {
+		rank += 2 * len(h.plugins)
+	}
+	if ofRoute {
+		rank += len(h.plugins)
+	}
+	at, _ := slices.BinarySearchFunc(steps, rank, func(s rankedStep, rank int) int { return s.rank - rank })
+	return slices.Insert(steps, at, rankedStep{step, rank}), nil
+}
+
+// Run passes a request through the steps. It returns the answer of one of them, ready to be sent, or
+// nil. Either way the caller must call r.Done in the end.
+func (steps Steps) Run(ctx context.Context, r *Request) *Response {
+	for _, s := range steps {
+		if answer := s.Request(ctx, r); answer != nil {
+			r.Respond(answer)
+			answer.Body = answer.rewritten(answer.Body)
+			return answer
+		}
+	}
+	return nil
+}

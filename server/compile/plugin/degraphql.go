@@ -1,0 +1,35 @@
+package plugin
+
+import "github.com/musterhq/muster/resource"
+
+func degraphql() Plugin {
+	return Plugin{
+		Name: "degraphql",
+		Text: `Turns plain requests into a fixed GraphQL query.
+
+Its variables come from the JSON body of a POST or the query of a GET. Other methods are answered 405.
+Unlike API7, muster does not parse the query: the upstream reports its faults.` + needsAgent,
+		Example: `
+services:
+  - name: shop
+    upstream: {nodes: [{host: 10.0.0.5, port: 8080}]}
+    routes:
+      - name: price
+        uris: [/price]
+        plugins:
+          proxy-rewrite: {uri: /graphql}
+          degraphql: {query: "query ($item: String!) { price(item: $item) }", variables: [item]}`,
+		Phase: Authentication,
+		Schemas: onRequests(`{
+			"type": "object",
+			"properties": {
+				"query": {"type": "string", "minLength": 1, "description": "What the upstream is asked."},
+				"variables": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "The variables that clients may set."},
+				"operation_name": {"type": "string", "minLength": 1, "maxLength": 1024, "description": "The operation, if the query has several."},
+				"max_req_body_size": ` + maxBodySchema + `
+			},
+			"required": ["query"]
+		}`).on(`{"x-unsupported": "use it on a route"}`, resource.WhereGlobalRule),
+		Compile: guardCall("degraphql", "query"),
+	}
+}

@@ -1,0 +1,98 @@
+package plugin
+
+import (
+	"encoding/json"
+	"time"
+
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
+)
+
+// needsAgent ends the text of a plugin that calls with failClosed.
+const needsAgent = "\n\nEnvoy needs [an agent](extensions.md) for this plugin; without one it answers 503."
+
+// maxBodySchema is the field max_req_body_size.
+const maxBodySchema = `{"type": "integer", "minimum": 1, "description": "Longer bodies are answered 413, in bytes. Those above 1 MiB always are."}`
+
+// extensionFilter makes the one call for all plugins that package extension runs. Envoy merges what the
+// route configuration and a route say to it, so global rules need no twin.
+func extensionFilter() Filter {
+	return Filter{Name: wire.ExtensionFilter, Single: true, Config: &extprocv3.ExternalProcessor{
+		GrpcService: &corev3.GrpcService{TargetSpecifier: &corev3.GrpcService_EnvoyGrpc_{
+			EnvoyGrpc: &corev3.GrpcService_EnvoyGrpc{ClusterName: wire.AgentCluster},
+		}},
+		// The agent asks for bodies, the response and more time where a request needs them.
+		ProcessingMode:    &extprocv3.ProcessingMode{ResponseHeaderMode: extprocv3.ProcessingMode_SKIP},
+		AllowModeOverride: true,
+		MessageTimeout:    durationpb.New(2 * time.Second),
+		MaxMessageTimeout: durationpb.New(wire.MaxCallTime),
+		FailureModeAllow:  true,
+		StatusOnError:     &typev3.HttpStatus{Code: typev3.StatusCode_ServiceUnavailable},
+	}}
+}
+
+// failure says what becomes of requests while Envoy reaches no agent.
+type failure bool
+
+const (
+	failOpen   failure = false
+	failClosed failure = true
+)
+
+// call has a plugin of package extension see the object's requests.
+func (o *Output) call(plugin string, config any, fail failure) {
+	key := wire.RouteStep + plugin
+	if o.global() {
+		key = wire.GlobalStep + plugin
+	}
+	step := &extprocv3.ExtProcOverrides{GrpcInitialMetadata: []*corev3.HeaderValue{{Key: key, Value: o.owner.String()}}}
+	if fail == failClosed { // nobody writes true, which would override this
+		step.FailureModeAllow = wrapperspb.Bool(false)
+	}
+	o.configure(wire.ExtensionFilter, &extprocv3.ExtProcPerRoute{Override: &extprocv3.ExtProcPerRoute_Overrides{Overrides: step}})
+	o.deliver(plugin, o.owner.String(), config)
+}
+
+// guardCall compiles a plugin of package extension that keeps some requests out. With the field
+// readsBody, unless that is false, it reads their bodies.
+func guardCall(plugin, readsBody string) func(*Output, Config) {
+	return func(out *Output, config Config) {
+		fields := config.withDefaults()
+		if v := fields[readsBody]; v != nil && v != false {
+			if out.global() {
+				out.conflict = problemAt(readsBody, resource.CodeUnsupported, "a global rule cannot read bodies: only a route can have Envoy hold them", "use the plugin on services")
+				return
+			}
+			out.BodyBuffer = wrapperspb.UInt64(wire.MaxBody)
+		}
+		out.Guards = true
+		out.call(plugin, fields, failClosed)
+	}
+}
+
+// deliver gives a plugin of package extension a configuration.
+func (o *Output) deliver(plugin, id string, config any) { o.add(Delivered(plugin, id, config)) }
+
+// Delivered is the part of an object that gives a plugin of package extension a configuration. It becomes
+// a secret of its own, for which no Envoy asks.
+func Delivered(plugin, id string, config any) Part {
+	text, _ := json.Marshal(config) // it came from JSON
+	return Part{Name: wire.ExtensionSecrets + plugin + "/" + id, Config: text}
+}
+
+// checkURLs returns the problems of fields that must be URLs if they are given.
+func checkURLs(config Config, example string, fields ...string) resource.Problems {
+	var problems resource.Problems
+	for _, name := range fields {
+		if v := config.GetFields()[name]; v != nil && parseURL(v.GetStringValue()) == nil {
+			problems = append(problems, problemAt(name, resource.CodeInvalid, "is no URL", "for example "+example)...)
+		}
+	}
+	return problems
+}

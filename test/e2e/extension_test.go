@@ -1,0 +1,133 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/wire"
+)
+
+// extended has routes with and without plugins that need an agent.
+const extended = `
+services:
+- id: s
+  upstream: {nodes: [{host: 127.0.0.1, port: %d}]}
+  routes:
+  - {id: plain, uris: [/plain]}
+  - {name: checked, uris: [/checked], plugins: {request-validation: {body_schema: {type: string}}}}
+  - {id: filtered, uris: [/filtered], plugins: {gzip: {}, response-rewrite: {filters: [{regex: secret, replace: hidden}]}}}
+`
+
+// extendedPlanes runs the data planes of a group. Its upstream repeats the body, or answers ?n=N with
+// as many bytes and a secret.
+func extendedPlanes(t *testing.T, group, config string) (*site, []*plane) {
+	t.Helper()
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if n, err := strconv.Atoi(r.URL.Query().Get("n")); err == nil {
+			body = []byte(strings.Repeat("x", n) + "secret")
+		}
+		_, _ = w.Write(body)
+	}))
+	t.Cleanup(backend.Close)
+	s := newSiteHere(t)
+	s.group(t, group)
+	revision, err := s.sync(t.Context(), group, fmt.Sprintf(config, backend.Listener.Addr().(*net.TCPAddr).Port))
+	if err != nil {
+		t.Fatal(err)
+	}
+	planes := s.planes(t, group)
+	if err := s.wait(t.Context(), group, revision, len(planes)); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range planes {
+		if err := p.settled(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s, planes
+}
+
+// posted returns the answer to a body that does not tell its length. The status is 0 if it broke off.
+func (p *plane) posted(path, body string, http2 bool) (status int, answer string) {
+	transport := &http.Transport{Protocols: &http.Protocols{}}
+	transport.Protocols.SetHTTP1(!http2)
+	transport.Protocols.SetUnencryptedHTTP2(http2)
+	defer transport.CloseIdleConnections()
+	resp, err := (&http.Client{Transport: transport, Timeout: ackTimeout}).Post("http://"+p.gate.HTTP+path, "application/json", io.MultiReader(strings.NewReader(body)))
+	if err != nil {
+		return 0, ""
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return 0, string(text)
+	}
+	return resp.StatusCode, string(text)
+}
+
+func TestExtension_LargeBodies(t *testing.T) {
+	_, planes := extendedPlanes(t, withAgents+"bodies", extended)
+	text := func(n int) string { return `"` + strings.Repeat("x", n-2) + `"` }
+	for _, p := range planes {
+		for _, http2 := range []bool{false, true} {
+			for _, c := range []struct {
+				path, body string
+				status     int
+				answer     string
+			}{
+				{"/checked", text(wire.MaxBody), 200, text(wire.MaxBody)},
+				{"/checked", text(wire.MaxBody + 1), 413, "Payload Too Large"},
+				{"/checked", "", 400, "the request has no body"},
+				{"/filtered?n=3000000", "", 200, strings.Repeat("x", 3000000) + "hidden"},
+				{"/filtered?n=" + strconv.Itoa(extension.MaxResponse), "", 0, ""},
+			} {
+				if status, answer := p.posted(c.path, c.body, http2); status != c.status || answer != c.answer {
+					t.Errorf("%s, HTTP/2 %v: %s with %d bytes: %d with %d bytes, want %d with %d", p.name, http2, c.path, len(c.body), status, len(answer), c.status, len(c.answer))
+				}
+			}
+		}
+	}
+}
+
+func TestExtension_EnvoyWithoutItsAgent(t *testing.T) {
+	if len(envoys) == 0 {
+		t.Skip("needs an Envoy: make e2e")
+	}
+	for group, warned := range map[string]bool{"never-had-one": true, withAgents + "stops": false} {
+		s, planes := extendedPlanes(t, group, extended)
+		status, err := s.CLI(t.Context(), "", "dp", "status", "--group", group)
+		if err != nil || warned != strings.Contains(status, "no agent runs ") || warned != strings.Contains(status, "request-validation on route/checked") {
+			t.Errorf("%s: dp status: %v\n%s", group, err, status)
+		}
+		for _, p := range planes[:len(planes)-1] {
+			if p.agent != nil {
+				p.agent.stop()
+			}
+			for path, want := range map[string]int{"/plain": 200, "/checked": 503, "/filtered": 503} {
+				if got, _ := p.posted(path, `"x"`, false); got != want {
+					t.Errorf("%s, %s: %s is answered %d, want %d", group, p.name, path, got, want)
+				}
+			}
+			if p.agent == nil {
+				continue
+			}
+			p.agent.start()
+			if err := eventually(t.Context(), ackTimeout, func() error {
+				if got, _ := p.posted("/checked", `"x"`, false); got != 200 {
+					return fmt.Errorf("%s answers %d with its agent back", p.name, got)
+				}
+				return nil
+			}); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}

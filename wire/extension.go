@@ -1,0 +1,27 @@
+package wire
+
+import "time"
+
+// How Envoy and the embedded gateway reach the plugins that are written in Go.
+const (
+	// AgentCluster is the cluster of an Envoy's bootstrap that leads to its agent's socket.
+	AgentCluster = "muster_agent"
+	// MetadataAgent is true in the node's metadata of an Envoy with that cluster.
+	MetadataAgent = "muster.agent"
+	// ExtensionSecrets begins the names of the secrets that hold configurations, as JSON.
+	// `<plugin>/<id>` follows.
+	ExtensionSecrets = "secret/extension/"
+	// CredentialSecrets is the same for consumers' credentials, which alone need no agent.
+	CredentialSecrets = "secret/credential/"
+	// RouteStep and GlobalStep begin the keys of a call's gRPC metadata. A plugin's name follows,
+	// and the value is the id of its configuration.
+	RouteStep, GlobalStep = "muster-route-", "muster-global-"
+	// ExtensionFilter is the ext_proc filter that makes the call.
+	ExtensionFilter = "extension"
+	// PluginAnswered is the reason that logs give for the answer of a plugin.
+	PluginAnswered = "plugin_answered"
+	// MaxCallTime is how long Envoy waits for an agent that has asked for more time.
+	MaxCallTime = 3 * time.Minute
+	// MaxBody is the length of the longest request body that a plugin can read, in bytes.
+	MaxBody = 1 << 20
+)
