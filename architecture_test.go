@@ -83,7 +83,7 @@ var mayImport = map[string][]string{
 	"wire":               nil,
 	"resource":           {"wire", "proto"},
 	"convert":            {"resource", "wire", "proto"},
-	"raftstore":          {"resource", "wire", "proto"},
+	"raftstore":          {"join/revoked", "resource", "wire", "proto"},
 	"extension":          {"wire", "proto"},
 	"server/compile":     {"extension/settings", "raftstore/state", "resource", "wire", "proto"},
 	"server/snapshot":    {"server/compile", "raftstore/state", "resource", "wire", "proto"},
@@ -96,7 +96,7 @@ var mayImport = map[string][]string{
 	"server":             {"join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
 	"relay": {
 		"server/compile", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport",
-		"dataplane", "manifest", "resource", "wire", "proto",
+		"join", "dataplane", "manifest", "resource", "wire", "proto",
 	},
 	"examples": {"dataplane", "proto"},
 	"cmd":      {"extension", "join", "convert", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
@@ -152,7 +152,7 @@ func TestTestsDoNotImportAgainstTheDirection(t *testing.T) {
 }
 
 // pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+var pureRooms = []string{"wire", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
 func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{

@@ -104,6 +104,22 @@ type Subject struct {
 	// Hosts are names and addresses at which a server is reached. Others have none: whoever trusts
 	// the authority for a host name shall reach a server.
 	Hosts []string
+	// Admitted is when the join token of the first certificate was created. Renewals keep it, so that
+	// none escapes a revocation. It stands in the serialNumber of the certificate's subject.
+	Admitted time.Time
+}
+
+// Name returns `data-plane/gw-1`; for a subject without an id, `all`.
+func (s Subject) Name() string {
+	if s.ID == "" {
+		return "all"
+	}
+	return RoleName(s.Role) + "/" + s.ID
+}
+
+// RoleName returns `data-plane`, `relay` or `server`.
+func RoleName(r musterv1.JoinRole) string {
+	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(r.String(), "JOIN_ROLE_")), "_", "-")
 }
 
 // path is the path of the subject's SPIFFE id.
@@ -133,6 +149,9 @@ func (a *Authority) Issue(to Subject, key crypto.PublicKey, now time.Time, lifet
 	}
 	if len(to.ID) > 64 {
 		template.Subject = pkix.Name{} // the limit of a common name
+	}
+	if !to.Admitted.IsZero() {
+		template.Subject.SerialNumber = to.Admitted.UTC().Format(time.RFC3339Nano)
 	}
 	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
 		for _, h := range to.Hosts {
@@ -165,11 +184,21 @@ func subjectOf(cert *x509.Certificate) (Subject, error) {
 	if len(cert.URIs) != 1 {
 		return Subject{}, errors.New("the certificate does not carry exactly one URI")
 	}
-	s := Subject{Hosts: cert.DNSNames}
+	s := subjectAt(cert.URIs[0].Path)
+	if s.ID == "" {
+		return s, fmt.Errorf("the certificate's URI %q names nobody", cert.URIs[0])
+	}
+	s.Admitted, _ = admission(cert)
+	s.Hosts = cert.DNSNames
 	for _, ip := range cert.IPAddresses {
 		s.Hosts = append(s.Hosts, ip.String())
 	}
-	role, rest, _ := strings.Cut(strings.TrimPrefix(cert.URIs[0].Path, "/"), "/")
+	return s, nil
+}
+
+// subjectAt is the inverse of [Subject.path]. For other paths the subject has no id.
+func subjectAt(path string) (s Subject) {
+	role, rest, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	switch role {
 	case "group":
 		s.Role = musterv1.JoinRole_JOIN_ROLE_DATA_PLANE
@@ -180,8 +209,5 @@ func subjectOf(cert *x509.Certificate) (Subject, error) {
 	case "server":
 		s.Role, s.ID = musterv1.JoinRole_JOIN_ROLE_SERVER, rest
 	}
-	if s.ID == "" {
-		return s, fmt.Errorf("the certificate's URI %q names nobody", cert.URIs[0])
-	}
-	return s, nil
+	return s
 }

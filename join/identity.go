@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -20,6 +22,7 @@ import (
 const (
 	identityFile  = "identity.pem" // the certificate, the authority's and the key: one file, so that they change together
 	authorityFile = "ca.pem"       // what the certificates of others must chain to
+	tokenFile     = "token.sha256" // the hash of the join token that gave the certificate
 )
 
 // Files returns the files in a directory with a certificate: one of the certificate and its key,
@@ -151,12 +154,13 @@ func (id *Identity) client() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{id.cert},
 		InsecureSkipVerify: true, // VerifyConnection does it
-		VerifyConnection:   func(cs tls.ConnectionState) error { return serves(cs, id.roots, id.TrustDomain()) },
+		VerifyConnection:   func(cs tls.ConnectionState) error { return serves(cs, id.roots, id.TrustDomain(), id.subject) },
 	}
 }
 
-// serves returns an error unless the peer is a server or relay of the cluster.
-func serves(cs tls.ConnectionState, roots *x509.CertPool, domain string) error {
+// serves returns an error unless the peer is a server or relay of the cluster that may serve the
+// client. Whoever joins has no group yet.
+func serves(cs tls.ConnectionState, roots *x509.CertPool, domain string, client Subject) error {
 	leaf := cs.PeerCertificates[0]
 	rest := x509.NewCertPool()
 	for _, cert := range cs.PeerCertificates[1:] {
@@ -171,6 +175,14 @@ func serves(cs tls.ConnectionState, roots *x509.CertPool, domain string) error {
 	}
 	if leaf.URIs[0].Host != domain || s.Role == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE {
 		return fmt.Errorf("%s is neither a server nor a relay of the cluster", leaf.URIs[0])
+	}
+	// A relay sees the tokens that it passes on, and decides what its clients serve.
+	if s.Role == musterv1.JoinRole_JOIN_ROLE_RELAY && client.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
+		return fmt.Errorf("%s is a relay, and servers join at servers", leaf.URIs[0])
+	}
+	shared := func(group string) bool { return slices.Contains(strings.Split(client.Group, "/"), group) }
+	if s.Group != "" && client.Group != "" && !slices.ContainsFunc(strings.Split(s.Group, "/"), shared) {
+		return fmt.Errorf("%s is a relay of another group", leaf.URIs[0])
 	}
 	return nil
 }

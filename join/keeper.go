@@ -1,6 +1,8 @@
 package join
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -12,6 +14,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -31,7 +35,8 @@ type KeeperConfig struct {
 	Role  musterv1.JoinRole
 	ID    string
 	Hosts []string
-	// Token is a join token. It is used when Dir has no valid certificate.
+	// Token is a join token. It is used when Dir has no valid certificate, or one for another token,
+	// which may be revoked.
 	Token string
 	// Servers are the host:port of xDS ports of servers or relays. Default: the token's.
 	Servers []string
@@ -48,6 +53,7 @@ type Keeper struct {
 // NewKeeper returns a Keeper that has a certificate. It trades the token for one if the directory
 // has none that is valid.
 func NewKeeper(ctx context.Context, cfg KeeperConfig) (*Keeper, error) {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	k := &Keeper{cfg: cfg}
 	var token Token
 	if cfg.Token != "" {
@@ -66,14 +72,32 @@ func NewKeeper(ctx context.Context, cfg KeeperConfig) (*Keeper, error) {
 	if err == nil {
 		err = kept.Check(cfg.Role, cfg.ID, time.Now())
 	}
-	if err == nil {
-		k.current.Store(kept)
-		return k, nil
-	}
-	if cfg.Token == "" {
+	if err != nil && cfg.Token == "" {
 		return nil, fmt.Errorf("join: a join token is needed: %w", err)
 	}
-	return k, k.obtain(ctx, &musterv1.JoinRequest{Proof: &musterv1.JoinRequest_Token{Token: token.Secret[:]}}, nil, pinned(token))
+	if err != nil {
+		return k, k.trade(ctx, token)
+	}
+	k.current.Store(kept)
+	traded, _ := os.ReadFile(filepath.Join(cfg.Dir, tokenFile)) // without it the token counts as new
+	if hash := token.Hash(); cfg.Token != "" && !bytes.Equal(traded, hash[:]) {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout) // the process must start without servers, too
+		defer cancel()
+		if err := k.trade(ctx, token); err != nil {
+			cfg.Logger.Warn("the join token gave no certificate; keeping the one on disk", "error", err)
+		}
+	}
+	return k, nil
+}
+
+// trade gets a certificate for a token.
+func (k *Keeper) trade(ctx context.Context, token Token) error {
+	req := &musterv1.JoinRequest{Proof: &musterv1.JoinRequest_Token{Token: token.Secret[:]}}
+	if err := k.obtain(ctx, req, nil, pinned(token, k.cfg.Role)); err != nil {
+		return err
+	}
+	hash := token.Hash()
+	return replace(filepath.Join(k.cfg.Dir, tokenFile), hash[:])
 }
 
 // Servers returns the host:port of the xDS ports at which the process joined.
@@ -93,7 +117,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		id := k.current.Load()
 		wait := time.Until(id.RenewAt())
 		if wait <= 0 {
-			err := k.renew(ctx)
+			err := k.Renew(ctx)
 			if err == nil {
 				k.cfg.Logger.Info("certificate renewed", "expires", k.current.Load().Expires())
 				continue
@@ -112,7 +136,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-func (k *Keeper) renew(ctx context.Context) error {
+// Renew gets a new certificate for the one in use. Do not call it while Run runs.
+func (k *Keeper) Renew(ctx context.Context) error {
 	old := k.current.Load()
 	return k.obtain(ctx, &musterv1.JoinRequest{}, old, old.client())
 }
@@ -139,7 +164,7 @@ func (k *Keeper) obtain(ctx context.Context, req *musterv1.JoinRequest, old *Ide
 		resp, err := call(ctx, server, config, req)
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %s", server, status.Convert(err).Message()))
-			if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded {
+			if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Unimplemented {
 				continue
 			}
 			break // another server would answer the same
@@ -188,7 +213,7 @@ func CheckRenewal(r *musterv1.JoinRenewal, signingRequest []byte) (*x509.Certifi
 }
 
 // pinned is the configuration of the first connection, when only the token knows the authority.
-func pinned(t Token) *tls.Config {
+func pinned(t Token, role musterv1.JoinRole) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // VerifyConnection does it
 		VerifyConnection: func(cs tls.ConnectionState) error {
@@ -196,7 +221,7 @@ func pinned(t Token) *tls.Config {
 				if sha256.Sum256(cert.Raw) == t.Authority && len(cert.URIs) == 1 {
 					roots := x509.NewCertPool()
 					roots.AddCert(cert)
-					return serves(cs, roots, cert.URIs[0].Host)
+					return serves(cs, roots, cert.URIs[0].Host, Subject{Role: role})
 				}
 			}
 			return errors.New("whoever answers is not of the cluster that the join token is for")

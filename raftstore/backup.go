@@ -202,6 +202,7 @@ func (s *Store) restore(ctx context.Context, st *state.State) (SnapshotInfo, err
 		// Servers could not reach each other while some have certificates of another authority.
 		st = st.WithAuthority(s.State().Authority())
 	}
+	st = st.WithRevoked(s.State().Revoked().All()...) // a stolen certificate stays stolen
 	st = st.WithEpoch(max(st.Epoch(), s.State().Epoch())+1).At(index+1, s.raft.CurrentTerm()).WithAuditOf(s.State())
 	file, size, err := s.stage(st)
 	if err != nil {

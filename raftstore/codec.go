@@ -71,11 +71,13 @@ const (
 	typeAddAudit = 24
 	// The quota of a group: older servers must stop at it.
 	typeSetQuota = 25
+	// A revocation of certificates: older servers must stop at it.
+	typeRevokeCertificates = 28
 )
 
 // NewestEntry is the newest type of log entry that this version reads, of those at which older ones
 // stop. Servers tell each other.
-const NewestEntry = typeSetQuota
+const NewestEntry = typeRevokeCertificates
 
 func commandType(cmd *musterv1.Command) uint16 {
 	switch cmd.GetCommand().(type) {
@@ -110,6 +112,8 @@ func commandType(cmd *musterv1.Command) uint16 {
 		return typeChangeAPIKeys
 	case *musterv1.Command_ChangeJoining:
 		return typeChangeJoining
+	case *musterv1.Command_RevokeCertificates:
+		return typeRevokeCertificates
 	case *musterv1.Command_AddAudit:
 		return typeAddAudit
 	case *musterv1.Command_SetQuota:
@@ -212,7 +216,7 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 		return nil, err
 	}
 	version, flags, typ := entry[2], entry[3], binary.BigEndian.Uint16(entry[4:])
-	known := typ >= typeCreateGroup && typ <= typeSetQuota
+	known := typ >= typeCreateGroup && typ <= typeSetQuota || typ == typeRevokeCertificates
 	if version != codecVersion || flags&^flagsKnown != 0 || !known {
 		if flags&flagRequired == 0 {
 			return nil, errSkip

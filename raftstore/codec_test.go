@@ -76,6 +76,9 @@ func examples() map[string]*musterv1.Command {
 		"add_audit": {Author: "srv-1", Time: at, Command: &musterv1.Command_AddAudit{AddAudit: &musterv1.AuditBatch{
 			Id: []byte("0123456789abcdef"), Records: []byte("encoded records"),
 		}}},
+		"revoke_certificates": {Author: "alice", Time: at, Command: &musterv1.Command_RevokeCertificates{RevokeCertificates: &musterv1.Revocation{
+			Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "g", Id: "gw-1",
+		}}},
 		"change_joining": {Author: "alice", Time: at, Command: &musterv1.Command_ChangeJoining{ChangeJoining: &musterv1.ChangeJoiningCommand{
 			Change: &musterv1.ChangeJoiningCommand_CreateToken{CreateToken: &musterv1.JoinToken{
 				Sha256: []byte("0123456789abcdef0123456789abcdef"), Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "g",

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/raftstore/atrest"
+	"github.com/musterhq/muster/raftstore/state"
 )
 
 // Config configures a Store. The zero values of everything but DataDir stand
@@ -37,6 +39,9 @@ type Config struct {
 	// TLS names the certificate files of the servers' connections. It is
 	// required with RaftAddr unless Insecure is set.
 	TLS TLSFiles
+	// CheckRevoked returns an error if a state refuses the verified certificate of another server.
+	// Default: none is refused.
+	CheckRevoked func(*state.State, *x509.Certificate) error
 	// Insecure lets servers talk in plaintext. RaftAddr must be a loopback address.
 	Insecure bool
 

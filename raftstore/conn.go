@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -29,11 +30,11 @@ type peerConn struct {
 	proto string
 	// id is the server that the peer's certificate names; empty in plaintext.
 	id string
-	// expires is when the peer's certificate does; zero in plaintext.
-	expires time.Time
-	forget  func(*peerConn)
-	ended   func() // called once it is closed; may be nil
-	once    sync.Once
+	// cert is the peer's certificate; nil in plaintext.
+	cert   *x509.Certificate
+	forget func(*peerConn)
+	ended  func() // called once it is closed; may be nil
+	once   sync.Once
 }
 
 // Close closes the connection; only the first call counts.
@@ -119,6 +120,9 @@ func (w *wire) greet(ctx context.Context, raw net.Conn) (*peerConn, error) {
 		}
 		c.Conn = t
 		c.adopt(t.ConnectionState())
+		if err := w.revoked(c); err != nil {
+			return nil, err
+		}
 	}
 	if c.proto != protoRaft && c.proto != protoPeer {
 		return nil, fmt.Errorf("the protocol %q is not known", c.proto)
@@ -129,7 +133,7 @@ func (w *wire) greet(ctx context.Context, raw net.Conn) (*peerConn, error) {
 func (c *peerConn) adopt(cs tls.ConnectionState) {
 	leaf := cs.PeerCertificates[0]
 	_, c.id, _ = serverIdentity(leaf) // verified during the handshake
-	c.expires = leaf.NotAfter
+	c.cert = leaf
 	c.proto = cs.NegotiatedProtocol
 }
 
@@ -177,9 +181,20 @@ func (w *wire) introduce(ctx context.Context, raw net.Conn, proto, wantID string
 		}
 		c.Conn = t
 		c.adopt(t.ConnectionState())
+		if err := w.revoked(c); err != nil {
+			return nil, err
+		}
 		if wantID != "" && c.id != wantID {
 			return nil, fmt.Errorf("the server there is %q, not %q", c.id, wantID)
 		}
 	}
 	return c, raw.SetDeadline(time.Time{})
+}
+
+// revoked returns an error if the certificate of a connection with TLS is revoked.
+func (w *wire) revoked(c *peerConn) error {
+	if w.checkRevoked == nil {
+		return nil
+	}
+	return w.checkRevoked(c.cert)
 }

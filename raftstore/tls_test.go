@@ -296,8 +296,8 @@ func TestCerts_ReloadAndExpiry(t *testing.T) {
 	c.converge()
 	for _, m := range c.members {
 		m.wire.conns.closeWhere(func(p *peerConn) bool {
-			if time.Until(p.expires) < time.Minute {
-				t.Errorf("%s still has a connection that expired %s", m.id, p.expires)
+			if time.Until(p.cert.NotAfter) < time.Minute {
+				t.Errorf("%s still has a connection that expired %s", m.id, p.cert.NotAfter)
 			}
 			return false
 		})

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -30,6 +31,8 @@ type wire struct {
 	peers     *queue // connections that speak to the peer service
 	trans     *raft.NetworkTransport
 	clients   *clients
+
+	checkRevoked func(*x509.Certificate) error // may be nil
 
 	conns connSet
 	// followers are the other servers' logs, while this server leads.
@@ -107,6 +110,9 @@ func (s *Store) openTransport() error {
 	}
 	w := &wire{logger: s.logger, dialRaw: s.cfg.dial}
 	w.followers = followers{heard: make(chan struct{}, 1), byAddr: map[raft.ServerAddress]*follower{}}
+	if check := s.cfg.CheckRevoked; check != nil {
+		w.checkRevoked = func(cert *x509.Certificate) error { return check(s.State(), cert) }
+	}
 	if w.dialRaw == nil {
 		w.dialRaw = func(addr string, timeout time.Duration) (net.Conn, error) {
 			return net.DialTimeout("tcp", addr, timeout)
@@ -263,13 +269,13 @@ func (w *wire) admit(ctx context.Context, s *Store, raw net.Conn) {
 }
 
 // sweep closes the connections of servers that have left the cluster or whose certificate has
-// expired.
+// expired or is revoked.
 func (w *wire) sweep(s *Store, now time.Time) {
 	w.conns.closeWhere(func(c *peerConn) bool {
 		if c.id == "" {
 			return false
 		}
-		return now.After(c.expires) || (c.proto == protoRaft && s.mayRaft(c.id) != nil)
+		return now.After(c.cert.NotAfter) || w.revoked(c) != nil || (c.proto == protoRaft && s.mayRaft(c.id) != nil)
 	})
 	w.clients.keepOnly(s.servers())
 	w.followers.keepOnly(s.servers())

@@ -62,6 +62,8 @@ type Config struct {
 	Insecure bool
 	// TrustDomain is the SPIFFE trust domain of data planes' certificates.
 	TrustDomain string
+	// ForwardJoins passes requests for certificates upstream, also those of callers without one.
+	ForwardJoins bool
 	// OpsAddr, when set, serves /metrics, /healthz and /readyz: on loopback over plain HTTP, elsewhere
 	// over HTTPS, where metrics need a client certificate.
 	OpsAddr string

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -56,6 +57,10 @@ type control struct {
 
 	// route is the upstream's own route to a server; nil while there is no stream.
 	route atomic.Pointer[musterv1.RelayRoute]
+	// server is the upstream that answered last.
+	server atomic.Pointer[string]
+	// revoked is all that any upstream has revoked.
+	revoked atomic.Pointer[revoked.List]
 
 	// Only the goroutine of run uses these.
 
@@ -180,13 +185,13 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 		case err := <-ended:
 			return answered, err
 		case resp := <-responses:
+			c.receive(server, resp)
 			if !answered {
 				answered = true
 				giveUp.Stop()
 				c.upstream.Heard(server)
 				c.log.Info("control stream open", "server", server)
 			}
-			c.receive(server, resp)
 			c.reports.answered(resp)
 		case now := <-tick.C:
 			if !c.route.Load().GetCutOff() {
@@ -210,8 +215,10 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 	}
 }
 
-// receive applies what the upstream says about its route to a server, and about groups.
+// receive applies what the upstream says about its route to a server, revocations and groups.
 func (c *control) receive(server string, resp *musterv1.AttendResponse) {
+	c.server.Store(&server)
+	c.revoke(resp.GetRevocations())
 	route := c.route.Load()
 	if route == nil || resp.GetRoute() != nil {
 		route = &musterv1.RelayRoute{

@@ -167,7 +167,15 @@ func writeList(dir string, l groupList) error {
 	if string(had) == string(data) {
 		return nil
 	}
-	tmp, err := os.CreateTemp(dir, listFile+".*") // mode 0600
+	if !json.Valid(had) {
+		return replaceFile(path, data, "")
+	}
+	return replaceFile(path, data, filepath.Join(dir, beforeFile))
+}
+
+// replaceFile writes a file atomically. It moves the old one to before, unless that is empty.
+func replaceFile(path string, data []byte, before string) error {
+	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*") // mode 0600
 	if err != nil {
 		return err
 	}
@@ -176,8 +184,8 @@ func writeList(dir string, l groupList) error {
 	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
-	if json.Valid(had) {
-		err = os.Rename(path, filepath.Join(dir, beforeFile))
+	if before != "" {
+		err = os.Rename(path, before)
 	}
 	return errors.Join(err, os.Rename(tmp.Name(), path))
 }

@@ -41,7 +41,7 @@ func (r *Relay) metricsHandler() http.Handler {
 		return metrics
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if len(req.TLS.VerifiedChains) == 0 {
+		if len(req.TLS.VerifiedChains) == 0 || r.control.checkRevoked(req.TLS.VerifiedChains[0][0]) != nil {
 			http.Error(w, "a client certificate is required for metrics", http.StatusForbidden)
 			return
 		}

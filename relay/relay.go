@@ -79,6 +79,7 @@ func New(cfg Config) (_ *Relay, err error) {
 	r.xds = xdsport.New(xdsport.Config{
 		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain,
 		Groups: r.groups, Fleet: r.fleet, Route: r.control.Route, Serves: func() error { return nil }, Ready: r.Ready,
+		Join: r.control.joinService(), Revoked: r.control.revoked.Load, CheckRevoked: r.control.checkRevoked,
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
 	})
 	r.groups.reconnect = func(group string) {
@@ -148,6 +149,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	r.groups.run = func(part func(context.Context) error) {
 		parts.Go(func() error { return part(following) })
 	}
+	r.control.restoreRevoked()
 	r.groups.restore()
 	parts.Go(func() error { return r.control.run(following) })
 	parts.Go(func() error { return r.groups.fallBack(following) })

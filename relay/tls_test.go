@@ -91,7 +91,7 @@ func TestRelay_ClosesConnectionsWhenCertificatesExpire(t *testing.T) {
 }
 
 func TestOpsPort_MetricsNeedACertificateFromElsewhere(t *testing.T) {
-	r := &Relay{metrics: newMetrics()}
+	r := &Relay{metrics: newMetrics(), control: &control{}}
 	ask := func(chains [][]*x509.Certificate) int {
 		req := httptest.NewRequest("GET", "/metrics", nil)
 		req.TLS = &tls.ConnectionState{VerifiedChains: chains}
@@ -106,7 +106,7 @@ func TestOpsPort_MetricsNeedACertificateFromElsewhere(t *testing.T) {
 	if got := ask(nil); got != 403 {
 		t.Errorf("without a certificate: %d", got)
 	}
-	if got := ask([][]*x509.Certificate{{}}); got != 200 {
+	if got := ask([][]*x509.Certificate{{{}}}); got != 200 {
 		t.Errorf("with one: %d", got)
 	}
 }

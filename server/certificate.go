@@ -80,9 +80,15 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 	return c, o, nil
 }
 
-func (o *ownCertificate) provide(by *join.Authority) (err error) {
-	to := join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: o.cfg.ServerID, Hosts: o.cfg.hosts()}
-	o.identity, err = by.Provide(o.dir, to, time.Now(), o.cfg.CertificateLifetime)
+func (o *ownCertificate) provide(by *join.Authority) error {
+	to := join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: o.cfg.ServerID, Hosts: o.cfg.hosts(), Admitted: time.Now()}
+	if o.identity != nil {
+		to.Admitted = o.identity.Subject().Admitted
+	}
+	identity, err := by.Provide(o.dir, to, time.Now(), o.cfg.CertificateLifetime)
+	if err == nil {
+		o.identity = identity
+	}
 	return err
 }
 
@@ -126,7 +132,8 @@ func (s *Server) keepCertificate(ctx context.Context) error {
 			s.cfg.Logger.Warn("this server's certificate could not be renewed yet", "expires", s.own.identity.Expires(), "error", err)
 		}
 		failing = err != nil
-		if renewed {
+		if renewed && err == nil {
+			s.records.AddCertificate(ctx, s.own.identity.Subject().Name(), "", "by itself, until "+s.own.identity.Expires().Format(time.RFC3339), nil)
 			s.adminTLS.Reload()
 			s.xdsTLS.Reload()
 		}

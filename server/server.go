@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -104,14 +106,24 @@ func New(cfg Config) (_ *Server, err error) {
 			"admin": s.adminTLS.Expires, "xds": s.xdsTLS.Expires, "raft": s.store.CertificateExpiry,
 		}),
 	)
+	if s.records, err = audit.New(audit.Config{
+		ServerID: cfg.ServerID, Store: s.store, File: cfg.AuditFile, Now: time.Now, Logger: cfg.Logger,
+		OTLP: cfg.AuditOTLP, OTLPHeadersFile: cfg.AuditOTLPHeadersFile,
+	}); err != nil {
+		return nil, err
+	}
 	s.xds = xdsport.New(xdsport.Config{
 		Listener: s.xdsLn, TLS: s.xdsTLS, TrustDomain: cfg.TrustDomain,
 		Groups: servedGroups{s}, Fleet: s.fleet, Route: s.route, Serves: s.serves, Ready: s.Ready,
+		Revoked:      func() *revoked.List { return s.store.State().Revoked() },
+		CheckRevoked: func(cert *x509.Certificate) error { return joinapi.CheckRevoked(s.store.State(), cert) },
+
 		Join: s.joinService(), Limits: cfg.XDSLimits, Timing: cfg.XDSTiming, Metrics: s.metrics, Logger: cfg.Logger,
 	})
 	s.admin = admin.New(admin.Config{
 		Store:    s.store,
 		Cluster:  s.store,
+		Member:   s.store.Member,
 		Compiler: s.pub,
 		Fleet:    s.fleet,
 		PeerInfo: s.present.peerInfo,
@@ -130,12 +142,6 @@ func New(cfg Config) (_ *Server, err error) {
 			Address: s.xdsLn.Addr().String(), Tls: s.xdsTLS != nil, ClientCertificates: cfg.XDSTLS.ClientCAFile != "",
 		},
 	})
-	if s.records, err = audit.New(audit.Config{
-		ServerID: cfg.ServerID, Store: s.store, File: cfg.AuditFile, Now: time.Now, Logger: cfg.Logger,
-		OTLP: cfg.AuditOTLP, OTLPHeadersFile: cfg.AuditOTLPHeadersFile,
-	}); err != nil {
-		return nil, err
-	}
 	guard.Store = s.store
 	s.auth = auth.New(guard)
 	s.calls = newCallMetrics(s.metrics, cfg.Logger)
@@ -148,7 +154,8 @@ func (s *Server) joinService() musterv1.JoinServiceServer {
 		return nil
 	}
 	return joinapi.New(joinapi.Config{
-		Store: s.store, Member: s.store.Member, Lifetime: s.cfg.CertificateLifetime, Now: time.Now, Logger: s.cfg.Logger,
+		Store: s.store, Member: s.store.Member, Audit: s.records.AddCertificate,
+		Lifetime: s.cfg.CertificateLifetime, Now: time.Now, Logger: s.cfg.Logger,
 	})
 }
 
@@ -198,6 +205,7 @@ func (s *Server) openStore() (err error) {
 		DiskTimeout:       s.cfg.DiskTimeout,
 		MinFreeBytes:      s.cfg.MinFreeBytes,
 
+		CheckRevoked: joinapi.CheckRevoked,
 		KeyFile: raftstore.KeyFile{
 			Path:   cmp.Or(s.cfg.AtRestKeyFile, filepath.Join(s.cfg.DataDir, "at-rest.key")),
 			Create: s.cfg.AtRestKeyFile == "", Wrapper: s.cfg.AtRestWrapper,

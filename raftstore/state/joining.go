@@ -11,6 +11,7 @@ import (
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -23,6 +24,7 @@ type joining struct {
 	// authority signs their certificates; nil until the cluster has one.
 	authority *musterv1.ClusterAuthority
 	tokens    *iradix.Tree[*musterv1.JoinToken] // by SHA-256
+	revoked   *revoked.List
 }
 
 // Authority returns the cluster's certificate authority; nil if it has none. It is shared; do not
@@ -140,6 +142,10 @@ func (j joining) records() iter.Seq[*musterv1.SnapshotRecord] {
 		if j.authority != nil && !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Authority{Authority: j.authority}}) {
 			return
 		}
+		all := &musterv1.Revocations{Revocations: j.revoked.All()}
+		if j.revoked != nil && !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Revocations{Revocations: all}}) {
+			return
+		}
 		j.tokens.Root().Walk(func(_ []byte, t *musterv1.JoinToken) bool {
 			return !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_JoinToken{JoinToken: t}})
 		})
@@ -153,6 +159,10 @@ func (j joining) restored(r *musterv1.SnapshotRecord) (joining, error) {
 			return j, errors.New("holds a second certificate authority")
 		}
 		j.authority = a
+		return j, nil
+	}
+	if all := r.GetRevocations(); all != nil {
+		j.revoked = j.revoked.With(all.GetRevocations()...)
 		return j, nil
 	}
 	t := r.GetJoinToken()

@@ -93,7 +93,7 @@ func (b *builder) add(data []byte) error {
 		err = b.revision(r.GetRevision())
 	case r.GetApiKey() != nil:
 		err = b.apiKey(r.GetApiKey())
-	case r.GetAuthority() != nil || r.GetJoinToken() != nil:
+	case r.GetAuthority() != nil || r.GetJoinToken() != nil || r.GetRevocations() != nil:
 		if err = b.endGroup(); err == nil {
 			b.tail = true
 			b.state.joining, err = b.state.joining.restored(&r)

@@ -186,6 +186,8 @@ func (s *State) apply(cmd *musterv1.Command) (*State, Result) {
 		return s.changeAPIKeys(c.ChangeApiKeys, cmd)
 	case *musterv1.Command_AddAudit:
 		return s.addAudit(c.AddAudit, cmd.GetTime().AsTime()), Result{}
+	case *musterv1.Command_RevokeCertificates:
+		return s.revoke(c.RevokeCertificates, cmd)
 	case *musterv1.Command_ChangeJoining:
 		return s.changeJoining(c.ChangeJoining, cmd)
 	}

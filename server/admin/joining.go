@@ -21,6 +21,8 @@ import (
 // maxTokenTTL bounds how long a join token works.
 const maxTokenTTL = 365 * 24 * time.Hour
 
+var errServerInGroup = &state.InvalidError{Field: "group", Reason: "does not apply to servers, which hold all groups"}
+
 // CreateJoinToken implements JoinTokenService.
 func (s *Service) CreateJoinToken(ctx context.Context, req *musterv1.CreateJoinTokenRequest) (*musterv1.CreateJoinTokenResponse, error) {
 	st, err := s.read(ctx, false)
@@ -61,32 +63,39 @@ func (s *Service) newJoinToken(ctx context.Context, req *musterv1.CreateJoinToke
 	case req.GetRole() == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE && req.GetGroup() == "":
 		return nil, requiredField("group")
 	case req.GetRole() == musterv1.JoinRole_JOIN_ROLE_SERVER && req.GetGroup() != "":
-		return nil, &state.InvalidError{Field: "group", Reason: "does not apply to servers, which hold all groups"}
+		return nil, errServerInGroup
 	}
 	for i, server := range req.GetServers() {
 		if _, _, err := net.SplitHostPort(server); err != nil {
 			return nil, &state.InvalidError{Field: fmt.Sprintf("servers[%d]", i), Reason: "is not host:port"}
 		}
 	}
-	var of *musterv1.Group
-	if req.GetGroup() != "" {
-		g, err := s.readGroup(ctx, req.GetGroup(), true)
-		if err != nil {
-			return nil, err
-		}
-		of = g.Meta()
+	of, err := s.groupOrNone(ctx, req.GetGroup())
+	if err != nil {
+		return nil, err
 	}
-	if err := mayJoin(ctx, auth.Write, of); err != nil {
+	if err := may(ctx, auth.Action{Verb: auth.Write, Kind: auth.KindJoinToken}, of); err != nil {
 		return nil, err
 	}
 	return &musterv1.JoinToken{Role: req.GetRole(), ExpiresAt: timestamppb.New(s.cfg.Now().Add(ttl)), Uses: req.Uses, Group: of.GetId()}, nil
 }
 
-// mayJoin returns an error unless the caller may do something with the join tokens of a group, or
-// with nil with those for servers and for relays of all groups.
-func mayJoin(ctx context.Context, verb string, group *musterv1.Group) error {
+// groupOrNone returns a group by id or name; nil for an empty one.
+func (s *Service) groupOrNone(ctx context.Context, idOrName string) (*musterv1.Group, error) {
+	if idOrName == "" {
+		return nil, nil
+	}
+	g, err := s.readGroup(ctx, idOrName, false)
+	if err != nil {
+		return nil, err
+	}
+	return g.Meta(), nil
+}
+
+// may returns an error unless the caller may do something in a group, or with nil in all groups.
+func may(ctx context.Context, action auth.Action, group *musterv1.Group) error {
 	caller, _ := auth.FromContext(ctx)
-	if allowed, why := caller.May(auth.Action{Verb: verb, Kind: auth.KindJoinToken}, group); !allowed {
+	if allowed, why := caller.May(action, group); !allowed {
 		return status.Error(codes.PermissionDenied, why)
 	}
 	return nil
@@ -99,7 +108,7 @@ func joinTokens(ctx context.Context, st *state.State, verb string) (tokens []*mu
 		if g, found := st.Group(t.GetGroup()); found {
 			of = g.Meta()
 		}
-		if mayJoin(ctx, verb, of) == nil {
+		if may(ctx, auth.Action{Verb: verb, Kind: auth.KindJoinToken}, of) == nil {
 			tokens = append(tokens, t)
 		}
 	}
@@ -119,17 +128,13 @@ func (s *Service) ListJoinTokens(ctx context.Context, req *musterv1.ListJoinToke
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	group := ""
-	if req.GetGroup() != "" {
-		g, err := s.readGroup(ctx, req.GetGroup(), true)
-		if err != nil {
-			return nil, toStatus(err)
-		}
-		group = g.ID()
+	only, err := s.groupOrNone(ctx, req.GetGroup())
+	if err != nil {
+		return nil, toStatus(err)
 	}
 	resp := &musterv1.ListJoinTokensResponse{}
 	for _, t := range joinTokens(ctx, st, auth.Read) {
-		if state.JoinTokenWorks(t, s.cfg.Now()) && (group == "" || t.GetGroup() == group) {
+		if state.JoinTokenWorks(t, s.cfg.Now()) && (only == nil || t.GetGroup() == only.GetId()) {
 			resp.Tokens = append(resp.Tokens, t)
 		}
 	}

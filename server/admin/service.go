@@ -81,6 +81,8 @@ type Config struct {
 	// ServerID, Version and XDS are returned by GetServerInfo.
 	ServerID, Version string
 	XDS               *musterv1.XDSPort
+	// Member reports whether a server is in the cluster. Nil means that none is.
+	Member func(id string) bool
 	// Keys are the API keys in this server's key file. Nil means none.
 	Keys *auth.Keys
 	// Audit, if set, gets the changes that the server makes without a call.

@@ -31,13 +31,14 @@ const (
 	KindSnapshot   = "snapshot"
 	KindAPIKey     = "api-key"
 	KindJoinToken  = "join-token"
+	KindRevocation = "revocation" // of certificates
 	KindConnection = "connection"
 	KindQuota      = "quota"
 )
 
 var (
 	verbs      = []string{Read, Write, Delete, Reveal}
-	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindConnection, KindQuota}
+	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindRevocation, KindConnection, KindQuota}
 )
 
 // ParseAction reads a verb and a kind, which may be in the plural.
@@ -79,7 +80,7 @@ func ParseRule(s string) (*musterv1.Rule, error) {
 
 // OfCluster reports whether the action is about the cluster, not about groups.
 func (a Action) OfCluster() bool {
-	return !a.ofObjects() && a.Kind != KindGroup && a.Kind != KindDataPlane && a.Kind != KindJoinToken && a != Action{Read, KindQuota}
+	return !a.ofObjects() && a.Kind != KindGroup && a.Kind != KindDataPlane && a.Kind != KindJoinToken && a.Kind != KindRevocation && a != Action{Read, KindQuota}
 }
 
 // CheckGrant returns an error for a grant that no key may have.
@@ -118,7 +119,7 @@ func (a Action) ofObjects() bool { return !slices.Contains(otherKinds, a.Kind) }
 // role returns the weakest role that may do it.
 func (a Action) role() Role {
 	switch {
-	case a.Kind == KindSnapshot, a.Kind == KindAPIKey, a.Kind == KindJoinToken, a.Kind == KindConnection, (a.Kind == KindServer || a.Kind == KindQuota) && a.Verb != Read:
+	case a.Kind == KindSnapshot, a.Kind == KindAPIKey, a.Kind == KindJoinToken, a.Kind == KindRevocation, a.Kind == KindConnection, (a.Kind == KindServer || a.Kind == KindQuota) && a.Verb != Read:
 		return RoleAdmin // a snapshot holds every secret of every group
 	case a.Verb == Read:
 		return RoleViewer

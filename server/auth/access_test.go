@@ -151,6 +151,8 @@ AccessService/ListAuditRecords viewer  viewer
 JoinTokenService/CreateJoinToken  admin admin
 JoinTokenService/ListJoinTokens   admin admin
 JoinTokenService/RevokeJoinToken  admin admin
+JoinTokenService/RevokeCertificates admin admin
+JoinTokenService/ListRevocations  admin admin
 `
 
 func TestAuthenticator_EveryMethodRoleAndGroup(t *testing.T) {

@@ -13,6 +13,8 @@ const (
 	ActionReveal = "reveal"       // reads secrets in clear
 	ActionLost   = "lost-records" // that many records were not kept
 	ActionOther  = "other-calls"  // no method of the API, or too many to tell apart
+
+	ActionSignCertificate = "sign-certificate" // for whoever joins or renews
 )
 
 // The results in audit records.
@@ -27,7 +29,7 @@ func Results() []string { return []string{ResultOK, ResultRefused, ResultFailed}
 
 // Actions lists the actions in audit records.
 func Actions() []string {
-	all := []string{ActionSignIn, ActionReveal, ActionLost, ActionOther}
+	all := []string{ActionSignIn, ActionReveal, ActionLost, ActionOther, ActionSignCertificate}
 	for method := range needs {
 		all = append(all, ActionOf(method))
 	}

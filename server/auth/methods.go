@@ -78,6 +78,9 @@ var needs = map[string]need{
 	"/muster.v1.JoinTokenService/ListJoinTokens":  {inGroup, Action{Read, KindJoinToken}},
 	"/muster.v1.JoinTokenService/RevokeJoinToken": {inAny, Action{Delete, KindJoinToken}},
 
+	"/muster.v1.JoinTokenService/RevokeCertificates": {inGroup, Action{Write, KindRevocation}},
+	"/muster.v1.JoinTokenService/ListRevocations":    {inGroup, Action{Read, KindRevocation}},
+
 	// Load balancers have no key, and health reveals nothing about the configuration.
 	"/grpc.health.v1.Health/Check": {scope: public},
 	"/grpc.health.v1.Health/Watch": {scope: public},

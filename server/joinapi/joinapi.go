@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -28,11 +29,13 @@ type Store interface {
 	ReadIndex(ctx context.Context) error
 }
 
-// Config configures a Service. All fields are required.
+// Config configures a Service. All fields but Audit are required.
 type Config struct {
 	Store Store
 	// Member reports whether a server is in the cluster.
 	Member func(id string) bool
+	// Audit records that a certificate was signed, or why not.
+	Audit func(ctx context.Context, holder, group, detail string, err error)
 	// Lifetime is how long certificates are valid.
 	Lifetime time.Duration
 	Now      func() time.Time
@@ -45,10 +48,20 @@ type Service struct {
 	cfg Config
 	// reading holds a token while the leader is asked about an unknown secret, which anybody can send.
 	reading chan struct{}
+	// recorded holds when the last renewal of a holder went into the audit records.
+	recorded *lru.Cache[holder, time.Time]
 }
 
+type holder struct{ name, group string }
+
+// maxRecorded bounds Service.recorded.
+const maxRecorded = 10_000
+
 // New returns the service.
-func New(cfg Config) *Service { return &Service{cfg: cfg, reading: make(chan struct{}, 1)} }
+func New(cfg Config) *Service {
+	recorded, _ := lru.New[holder, time.Time](maxRecorded) // fails only for a size below 1
+	return &Service{cfg: cfg, reading: make(chan struct{}, 1), recorded: recorded}
+}
 
 // Join implements JoinService. It is for callers without a certificate: what it does before it has
 // seen a token or a certificate is cheap.
@@ -74,7 +87,11 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 		to, by, err = s.joining(ctx, req)
 	}
 	if err != nil {
+		s.audit(ctx, req, to, by, err)
 		return nil, err
+	}
+	if g, found := s.cfg.Store.State().Group(to.Group); found && to.Admitted.Before(g.Meta().GetCreatedAt().AsTime()) {
+		to.Admitted = g.Meta().GetCreatedAt().AsTime() // the clocks of servers differ
 	}
 	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
 		to.Hosts = req.GetHosts()
@@ -83,8 +100,28 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	s.cfg.Logger.Info("audit", "action", "sign a certificate", "role", roleName(to.Role), "id", to.ID, "group", to.Group, "by", by)
+	s.cfg.Logger.Info("audit", "action", "sign a certificate", "role", join.RoleName(to.Role), "id", to.ID, "group", to.Group, "by", by)
+	s.audit(ctx, req, to, by, nil)
 	return &musterv1.JoinResponse{Certificate: cert, Authorities: authority.PEM()}, nil
+}
+
+// audit records the outcome of a request. It leaves out renewals that come far too often, with which one
+// data plane could push out all other records; the log has each.
+func (s *Service) audit(ctx context.Context, req *musterv1.JoinRequest, to join.Subject, by string, err error) {
+	if s.cfg.Audit == nil {
+		return
+	}
+	now, h := s.cfg.Now(), holder{group: to.Group}
+	if auth.CheckNodeID(to.ID) == nil {
+		h.name = to.Name()
+	}
+	if err == nil && req.GetRenewal() != nil {
+		if last, known := s.recorded.Get(h); known && now.Sub(last) < min(s.cfg.Lifetime/4, time.Hour) {
+			return
+		}
+		s.recorded.Add(h, now)
+	}
+	s.cfg.Audit(ctx, h.name, h.group, fmt.Sprintf("for %s, until %s", by, now.Add(s.cfg.Lifetime).UTC().Format(time.RFC3339)), err)
 }
 
 // renewed returns whom the certificate names that a request renews.
@@ -102,6 +139,12 @@ func (s *Service) renewed(authority *join.Authority, r *musterv1.JoinRenewal, re
 	}
 	if _, found := s.cfg.Store.State().Group(to.Group); err == nil && to.Group != "" && !found {
 		err = fmt.Errorf("group %q is gone", to.Group)
+	}
+	if err == nil {
+		err = CheckRevoked(s.cfg.Store.State(), cert)
+	}
+	if revoked, ok := errors.AsType[*join.RevokedError](err); ok {
+		to = revoked.Holder
 	}
 	if err != nil {
 		return to, status.Errorf(codes.PermissionDenied, "the certificate cannot be renewed: %v", err)
@@ -123,7 +166,7 @@ func (s *Service) joining(ctx context.Context, req *musterv1.JoinRequest) (to jo
 			return to, "", refused
 		}
 	}
-	to = join.Subject{Role: token.GetRole(), ID: req.GetId(), Group: token.GetGroup()}
+	to = join.Subject{Role: token.GetRole(), ID: req.GetId(), Group: token.GetGroup(), Admitted: token.GetCreatedAt().AsTime()}
 	if err := s.check(to, req.GetRole()); err != nil {
 		return to, "", err
 	}
@@ -141,7 +184,7 @@ func (s *Service) joining(ctx context.Context, req *musterv1.JoinRequest) (to jo
 			return to, "", status.Error(codes.Unavailable, err.Error())
 		}
 	}
-	return to, "a token of " + token.GetCreatedBy(), nil
+	return to, fmt.Sprintf("token %x of %s", hash[:4], token.GetCreatedBy()), nil
 }
 
 // readIndex is the store's, for one caller at a time.
@@ -158,7 +201,7 @@ func (s *Service) readIndex(ctx context.Context) error {
 // check returns an error for an id that the role does not allow.
 func (s *Service) check(to join.Subject, role musterv1.JoinRole) error {
 	if role != to.Role {
-		return status.Errorf(codes.PermissionDenied, "the join token is for a %s, not for a %s", roleName(to.Role), roleName(role))
+		return status.Errorf(codes.PermissionDenied, "the join token is for a %s, not for a %s", join.RoleName(to.Role), join.RoleName(role))
 	}
 	if err := auth.CheckNodeID(to.ID); err != nil {
 		return status.Errorf(codes.InvalidArgument, "id %q %v", to.ID, err)
@@ -166,13 +209,22 @@ func (s *Service) check(to join.Subject, role musterv1.JoinRole) error {
 	if to.Role != musterv1.JoinRole_JOIN_ROLE_DATA_PLANE && strings.Contains(to.ID, "/") {
 		return status.Errorf(codes.InvalidArgument, "id %q holds a slash", to.ID)
 	}
+	if s.cfg.Store.State().Revoked().Covering(to.Role, to.Group, to.ID, to.Admitted) != nil {
+		return status.Errorf(codes.PermissionDenied, "%s was revoked after the join token was created: muster join-token create", to.Name())
+	}
 	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER && s.cfg.Member(to.ID) {
 		return status.Errorf(codes.AlreadyExists, "server %q is in the cluster: take another id, or remove it first with muster cluster remove", to.ID)
 	}
 	return nil
 }
 
-// roleName returns `data-plane`, `relay` or `server`.
-func roleName(r musterv1.JoinRole) string {
-	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(r.String(), "JOIN_ROLE_")), "_", "-")
+// CheckRevoked returns an error for a verified certificate that a state refuses.
+func CheckRevoked(st *state.State, cert *x509.Certificate) error {
+	return join.CheckRevoked(cert, st.Revoked(), func(idOrName string) (string, time.Time) {
+		g, found := st.Group(idOrName)
+		if !found {
+			return "", time.Time{}
+		}
+		return g.ID(), g.Meta().GetCreatedAt().AsTime()
+	})
 }

@@ -221,3 +221,29 @@ func TestKeeper_RenewsInTime(t *testing.T) {
 		t.Errorf("the new certificate names %+v", s)
 	}
 }
+
+func TestKeeper_RevokedIsNotRenewed(t *testing.T) {
+	c, dir := start(t, time.Hour), t.TempDir()
+	k, err := keeper(t, dataPlane, "x", c.token(t, dataPlane, nil), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	revocation := &musterv1.Command{Time: timestamppb.Now(), Command: &musterv1.Command_RevokeCertificates{
+		RevokeCertificates: &musterv1.Revocation{Role: dataPlane, Group: "g", Id: "x"},
+	}}
+	if err := k.Renew(t.Context()); err != nil { // at a server that has not heard of it yet
+		t.Fatal(err)
+	}
+	if _, err := c.Apply(t.Context(), revocation); err != nil {
+		t.Fatal(err)
+	}
+	if err := k.Renew(t.Context()); err == nil || !strings.Contains(err.Error(), "was revoked") {
+		t.Errorf("after the revocation: %v", err)
+	}
+	if k, err = keeper(t, dataPlane, "x", c.token(t, dataPlane, nil), dir); err == nil {
+		err = k.Renew(t.Context())
+	}
+	if err != nil {
+		t.Errorf("with a new token: %v", err)
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
@@ -30,15 +31,17 @@ type Groups interface {
 	Watch() (<-chan struct{}, func())
 }
 
-// Config configures a Service. All fields except Logger are required.
+// Config configures a Service. All fields except Revoked and Logger are required.
 type Config struct {
 	// Authorize checks that the peer is the relay, and returns what the relay may do.
 	Authorize func(ctx context.Context, relay string) (auth.RelayScope, error)
 	Groups    Groups
 	Fleet     *fleet.Registry
 	// Route returns the route to a server that receives changes.
-	Route  func() *musterv1.RelayRoute
-	Logger *slog.Logger
+	Route func() *musterv1.RelayRoute
+	// Revoked returns whose certificates are revoked.
+	Revoked func() *revoked.List
+	Logger  *slog.Logger
 }
 
 // Limits of what a relay can ask for.
@@ -138,6 +141,7 @@ type control struct {
 	refusal error                   // why relays can follow no group
 	urgent  bool                    // as last sent
 	route   *musterv1.RelayRoute    // as last sent
+	revoked *revoked.List           // as last sent
 }
 
 func (c *control) begin(hello *musterv1.RelayHello) (err error) {
@@ -264,11 +268,27 @@ func (c *control) send(received uint64) error {
 		resp.Route, c.route = route, route
 		resp.Groups = c.groups // the route decides whether the list counts as complete
 	}
-	if resp.Groups == nil && resp.Route == nil && received == 0 && resp.Urgent == c.urgent {
+	resp.Revocations = c.revocations(resp.Groups != nil)
+	if resp.Groups == nil && resp.Route == nil && resp.Revocations == nil && received == 0 && resp.Urgent == c.urgent {
 		return nil
 	}
 	c.urgent = resp.Urgent
 	return c.stream.Send(resp)
+}
+
+// revocations returns those of whoever could connect to the relay, if they or its groups have changed.
+func (c *control) revocations(newGroups bool) (out []*musterv1.Revocation) {
+	if c.cfg.Revoked == nil || c.cfg.Revoked() == c.revoked && !newGroups {
+		return nil
+	}
+	c.revoked = c.cfg.Revoked()
+	for _, r := range c.revoked.All() {
+		ofRelay := r.GetGroup() == "" && r.GetRole() == musterv1.JoinRole_JOIN_ROLE_RELAY
+		if (ofRelay || c.allowed[r.GetGroup()]) && c.scope.AllowsNode(r.GetId()) {
+			out = append(out, &musterv1.Revocation{Role: r.GetRole(), Group: r.GetGroup(), Id: r.GetId(), At: r.GetAt()})
+		}
+	}
+	return out
 }
 
 // Wanted reports whether a relay selects a group: one of names, which are ids or names of groups (none

@@ -2,8 +2,10 @@ package xdsport
 
 import (
 	"context"
+	"crypto/x509"
 	"log/slog"
 	"net"
+	"sync"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
@@ -51,6 +54,11 @@ type Config struct {
 	Serves func() error
 	// Join, if set, serves callers without a client certificate, who may call nothing else.
 	Join musterv1.JoinServiceServer
+	// Revoked, if set, returns the revocations for relays below.
+	Revoked func() *revoked.List
+	// CheckRevoked, if set, returns an error for a client certificate that is revoked. The port then
+	// refuses its calls and closes its connections.
+	CheckRevoked func(*x509.Certificate) error
 	// Ready is what the port's health service reports.
 	Ready   func() error
 	Limits  xds.Limits
@@ -65,24 +73,27 @@ type Port struct {
 	xds    *xds.Server
 	relays *relayapi.Service
 	grpc   *grpc.Server
+	open   holders
 }
 
 // New returns a Port. It accepts no connection before Serve.
 func New(cfg Config) *Port {
-	p := &Port{cfg: cfg}
+	p := &Port{cfg: cfg, open: holders{certs: map[net.Conn]*x509.Certificate{}}}
 	p.xds = xds.NewServer(xds.Config{
 		Source: cfg.Groups, Observer: cfg.Fleet, Authorize: p.authorizeDataPlane, TurnedAway: cfg.Fleet.TurnedAway(cfg.Logger),
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: cfg.Metrics, Logger: cfg.Logger,
 	})
 	p.relays = relayapi.New(relayapi.Config{
-		Authorize: p.authorizeRelay, Groups: cfg.Groups, Fleet: cfg.Fleet, Route: cfg.Route, Logger: cfg.Logger,
+		Authorize: p.authorizeRelay, Groups: cfg.Groups, Fleet: cfg.Fleet, Route: cfg.Route, Revoked: cfg.Revoked, Logger: cfg.Logger,
 	})
 	opts := p.xds.ServerOptions()
-	if cfg.TLS != nil && cfg.Join != nil {
-		opts = append(opts, grpc.Creds(p.xds.Credentials(auth.CutWithoutCertificate(credentials.NewTLS(cfg.TLS.Open("h2")), joinTime))),
-			grpc.ChainUnaryInterceptor(certifiedCall), grpc.ChainStreamInterceptor(certifiedStream))
-	} else if cfg.TLS != nil {
-		opts = append(opts, grpc.Creds(p.xds.Credentials(auth.CutAtExpiry(credentials.NewTLS(cfg.TLS.Config("h2"))))))
+	if cfg.TLS != nil {
+		creds := auth.CutAtExpiry(credentials.NewTLS(cfg.TLS.Config("h2")))
+		if cfg.Join != nil {
+			creds = auth.CutWithoutCertificate(credentials.NewTLS(cfg.TLS.Open("h2")), joinTime)
+		}
+		opts = append(opts, grpc.Creds(p.xds.Credentials(tracking{creds, &p.open})),
+			grpc.ChainUnaryInterceptor(p.certifiedCall), grpc.ChainStreamInterceptor(p.certifiedStream))
 	}
 	p.grpc = grpc.NewServer(opts...)
 	if cfg.Join != nil {
@@ -98,7 +109,16 @@ func New(cfg Config) *Port {
 func (p *Port) XDS() *xds.Server { return p.xds }
 
 // Serve accepts connections until Stop.
-func (p *Port) Serve() error { return p.grpc.Serve(p.xds.Listener(p.cfg.Listener)) }
+func (p *Port) Serve() error {
+	if p.cfg.TLS != nil && p.cfg.CheckRevoked != nil {
+		var sweeping sync.WaitGroup
+		defer sweeping.Wait()
+		done := make(chan struct{})
+		defer close(done)
+		sweeping.Go(func() { p.open.sweep(done, p.cfg.CheckRevoked) })
+	}
+	return p.grpc.Serve(p.xds.Listener(p.cfg.Listener))
+}
 
 // Stop closes the port. It asks the data planes to connect elsewhere, spread over a time that
 // depends on how many there are, and cuts off the rest when grace ends.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -34,18 +35,9 @@ type joinTokenInfo struct {
 
 func joinTokenOf(t *musterv1.JoinToken) joinTokenInfo {
 	return joinTokenInfo{
-		ID: hex.EncodeToString(t.GetSha256()[:4]), For: roleOf(t.GetRole()), Group: t.GetGroup(),
+		ID: hex.EncodeToString(t.GetSha256()[:4]), For: join.RoleName(t.GetRole()), Group: t.GetGroup(),
 		ExpiresAt: t.GetExpiresAt().AsTime().Format(time.RFC3339), Uses: t.Uses, CreatedBy: t.GetCreatedBy(),
 	}
-}
-
-func roleOf(role musterv1.JoinRole) string {
-	for name, r := range joinRoles {
-		if r == role {
-			return name
-		}
-	}
-	return role.String()
 }
 
 func (a *app) joinTokenCommand() *cobra.Command {

@@ -117,6 +117,7 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 		identity, authorities := join.Files(filepath.Join(cfg.DataDir, "tls"))
 		cfg.Upstream, cfg.UpstreamTLS, cfg.TrustDomain = keeper.Servers(), keeper.TLS, keeper.Identity().TrustDomain()
 		cfg.TLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
+		cfg.ForwardJoins = true
 	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = a.upstreamTLS(files, "upstream", cfg.Upstream, cfg.Insecure); err != nil {
 		return cfg, nil, err
 	}

@@ -101,7 +101,7 @@ Start here:  muster dev`,
 	add("run", a.devCommand(), a.serverCommand(), a.relayCommand(), a.agentCommand(), a.gatewayCommand(), a.configCommand())
 	add("config", a.groupCommand(), a.applyCommand(), a.syncCommand(), a.diffCommand(), a.getCommand(), a.dumpCommand(), a.editCommand(), a.deleteCommand(), a.historyCommand(), a.rollbackCommand())
 	add("fleet", a.dpCommand(), a.waitCommand(), a.bootstrapCommand())
-	add("cluster", a.clusterCommand(), a.snapshotCommand(), a.fallbackStoreCommand(), a.apiKeyCommand(), a.authCommand(), a.joinTokenCommand(), a.auditCommand())
+	add("cluster", a.clusterCommand(), a.snapshotCommand(), a.fallbackStoreCommand(), a.apiKeyCommand(), a.authCommand(), a.joinTokenCommand(), a.certificateCommand(), a.auditCommand())
 	add("local", a.lintCommand(), a.convertCommand(), a.explainCommand(), a.pluginCommand(), a.contextCommand(), a.loginCommand(), a.logoutCommand(), a.versionCommand())
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(newName(name))

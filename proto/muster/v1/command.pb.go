@@ -44,6 +44,7 @@ type Command struct {
 	//	*Command_AddAudit
 	//	*Command_ChangeJoining
 	//	*Command_SetQuota
+	//	*Command_RevokeCertificates
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -197,6 +198,15 @@ func (x *Command) GetSetQuota() *SetQuotaCommand {
 	return nil
 }
 
+func (x *Command) GetRevokeCertificates() *Revocation {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RevokeCertificates); ok {
+			return x.RevokeCertificates
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -242,6 +252,10 @@ type Command_SetQuota struct {
 	SetQuota *SetQuotaCommand `protobuf:"bytes,25,opt,name=set_quota,json=setQuota,proto3,oneof"`
 }
 
+type Command_RevokeCertificates struct {
+	RevokeCertificates *Revocation `protobuf:"bytes,28,opt,name=revoke_certificates,json=revokeCertificates,proto3,oneof"`
+}
+
 func (*Command_CreateGroup) isCommand_Command() {}
 
 func (*Command_UpdateGroup) isCommand_Command() {}
@@ -261,6 +275,8 @@ func (*Command_AddAudit) isCommand_Command() {}
 func (*Command_ChangeJoining) isCommand_Command() {}
 
 func (*Command_SetQuota) isCommand_Command() {}
+
+func (*Command_RevokeCertificates) isCommand_Command() {}
 
 // ChangeJoiningCommand is one change of how processes join.
 type ChangeJoiningCommand struct {
@@ -1002,6 +1018,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_ApiKey
 	//	*SnapshotRecord_Authority
 	//	*SnapshotRecord_JoinToken
+	//	*SnapshotRecord_Revocations
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1134,6 +1151,15 @@ func (x *SnapshotRecord) GetJoinToken() *JoinToken {
 	return nil
 }
 
+func (x *SnapshotRecord) GetRevocations() *Revocations {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Revocations); ok {
+			return x.Revocations
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -1178,6 +1204,10 @@ type SnapshotRecord_JoinToken struct {
 	JoinToken *JoinToken `protobuf:"bytes,10,opt,name=join_token,json=joinToken,proto3,oneof"`
 }
 
+type SnapshotRecord_Revocations struct {
+	Revocations *Revocations `protobuf:"bytes,28,opt,name=revocations,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Group) isSnapshotRecord_Record() {}
@@ -1197,6 +1227,8 @@ func (*SnapshotRecord_ApiKey) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Authority) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_JoinToken) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Revocations) isSnapshotRecord_Record() {}
 
 type SnapshotHeader struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1569,7 +1601,7 @@ var File_muster_v1_command_proto protoreflect.FileDescriptor
 
 const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\"\xec\x05\n" +
+	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\"\xb6\x06\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -1586,7 +1618,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x0fchange_api_keys\x18\x16 \x01(\v2\x1f.muster.v1.ChangeApiKeysCommandH\x00R\rchangeApiKeys\x124\n" +
 	"\tadd_audit\x18\x18 \x01(\v2\x15.muster.v1.AuditBatchH\x00R\baddAudit\x12H\n" +
 	"\x0echange_joining\x18\x17 \x01(\v2\x1f.muster.v1.ChangeJoiningCommandH\x00R\rchangeJoining\x129\n" +
-	"\tset_quota\x18\x19 \x01(\v2\x1a.muster.v1.SetQuotaCommandH\x00R\bsetQuotaB\t\n" +
+	"\tset_quota\x18\x19 \x01(\v2\x1a.muster.v1.SetQuotaCommandH\x00R\bsetQuota\x12H\n" +
+	"\x13revoke_certificates\x18\x1c \x01(\v2\x15.muster.v1.RevocationH\x00R\x12revokeCertificatesB\t\n" +
 	"\acommand\"\xdc\x01\n" +
 	"\x14ChangeJoiningCommand\x12;\n" +
 	"\tauthority\x18\x01 \x01(\v2\x1b.muster.v1.ClusterAuthorityH\x00R\tauthority\x129\n" +
@@ -1637,7 +1670,7 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"_judged_on\".\n" +
 	"\x11RaiseEpochCommand\x12\x19\n" +
-	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\xb6\x04\n" +
+	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\xf2\x04\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.muster.v1.SnapshotHeaderH\x00R\x06header\x12(\n" +
 	"\x05group\x18\x02 \x01(\v2\x10.muster.v1.GroupH\x00R\x05group\x129\n" +
@@ -1650,7 +1683,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\tauthority\x18\t \x01(\v2\x1b.muster.v1.ClusterAuthorityH\x00R\tauthority\x125\n" +
 	"\n" +
 	"join_token\x18\n" +
-	" \x01(\v2\x14.muster.v1.JoinTokenH\x00R\tjoinTokenB\b\n" +
+	" \x01(\v2\x14.muster.v1.JoinTokenH\x00R\tjoinToken\x12:\n" +
+	"\vrevocations\x18\x1c \x01(\v2\x16.muster.v1.RevocationsH\x00R\vrevocationsB\b\n" +
 	"\x06record\"\x95\x01\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
@@ -1714,14 +1748,16 @@ var file_muster_v1_command_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
 	(*Group)(nil),                 // 20: muster.v1.Group
 	(*AuditBatch)(nil),            // 21: muster.v1.AuditBatch
-	(*ClusterAuthority)(nil),      // 22: muster.v1.ClusterAuthority
-	(*JoinToken)(nil),             // 23: muster.v1.JoinToken
-	(*ApiKey)(nil),                // 24: muster.v1.ApiKey
-	(*Quota)(nil),                 // 25: muster.v1.Quota
-	(*Change)(nil),                // 26: muster.v1.Change
-	(*StoredResource)(nil),        // 27: muster.v1.StoredResource
-	(*ResourceKey)(nil),           // 28: muster.v1.ResourceKey
-	(*Revision)(nil),              // 29: muster.v1.Revision
+	(*Revocation)(nil),            // 22: muster.v1.Revocation
+	(*ClusterAuthority)(nil),      // 23: muster.v1.ClusterAuthority
+	(*JoinToken)(nil),             // 24: muster.v1.JoinToken
+	(*ApiKey)(nil),                // 25: muster.v1.ApiKey
+	(*Quota)(nil),                 // 26: muster.v1.Quota
+	(*Change)(nil),                // 27: muster.v1.Change
+	(*Revocations)(nil),           // 28: muster.v1.Revocations
+	(*StoredResource)(nil),        // 29: muster.v1.StoredResource
+	(*ResourceKey)(nil),           // 30: muster.v1.ResourceKey
+	(*Revision)(nil),              // 31: muster.v1.Revision
 }
 var file_muster_v1_command_proto_depIdxs = []int32{
 	19, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
@@ -1735,38 +1771,40 @@ var file_muster_v1_command_proto_depIdxs = []int32{
 	21, // 8: muster.v1.Command.add_audit:type_name -> muster.v1.AuditBatch
 	1,  // 9: muster.v1.Command.change_joining:type_name -> muster.v1.ChangeJoiningCommand
 	7,  // 10: muster.v1.Command.set_quota:type_name -> muster.v1.SetQuotaCommand
-	22, // 11: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
-	23, // 12: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
-	24, // 13: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
-	3,  // 14: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
-	4,  // 15: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
-	5,  // 16: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
-	19, // 17: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
-	19, // 18: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
-	19, // 19: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
-	20, // 20: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
-	25, // 21: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
-	26, // 22: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
-	18, // 23: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
-	12, // 24: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
-	20, // 25: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
-	14, // 26: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
-	15, // 27: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
-	16, // 28: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
-	17, // 29: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
-	13, // 30: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
-	24, // 31: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
-	22, // 32: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
-	23, // 33: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
-	21, // 34: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
-	27, // 35: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
-	28, // 36: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
-	29, // 37: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
-	38, // [38:38] is the sub-list for method output_type
-	38, // [38:38] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	22, // 11: muster.v1.Command.revoke_certificates:type_name -> muster.v1.Revocation
+	23, // 12: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
+	24, // 13: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
+	25, // 14: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
+	3,  // 15: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
+	4,  // 16: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
+	5,  // 17: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
+	19, // 18: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
+	19, // 19: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
+	19, // 20: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
+	20, // 21: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
+	26, // 22: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
+	27, // 23: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
+	18, // 24: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
+	12, // 25: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
+	20, // 26: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
+	14, // 27: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
+	15, // 28: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
+	16, // 29: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
+	17, // 30: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
+	13, // 31: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
+	25, // 32: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
+	23, // 33: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
+	24, // 34: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
+	28, // 35: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
+	21, // 36: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
+	29, // 37: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
+	30, // 38: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
+	31, // 39: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_command_proto_init() }
@@ -1790,6 +1828,7 @@ func file_muster_v1_command_proto_init() {
 		(*Command_AddAudit)(nil),
 		(*Command_ChangeJoining)(nil),
 		(*Command_SetQuota)(nil),
+		(*Command_RevokeCertificates)(nil),
 	}
 	file_muster_v1_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*ChangeJoiningCommand_Authority)(nil),
@@ -1815,6 +1854,7 @@ func file_muster_v1_command_proto_init() {
 		(*SnapshotRecord_ApiKey)(nil),
 		(*SnapshotRecord_Authority)(nil),
 		(*SnapshotRecord_JoinToken)(nil),
+		(*SnapshotRecord_Revocations)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

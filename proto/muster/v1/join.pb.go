@@ -754,6 +754,328 @@ func (*RevokeJoinTokenResponse) Descriptor() ([]byte, []int) {
 	return file_muster_v1_join_proto_rawDescGZIP(), []int{10}
 }
 
+// Revocation ends the certificates of a holder who was admitted until its time.
+type Revocation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without role and id it is for all data planes and relays of the group.
+	Role JoinRole `protobuf:"varint,1,opt,name=role,proto3,enum=muster.v1.JoinRole" json:"role,omitempty"`
+	// The id of the holder's group; empty for a server, and for a relay whatever its groups.
+	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// The node id of a data plane, or the id of a relay or server.
+	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// When it was made.
+	At *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
+	// Who made it.
+	By            string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revocation) Reset() {
+	*x = Revocation{}
+	mi := &file_muster_v1_join_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revocation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revocation) ProtoMessage() {}
+
+func (x *Revocation) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
+func (*Revocation) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Revocation) GetRole() JoinRole {
+	if x != nil {
+		return x.Role
+	}
+	return JoinRole_JOIN_ROLE_UNSPECIFIED
+}
+
+func (x *Revocation) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Revocation) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Revocation) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *Revocation) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+// Revocations is what a snapshot and a relay's disk keep.
+type Revocations struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revocations   []*Revocation          `protobuf:"bytes,1,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revocations) Reset() {
+	*x = Revocations{}
+	mi := &file_muster_v1_join_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revocations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revocations) ProtoMessage() {}
+
+func (x *Revocations) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revocations.ProtoReflect.Descriptor instead.
+func (*Revocations) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Revocations) GetRevocations() []*Revocation {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
+type RevokeCertificatesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Role  JoinRole               `protobuf:"varint,1,opt,name=role,proto3,enum=muster.v1.JoinRole" json:"role,omitempty"`
+	// Id or name of the group of a data plane, or of a relay of that group alone.
+	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Id    string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// In place of role and id: all data planes and relays of the group.
+	All           bool `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokeCertificatesRequest) Reset() {
+	*x = RevokeCertificatesRequest{}
+	mi := &file_muster_v1_join_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeCertificatesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeCertificatesRequest) ProtoMessage() {}
+
+func (x *RevokeCertificatesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeCertificatesRequest.ProtoReflect.Descriptor instead.
+func (*RevokeCertificatesRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RevokeCertificatesRequest) GetRole() JoinRole {
+	if x != nil {
+		return x.Role
+	}
+	return JoinRole_JOIN_ROLE_UNSPECIFIED
+}
+
+func (x *RevokeCertificatesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RevokeCertificatesRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RevokeCertificatesRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+type RevokeCertificatesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokeCertificatesResponse) Reset() {
+	*x = RevokeCertificatesResponse{}
+	mi := &file_muster_v1_join_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeCertificatesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeCertificatesResponse) ProtoMessage() {}
+
+func (x *RevokeCertificatesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeCertificatesResponse.ProtoReflect.Descriptor instead.
+func (*RevokeCertificatesResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{14}
+}
+
+type ListRevocationsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id or name; empty: all that the caller may see.
+	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRevocationsRequest) Reset() {
+	*x = ListRevocationsRequest{}
+	mi := &file_muster_v1_join_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRevocationsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRevocationsRequest) ProtoMessage() {}
+
+func (x *ListRevocationsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRevocationsRequest.ProtoReflect.Descriptor instead.
+func (*ListRevocationsRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ListRevocationsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type ListRevocationsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revocations   []*Revocation          `protobuf:"bytes,1,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRevocationsResponse) Reset() {
+	*x = ListRevocationsResponse{}
+	mi := &file_muster_v1_join_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRevocationsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRevocationsResponse) ProtoMessage() {}
+
+func (x *ListRevocationsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRevocationsResponse.ProtoReflect.Descriptor instead.
+func (*ListRevocationsResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ListRevocationsResponse) GetRevocations() []*Revocation {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
 var File_muster_v1_join_proto protoreflect.FileDescriptor
 
 const file_muster_v1_join_proto_rawDesc = "" +
@@ -804,18 +1126,39 @@ const file_muster_v1_join_proto_rawDesc = "" +
 	"\x06tokens\x18\x01 \x03(\v2\x14.muster.v1.JoinTokenR\x06tokens\"0\n" +
 	"\x16RevokeJoinTokenRequest\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"\x19\n" +
-	"\x17RevokeJoinTokenResponse*j\n" +
+	"\x17RevokeJoinTokenResponse\"\x97\x01\n" +
+	"\n" +
+	"Revocation\x12'\n" +
+	"\x04role\x18\x01 \x01(\x0e2\x13.muster.v1.JoinRoleR\x04role\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12*\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x0e\n" +
+	"\x02by\x18\x05 \x01(\tR\x02by\"F\n" +
+	"\vRevocations\x127\n" +
+	"\vrevocations\x18\x01 \x03(\v2\x15.muster.v1.RevocationR\vrevocations\"|\n" +
+	"\x19RevokeCertificatesRequest\x12'\n" +
+	"\x04role\x18\x01 \x01(\x0e2\x13.muster.v1.JoinRoleR\x04role\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x10\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\"\x1c\n" +
+	"\x1aRevokeCertificatesResponse\".\n" +
+	"\x16ListRevocationsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"R\n" +
+	"\x17ListRevocationsResponse\x127\n" +
+	"\vrevocations\x18\x01 \x03(\v2\x15.muster.v1.RevocationR\vrevocations*j\n" +
 	"\bJoinRole\x12\x19\n" +
 	"\x15JOIN_ROLE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14JOIN_ROLE_DATA_PLANE\x10\x01\x12\x13\n" +
 	"\x0fJOIN_ROLE_RELAY\x10\x02\x12\x14\n" +
 	"\x10JOIN_ROLE_SERVER\x10\x032F\n" +
 	"\vJoinService\x127\n" +
-	"\x04Join\x12\x16.muster.v1.JoinRequest\x1a\x17.muster.v1.JoinResponse2\x9d\x02\n" +
+	"\x04Join\x12\x16.muster.v1.JoinRequest\x1a\x17.muster.v1.JoinResponse2\xda\x03\n" +
 	"\x10JoinTokenService\x12X\n" +
 	"\x0fCreateJoinToken\x12!.muster.v1.CreateJoinTokenRequest\x1a\".muster.v1.CreateJoinTokenResponse\x12U\n" +
 	"\x0eListJoinTokens\x12 .muster.v1.ListJoinTokensRequest\x1a!.muster.v1.ListJoinTokensResponse\x12X\n" +
-	"\x0fRevokeJoinToken\x12!.muster.v1.RevokeJoinTokenRequest\x1a\".muster.v1.RevokeJoinTokenResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x0fRevokeJoinToken\x12!.muster.v1.RevokeJoinTokenRequest\x1a\".muster.v1.RevokeJoinTokenResponse\x12a\n" +
+	"\x12RevokeCertificates\x12$.muster.v1.RevokeCertificatesRequest\x1a%.muster.v1.RevokeCertificatesResponse\x12X\n" +
+	"\x0fListRevocations\x12!.muster.v1.ListRevocationsRequest\x1a\".muster.v1.ListRevocationsResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_join_proto_rawDescOnce sync.Once
@@ -830,46 +1173,61 @@ func file_muster_v1_join_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_join_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_join_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_muster_v1_join_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_muster_v1_join_proto_goTypes = []any{
-	(JoinRole)(0),                   // 0: muster.v1.JoinRole
-	(*JoinRequest)(nil),             // 1: muster.v1.JoinRequest
-	(*JoinRenewal)(nil),             // 2: muster.v1.JoinRenewal
-	(*JoinResponse)(nil),            // 3: muster.v1.JoinResponse
-	(*JoinToken)(nil),               // 4: muster.v1.JoinToken
-	(*ClusterAuthority)(nil),        // 5: muster.v1.ClusterAuthority
-	(*CreateJoinTokenRequest)(nil),  // 6: muster.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil), // 7: muster.v1.CreateJoinTokenResponse
-	(*ListJoinTokensRequest)(nil),   // 8: muster.v1.ListJoinTokensRequest
-	(*ListJoinTokensResponse)(nil),  // 9: muster.v1.ListJoinTokensResponse
-	(*RevokeJoinTokenRequest)(nil),  // 10: muster.v1.RevokeJoinTokenRequest
-	(*RevokeJoinTokenResponse)(nil), // 11: muster.v1.RevokeJoinTokenResponse
-	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),     // 13: google.protobuf.Duration
+	(JoinRole)(0),                      // 0: muster.v1.JoinRole
+	(*JoinRequest)(nil),                // 1: muster.v1.JoinRequest
+	(*JoinRenewal)(nil),                // 2: muster.v1.JoinRenewal
+	(*JoinResponse)(nil),               // 3: muster.v1.JoinResponse
+	(*JoinToken)(nil),                  // 4: muster.v1.JoinToken
+	(*ClusterAuthority)(nil),           // 5: muster.v1.ClusterAuthority
+	(*CreateJoinTokenRequest)(nil),     // 6: muster.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 7: muster.v1.CreateJoinTokenResponse
+	(*ListJoinTokensRequest)(nil),      // 8: muster.v1.ListJoinTokensRequest
+	(*ListJoinTokensResponse)(nil),     // 9: muster.v1.ListJoinTokensResponse
+	(*RevokeJoinTokenRequest)(nil),     // 10: muster.v1.RevokeJoinTokenRequest
+	(*RevokeJoinTokenResponse)(nil),    // 11: muster.v1.RevokeJoinTokenResponse
+	(*Revocation)(nil),                 // 12: muster.v1.Revocation
+	(*Revocations)(nil),                // 13: muster.v1.Revocations
+	(*RevokeCertificatesRequest)(nil),  // 14: muster.v1.RevokeCertificatesRequest
+	(*RevokeCertificatesResponse)(nil), // 15: muster.v1.RevokeCertificatesResponse
+	(*ListRevocationsRequest)(nil),     // 16: muster.v1.ListRevocationsRequest
+	(*ListRevocationsResponse)(nil),    // 17: muster.v1.ListRevocationsResponse
+	(*timestamppb.Timestamp)(nil),      // 18: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 19: google.protobuf.Duration
 }
 var file_muster_v1_join_proto_depIdxs = []int32{
 	2,  // 0: muster.v1.JoinRequest.renewal:type_name -> muster.v1.JoinRenewal
 	0,  // 1: muster.v1.JoinRequest.role:type_name -> muster.v1.JoinRole
 	0,  // 2: muster.v1.JoinToken.role:type_name -> muster.v1.JoinRole
-	12, // 3: muster.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
-	12, // 4: muster.v1.JoinToken.created_at:type_name -> google.protobuf.Timestamp
+	18, // 3: muster.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
+	18, // 4: muster.v1.JoinToken.created_at:type_name -> google.protobuf.Timestamp
 	0,  // 5: muster.v1.CreateJoinTokenRequest.role:type_name -> muster.v1.JoinRole
-	13, // 6: muster.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	19, // 6: muster.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
 	4,  // 7: muster.v1.CreateJoinTokenResponse.kept:type_name -> muster.v1.JoinToken
 	4,  // 8: muster.v1.ListJoinTokensResponse.tokens:type_name -> muster.v1.JoinToken
-	1,  // 9: muster.v1.JoinService.Join:input_type -> muster.v1.JoinRequest
-	6,  // 10: muster.v1.JoinTokenService.CreateJoinToken:input_type -> muster.v1.CreateJoinTokenRequest
-	8,  // 11: muster.v1.JoinTokenService.ListJoinTokens:input_type -> muster.v1.ListJoinTokensRequest
-	10, // 12: muster.v1.JoinTokenService.RevokeJoinToken:input_type -> muster.v1.RevokeJoinTokenRequest
-	3,  // 13: muster.v1.JoinService.Join:output_type -> muster.v1.JoinResponse
-	7,  // 14: muster.v1.JoinTokenService.CreateJoinToken:output_type -> muster.v1.CreateJoinTokenResponse
-	9,  // 15: muster.v1.JoinTokenService.ListJoinTokens:output_type -> muster.v1.ListJoinTokensResponse
-	11, // 16: muster.v1.JoinTokenService.RevokeJoinToken:output_type -> muster.v1.RevokeJoinTokenResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	0,  // 9: muster.v1.Revocation.role:type_name -> muster.v1.JoinRole
+	18, // 10: muster.v1.Revocation.at:type_name -> google.protobuf.Timestamp
+	12, // 11: muster.v1.Revocations.revocations:type_name -> muster.v1.Revocation
+	0,  // 12: muster.v1.RevokeCertificatesRequest.role:type_name -> muster.v1.JoinRole
+	12, // 13: muster.v1.ListRevocationsResponse.revocations:type_name -> muster.v1.Revocation
+	1,  // 14: muster.v1.JoinService.Join:input_type -> muster.v1.JoinRequest
+	6,  // 15: muster.v1.JoinTokenService.CreateJoinToken:input_type -> muster.v1.CreateJoinTokenRequest
+	8,  // 16: muster.v1.JoinTokenService.ListJoinTokens:input_type -> muster.v1.ListJoinTokensRequest
+	10, // 17: muster.v1.JoinTokenService.RevokeJoinToken:input_type -> muster.v1.RevokeJoinTokenRequest
+	14, // 18: muster.v1.JoinTokenService.RevokeCertificates:input_type -> muster.v1.RevokeCertificatesRequest
+	16, // 19: muster.v1.JoinTokenService.ListRevocations:input_type -> muster.v1.ListRevocationsRequest
+	3,  // 20: muster.v1.JoinService.Join:output_type -> muster.v1.JoinResponse
+	7,  // 21: muster.v1.JoinTokenService.CreateJoinToken:output_type -> muster.v1.CreateJoinTokenResponse
+	9,  // 22: muster.v1.JoinTokenService.ListJoinTokens:output_type -> muster.v1.ListJoinTokensResponse
+	11, // 23: muster.v1.JoinTokenService.RevokeJoinToken:output_type -> muster.v1.RevokeJoinTokenResponse
+	15, // 24: muster.v1.JoinTokenService.RevokeCertificates:output_type -> muster.v1.RevokeCertificatesResponse
+	17, // 25: muster.v1.JoinTokenService.ListRevocations:output_type -> muster.v1.ListRevocationsResponse
+	20, // [20:26] is the sub-list for method output_type
+	14, // [14:20] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_join_proto_init() }
@@ -889,7 +1247,7 @@ func file_muster_v1_join_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_join_proto_rawDesc), len(file_muster_v1_join_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -131,17 +131,19 @@ var JoinService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	JoinTokenService_CreateJoinToken_FullMethodName = "/muster.v1.JoinTokenService/CreateJoinToken"
-	JoinTokenService_ListJoinTokens_FullMethodName  = "/muster.v1.JoinTokenService/ListJoinTokens"
-	JoinTokenService_RevokeJoinToken_FullMethodName = "/muster.v1.JoinTokenService/RevokeJoinToken"
+	JoinTokenService_CreateJoinToken_FullMethodName    = "/muster.v1.JoinTokenService/CreateJoinToken"
+	JoinTokenService_ListJoinTokens_FullMethodName     = "/muster.v1.JoinTokenService/ListJoinTokens"
+	JoinTokenService_RevokeJoinToken_FullMethodName    = "/muster.v1.JoinTokenService/RevokeJoinToken"
+	JoinTokenService_RevokeCertificates_FullMethodName = "/muster.v1.JoinTokenService/RevokeCertificates"
+	JoinTokenService_ListRevocations_FullMethodName    = "/muster.v1.JoinTokenService/ListRevocations"
 )
 
 // JoinTokenServiceClient is the client API for JoinTokenService service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// JoinTokenService manages join tokens. A caller needs the role admin: for a data plane's token in its
-// group, for others in all groups.
+// JoinTokenService manages join tokens and revokes certificates. A caller needs the role admin: for those of a
+// group in that group, for others in all groups.
 type JoinTokenServiceClient interface {
 	// CreateJoinToken makes a token and returns it once.
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
@@ -149,6 +151,10 @@ type JoinTokenServiceClient interface {
 	ListJoinTokens(ctx context.Context, in *ListJoinTokensRequest, opts ...grpc.CallOption) (*ListJoinTokensResponse, error)
 	// RevokeJoinToken ends a token. Certificates that it gave go on working.
 	RevokeJoinToken(ctx context.Context, in *RevokeJoinTokenRequest, opts ...grpc.CallOption) (*RevokeJoinTokenResponse, error)
+	// RevokeCertificates ends the certificates that a holder has now, and its connections.
+	RevokeCertificates(ctx context.Context, in *RevokeCertificatesRequest, opts ...grpc.CallOption) (*RevokeCertificatesResponse, error)
+	// ListRevocations returns whose certificates were revoked.
+	ListRevocations(ctx context.Context, in *ListRevocationsRequest, opts ...grpc.CallOption) (*ListRevocationsResponse, error)
 }
 
 type joinTokenServiceClient struct {
@@ -189,12 +195,32 @@ func (c *joinTokenServiceClient) RevokeJoinToken(ctx context.Context, in *Revoke
 	return out, nil
 }
 
+func (c *joinTokenServiceClient) RevokeCertificates(ctx context.Context, in *RevokeCertificatesRequest, opts ...grpc.CallOption) (*RevokeCertificatesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevokeCertificatesResponse)
+	err := c.cc.Invoke(ctx, JoinTokenService_RevokeCertificates_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *joinTokenServiceClient) ListRevocations(ctx context.Context, in *ListRevocationsRequest, opts ...grpc.CallOption) (*ListRevocationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRevocationsResponse)
+	err := c.cc.Invoke(ctx, JoinTokenService_ListRevocations_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // JoinTokenServiceServer is the server API for JoinTokenService service.
 // All implementations must embed UnimplementedJoinTokenServiceServer
 // for forward compatibility.
 //
-// JoinTokenService manages join tokens. A caller needs the role admin: for a data plane's token in its
-// group, for others in all groups.
+// JoinTokenService manages join tokens and revokes certificates. A caller needs the role admin: for those of a
+// group in that group, for others in all groups.
 type JoinTokenServiceServer interface {
 	// CreateJoinToken makes a token and returns it once.
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
@@ -202,6 +228,10 @@ type JoinTokenServiceServer interface {
 	ListJoinTokens(context.Context, *ListJoinTokensRequest) (*ListJoinTokensResponse, error)
 	// RevokeJoinToken ends a token. Certificates that it gave go on working.
 	RevokeJoinToken(context.Context, *RevokeJoinTokenRequest) (*RevokeJoinTokenResponse, error)
+	// RevokeCertificates ends the certificates that a holder has now, and its connections.
+	RevokeCertificates(context.Context, *RevokeCertificatesRequest) (*RevokeCertificatesResponse, error)
+	// ListRevocations returns whose certificates were revoked.
+	ListRevocations(context.Context, *ListRevocationsRequest) (*ListRevocationsResponse, error)
 	mustEmbedUnimplementedJoinTokenServiceServer()
 }
 
@@ -220,6 +250,12 @@ func (UnimplementedJoinTokenServiceServer) ListJoinTokens(context.Context, *List
 }
 func (UnimplementedJoinTokenServiceServer) RevokeJoinToken(context.Context, *RevokeJoinTokenRequest) (*RevokeJoinTokenResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeJoinToken not implemented")
+}
+func (UnimplementedJoinTokenServiceServer) RevokeCertificates(context.Context, *RevokeCertificatesRequest) (*RevokeCertificatesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokeCertificates not implemented")
+}
+func (UnimplementedJoinTokenServiceServer) ListRevocations(context.Context, *ListRevocationsRequest) (*ListRevocationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRevocations not implemented")
 }
 func (UnimplementedJoinTokenServiceServer) mustEmbedUnimplementedJoinTokenServiceServer() {}
 func (UnimplementedJoinTokenServiceServer) testEmbeddedByValue()                          {}
@@ -296,6 +332,42 @@ func _JoinTokenService_RevokeJoinToken_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _JoinTokenService_RevokeCertificates_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokeCertificatesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JoinTokenServiceServer).RevokeCertificates(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: JoinTokenService_RevokeCertificates_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JoinTokenServiceServer).RevokeCertificates(ctx, req.(*RevokeCertificatesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _JoinTokenService_ListRevocations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRevocationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JoinTokenServiceServer).ListRevocations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: JoinTokenService_ListRevocations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JoinTokenServiceServer).ListRevocations(ctx, req.(*ListRevocationsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // JoinTokenService_ServiceDesc is the grpc.ServiceDesc for JoinTokenService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -314,6 +386,14 @@ var JoinTokenService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeJoinToken",
 			Handler:    _JoinTokenService_RevokeJoinToken_Handler,
+		},
+		{
+			MethodName: "RevokeCertificates",
+			Handler:    _JoinTokenService_RevokeCertificates_Handler,
+		},
+		{
+			MethodName: "ListRevocations",
+			Handler:    _JoinTokenService_ListRevocations_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -423,7 +423,9 @@ type AttendResponse struct {
 	// An operator waits for acknowledgements: report sooner.
 	Urgent bool `protobuf:"varint,3,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	// Set by relays when their way to a server changes.
-	Route         *RelayRoute `protobuf:"bytes,4,opt,name=route,proto3" json:"route,omitempty"`
+	Route *RelayRoute `protobuf:"bytes,4,opt,name=route,proto3" json:"route,omitempty"`
+	// Whose certificates the relay must refuse, in addition to those that it knows.
+	Revocations   []*Revocation `protobuf:"bytes,28,rep,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -482,6 +484,13 @@ func (x *AttendResponse) GetUrgent() bool {
 func (x *AttendResponse) GetRoute() *RelayRoute {
 	if x != nil {
 		return x.Route
+	}
+	return nil
+}
+
+func (x *AttendResponse) GetRevocations() []*Revocation {
+	if x != nil {
+		return x.Revocations
 	}
 	return nil
 }
@@ -661,7 +670,7 @@ var File_muster_v1_relay_proto protoreflect.FileDescriptor
 
 const file_muster_v1_relay_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/relay.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\"{\n" +
+	"\x15muster/v1/relay.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x14muster/v1/join.proto\"{\n" +
 	"\rAttendRequest\x12-\n" +
 	"\x05hello\x18\x01 \x01(\v2\x15.muster.v1.RelayHelloH\x00R\x05hello\x120\n" +
 	"\x06report\x18\x02 \x01(\v2\x16.muster.v1.RelayReportH\x00R\x06reportB\t\n" +
@@ -695,12 +704,13 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x0eRelayedVersion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\xa3\x01\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\xdc\x01\n" +
 	"\x0eAttendResponse\x120\n" +
 	"\x06groups\x18\x01 \x01(\v2\x18.muster.v1.RelayedGroupsR\x06groups\x12\x1a\n" +
 	"\breceived\x18\x02 \x01(\x04R\breceived\x12\x16\n" +
 	"\x06urgent\x18\x03 \x01(\bR\x06urgent\x12+\n" +
-	"\x05route\x18\x04 \x01(\v2\x15.muster.v1.RelayRouteR\x05route\"=\n" +
+	"\x05route\x18\x04 \x01(\v2\x15.muster.v1.RelayRouteR\x05route\x127\n" +
+	"\vrevocations\x18\x1c \x03(\v2\x15.muster.v1.RevocationR\vrevocations\"=\n" +
 	"\n" +
 	"RelayRoute\x12\x17\n" +
 	"\acut_off\x18\x01 \x01(\bR\x06cutOff\x12\x16\n" +
@@ -747,6 +757,7 @@ var file_muster_v1_relay_proto_goTypes = []any{
 	(*DataPlane)(nil),             // 11: muster.v1.DataPlane
 	(*TurnedAway)(nil),            // 12: muster.v1.TurnedAway
 	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*Revocation)(nil),            // 14: muster.v1.Revocation
 }
 var file_muster_v1_relay_proto_depIdxs = []int32{
 	1,  // 0: muster.v1.AttendRequest.hello:type_name -> muster.v1.RelayHello
@@ -760,16 +771,17 @@ var file_muster_v1_relay_proto_depIdxs = []int32{
 	4,  // 8: muster.v1.RelayState.groups:type_name -> muster.v1.RelayedVersion
 	7,  // 9: muster.v1.AttendResponse.groups:type_name -> muster.v1.RelayedGroups
 	6,  // 10: muster.v1.AttendResponse.route:type_name -> muster.v1.RelayRoute
-	8,  // 11: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
-	10, // 12: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
-	13, // 13: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 14: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
-	5,  // 15: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
-	15, // [15:16] is the sub-list for method output_type
-	14, // [14:15] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	14, // 11: muster.v1.AttendResponse.revocations:type_name -> muster.v1.Revocation
+	8,  // 12: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
+	10, // 13: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
+	13, // 14: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
+	0,  // 15: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
+	5,  // 16: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
+	16, // [16:17] is the sub-list for method output_type
+	15, // [15:16] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_relay_proto_init() }
@@ -778,6 +790,7 @@ func file_muster_v1_relay_proto_init() {
 		return
 	}
 	file_muster_v1_fleet_proto_init()
+	file_muster_v1_join_proto_init()
 	file_muster_v1_relay_proto_msgTypes[0].OneofWrappers = []any{
 		(*AttendRequest_Hello)(nil),
 		(*AttendRequest_Report)(nil),

@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/musterhq/muster/test/e2e/ports"
+)
+
+// soon repeats a command until it succeeds and says something. It returns stdout.
+func (m *machine) soon(want string, args ...string) string {
+	m.t.Helper()
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		if code, stdout, _ := run(m.t, m.dir, m.vars, args...); code == 0 && strings.Contains(stdout, want) {
+			return stdout
+		}
+	}
+	return m.says(0, want, args...)
+}
+
+func (m *machine) token(role string, flags ...string) string {
+	m.t.Helper()
+	return strings.TrimSpace(m.soon("mjt-", append([]string{"join-token", "create", "--for", role}, flags...)...))
+}
+
+func (m *machine) freeAddr() string {
+	port, err := ports.Free()
+	m.must(err)
+	return fmt.Sprintf("127.0.0.1:%d", port)
+}
+
+func (m *machine) relay(id, upstream string, flags ...string) (addr string, said *lines, stop func() int) {
+	m.t.Helper()
+	_, said, stop = background(m.t, m.dir, nil, append([]string{"relay", "--relay-id", id, "--data-dir", id, "--xds-addr", "127.0.0.1:0", "--upstream", upstream}, flags...)...)
+	return said.await(m.t, `Relay \S+ on (\S+),`)[1], said, stop
+}
+
+func gatewayArgs(id, server string, flags ...string) []string {
+	return append([]string{"gateway", "--node-id", id, "--cache-dir", id, "--servers", server, "--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", ""}, flags...)
+}
+
+func (m *machine) gateway(id, server string, flags ...string) (said *lines, stop func() int) {
+	_, said, stop = background(m.t, m.dir, nil, gatewayArgs(id, server, flags...)...)
+	return said, stop
+}
+
+// change makes a revision and waits until so many data planes have it.
+func (m *machine) change(planes int) {
+	m.t.Helper()
+	m.write("change.yaml", fmt.Sprintf("consumers: [{username: u%d}]", time.Now().UnixNano()))
+	m.says(0, "", "apply", "-f", "change.yaml")
+	var status string
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		if status = m.says(0, "", "dp", "status", "-o", "json"); strings.Count(status, "\n    \"state\": \"SYNCED\"") == planes {
+			return
+		}
+	}
+	m.t.Fatalf("want %d data planes with the change:\n%s", planes, status)
+}
+
+func TestCertificateRevoke_ShutsOutAtServersAndRelays(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	_, stopServer := m.server()
+	m.storeSecret()
+	relays, planes := m.token("relay"), m.token("data-plane")
+	upper, said, _ := m.relay("upper", m.xds, "--join-token", relays)
+	said.await(t, "control stream open")
+	lower, lowerSaid, stopLower := m.relay("lower", upper, "--join-token", relays)
+	lowerSaid.await(t, "control stream open")
+	near, stopNear := m.gateway("near", m.xds, "--join-token", planes)
+	far, stopFar := m.gateway("far", lower, "--join-token", planes)
+	m.gateway("other", lower, "--join-token", planes)
+	m.change(3)
+	m.says(0, "", "snapshot", "save", "before.snap")
+
+	m.says(0, "know no data-plane/naer", "certificate", "revoke", "data-plane/naer")
+	for id, said := range map[string]*lines{"near": near, "far": far} {
+		began := time.Now()
+		m.says(0, "are revoked", "certificate", "revoke", "data-plane/"+id)
+		said.await(t, "data-plane/"+id+" was revoked")
+		t.Logf("%s was cut off and refused after %s", id, time.Since(began))
+	}
+	m.change(1)
+	m.soon("of data-plane/far", "audit", "-g", "default", "--action", "revoke-certificates")
+	m.soon("data-plane/far", "audit", "-g", "default", "--action", "sign-certificate")
+
+	// The old token does not let it in again, nor does an old backup; a new token does.
+	stopNear()
+	m.says(0, "", "snapshot", "restore", "before.snap", "--yes")
+	m.says(0, "data-plane/near", "certificate", "revocations")
+	m.says(exitUnavailable, "after the join token was created", gatewayArgs("near", m.xds, "--join-token", planes, "--cache-dir", "empty")...)
+	near, _ = m.gateway("near", m.xds, "--join-token", m.token("data-plane"))
+	m.change(2)
+
+	m.says(0, "", "certificate", "revoke", "relay/lower")
+	lowerSaid.await(t, "relay/lower was revoked")
+	m.says(exitInvalid, "without a confirmation", "certificate", "revoke", "--all")
+	m.says(0, "", "certificate", "revoke", "--all", "--yes")
+	near.await(t, "was revoked")
+
+	// A relay that starts without an upstream remembers.
+	stopFar()
+	stopLower()
+	stopServer()
+	lower, _, _ = m.relay("lower", m.xds, "--join-token", relays)
+	far, _ = m.gateway("far", lower, "--join-token", planes)
+	far.await(t, "data-plane/far was revoked")
+}
+
+func TestCertificate_IsOfOneTenant(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.server()
+	m.storeSecret()
+	token := m.token("data-plane")
+	_, stop := m.gateway("old", m.xds, "--join-token", token)
+	m.change(1)
+	stop()
+	m.says(0, "", "certificate", "revoke", "data-plane/earlier")
+	m.says(0, "", "certificate", "revoke", "relay/shared")
+	m.says(0, "", "group", "delete", "default", "--force", "--yes")
+	m.storeSecret()
+	said, _ := m.gateway("old", m.xds, "--join-token", token)
+	said.await(t, "that was deleted")
+
+	m.vars["MUSTER_API_KEY"] = strings.TrimSpace(m.says(0, "mst-", "api-key", "create", "tenant", "--role", "admin", "--group", "default"))
+	m.says(exitDenied, "", "certificate", "revoke", "relay/shared")
+	m.says(0, "", "certificate", "revoke", "relay/own", "-g", "default")
+	if list := m.says(0, "relay/own", "certificate", "revocations"); strings.Count(list, "\n") != 2 {
+		t.Errorf("the tenant sees those of others:\n%s", list)
+	}
+}
+
+func TestCertificateRevoke_KeepsARemovedServerOut(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	raft := m.freeAddr()
+	said, _ := m.server("--raft-addr", raft, "--promote-after", "1h")
+	b := serverArgs("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join", raft, "--join-token", m.token("server"))
+	_, joined, stop := background(t, m.dir, nil, b...)
+	joined.await(t, "ready=true")
+	m.says(exitConflict, "take it out first", "certificate", "revoke", "server/b")
+	stop()
+	m.says(0, "", "cluster", "remove", "b", "--yes")
+	m.says(0, "", "certificate", "revoke", "server/b")
+	m.must(os.RemoveAll(filepath.Join(m.dir, "b", "raft")))
+	_, _, stop = background(t, m.dir, nil, b...)
+	said.await(t, "server/b was revoked")
+	stop()
+	_, joined, _ = background(t, m.dir, nil, append(b, "--data-dir", "new", "--join-token", m.token("server"))...)
+	joined.await(t, "ready=true")
+}

@@ -1,0 +1,59 @@
+package revoked
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// List is an immutable list of revocations. A nil List is empty.
+type List struct{ sorted []*musterv1.Revocation }
+
+// All returns the revocations by group, role and id. They are shared; do not modify them.
+func (l *List) All() []*musterv1.Revocation {
+	if l == nil {
+		return nil
+	}
+	return l.sorted
+}
+
+func byHolder(a, b *musterv1.Revocation) int {
+	return cmp.Or(cmp.Compare(a.GetGroup(), b.GetGroup()), cmp.Compare(a.GetRole(), b.GetRole()), cmp.Compare(a.GetId(), b.GetId()))
+}
+
+// With returns the list with more revocations; l itself if they add nothing. No order of calls takes a
+// revocation back, so a relay can merge the lists of servers that lag.
+func (l *List) With(more ...*musterv1.Revocation) *List {
+	if len(more) == 0 {
+		return l
+	}
+	all := slices.Concat(l.All(), more)
+	slices.SortStableFunc(all, func(a, b *musterv1.Revocation) int {
+		return cmp.Or(byHolder(a, b), b.GetAt().AsTime().Compare(a.GetAt().AsTime()))
+	})
+	next := &List{}
+	for _, r := range all { // those that cover others come first
+		if next.Covering(r.GetRole(), r.GetGroup(), r.GetId(), r.GetAt().AsTime()) == nil {
+			next.sorted = append(next.sorted, r)
+		}
+	}
+	if slices.Equal(next.sorted, l.All()) {
+		return l
+	}
+	return next
+}
+
+// Covering returns the revocation of a holder who was admitted at a time; nil if there is none.
+func (l *List) Covering(role musterv1.JoinRole, group, id string, admitted time.Time) *musterv1.Revocation {
+	if l == nil {
+		return nil
+	}
+	for _, key := range []*musterv1.Revocation{{Group: group, Role: role, Id: id}, {Group: group}, {Role: role, Id: id}} {
+		if i, found := slices.BinarySearchFunc(l.sorted, key, byHolder); found && !admitted.After(l.sorted[i].GetAt().AsTime()) {
+			return l.sorted[i]
+		}
+	}
+	return nil
+}
