@@ -3,5 +3,5 @@
 //
 // [Token] and [Authority] are values: what is signed and who may ask is for the server to
 // decide (package server/joinapi). [Keeper] is the other side, in each process that joins:
-// it keeps a certificate in a directory.
+// it keeps a certificate in a directory, which may also come from a [Source] elsewhere.
 package join

@@ -77,26 +77,29 @@ func (a *Authority) Provide(dir string, to Subject, now time.Time, lifetime time
 
 // keep writes a certificate and its key, and reads them again.
 func keep(dir string, resp *musterv1.JoinResponse, key *ecdsa.PrivateKey) (*Identity, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, err
+	}
+	identity := append(resp.GetCertificate(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
+	if _, err := tls.X509KeyPair(identity, identity); err != nil {
+		return nil, fmt.Errorf("the new certificate is of no use: %w", err)
+	}
+	return write(dir, identity, resp.GetAuthorities())
+}
+
+func write(dir string, identity, authorities []byte) (*Identity, error) {
 	err := os.MkdirAll(dir, 0o700)
+	if err == nil { // the authorities first: a new certificate may need them
+		err = replace(filepath.Join(dir, authorityFile), authorities)
+	}
 	if err == nil {
-		err = write(dir, resp, key)
+		err = replace(filepath.Join(dir, identityFile), identity)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("keep a certificate: %w", err)
 	}
 	return Read(dir)
-}
-
-func write(dir string, resp *musterv1.JoinResponse, key *ecdsa.PrivateKey) error {
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return err
-	}
-	// The authorities first: a new certificate may need them.
-	if err := replace(filepath.Join(dir, authorityFile), resp.GetAuthorities()); err != nil {
-		return err
-	}
-	return replace(filepath.Join(dir, identityFile), append(resp.GetCertificate(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...))
 }
 
 // replace writes a file of mode 0600 atomically.

@@ -40,7 +40,9 @@ type KeeperConfig struct {
 	Token string
 	// Servers are the host:port of xDS ports of servers or relays. Default: the token's.
 	Servers []string
-	Logger  *slog.Logger
+	// Source, if set, gives the certificates in place of the cluster. Token and Hosts do not count then.
+	Source Source
+	Logger *slog.Logger
 }
 
 // Keeper keeps a certificate of the cluster's authority in a directory, and renews it. Its
@@ -55,6 +57,9 @@ type Keeper struct {
 func NewKeeper(ctx context.Context, cfg KeeperConfig) (*Keeper, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	k := &Keeper{cfg: cfg}
+	if cfg.Source != nil {
+		return k, k.firstOffer(ctx)
+	}
 	var token Token
 	if cfg.Token != "" {
 		var err error
@@ -103,6 +108,9 @@ func (k *Keeper) trade(ctx context.Context, token Token) error {
 // Servers returns the host:port of the xDS ports at which the process joined.
 func (k *Keeper) Servers() []string { return k.cfg.Servers }
 
+// Files returns the [Files] of the directory.
+func (k *Keeper) Files() (identity, authorities string) { return Files(k.cfg.Dir) }
+
 // Identity returns the certificate in use.
 func (k *Keeper) Identity() *Identity { return k.current.Load() }
 
@@ -111,6 +119,9 @@ func (k *Keeper) TLS() (*tls.Config, error) { return k.current.Load().client(), 
 
 // Run renews the certificate after half of its life, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
+	if k.cfg.Source != nil {
+		return k.follow(ctx)
+	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {

@@ -16,7 +16,7 @@ import (
 type planeFlags struct {
 	nodeID                                          string
 	tls                                             bootstrap.TLS
-	joinToken                                       string
+	joinToken, spiffeSocket                         string
 	cacheKeyFile, manifestFile, logLevel, logFormat string
 	store                                           storeFlags
 }
@@ -42,6 +42,7 @@ func (f *planeFlags) add(a *app, cmd *cobra.Command, kind, dirFlag string) {
 	fl.StringVar(&f.tls.CertFile, "xds-cert-file", "", "PEM file of the data plane's certificate")
 	fl.StringVar(&f.tls.KeyFile, "xds-key-file", "", "PEM file of the data plane's key")
 	fl.StringVar(&f.joinToken, "join-token", "", "join token, traded for a certificate that is kept in "+dirFlag+" and renewed; it also names the servers (env "+joinTokenEnv+")")
+	fl.StringVar(&f.spiffeSocket, "spiffe-socket", "", spiffeHelp)
 	fl.StringVar(&f.cacheKeyFile, "cache-key-file", "", "file with a key that encrypts "+dirFlag+" (or the key itself in MUSTER_CACHE_KEY)")
 	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
@@ -63,7 +64,7 @@ func (a *app) planeSettings(cmd *cobra.Command, f *planeFlags, kind string, serv
 	if p.nodeID, err = nodeID(f.nodeID, kind, 0); err != nil {
 		return p, err
 	}
-	p.keeper, err = a.joined(cmd.Context(), f.joinToken, dir, join.KeeperConfig{
+	p.keeper, err = a.joined(cmd.Context(), f.joinToken, f.spiffeSocket, dir, join.KeeperConfig{
 		Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: p.nodeID, Servers: servers, Logger: p.log,
 	})
 	switch {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
@@ -25,6 +24,7 @@ func relaySettings() []setting {
 		{section: "Relay", key: "relay_id", help: "the relay's stable name, which must be the ID of its certificate (default relay-HOSTNAME)"},
 		{key: "upstream", help: "host:port of the xDS ports of servers or relays to follow, separated by commas (default: those of join_token)"},
 		{key: "join_token", help: "join token, traded for a certificate for both sides that is kept in data_dir and renewed"},
+		{key: "spiffe_socket", help: spiffeHelp + " for both sides"},
 		{key: "groups", help: "groups to serve, by id or name, separated by commas (default: all that match selector)"},
 		{key: "selector", help: "labels that a group must have, such as env=prod,region=eu"},
 		{key: "data_dir", help: "directory for the last configuration of each group (required)"},
@@ -106,7 +106,7 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 	if cfg.Labels, err = labelsOf(v.list("selector")); err != nil {
 		return cfg, nil, err
 	}
-	keeper, err = a.joined(ctx, v["join_token"], cfg.DataDir, join.KeeperConfig{
+	keeper, err = a.joined(ctx, v["join_token"], v["spiffe_socket"], cfg.DataDir, join.KeeperConfig{
 		Role: musterv1.JoinRole_JOIN_ROLE_RELAY, ID: cfg.ID, Servers: cfg.Upstream, Logger: cfg.Logger,
 	})
 	if err != nil {
@@ -114,10 +114,10 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 	}
 	files := bootstrap.TLS{CAFile: v["upstream_ca_file"], CertFile: v["upstream_cert_file"], KeyFile: v["upstream_key_file"]}
 	if keeper != nil {
-		identity, authorities := join.Files(filepath.Join(cfg.DataDir, "tls"))
+		identity, authorities := keeper.Files()
 		cfg.Upstream, cfg.UpstreamTLS, cfg.TrustDomain = keeper.Servers(), keeper.TLS, keeper.Identity().TrustDomain()
 		cfg.TLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
-		cfg.ForwardJoins = true
+		cfg.ForwardJoins = v["spiffe_socket"] == ""
 	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = a.upstreamTLS(files, "upstream", cfg.Upstream, cfg.Insecure); err != nil {
 		return cfg, nil, err
 	}

@@ -32,6 +32,10 @@ a flag; a flag wins over the environment, the environment over the file.
 		if err != nil {
 			return err
 		}
+		keeper, err := a.serverSVID(cmd.Context(), valuesOf(values)["spiffe_socket"], &cfg)
+		if err != nil {
+			return err
+		}
 		defer a.reloadOnHangup(cmd, cfg.Logger, settings, file, values)()
 		srv, err := server.New(cfg)
 		if err != nil {
@@ -44,7 +48,7 @@ a flag; a flag wins over the environment, the environment over the file.
 			a.say("The cluster's own authority signs the certificates: trust it with --ca-file %s", authorities)
 		}
 		a.say("Server %s: admin on %s, xDS on %s. Ctrl-C stops it.", cfg.ServerID, srv.AdminAddr(), srv.XDSAddr())
-		if err := srv.Run(cmd.Context()); err != nil {
+		if err := renewing(cmd.Context(), keeper, srv.Run); err != nil {
 			return &failure{err: err, code: exitUnavailable}
 		}
 		return nil

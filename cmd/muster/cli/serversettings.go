@@ -60,6 +60,7 @@ func serverSettings() []setting {
 		{key: "raft_tls_ca_file", help: "PEM CAs that the other servers' certificates must chain to"},
 		{key: "trust_domain", help: "SPIFFE trust domain of data planes' certificates"},
 		{key: "join_token", help: "join token, traded for a certificate for all ports when no files are named"},
+		{key: "spiffe_socket", help: spiffeHelp + " of all ports without files"},
 		{key: "tls_hosts", help: "more names and addresses for a certificate of the cluster's own authority, separated by commas"},
 		duration("certificate_lifetime", 30*24*time.Hour, "how long certificates of the cluster's own authority last; they are renewed after half of it"),
 		{key: "manifest_key_file", help: "PEM file of the Ed25519 key that signs each revision for relays, the same on all servers; empty signs nothing"},
