@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -159,6 +160,12 @@ func (id *Identity) client() *tls.Config {
 		InsecureSkipVerify: true, // VerifyConnection does it
 		VerifyConnection:   func(cs tls.ConnectionState) error { return serves(cs, id.roots, id.TrustDomain(), id.subject) },
 	}
+}
+
+// Upstreams returns a regular expression for the whole SPIFFE ids of the servers and relays that may serve
+// a data plane.
+func (id *Identity) Upstreams() string {
+	return fmt.Sprintf("spiffe://%s/(server/[^/]+|relay/[^/]+(/group/%s)?)", regexp.QuoteMeta(id.TrustDomain()), regexp.QuoteMeta(id.subject.Group))
 }
 
 // serves returns an error unless the peer is a server or relay of the cluster that may serve the

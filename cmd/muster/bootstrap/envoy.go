@@ -81,6 +81,9 @@ type TLS struct {
 	// SDSDir, for Envoy alone, is the directory of [Envoy.SDSFiles]. With it Envoy reads
 	// the files again when new ones are renamed into place; without, once, at its start.
 	SDSDir string
+	// ServerID, for Envoy alone, is a regular expression for the SPIFFE ids of servers. Without it their
+	// certificates must name their hosts.
+	ServerID string
 }
 
 // YAML returns the bootstrap. It is the same for the same configuration.
@@ -318,6 +321,12 @@ func (t *TLS) transportSocket(servers []string) (*corev3.TransportSocket, error)
 			SanType: kind,
 			Matcher: &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: host}},
 		}
+	}
+	if t.ServerID != "" {
+		names = []*tlsv3.SubjectAltNameMatcher{{
+			SanType: tlsv3.SubjectAltNameMatcher_URI,
+			Matcher: &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: t.ServerID}}},
+		}}
 	}
 	common := &tlsv3.CommonTlsContext{
 		TlsParams: &tlsv3.TlsParameters{

@@ -25,6 +25,7 @@ func (a *app) bootstrapCommand() *cobra.Command {
 
 func (a *app) bootstrapEnvoyCommand() *cobra.Command {
 	var e bootstrap.Envoy
+	var token, dir string
 	var tls bootstrap.TLS
 	cmd := &cobra.Command{
 		Use:   "envoy",
@@ -39,8 +40,13 @@ open file limit (ulimit -n) of at least twice the connections.
 
 Envoy reads the certificate files in a bootstrap only once. With --sds-dir the command
 writes two more files there, through which Envoy reloads the certificate and the CA when
-new files are renamed into place. Run it on Envoy's machine, or copy the directory there.`,
+new files are renamed into place. Run it on Envoy's machine, or copy the directory there.
+
+With --join-token the command needs no API key: the token names the servers and the group,
+and gives a certificate, which is kept in --data-dir. Run it as Envoy's user. The same
+command renews the certificate after half of its life, and Envoy reloads it.`,
 		Example: `  muster bootstrap envoy -g edge > envoy.yaml && envoy -c envoy.yaml
+  muster bootstrap envoy --join-token "$(cat token)" --data-dir /var/lib/envoy > envoy.yaml
   muster bootstrap envoy -g edge --sotw --http-port 9081 --https-port 9444 --admin-port 9902
   muster bootstrap envoy -g edge --xds-address a.example.com:7943,b.example.com:7943 \
       --xds-ca-file /tls/ca.pem --xds-cert-file /tls/dp.pem --xds-key-file /tls/dp.key \
@@ -60,6 +66,8 @@ new files are renamed into place. Run it on Envoy's machine, or copy the directo
 	fl.IntVar(&e.AdminPort, "admin-port", 9901, "port of Envoy's admin interface, on 127.0.0.1; 0 picks one")
 	fl.IntVar(&e.MaxConnections, "max-connections", bootstrap.DefaultMaxConnections, "most client connections at a time")
 	fl.IntVar(&e.MaxHeapMB, "max-heap", bootstrap.DefaultMaxHeapMB, "megabytes of memory at which requests are refused; 0 is no limit")
+	fl.StringVar(&token, "join-token", "", "join token, traded for a certificate (with --data-dir also env "+joinTokenEnv+")")
+	fl.StringVar(&dir, "data-dir", "", "directory for the certificate of --join-token (default muster-NODE_ID)")
 	serverFlags(cmd, &e.Servers, &tls)
 	a.groupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -81,6 +89,12 @@ new files are renamed into place. Run it on Envoy's machine, or copy the directo
 		}
 		if e.MaxConnections < 1 || e.MaxHeapMB < 0 {
 			return usagef("--max-connections must be above 0, --max-heap must not be negative")
+		}
+		// The variable alone may be meant for the agent beside this Envoy.
+		if fl.Changed("join-token") || dir != "" {
+			if err := a.joinEnvoy(cmd.Context(), token, dir, &e, &tls); err != nil {
+				return err
+			}
 		}
 		if e.Servers, err = a.xdsServers(cmd.Context(), t, e.Servers, tls); err != nil {
 			return err

@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"path/filepath"
+	"time"
+
+	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/join"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// joinEnvoy gets an Envoy's certificate for a token, or renews the one in dir if that is due, and puts its
+// files, group and servers into the bootstrap.
+func (a *app) joinEnvoy(ctx context.Context, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
+	if a.joinToken(token) == "" {
+		return usagef("the join token is missing: give --join-token or %s", joinTokenEnv)
+	}
+	if tls.CAFile+tls.CertFile+tls.KeyFile != "" {
+		return usagef("a join token gives the certificate: leave out --xds-ca-file, --xds-cert-file and --xds-key-file")
+	}
+	dir, err := filepath.Abs(a.env.path(cmp.Or(dir, "muster-"+url.PathEscape(e.NodeID)))) // Envoy may start elsewhere
+	if err != nil {
+		return err
+	}
+	log, err := a.newLogger("warn", "text")
+	if err != nil {
+		return err
+	}
+	k, err := a.joined(ctx, token, "", dir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: e.NodeID, Servers: e.Servers, Logger: log})
+	if err != nil {
+		return err
+	}
+	if e.Group = k.Identity().Subject().Group; a.group != "" && a.group != e.Group {
+		return usagef("the certificate in %s is for group %s, not for %s", dir, e.Group, a.group)
+	}
+	if a.env.Now().After(k.Identity().RenewAt()) {
+		if err := k.Renew(ctx); err != nil { // no failure: the Envoy needs its bootstrap all the same
+			a.say("The certificate could not be renewed: %s", err)
+		}
+	}
+	identity, authorities := k.Files()
+	e.Servers = k.Servers()
+	*tls = bootstrap.TLS{CAFile: authorities, CertFile: identity, KeyFile: identity, SDSDir: cmp.Or(tls.SDSDir, dir), ServerID: k.Identity().Upstreams()}
+	a.say("The certificate in %s expires on %s. Envoy does not renew it: run this command daily, or use muster agent --envoy.",
+		dir, k.Identity().Expires().Format(time.RFC3339))
+	return nil
+}
