@@ -28,7 +28,8 @@ type Member struct {
 	*Process
 	ID, AdminAddr, XDSAddr string
 
-	binary string
+	// Binary is the program of the next Start.
+	Binary string
 	args   []string
 }
 
@@ -47,7 +48,7 @@ func StartCluster(ctx context.Context, binary, dir string, n int) (*Cluster, err
 			}
 			addr[k] = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 		}
-		m := &Member{ID: fmt.Sprintf("server-%d", i), AdminAddr: addr[0], XDSAddr: addr[1], binary: binary}
+		m := &Member{ID: fmt.Sprintf("server-%d", i), AdminAddr: addr[0], XDSAddr: addr[1], Binary: binary}
 		m.args = []string{
 			"server", "--insecure", "--server-id", m.ID, "--data-dir", filepath.Join(dir, m.ID),
 			"--admin-addr", addr[0], "--xds-addr", addr[1], "--raft-addr", addr[2],
@@ -91,7 +92,7 @@ func StartCluster(ctx context.Context, binary, dir string, n int) (*Cluster, err
 
 // Start starts the server, also again after it has ended.
 func (m *Member) Start() (err error) {
-	m.Process, err = startProcess(m.binary, []string{"MUSTER_API_KEY="}, m.args...)
+	m.Process, err = startProcess(m.Binary, []string{"MUSTER_API_KEY="}, m.args...)
 	return err
 }
 
