@@ -277,7 +277,7 @@ func (p *presence) peerInfo(id string) (version, adminAddress string) {
 // would stop at the first that it does not know.
 func (p *presence) outdated(ctx context.Context) error {
 	p.updatePeers(ctx)
-	p.Refresh(ctx)
+	p.exchange(ctx, true) // one that failed lately has restarted, maybe as another version
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, peer := range p.peers {

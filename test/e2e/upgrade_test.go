@@ -74,7 +74,10 @@ func TestUpgrade_OneServerAfterAnother(t *testing.T) {
 		replace(m, muster)
 	}
 	for _, args := range newEntries {
-		must(at(first).CLI(ctx, "", args...))
+		must("", eventually(ctx, time.Minute, func() error { // until it has a connection to the last one again
+			_, err := at(first).CLI(ctx, "", args...)
+			return err
+		}))
 	}
 	stop()
 	must("", writer.Wait())
