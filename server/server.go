@@ -141,6 +141,7 @@ func New(cfg Config) (_ *Server, err error) {
 		XDS: &musterv1.XDSPort{
 			Address: s.xdsLn.Addr().String(), Tls: s.xdsTLS != nil, ClientCertificates: cfg.XDSTLS.ClientCAFile != "",
 		},
+		OwnAuthority: own != nil,
 	})
 	guard.Store = s.store
 	s.auth = auth.New(guard)

@@ -29,6 +29,9 @@ func (s *Service) CreateJoinToken(ctx context.Context, req *musterv1.CreateJoinT
 	if err != nil {
 		return nil, toStatus(err)
 	}
+	if st.Authority() == nil && s.cfg.OwnAuthority {
+		return nil, status.Error(codes.Unavailable, "the cluster is still making its certificate authority")
+	}
 	if st.Authority() == nil {
 		return nil, toStatus(&state.InvalidError{Field: "role", Reason: "this cluster has no certificate authority of its own, as its servers' certificates come as files: make certificates like theirs"})
 	}

@@ -81,6 +81,8 @@ type Config struct {
 	// ServerID, Version and XDS are returned by GetServerInfo.
 	ServerID, Version string
 	XDS               *musterv1.XDSPort
+	// OwnAuthority says that the cluster has a certificate authority, or makes one at its start.
+	OwnAuthority bool
 	// Member reports whether a server is in the cluster. Nil means that none is.
 	Member func(id string) bool
 	// Keys are the API keys in this server's key file. Nil means none.

@@ -24,7 +24,7 @@ func (m *machine) soon(want string, args ...string) string {
 
 func (m *machine) token(role string, flags ...string) string {
 	m.t.Helper()
-	return strings.TrimSpace(m.soon("mjt-", append([]string{"join-token", "create", "--for", role}, flags...)...))
+	return strings.TrimSpace(m.says(0, "mjt-", append([]string{"join-token", "create", "--for", role}, flags...)...))
 }
 
 func (m *machine) freeAddr() string {
