@@ -54,6 +54,9 @@ func newRedirect(m *routev3.RedirectAction) (*redirect, error) {
 func (r *redirect) reply(x *exchange) *reply {
 	scheme, host, path := cmp.Or(r.scheme, x.scheme), cmp.Or(r.host, x.host), x.fullPath()
 	if r.port != 0 {
+		if colon := strings.LastIndexByte(host, ':'); colon > strings.LastIndexByte(host, ']') {
+			host = host[:colon]
+		}
 		host += ":" + strconv.FormatUint(uint64(r.port), 10)
 	}
 	switch {

@@ -7,6 +7,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -112,6 +113,11 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 			})
 		default:
 			a.route = c.template(up, upstreamCluster(to.ID), o)
+		}
+		if a.route != nil && len(to.Add)+len(to.Remove) > 0 {
+			a.route = proto.CloneOf(a.route)
+			a.route.RequestHeadersToAdd = append(a.route.RequestHeadersToAdd, to.Add...)
+			a.route.RequestHeadersToRemove = append(a.route.RequestHeadersToRemove, to.Remove...)
 		}
 		out = append(out, a)
 	}

@@ -119,6 +119,9 @@ type Vars struct {
 // Share is what an upstream gets of the requests: one of the group by its ID, one of the
 // plugin's, or the route's own.
 type Share struct {
+	// Add and Remove change the headers of its requests.
+	Add      []*corev3.HeaderValueOption
+	Remove   []string
 	Path     string
 	Weight   uint32
 	ID       string

@@ -17,7 +17,7 @@ func redirect() Plugin {
 	return Plugin{
 		Name: "redirect",
 		Text: `Answers requests with another address: the same one with HTTPS, or a given one. That of regex_uri is
-always whole, with scheme and host.
+always whole, with scheme and host; $host there is the request's, with its port unless another follows.
 
 With http_to_https, GET and HEAD are answered 301 and other methods 308; the new address has the
 usual port, 443. Requests that already came by HTTPS, also to a trusted proxy, go on. The
@@ -62,7 +62,7 @@ func checkRedirect(config Config) resource.Problems {
 }
 
 // newAddress splits an address into scheme, host, port and path, of which the path may hold groups.
-var newAddress = regexp.MustCompile(`^(?:(https?)://([^/:$]+)(?::([0-9]{1,5}))?)?((?:/|\$).*)?$`)
+var newAddress = regexp.MustCompile(`^(?:(https?)://(?:\$host\b|\$\{host\}|([^/:$]+))(?::([0-9]{1,5}))?)?((?:/|\$).*)?$`)
 
 var redirectStatuses = map[uint32]routev3.RedirectAction_RedirectResponseCode{
 	301: routev3.RedirectAction_MOVED_PERMANENTLY, 302: routev3.RedirectAction_FOUND, 303: routev3.RedirectAction_SEE_OTHER,

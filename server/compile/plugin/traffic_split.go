@@ -41,6 +41,11 @@ services:
 					"weighted_upstreams": {"type": "array", "minItems": 1, "maxItems": 20, "description": "Where the rule's requests go; without upstream and upstream_id to the route's own upstream.", "items": {"type": "object", "properties": {
 						"upstream_id": {"description": "The id of one of the group's upstreams."},
 						"upstream": {"type": "object", "additionalProperties": {}, "description": "An upstream, as a route has it."},
+						"headers": {"type": "object", "description": "Changes the headers of the requests that go there, after proxy-rewrite.", "properties": {
+							"add": {"type": "object", "additionalProperties": {}, "description": "Headers that are added."},
+							"set": {"type": "object", "additionalProperties": {}, "description": "Headers that are replaced."},
+							"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers that are taken out first."}
+						}},
 						"weight": {"type": "integer", "default": 1, "minimum": 0, "maximum": 1000000, "description": "Its share of the requests."}
 					}}}
 				}}}
@@ -88,6 +93,17 @@ func shareOf(out *Output, at string, to *structpb.Struct) (Share, resource.Probl
 	share := Share{Path: "plugins.traffic-split." + at, Weight: 1, ID: resource.UpstreamID(to)}
 	if w := fields["weight"]; w != nil {
 		share.Weight = uint32(w.GetNumberValue())
+	}
+	changes, problems := mutations(fields["headers"].GetStructValue())
+	if problems = append(problems, checkHeaderLengths(Config{Struct: to})...); len(problems) > 0 {
+		return share, under(at, problems)
+	}
+	for _, change := range changes {
+		if change.GetAppend() != nil {
+			share.Add = append(share.Add, change.GetAppend())
+		} else {
+			share.Remove = append(share.Remove, change.GetRemove())
+		}
 	}
 	inline := fields["upstream"].GetStructValue()
 	if inline == nil {
