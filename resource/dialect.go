@@ -132,6 +132,7 @@ var refuseZero = map[protoreflect.FullName]bool{
 	"muster.v1.Timeout.connect":         true,
 	"muster.v1.Timeout.send":            true,
 	"muster.v1.Timeout.read":            true,
+	"muster.v1.Timeout.total":           true,
 }
 
 // ownForm is the form of a field under the message's own name.

@@ -26,9 +26,9 @@ func (c *checker) ssl(ssl *musterv1.Ssl) {
 	c.id("id", ssl.GetId())
 	c.text("desc", ssl.GetDesc())
 	c.labels(ssl.GetLabels())
-	c.oneOf("type", ssl.GetType(), "server", "client")
+	c.oneOf("type", ssl.GetType(), "server", "client", "listener")
 	client := ssl.GetType() == "client"
-	if !client && len(ssl.GetSnis()) == 0 {
+	if !client && ssl.GetType() != "listener" && len(ssl.GetSnis()) == 0 {
 		c.add("snis", CodeRequired, "a server certificate needs the names that it is served for", "for example api.example.com or *.example.com")
 	}
 	c.hosts("snis", ssl.GetSnis())

@@ -47,6 +47,7 @@ func (c *checker) upstream(path string, u *musterv1.Upstream, stream bool) {
 	if u.Retries != nil {
 		c.within(at("retries"), float64(u.GetRetries()), 0, 65535)
 	}
+	c.statuses(at("retry_statuses"), u.GetRetryStatuses())
 	if u.RetryTimeout != nil {
 		c.within(at("retry_timeout"), u.GetRetryTimeout(), 0, maxSeconds)
 		if u.GetRetryTimeout() > 0 {
@@ -156,6 +157,7 @@ func (c *checker) timeout(path string, t *musterv1.Timeout) {
 	c.within(joinPath(path, "connect"), t.GetConnect(), 0, maxSeconds)
 	c.within(joinPath(path, "send"), t.GetSend(), 0, maxSeconds)
 	c.within(joinPath(path, "read"), t.GetRead(), 0, maxSeconds)
+	c.within(joinPath(path, "total"), t.GetTotal(), 0, maxSeconds)
 }
 
 // defaultPool is API7's size of a pool of idle connections, defaultConcurrency the number of its
@@ -185,6 +187,22 @@ func (c *checker) keepalive(path string, pool *musterv1.KeepalivePool) {
 
 func (c *checker) upstreamTLS(path string, tls *musterv1.UpstreamTls) {
 	at := func(name string) string { return joinPath(path, name) }
+	if tls.GetSni() != "" {
+		c.host(at("sni"), tls.GetSni(), false)
+	}
+	if tls.GetCa() != "" {
+		if _, fault := c.certificates(at("ca"), tls.GetCa()); fault != nil {
+			c.add(at("ca"), CodeInvalid, fault.reason, fault.hint)
+		}
+	}
+	for i, name := range tls.GetSubjectAltNames() {
+		if !strings.Contains(name, ":") {
+			c.host(joinPath(at("subject_alt_names"), indexSegment(i)), name, true)
+		}
+	}
+	if !tls.GetVerify() && (tls.GetCa() != "" || len(tls.GetSubjectAltNames()) > 0) {
+		c.add(at("verify"), CodeRequired, "ca and subject_alt_names have no effect without verify", "set it to true")
+	}
 	if id := tls.GetClientCertId(); id != "" {
 		c.id(at("client_cert_id"), id)
 		if tls.GetClientCert() != "" || tls.GetClientKey() != "" {

@@ -124,6 +124,8 @@ func fill(t *rapid.T, m protoreflect.Message, depth int) {
 			return protoreflect.ValueOfString(texts.Draw(t, string(f.Name())))
 		case protoreflect.EnumKind:
 			return protoreflect.ValueOfEnum(protoreflect.EnumNumber(rapid.IntRange(0, f.Enum().Values().Len()-1).Draw(t, "enum")))
+		case protoreflect.Int32Kind:
+			return protoreflect.ValueOfInt32(0)
 		case protoreflect.Uint32Kind:
 			return protoreflect.ValueOfUint32(rapid.Uint32Range(0, 3).Draw(t, "uint32"))
 		case protoreflect.Uint64Kind:

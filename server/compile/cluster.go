@@ -130,7 +130,7 @@ func (u *upstream) compile() []Resource {
 	}
 	options := u.options(sch)
 	u.balance(cluster, options)
-	options.RetryPolicy = retryPolicy()
+	options.RetryPolicy = retryPolicy(u.GetRetryStatuses())
 	u.checks(cluster, options)
 	u.breaker(cluster, options)
 	secret := u.tls(cluster, options, sch)

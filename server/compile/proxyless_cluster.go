@@ -94,6 +94,9 @@ func (u *grpcUpstream) refuse() {
 	if h := u.GetPassHost(); h == "node" || h == "rewrite" {
 		u.warn("upstream.pass_host", "a proxyless gRPC client sends the authority of its channel", "")
 	}
+	if len(u.GetRetryStatuses()) > 0 {
+		u.warn("upstream.retry_statuses", "gRPC does not retry by the status of HTTP", "")
+	}
 	if u.KeepalivePool != nil {
 		u.warn("upstream.keepalive_pool", "gRPC keeps one connection to each node", "")
 	}

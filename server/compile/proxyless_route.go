@@ -200,6 +200,9 @@ func (u *grpcUpstream) timeout(path string, t *musterv1.Timeout) {
 		u.warn(path+".read", "in gRPC it bounds the whole call, streams too", "")
 		u.limit = &routev3.RouteAction_MaxStreamDuration{MaxStreamDuration: durationpb.New(seconds(t.GetRead(), defaultTimeout))}
 	}
+	if t.GetTotal() > 0 {
+		u.limit = &routev3.RouteAction_MaxStreamDuration{MaxStreamDuration: durationpb.New(seconds(t.GetTotal(), defaultTimeout))}
+	}
 }
 
 // retries sets how often another try is made. By itself gRPC tries again, on

@@ -25,11 +25,11 @@ func retriesOf(u *musterv1.Upstream) uint32 {
 	return uint32(max(0, u.GetRetries()))
 }
 
-// retryPolicy sends a request to another node if it surely did not reach the first. It is the
-// same in all clusters: Envoy replaces a changed cluster, whose connections and resolved
-// names are lost.
-func retryPolicy() *routev3.RetryPolicy {
-	return &routev3.RetryPolicy{
+// retryPolicy sends a request to another node if it surely did not reach the first, or got one of
+// the statuses. It does not hold the number of retries: Envoy replaces a changed cluster, whose
+// connections and resolved names are lost.
+func retryPolicy(statuses []int32) *routev3.RetryPolicy {
+	policy := &routev3.RetryPolicy{
 		RetryOn:    "connect-failure,refused-stream,reset-before-request",
 		NumRetries: wrapperspb.UInt32(defaultRetries),
 		RetryHostPredicate: []*routev3.RetryPolicy_RetryHostPredicate{{
@@ -38,6 +38,13 @@ func retryPolicy() *routev3.RetryPolicy {
 		}},
 		HostSelectionRetryMaxAttempts: 5,
 	}
+	if len(statuses) > 0 {
+		policy.RetryOn += ",retriable-status-codes"
+	}
+	for _, status := range statuses {
+		policy.RetriableStatusCodes = append(policy.RetriableStatusCodes, uint32(status))
+	}
+	return policy
 }
 
 // retriesHeader overrides the policy's number of retries. Envoy's router removes it.

@@ -158,7 +158,7 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugin.Output) *routev3.Route {
 	action := &routev3.RouteAction{
 		ClusterSpecifier: &routev3.RouteAction_Cluster{Cluster: cluster},
-		Timeout:          durationpb.New(0),
+		Timeout:          durationpb.New(seconds(cmp.Or(c.route.GetTimeout().GetTotal(), up.GetTimeout().GetTotal()), 0)),
 		RateLimits:       o.RateLimits,
 
 		RequestMirrorPolicies: o.Mirrors,

@@ -136,6 +136,7 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 		case object.GetProtocol() != ListenerHTTPS:
 			l = httpListener(object, settings, t.plugins.Chain(), seen)
 		default:
+			offers := t.offersOf(object, offers)
 			if l = httpsListener(object, settings, t.plugins.Chain(), seen, offers); l == nil {
 				continue
 			}
@@ -166,7 +167,7 @@ func (t *txn) offers() []offer {
 	var out []offer
 	for e := range t.view.All(musterv1.Kind_KIND_SSL) {
 		s := e.Served().GetSsl()
-		if !serves(s) || len(refuseSsl(s)) > 0 {
+		if !serves(s) || ofListeners(s) || len(refuseSsl(s)) > 0 {
 			continue
 		}
 		var own []string

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -70,7 +71,7 @@ func (t *txn) streamListeners(objects map[string]*musterv1.Listener, ports ports
 				origins[name] = []resource.Key{listenerKey(object.GetId())}
 			}
 		}
-		if chain.GetTransportSocket() != nil && l.ListenerFilters == nil {
+		if (chain.GetTransportSocket() != nil || r.GetSni() != "") && l.ListenerFilters == nil {
 			l.ListenerFilters = []*listenerv3.ListenerFilter{listenerFilter("envoy.filters.listener.tls_inspector", &tlsinspectorv3.TlsInspector{})}
 		}
 		l.FilterChains = append(l.FilterChains, chain)
@@ -150,7 +151,9 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 		match.ServerNames = []string{lower(r.GetSni())}
 	}
 	var problem *resource.Problem
-	chain.TransportSocket, problem = t.streamTLS(l, lower(r.GetSni()))
+	if !r.GetTlsPassthrough() {
+		chain.TransportSocket, problem = t.streamTLS(l, lower(r.GetSni()))
+	}
 	return chain, problem
 }
 
@@ -166,10 +169,10 @@ func (t *txn) streamTLS(l *musterv1.Listener, sni string) (*corev3.TransportSock
 		return nil, &resource.Problem{Path: "sni", Code: resource.CodeRequired, Message: "the certificate for the route's connections is open", Hint: "say which name clients ask for, or give " + listenerKey(l.GetId()).String() + " one ssl in ssl_ids"}
 	}
 	_, domain, _ := strings.Cut(sni, ".")
-	var best *musterv1.Ssl
+	var best, fallback *musterv1.Ssl
 	for e := range t.view.All(musterv1.Kind_KIND_SSL) {
 		s := e.Served().GetSsl()
-		if !serves(s) || len(refuseSsl(s)) > 0 || !offered(l, s.GetId()) {
+		if !serves(s) || len(refuseSsl(s)) > 0 || !offered(l, s.GetId()) || ofListeners(s) && len(l.GetSslIds()) == 0 {
 			continue
 		}
 		names := snisOf(s)
@@ -180,8 +183,11 @@ func (t *txn) streamTLS(l *musterv1.Listener, sni string) (*corev3.TransportSock
 		if best == nil && slices.Contains(names, "*."+domain) {
 			best = s
 		}
+		if fallback == nil && len(names) == 0 {
+			fallback = s
+		}
 	}
-	if best == nil {
+	if best = cmp.Or(best, fallback); best == nil {
 		return nil, &resource.Problem{Path: "sni", Code: resource.CodeReference, Message: "no ssl serves this name", Hint: "add one with a certificate for it"}
 	}
 	context := tlsOf(best)

@@ -2,8 +2,10 @@ package compile
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net"
+	"strings"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -98,6 +100,9 @@ func (u *upstream) tls(cluster *clusterv3.Cluster, options *httpv3.HttpProtocolO
 // serverName sets the SNI to the host that is sent upstream, as API7 does. Connections have no
 // Host: there it is upstream_host, or else the node's name.
 func (u *upstream) serverName(context *tlsv3.UpstreamTlsContext, options *httpv3.HttpProtocolOptions, sch scheme) {
+	if context.Sni = u.GetTls().GetSni(); context.Sni != "" {
+		return
+	}
 	if u.GetScheme() == "tls" {
 		context.Sni = u.streamHost()
 		context.AutoHostSni = context.Sni == ""
@@ -140,17 +145,30 @@ func (u *upstream) streamHost() string {
 	return host
 }
 
-// validation verifies the upstream's certificate against the system's roots, for
+// validation verifies the upstream's certificate for the names in its tls, else for
 // the host that is sent, or with pass_host node for the nodes' names.
 func (u *upstream) validation(options *httpv3.HttpProtocolOptions) *tlsv3.CertificateValidationContext {
 	v := &tlsv3.CertificateValidationContext{TrustedCa: &corev3.DataSource{Specifier: &corev3.DataSource_Filename{Filename: SystemRoots}}}
+	if ca := u.GetTls().GetCa(); ca != "" {
+		v.TrustedCa = inline(ca)
+	}
+	for _, name := range u.GetTls().GetSubjectAltNames() {
+		kind := tlsv3.SubjectAltNameMatcher_DNS
+		if strings.Contains(name, ":") {
+			kind = tlsv3.SubjectAltNameMatcher_URI
+		}
+		v.MatchTypedSubjectAltNames = append(v.MatchTypedSubjectAltNames, &tlsv3.SubjectAltNameMatcher{SanType: kind, Matcher: exactly(name)})
+	}
+	if len(v.MatchTypedSubjectAltNames) > 0 {
+		return v
+	}
 	if options.UpstreamHttpProtocolOptions != nil {
 		options.UpstreamHttpProtocolOptions.AutoSanValidation = true
 		return v
 	}
 	names := map[string]bool{}
 	nodes := u.GetNodes()
-	if host := u.streamHost(); host != "" {
+	if host := cmp.Or(u.GetTls().GetSni(), u.streamHost()); host != "" {
 		nodes = []*musterv1.Node{{Host: host}}
 	}
 	for _, n := range nodes {

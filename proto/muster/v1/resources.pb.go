@@ -1050,9 +1050,14 @@ type StreamRoute struct {
 	// only certificate in the listener's `ssl_ids`.
 	//
 	// Example: databases
-	ListenerId    string `protobuf:"bytes,14,opt,name=listener_id,json=listenerId,proto3" json:"listener_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ListenerId string `protobuf:"bytes,14,opt,name=listener_id,json=listenerId,proto3" json:"listener_id,omitempty"`
+	// Whether TLS ends at the nodes instead. The data plane only reads `sni`, and needs no certificate.
+	//
+	// Default: false
+	// Example: true
+	TlsPassthrough *bool `protobuf:"varint,15,opt,name=tls_passthrough,json=tlsPassthrough,proto3,oneof" json:"tls_passthrough,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StreamRoute) Reset() {
@@ -1183,6 +1188,13 @@ func (x *StreamRoute) GetListenerId() string {
 	return ""
 }
 
+func (x *StreamRoute) GetTlsPassthrough() bool {
+	if x != nil && x.TlsPassthrough != nil {
+		return *x.TlsPassthrough
+	}
+	return false
+}
+
 // Listener is an address and port on which data planes accept connections. Every group has two
 // without writing them: `http` on port 9080 and `https` on 9443. A listener with one of these ids
 // takes its place.
@@ -1240,7 +1252,7 @@ type Listener struct {
 	Protocol string `protobuf:"bytes,7,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	// The ids of the `ssls` whose certificates it offers, with `protocol` `https` or `tls`.
 	//
-	// Default: all
+	// Default: all of type `server`
 	// Example: [api]
 	SslIds []string `protobuf:"bytes,8,rep,name=ssl_ids,json=sslIds,proto3" json:"ssl_ids,omitempty"`
 	// Set by the server: when the listener was made, in Unix seconds.
@@ -1456,7 +1468,12 @@ type Upstream struct {
 	// Set by the server in the file's `upstreams`: when the upstream was made, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,21,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server in the file's `upstreams`: when the upstream last changed, in Unix seconds.
-	UpdateTime    int64 `protobuf:"varint,22,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
+	UpdateTime int64 `protobuf:"varint,22,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
+	// Statuses after which a request is tried again, whatever its method, up to `retries` times.
+	//
+	// Values: 100 to 599
+	// Example: [502, 503]
+	RetryStatuses []int32 `protobuf:"varint,23,rep,packed,name=retry_statuses,json=retryStatuses,proto3" json:"retry_statuses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1645,6 +1662,13 @@ func (x *Upstream) GetUpdateTime() int64 {
 	return 0
 }
 
+func (x *Upstream) GetRetryStatuses() []int32 {
+	if x != nil {
+		return x.RetryStatuses
+	}
+	return nil
+}
+
 // Node is one address of an upstream.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1764,7 +1788,13 @@ type Timeout struct {
 	// Default: 60
 	// Values: more than 0
 	// Example: 10
-	Read          float64 `protobuf:"fixed64,3,opt,name=read,proto3" json:"read,omitempty"`
+	Read float64 `protobuf:"fixed64,3,opt,name=read,proto3" json:"read,omitempty"`
+	// How long the whole answer may take from the end of the request, all tries included.
+	//
+	// Default: no limit
+	// Values: more than 0
+	// Example: 30
+	Total         float64 `protobuf:"fixed64,4,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1816,6 +1846,13 @@ func (x *Timeout) GetSend() float64 {
 func (x *Timeout) GetRead() float64 {
 	if x != nil {
 		return x.Read
+	}
+	return 0
+}
+
+func (x *Timeout) GetTotal() float64 {
+	if x != nil {
+		return x.Total
 	}
 	return 0
 }
@@ -1910,9 +1947,18 @@ type UpstreamTls struct {
 	//
 	// Default: false
 	// Example: true
-	Verify        *bool `protobuf:"varint,4,opt,name=verify,proto3,oneof" json:"verify,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Verify *bool `protobuf:"varint,4,opt,name=verify,proto3,oneof" json:"verify,omitempty"`
+	// The certificate authorities for `verify`, in PEM, in place of the machine's.
+	Ca string `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
+	// The name that nodes are asked for, and that `verify` demands of their certificates.
+	//
+	// Default: the Host that they get
+	// Example: orders.internal
+	Sni string `protobuf:"bytes,6,opt,name=sni,proto3" json:"sni,omitempty"`
+	// DNS names and URIs of which `verify` demands one in a certificate, in place of `sni`.
+	SubjectAltNames []string `protobuf:"bytes,7,rep,name=subject_alt_names,json=subjectAltNames,proto3" json:"subject_alt_names,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UpstreamTls) Reset() {
@@ -1971,6 +2017,27 @@ func (x *UpstreamTls) GetVerify() bool {
 		return *x.Verify
 	}
 	return false
+}
+
+func (x *UpstreamTls) GetCa() string {
+	if x != nil {
+		return x.Ca
+	}
+	return ""
+}
+
+func (x *UpstreamTls) GetSni() string {
+	if x != nil {
+		return x.Sni
+	}
+	return ""
+}
+
+func (x *UpstreamTls) GetSubjectAltNames() []string {
+	if x != nil {
+		return x.SubjectAltNames
+	}
+	return nil
 }
 
 // Checks are the health checks of an upstream. Nodes that fail are not used while enough others
@@ -2741,9 +2808,11 @@ type Ssl struct {
 	Labels map[string]string `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// `server` certificates are served to clients, `client` ones are shown to upstreams whose
 	// `tls.client_cert_id` names them.
+	// `listener` ones are served only by the listeners that have them in `ssl_ids`: other listeners may
+	// have others for the same names, and one without `snis` is for all names that are left.
 	//
 	// Default: server
-	// Values: `server`, `client`
+	// Values: `server`, `client`, `listener`
 	// Example: client
 	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
 	// The names for which the certificate is served, exact or `*.example.com`. Required with type
@@ -3810,7 +3879,7 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01B\v\n" +
 	"\t_priorityB\x13\n" +
 	"\x11_enable_websocketB\t\n" +
-	"\a_status\"\xf8\x04\n" +
+	"\a_status\"\xba\x05\n" +
 	"\vStreamRoute\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3833,13 +3902,15 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\vupdate_time\x18\r \x01(\x03R\n" +
 	"updateTime\x12\x1f\n" +
 	"\vlistener_id\x18\x0e \x01(\tR\n" +
-	"listenerId\x1a9\n" +
+	"listenerId\x12,\n" +
+	"\x0ftls_passthrough\x18\x0f \x01(\bH\x00R\x0etlsPassthrough\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +
 	"\fPluginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01\"\xdb\x02\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01B\x12\n" +
+	"\x10_tls_passthrough\"\xdb\x02\n" +
 	"\bListener\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3856,7 +3927,7 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"updateTime\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xed\x06\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x94\a\n" +
 	"\bUpstream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3882,7 +3953,8 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\vcreate_time\x18\x15 \x01(\x03R\n" +
 	"createTime\x12\x1f\n" +
 	"\vupdate_time\x18\x16 \x01(\x03R\n" +
-	"updateTime\x1a9\n" +
+	"updateTime\x12%\n" +
+	"\x0eretry_statuses\x18\x17 \x03(\x05R\rretryStatuses\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\n" +
@@ -3896,25 +3968,29 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\bpriority\x18\x04 \x01(\x05H\x01R\bpriority\x88\x01\x01\x123\n" +
 	"\bmetadata\x18\x05 \x01(\v2\x17.google.protobuf.StructR\bmetadataB\t\n" +
 	"\a_weightB\v\n" +
-	"\t_priority\"K\n" +
+	"\t_priority\"a\n" +
 	"\aTimeout\x12\x18\n" +
 	"\aconnect\x18\x01 \x01(\x01R\aconnect\x12\x12\n" +
 	"\x04send\x18\x02 \x01(\x01R\x04send\x12\x12\n" +
-	"\x04read\x18\x03 \x01(\x01R\x04read\"\x98\x01\n" +
+	"\x04read\x18\x03 \x01(\x01R\x04read\x12\x14\n" +
+	"\x05total\x18\x04 \x01(\x01R\x05total\"\x98\x01\n" +
 	"\rKeepalivePool\x12\x17\n" +
 	"\x04size\x18\x01 \x01(\x05H\x00R\x04size\x88\x01\x01\x12&\n" +
 	"\fidle_timeout\x18\x02 \x01(\x01H\x01R\vidleTimeout\x88\x01\x01\x12\x1f\n" +
 	"\brequests\x18\x03 \x01(\x05H\x02R\brequests\x88\x01\x01B\a\n" +
 	"\x05_sizeB\x0f\n" +
 	"\r_idle_timeoutB\v\n" +
-	"\t_requests\"\x9b\x01\n" +
+	"\t_requests\"\xe9\x01\n" +
 	"\vUpstreamTls\x12\x1f\n" +
 	"\vclient_cert\x18\x01 \x01(\tR\n" +
 	"clientCert\x12\x1d\n" +
 	"\n" +
 	"client_key\x18\x02 \x01(\tR\tclientKey\x12$\n" +
 	"\x0eclient_cert_id\x18\x03 \x01(\tR\fclientCertId\x12\x1b\n" +
-	"\x06verify\x18\x04 \x01(\bH\x00R\x06verify\x88\x01\x01B\t\n" +
+	"\x06verify\x18\x04 \x01(\bH\x00R\x06verify\x88\x01\x01\x12\x0e\n" +
+	"\x02ca\x18\x05 \x01(\tR\x02ca\x12\x10\n" +
+	"\x03sni\x18\x06 \x01(\tR\x03sni\x12*\n" +
+	"\x11subject_alt_names\x18\a \x03(\tR\x0fsubjectAltNamesB\t\n" +
 	"\a_verify\"k\n" +
 	"\x06Checks\x12.\n" +
 	"\x06active\x18\x01 \x01(\v2\x16.muster.v1.ActiveCheckR\x06active\x121\n" +
@@ -4281,6 +4357,7 @@ func file_muster_v1_resources_proto_init() {
 	}
 	file_muster_v1_resources_proto_msgTypes[2].OneofWrappers = []any{}
 	file_muster_v1_resources_proto_msgTypes[3].OneofWrappers = []any{}
+	file_muster_v1_resources_proto_msgTypes[4].OneofWrappers = []any{}
 	file_muster_v1_resources_proto_msgTypes[6].OneofWrappers = []any{}
 	file_muster_v1_resources_proto_msgTypes[7].OneofWrappers = []any{}
 	file_muster_v1_resources_proto_msgTypes[9].OneofWrappers = []any{}
