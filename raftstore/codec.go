@@ -73,11 +73,15 @@ const (
 	typeSetQuota = 25
 	// A revocation of certificates: older servers must stop at it.
 	typeRevokeCertificates = 28
+	// A change of a group's managed_by: older servers must stop at it.
+	typeClaimGroup = 31
+	// A commit of the fields in changesGatewayFields, of any size: older servers must stop at it.
+	typeCommitGatewayFields = 32
 )
 
 // NewestEntry is the newest type of log entry that this version reads, of those at which older ones
 // stop. Servers tell each other.
-const NewestEntry = typeRevokeCertificates
+const NewestEntry = typeCommitGatewayFields
 
 func commandType(cmd *musterv1.Command) uint16 {
 	switch cmd.GetCommand().(type) {
@@ -88,6 +92,9 @@ func commandType(cmd *musterv1.Command) uint16 {
 	case *musterv1.Command_DeleteGroup:
 		return typeDeleteGroup
 	case *musterv1.Command_Commit:
+		if slices.ContainsFunc(cmd.GetCommit().GetChanges(), changesGatewayFields) {
+			return typeCommitGatewayFields
+		}
 		if slices.ContainsFunc(cmd.GetCommit().GetChanges(), changesListeners) {
 			return typeCommitListeners
 		}
@@ -107,6 +114,9 @@ func commandType(cmd *musterv1.Command) uint16 {
 	case *musterv1.Command_RaiseEpoch:
 		return typeRaiseEpoch
 	case *musterv1.Command_ChangeGroup:
+		if slices.Contains(cmd.GetChangeGroup().GetFields(), "managed_by") {
+			return typeClaimGroup
+		}
 		return typeChangeGroup
 	case *musterv1.Command_ChangeApiKeys:
 		return typeChangeAPIKeys
@@ -124,6 +134,18 @@ func commandType(cmd *musterv1.Command) uint16 {
 
 func changesSettings(c *musterv1.Change) bool {
 	return c.GetPut().GetSettings() != nil || c.GetDelete().GetKind() == musterv1.Kind_KIND_SETTINGS
+}
+
+// changesGatewayFields reports whether an object has one of the fields that the Gateway API of
+// Kubernetes needs. An older server would serve the object without it.
+func changesGatewayFields(c *musterv1.Change) bool {
+	put := c.GetPut()
+	upstreams := []*musterv1.Upstream{put.GetUpstream(), put.GetService().GetUpstream(), put.GetRoute().GetUpstream(), put.GetStreamRoute().GetUpstream()}
+	return put.GetSsl().GetType() == "listener" || put.GetStreamRoute().GetTlsPassthrough() || put.GetRoute().GetTimeout().GetTotal() > 0 ||
+		slices.ContainsFunc(append(upstreams, put.GetService().GetUpstreams()...), func(u *musterv1.Upstream) bool {
+			tls := u.GetTls()
+			return len(u.GetRetryStatuses())+len(tls.GetCa())+len(tls.GetSni())+len(tls.GetSubjectAltNames()) > 0 || u.GetTimeout().GetTotal() > 0
+		})
 }
 
 func changesListeners(c *musterv1.Change) bool {
@@ -216,7 +238,7 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 		return nil, err
 	}
 	version, flags, typ := entry[2], entry[3], binary.BigEndian.Uint16(entry[4:])
-	known := typ >= typeCreateGroup && typ <= typeSetQuota || typ == typeRevokeCertificates
+	known := typ >= typeCreateGroup && typ <= typeSetQuota || typ == typeRevokeCertificates || typ == typeClaimGroup || typ == typeCommitGatewayFields
 	if version != codecVersion || flags&^flagsKnown != 0 || !known {
 		if flags&flagRequired == 0 {
 			return nil, errSkip

@@ -62,6 +62,14 @@ func examples() map[string]*musterv1.Command {
 		"commit_listeners": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
 			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: listener}}, {Action: &musterv1.Change_Put{Put: bound}}},
 		}}},
+		"commit_gateway_fields": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
+			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: &musterv1.Resource{
+				Kind: &musterv1.Resource_Upstream{Upstream: &musterv1.Upstream{Id: "u", RetryStatuses: []int32{502}}},
+			}}}},
+		}}},
+		"claim_group": {Author: "bob", Time: at, Command: &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{
+			Group: &musterv1.Group{Id: "g", ManagedBy: new("kubernetes")}, Fields: []string{"managed_by"},
+		}}},
 		"rollback":     {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", RollbackTo: 3}}},
 		"change_group": {Author: "alice", Time: at, Command: &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{Group: group, Fields: []string{"labels", "name"}}}},
 		"create_api_key": {Author: "ann", Time: at, Command: &musterv1.Command_ChangeApiKeys{ChangeApiKeys: &musterv1.ChangeApiKeysCommand{

@@ -85,6 +85,12 @@ var groupFields = map[string]func(dst, src *musterv1.Group){
 	"history_limit": func(dst, src *musterv1.Group) { dst.HistoryLimit = src.GetHistoryLimit() },
 }
 
+// FieldManagedBy may change too, but only by a command that names it.
+const FieldManagedBy = "managed_by"
+
+// ManagedManually is the managed_by of a group that people write and no controller may claim.
+const ManagedManually = "manual"
+
 // GroupFields names the fields of a group that may change.
 func GroupFields() []string { return slices.Sorted(maps.Keys(groupFields)) }
 
@@ -95,6 +101,10 @@ func (s *State) changeGroup(in *musterv1.Group, fields []string, at *timestamppb
 	}
 	meta := proto.CloneOf(g.meta)
 	for _, name := range fields {
+		if name == FieldManagedBy {
+			meta.ManagedBy = in.ManagedBy
+			continue
+		}
 		set, known := groupFields[name]
 		if !known {
 			return s, Result{Err: &InvalidError{name, "is not a field that may change"}}
@@ -209,6 +219,10 @@ func checkGroup(meta *musterv1.Group) error {
 		return &InvalidError{"description", "is longer than 4096 bytes, or holds a control character"}
 	case len(meta.GetImageTag()) > MaxLabel || strings.ContainsFunc(meta.GetImageTag(), unicode.IsControl):
 		return &InvalidError{"image_tag", "is longer than 256 bytes, or holds a control character"}
+	case len(meta.GetManagedBy()) > MaxLabel || strings.ContainsFunc(meta.GetManagedBy(), unicode.IsControl):
+		return &InvalidError{FieldManagedBy, "is longer than 256 bytes, or holds a control character"}
+	case meta.GetManagedBy() != "" && meta.GetType() != TypeIngressController:
+		return &InvalidError{FieldManagedBy, "is for groups of type api7_ingress_controller"}
 	case meta.GetHistoryLimit() > MaxHistoryLimit:
 		return &InvalidError{"history_limit", "is more than 10000"}
 	case len(meta.GetLabels()) > MaxLabels:

@@ -59,6 +59,9 @@ func (s *Service) commitOf(req *musterv1.CommitRequest) (*transaction, error) {
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Commit{Commit: req}},
 		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+			if err := checkManager(g.Meta(), req.GetManager()); err != nil && !req.GetDryRun() {
+				return nil, nil, err
+			}
 			changes, warnings, err := s.prepareObjects(g, req.GetChanges())
 			return &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes}, warnings, err
 		},
@@ -86,7 +89,10 @@ func (s *Service) rollbackOf(req *musterv1.RollbackRequest) (*transaction, error
 	return &transaction{
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Rollback{Rollback: req}},
-		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+			if err := checkManager(g.Meta(), ""); err != nil && !req.GetDryRun() {
+				return nil, nil, err
+			}
 			return &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision()}, nil, nil
 		},
 	}, nil

@@ -32,6 +32,7 @@ const (
 	ReasonRevisionConflict   = "REVISION_CONFLICT"
 	ReasonRevisionNotKept    = "REVISION_NOT_KEPT"
 	ReasonGroupNotEmpty      = "GROUP_NOT_EMPTY"
+	ReasonGroupManaged       = "GROUP_MANAGED"
 	ReasonDataPlanesLive     = "DATA_PLANES_CONNECTED"
 	ReasonNoLeader           = "NO_LEADER"
 	ReasonNotLeader          = "NOT_LEADER"
@@ -177,6 +178,8 @@ func classify(err error) mapped {
 		}, nil}
 	case errors.Is(err, state.ErrGroupNotEmpty):
 		return mapped{codes.FailedPrecondition, ReasonGroupNotEmpty, msg, nil, nil}
+	case errors.Is(err, errManaged):
+		return mapped{codes.FailedPrecondition, ReasonGroupManaged, msg, nil, nil}
 	case errors.As(err, &live):
 		return mapped{codes.FailedPrecondition, ReasonDataPlanesLive, msg,
 			map[string]string{"group": live.group, "connected": strconv.Itoa(live.n)}, nil}

@@ -37,7 +37,7 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		s.cfg.Refresh(ctx)
 		resp := &musterv1.ListDataPlanesResponse{TurnedAway: s.turnedAway(ctx, nil)}
 		for g := range visible(ctx, st) {
-			resp.DataPlanes = append(resp.DataPlanes, s.cfg.Fleet.List(g.ID(), opts)...)
+			resp.DataPlanes = append(resp.DataPlanes, markVersions(g.Meta(), s.cfg.Fleet.List(g.ID(), opts))...)
 		}
 		return resp, nil
 	}
@@ -47,7 +47,7 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 	}
 	s.cfg.Refresh(ctx)
 	return &musterv1.ListDataPlanesResponse{
-		DataPlanes:    s.cfg.Fleet.List(g.ID(), opts),
+		DataPlanes:    markVersions(g.Meta(), s.cfg.Fleet.List(g.ID(), opts)),
 		GroupRevision: g.Revision(),
 		Relays:        s.cfg.Fleet.Relays(g.ID()),
 		Withheld:      s.cfg.Compiler.Withheld(g.ID()),

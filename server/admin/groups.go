@@ -23,7 +23,7 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 		return nil, toStatus(err)
 	}
 	g := proto.CloneOf(req.GetGroup())
-	g.ChangedAt, g.DataPlanes, g.Quota = nil, nil, nil
+	g.ChangedAt, g.DataPlanes, g.Quota, g.ManagedBy = nil, nil, nil, nil
 	state.NormalizeGroup(g)
 	if err := s.checkKeysOfEarlier(ctx, g.GetId()); err != nil {
 		return nil, toStatus(err)
@@ -80,6 +80,9 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	if err == nil && slices.Contains(fields, "name") {
 		err = checkGroupName(req.GetGroup())
 	}
+	if err == nil && slices.Contains(fields, state.FieldManagedBy) && s.cfg.Outdated != nil {
+		err = s.cfg.Outdated(ctx)
+	}
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -119,6 +122,7 @@ func changedFields(mask []string) ([]string, error) {
 	if len(mask) == 0 {
 		return names, nil
 	}
+	names = append(names, state.FieldManagedBy)
 	var vs []violation
 	for i, name := range mask {
 		if !slices.Contains(names, name) {

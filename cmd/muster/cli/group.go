@@ -136,6 +136,9 @@ func (a *app) groupGetCommand() *cobra.Command {
 			if g.GetImageTag() != "" {
 				t.row("image tag", g.GetImageTag())
 			}
+			if g.GetManagedBy() != "" {
+				t.row("managed by", g.GetManagedBy())
+			}
 			t.row("revision", rev(g.GetRevision()))
 			t.row("resources", strconv.FormatUint(g.GetResources(), 10))
 			t.row("history", fmt.Sprintf("%d revisions", g.GetHistoryLimit()))
@@ -192,6 +195,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		ValidArgsFunction: a.completeGroups,
 	}
 	f.add(cmd)
+	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and lets people write; "" lets a controller claim the group`)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		labels, err := parseLabels(f.labels)
@@ -201,6 +205,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		var mask []string
 		for _, m := range []struct{ flag, field string }{
 			{"name", "name"}, {"description", "description"}, {"label", "labels"}, {"image-tag", "image_tag"}, {"history-limit", "history_limit"},
+			{"managed-by", "managed_by"},
 		} {
 			if cmd.Flags().Changed(m.flag) {
 				mask = append(mask, m.field)
@@ -222,7 +227,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		resp, err := c.UpdateGroup(cmd.Context(), &musterv1.UpdateGroupRequest{
 			Group: &musterv1.Group{
 				Id: got.GetGroup().GetId(), Name: f.name, Description: f.description, Labels: labels,
-				ImageTag: f.imageTag, HistoryLimit: f.historyLimit,
+				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy,
 			},
 			UpdateMask: mask,
 			RequestId:  requestID(),

@@ -520,7 +520,10 @@ type CommitRequest struct {
 	// Check and compile everything and return the result, but commit nothing.
 	DryRun bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Kept with the revision, 1024 bytes at most.
-	Message       string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
+	// The name of the controller that writes, empty for people. Refused with FailedPrecondition unless it
+	// agrees with the group's managed_by.
+	Manager       string `protobuf:"bytes,7,opt,name=manager,proto3" json:"manager,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -593,6 +596,13 @@ func (x *CommitRequest) GetDryRun() bool {
 func (x *CommitRequest) GetMessage() string {
 	if x != nil {
 		return x.Message
+	}
+	return ""
+}
+
+func (x *CommitRequest) GetManager() string {
+	if x != nil {
+		return x.Manager
 	}
 	return ""
 }
@@ -1727,7 +1737,7 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13DeleteGroupResponse\"\xec\x01\n" +
+	"\x13DeleteGroupResponse\"\x86\x02\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -1735,7 +1745,8 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x18\n" +
-	"\amessage\x18\x06 \x01(\tR\amessageB\x14\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\x12\x18\n" +
+	"\amanager\x18\a \x01(\tR\amanagerB\x14\n" +
 	"\x12_expected_revision\"D\n" +
 	"\x14CommitInPartsRequest\x12,\n" +
 	"\x04part\x18\x01 \x01(\v2\x18.muster.v1.CommitRequestR\x04part\"J\n" +

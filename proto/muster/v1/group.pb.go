@@ -102,7 +102,7 @@ type Group struct {
 	//
 	// Example: {env: prod}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// API7's type of the group, without effect in muster. Fixed at creation.
+	// With `api7_ingress_controller`, [Kubernetes](kubernetes.md) can manage the group. Fixed at creation.
 	//
 	// Default: api7_gateway
 	// Values: `api7_gateway`, `api7_ingress_controller`
@@ -114,7 +114,8 @@ type Group struct {
 	// Default: `/gateway_groups/<id>`
 	// Example: /gateway_groups/edge
 	ControlPlaneKeyPrefix string `protobuf:"bytes,6,opt,name=control_plane_key_prefix,json=controlPlaneKeyPrefix,proto3" json:"control_plane_key_prefix,omitempty"`
-	// The version that the group's data planes should run. Only a note.
+	// The version that the group's data planes should run. `muster dp status` names the Envoys that run
+	// another, and `muster ingress` rolls them.
 	//
 	// Example: v1.40.0
 	ImageTag string `protobuf:"bytes,7,opt,name=image_tag,json=imageTag,proto3" json:"image_tag,omitempty"`
@@ -139,7 +140,10 @@ type Group struct {
 	// Set by the server, where groups are read: how many data planes are connected.
 	DataPlanes *uint32 `protobuf:"varint,15,opt,name=data_planes,json=dataPlanes,proto3,oneof" json:"data_planes,omitempty"`
 	// What the group may use. Only `muster group quota` sets it.
-	Quota         *Quota `protobuf:"bytes,20,opt,name=quota,proto3" json:"quota,omitempty"`
+	Quota *Quota `protobuf:"bytes,20,opt,name=quota,proto3" json:"quota,omitempty"`
+	// The controller that has claimed the group, and alone writes its resources. With `manual` people
+	// write them and controllers wait. Only an update that names this field changes it.
+	ManagedBy     *string `protobuf:"bytes,31,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -284,6 +288,13 @@ func (x *Group) GetQuota() *Quota {
 		return x.Quota
 	}
 	return nil
+}
+
+func (x *Group) GetManagedBy() string {
+	if x != nil && x.ManagedBy != nil {
+		return *x.ManagedBy
+	}
+	return ""
 }
 
 // Quota bounds what one group takes of the servers. 0 is no limit.
@@ -704,7 +715,7 @@ var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xac\x05\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xdf\x05\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -726,11 +737,14 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"changed_at\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\tchangedAt\x12$\n" +
 	"\vdata_planes\x18\x0f \x01(\rH\x00R\n" +
 	"dataPlanes\x88\x01\x01\x12&\n" +
-	"\x05quota\x18\x14 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x1a9\n" +
+	"\x05quota\x18\x14 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12\"\n" +
+	"\n" +
+	"managed_by\x18\x1f \x01(\tH\x01R\tmanagedBy\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_data_planes\"\xa1\x01\n" +
+	"\f_data_planesB\r\n" +
+	"\v_managed_by\"\xa1\x01\n" +
 	"\x05Quota\x12\x1d\n" +
 	"\aobjects\x18\x01 \x01(\x04H\x00R\aobjects\x88\x01\x01\x12\x19\n" +
 	"\x05bytes\x18\x02 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x121\n" +

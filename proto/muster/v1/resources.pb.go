@@ -1956,6 +1956,8 @@ type UpstreamTls struct {
 	// Example: orders.internal
 	Sni string `protobuf:"bytes,6,opt,name=sni,proto3" json:"sni,omitempty"`
 	// DNS names and URIs of which `verify` demands one in a certificate, in place of `sni`.
+	//
+	// Example: [orders.internal, "spiffe://example.com/orders"]
 	SubjectAltNames []string `protobuf:"bytes,7,rep,name=subject_alt_names,json=subjectAltNames,proto3" json:"subject_alt_names,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
