@@ -57,7 +57,7 @@ func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
 			k.left(rule, "is left out: its plugin_config_name "+name.text()+" is not in the files", "give muster convert all manifests at once")
 			return
 		}
-		r.PluginConfigId = pluginConfigID(config)
+		r.PluginConfigId = k.pluginConfigID(config)
 	}
 	k.apisixPlugins(r.GetPlugins(), resource.WhereRoute, m, rule)
 	k.apisixAuthentication(r.GetPlugins(), rule.get("authentication"))
@@ -251,10 +251,15 @@ func (k *kubernetes) apisixAuthentication(to plugins, v *value) {
 }
 
 // pluginConfigID is the id that an ApisixPluginConfig gets.
-func pluginConfigID(m *manifest) string { return m.namespace + "-" + m.name }
+func (k *kubernetes) pluginConfigID(m *manifest) string {
+	if k.live != nil {
+		return m.namespace + "_" + m.name // no other namespace can have it
+	}
+	return m.namespace + "-" + m.name
+}
 
 func (k *kubernetes) apisixPluginConfig(m *manifest) {
-	config := &musterv1.PluginConfig{Id: pluginConfigID(m), Name: m.name, Plugins: plugins{}}
+	config := &musterv1.PluginConfig{Id: k.pluginConfigID(m), Name: m.name, Plugins: plugins{}}
 	m.get("spec").ignore("ingressClassName")
 	k.apisixPlugins(config.GetPlugins(), resource.WhereRoute, m, m.get("spec"))
 	k.emit(&musterv1.Resource{Kind: &musterv1.Resource_PluginConfig{PluginConfig: config}}, m.value)

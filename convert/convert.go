@@ -92,9 +92,7 @@ func Files(files []File, o Options) (*Result, error) {
 			continue
 		}
 		f.read(c, documents[i])
-		for _, document := range documents[i] {
-			document.unread(func(v *value) { c.left(v, "was not carried over", "") })
-		}
+		c.reportUnread(documents[i])
 	}
 	return c.result(), nil
 }

@@ -37,6 +37,13 @@ func (c *converter) left(v *value, message, hint string) {
 	})
 }
 
+// reportUnread reports what no reader asked for.
+func (c *converter) reportUnread(documents []*value) {
+	for _, document := range documents {
+		document.unread(func(v *value) { c.left(v, "was not carried over", "") })
+	}
+}
+
 // emit keeps an object that was made of a value.
 func (c *converter) emit(r *musterv1.Resource, from *value) {
 	resource.Normalize(r)

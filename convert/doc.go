@@ -7,5 +7,7 @@
 // value. Plugins go into objects only as far as the PluginSet takes them; a route that
 // would lose its guard answers 503 until it has another.
 //
+// Cluster does the same for the controller of a running Kubernetes cluster.
+//
 // The package is pure: no I/O, goroutines or clock.
 package convert

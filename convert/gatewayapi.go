@@ -190,7 +190,7 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 		r := &kubeRoute{from: cmp.Or(match, rule), Route: proto.CloneOf(shared)}
 		r.Plugins = plugins{}
 		path := k.match(r.Route, match)
-		k.filters(r, m, rule.get("filters"), path)
+		k.filters(r, m, rule.get("filters"), path, Listener{})
 		if r.Upstream == nil && r.Plugins["redirect"] == nil {
 			k.left(rule, "has no backend: its requests are answered 503", "")
 			r.Upstream = &musterv1.Upstream{}
@@ -222,22 +222,26 @@ func (k *kubernetes) match(r *musterv1.Route, match *value) string {
 	path := cmp.Or(match.get("path", "value").text(), "/")
 	var vars []any
 	replaced := ""
-	switch kind := match.get("path", "type").text(); kind {
-	case "Exact":
-		r.Uris = []string{path}
-	case "RegularExpression":
-		uri, condition := uriOf(strings.TrimSuffix(path, "$") + "$")
+	set := func(uri, condition string) {
 		if r.Uris = []string{uri}; condition != "" {
 			vars = append(vars, []any{"uri", "~~", condition})
 		}
-	default:
+	}
+	switch kind := match.get("path", "type").text(); {
+	case kind == "RegularExpression":
+		set(wholePath(path))
+	case kind == "Exact" && isText(path):
+		r.Uris = []string{path}
+	case kind == "Exact":
+		set(wholePath("(?:" + regexp.QuoteMeta(path) + ")"))
+	case isText(path):
 		r.Uris, replaced = prefix(path), path
+	default:
+		set(wholePath(regexp.QuoteMeta(strings.TrimSuffix(path, "/")) + "(?:/.*)?"))
+		replaced = path
 	}
 	if method := match.get("method"); method.has("service") || method.has("method") { // of a GRPCRoute
-		uri, condition := grpcURI(method)
-		if r.Uris = []string{uri}; condition != "" {
-			vars = append(vars, []any{"uri", "~~", condition})
-		}
+		set(grpcURI(method))
 	} else if method != nil {
 		r.Methods = []string{method.text()}
 	}
@@ -263,7 +267,7 @@ func grpcURI(v *value) (uri, condition string) {
 	service, method := v.get("service").text(), v.get("method").text()
 	switch {
 	case v.get("type").text() == "RegularExpression":
-		return uriOf("^/" + cmp.Or(service, "[^/]+") + "/" + cmp.Or(method, "[^/]+") + "$")
+		return wholePath("/" + grouped(cmp.Or(service, "[^/]+")) + "/" + grouped(cmp.Or(method, "[^/]+")))
 	case method == "":
 		return "/" + service + "/*", ""
 	}
@@ -271,17 +275,18 @@ func grpcURI(v *value) (uri, condition string) {
 }
 
 // filters makes plugins of a rule's filters.
-func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path string) {
+func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path string, at Listener) {
 	rewrite := map[string]any{}
+	var mirrors []any
 	for _, f := range filters.items() {
-		add := func(name string, config map[string]any) { k.add(r.GetPlugins(), resource.WhereRoute, name, config, f) }
+		add := func(name string, config map[string]any) { k.addOnce(r.GetPlugins(), name, config, f) }
 		switch kind := f.get("type").text(); kind {
 		case "RequestHeaderModifier":
 			rewrite["headers"] = headerChanges(f.get("requestHeaderModifier"), false)
 		case "ResponseHeaderModifier":
 			add("response-rewrite", map[string]any{"headers": headerChanges(f.get("responseHeaderModifier"), true)})
 		case "RequestRedirect":
-			add("redirect", redirectOf(f.get("requestRedirect"), path))
+			add("redirect", redirectOf(f.get("requestRedirect"), path, at))
 		case "URLRewrite":
 			to := f.get("urlRewrite")
 			if host := to.get("hostname").text(); host != "" {
@@ -297,15 +302,11 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 		case "CORS":
 			add("cors", corsFilter(f.get("cors")))
 		case "RequestMirror":
-			ref := f.get("requestMirror", "backendRef")
-			if n := k.node(cmp.Or(ref.get("namespace").text(), m.namespace), ref.get("name").text(), ref.get("port"), f); n != nil {
-				add("proxy-mirror", map[string]any{"host": "http://" + n.GetHost() + ":" + strconv.Itoa(int(n.GetPort())), "sample_ratio": f.get("requestMirror", "percent").number(100) / 100})
+			if config := k.mirror(m, f); config != nil {
+				mirrors = append(mirrors, config)
 			}
 		case "ExtensionRef":
-			config := k.find("PluginConfig", m.namespace, f.get("extensionRef", "name").text())
-			f.get("extensionRef").ignore("group", "kind")
-			if config != nil && config.group == apisixGroup {
-				k.apisixPlugins(r.GetPlugins(), resource.WhereRoute, config, config.get("spec"))
+			if k.extension(r.GetPlugins(), m, f.get("extensionRef")) {
 				break
 			}
 			fallthrough
@@ -315,8 +316,69 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 		}
 	}
 	if len(rewrite) > 0 {
-		k.add(r.GetPlugins(), resource.WhereRoute, "proxy-rewrite", rewrite, filters)
+		k.addOnce(r.GetPlugins(), "proxy-rewrite", rewrite, filters)
 	}
+	if len(mirrors) > 0 {
+		config := mirrors[0].(map[string]any)
+		if len(mirrors) > 1 {
+			config["others"] = mirrors[1:]
+		}
+		k.addOnce(r.GetPlugins(), "proxy-mirror", config, filters)
+	}
+}
+
+// addOnce gives a route a plugin, unless another filter has done so.
+func (k *kubernetes) addOnce(to plugins, name string, config map[string]any, from *value) {
+	if to[name] != nil {
+		k.left(from, "is left out: another filter uses the plugin "+name+" already", "")
+		return
+	}
+	k.add(to, resource.WhereRoute, name, config, from)
+}
+
+// mirror returns a server of proxy-mirror, nil if it gets no copies.
+func (k *kubernetes) mirror(m *manifest, filter *value) map[string]any {
+	v := filter.get("requestMirror")
+	ref, share := v.get("backendRef"), v.get("percent").number(100)/100
+	if fraction := v.get("fraction"); fraction != nil {
+		share = fraction.get("numerator").number(0) / fraction.get("denominator").number(100)
+	}
+	n := k.node(cmp.Or(ref.get("namespace").text(), m.namespace), ref.get("name").text(), ref.get("port"), filter)
+	if n == nil || share == 0 {
+		return nil
+	}
+	scheme, host := "http://", n.GetHost()
+	if m.kind == "GRPCRoute" {
+		scheme = "grpc://"
+	}
+	if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	return map[string]any{"host": scheme + host + ":" + strconv.Itoa(int(n.GetPort())), "sample_ratio": share}
+}
+
+// PluginsKey is the entry of a ConfigMap that an ExtensionRef filter reads: plugin name to
+// configuration.
+const PluginsKey = "plugins.yaml"
+
+// extension adds the plugins that an ExtensionRef names, and reports whether it found them.
+func (k *kubernetes) extension(to plugins, m *manifest, ref *value) bool {
+	ref.ignore("group")
+	config := k.find(ref.get("kind").text(), m.namespace, ref.get("name").text())
+	switch {
+	case config == nil:
+		return false
+	case config.kind == "ConfigMap":
+		members := k.parse(File{Name: config.name, Data: []byte(config.get("data", PluginsKey).text())}).members()
+		for _, p := range members {
+			k.addOnce(to, p.name, p.object(), ref)
+		}
+		return len(members) > 0
+	case config.group == apisixGroup && strings.HasSuffix(config.kind, "PluginConfig"):
+		k.apisixPlugins(to, resource.WhereRoute, config, config.get("spec"))
+		return true
+	}
+	return false
 }
 
 // replacePrefix is regex_uri for a path whose first segments are replaced by others.
@@ -355,37 +417,40 @@ func headerChanges(v *value, response bool) map[string]any {
 }
 
 // redirectOf is the plugin redirect for a new scheme, host, port or path.
-func redirectOf(to *value, path string) map[string]any {
+func redirectOf(to *value, path string, at Listener) map[string]any {
 	scheme, host, port := to.get("scheme").text(), to.get("hostname").text(), to.get("port").text()
 	code := to.get("statusCode").number(302)
 	whole, start := to.get("path", "replaceFullPath"), to.get("path", "replacePrefixMatch")
 	to.get("path", "type")
-	if scheme == "https" && host == "" && whole == nil && start == nil && (port == "" || port == "443") {
+	if at.Port == 0 && scheme == "https" && host == "" && whole == nil && start == nil && (port == "" || port == "443") {
 		return map[string]any{"http_to_https": true}
 	}
+	if scheme == "" && at.Port != 0 {
+		scheme, port = at.Scheme, cmp.Or(port, strconv.Itoa(int(at.Port)))
+	}
 	address := cmp.Or(scheme, "$scheme") + "://" + cmp.Or(host, "$host")
-	if port != "" {
+	if port != "" && scheme+port != "http80" && scheme+port != "https443" {
 		address += ":" + port
 	}
 	switch {
 	case whole != nil:
-		return map[string]any{"uri": address + whole.text(), "ret_code": code}
+		return map[string]any{"uri": address + whole.text(), "ret_code": code, "append_query_string": true}
 	case start != nil:
 		pair := replacePrefix(path, start.text())
-		return map[string]any{"regex_uri": []string{pair[0] + "(.*)", address + pair[1] + "$1"}, "ret_code": code}
+		return map[string]any{"regex_uri": []string{pair[0] + "(.*)", address + pair[1] + "$1"}, "ret_code": code, "append_query_string": true}
 	}
 	return map[string]any{"uri": address + "$request_uri", "ret_code": code}
 }
 
 func corsFilter(v *value) map[string]any {
-	config := map[string]any{}
+	config := map[string]any{"allow_origins": "", "allow_methods": "", "allow_headers": ""} // the plugin's defaults allow all
 	for field, name := range map[string]string{"allowOrigins": "allow_origins", "allowMethods": "allow_methods", "allowHeaders": "allow_headers", "exposeHeaders": "expose_headers"} {
 		if names := v.get(field).texts(); len(names) > 0 {
 			config[name] = strings.Join(names, ",")
 		}
 	}
 	if v.get("allowCredentials").is(false) {
-		config["allow_credential"] = true
+		allowCredentials(config)
 	}
 	if age := v.get("maxAge"); age != nil {
 		config["max_age"] = age.number(5)

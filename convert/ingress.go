@@ -41,28 +41,41 @@ func (k *kubernetes) ingress(m *manifest) {
 	}
 	spec := m.get("spec")
 	class := cmp.Or(spec.get("ingressClassName").text(), i.annotations.get("kubernetes.io/ingress.class").text())
-	i.nginx = class == "" || strings.Contains(class, "nginx")
+	i.nginx = class == "" || strings.Contains(class, "nginx") || k.live != nil && !strings.Contains(class, "apisix")
 	s := k.begin(m)
 	s.EnableWebsocket = proto.Bool(i.nginx || i.note("enable-websocket").is(false))
 	k.ingressTLS(i, s.GetPlugins())
 	k.ingressPlugins(i, s.GetPlugins())
 	rules := spec.get("rules").items()
-	secure := !slices.ContainsFunc(rules, func(rule *value) bool { return !k.toHTTPS(i, rule.get("host").text()) })
+	secure := k.live == nil && !slices.ContainsFunc(rules, func(rule *value) bool { return !k.toHTTPS(i, rule.get("host").text()) })
 	if secure && s.GetPlugins()["redirect"] == nil && len(rules) > 0 {
 		k.add(s.GetPlugins(), resource.WhereService, "redirect", map[string]any{"http_to_https": true}, m.value)
 	}
 
 	add := func(host string, path, backend *value) {
 		up := k.ingressUpstream(i, backend)
+		if _, err := withoutGroups(path.get("path").text()); err != nil { // its route would take every path
+			k.left(path, "is left out: its path is no regular expression of RE2", "")
+			path.plain()
+			return
+		}
 		r := &kubeRoute{from: cmp.Or(path, backend), at: host + " " + path.get("path").text(), Route: &musterv1.Route{Plugins: plugins{}, Upstream: up}}
 		if host != "" {
 			r.Hosts = append([]string{host}, i.note("server-alias").texts()...)
 		}
 		text := cmp.Or(path.get("path").text(), "/")
-		if !secure && k.toHTTPS(i, host) && s.GetPlugins()["redirect"] == nil {
+		// A certificate authority asks for its challenge before there is a certificate.
+		if !secure && k.toHTTPS(i, host) && !strings.HasPrefix(text, "/.well-known/acme-challenge") && s.GetPlugins()["redirect"] == nil {
 			k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"http_to_https": true}, m.value)
 		}
 		k.ingressPath(i, r, s.GetPlugins(), text, path.get("pathType").text())
+		switch {
+		case k.live == nil:
+		case path == nil: // the default backend
+			r.Priority = proto.Int32(-1)
+		case path.get("pathType").text() == "Exact":
+			r.Priority = proto.Int32(1)
+		}
 		if r.Vars == nil {
 			text = r.Uris[0]
 		}

@@ -91,14 +91,19 @@ func (i ingress) cors() map[string]any {
 		config["max_age"] = i.note("cors-max-age").number(1728000)
 	}
 	if i.note("cors-allow-credentials").is(i.nginx) {
-		config["allow_credential"] = true
-		for name, v := range config {
-			if v == "*" {
-				config[name] = "**"
-			}
-		}
+		allowCredentials(config)
 	}
 	return withWildOrigins(config)
+}
+
+// allowCredentials lets pages send cookies. The plugin then wants ** for "any".
+func allowCredentials(config map[string]any) {
+	config["allow_credential"] = true
+	for name, v := range config {
+		if v == "*" {
+			config[name] = "**"
+		}
+	}
 }
 
 // withWildOrigins makes a regular expression of each origin where one has a star in it.

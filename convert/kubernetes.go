@@ -29,6 +29,8 @@ type manifest struct {
 // kubernetes holds all manifests: objects with routes name others.
 type kubernetes struct {
 	*converter
+	// live is the cluster that the objects are in, nil for files.
+	live      *Cluster
 	manifests []*manifest
 	byName    map[[3]string]*manifest // by kind, namespace and name
 	services  []*kubeService
@@ -70,8 +72,13 @@ type kubeRoute struct {
 	at string
 }
 
-func readKubernetes(c *converter, documents []*value) {
-	k := &kubernetes{converter: c, tls: map[string]bool{}, byName: map[[3]string]*manifest{}}
+func newKubernetes(c *converter, live *Cluster) *kubernetes {
+	return &kubernetes{converter: c, live: live, tls: map[string]bool{}, byName: map[[3]string]*manifest{}}
+}
+
+func readKubernetes(c *converter, documents []*value) { newKubernetes(c, nil).read(documents) }
+
+func (k *kubernetes) read(documents []*value) {
 	for _, d := range documents {
 		k.gather(d, "", "")
 	}
@@ -149,7 +156,7 @@ func (k *kubernetes) gather(v *value, version, kind string) {
 		value: v, group: group, kind: kind,
 		namespace: cmp.Or(v.get("metadata", "namespace").text(), "default"), name: v.get("metadata", "name").text(),
 	}
-	if first := k.find(kind, m.namespace, m.name); first != nil && first.group == group {
+	if first := k.byName[[3]string{kind, m.namespace, m.name}]; first != nil && first.group == group {
 		k.left(v, "is left out: "+first.file+":"+strconv.Itoa(first.line)+" is the same "+kind, "give muster convert the manifests of one environment")
 		v.plain()
 		return
@@ -160,7 +167,11 @@ func (k *kubernetes) gather(v *value, version, kind string) {
 
 // find returns an object by its name, nil when it is not in the files.
 func (k *kubernetes) find(kind, namespace, name string) *manifest {
-	return k.byName[[3]string{kind, namespace, name}]
+	m := k.byName[[3]string{kind, namespace, name}]
+	if m == nil && k.live != nil {
+		return k.fetch(kind, namespace, name)
+	}
+	return m
 }
 
 // secret returns an entry of a Secret or ConfigMap.
@@ -191,6 +202,9 @@ func (k *kubernetes) begin(m *manifest) *kubeService {
 	if m.namespace != "default" {
 		name = m.namespace + "-" + name
 	}
+	if k.live != nil {
+		name = m.file
+	}
 	s := &kubeService{from: m.value, Service: &musterv1.Service{Name: name, Plugins: plugins{}}}
 	for _, label := range m.get("metadata", "labels").members() {
 		if !strings.Contains(label.name, "/") { // those of tools have a prefix
@@ -207,6 +221,9 @@ func (k *kubernetes) begin(m *manifest) *kubeService {
 // node returns the address of a port of a Service, by its number or name; nil if that is not
 // known. The route stays: a wider one might take its requests, and have no guard.
 func (k *kubernetes) node(namespace, name string, port, from *value) *musterv1.Node {
+	if k.live != nil {
+		return k.liveNode(namespace, name, port, from)
+	}
 	node := &musterv1.Node{Host: name + "." + namespace + ".svc.cluster.local", Port: int32(port.number(0))}
 	m := k.find("Service", namespace, name)
 	ports := m.field("spec", "ports").items()
@@ -277,6 +294,7 @@ func (k *kubernetes) write(s *kubeService) {
 	if len(s.routes) == 0 {
 		return
 	}
+	k.splitWebSockets(s)
 	first := s.routes[0]
 	s.Hosts = first.Hosts
 	for _, r := range s.routes {
@@ -313,6 +331,25 @@ func (k *kubernetes) write(s *kubeService) {
 			r.Plugins = nil
 		}
 		k.route(s.Service, r.Route, r.from)
+	}
+}
+
+// splitWebSockets gives WebSockets routes of their own where a service limits bodies: the limit waits
+// for the end of a request, which they have not.
+func (k *kubernetes) splitWebSockets(s *kubeService) {
+	if !s.GetEnableWebsocket() || s.GetPlugins()["client-control"] == nil {
+		return
+	}
+	s.EnableWebsocket = nil
+	for _, of := range s.routes {
+		r := &kubeRoute{from: of.from, Route: proto.CloneOf(of.Route)}
+		r.Name, r.Methods, r.EnableWebsocket = r.Name+" websocket", []string{"GET"}, proto.Bool(true)
+		r.Vars = listOf(append(r.GetVars().AsSlice(), []any{"http_upgrade", "~*", "^websocket$"}))
+		if r.Plugins == nil {
+			r.Plugins = plugins{}
+		}
+		k.add(r.GetPlugins(), resource.WhereRoute, "client-control", map[string]any{"max_body_size": 0.0}, of.from)
+		s.routes = append(s.routes, r)
 	}
 }
 

@@ -133,6 +133,23 @@ func uriOf(regex string) (uri, condition string) {
 	return text + "*", "^" + regex
 }
 
+// wholePath is uriOf for a regular expression that must match the whole path. One that is not valid
+// stays as a condition, for which the route is refused.
+func wholePath(regex string) (uri, condition string) {
+	if _, err := withoutGroups(regex); err != nil {
+		return "/*", regex
+	}
+	return uriOf(grouped(strings.TrimSuffix(strings.TrimPrefix(regex, "^"), "$")) + "$")
+}
+
+// grouped keeps the alternatives of a regular expression together.
+func grouped(regex string) string {
+	if strings.Contains(regex, "|") {
+		return "(?:" + regex + ")"
+	}
+	return regex
+}
+
 // urisOf is uriOf for regular expressions that need not match the whole path.
 func urisOf(regex string) (uris []string, condition string) {
 	regex = strings.TrimPrefix(regex, "^")

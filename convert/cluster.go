@@ -1,0 +1,139 @@
+package convert
+
+import (
+	"cmp"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// Cluster converts the objects of one namespace of a running Kubernetes cluster.
+type Cluster struct {
+	Namespace string
+	// Plugins are those that objects may have.
+	Plugins resource.PluginSet
+	// Find returns an object of the namespace as JSON, nil if there is none.
+	Find func(kind, name string) []byte
+	// Node returns what stands for a port of a Service, by number or name. With nil the backend or
+	// mirror is left out; an error is reported as a problem.
+	Node func(namespace, name, port string) (*musterv1.Node, error)
+}
+
+// Objects converts Ingresses and APISIX's kinds. Each file is one object, and names its service.
+func (c Cluster) Objects(files []File) *Result {
+	k := newKubernetes(newConverter(c.Plugins), &c)
+	var documents []*value
+	for _, file := range files {
+		if document := k.parse(file); document != nil {
+			documents = append(documents, document)
+		}
+	}
+	k.read(documents)
+	k.reportUnread(documents)
+	return k.liveResult()
+}
+
+// Listener is where the requests of a rule arrive, as clients see it.
+type Listener struct {
+	Scheme string
+	Port   int32
+}
+
+// Rule is what the matches and filters of a rule of an HTTPRoute or GRPCRoute become.
+type Rule struct {
+	// Routes are one for each match, without id, hosts and upstream.
+	Routes []*musterv1.Route
+	// Headers are those of traffic-split, by the index of the backend whose filter changes them.
+	Headers  map[int]any
+	Problems resource.Problems
+}
+
+// Rule converts a rule, in JSON, of a route of a kind.
+func (c Cluster) Rule(kind string, data []byte, at Listener) Rule {
+	k := newKubernetes(newConverter(c.Plugins), &c)
+	rule, m := k.parse(File{Data: data}), &manifest{kind: kind, namespace: c.Namespace}
+	out := Rule{Headers: map[int]any{}}
+	matches := rule.get("matches").items()
+	if len(matches) == 0 {
+		matches = []*value{nil}
+	}
+	for _, match := range matches {
+		r := &kubeRoute{Route: &musterv1.Route{Plugins: plugins{}, Priority: precedence(match)}}
+		k.filters(r, m, rule.get("filters"), k.match(r.Route, match), at)
+		out.Routes = append(out.Routes, r.Route)
+		for _, header := range match.get("headers").items() {
+			if strings.Contains(header.get("name").text(), "_") {
+				k.left(header, "routes cannot match a header with an underscore in its name", "")
+			}
+		}
+	}
+	for i, ref := range rule.get("backendRefs").items() {
+		for _, f := range ref.get("filters").items() {
+			if changes := f.get("requestHeaderModifier"); changes != nil {
+				out.Headers[i] = listsOf(headerChanges(changes, false))
+			} else {
+				k.left(f, "a backend can have the filter RequestHeaderModifier only", "")
+			}
+		}
+	}
+	out.Problems = k.liveResult().Problems
+	return out
+}
+
+// precedence is the priority that orders the matches of one path as the Gateway API does: exact
+// before prefix, then with a method, then by the number of headers, then of query parameters.
+func precedence(match *value) *int32 {
+	n := 100*len(match.get("headers").items()) + len(match.get("queryParams").items())
+	if match.has("method") {
+		n += 10_000
+	}
+	n += map[string]int{"Exact": 200_000, "RegularExpression": 100_000}[match.get("path", "type").text()]
+	if n == 0 {
+		return nil
+	}
+	return proto.Int32(int32(n))
+}
+
+// parse returns the first document of a text, nil if it has none.
+func (k *kubernetes) parse(file File) *value {
+	documents, problems := resource.Decoder{}.Documents(file.Name, file.Data)
+	if k.problems = append(k.problems, problems...); len(documents) == 0 {
+		return nil
+	}
+	return newValue(file.Name, "", documents[0])
+}
+
+// fetch reads an object that another one names. Those of other namespaces stay unknown.
+func (k *kubernetes) fetch(kind, namespace, name string) *manifest {
+	if namespace != k.live.Namespace {
+		return nil
+	}
+	data := k.live.Find(kind, name)
+	if data == nil {
+		return nil
+	}
+	v := k.parse(File{Name: kind + "/" + namespace + "/" + name, Data: data})
+	group, _, _ := strings.Cut(v.get("apiVersion").text(), "/")
+	m := &manifest{value: v, group: group, kind: kind, namespace: namespace, name: name}
+	k.byName[[3]string{kind, namespace, name}] = m
+	return m
+}
+
+func (k *kubernetes) liveNode(namespace, name string, port, from *value) *musterv1.Node {
+	node, err := k.live.Node(namespace, name, port.text())
+	if err != nil {
+		k.left(cmp.Or(port, from), err.Error(), "")
+	}
+	return node
+}
+
+// liveResult is result with problems that do not speak of files and of muster convert.
+func (k *kubernetes) liveResult() *Result {
+	for i, p := range k.problems {
+		k.problems[i].Message, k.problems[i].Hint = strings.ReplaceAll(p.Message, "in the files", "in the namespace"), ""
+	}
+	return k.result()
+}
