@@ -1,0 +1,173 @@
+package translate
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/utils/ptr"
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// servicePort is a port of a Service, by name.
+type servicePort struct {
+	service Key
+	name    string
+}
+
+// backend is a port of a Service with its share of an upstream.
+type backend struct {
+	servicePort
+	port, weight int32
+	appProtocol  string
+	// external is the host of a backend without endpoints.
+	external string
+}
+
+// envoyAdminPort is on each data plane's loopback address, for which any DNS name can stand.
+const envoyAdminPort = 9901
+
+// backend finds a port of a Service by number or name.
+func (t *translator) backend(service Key, port string) (backend, *fault) {
+	s := body[corev1.Service](t.get(service))
+	if s == nil {
+		return backend{}, faultf("BackendNotFound", "%s does not exist", service)
+	}
+	b := backend{servicePort: servicePort{service: service}, weight: 1}
+	number, _ := strconv.ParseUint(port, 10, 16)
+	if s.Spec.Type == corev1.ServiceTypeExternalName {
+		b.external, b.port = s.Spec.ExternalName, int32(number)
+	}
+	for _, p := range s.Spec.Ports {
+		if cmp.Or(p.Protocol, "TCP") == "TCP" && (p.Name == port || p.Port == int32(number)) {
+			b.name, b.port, b.appProtocol = p.Name, p.Port, text(p.AppProtocol, "")
+		}
+	}
+	if b.port == 0 {
+		return b, faultf("BackendNotFound", "%s has no TCP port %s", service, port)
+	}
+	if b.external != "" && (b.port == envoyAdminPort || local(b.external)) {
+		return b, faultf("RefNotPermitted", "the external name of %s may lead to the data plane itself", service)
+	}
+	return b, nil
+}
+
+// local reports whether a host is one that Kubernetes refuses in EndpointSlices.
+func local(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return err == nil && !ip.IsGlobalUnicast() || strings.HasSuffix("."+strings.TrimSuffix(host, "."), ".localhost")
+}
+
+// backendRef finds what a route refers to.
+func (t *translator) backendRef(from Key, ref gatewayv1.BackendRef) (backend, *fault) {
+	to := Key{text(ref.Kind, "Service"), text(ref.Namespace, from.Namespace), string(ref.Name)}
+	if text(ref.Group, "") != "" || to.Kind != "Service" {
+		return backend{}, faultf("InvalidKind", "%s is no Service of the core group", to)
+	}
+	if !t.permitted(from, to) {
+		return backend{}, notPermitted(to)
+	}
+	return t.backend(to, strconv.Itoa(int(ptr.Deref(ref.Port, 0))))
+}
+
+func upstreamResource(u *musterv1.Upstream) *musterv1.Resource {
+	return &musterv1.Resource{Kind: &musterv1.Resource_Upstream{Upstream: u}}
+}
+
+// upstream adds an upstream with the endpoints of backends and returns its id. All routes with the
+// same backends and settings share it, so a changed endpoint changes one object.
+func (t *translator) upstream(owner Key, settings *musterv1.Upstream, backends ...backend) string {
+	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(settings) // what cannot be encoded is not sent
+	first := backends[0]
+	settings.Id = id(cmp.Or(first.service, owner), strconv.Itoa(int(first.port)), backends, string(encoded))
+	t.put(owner, upstreamResource(settings), backends...)
+	return settings.Id
+}
+
+// Refresh gives the items that lead to a Service its endpoints of now, and returns their keys.
+func (p *Plan) Refresh(c Cluster, service Key) []resource.Key {
+	for _, key := range p.users[service] {
+		p.Items[key].refresh(c)
+	}
+	return p.users[service]
+}
+
+func (i *Item) refresh(c Cluster) {
+	if len(i.backends) > 0 {
+		cmp.Or(i.Resource.GetUpstream(), i.Resource.GetStreamRoute().GetUpstream()).Nodes = c.nodes(i.backends)
+	}
+	i.Digest = string(resource.Digest(i.Resource))
+}
+
+type endpoint struct {
+	host string
+	port int32
+}
+
+// nodes spreads each backend's weight over its endpoints.
+func (c Cluster) nodes(backends []backend) []*musterv1.Node {
+	var total int64
+	for _, b := range backends {
+		total += int64(max(0, b.weight))
+	}
+	weights := map[endpoint]int32{}
+	for _, b := range backends {
+		endpoints := c.endpoints(b)
+		for e := range endpoints {
+			if b.weight > 0 {
+				weights[e] += int32(max(1, 100_000*int64(b.weight)/total/int64(len(endpoints))))
+			}
+		}
+	}
+	var nodes []*musterv1.Node
+	for _, e := range slices.SortedFunc(maps.Keys(weights), func(a, b endpoint) int { return cmp.Or(cmp.Compare(a.host, b.host), cmp.Compare(a.port, b.port)) }) {
+		node := &musterv1.Node{Host: e.host, Port: e.port}
+		if len(backends) > 1 {
+			node.Weight = new(weights[e])
+		}
+		nodes = append(nodes, node)
+	}
+	return nodes
+}
+
+// endpoints returns those that are ready or, as kube-proxy does if there are none, those that still
+// serve while they terminate.
+func (c Cluster) endpoints(b backend) map[endpoint]bool {
+	if b.external != "" {
+		return map[endpoint]bool{{b.external, b.port}: true}
+	}
+	ready, terminating := map[endpoint]bool{}, map[endpoint]bool{}
+	family := discoveryv1.AddressTypeIPv4
+	if s := body[corev1.Service](c.get(b.service)); s != nil && len(s.Spec.IPFamilies) > 0 {
+		family = discoveryv1.AddressType(s.Spec.IPFamilies[0])
+	}
+	for _, o := range c[b.service] {
+		slice := body[discoveryv1.EndpointSlice](o)
+		at := slices.IndexFunc(slice.Ports, func(p discoveryv1.EndpointPort) bool { return text(p.Name, "") == b.name && p.Port != nil })
+		if at < 0 || slice.AddressType != family {
+			continue
+		}
+		for _, e := range slice.Endpoints {
+			switch is := e.Conditions; {
+			case len(e.Addresses) == 0:
+			case ptr.Deref(is.Ready, true):
+				ready[endpoint{e.Addresses[0], *slice.Ports[at].Port}] = true
+			case ptr.Deref(is.Serving, true) && ptr.Deref(is.Terminating, false):
+				terminating[endpoint{e.Addresses[0], *slice.Ports[at].Port}] = true
+			}
+		}
+	}
+	if len(ready) == 0 {
+		return terminating
+	}
+	return ready
+}

@@ -1,0 +1,11 @@
+// Package translate turns the objects of a Kubernetes cluster into a Plan: the objects of a muster
+// group, the Services of Gateways, and the status of each object.
+//
+// It decides what attaches to what, who may refer to what, and where backends are. What matches,
+// filters and annotations become is package convert's.
+//
+// All Gateways of a group share its data planes. Each port of a Gateway is a listener of the group on
+// a port of its own, to which the Gateway's Service leads. Ingresses have the listeners http and https.
+//
+// The package is pure: no I/O, goroutines or clock.
+package translate

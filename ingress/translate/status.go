@@ -1,0 +1,174 @@
+package translate
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// Status has the fields of the status of all kinds.
+type Status struct {
+	Conditions           []metav1.Condition               `json:"conditions,omitempty"`
+	SupportedFeatures    []gatewayv1.SupportedFeature     `json:"supportedFeatures,omitempty"`
+	Addresses            []gatewayv1.GatewayStatusAddress `json:"addresses,omitempty"`
+	Listeners            []gatewayv1.ListenerStatus       `json:"listeners,omitempty"`
+	AttachedListenerSets *int32                           `json:"attachedListenerSets,omitempty"`
+	Parents              []ParentStatus                   `json:"parents,omitzero"`
+	Ancestors            []ParentStatus                   `json:"ancestors,omitzero"`
+	LoadBalancer         struct {
+		Ingress []Address `json:"ingress,omitempty"`
+	} `json:"loadBalancer,omitzero"`
+}
+
+// ParentStatus is the status of a route at a parent, or of a policy at an ancestor.
+type ParentStatus struct {
+	ParentRef      *gatewayv1.ParentReference `json:"parentRef,omitempty"`
+	AncestorRef    *gatewayv1.ParentReference `json:"ancestorRef,omitempty"`
+	ControllerName string                     `json:"controllerName"`
+	Conditions     []metav1.Condition         `json:"conditions"`
+}
+
+// Address is where clients reach a Service.
+type Address struct {
+	IP       string `json:"ip,omitempty"`
+	Hostname string `json:"hostname,omitempty"`
+}
+
+// Report says what became of an object.
+type Report struct {
+	// Object is the version that was translated.
+	Object *Object
+	// Warnings name what is not served as it is written, for kinds whose status cannot.
+	Warnings []string
+
+	// status is as it will be once the data planes serve the object.
+	status     Status
+	controller string
+}
+
+func (t *translator) report(o *Object) *Report {
+	if t.Reports[o.Key()] == nil {
+		t.Reports[o.Key()] = &Report{Object: o, controller: t.options.Controller}
+	}
+	return t.Reports[o.Key()]
+}
+
+// fault is why a condition is false.
+type fault struct{ reason, message string }
+
+func faultf(reason, format string, args ...any) *fault {
+	return &fault{reason, fmt.Sprintf(format, args...)}
+}
+
+// condition is true unless there is a fault.
+func condition(kind string, f *fault) metav1.Condition {
+	if f == nil {
+		return metav1.Condition{Type: kind, Status: metav1.ConditionTrue, Reason: kind}
+	}
+	return metav1.Condition{Type: kind, Status: metav1.ConditionFalse, Reason: f.reason, Message: f.message}
+}
+
+// despite is a condition that is true and names a fault.
+func despite(kind string, f *fault) metav1.Condition {
+	c := condition(kind, f)
+	c.Status = metav1.ConditionTrue
+	return c
+}
+
+// Delivery says why the data planes do not serve an object. It is zero when they do.
+type Delivery struct{ Reason, Message string }
+
+// The reasons of a Delivery.
+const (
+	Pending = "Pending"
+	Invalid = "Invalid"
+)
+
+// Status returns the status that replaces old. It keeps what other controllers wrote for their
+// parents, and the times of conditions that stay.
+func (r *Report) Status(old Status, d Delivery, now time.Time) Status {
+	stamp := func(conditions, old []metav1.Condition) []metav1.Condition {
+		conditions = slices.Clone(conditions)
+		for i := range conditions {
+			c := &conditions[i]
+			if c.Type == "Programmed" && c.Status == metav1.ConditionTrue && d.Reason != "" {
+				*c = condition(c.Type, &fault{d.Reason, d.Message})
+			}
+			c.ObservedGeneration, c.LastTransitionTime, c.Message = r.Object.Generation, metav1.NewTime(now), Shorten(c.Message)
+			if was := meta.FindStatusCondition(old, c.Type); was != nil && was.Status == c.Status {
+				c.LastTransitionTime = was.LastTransitionTime
+			}
+		}
+		return conditions
+	}
+	s := r.status
+	s.Conditions = stamp(s.Conditions, old.Conditions)
+	s.Listeners = slices.Clone(s.Listeners)
+	for i, l := range s.Listeners {
+		var was []metav1.Condition
+		if at := slices.IndexFunc(old.Listeners, func(o gatewayv1.ListenerStatus) bool { return o.Name == l.Name }); at >= 0 {
+			was = old.Listeners[at].Conditions
+		}
+		s.Listeners[i].Conditions = stamp(l.Conditions, was)
+	}
+	s.Parents, s.Ancestors = r.merge(s.Parents, old.Parents, stamp), r.merge(s.Ancestors, old.Ancestors, stamp)
+	if d.Reason != "" { // an Ingress gets its address when it is served, and keeps it: DNS follows it
+		s.LoadBalancer = old.LoadBalancer
+	}
+	return s
+}
+
+// merge replaces this controller's entries where they stand. Two controllers that each moved theirs
+// to the end would never come to rest.
+func (r *Report) merge(own, old []ParentStatus, stamp func(conditions, old []metav1.Condition) []metav1.Condition) []ParentStatus {
+	out, own := old[:0:0], slices.Clone(own)
+	for _, was := range old {
+		at := slices.IndexFunc(own, func(p ParentStatus) bool {
+			return reflect.DeepEqual(p.ParentRef, was.ParentRef) && reflect.DeepEqual(p.AncestorRef, was.AncestorRef)
+		})
+		if was.ControllerName != r.controller {
+			out = append(out, was)
+		} else if at >= 0 {
+			was.Conditions = stamp(own[at].Conditions, was.Conditions)
+			out, own = append(out, was), slices.Delete(own, at, at+1)
+		}
+	}
+	for _, p := range own {
+		p.ControllerName, p.Conditions = r.controller, stamp(p.Conditions, nil)
+		out = append(out, p)
+	}
+	return out
+}
+
+// Shorten cuts a message to what an Event can hold.
+func Shorten(message string) string {
+	if len(message) <= 1000 {
+		return message
+	}
+	return strings.ToValidUTF8(message[:1000], "") + " ..."
+}
+
+// features are what GatewayClasses say that they support. The conformance suite tests those.
+func features() []gatewayv1.SupportedFeature {
+	var out []gatewayv1.SupportedFeature
+	for _, name := range slices.Sorted(strings.FieldsSeq(`
+		BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule ListenerSet ReferenceGrant
+		Gateway GatewayAddressEmpty GatewayBackendClientCertificate GatewayFrontendClientCertificateValidation
+		GatewayHTTPListenerIsolation GatewayPort8080 TCPRoute TLSRoute TLSRouteModeMixed TLSRouteModeTerminate
+		HTTPRoute HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode
+		HTTPRouteBackendProtocolH2C HTTPRouteBackendProtocolWebSocket HTTPRouteBackendRequestHeaderModification
+		HTTPRouteBackendTimeout HTTPRouteCORS HTTPRouteDestinationPortMatching HTTPRouteHostRewrite
+		HTTPRouteMethodMatching HTTPRouteNamedRouteRule HTTPRouteParentRefPort HTTPRoutePathRedirect
+		HTTPRoutePathRewrite HTTPRoutePortRedirect HTTPRouteQueryParamMatching HTTPRouteRequestMirror
+		HTTPRouteRequestMultipleMirrors HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout
+		HTTPRouteResponseHeaderModification HTTPRouteRetry HTTPRouteSchemeRedirect`)) {
+		out = append(out, gatewayv1.SupportedFeature{Name: gatewayv1.FeatureName(name)})
+	}
+	return out
+}
