@@ -20,7 +20,7 @@ ban() {
 
 go=('*.go')
 production=('*.go' ':!*_test.go' ':!test/' ':!bench/')
-libraries=("${production[@]}" ':!cmd/' ':!examples/')
+libraries=("${production[@]}" ':!cmd/' ':!ingress/cmd/' ':!examples/')
 tests=('*_test.go')
 
 ban 'no time.After: it cannot be stopped; use a timer or a context' \

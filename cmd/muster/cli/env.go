@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"io"
 	"os"
 	"path/filepath"
@@ -20,6 +21,8 @@ type Env struct {
 	Dir string
 	// Now is the clock for ages in tables.
 	Now func() time.Time
+	// Ingress runs the Kubernetes controller, in the program that has it; nil in others.
+	Ingress func(context.Context, IngressConfig) error
 
 	// Whether each stream is a terminal, for questions, colour and progress.
 	StdinTTY, StdoutTTY, StderrTTY bool

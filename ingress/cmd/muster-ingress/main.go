@@ -1,0 +1,84 @@
+// Command muster-ingress is `muster ingress`, the Kubernetes controller. It is a program of its own so
+// that muster does not depend on the libraries of Kubernetes.
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/klog/v2"
+
+	"github.com/musterhq/muster/cmd/muster/cli"
+	"github.com/musterhq/muster/ingress/controller"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop)
+	env := cli.OSEnv()
+	env.Ingress = run
+	os.Exit(cli.Run(ctx, append([]string{"ingress"}, os.Args[1:]...), env))
+}
+
+func run(ctx context.Context, cfg cli.IngressConfig) error {
+	klog.SetSlogLogger(cfg.Logger)
+	kube, namespace, err := connect(cfg)
+	if err != nil {
+		return fmt.Errorf("find the Kubernetes cluster (see --kubeconfig): %w", err)
+	}
+	c, err := controller.New(controller.Config{
+		Kube: kube, Admin: cfg.Admin, Logger: cfg.Logger, Group: cfg.Group, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
+	})
+	if err != nil {
+		return err
+	}
+	if cfg.StatusAddr != "" {
+		socket, err := net.Listen("tcp", cfg.StatusAddr)
+		if err != nil {
+			return fmt.Errorf("--status-addr: %w", err)
+		}
+		server := &http.Server{Handler: probes(c), ReadTimeout: 10 * time.Second}
+		var serving sync.WaitGroup
+		defer serving.Wait()
+		defer server.Close()
+		serving.Go(func() { _ = server.Serve(socket) }) // if it fails, so do the probes
+	}
+	c.Run(ctx)
+	return nil
+}
+
+func connect(cfg cli.IngressConfig) (_ dynamic.Interface, namespace string, _ error) {
+	rules, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
+	rules.ExplicitPath, overrides.Context.Namespace = cfg.Kubeconfig, cfg.Namespace
+	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
+	config, err := loader.ClientConfig()
+	if err == nil {
+		namespace, _, err = loader.Namespace()
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	config.QPS = -1 // the controller bounds its concurrent calls, and the API server their rate
+	kube, err := dynamic.NewForConfig(config)
+	return kube, namespace, err
+}
+
+func probes(c *controller.Controller) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		if !c.Ready() {
+			http.Error(w, "the objects of the cluster are not listed yet", http.StatusServiceUnavailable)
+		}
+	})
+	return mux
+}

@@ -1,0 +1,90 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/dynamic"
+)
+
+// A leader that cannot renew its Lease stops well before another takes it.
+const (
+	leaseDuration = 15 * time.Second
+	renewDeadline = 10 * time.Second
+	renewPeriod   = 2 * time.Second
+)
+
+var errHeld = errors.New("another replica holds the Lease")
+
+// lease elects a leader. client-go's package for that would link the clients of every API of
+// Kubernetes.
+type lease struct {
+	leases     dynamic.ResourceInterface
+	name, self string
+	log        *slog.Logger
+	// The Lease has had this version since then, by this process's clock: clocks of machines differ.
+	version string
+	since   time.Time
+}
+
+// run calls lead whenever this replica holds the Lease, with a context that ends when it may not.
+func (l *lease) run(ctx context.Context, lead func(context.Context)) {
+	for pause := time.Duration(0); sleep(ctx, pause); pause = renewPeriod / 4 {
+		if err := l.write(ctx, l.self); err == nil {
+			l.hold(ctx, lead)
+		} else if !errors.Is(err, errHeld) && !apierrors.IsConflict(err) && ctx.Err() == nil {
+			l.log.Warn("cannot take the Lease", "lease", l.name, "error", err)
+			sleep(ctx, renewPeriod)
+		}
+	}
+	_ = l.write(context.WithoutCancel(ctx), "") // else the next leader waits until it expires
+}
+
+func (l *lease) hold(ctx context.Context, lead func(context.Context)) {
+	l.log.Info("this replica leads", "lease", l.name)
+	defer l.log.Info("this replica no longer leads", "lease", l.name)
+	var leading sync.WaitGroup
+	defer leading.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	expiry := time.AfterFunc(renewDeadline, stop)
+	defer expiry.Stop()
+	leading.Go(func() { lead(ctx) })
+	for sleep(ctx, renewPeriod) {
+		if err := l.write(ctx, l.self); err == nil {
+			expiry.Reset(renewDeadline)
+		} else if errors.Is(err, errHeld) {
+			return
+		}
+	}
+}
+
+// write sets the holder, unless another replica holds the Lease and renews it.
+func (l *lease) write(ctx context.Context, holder string) error {
+	ctx, cancel := context.WithTimeout(ctx, leaseDuration-renewDeadline)
+	defer cancel()
+	spec := object{"holderIdentity": holder, "leaseDurationSeconds": int64(leaseDuration.Seconds()), "renewTime": time.Now().UTC().Format(metav1.RFC3339Micro)}
+	current, err := l.leases.Get(ctx, l.name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		fields := object{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": object{"name": l.name}, "spec": spec}
+		_, err = l.leases.Create(ctx, &unstructured.Unstructured{Object: fields}, metav1.CreateOptions{})
+		return err
+	} else if err != nil {
+		return err
+	}
+	if current.GetResourceVersion() != l.version {
+		l.version, l.since = current.GetResourceVersion(), time.Now()
+	}
+	if by, _, _ := unstructured.NestedString(current.Object, "spec", "holderIdentity"); by != "" && by != l.self && time.Since(l.since) < leaseDuration {
+		return errHeld
+	}
+	current.Object["spec"] = spec
+	_, err = l.leases.Update(ctx, current, metav1.UpdateOptions{})
+	return err
+}

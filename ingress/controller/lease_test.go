@@ -1,0 +1,83 @@
+package controller
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/dynamic"
+)
+
+// replica has its own way to a Lease that all share.
+type replica struct {
+	dynamic.ResourceInterface
+	stored       *atomic.Pointer[unstructured.Unstructured]
+	cutOff, lead atomic.Bool
+	stop         func()
+}
+
+func (r *replica) Get(context.Context, string, metav1.GetOptions, ...string) (*unstructured.Unstructured, error) {
+	if r.cutOff.Load() {
+		return nil, errors.New("cut off")
+	}
+	return r.stored.Load().DeepCopy(), nil
+}
+
+func (r *replica) Update(_ context.Context, o *unstructured.Unstructured, _ metav1.UpdateOptions, _ ...string) (*unstructured.Unstructured, error) {
+	old, read := r.stored.Load(), o.GetResourceVersion()
+	if o.SetResourceVersion(rand.Text()); old.GetResourceVersion() != read || !r.stored.CompareAndSwap(old, o) {
+		return nil, apierrors.NewConflict(schema.GroupResource{}, "", nil)
+	}
+	return o, nil
+}
+
+func TestLease_OneReplicaLeadsAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stored atomic.Pointer[unstructured.Unstructured]
+		stored.Store(&unstructured.Unstructured{Object: object{}})
+		var running sync.WaitGroup
+		t.Cleanup(running.Wait)
+		start := func(name string) *replica {
+			ctx, stop := context.WithCancel(t.Context())
+			r := &replica{stored: &stored, stop: stop}
+			running.Go(func() {
+				(&lease{leases: r, self: name, log: slog.New(slog.DiscardHandler)}).run(ctx, func(ctx context.Context) {
+					r.lead.Store(true)
+					<-ctx.Done()
+					r.lead.Store(false)
+				})
+			})
+			synctest.Wait()
+			return r
+		}
+		a, b := start("a"), start("b")
+		for _, step := range []struct {
+			what    string
+			do      func()
+			after   time.Duration
+			leaders [2]bool
+		}{
+			{"the first stays", func() {}, time.Minute, [2]bool{true, false}},
+			{"cut off, it stops first", func() { a.cutOff.Store(true) }, 11 * time.Second, [2]bool{}},
+			{"then the other leads", func() {}, 5 * time.Second, [2]bool{false, true}},
+			{"and stays", func() { a.cutOff.Store(false) }, time.Minute, [2]bool{false, true}},
+			{"one that ends hands over at once", b.stop, time.Second, [2]bool{true, false}},
+		} {
+			step.do()
+			time.Sleep(step.after)
+			if got := [2]bool{a.lead.Load(), b.lead.Load()}; got != step.leaders {
+				t.Errorf("%s: leaders are %v", step.what, got)
+			}
+		}
+	})
+}

@@ -1,0 +1,67 @@
+package controller
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.uber.org/goleak"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/ingress/translate"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func TestTransaction_OffersLessOfWhatIsRefused(t *testing.T) {
+	const (
+		route    = "routes: [{id: r, host: a.test, uri: /*}]\n"
+		listener = "ssls: [{id: a}, {id: b}]\nlisteners: [{id: l, ssl_ids: [a, b]}]"
+	)
+	for _, c := range []struct{ name, plan, stored, refused, want string }{
+		{"a route is closed", route, "route/r", "route/r", "closed route/r"},
+		{"and then deleted", route, "route/r", "route/r route/r", "delete route/r"},
+		{"what cannot be deleted stays", route, "upstream/u", "upstream/u", "route/r"},
+		{"a certificate stays as it was", listener, "ssl/a", "ssl/a", "ssl/b, listener/l a b"},
+		{"a listener does without a new one", listener, "", "ssl/a listener/l", "ssl/b, listener/l b"},
+		{"but not without all", listener, "", "ssl/a ssl/b listener/l", ""},
+		{"a host that cannot verify clients is closed", route + "ssls: [{id: a, snis: [a.test], client: {ca: x}}]", "", "ssl/a", "closed route/r"},
+		{"secrets of the servers are out of reach", `routes: [{id: r, uri: /*, plugins: {proxy-rewrite: {headers: {x: "$env://KEY"}}}}]`, "", "", "closed route/r"},
+	} {
+		file, _ := resource.DecodeFile("plan.yaml", []byte(c.plan))
+		plan, digests := &translate.Plan{Items: map[resource.Key]*translate.Item{}}, map[resource.Key]string{}
+		for _, r := range file.Resources {
+			plan.Items[resource.KeyOf(r)] = &translate.Item{Resource: r, Digest: "new", Owners: []translate.Key{{}}}
+		}
+		if key, err := resource.ParseKey(c.stored); err == nil {
+			digests[key] = "old"
+		}
+		tx := newTransaction(plan, digests, slices.AppendSeq(sortedKeys(plan.Items), maps.Keys(digests)))
+		for key := range strings.FieldsSeq(c.refused) {
+			at := slices.IndexFunc(tx.changes(), func(c *musterv1.Change) bool { return keyOf(c).String() == key })
+			refusal, _ := status.New(codes.InvalidArgument, "").WithDetails(&errdetails.BadRequest{
+				FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: fmt.Sprintf("changes[%d].put", at)}},
+			})
+			tx.learn(refusal.Err(), tx.changes())
+		}
+		var got []string
+		for _, change := range tx.changes() {
+			text := strings.Join(append([]string{keyOf(change).String()}, change.GetPut().GetListener().GetSslIds()...), " ")
+			if change.GetPut() == nil {
+				text = "delete " + text
+			} else if change.GetPut().GetRoute().GetPlugins()["mocking"] != nil {
+				text = "closed " + text
+			}
+			got = append(got, text)
+		}
+		if strings.Join(got, ", ") != c.want {
+			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+		}
+	}
+}

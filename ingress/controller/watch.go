@@ -1,0 +1,176 @@
+package controller
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/musterhq/muster/ingress/translate"
+)
+
+// watcher holds the objects of the cluster. While the API server is away they stay as they were.
+type watcher struct {
+	kube dynamic.Interface
+	log  *slog.Logger
+	// changed is signalled when take has something.
+	changed chan struct{}
+
+	mu      sync.Mutex
+	objects map[translate.Key]*translate.Object
+	// before holds the changed objects as take last returned them, nil for new ones.
+	before map[translate.Key]*translate.Object
+	// kinds are those that have been listed, or that the cluster does not have.
+	kinds map[string]schema.GroupVersionResource
+}
+
+func newWatcher(kube dynamic.Interface, log *slog.Logger) *watcher {
+	return &watcher{
+		kube: kube, log: log, changed: make(chan struct{}, 1), kinds: map[string]schema.GroupVersionResource{},
+		objects: map[translate.Key]*translate.Object{}, before: map[translate.Key]*translate.Object{},
+	}
+}
+
+// follow watches a kind, from the time at which the cluster has it.
+func (w *watcher) follow(ctx context.Context, kind translate.Kind) {
+	for pause := time.Duration(0); sleep(ctx, pause); {
+		served, err := w.find(ctx, kind)
+		switch {
+		case err == nil:
+			w.inform(ctx, kind, served)
+		case apierrors.IsNotFound(err):
+			w.listed(kind, served)
+			pause = 10 * time.Second
+		case ctx.Err() == nil:
+			w.log.Warn("cannot list objects of Kubernetes", "kind", kind.Name, "error", err)
+			pause = 3 * time.Second
+		}
+	}
+}
+
+// find returns the first version of a kind that the cluster serves.
+func (w *watcher) find(ctx context.Context, kind translate.Kind) (served schema.GroupVersionResource, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	for _, version := range kind.Versions {
+		served = schema.GroupVersionResource{Group: kind.Group, Version: version, Resource: kind.Resource}
+		if _, err = w.kube.Resource(served).List(ctx, metav1.ListOptions{Limit: 1}); !apierrors.IsNotFound(err) {
+			break
+		}
+	}
+	return served, err
+}
+
+func (w *watcher) inform(ctx context.Context, kind translate.Kind, served schema.GroupVersionResource) {
+	selected := func(o metav1.ListOptions) metav1.ListOptions {
+		if kind.Name == "Secret" {
+			o.FieldSelector = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token"
+		}
+		return o
+	}
+	_, informer := cache.NewInformerWithOptions(cache.InformerOptions{
+		ObjectType: &unstructured.Unstructured{},
+		ListerWatcher: &cache.ListWatch{
+			ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
+				return w.kube.Resource(served).List(ctx, selected(o))
+			},
+			WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
+				return w.kube.Resource(served).Watch(ctx, selected(o))
+			},
+		},
+		Transform: func(o any) (any, error) { return w.decode(kind, o), nil },
+		Handler: cache.ResourceEventHandlerFuncs{
+			AddFunc:    func(o any) { w.set(kind, o, o) },
+			UpdateFunc: func(_, o any) { w.set(kind, o, o) },
+			DeleteFunc: func(o any) { w.set(kind, o, nil) },
+		},
+	})
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { informer.RunWithContext(ctx) })
+	if cache.WaitForCacheSync(ctx.Done(), informer.HasSynced) {
+		w.listed(kind, served)
+	}
+}
+
+// decode leaves an object that cannot be read as it is: an error would stop the list of all others.
+func (w *watcher) decode(kind translate.Kind, o any) any {
+	if u, raw := o.(*unstructured.Unstructured); raw {
+		decoded, err := kind.Decode(u.Object)
+		if err == nil {
+			return decoded
+		}
+		w.log.Error("an object of Kubernetes is ignored", "error", err)
+	}
+	return o
+}
+
+// set stores the new version of an object, or removes the object if there is none.
+func (w *watcher) set(kind translate.Kind, named, version any) {
+	name, _ := cache.DeletionHandlingObjectToName(named) // the informer has found the name before
+	key := translate.Key{Kind: kind.Name, Namespace: name.Namespace, Name: name.Name}
+	o, _ := version.(*translate.Object)
+	w.mu.Lock()
+	if _, noted := w.before[key]; !noted {
+		w.before[key] = w.objects[key]
+	}
+	if w.objects[key] = o; o == nil {
+		delete(w.objects, key)
+	}
+	if w.before[key] == o { // it came and went
+		delete(w.before, key)
+	}
+	w.mu.Unlock()
+	signal(w.changed)
+}
+
+// change is that of one object. before is nil for a new one, after for a deleted one.
+type change struct{ before, after *translate.Object }
+
+// take returns the changes since the last call.
+func (w *watcher) take() []change {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var changes []change
+	for key, before := range w.before {
+		changes = append(changes, change{before, w.objects[key]})
+	}
+	clear(w.before)
+	return changes
+}
+
+func (w *watcher) listed(kind translate.Kind, served schema.GroupVersionResource) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.kinds[kind.Name] = served
+}
+
+// complete reports whether all kinds have been listed. A plan of fewer would delete what is in use.
+func (w *watcher) complete() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.kinds) == len(translate.Kinds())
+}
+
+// get returns the newest version of an object, nil if there is none.
+func (w *watcher) get(key translate.Key) *translate.Object {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.objects[key]
+}
+
+// client returns the API for the objects of a kind and namespace.
+func (w *watcher) client(key translate.Key) dynamic.ResourceInterface {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.kube.Resource(w.kinds[key.Kind]).Namespace(key.Namespace)
+}
