@@ -1,0 +1,259 @@
+//go:build cluster && linux
+
+package test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+const (
+	programmed      = `{.status.conditions[?(@.type=="Programmed")]}`
+	routeProgrammed = `{.status.parents[0].conditions[?(@.type=="Programmed")]}`
+)
+
+func gateway(name string) string {
+	return `{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: ` + name + `},
+  spec: {gatewayClassName: muster, listeners: [{name: http, port: 80, protocol: HTTP}]}}`
+}
+
+// httpRoute leads the host NAME.test at the Gateway web to a Service.
+func httpRoute(name, service string, filters ...string) string {
+	return fmt.Sprintf(`{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: %s},
+  spec: {parentRefs: [{name: web}], hostnames: [%[1]s.test], rules: [{backendRefs: [{name: %s, port: 80}], filters: [%s]}]}}`, name, service, strings.Join(filters, ","))
+}
+
+// shop is a cluster with the Service shop behind the Gateway web.
+type shop struct {
+	*cluster
+	address string
+}
+
+func newShop(t *testing.T) *shop {
+	c := &shop{cluster: newCluster(t)}
+	c.install()
+	c.kubectl(t, "", "create", "-f", "testdata/shop.yaml")
+	c.apply(t, gateway("web"), httpRoute("shop", "shop"))
+	c.await(t, "gateway/web", programmed, "True")
+	c.await(t, "deployment/shop", "{.status.readyReplicas}", "3")
+	c.address = c.await(t, "gateway/web", "{.status.addresses[0].value}", ".")
+	answers(t, c.address, "shop.test/", "200 OK")
+	return c
+}
+
+// send returns the status and the body of the answer to a POST, which gateways do not repeat.
+func send(address, target, body string) (string, error) {
+	host, path, _ := strings.Cut(target, "/")
+	req, _ := http.NewRequest("POST", "http://"+address+"/"+path, strings.NewReader(body))
+	req.Host = host
+	resp, err := (&http.Client{Timeout: 10 * time.Second}).Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	return resp.Status + " " + string(text), err
+}
+
+func answered(address, target, want string) error {
+	got, err := send(address, target, "")
+	return holds(got, err, want)
+}
+
+func answers(t *testing.T, address, target, want string) {
+	t.Helper()
+	eventually(t, target+" answers "+want, func() error { return answered(address, target, want) })
+}
+
+// underLoad fails the test if a request fails while do runs.
+func (c *shop) underLoad(t *testing.T, do func()) {
+	var clients sync.WaitGroup
+	var sent atomic.Int64
+	ctx, stop := context.WithCancel(t.Context())
+	defer func() {
+		stop()
+		clients.Wait()
+		t.Logf("%d requests", sent.Load())
+	}()
+	for range 2 {
+		clients.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
+				sent.Add(1)
+				if err := answered(c.address, "shop.test/", "200 OK"); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	do()
+}
+
+func revision(t *testing.T) (n int) {
+	_, err := fmt.Sscan(regexp.MustCompile(`revision\D+(\d+)`).FindStringSubmatch(must(t, "", "muster", "group", "get", "edge"))[1], &n)
+	check(t, err)
+	return n
+}
+
+func TestController(t *testing.T) {
+	c := newShop(t)
+	t.Run("Ingress", c.ingress)
+	t.Run("StatusWaitsForTheDataPlane", c.statusWaits)
+	t.Run("StatusNamesWhoRefused", c.statusNamesRefusal)
+	t.Run("RefusedRouteHoldsUpNoOther", c.refusedRoute)
+	t.Run("ClaimKeepsPeopleOut", c.claim)
+	t.Run("KindsInstalledLater", c.laterKinds)
+	t.Run("RollingUpdateFailsNoRequest", c.rollingUpdate)
+	t.Run("NewLeaderChangesNothing", c.newLeader)
+	t.Run("ImageTagRollsEnvoy", c.imageTag)
+	t.Run("LostAPIServerChangesNothing", c.lostAPIServer)
+}
+
+func (c *shop) ingress(t *testing.T) {
+	c.apply(t, `{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: old, annotations: {
+  nginx.ingress.kubernetes.io/rewrite-target: /$2, nginx.ingress.kubernetes.io/proxy-body-size: 1k, nginx.ingress.kubernetes.io/enable-modsecurity: "true"}},
+  spec: {ingressClassName: muster, rules: [{host: old.test, http: {paths: [
+    {path: "/api(/|$)(.*)", pathType: ImplementationSpecific, backend: {service: {name: shop, port: {name: http}}}}]}}]}}`)
+	address := c.await(t, "ingress/old", "{.status.loadBalancer.ingress[0].ip}", ".")
+	answers(t, address, "old.test/api/orders", `"path": "/orders"`)
+	got, err := send(address, "old.test/api", strings.Repeat("x", 2000))
+	check(t, holds(got, err, "413"))
+	check(t, answered(address, "shop.test/", "404")) // neither has the routes of the other
+	check(t, answered(c.address, "old.test/api", "404"))
+	c.await(t, "events", "{.items[*].message}", "enable-modsecurity")
+	c.kubectl(t, "", "delete", "ingress/old")
+	answers(t, address, "old.test/api/orders", "404")
+}
+
+func (c *shop) statusWaits(t *testing.T) {
+	envoy := c.kubelet.envoy.Load()
+	check(t, envoy.Signal(syscall.SIGSTOP))
+	defer envoy.Signal(syscall.SIGCONT)
+	c.apply(t, httpRoute("waits", "shop"))
+	c.await(t, "httproute/waits", routeProgrammed, "has not acknowledged")
+	check(t, envoy.Signal(syscall.SIGCONT))
+	c.await(t, "httproute/waits", routeProgrammed, "True")
+	check(t, answered(c.address, "waits.test/", "200 OK"))
+}
+
+func (c *shop) statusNamesRefusal(t *testing.T) {
+	const service = "services -n muster -l gateway.networking.k8s.io/gateway-name=taken"
+	c.apply(t, gateway("taken"))
+	c.await(t, "gateway/taken", programmed, "True")
+	port := c.await(t, service, "{.items[0].spec.ports[0].targetPort}", "")
+	c.kubectl(t, "", "delete", "gateway/taken")
+	c.await(t, service, "={.items}=", "=[]=")
+	var socket net.Listener
+	eventually(t, "Envoy has left the port", func() (err error) {
+		socket, err = net.Listen("tcp", ":"+port)
+		return err
+	})
+	defer socket.Close()
+	c.apply(t, gateway("taken"))
+	check(t, holds(c.await(t, "gateway/taken", programmed, "Address already in use"), nil, "the data plane envoy-"))
+	c.kubectl(t, "", "delete", "gateway/taken")
+}
+
+func (c *shop) refusedRoute(t *testing.T) {
+	c.apply(t,
+		strings.Replace(httpRoute("regex", "shop"), "filters: []", `matches: [{path: {type: RegularExpression, value: "/(?!admin).*"}}]`, 1),
+		httpRoute("guarded", "shop", `{type: ExtensionRef, extensionRef: {group: "", kind: ConfigMap, name: guard}}`),
+		httpRoute("good", "shop"))
+	c.await(t, "httproute/regex", routeProgrammed, "muster refused it")
+	answers(t, c.address, "good.test/", "200 OK")
+	check(t, answered(c.address, "regex.test/admin", "404"))
+	check(t, answered(c.address, "guarded.test/", "500"))
+	c.apply(t, httpRoute("regex", "shop"), `{apiVersion: v1, kind: ConfigMap, metadata: {name: guard}, data: {plugins.yaml: "key-auth: {}"}}`)
+	c.await(t, "httproute/regex", routeProgrammed, "True")
+	answers(t, c.address, "guarded.test/", "401")
+}
+
+func (c *shop) claim(t *testing.T) {
+	const file = `routes: [{id: mine, host: mine.test, uri: /*, plugins: {mocking: {response_example: mine}}}]`
+	_, err := run(file, "muster", "apply", "-g", "edge", "-f", "-")
+	check(t, holds(fmt.Sprint(err), nil, "--managed-by manual"))
+	must(t, "", "muster", "group", "update", "edge", "--managed-by", "manual")
+	must(t, file, "muster", "apply", "-g", "edge", "-f", "-")
+	c.apply(t, httpRoute("paused", "shop"))
+	c.await(t, "httproute/paused", routeProgrammed, "managed by manual")
+	answers(t, c.address, "mine.test/", "200 OK mine")
+	must(t, "", "muster", "group", "update", "edge", "--managed-by", "")
+	answers(t, c.address, "paused.test/", "200 OK")
+	answers(t, c.address, "mine.test/", "404")
+}
+
+func (c *shop) laterKinds(t *testing.T) {
+	c.apply(t, `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: apisixroutes.apisix.apache.org},
+  spec: {group: apisix.apache.org, scope: Namespaced, names: {kind: ApisixRoute, plural: apisixroutes}, versions: [
+    {name: v2, served: true, storage: true, subresources: {status: {}}, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}`)
+	c.await(t, "apisixroutes", "{.items}", "[]")
+	c.apply(t, `{apiVersion: apisix.apache.org/v2, kind: ApisixRoute, metadata: {name: api}, spec: {ingressClassName: muster,
+  http: [{name: all, match: {hosts: [api.test], paths: ["/*"]}, backends: [{serviceName: shop, servicePort: 80}]}]}}`)
+	c.await(t, "apisixroute/api", programmed, "True")
+	answers(t, nodeIP+":9080", "api.test/", "200 OK")
+}
+
+func (c *shop) rollingUpdate(t *testing.T) {
+	old := strings.Fields(c.kubectl(t, "", "get", "pods", "-o", "name"))
+	c.underLoad(t, func() {
+		c.kubectl(t, "", "rollout", "restart", "deployment/shop")
+		c.kubectl(t, "", append([]string{"wait", "--for=delete", "--timeout=2m"}, old...)...)
+	})
+}
+
+// unchangedBy fails the test unless the next revision after do is that of the next route.
+func (c *shop) unchangedBy(t *testing.T, route string, do func()) {
+	before := revision(t)
+	c.underLoad(t, func() {
+		do()
+		c.apply(t, httpRoute(route, "shop"))
+		c.await(t, "httproute/"+route, routeProgrammed, "True")
+	})
+	if after := revision(t); after != before+1 {
+		t.Errorf("from revision %d to %d", before, after)
+	}
+}
+
+func (c *shop) newLeader(t *testing.T) {
+	c.unchangedBy(t, "successor", func() {
+		leader := c.controller
+		c.controller = c.startController("--status-addr 127.0.0.1:7086")
+		eventually(t, "the second replica is ready", func() error {
+			resp, err := http.Get("http://127.0.0.1:7086/readyz")
+			if err != nil {
+				return err
+			}
+			return holds(resp.Status, resp.Body.Close(), "200")
+		})
+		check(t, leader.stop(syscall.SIGTERM))
+	})
+}
+
+func (c *shop) lostAPIServer(t *testing.T) {
+	c.unchangedBy(t, "back", func() {
+		_ = c.apiserver.stop(os.Kill)
+		c.startAPIServer(t)
+	})
+}
+
+func (c *shop) imageTag(t *testing.T) {
+	old := c.kubectl(t, "", "get", "pods", "-n", "muster", "-o", "name")
+	c.kubectl(t, "", "rollout", "pause", "-n", "muster", "deployment/envoy")
+	must(t, "", "muster", "group", "update", "edge", "--image-tag", "v1.37.0")
+	check(t, holds(must(t, "", "muster", "dp", "status", "-g", "edge"), nil, "runs Envoy 1.40.0, and the group's image tag is v1.37.0"))
+	c.kubectl(t, "", "rollout", "resume", "-n", "muster", "deployment/envoy")
+	c.kubectl(t, "", "wait", "--for=delete", "--timeout=2m", "-n", "muster", old)
+	answers(t, c.address, "shop.test/", "200 OK")
+	check(t, holds(must(t, "", "muster", "dp", "status", "-g", "edge"), nil, "envoy/1.37.0"))
+}

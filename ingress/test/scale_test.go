@@ -1,0 +1,109 @@
+//go:build cluster && linux
+
+package test
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+const routes, services, samples = 1000, 100, 21
+
+// TestScale measures the controller with 1,000 HTTPRoutes to 100 Services.
+func TestScale(t *testing.T) {
+	c := newShop(t)
+	pods := strings.Fields(c.kubectl(t, "", "get", "pods", "-o", "jsonpath={range .items[*]}{.status.podIP} {.metadata.name} {end}"))
+	point := func(service, pod int) error {
+		return c.put(t, "apis/discovery.k8s.io/v1", fmt.Sprint("endpointslices/s", service), fmt.Sprintf(`{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, addressType: IPv4,
+  metadata: {name: s%d, labels: {kubernetes.io/service-name: s%[1]d}}, ports: [{port: 3000}], endpoints: [{addresses: [%s]}]}`, service, pods[2*(pod%3)]))
+	}
+	route := func(name string, service int) error {
+		return c.put(t, "apis/gateway.networking.k8s.io/v1", "httproutes/"+name, httpRoute(name, fmt.Sprint("s", service)))
+	}
+	for i := range services {
+		check(t, c.put(t, "api/v1", fmt.Sprint("services/s", i), fmt.Sprintf(`{apiVersion: v1, kind: Service, metadata: {name: s%d}, spec: {clusterIP: None, ports: [{port: 80}]}}`, i)))
+		check(t, point(i, 0))
+	}
+	c.phase(t, "1,000 routes, until all are Programmed", func() {
+		for i := range routes {
+			check(t, route(fmt.Sprint("r", i), i%services))
+		}
+		c.await(t, "httproutes", `{.items[*].status.parents[0].conditions[?(@.type=="Programmed")].status} `, strings.TrimSpace(strings.Repeat("True ", routes+1)))
+	})
+	c.phase(t, "idle", func() { time.Sleep(10 * time.Second) })
+	c.latency(t, "one more route, from the start of kubectl apply", func(i int) (string, string) {
+		c.kubectl(t, "---\n"+httpRoute(fmt.Sprint("k", i), "s0"), "apply", "-f", "-")
+		return fmt.Sprint("k", i, ".test/"), "200 OK"
+	})
+	c.latency(t, "one more route, from the call of the API", func(i int) (string, string) {
+		check(t, route(fmt.Sprint("a", i), 0))
+		return fmt.Sprint("a", i, ".test/"), "200 OK"
+	})
+	c.phase(t, "2,000 changes of endpoints, 100 a second", func() {
+		var churn errgroup.Group
+		for worker := range 4 {
+			churn.Go(func() (err error) {
+				for i, start := worker, time.Now(); i < 2000 && err == nil; i += 4 {
+					time.Sleep(time.Until(start.Add(time.Duration(i) * 10 * time.Millisecond)))
+					err = point(1+i%(services-1), 1+i/(services-1))
+				}
+				return err
+			})
+		}
+		c.latency(t, "one more change of endpoints meanwhile", func(i int) (string, string) {
+			check(t, point(0, i+1))
+			return "r0.test/", pods[2*((i+1)%3)+1]
+		})
+		check(t, churn.Wait())
+	})
+}
+
+func (c *shop) put(t *testing.T, api, name, manifest string) error {
+	return c.kube.RESTClient().Patch(types.ApplyPatchType).AbsPath(api, "namespaces/default", name).Param("fieldManager", "test").Body([]byte(manifest)).Do(t.Context()).Error()
+}
+
+// latency logs how long it takes from the start of a change until a target gives the wanted answer.
+func (c *shop) latency(t *testing.T, what string, change func(sample int) (target, want string)) {
+	var all []time.Duration
+	c.phase(t, what, func() {
+		for i := range samples {
+			time.Sleep(500 * time.Millisecond)
+			start := time.Now()
+			for target, want := change(i); answered(c.address, target, want) != nil; time.Sleep(3 * time.Millisecond) {
+				if time.Since(start) > time.Minute {
+					t.Fatalf("%s does not answer %s", target, want)
+				}
+			}
+			all = append(all, time.Since(start).Round(time.Millisecond))
+		}
+	})
+	slices.Sort(all)
+	t.Logf("    p50 %v, slowest %v of %d", all[samples/2], all[samples-1], samples)
+}
+
+// phase logs what the controller takes while do runs.
+func (c *shop) phase(t *testing.T, what string, do func()) {
+	read := func(file string) string {
+		text, err := os.ReadFile(fmt.Sprint("/proc/", c.controller.Pid, "/", file))
+		check(t, err)
+		return string(text)
+	}
+	cpu := func() time.Duration {
+		var user, system time.Duration
+		_, err := fmt.Sscan(strings.Join(strings.Fields(read("stat"))[13:15], " "), &user, &system)
+		check(t, err)
+		return (user + system) * 10 * time.Millisecond
+	}
+	before, used, start := revision(t), cpu(), time.Now()
+	do()
+	t.Logf("%s: %.1f s, %d revisions; the controller: %v of CPU, %s kB", what, time.Since(start).Seconds(), revision(t)-before, cpu()-used,
+		regexp.MustCompile(`VmRSS:\s*(\d+)`).FindStringSubmatch(read("status"))[1])
+}
