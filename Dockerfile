@@ -5,11 +5,12 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /muster ./cmd/muster && mkdir /data
+RUN CGO_ENABLED=0 go -C ingress build -trimpath -ldflags '-s -w' -o /muster-ingress ./cmd/muster-ingress
 
 FROM scratch
 # Upstreams with TLS and buckets are verified by the usual authorities.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build /muster /muster
+COPY --from=build /muster /muster-ingress /
 COPY --from=build --chown=65532:65532 --chmod=0700 /data /data
 USER 65532
 ENTRYPOINT ["/muster"]

@@ -22,6 +22,7 @@ ENVOY_ALL_VERSIONS ?= $(ENVOY_VERSIONS) 1.38.3 1.39.3
 GRPC_CLIENTS       ?= python node
 GRPC_ALL_CLIENTS   ?= $(GRPC_CLIENTS) java
 BUF_VERSION        := 1.75.0
+KUBERNETES_VERSION := 1.34.3
 CADDY_VERSION      := 2.11.9
 
 BUF         := .tmp/buf/node_modules/.bin/buf
@@ -35,8 +36,9 @@ help: ## Show this list.
 BUILD_FLAGS ?=
 
 .PHONY: build
-build: ## Build bin/muster.
+build: ## Build bin/muster and bin/muster-ingress.
 	$(GO) build $(BUILD_FLAGS) -o bin/muster ./cmd/muster
+	$(GO) -C ingress build $(BUILD_FLAGS) -o ../bin/muster-ingress ./cmd/muster-ingress
 
 RELEASE_PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
@@ -47,6 +49,7 @@ release: ## Build dist/: the program for linux and darwin, Debian packages, chec
 .PHONY: test
 test: ## Run all tests that need no other software, with the race detector.
 	$(GO) test -race -timeout 8m ./...
+	$(GO) -C ingress test -race ./translate ./controller
 
 VAULT_VERSION := 2.0.1
 
@@ -188,6 +191,31 @@ chaos-tools:
 			echo "chaos: missing: $${missing[*]}; install them, or run as root where there is apt" >&2; exit 1; fi; \
 		apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$${missing[@]}"; fi
 
+KUBERNETES   := .tmp/kubernetes/$(KUBERNETES_VERSION)
+CLUSTER_TEST  = PATH="$(CURDIR)/bin:$(CURDIR)/$(KUBERNETES)/bin:$$PATH" $(GO) -C ingress test ./test -tags cluster -vet off -count 1 -timeout 40m
+
+.PHONY: ingress-e2e
+ingress-e2e: build envoy kubernetes ## Test the Kubernetes controller in a cluster, with some of the conformance suite. Needs root on Linux.
+	$(CLUSTER_TEST) -run 'TestController|TestConformance/^(HTTPRouteMatching|HTTPRouteHTTPSListener|HTTPRouteReferenceGrant|GRPCExactMethodMatching|TLSRouteSimpleSameNamespace)$$'
+
+.PHONY: conformance
+conformance: build envoy kubernetes ## Run the Gateway API's conformance suite and write ingress/conformance-report.yaml.
+	$(CLUSTER_TEST) -v -run TestConformance -conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP \
+		-organization musterhq -project muster -url https://github.com/musterhq/muster -contact https://github.com/musterhq/muster/issues \
+		-version "$$(git describe --tags --always)" -report-output $(CURDIR)/ingress/conformance-report.yaml
+
+.PHONY: ingress-measure
+ingress-measure: build envoy kubernetes ## Measure the Kubernetes controller with 1,000 HTTPRoutes.
+	$(CLUSTER_TEST) -v -run TestScale
+
+.PHONY: kubernetes
+kubernetes: chaos-tools $(KUBERNETES)/bin/kube-apiserver ## Install Kubernetes from conda-forge under .tmp/, with micromamba.
+	$(GO) -C ingress build -o $(CURDIR)/$(KUBERNETES)/bin/ sigs.k8s.io/gateway-api/conformance/echo-basic
+
+$(KUBERNETES)/bin/kube-apiserver:
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(KUBERNETES) --channel conda-forge \
+		kubernetes-server=$(KUBERNETES_VERSION) kubernetes-client=$(KUBERNETES_VERSION) etcd=3
+
 .PHONY: relay-measure
 relay-measure: ## Measure what a relay takes from the core and adds in time, with 2,000 data planes below four.
 	$(GO) test -count 1 -timeout 20m -v -run TestRelay_Costs ./relay -edges 2000 -services 100 -changes 30 | grep -v level=
@@ -203,8 +231,10 @@ lint: ## Check formatting, vet, staticcheck and the house rules.
 	$(GO) vet ./...
 	$(GO) vet -tags e2e ./test/...
 	$(GO) -C bench vet ./...
+	$(GO) -C ingress vet ./...
 	$(STATICCHECK) ./...
 	$(STATICCHECK) -tags e2e ./test/...
+	staticcheck="$$($(GO) tool -modfile=tools/go.mod -n staticcheck)"; cd ingress && "$$staticcheck" ./...
 	scripts/vet.sh
 
 .PHONY: generate

@@ -20,6 +20,7 @@ package() {
   [[ $version == v* ]] || number="0~git$(git log -1 --date=format:%Y%m%d --format=%cd).$version"
   rm -rf "$root"
   install -D -m 0755 "$work/muster" "$root/usr/bin/muster"
+  install -D -m 0755 "$work/muster-ingress" "$root/usr/bin/muster-ingress"
   for unit in examples/systemd/*.service; do
     install -d "$root/lib/systemd/system"
     sed 's#/usr/local/bin/muster#/usr/bin/muster#' "$unit" >"$root/lib/systemd/system/$(basename "$unit")"
@@ -50,7 +51,8 @@ for platform in "$@"; do
   os=${platform%/*} arch=${platform#*/}
   echo "$platform"
   CGO_ENABLED=0 GOOS=$os GOARCH=$arch go build -buildvcs=true -trimpath -ldflags '-s -w' -o "$work/muster" ./cmd/muster
-  tar -C "$work" -czf "dist/muster_${version}_${os}_$arch.tar.gz" --owner=0 --group=0 muster -C "$PWD" LICENSE README.md
+  CGO_ENABLED=0 GOOS=$os GOARCH=$arch go -C ingress build -buildvcs=true -trimpath -ldflags '-s -w' -o "$work/muster-ingress" ./cmd/muster-ingress
+  tar -C "$work" -czf "dist/muster_${version}_${os}_$arch.tar.gz" --owner=0 --group=0 muster muster-ingress -C "$PWD" LICENSE README.md
   if [[ $os == linux ]] && command -v dpkg-deb >/dev/null; then
     package "$arch"
   fi
