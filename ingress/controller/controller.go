@@ -137,7 +137,7 @@ func (c *Controller) lead(ctx context.Context) {
 // replan takes the changes of the cluster. It returns a new plan or, if only endpoints changed, the
 // same one and the items that may differ now.
 func (c *Controller) replan(plan *translate.Plan) (*translate.Plan, []resource.Key) {
-	services := map[translate.Key]bool{}
+	services, stale := map[translate.Key]bool{}, plan == nil
 	for _, change := range c.watcher.take() {
 		if change.before != nil {
 			c.cluster.Remove(change.before)
@@ -146,15 +146,15 @@ func (c *Controller) replan(plan *translate.Plan) (*translate.Plan, []resource.K
 			c.cluster.Add(change.after)
 		}
 		switch o := cmp.Or(change.after, change.before); {
-		case plan == nil, change.before != nil && change.after != nil && change.before.SameIntent(change.after):
+		case stale, change.before != nil && change.after != nil && change.before.SameIntent(change.after):
 		case o.Kind == "EndpointSlice":
 			services[translate.ServiceOf(o)], services[translate.ServiceOf(cmp.Or(change.before, o))] = true, true
 		case plan.Reads(o.Key()):
-			plan = nil
+			stale = true
 		}
 	}
-	if plan == nil {
-		return translate.Translate(c.cluster, c.options), nil
+	if stale {
+		return translate.Translate(c.cluster, c.options, plan), nil
 	}
 	var keys []resource.Key
 	for service := range services {

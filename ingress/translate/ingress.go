@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -28,7 +29,15 @@ func (t *translator) ingresses() {
 	objects := t.classedObjects()
 	var certificates []certificate
 	for _, namespace := range slices.Sorted(maps.Keys(objects)) {
-		certificates = append(certificates, t.namespace(namespace, objects[namespace])...)
+		var keys []Key
+		for _, o := range objects[namespace] {
+			keys = append(keys, o.Key())
+		}
+		rest := remember(t, fmt.Sprint(keys), func() converted { return t.namespace(namespace, keys) })
+		certificates = append(certificates, rest.certificates...)
+		for key, warnings := range rest.warnings {
+			t.report(t.get(key)).Warnings = slices.Clone(warnings)
+		}
 	}
 	t.serve(certificates)
 	for _, o := range slices.Concat(slices.Collect(maps.Values(objects))...) {
@@ -69,11 +78,19 @@ func (t *translator) classedObjects() map[string][]*Object {
 	return objects
 }
 
-// namespace adds what the objects of a namespace convert to, but for the certificates that it returns.
-func (t *translator) namespace(namespace string, objects []*Object) (certificates []certificate) {
+// converted is what the objects of a namespace convert to, beside items.
+type converted struct {
+	certificates []certificate
+	warnings     map[Key][]string
+}
+
+// namespace adds what the objects of a namespace convert to.
+func (t *translator) namespace(namespace string, keys []Key) converted {
+	rest := converted{warnings: map[Key][]string{}}
 	owners, backends := map[string]*Object{}, map[string]backend{}
 	var files []convert.File
-	for _, o := range objects {
+	for _, key := range keys {
+		o := t.get(key)
 		owners[o.Key().String()] = o
 		files = append(files, convert.File{Name: o.Key().String(), Data: o.json})
 	}
@@ -90,7 +107,7 @@ func (t *translator) namespace(namespace string, objects []*Object) (certificate
 	}).Objects(files)
 	for _, p := range result.Problems {
 		if o := owners[p.File]; o != nil {
-			t.warn(o, strings.TrimPrefix(p.Path+": "+p.Message, ": "))
+			rest.warnings[o.Key()] = append(rest.warnings[o.Key()], strings.TrimPrefix(p.Path+": "+p.Message, ": "))
 		}
 	}
 	var service *musterv1.Service // its routes follow it
@@ -98,7 +115,7 @@ func (t *translator) namespace(namespace string, objects []*Object) (certificate
 		o := owners[result.Places[resource.KeyOf(r)].File]
 		switch {
 		case r.GetSsl() != nil:
-			certificates = append(certificates, certificate{r.GetSsl(), o})
+			rest.certificates = append(rest.certificates, certificate{r.GetSsl(), o})
 			continue
 		case r.GetService() != nil:
 			service = proto.CloneOf(r.GetService())
@@ -108,7 +125,7 @@ func (t *translator) namespace(namespace string, objects []*Object) (certificate
 		}
 		t.put(o.Key(), r)
 	}
-	return certificates
+	return rest
 }
 
 // ingressRoute puts a converted route on the listeners http and https, and gives it endpoints.
@@ -142,13 +159,15 @@ func (t *translator) serve(certificates []certificate) {
 	})
 	served := map[string]certificate{}
 	for _, c := range certificates {
+		c.Ssl = proto.CloneOf(c.Ssl) // the next plan may start from it
 		c.Id = id(c.owner.Key(), "tls", c.Id)
 		c.Snis = slices.DeleteFunc(c.Snis, func(host string) bool {
 			first, taken := served[host]
 			if !taken {
 				served[host] = c
 			} else if first.Cert != c.Cert || !proto.Equal(first.Client, c.Client) {
-				t.warn(c.owner, host+" is served with the TLS settings of "+first.owner.Key().String())
+				r := t.report(c.owner)
+				r.Warnings = append(r.Warnings, host+" is served with the TLS settings of "+first.owner.Key().String())
 			}
 			return taken
 		})
@@ -156,9 +175,4 @@ func (t *translator) serve(certificates []certificate) {
 			t.put(c.owner.Key(), sslResource(c.Ssl))
 		}
 	}
-}
-
-func (t *translator) warn(o *Object, message string) {
-	r := t.report(o)
-	r.Warnings = append(r.Warnings, message)
 }

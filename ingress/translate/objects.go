@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -119,7 +118,7 @@ func (k Kind) Decode(fields map[string]any) (*Object, error) {
 // without a generation always differ.
 func (o *Object) SameIntent(other *Object) bool {
 	return o.Generation > 0 && o.Kind != "Service" && o.UID == other.UID && o.Generation == other.Generation &&
-		reflect.DeepEqual(o.Labels, other.Labels) && reflect.DeepEqual(o.Annotations, other.Annotations)
+		maps.Equal(o.Labels, other.Labels) && maps.Equal(o.Annotations, other.Annotations)
 }
 
 // ServiceOf returns the Service of an EndpointSlice.
@@ -168,7 +167,11 @@ func (t *translator) all(kind string) []*Object {
 // get returns an object, nil if there is none.
 func (t *translator) get(k Key) *Object {
 	t.reads[k] = true
-	return t.cluster.get(k)
+	o := t.cluster.get(k)
+	if t.step != nil {
+		t.step.reads[k] = o
+	}
+	return o
 }
 
 // body returns an object in the type of its kind, nil for nil.

@@ -38,6 +38,9 @@ type Plan struct {
 	options Options
 	reads   map[Key]bool           // without a name: the whole kind
 	users   map[Key][]resource.Key // by Service: the items with its endpoints
+	// memos hold while the grants and policies do, which steps read without get.
+	memos map[string]*memo
+	rules []*Object
 }
 
 // Item is an object of the group.
@@ -63,18 +66,26 @@ type translator struct {
 	policies map[servicePort][]*policy              // by age
 	// ports are those of the data planes that Gateways have.
 	ports map[int32]bool
+	// earlier are the steps of the plan before; step is the one that runs.
+	earlier map[string]*memo
+	step    *memo
 }
 
 // Translate makes the plan for a cluster. What is wrong with an object is in its report, and does not
-// affect the others.
-func Translate(c Cluster, o Options) *Plan {
+// affect the others. before, if not nil, is a plan with the same options. It saves work, and its items
+// must not be used afterwards.
+func Translate(c Cluster, o Options, before *Plan) *Plan {
 	t := &translator{
 		Plan: &Plan{
 			Items: map[resource.Key]*Item{}, Reports: map[Key]*Report{}, Services: map[Key]*corev1.Service{},
-			options: o, reads: map[Key]bool{}, users: map[Key][]resource.Key{},
+			options: o, reads: map[Key]bool{}, users: map[Key][]resource.Key{}, memos: map[string]*memo{},
 		},
 		cluster: c, parents: map[Key]*parent{}, grants: map[string][]*gatewayv1.ReferenceGrant{},
 		policies: map[servicePort][]*policy{}, ports: map[int32]bool{},
+	}
+	t.rules = append(t.all("ReferenceGrant"), t.all("BackendTLSPolicy")...)
+	if before != nil && slices.EqualFunc(t.rules, before.rules, same) {
+		t.earlier = before.memos
 	}
 	for _, grant := range t.all("ReferenceGrant") {
 		t.grants[grant.Namespace] = append(t.grants[grant.Namespace], body[gatewayv1.ReferenceGrant](grant))
@@ -93,13 +104,24 @@ func Translate(c Cluster, o Options) *Plan {
 // put adds an object to the group, or an owner to the object. Its upstream gets the endpoints of the
 // backends.
 func (t *translator) put(owner Key, r *musterv1.Resource, backends ...backend) {
-	key := resource.KeyOf(r)
+	item := Item{Resource: r, Owners: []Key{owner}, backends: backends}
+	if len(backends) == 0 {
+		item.refresh(t.cluster)
+	}
+	if t.add(item); t.step != nil {
+		t.step.puts = append(t.step.puts, item)
+	}
+}
+
+func (t *translator) add(given Item) {
+	key, owner := resource.KeyOf(given.Resource), given.Owners[0]
 	item := t.Items[key]
 	if item == nil {
-		item = &Item{Resource: r, backends: backends}
-		item.refresh(t.cluster)
+		if item = new(given); len(item.backends) > 0 {
+			item.refresh(t.cluster)
+		}
 		t.Items[key] = item
-		for _, b := range backends {
+		for _, b := range item.backends {
 			t.users[b.service] = append(t.users[b.service], key)
 		}
 	}

@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -147,7 +148,9 @@ func (t *translator) attach(o *Object, l *listener) attachment {
 	case l.Protocol == "TLS" || l.Protocol == "TCP":
 		return attachment{unserved: t.streamRoute(o, l, hosts)}
 	}
-	return attachment{invalid: t.httpRoute(o, l, hosts, except)}
+	return remember(t, fmt.Sprintln(o.Key(), l.id, l.host, hosts, except), func() attachment {
+		return attachment{invalid: t.httpRoute(t.get(o.Key()), l, hosts, except)}
+	})
 }
 
 // unresolved returns the first reference of a route that leads nowhere.

@@ -71,7 +71,7 @@ func TestTranslate(t *testing.T) {
 	for _, name := range must(filepath.Glob("testdata/*.txtar")) {
 		t.Run(filepath.Base(name), func(t *testing.T) {
 			archive := must(txtar.ParseFile(name))
-			want, plan := txtar.Format(archive), translate.Translate(load(string(archive.Files[0].Data)), options())
+			want, plan := txtar.Format(archive), translate.Translate(load(string(archive.Files[0].Data)), options(), nil)
 			archive.Files = append(archive.Files[:1], txtar.File{Name: "status", Data: statusOf(plan)}, txtar.File{Name: "group", Data: groupOf(t, plan)})
 			if got := txtar.Format(archive); *rewrite {
 				must(0, os.WriteFile(name, got, 0o644))
@@ -79,6 +79,35 @@ func TestTranslate(t *testing.T) {
 				t.Errorf("(-want +got)\n%s", diff)
 			}
 		})
+	}
+}
+
+// Each object of each case goes and comes back.
+func TestTranslate_ThePlanBeforeMakesNoDifference(t *testing.T) {
+	o := options()
+	summary := func(plan *translate.Plan) map[string]string {
+		all := map[string]string{"status": string(statusOf(plan))}
+		for key, item := range plan.Items {
+			all[key.String()] = fmt.Sprintf("%x %x %v", item.Digest, resource.Digest(item.Resource), item.Owners)
+		}
+		return all
+	}
+	for _, name := range must(filepath.Glob("testdata/*.txtar")) {
+		cluster := load(string(must(txtar.ParseFile(name)).Files[0].Data))
+		plan := translate.Translate(cluster, o, nil)
+		var objects []*translate.Object
+		for _, shelf := range cluster {
+			objects = slices.AppendSeq(objects, maps.Values(shelf))
+		}
+		for _, object := range objects {
+			for _, change := range []func(*translate.Object){cluster.Remove, cluster.Add} {
+				change(object)
+				plan = translate.Translate(cluster, o, plan)
+				if diff := cmp.Diff(summary(translate.Translate(cluster, o, nil)), summary(plan)); diff != "" {
+					t.Fatalf("%s, %s:\n%s", name, object.Key(), diff)
+				}
+			}
+		}
 	}
 }
 
@@ -145,13 +174,13 @@ func routes(n int) string {
 }
 
 func TestPlan_EndpointsChangeOneItemAsANewPlanWould(t *testing.T) {
-	plan := translate.Translate(load(routes(3)), options())
+	plan := translate.Translate(load(routes(3)), options(), nil)
 	after := load(routes(3) + `- {kind: EndpointSlice, metadata: {namespace: shop, name: more, labels: {kubernetes.io/service-name: orders}},
     addressType: IPv4, ports: [{name: http, port: 8080}], endpoints: [{addresses: [10.0.0.9]}]}`)
 	if keys := plan.Refresh(after, translate.Key{Kind: "Service", Namespace: "shop", Name: "orders"}); len(keys) != 1 {
 		t.Errorf("changed: %v", keys)
 	}
-	if diff := cmp.Diff(string(groupOf(t, translate.Translate(after, options()))), string(groupOf(t, plan))); diff != "" {
+	if diff := cmp.Diff(string(groupOf(t, translate.Translate(after, options(), nil))), string(groupOf(t, plan))); diff != "" {
 		t.Error(diff)
 	}
 	if plan.Reads(translate.Key{Kind: "Secret", Namespace: "shop", Name: "tls"}) {
@@ -159,9 +188,10 @@ func TestPlan_EndpointsChangeOneItemAsANewPlanWould(t *testing.T) {
 	}
 }
 
-func BenchmarkTranslate1000Routes(b *testing.B) {
+func BenchmarkTranslate1000RoutesAgain(b *testing.B) {
 	cluster, o := load(routes(1000)), options()
+	plan := translate.Translate(cluster, o, nil)
 	for b.Loop() {
-		translate.Translate(cluster, o)
+		plan = translate.Translate(cluster, o, plan)
 	}
 }
