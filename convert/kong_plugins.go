@@ -200,8 +200,8 @@ func (k *kong) translate(p *kongPlugin, on auth) (string, map[string]any) {
 		return "cors", kongCORS(c)
 	case "file-log":
 		return "file-logger", given(map[string]any{"path": c.get("path").text()})
-	case "http-log":
-		return "http-logger", given(map[string]any{"uri": c.get("http_endpoint").text()})
+	case "http-log", "kafka-log", "syslog", "tcp-log", "udp-log":
+		return k.logger(p)
 	case "ip-restriction":
 		return "ip-restriction", given(map[string]any{
 			"whitelist": append(c.get("allow").texts(), c.get("whitelist").texts()...),
@@ -249,10 +249,6 @@ func (k *kong) translate(p *kongPlugin, on auth) (string, map[string]any) {
 		return "mocking", config
 	case "response-transformer":
 		return "response-rewrite", map[string]any{"headers": k.headers(c, true)}
-	case "tcp-log":
-		return "tcp-logger", given(map[string]any{"host": c.get("host").text(), "port": c.get("port").number(0)})
-	case "udp-log":
-		return "udp-logger", given(map[string]any{"host": c.get("host").text(), "port": c.get("port").number(0)})
 	}
 	return "", nil
 }

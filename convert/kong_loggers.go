@@ -1,0 +1,83 @@
+package convert
+
+import (
+	"cmp"
+	"math"
+	"strings"
+)
+
+// logger translates the plugins that send logs to a store.
+func (k *kong) logger(p *kongPlugin) (string, map[string]any) {
+	c := p.config
+	k.left(p.value, "the entries of "+p.name+" have APISIX's fields here, not Kong's", "log_format names other fields")
+	if fields := c.get("custom_fields_by_lua"); len(fields.members()) > 0 {
+		k.left(fields, "is left out: data planes run no Lua of users", "log_format_extra adds constants and variables")
+	}
+	milliseconds := c.get("timeout").number(10000)
+	// Kong sends each entry for itself, not in an array, unless a queue says otherwise.
+	config := map[string]any{"batch_max_size": 1.0, "timeout": math.Ceil(milliseconds / 1000)}
+	if c.get("ssl_verify").is(false) {
+		config["ssl_verify"] = true
+	}
+	switch p.name {
+	case "http-log":
+		k.httpLog(c, config)
+	case "kafka-log":
+		k.kafkaLog(c, config)
+	case "syslog":
+		k.left(p.value, "syslog sends to UDP port 514 of the data plane's machine here, with the severity info", "have the daemon listen there, or name another host")
+		return p.name, map[string]any{"host": "127.0.0.1", "port": 514.0, "sock_type": "udp", "batch_max_size": 1.0}
+	case "tcp-log":
+		config["timeout"], config["tls_options"] = milliseconds, c.get("tls_sni").text()
+		if c.get("tls").is(false) {
+			config["tls"] = true
+		}
+		fallthrough
+	case "udp-log":
+		config["host"], config["port"] = c.get("host").text(), c.get("port").number(0)
+	}
+	return strings.TrimSuffix(p.name, "-log") + "-logger", given(config)
+}
+
+func (k *kong) httpLog(c *value, config map[string]any) {
+	config["uri"] = c.get("http_endpoint").text()
+	if method := c.get("method"); cmp.Or(method.text(), "POST") != "POST" {
+		k.left(method, "is POST here", "")
+	}
+	headers := map[string]any{}
+	for name := range c.get("headers").object() {
+		headers[name] = cmp.Or(c.get("headers", name).text(), strings.Join(c.get("headers", name).texts(), ", "))
+	}
+	if len(headers) > 0 {
+		config["headers"] = headers
+	}
+	if size := c.get("queue", "max_batch_size").number(c.get("queue_size").number(1)); size > 1 {
+		config["batch_max_size"] = size
+		config["buffer_duration"] = max(math.Ceil(c.get("queue", "max_coalescing_delay").number(c.get("flush_timeout").number(1))), 1)
+	}
+	// Tries are a second apart.
+	config["max_retry_count"] = max(math.Ceil(c.get("queue", "max_retry_time").number(c.get("retry_count").number(60))), 0)
+}
+
+func (k *kong) kafkaLog(c *value, config map[string]any) {
+	var brokers []any
+	for _, server := range c.get("bootstrap_servers").items() {
+		broker := map[string]any{"host": server.get("host").text(), "port": server.get("port").number(9092)}
+		if login := c.get("authentication"); login.get("user").text() != "" {
+			broker["sasl_config"] = given(map[string]any{
+				"mechanism": login.get("mechanism").text(), "user": login.get("user").text(), "password": login.get("password").text(),
+			})
+		}
+		brokers = append(brokers, broker)
+	}
+	config["brokers"], config["kafka_topic"] = brokers, c.get("topic").text()
+	if c.get("producer_request_acks").number(1) < 0 {
+		config["required_acks"] = -1.0
+	}
+	if c.get("security", "ssl").is(false) {
+		config["tls"] = map[string]any{"verify": c.get("security", "ssl_verify").is(false)}
+	}
+	if certificate := c.get("security", "certificate_id"); certificate.text() != "" {
+		k.left(certificate, "is left out: loggers have no client certificates", "log in by SASL")
+	}
+}
