@@ -132,6 +132,16 @@ oidc: .tmp/oidc/installed ## Test `muster login` at a real identity provider, wh
 	$(NPM) install --prefix .tmp/oidc --no-package-lock --ignore-scripts --no-audit --no-fund --loglevel error
 	touch $@
 
+.PHONY: kafka
+kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.
+	$(MVN) --batch-mode --quiet -f extension/loggers/testdata/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/.tmp/kafka
+	MUSTER_KAFKA_JARS=$(CURDIR)/.tmp/kafka $(GO) test -count 1 -run TestKafka ./extension/loggers
+
+.PHONY: logs-measure
+logs-measure: .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,000 requests a second through a log store that dies, hangs and comes back.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(firstword $(ENVOY_VERSIONS)))" \
+		$(GO) test -count 1 -v -run TestLoggers_StoreDies ./test/e2e -logs.measure
+
 .PHONY: bench
 bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write docs/benchmarks.md.
 	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section Figures -out $(CURDIR)/docs/benchmarks.md

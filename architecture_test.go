@@ -84,7 +84,7 @@ var mayImport = map[string][]string{
 	"resource":           {"wire", "proto"},
 	"convert":            {"resource", "wire", "proto"},
 	"raftstore":          {"join/revoked", "resource", "wire", "proto"},
-	"extension":          {"wire", "proto"},
+	"extension":          {"resource", "wire", "proto"},
 	"server/compile":     {"extension/settings", "raftstore/state", "resource", "wire", "proto"},
 	"server/snapshot":    {"server/compile", "raftstore/state", "resource", "wire", "proto"},
 	"manifest":           {"wire", "proto"},

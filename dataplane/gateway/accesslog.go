@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
+	grpclogv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/grpc/v3"
 	otellogv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/open_telemetry/v3"
 	statsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stats/v3"
 	streamv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stream/v3"
@@ -28,7 +29,8 @@ type account struct {
 	node   string // the address of the last host that was tried
 	// When the last try began, and when its response did.
 	tried, answered time.Time
-	sent            int64 // bytes of the response's body
+	sent            int64   // bytes of the response's body
+	logged          *logged // nil unless the request has loggers for a store
 }
 
 // answeredByNode is the reason where a node's response was passed on.
@@ -70,6 +72,12 @@ func (g *Gateway) newAccessLog(m *accesslogv3.AccessLog) (log accessLog, err err
 		return log, err
 	}
 	switch config := config.(type) {
+	case *grpclogv3.HttpGrpcAccessLogConfig:
+		if config.GetCommonConfig().GetGrpcService().GetEnvoyGrpc().GetClusterName() != wire.AgentCluster {
+			return log, errors.New("only the agent's access log service is supported")
+		}
+		log.write = callLoggers
+		return log, nil
 	case *statsv3.Config:
 		log.write, err = g.newStatsLog(config)
 		return log, err

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -15,10 +16,12 @@ import (
 var luaType = filterType{
 	config: (*luav3.Lua)(nil), perRoute: (*luav3.LuaPerRoute)(nil),
 	fields: `
-envoy.extensions.filters.http.lua.v3.Lua: clear_route_cache
+envoy.extensions.filters.http.lua.v3.Lua: clear_route_cache default_source_code
 envoy.extensions.filters.http.lua.v3.LuaPerRoute: source_code filter_context
 `,
-	newFilter:   func(*Gateway, proto.Message, httpFilter) (httpFilter, error) { return luaFilter{}, nil },
+	newFilter: func(_ *Gateway, m proto.Message, _ httpFilter) (httpFilter, error) {
+		return newLuaFilter(m.(*luav3.Lua))
+	},
 	newOverride: func(m proto.Message) (any, error) { return newLuaOverride(m.(*luav3.LuaPerRoute)) },
 }
 
@@ -34,8 +37,22 @@ func (luaFilter) begin(override any) activeFilter {
 	return script
 }
 
+var errForeignScript = errors.New("no Lua scripts but the compiler's own are supported")
+
+func newLuaFilter(m *luav3.Lua) (httpFilter, error) {
+	switch source := m.GetDefaultSourceCode(); {
+	case source == nil:
+		return luaFilter{}, nil
+	case strings.HasPrefix(source.GetInlineString(), wire.LoggersScript):
+		return loggersFilter{}, nil
+	}
+	return nil, fmt.Errorf("default_source_code: %w", errForeignScript)
+}
+
 func newLuaOverride(m *luav3.LuaPerRoute) (any, error) {
 	switch source := m.GetSourceCode().GetInlineString(); {
+	case m.GetSourceCode() == nil && m.GetFilterContext() != nil:
+		return m.GetFilterContext(), nil // for the filter's own script
 	case strings.HasPrefix(source, wire.HideKeysScript):
 		return keyHider{}, nil
 	case strings.HasPrefix(source, wire.ResponsesScript):
@@ -54,7 +71,7 @@ func newLuaOverride(m *luav3.LuaPerRoute) (any, error) {
 		method, _, _ := strings.Cut(source[len(wire.MethodScript):], "\n")
 		return newMethod(method), nil
 	}
-	return nil, errors.New("no Lua scripts but the compiler's own are supported")
+	return nil, errForeignScript
 }
 
 // limitText gives refusals the text in a private header.

@@ -127,13 +127,16 @@ func (g *Gateway) newStatsLog(m *statsv3.Config) (func(x *exchange), error) {
 // loggedExpression is wire.LoggedExpression.
 var loggedExpression = regexp.MustCompile("^" + strings.Replace(regexp.QuoteMeta(wire.LoggedExpression), "%s", "([0-9a-z]+)", 1) + "$")
 
-// newLogFilter supports the filters of the compiler: whether a request is counted, whether a node
+// newLogFilter supports the filters of the compiler: whether a request is counted or has loggers, whether a node
 // answered, and whether the route names the logger.
 func newLogFilter(m *accesslogv3.AccessLogFilter) (func(x *exchange) bool, error) {
 	switch f := m.GetFilterSpecifier().(type) {
 	case nil:
 		return func(*exchange) bool { return true }, nil
 	case *accesslogv3.AccessLogFilter_MetadataFilter:
+		if f.MetadataFilter.GetMatcher().GetFilter() == wire.LogMetadata {
+			return func(x *exchange) bool { return x.logged != nil }, nil
+		}
 		if f.MetadataFilter.GetMatcher().GetFilter() == wire.CountedMetadata && f.MetadataFilter.GetMatchIfKeyNotFound() != nil {
 			return func(x *exchange) bool { return x.counted }, nil
 		}

@@ -26,16 +26,21 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		// Lets the response be sent before the whole body has come.
 		_ = http.NewResponseController(w).EnableFullDuplex()
 	}
+	s.respond(x)
+	x.finishBody()
+}
+
+// respond answers a request, and logs it once filters have written the end of the body.
+func (s *listenerServer) respond(x *exchange) {
+	defer x.log()
 	s.handle(x)
 	if c, ok := x.w.(io.Closer); ok {
 		_ = c.Close() // the client may be gone
 	}
-	x.finishBody()
 }
 
 // handle answers a request.
 func (s *listenerServer) handle(x *exchange) {
-	defer x.log()
 	r := x.in
 	x.method, x.host, x.scheme = r.Method, r.Host, "http"
 	if r.TLS != nil {

@@ -86,7 +86,7 @@ envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManage
 envoy.extensions.filters.network.http_connection_manager.v3.RequestIDExtension: typed_config
 envoy.extensions.request_id.uuid.v3.UuidRequestIdConfig: pack_trace_reason use_request_id_for_trace_sampling
 envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.Tracing: provider operation custom_tags
-envoy.type.tracing.v3.CustomTag: tag value
+envoy.type.tracing.v3.CustomTag: tag value metadata
 envoy.config.trace.v3.Tracing.Http: name typed_config
 envoy.config.trace.v3.OpenTelemetryConfig: http_service service_name sampler resource_detectors
 envoy.extensions.tracers.opentelemetry.resource_detectors.v3.StaticConfigResourceDetectorConfig: attributes
@@ -102,7 +102,7 @@ envoy.config.accesslog.v3.AccessLog: name filter typed_config
 envoy.config.accesslog.v3.MetadataFilter: matcher match_if_key_not_found
 envoy.type.matcher.v3.MetadataMatcher: filter path value
 envoy.type.matcher.v3.MetadataMatcher.PathSegment: key
-envoy.type.matcher.v3.ValueMatcher: bool_match string_match
+envoy.type.matcher.v3.ValueMatcher: bool_match string_match present_match
 envoy.extensions.access_loggers.stats.v3.Config: stat_prefix counters histograms
 envoy.extensions.access_loggers.stats.v3.Config.Counter: stat value_format value_fixed
 envoy.extensions.access_loggers.stats.v3.Config.Histogram: stat unit value_format
@@ -182,7 +182,7 @@ type checker struct {
 
 func newChecker(filters []filterType) *checker {
 	c := &checker{fields: map[protoreflect.FullName]map[protoreflect.Name]bool{}}
-	c.add(supportedFields)
+	c.add(supportedFields + loggerFields)
 	for _, t := range filters {
 		c.add(t.fields)
 	}

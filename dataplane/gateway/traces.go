@@ -127,6 +127,9 @@ func textAttribute(key, value string) *commonv1.KeyValue {
 func newAttributes(tags []*tracingv3.CustomTag) ([]attribute, error) {
 	var out []attribute
 	for _, t := range tags {
+		if t.GetMetadata() != nil {
+			return nil, fmt.Errorf("custom_tags %q: only a value is supported", t.GetTag())
+		}
 		value, err := newText(t.GetValue())
 		if err != nil {
 			return nil, fmt.Errorf("custom_tags %q: %w", t.GetTag(), err)

@@ -2,6 +2,7 @@ package builtin
 
 import (
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/extension/loggers"
 	"github.com/musterhq/muster/extension/plugins"
 )
 
@@ -12,5 +13,6 @@ func New(env extension.Env) *extension.Host {
 	// Limits count the requests that have passed the checks.
 
 	h.Add(plugins.Content()...)
+	h.Add(loggers.Plugins(h)...)
 	return h
 }

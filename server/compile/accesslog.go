@@ -10,11 +10,15 @@ import (
 
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	grpclogv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/grpc/v3"
 	otellogv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/open_telemetry/v3"
 	streamv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stream/v3"
 	filterstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/common/set_filter_state/v3"
 	setstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_filter_state/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	metadatav3 "github.com/envoyproxy/go-control-plane/envoy/type/metadata/v3"
+	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
 	otlpv1 "go.opentelemetry.io/proto/otlp/common/v1"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -54,7 +58,7 @@ const nodeDuration = "%COMMON_DURATION(US_TX_BEG:US_RX_BEG:ms)%"
 
 // accessLogs are what the connection managers log to.
 func (t *txn) accessLogs(settings *musterv1.Settings) []*accesslogv3.AccessLog {
-	logs := append(metricLoggers(), t.fileLoggers()...)
+	logs := append(append(metricLoggers(), agentLogger()), t.fileLoggers()...)
 	if log := settings.GetAccessLog(); log != nil && log.Enabled != nil && !log.GetEnabled() {
 		return logs
 	}
@@ -62,6 +66,33 @@ func (t *txn) accessLogs(settings *musterv1.Settings) []*accesslogv3.AccessLog {
 		return append(logs, otlpLogger(endpoint, collector(settings)[0].Name))
 	}
 	return append(logs, stdoutLogger("access-log", logFields))
+}
+
+// agentLogger sends the agent the requests that have loggers for a store. It stands in every
+// listener: adding it later would drain their connections.
+func agentLogger() *accesslogv3.AccessLog {
+	service := &tracingv3.CustomTag_Metadata{
+		Kind: &metadatav3.MetadataKind{Kind: &metadatav3.MetadataKind_Route_{Route: &metadatav3.MetadataKind_Route{}}},
+		MetadataKey: &metadatav3.MetadataKey{
+			Key: wire.AboutRoute, Path: []*metadatav3.MetadataKey_PathSegment{{Segment: &metadatav3.MetadataKey_PathSegment_Key{Key: "service"}}},
+		},
+	}
+	return &accesslogv3.AccessLog{
+		Name:   "agent",
+		Filter: noted(wire.LogMetadata, wire.NotedLoggers, &matcherv3.ValueMatcher{MatchPattern: &matcherv3.ValueMatcher_PresentMatch{PresentMatch: true}}),
+		ConfigType: &accesslogv3.AccessLog_TypedConfig{TypedConfig: packed(&grpclogv3.HttpGrpcAccessLogConfig{
+			CommonConfig: &grpclogv3.CommonGrpcAccessLogConfig{
+				LogName: "agent",
+				GrpcService: &corev3.GrpcService{TargetSpecifier: &corev3.GrpcService_EnvoyGrpc_{
+					EnvoyGrpc: &corev3.GrpcService_EnvoyGrpc{ClusterName: wire.AgentCluster},
+				}},
+				BufferFlushInterval:     durationpb.New(100 * time.Millisecond), // what Envoy holds when it ends is lost
+				FilterStateObjectsToLog: []string{wire.RealClientText},
+				CustomTags:              []*tracingv3.CustomTag{{Tag: wire.ServiceTag, Type: &tracingv3.CustomTag_Metadata_{Metadata: service}}},
+			},
+			AdditionalRequestHeadersToLog: []string{"x-consumer-username"},
+		})},
+	}
 }
 
 // stdoutLogger writes lines of JSON.

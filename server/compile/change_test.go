@@ -67,6 +67,12 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 24000}, // the chain of filters grows with each plugin
 		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 1900},
 		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 2100},
+		{"the first logger", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://a"})}, nil, []string{
+			"+Secret secret/extension/http-logger/global_rule/http-logger", "+TypedExtensionConfig muster.logs", "+RouteConfiguration muster",
+		}, 5000},
+		{"a logger's store and format", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://b", "log_format": map[string]any{"a": "$http_a"}})}, nil, []string{
+			"+Secret secret/extension/http-logger/global_rule/http-logger",
+		}, 500},
 		{"a service and its route", []*musterv1.Resource{fresh[n], fresh[2*n+1]}, nil, []string{
 			"+Cluster service/s2000", "+ClusterLoadAssignment service/s2000", "+VirtualHost muster/api.example.com|svc2000",
 		}, 1000},

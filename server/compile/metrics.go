@@ -24,14 +24,7 @@ var metricLabels = map[string]string{
 // metricLoggers count the requests that the plugin prometheus has marked. They stand in every
 // listener: adding them later would drain its connections.
 func metricLoggers() []*accesslogv3.AccessLog {
-	marked := &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_MetadataFilter{MetadataFilter: &accesslogv3.MetadataFilter{
-		Matcher: &matcherv3.MetadataMatcher{
-			Filter: wire.CountedMetadata,
-			Path:   []*matcherv3.MetadataMatcher_PathSegment{{Segment: &matcherv3.MetadataMatcher_PathSegment_Key{Key: wire.Counted}}},
-			Value:  &matcherv3.ValueMatcher{MatchPattern: &matcherv3.ValueMatcher_BoolMatch{BoolMatch: true}},
-		},
-		MatchIfKeyNotFound: wrapperspb.Bool(false),
-	}}}
+	marked := noted(wire.CountedMetadata, wire.Counted, &matcherv3.ValueMatcher{MatchPattern: &matcherv3.ValueMatcher_BoolMatch{BoolMatch: true}})
 	// Without a response of the node there is no time of it, and Envoy would log an error.
 	answered := &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_AndFilter{AndFilter: &accesslogv3.AndFilter{
 		Filters: []*accesslogv3.AccessLogFilter{marked, {FilterSpecifier: &accesslogv3.AccessLogFilter_ExtensionFilter{ExtensionFilter: &accesslogv3.ExtensionFilter{
@@ -49,6 +42,18 @@ func metricLoggers() []*accesslogv3.AccessLog {
 		}),
 		metricLogger(answered, &statsv3.Config{Histograms: []*statsv3.Config_Histogram{latency("upstream", nodeDuration)}}),
 	}
+}
+
+// noted passes the requests in whose metadata a filter has written a value.
+func noted(namespace, key string, value *matcherv3.ValueMatcher) *accesslogv3.AccessLogFilter {
+	return &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_MetadataFilter{MetadataFilter: &accesslogv3.MetadataFilter{
+		Matcher: &matcherv3.MetadataMatcher{
+			Filter: namespace,
+			Path:   []*matcherv3.MetadataMatcher_PathSegment{{Segment: &matcherv3.MetadataMatcher_PathSegment_Key{Key: key}}},
+			Value:  value,
+		},
+		MatchIfKeyNotFound: wrapperspb.Bool(false),
+	}}}
 }
 
 func metricLogger(filter *accesslogv3.AccessLogFilter, config *statsv3.Config) *accesslogv3.AccessLog {

@@ -168,7 +168,7 @@ func (t *txn) object(key resource.Key) {
 		t.streamRoute(key, r.GetStreamRoute())
 	case musterv1.Kind_KIND_PLUGIN_METADATA:
 		t.listener = true
-		t.share(key, t.traceCollector(key, r.GetPluginMetadata().GetMetadata()))
+		t.share(key, append(t.traceCollector(key, r.GetPluginMetadata().GetMetadata()), t.plugins.Defaults(key.ID, r.GetPluginMetadata().GetMetadata())...))
 		if r != nil {
 			t.problem(key, t.plugins.Faults(key.ID, resource.WhereMetadata, r.GetPluginMetadata().GetMetadata())...)
 		}

@@ -18,8 +18,8 @@ const withAgents = "agent-"
 
 // agentHere is a `muster agent` in this process.
 type agentHere struct {
-	addr, socket string
-	start, stop  func()
+	addr, ops, socket string
+	start, stop       func()
 }
 
 func (s *site) agentHere(t *testing.T, group, nodeID string) *agentHere {
@@ -28,18 +28,22 @@ func (s *site) agentHere(t *testing.T, group, nodeID string) *agentHere {
 	if err != nil {
 		t.Fatal(err)
 	}
+	ops, err := ports.Free()
+	if err != nil {
+		t.Fatal(err)
+	}
 	dir, err := os.MkdirTemp("", "agent") // the path of t.TempDir may be too long for a socket
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &agentHere{addr: loopback(port), socket: filepath.Join(dir, "agent.sock")}
+	a := &agentHere{addr: loopback(port), ops: loopback(ops), socket: filepath.Join(dir, "agent.sock")}
 	a.start = func() {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 		var running sync.WaitGroup
 		a.stop = func() { cancel(); running.Wait() }
 		running.Go(func() {
 			if _, err := (&control.API{Home: dir}).CLI(ctx, "", "agent", "--group", group, "--node-id", nodeID, "--log-level", "error",
-				"--servers", strings.Join(s.XDSAddrs, ","), "--addr", a.addr, "--data-dir", dir); err != nil {
+				"--servers", strings.Join(s.XDSAddrs, ","), "--addr", a.addr, "--ops-addr", a.ops, "--data-dir", dir); err != nil {
 				t.Error(err)
 			}
 		})

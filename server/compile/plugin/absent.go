@@ -26,7 +26,7 @@ func (s *Plugins) withoutEffect(name string) string {
 	switch {
 	case s.byName[name] != nil:
 	case slices.Contains(loggers, name):
-		return "data planes write every request to stdout, and file-logger to files, from where an agent can send it on"
+		return "data planes write every request to stdout, and http-logger or otlp-logger to a collector that can send it on"
 	case name == "zipkin" || name == "skywalking":
 		return "opentelemetry sends traces to a collector, which can send them on"
 	case slices.Contains(watchers, name):
@@ -40,9 +40,8 @@ func (s *Plugins) withoutEffect(name string) string {
 // loggers are plugins of APISIX that send logs somewhere, watchers those that tell otherwise what happens.
 var (
 	loggers = strings.Fields(`
-		clickhouse-logger elasticsearch-logger error-log-logger google-cloud-logging http-logger kafka-logger
-		loggly loki-logger rocketmq-logger skywalking-logger sls-logger splunk-hec-logging syslog tcp-logger
-		tencent-cloud-cls udp-logger`)
+		clickhouse-logger error-log-logger google-cloud-logging loggly rocketmq-logger skywalking-logger sls-logger
+		splunk-hec-logging tencent-cloud-cls`)
 	watchers = strings.Fields(`datadog inspect log-rotate node-status server-info skywalking zipkin`)
 )
 

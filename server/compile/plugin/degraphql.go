@@ -26,7 +26,7 @@ services:
 				"query": {"type": "string", "minLength": 1, "description": "What the upstream is asked."},
 				"variables": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "The variables that clients may set."},
 				"operation_name": {"type": "string", "minLength": 1, "maxLength": 1024, "description": "The operation, if the query has several."},
-				"max_req_body_size": ` + maxBodySchema + `
+				"max_req_body_size": `+maxBodySchema+`
 			},
 			"required": ["query"]
 		}`).on(`{"x-unsupported": "use it on a route"}`, resource.WhereGlobalRule),

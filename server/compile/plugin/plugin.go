@@ -19,6 +19,14 @@ func All() []Plugin {
 		cors(),
 		faultInjection(),
 		fileLogger(),
+		httpLogger(),
+		tcpLogger(),
+		udpLogger(),
+		syslog(),
+		kafkaLogger(),
+		lokiLogger(),
+		elasticsearchLogger(),
+		otlpLogger(),
 		ipRestriction(),
 		csrf(),
 		keyAuth(),
@@ -75,6 +83,8 @@ type Plugin struct {
 	// Compile says what the plugin does with the requests of a route, a service's
 	// routes, or all requests.
 	Compile func(*Output, Config)
+	// Defaults delivers the plugin's metadata to package extension. May be nil.
+	Defaults func(Config) Part
 	// Watches is set for a plugin without which every request is answered the same. A stored
 	// object keeps its routes when the plugin cannot be compiled: earlier versions took such a
 	// plugin without looking at it.
@@ -130,6 +140,8 @@ type Filter struct {
 	// Anchor is set for a filter that nothing switches on. It stands in the plaintext
 	// listener, first, and has Envoy ask for the ECDS resources that it refers to.
 	Anchor bool
+	// First filters have no twin and stand before those of global rules, to see what those refuse.
+	First bool
 	// Before is the filter that it stands before, if not at its plugin's place.
 	Before string
 }
@@ -170,7 +182,7 @@ func chain(plugins []Plugin) []ChainFilter {
 	add := func(phase Phase, prefix string) {
 		for _, p := range plugins {
 			for _, f := range p.Filters {
-				if p.Phase != phase || f.Anchor || f.Before != "" || prefix != "" && (f.Common != nil || f.Single) {
+				if p.Phase != phase || f.Anchor || f.First || f.Before != "" || prefix != "" && (f.Common != nil || f.Single) {
 					continue
 				}
 				if prefix == "" {
@@ -184,6 +196,13 @@ func chain(plugins []Plugin) []ChainFilter {
 		for _, f := range p.Filters {
 			if f.Anchor {
 				out = append(out, ChainFilter{Name: f.Name, Config: packed(f.Config), Anchor: true})
+			}
+		}
+	}
+	for _, p := range plugins {
+		for _, f := range p.Filters {
+			if f.First {
+				out = append(out, p.chainFilter("", f))
 			}
 		}
 	}

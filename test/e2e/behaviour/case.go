@@ -118,6 +118,9 @@ type Expect struct {
 	// Logged are fields of the request's line in the access log, as Headers. The request
 	// before it must have Logged too, as its line may come late.
 	Logged map[string]*string `yaml:"logged"`
+	// Stored are fields of the next message at each log store, as Headers: `text`, its headers, and paths
+	// in its JSON. A store is a path at $logs, or a name of $store.
+	Stored map[string]map[string]*string `yaml:"stored"`
 	// Traced are attributes of the request's span, as Headers, beside its `name`, `kind`, `parent`
 	// and those of its resource. A backend has to have seen the request.
 	Traced map[string]*string `yaml:"traced"`
@@ -260,7 +263,7 @@ func (s Step) check(c *Case) error {
 
 func (e Expect) empty() bool {
 	return e.Status == 0 && e.Statuses == nil && e.From == "" && e.Share == nil && !e.OneBackend &&
-		e.Tries == nil && e.Seen.empty() && e.Headers == nil && e.Logged == nil && e.Traced == nil && e.Metrics == nil && e.Body == nil && e.BodyContains == "" &&
+		e.Tries == nil && e.Seen.empty() && e.Headers == nil && e.Logged == nil && e.Stored == nil && e.Traced == nil && e.Metrics == nil && e.Body == nil && e.BodyContains == "" &&
 		!e.Fails && e.Failed == 0 && e.GRPC == "" && e.ServedCert == ""
 }
 

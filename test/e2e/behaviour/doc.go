@@ -15,6 +15,8 @@
 //	$idp            the port of an identity provider with the keys of the realm test
 //	$idpkey         its public key, in PEM
 //	$rsakey         the public key of $jwt(rsa=1), in PEM
+//	$logs           the port of a log store that speaks HTTP
+//	$store(NAME)    the port of a log store; the name begins with tcp, udp or kafka
 //	$dead           a port on which nothing listens
 //	$cert(NAME)     a certificate chain for the DNS name, in PEM
 //	$key(NAME)      its key

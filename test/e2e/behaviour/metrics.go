@@ -38,6 +38,15 @@ func (e Expect) compareMetrics(ctx context.Context, url string) error {
 	return nil
 }
 
+// Metrics reads metrics, each written as in Expect.Metrics.
+func Metrics(ctx context.Context, url string, metrics ...string) (values []float64, err error) {
+	text, err := get(ctx, url)
+	for _, metric := range metrics {
+		values = append(values, sum(text, metric))
+	}
+	return values, err
+}
+
 func get(ctx context.Context, url string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

@@ -124,7 +124,7 @@ func (w *World) request(ctx context.Context, gate Gate, s Step) error {
 	if failed != s.Expect.Failed {
 		return fmt.Errorf("%d requests had no answer, want %d", failed, s.Expect.Failed)
 	}
-	return errors.Join(s.Expect.compareShares(from, len(answers)), s.Expect.compareTries(before, w.tries()), w.compareNewest(s.Expect.Newest), logged.compare(ctx), w.collector.compare(ctx, s.Expect.Traced, answers[0].echo.Headers), s.Expect.compareMetrics(ctx, gate.Metrics))
+	return errors.Join(s.Expect.compareShares(from, len(answers)), s.Expect.compareTries(before, w.tries()), w.compareNewest(s.Expect.Newest), logged.compare(ctx), w.stores.compare(ctx, s.Expect.Stored), w.collector.compare(ctx, s.Expect.Traced, answers[0].echo.Headers), s.Expect.compareMetrics(ctx, gate.Metrics))
 }
 
 func (w *World) sendAll(ctx context.Context, gate Gate, s Step) []answer {

@@ -19,13 +19,14 @@ import (
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
 
-var backendNames = []string{"a", "b", "c", "tls", "mtls", "newtls", "grpc", "idp", "collector"}
+var backendNames = []string{"a", "b", "c", "tls", "mtls", "newtls", "grpc", "idp", "collector", "logs"}
 
 // World holds the backends and certificates of one case. It is not safe for concurrent use.
 type World struct {
 	authority *pki.Authority
 	idp       *idp
 	collector *collector
+	stores    *stores
 	backends  map[string]*upstream.Backend
 	dead      string
 	browsers  map[string]http.CookieJar // by name
@@ -38,7 +39,7 @@ func NewWorld(c *Case, authority *pki.Authority) (*World, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &World{authority: authority, idp: provider, collector: &collector{spans: map[string]map[string]string{}}, backends: map[string]*upstream.Backend{}, ports: map[string]int{}}
+	w := &World{authority: authority, idp: provider, stores: newStores(), collector: &collector{spans: map[string]map[string]string{}}, backends: map[string]*upstream.Backend{}, ports: map[string]int{}}
 	for _, config := range c.Configs {
 		for _, m := range placeholder.FindAllStringSubmatch(config, -1) {
 			name := m[1]
@@ -88,6 +89,8 @@ func (w *World) start(name string) (*upstream.Backend, error) {
 		cfg.Handler = upstream.GRPCHealth()
 	case "idp":
 		cfg.Handler = w.idp
+	case "logs":
+		cfg.Handler = w.stores
 	case "collector":
 		cfg.Handler = w.collector
 	}
@@ -96,6 +99,7 @@ func (w *World) start(name string) (*upstream.Backend, error) {
 
 // Close stops the backends.
 func (w *World) Close() {
+	w.stores.close()
 	for _, b := range w.backends {
 		b.Close()
 	}
@@ -103,6 +107,7 @@ func (w *World) Close() {
 
 // Reset gives all backends their default behaviour.
 func (w *World) Reset() error {
+	w.stores.reset()
 	w.browsers = map[string]http.CookieJar{}
 	var problems []error
 	for _, b := range w.backends {
@@ -146,6 +151,8 @@ func (w *World) value(name, arg string) (string, error) {
 		return w.dead, nil
 	case "port":
 		return strconv.Itoa(w.ports[arg]), nil
+	case "store":
+		return w.stores.port(arg)
 	case "ca":
 		return quoted(w.authority.CertPEM)
 	case "jwt":

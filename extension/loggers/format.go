@@ -1,0 +1,206 @@
+package loggers
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/musterhq/muster/wire"
+)
+
+// object is one of JSON.
+type object = map[string]any
+
+// formats stand in a plugin's configuration, or else in its metadata.
+type formats struct {
+	Format object `json:"log_format"`
+	Extra  object `json:"log_format_extra"`
+}
+
+// or fills in what f does not say.
+func (f formats) or(metadata formats) formats {
+	if len(f.Format) == 0 {
+		f.Format = metadata.Format
+	}
+	if f.Extra == nil {
+		f.Extra = metadata.Extra
+	}
+	return f
+}
+
+// entry returns the fields that are logged.
+func (v *view) entry(f formats) object {
+	var entry object
+	if len(f.Format) > 0 {
+		entry = v.fill(f.Format)
+	} else {
+		entry = v.fill(f.Extra)
+		v.addDefaults(entry)
+	}
+	put(entry, "route_id", v.RouteID)
+	put(entry, "service_id", v.ServiceID)
+	return entry
+}
+
+func put(to object, name, text string) {
+	if text != "" {
+		to[name] = text
+	}
+}
+
+// fill replaces the variables of a format. As in APISIX, one without a value leaves no field.
+func (v *view) fill(format object) object {
+	out := make(object, len(format)+2)
+	for name, value := range format {
+		text, _ := value.(string)
+		if nested, is := value.(object); is {
+			out[name] = v.fill(nested)
+		} else if variable, is := strings.CutPrefix(text, "$"); !is {
+			out[name] = value
+		} else if n, is := v.number(variable); is {
+			out[name] = n
+		} else {
+			put(out, name, v.variable(variable))
+		}
+	}
+	return out
+}
+
+// The parts of APISIX's default entry.
+type (
+	messageFields struct {
+		Headers object `json:"headers"`
+		Size    int64  `json:"size"`
+		Body    string `json:"body,omitempty"`
+	}
+	requestFields struct {
+		Method string `json:"method"`
+		URL    string `json:"url"`
+		URI    string `json:"uri"`
+		Query  object `json:"querystring"`
+		messageFields
+	}
+	responseFields struct {
+		Status int `json:"status"`
+		messageFields
+	}
+	serverFields struct {
+		Hostname string `json:"hostname"`
+		Node     string `json:"node_id"`
+	}
+)
+
+// addDefaults adds the fields of APISIX's default entry.
+func (v *view) addDefaults(entry object) {
+	uri := v.shownURI()
+	request := requestFields{
+		Method: v.Method, URI: uri, URL: v.Scheme + "://" + v.hostname() + ":" + strconv.Itoa(int(v.Server.Port())) + uri,
+		Query: object{}, messageFields: messageFields{v.requestHeaders(), v.Request.Size, v.requestBody},
+	}
+	if _, query, has := strings.Cut(uri, "?"); has {
+		parameters, _ := url.ParseQuery(query) // what is well-formed counts
+		for name, values := range parameters {
+			request.Query[name] = oneOrAll(values)
+		}
+	}
+	entry["request"] = request
+	entry["response"] = responseFields{v.Status, messageFields{shownHeaders(v.Response.Header), v.Response.Size, v.responseBody}}
+	entry["server"] = serverFields{v.from.hostname, v.from.node}
+	entry["client_ip"], entry["start_time"] = v.Client, v.Start.UnixMilli()
+	own := v.Duration.Milliseconds()
+	entry["latency"] = own
+	if v.Answered {
+		entry["upstream_latency"] = v.NodeDuration.Milliseconds()
+		own -= v.NodeDuration.Milliseconds()
+	}
+	entry["apisix_latency"] = max(own, 0)
+	put(entry, "upstream", v.Node)
+	if v.Consumer != "" {
+		entry["consumer"] = object{"username": v.Consumer}
+	}
+}
+
+func oneOrAll(values []string) any {
+	if len(values) == 1 {
+		return values[0]
+	}
+	return values
+}
+
+// redacted stands for a credential. APISIX logs those; here only a format that names one does.
+const redacted = "REDACTED"
+
+// credential reports whether a header, in lower case, or a query parameter usually holds one.
+func credential(name string) bool {
+	switch name {
+	case "authorization", "proxy-authorization", "cookie", "set-cookie", "apikey", "x-api-key", "jwt", "access_token":
+		return true
+	}
+	return false
+}
+
+func (r *Record) shownURI() string {
+	path, query, has := strings.Cut(r.URI, "?")
+	if !has {
+		return path
+	}
+	parameters := strings.Split(query, "&")
+	for i, p := range parameters {
+		if name, _, _ := strings.Cut(p, "="); credential(name) {
+			parameters[i] = name + "=" + redacted
+		}
+	}
+	return path + "?" + strings.Join(parameters, "&")
+}
+
+func shownHeaders(h http.Header) object {
+	out := make(object, len(h)+2)
+	for name, values := range h {
+		switch name = strings.ToLower(name); {
+		case len(values) == 0, strings.HasPrefix(name, wire.PrivateHeaderPrefix), strings.HasPrefix(name, "x-envoy-"):
+		case credential(name):
+			out[name] = redacted
+		default:
+			out[name] = oneOrAll(values)
+		}
+	}
+	return out
+}
+
+func (r *Record) requestHeaders() object {
+	out := shownHeaders(r.Request.Header)
+	put(out, "host", r.Host)
+	put(out, "x-request-id", r.RequestID)
+	return out
+}
+
+// original returns the request as HTTP/1.1 writes it.
+func (v *view) original() string {
+	var b strings.Builder
+	b.WriteString(v.Method + " " + v.shownURI() + " " + v.Protocol + "\r\n")
+	headers := v.requestHeaders()
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		values, several := headers[name].([]string)
+		if !several {
+			values = []string{headers[name].(string)}
+		}
+		for _, value := range values {
+			b.WriteString(name + ": " + value + "\r\n")
+		}
+	}
+	return b.String() + "\r\n" + v.requestBody
+}
+
+// encode writes JSON in one line, and leaves the & of queries as people search for it.
+func encode(value any) []byte {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(value) // texts, finite numbers and what was read from JSON
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
+}

@@ -1,0 +1,122 @@
+package loggers
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+type kafkaLogger struct {
+	batching
+	Brokers []struct {
+		address
+		Login *kafkaLogin `json:"sasl_config"`
+	}
+	BrokerList map[string]int `json:"broker_list"`
+	Topic      string         `json:"kafka_topic"`
+	Key        string
+	Acks       int `json:"required_acks"`
+	Timeout    float64
+	Format     string `json:"meta_format"`
+	TLS        *struct{ Verify bool }
+
+	// The client is made for the first batch: it has goroutines.
+	once   sync.Once
+	client *kgo.Client
+	err    error
+}
+
+type kafkaLogin struct{ Mechanism, User, Password string }
+
+func (l *kafkaLogin) mechanism() sasl.Mechanism {
+	switch l.Mechanism {
+	case "SCRAM-SHA-256":
+		return scram.Auth{User: l.User, Pass: l.Password}.AsSha256Mechanism()
+	case "SCRAM-SHA-512":
+		return scram.Auth{User: l.User, Pass: l.Password}.AsSha512Mechanism()
+	}
+	return plain.Auth{User: l.User, Pass: l.Password}.AsMechanism()
+}
+
+func (c *kafkaLogger) open(*origin) store {
+	s := store{send: c.send, close: c.close, timeout: duration(c.Timeout, time.Second), senders: parallelBatches, batchBytes: batchBytes}
+	if c.Format == "origin" {
+		s.text = func(v *view) []byte {
+			if c.Size == 1 {
+				return []byte(v.original())
+			}
+			return encode(v.original())
+		}
+	}
+	return s
+}
+
+func (c *kafkaLogger) options() []kgo.Opt {
+	acks := kgo.LeaderAck()
+	if c.Acks < 0 {
+		acks = kgo.AllISRAcks()
+	}
+	timeout := max(duration(c.Timeout, time.Second), time.Second)
+	options := []kgo.Opt{
+		kgo.ClientID("muster"), kgo.AllowAutoTopicCreation(), kgo.RequiredAcks(acks), kgo.DisableClientMetrics(),
+		// The queue batches and retries. An idempotent producer could not give a message up.
+		kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(4 * parallelBatches),
+		kgo.ProduceRequestTimeout(timeout), kgo.RecordDeliveryTimeout(timeout), kgo.MetadataMinAge(time.Second),
+		kgo.ProducerBatchMaxBytes(16 << 20), // the broker's limit counts
+	}
+	var seeds []string
+	var login *kafkaLogin
+	for _, b := range c.Brokers {
+		if seeds = append(seeds, b.hostPort()); login == nil {
+			login = b.Login
+		}
+	}
+	for host, port := range c.BrokerList {
+		seeds = append(seeds, address{host, port}.hostPort())
+	}
+	if login != nil {
+		options = append(options, kgo.SASL(login.mechanism()))
+	}
+	if c.TLS != nil {
+		options = append(options, kgo.DialTLSConfig(&tls.Config{InsecureSkipVerify: !c.TLS.Verify}))
+	}
+	return append(options, kgo.SeedBrokers(seeds...))
+}
+
+// send writes a batch as one message, as APISIX does.
+func (c *kafkaLogger) send(ctx context.Context, batch []entry) error {
+	c.once.Do(func() { c.client, c.err = kgo.NewClient(c.options()...) })
+	if c.err != nil {
+		return c.err
+	}
+	message := &kgo.Record{Topic: c.Topic, Value: c.array(batch)}
+	if c.Key != "" {
+		message.Key = []byte(c.Key)
+	}
+	// ProduceSync would wait beyond ctx for a broker that hangs.
+	done := make(chan error, 1)
+	c.client.Produce(ctx, message, func(_ *kgo.Record, err error) { done <- err })
+	select {
+	case err := <-done:
+		if errors.Is(err, kerr.UnknownTopicID) { // the topic was made anew, and the client would keep its old id
+			c.client.PurgeTopicsFromProducing(c.Topic)
+		}
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (c *kafkaLogger) close() {
+	if c.client != nil {
+		c.client.Close()
+	}
+}

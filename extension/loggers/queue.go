@@ -1,0 +1,270 @@
+package loggers
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Bounds on the entries that wait or are being sent, and on batches.
+const (
+	defaultPending = 8192 // entries of a logger, as in APISIX
+	loggerBytes    = 32 << 20
+	allBytes       = 128 << 20
+	batchBytes     = 900 << 10 // Kafka and nginx take 1 MiB unless told otherwise
+	datagramBytes  = 60 << 10
+)
+
+const (
+	// parallelBatches keep up with small batches and a distant store.
+	parallelBatches = 16
+	// flushTimeout is how long a logger that ends goes on sending.
+	flushTimeout = 5 * time.Second
+	warnEvery    = 10 * time.Second
+)
+
+// Why entries are dropped, as the metric says.
+const (
+	bufferFull    = "buffer_full"
+	sendFailed    = "send_failed"
+	notConfigured = "not_configured"
+)
+
+// entry is a formatted record.
+type entry struct {
+	time time.Time
+	// head is what the store needs beside the text: Loki's labels, Elasticsearch's action, the
+	// header of syslog.
+	head string
+	text []byte
+}
+
+func (e entry) size() int { return len(e.head) + len(e.text) + 1 }
+
+type batch struct {
+	entries []entry
+	bytes   int
+}
+
+// store is where a logger's entries go.
+type store struct {
+	// send must not change the batch. It returns a *partial if the store took some of it.
+	send    func(ctx context.Context, batch []entry) error
+	close   func()
+	timeout time.Duration
+	// senders is how many batches it takes at once, batchBytes how long one may be.
+	senders, batchBytes int
+	// head and text, unless nil, give those of an entry.
+	head func(*view) string
+	text func(*view) []byte
+}
+
+// partial is the error of a store that took all of a batch but some entries.
+type partial struct {
+	error
+	again   []entry // may be taken later
+	refused int     // never will be
+}
+
+// batching are the fields of APISIX's batch processor. Times are seconds.
+type batching struct {
+	Name     string  `json:"name"`
+	Size     int     `json:"batch_max_size"`
+	Inactive float64 `json:"inactive_timeout"`
+	Longest  float64 `json:"buffer_duration"`
+	Retries  int     `json:"max_retry_count"`
+	Delay    float64 `json:"retry_delay"`
+}
+
+func duration(n float64, unit time.Duration) time.Duration { return time.Duration(n * float64(unit)) }
+
+// queue collects entries in batches and sends them. It has goroutines only while it sends.
+type queue struct {
+	batching
+	to  store
+	set *set
+	log *slog.Logger
+
+	sent, full, failed prometheus.Counter
+	waiting            prometheus.Gauge
+
+	ctx     context.Context // ends flushTimeout after close began
+	cancel  context.CancelFunc
+	senders sync.WaitGroup
+
+	mu          sync.Mutex
+	open        batch
+	first, last time.Time // when entries of open came
+	timer       *time.Timer
+	ready       []batch
+	running     int // senders
+	entries     int // open, ready and being sent
+	bytes       int // of those
+	overflowed  bool
+	warned      time.Time
+	closed      bool
+}
+
+func (s *set) newQueue(plugin string, b batching, to store) *queue {
+	q := &queue{
+		batching: b, to: to, set: s, log: s.log.With("plugin", plugin, "name", b.Name),
+		sent: s.sent.WithLabelValues(plugin, b.Name), waiting: s.waiting.WithLabelValues(plugin, b.Name),
+		full: s.dropped.WithLabelValues(plugin, b.Name, bufferFull), failed: s.dropped.WithLabelValues(plugin, b.Name, sendFailed),
+	}
+	q.ctx, q.cancel = context.WithCancel(context.Background())
+	return q
+}
+
+// add queues an entry, or drops it if limit entries are pending. It never waits for the store.
+func (q *queue) add(e entry, limit int) {
+	size := e.size()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed {
+		q.failed.Inc()
+		return
+	}
+	if q.entries >= limit || q.bytes+size > loggerBytes || q.set.bytes.Load()+int64(size) > allBytes {
+		q.full.Inc()
+		q.overflowed = true
+		q.cut()
+		return
+	}
+	q.account(1, size)
+	if q.open.bytes+size > q.to.batchBytes {
+		q.cut()
+	}
+	q.open = batch{append(q.open.entries, e), q.open.bytes + size}
+	q.last = time.Now()
+	// A batch leaves room for the entries that come while it is sent.
+	if len(q.open.entries) >= min(q.Size, limit/2) {
+		q.cut()
+	} else if len(q.open.entries) == 1 {
+		q.first = q.last
+		q.timer = time.AfterFunc(q.due(), q.expire)
+	}
+}
+
+func (q *queue) account(entries, bytes int) {
+	q.entries += entries
+	q.bytes += bytes
+	q.set.bytes.Add(int64(bytes))
+	q.waiting.Add(float64(entries))
+}
+
+// due returns how much longer the open batch may wait.
+func (q *queue) due() time.Duration {
+	return min(duration(q.Inactive, time.Second)-time.Since(q.last), duration(q.Longest, time.Second)-time.Since(q.first))
+}
+
+func (q *queue) expire() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if left := q.due(); left > 0 && len(q.open.entries) > 0 {
+		q.timer.Reset(left)
+		return
+	}
+	q.cut()
+}
+
+// cut hands the open batch to the senders. The caller holds mu.
+func (q *queue) cut() {
+	if len(q.open.entries) == 0 {
+		return
+	}
+	if q.timer != nil {
+		q.timer.Stop()
+	}
+	q.ready, q.open = append(q.ready, q.open), batch{}
+	if q.running < q.to.senders {
+		q.running++
+		q.senders.Go(func() {
+			for b, more := q.next(); more; b, more = q.next() {
+				q.deliver(b)
+			}
+		})
+	}
+}
+
+func (q *queue) next() (b batch, more bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.ready) == 0 {
+		q.running--
+		return batch{}, false
+	}
+	b, q.ready[0] = q.ready[0], batch{}
+	q.ready = q.ready[1:]
+	return b, true
+}
+
+// deliver sends a batch until the store has it or the retries are used up.
+func (q *queue) deliver(b batch) {
+	left := q.try(b.entries)
+	for retry := 0; len(left) > 0 && retry < q.Retries && q.pause(); retry++ {
+		left = q.try(left)
+	}
+	q.failed.Add(float64(len(left)))
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.account(-len(b.entries), -b.bytes)
+}
+
+// try sends entries once, and returns those that are worth another try.
+func (q *queue) try(entries []entry) []entry {
+	if q.ctx.Err() != nil {
+		return entries
+	}
+	ctx, cancel := context.WithTimeout(q.ctx, q.to.timeout)
+	defer cancel()
+	err := q.to.send(ctx, entries)
+	q.warn(err)
+	rest := &partial{}
+	if err != nil && !errors.As(err, &rest) {
+		return entries
+	}
+	q.sent.Add(float64(len(entries) - len(rest.again) - rest.refused))
+	q.failed.Add(float64(rest.refused))
+	return rest.again
+}
+
+// pause waits between two tries, and reports whether there is time for another.
+func (q *queue) pause() bool {
+	ctx, cancel := context.WithTimeout(q.ctx, max(duration(q.Delay, time.Second), 10*time.Millisecond))
+	defer cancel()
+	<-ctx.Done()
+	return q.ctx.Err() == nil
+}
+
+// warn reports a store that fails or is too slow. Senders do, since the process's own log may block.
+func (q *queue) warn(err error) {
+	q.mu.Lock()
+	full := q.overflowed
+	due := (err != nil || full) && time.Since(q.warned) >= warnEvery
+	if due {
+		q.warned, q.overflowed = time.Now(), false
+	}
+	q.mu.Unlock()
+	if due && err != nil {
+		q.log.Warn("the log store did not take a batch", "err", err)
+	}
+	if due && full {
+		q.log.Warn("the logger's buffer was full: entries were dropped")
+	}
+}
+
+// close sends what is pending, for at most flushTimeout.
+func (q *queue) close() {
+	defer q.cancel()
+	q.mu.Lock()
+	q.cut()
+	q.closed = true
+	q.mu.Unlock()
+	defer time.AfterFunc(flushTimeout, q.cancel).Stop()
+	q.senders.Wait()
+	q.to.close()
+}
