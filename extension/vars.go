@@ -3,7 +3,6 @@ package extension
 import (
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 )
 
@@ -36,8 +35,7 @@ func (r *Request) Var(name string) string {
 	case "http":
 		return r.Header.Get(strings.ReplaceAll(name, "_", "-"))
 	case "arg":
-		args, _ := url.ParseQuery(r.Query) // it returns those that are well-formed
-		return args.Get(name)
+		return Arguments(r.Query).Get(name)
 	case "cookie":
 		if c, err := (&http.Request{Header: r.Header}).Cookie(name); err == nil {
 			return c.Value
@@ -46,5 +44,20 @@ func (r *Request) Var(name string) string {
 	return ""
 }
 
-// Expand replaces $name and ${name} in a text by variables.
-func (r *Request) Expand(text string) string { return os.Expand(text, r.Var) }
+// Arguments reads a query or a form. url.ParseQuery would hide from a check the arguments with
+// a semicolon or a bad escape, which the upstream gets nevertheless.
+func Arguments(query string) url.Values {
+	unescape := func(s string) string {
+		if plain, err := url.QueryUnescape(s); err == nil {
+			return plain
+		}
+		return s
+	}
+	args := url.Values{}
+	for arg := range strings.SplitSeq(query, "&") {
+		if name, value, _ := strings.Cut(arg, "="); name != "" {
+			args.Add(unescape(name), unescape(value))
+		}
+	}
+	return args
+}

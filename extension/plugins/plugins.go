@@ -2,7 +2,6 @@ package plugins
 
 import (
 	"encoding/json"
-	"net/url"
 	"strings"
 
 	"github.com/musterhq/muster/extension"
@@ -13,11 +12,14 @@ import (
 // Checks returns the plugins that decide whether a request may pass, in order.
 func Checks(h *extension.Host) []extension.Plugin {
 	web := newWeb(h.Logger)
+	oauth := provider{service: service{web: web}, DiscoveryTTL: 3600}
 	return []extension.Plugin{
 		{Name: settings.HMACKeys, New: decode(settings.HMACKey{})},
+		{Name: "openid-connect", New: decode(openID{provider: oauth}), Authenticates: true},
 		{Name: "hmac-auth", New: decode(hmacAuth{host: h}), Authenticates: true},
 		{Name: "request-validation", New: decode(validation{})},
 		{Name: "opa", New: decode(opa{service: service{web: web}}), Run: web.run},
+		{Name: "authz-keycloak", New: decode(keycloak{provider: oauth})},
 	}
 }
 
@@ -25,6 +27,7 @@ func Checks(h *extension.Host) []extension.Plugin {
 func Content() []extension.Plugin {
 	return []extension.Plugin{
 		{Name: "response-rewrite", New: decode(responseFilters{})},
+		{Name: "proxy-cache", New: decode(proxyCache{responses: newStore[*cached](cacheBytes)})},
 		{Name: "degraphql", New: decode(degraphql{})},
 	}
 }
@@ -83,21 +86,9 @@ func headersOf(r *extension.Request) map[string]any {
 	return all
 }
 
-// argumentsOf reads a query or a form. url.ParseQuery would hide from a check the arguments with
-// a semicolon or a bad escape, which the upstream gets nevertheless.
+// argumentsOf reads a query or a form.
 func argumentsOf(query string) map[string]any {
-	unescape := func(s string) string {
-		if plain, err := url.QueryUnescape(s); err == nil {
-			return plain
-		}
-		return s
-	}
-	args := url.Values{}
-	for arg := range strings.SplitSeq(query, "&") {
-		if name, value, _ := strings.Cut(arg, "="); name != "" {
-			args.Add(unescape(name), unescape(value))
-		}
-	}
+	args := extension.Arguments(query)
 	all := make(map[string]any, len(args))
 	for name, values := range args {
 		all[name] = oneOrList(values)

@@ -19,12 +19,14 @@ const maxAnswer = 1 << 20
 // web holds the connections to the services that plugins ask.
 type web struct {
 	verified, unverified *http.Transport
+	answers              *store[string] // that need not be asked for again
 	log                  *slog.Logger
 	warned               atomic.Int64 // Unix seconds
 }
 
 func newWeb(log *slog.Logger) *web {
 	w := &web{log: log, verified: &http.Transport{MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: time.Minute}}
+	w.answers = newStore[string](16 * maxAnswer)
 	w.unverified = w.verified.Clone()
 	w.unverified.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} // for ssl_verify: false
 	return w

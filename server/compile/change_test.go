@@ -73,6 +73,8 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		{"a logger's store and format", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://b", "log_format": map[string]any{"a": "$http_a"}})}, nil, []string{
 			"+Secret secret/extension/http-logger/global_rule/http-logger",
 		}, 500},
+		{"a plugin in Go", []*musterv1.Resource{rule(t, "hmac-auth", nil)}, nil, []string{"+RouteConfiguration muster", "+Secret secret/extension/hmac-auth/global_rule/hmac-auth"}, 5000},
+		{"a field of it", []*musterv1.Resource{rule(t, "hmac-auth", map[string]any{"realm": "r"})}, nil, []string{"+Secret secret/extension/hmac-auth/global_rule/hmac-auth"}, 300},
 		{"a service and its route", []*musterv1.Resource{fresh[n], fresh[2*n+1]}, nil, []string{
 			"+Cluster service/s2000", "+ClusterLoadAssignment service/s2000", "+VirtualHost muster/api.example.com|svc2000",
 		}, 1000},

@@ -1,16 +1,21 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -21,6 +26,8 @@ services:
   upstream: {nodes: [{host: 127.0.0.1, port: %d}]}
   routes:
   - {id: plain, uris: [/plain]}
+  - {id: open, uris: [/open], plugins: {proxy-cache: {}}}
+  - {id: both, uris: [/both], plugins: {proxy-cache: {}, hmac-auth: {}}}
   - {name: checked, uris: [/checked], plugins: {request-validation: {body_schema: {type: string}}}}
   - {id: filtered, uris: [/filtered], plugins: {gzip: {}, response-rewrite: {filters: [{regex: secret, replace: hidden}]}}}
 `
@@ -111,7 +118,7 @@ func TestExtension_EnvoyWithoutItsAgent(t *testing.T) {
 			if p.agent != nil {
 				p.agent.stop()
 			}
-			for path, want := range map[string]int{"/plain": 200, "/checked": 503, "/filtered": 503} {
+			for path, want := range map[string]int{"/plain": 200, "/open": 200, "/both": 503, "/checked": 503, "/filtered": 503} {
 				if got, _ := p.posted(path, `"x"`, false); got != want {
 					t.Errorf("%s, %s: %s is answered %d, want %d", group, p.name, path, got, want)
 				}
@@ -119,15 +126,68 @@ func TestExtension_EnvoyWithoutItsAgent(t *testing.T) {
 			if p.agent == nil {
 				continue
 			}
-			p.agent.start()
-			if err := eventually(t.Context(), ackTimeout, func() error {
-				if got, _ := p.posted("/checked", `"x"`, false); got != 200 {
-					return fmt.Errorf("%s answers %d with its agent back", p.name, got)
-				}
-				return nil
-			}); err != nil {
-				t.Error(err)
+			hung, err := net.Listen("unix", p.agent.socket)
+			if err != nil {
+				t.Fatal(err)
 			}
+			p.answersSoon(t, "/open", 200, `"x"`)
+			p.answersSoon(t, "/checked", 504, "")
+			_ = hung.Close()
+			p.agent.start()
+			p.answersSoon(t, "/checked", 200, `"x"`)
 		}
+	}
+}
+
+func TestExtension_RouteDoesNotOpenAGlobalRule(t *testing.T) {
+	_, planes := extendedPlanes(t, "no-agent", extended+"global_rules: {hmac-auth: {}}\n")
+	for _, p := range planes {
+		if got, _ := p.posted("/open", "", false); got != map[bool]int{true: 401, false: 503}[p.envoy == nil] {
+			t.Errorf("%s answers %d", p.name, got)
+		}
+	}
+}
+
+func TestExtension_RealOPA(t *testing.T) {
+	program, err := exec.LookPath("opa")
+	if err != nil {
+		t.Skip("needs the program opa")
+	}
+	policy := filepath.Join(t.TempDir(), "shop.rego")
+	port, err := ports.Free()
+	if err := errors.Join(err, os.WriteFile(policy, []byte(`package shop
+import rego.v1
+allow if {
+	input.request.query.user == "alice"
+	input.request.headers["content-type"] == "application/json"
+	net.cidr_contains("127.0.0.0/8", input.var.remote_addr)
+}
+status_code := 402
+reason := sprintf("no %s of %s", [input.request.method, input.request.path])
+`), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	opa := exec.CommandContext(t.Context(), program, "run", "--server", "--disable-telemetry", "--addr", loopback(port), policy)
+	if err := opa.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = opa.Wait() })
+	_, planes := extendedPlanes(t, withAgents+"real-opa", extended+"global_rules: {opa: {policy: shop, host: 'http://"+loopback(port)+"'}}\n")
+	for _, p := range planes {
+		p.answersSoon(t, "/plain?user=alice", 200, `"x"`)
+		p.answersSoon(t, "/plain?user=bob", 402, "no POST of /plain")
+	}
+}
+
+// answersSoon posts "x" until the data plane gives an answer.
+func (p *plane) answersSoon(t *testing.T, path string, status int, answer string) {
+	t.Helper()
+	if err := eventually(t.Context(), ackTimeout, func() error {
+		if got, text := p.posted(path, `"x"`, false); got != status || text != answer {
+			return fmt.Errorf("%s answers %s with %d %q, want %d %q", p.name, path, got, text, status, answer)
+		}
+		return nil
+	}); err != nil {
+		t.Error(err)
 	}
 }

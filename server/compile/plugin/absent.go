@@ -20,7 +20,7 @@ func (s *Plugins) notKnown(name string) resource.Problem {
 }
 
 // withoutEffect says what there is instead of a plugin that muster lacks and that only watches
-// requests or saves work. Files may have it: without it every request is answered the same. It is ""
+// requests. Files may have it: without it every request is answered the same. It is ""
 // for other plugins.
 func (s *Plugins) withoutEffect(name string) string {
 	switch {
@@ -31,8 +31,6 @@ func (s *Plugins) withoutEffect(name string) string {
 		return "opentelemetry sends traces to a collector, which can send them on"
 	case slices.Contains(watchers, name):
 		return "there are metrics and an access log"
-	case name == "proxy-cache":
-		return "every request goes upstream"
 	}
 	return ""
 }
@@ -49,7 +47,7 @@ var (
 var absent = strings.Fields(`
 	acl ai ai-aliyun-content-moderation ai-aws-content-moderation ai-prompt-decorator
 	ai-prompt-guard ai-prompt-template ai-proxy ai-proxy-multi ai-rag ai-rate-limiting
-	ai-request-rewrite attach-consumer-label authz-casbin authz-casdoor authz-keycloak aws-lambda
+	ai-request-rewrite attach-consumer-label authz-casbin authz-casdoor aws-lambda
 	azure-functions batch-requests body-transformer cas-auth chaitin-waf dubbo-proxy
 	echo etcd-logger ext-plugin-post-req ext-plugin-post-resp ext-plugin-pre-req grpc-transcode
 	grpc-web http-dubbo jwe-decrypt kafka-proxy lago ldap-auth mcp-bridge mqtt-proxy ocsp-stapling

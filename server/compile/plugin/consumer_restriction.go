@@ -50,6 +50,7 @@ consumers:
   - username: alice
     credentials:
       - {name: main, type: key-auth, config: {key: a-long-random-text}}`,
+		Phase: Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

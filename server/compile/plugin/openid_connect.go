@@ -24,7 +24,7 @@ func openIDConnect() Plugin {
 		Text: `Has browsers log in at an OpenID provider or, with bearer_only, demands a token of the provider in the
 header Authorization, behind "Bearer ".
 
-Data planes verify tokens by the provider's public keys, which they fetch themselves. They do not
+Data planes verify tokens by the provider's public keys, which they fetch themselves. Without introspect they do not
 ask the provider about a token, so one that was revoked is good until it expires. Where keys and endpoints are follows
 from ` + "`discovery`" + `; a warning says so where that is only a guess.
 
@@ -35,7 +35,9 @@ route's. The login needs HTTPS: browsers keep its cookies from plain HTTP. They 
 SameSite=Lax, hold the tokens encrypted, and are good on every data plane of the group. The session lasts as long as
 the provider renews its tokens. The upstream gets the access token and the ID token, whose claims are those of
 X-Userinfo, as cookies, too. Tokens of more than 3 KB do not fit into a cookie. A token in the header Authorization is
-no login: make another route for such requests, with ` + "`vars: [[http_authorization, \"~~\", \"^Bearer \"]]`" + ` and bearer_only.`,
+no login: make another route for such requests, with ` + "`vars: [[http_authorization, \"~~\", \"^Bearer \"]]`" + ` and bearer_only.
+
+For introspect, required_scopes and claim_schema, Envoy needs [an agent](extensions.md); without one it answers 503.`,
 		Example: `
 services:
   - name: shop
@@ -99,13 +101,18 @@ services:
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether only Authorization holds it."},
 				"ssl_verify": {"type": "boolean", "default": false, "description": "Whether the certificate of the server with the keys is verified."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},
-				"required_scopes": {"x-unsupported": "Envoy's jwt_authn does not compare scopes; let the upstream do it"},
-				"claim_schema": {"x-unsupported": "Envoy's jwt_authn does not compare claims with a schema"},
+				"required_scopes": {"type": "array", "items": {"type": "string"}, "description": "Scopes without which a token is answered 403."},
+				"claim_schema": {"description": "A JSON Schema of the claims; others are answered 401. After a login it is that of an object with user and id_token, both the ID token's claims."},
+				"introspect": {"type": "boolean", "default": false, "description": "Whether the provider is asked about the access token of a request or session, which need be no JWT. One that it does not confirm is answered 401. Muster's own field."},
+				"introspection_endpoint": {"type": "string", "description": "The URL that is asked, in place of the discovery document's."},
+				"introspection_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How it gets client_secret: client_secret_basic or client_secret_post."},
+				"introspection_interval": {"type": "number", "default": 0, "description": "Seconds after which it is asked again; with 0, not before the token expires."},
+				"introspection_addon_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the request that it gets."},
+				"realm": {"type": "string", "default": "apisix", "description": "The realm in WWW-Authenticate, where introspect or claim_schema refuses."},
 				` + unused(`access_token_expires_leeway accept_none_alg accept_unsupported_alg
 					cache_segment client_jwt_assertion_expires_in client_rsa_private_key client_rsa_private_key_id
-					force_reauthorize iat_slack introspection_addon_headers introspection_endpoint introspection_endpoint_auth_method
-					introspection_expiry_claim introspection_interval jwk_expires_in jwt_verification_cache_ignore
-					proxy_opts realm refresh_session_interval revoke_tokens_on_logout session_contents use_jwks use_nonce use_pkce`) + `
+					force_reauthorize iat_slack introspection_expiry_claim jwk_expires_in jwt_verification_cache_ignore
+					proxy_opts refresh_session_interval revoke_tokens_on_logout session_contents use_jwks use_nonce use_pkce`) + `
 			}
 		}`),
 		Check:    checkOpenID,
@@ -135,6 +142,7 @@ func tokenFilter(name string) Shared {
 
 type openIDConfig struct {
 	openIDLogin
+	openIDChecks
 	Discovery  string `json:"discovery"`
 	JWKS       string `json:"jwks_uri"`
 	PublicKey  string `json:"public_key"`
@@ -172,7 +180,9 @@ func checkOpenID(config Config) resource.Problems {
 	if !c.BearerOnly {
 		problems = checkLogin(c, provider, config.where)
 	}
+	problems = append(problems, c.checkChecks(config)...)
 	switch {
+	case c.Introspect && c.BearerOnly:
 	case c.PublicKey != "":
 		if _, err := publicKeys(c.PublicKey, c.Algorithm); err != nil {
 			add("public_key", resource.CodeInvalid, err.Error(), "write an RSA, EC or Ed25519 public key or a certificate in PEM, and an algorithm that suits it")
@@ -195,18 +205,25 @@ func checkOpenID(config Config) resource.Problems {
 	return problems
 }
 
-// checkNewOpenID warns of keys whose place is a guess.
+// checkNewOpenID warns of keys whose place is a guess, and of an endpoint that is not asked.
 func checkNewOpenID(config Config) resource.Problems {
 	c := openIDOf(config)
 	provider, _ := providerOf(c.Discovery)
-	if c.PublicKey != "" || c.JWKS != "" || !provider.guessed {
-		return nil
+	var problems resource.Problems
+	if c.Endpoint != "" && !c.Introspect {
+		problems = append(problems, resource.Problem{
+			Path: "introspection_endpoint", Code: resource.CodeUnsupported, Warning: true,
+			Message: "has no effect: tokens are verified by the provider's keys", Hint: "set introspect: true to ask the provider",
+		})
 	}
-	return resource.Problems{{
+	if c.PublicKey != "" || c.JWKS != "" || !provider.guessed || c.Introspect && c.BearerOnly {
+		return problems
+	}
+	return append(problems, resource.Problem{
 		Path: "discovery", Code: resource.CodeUnsupported, Warning: true,
 		Message: "the document is not read: keys are expected at " + provider.keys + ", and the issuer " + provider.issuer,
 		Hint:    "if the document says otherwise, write its jwks_uri into the field of that name and its issuer into claim_validator.issuer.valid_issuers",
-	}}
+	})
 }
 
 func compileOpenID(out *Output, config Config) {
@@ -214,6 +231,15 @@ func compileOpenID(out *Output, config Config) {
 	known, _ := providerOf(c.Discovery)
 	provider := &jwtv3.JwtProvider{
 		Forward: true,
+	}
+	switch {
+	case c.needed():
+		provider.ForwardPayloadHeader, provider.PadForwardPayloadHeader = c.callChecks(out, config), true
+	case c.Userinfo:
+		provider.ForwardPayloadHeader, provider.PadForwardPayloadHeader = "x-userinfo", true
+	}
+	if c.Introspect && c.BearerOnly {
+		return
 	}
 	if c.BearerOnly {
 		provider.FromHeaders = []*jwtv3.JwtHeader{{Name: "authorization", ValuePrefix: bearer}, {Name: "authorization", ValuePrefix: "bearer "}}
@@ -236,9 +262,6 @@ func compileOpenID(out *Output, config Config) {
 	}
 	if c.Claims.Audience.Match || !c.BearerOnly { // an ID token is for the client
 		provider.Audiences = []string{c.ClientID}
-	}
-	if c.Userinfo {
-		provider.ForwardPayloadHeader, provider.PadForwardPayloadHeader = "x-userinfo", true
 	}
 	if c.BearerOnly && c.AccessToken && !c.InAuthorization {
 		out.RequestHeaders = append(out.RequestHeaders, &corev3.HeaderValueOption{

@@ -61,6 +61,8 @@ type Output struct {
 	object, owner resource.Key
 	// realIP reports whether the plugin real-ip says who the client is.
 	realIP bool
+	// restricted reports whether a plugin keeps requests out after package extension has seen them.
+	restricted bool
 	// conflict says what the plugin being compiled cannot do beside the others.
 	conflict resource.Problems
 }

@@ -42,6 +42,8 @@ func All() []Plugin {
 		forwardAuth(),
 		hmacAuth(),
 		opa(),
+		authzKeycloak(),
+		proxyCache(),
 		requestValidation(),
 		degraphql(),
 		prometheus(),

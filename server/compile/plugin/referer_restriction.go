@@ -20,6 +20,7 @@ services:
     plugins: {referer-restriction: {whitelist: [shop.example.com, "*.example.org"], bypass_missing: true}}
     routes:
       - {name: images, uris: [/images/*]}`,
+		Phase: Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -56,7 +56,7 @@ func TestCheck_Problems(t *testing.T) {
 		{"openid-connect", resource.WhereRoute, `{bearer_only: true, discovery: "https://login.microsoftonline.com/common/v2.0"}`, []string{"claim_validator.issuer.valid_issuers: required: all tenants have the same keys"}},
 		{"openid-connect", resource.WhereRoute, `{bearer_only: true, public_key: x}`, []string{"public_key: invalid: not in PEM"}},
 		{"openid-connect", resource.WhereRoute, `{bearer_only: true, discovery: "https://x.auth0.com", required_scopes: [a], claim_validator: {audience: {match_with_client_id: true}}}`,
-			[]string{"required_scopes: unsupported: does not compare scopes"}},
+			[]string{"client_id: required: with match_with_client_id"}},
 		{"openid-connect", resource.WhereRoute, `{bearer_only: true, discovery: "https://x.auth0.com", claim_validator: {audience: {match_with_client_id: true}}}`, []string{"client_id: required: with match_with_client_id"}},
 		{"forward-auth", resource.WhereRoute, `{uri: auth.test, request_headers: [Cookie, Host], client_headers: [Content-Length]}`,
 			[]string{"uri: invalid: no URL", "request_headers[1]: unsupported: cannot be passed on", "client_headers[0]: unsupported: cannot be passed on"}},

@@ -17,6 +17,7 @@ services:
     plugins: {ua-restriction: {denylist: ["(?i)bot", ^curl/]}}
     routes:
       - {name: orders, uris: [/orders/*]}`,
+		Phase: Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

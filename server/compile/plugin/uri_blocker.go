@@ -16,6 +16,7 @@ services:
     plugins: {uri-blocker: {block_rules: ["\\.php$", "^/internal/"], rejected_code: 404}}
     routes:
       - {name: orders, uris: [/orders/*]}`,
+		Phase: Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

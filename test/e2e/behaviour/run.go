@@ -56,6 +56,10 @@ func (w *World) step(ctx context.Context, c *Case, gate Gate, s Step, apply func
 			if !ok {
 				return fmt.Errorf("backend %q is not in the configuration", name)
 			}
+			var err error
+			if behaviour.Body, err = w.Expand(behaviour.Body); err != nil {
+				return err
+			}
 			if err := b.Set(behaviour); err != nil {
 				return err
 			}

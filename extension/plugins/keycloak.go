@@ -1,0 +1,125 @@
+package plugins
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/musterhq/muster/extension"
+)
+
+type keycloak struct {
+	provider
+	bodyLimit
+	Permissions   []string
+	Tokens        string  `json:"token_endpoint"`
+	Resources     string  `json:"resource_registration_endpoint"`
+	ByPath        bool    `json:"lazy_load_paths"`
+	MethodAsScope bool    `json:"http_method_as_scope"`
+	Mode          string  `json:"policy_enforcement_mode"`
+	DeniedURI     string  `json:"access_denied_redirect_uri"`
+	PasswordURI   string  `json:"password_grant_token_generation_incoming_uri"`
+	Lifetime      float64 `json:"access_token_expires_in"`
+	Leeway        float64 `json:"access_token_expires_leeway"`
+}
+
+func (p *keycloak) Request(ctx context.Context, r *extension.Request) *extension.Response {
+	ask := p.decide
+	if r.URI() == p.PasswordURI && r.Method == http.MethodPost && strings.HasPrefix(r.Header.Get("Content-Type"), formType) {
+		ask = p.logIn
+	} else if r.Header.Get("Authorization") == "" {
+		return extension.JSON(http.StatusUnauthorized, "message", "Missing JWT token in request")
+	}
+	var answer *extension.Response
+	tokens, err := p.endpoint(ctx, p.Tokens, "token_endpoint")
+	if err == nil {
+		answer, err = ask(ctx, r, tokens)
+	}
+	switch {
+	case err != nil:
+		p.warn("authz-keycloak", err)
+		return extension.Text(http.StatusServiceUnavailable, "")
+	case answer != nil && answer.Status == http.StatusForbidden && p.DeniedURI != "":
+		return &extension.Response{Status: http.StatusTemporaryRedirect, Header: http.Header{"Location": {p.DeniedURI}}}
+	}
+	return answer
+}
+
+// decide returns the refusal, nil if the request may pass.
+func (p *keycloak) decide(ctx context.Context, r *extension.Request, tokens string) (_ *extension.Response, err error) {
+	permissions := p.Permissions
+	if p.ByPath {
+		if permissions, err = p.resourcesAt(ctx, r.Var("uri"), tokens); err != nil {
+			return nil, fmt.Errorf("resources of a path: %w", err)
+		}
+	}
+	denied := extension.Text(http.StatusForbidden, `{"error":"access_denied","error_description":"not_authorized"}`)
+	if len(permissions) == 0 && p.Mode == "ENFORCING" {
+		return denied, nil
+	}
+	form := url.Values{"grant_type": {"urn:ietf:params:oauth:grant-type:uma-ticket"}, "audience": {p.ClientID}, "response_mode": {"decision"}}
+	for _, permission := range permissions {
+		if p.MethodAsScope && strings.Contains(permission, "#") {
+			permission += ", " + r.Method
+		} else if p.MethodAsScope {
+			permission += "#" + r.Method
+		}
+		form.Add("permission", permission)
+	}
+	token, _ := bearerToken(r)
+	resp, err := p.post(ctx, tokens, http.Header{"Authorization": {"Bearer " + token}}, form)
+	if err != nil || resp.Status >= 400 && resp.Status < 600 {
+		return resp, err
+	}
+	// A redirect, or the page of a wrong URL, is no permission.
+	if decision, err := decoded[struct{ Result bool }](resp, nil); err != nil || !decision.Result {
+		return denied, err
+	}
+	return nil, nil
+}
+
+// resourcesAt returns the ids of the resources with a path.
+func (p *keycloak) resourcesAt(ctx context.Context, path, tokens string) ([]string, error) {
+	resources, err := p.endpoint(ctx, p.Resources, "resource_registration_endpoint")
+	if err != nil {
+		return nil, err
+	}
+	key := p.key("own token", tokens)
+	token, ok := p.answers.get(key)
+	if !ok {
+		granted, err := decoded[struct {
+			Token    string  `json:"access_token"`
+			Lifetime float64 `json:"expires_in"`
+		}](p.post(ctx, tokens, http.Header{}, url.Values{"grant_type": {"client_credentials"}}))
+		if err != nil {
+			return nil, fmt.Errorf("the client's token: %w", err)
+		}
+		token = granted.Token
+		p.answers.put(key, token, len(token), cmp.Or(granted.Lifetime, p.Lifetime)-1-p.Leeway)
+	}
+	resp, err := p.ask(ctx, resources+"?matchingUri=true&uri="+url.QueryEscape(path), http.Header{"Authorization": {"Bearer " + token}}, "")
+	if err == nil && resp.Status != http.StatusOK {
+		p.answers.remove(key) // Keycloak may have revoked it
+	}
+	return decoded[[]string](resp, err)
+}
+
+// logIn exchanges a password for tokens.
+func (p *keycloak) logIn(ctx context.Context, r *extension.Request, tokens string) (*extension.Response, error) {
+	body, refusal := p.body(r)
+	if refusal != nil {
+		return refusal, nil
+	}
+	given, form := argumentsOf(string(body)), url.Values{"grant_type": {"password"}}
+	for _, name := range []string{"username", "password"} {
+		value, ok := given[name].(string)
+		if !ok {
+			return extension.JSON(http.StatusUnprocessableEntity, "message", name+" is missing."), nil
+		}
+		form.Set(name, value)
+	}
+	return p.post(ctx, tokens, http.Header{}, form)
+}

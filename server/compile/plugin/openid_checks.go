@@ -1,0 +1,52 @@
+package plugin
+
+import (
+	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
+)
+
+// openIDChecks are the fields of openid-connect that package extension honours. Introspection has a
+// field of its own: stored objects name an introspection_endpoint, and their Envoys may have no agent.
+type openIDChecks struct {
+	Introspect bool     `json:"introspect"`
+	Endpoint   string   `json:"introspection_endpoint"`
+	Method     string   `json:"introspection_endpoint_auth_method"`
+	Scopes     []string `json:"required_scopes"`
+	Schema     any      `json:"claim_schema"`
+}
+
+func (c openIDChecks) needed() bool { return c.Introspect || len(c.Scopes) > 0 || c.Schema != nil }
+
+func (c openIDConfig) checkChecks(config Config) resource.Problems {
+	if _, err := settings.CompileSchema(c.Schema); err != nil {
+		return problemAt("claim_schema", resource.CodeInvalid, "is no JSON Schema: "+err.Error(), "")
+	}
+	switch {
+	case c.needed() && !c.BearerOnly && c.Unauthorized == "pass":
+		return problemAt("unauth_action", resource.CodeConflict, "lets in whoever drops a session that fails the checks", "write auth or deny")
+	case len(c.Scopes) > 0 && !c.BearerOnly && !c.Introspect:
+		return problemAt("required_scopes", resource.CodeUnsupported, "only the provider knows the scopes of a session", "set introspect: true")
+	case !c.Introspect:
+		return nil
+	case c.ClientID == "" || c.Secret == "" || c.Endpoint == "" && parseURL(c.Discovery) == nil:
+		return problemAt("introspect", resource.CodeRequired, "needs client_id, client_secret, and discovery or introspection_endpoint", "")
+	case c.Method != "client_secret_basic" && c.Method != "client_secret_post":
+		return problemAt("introspection_endpoint_auth_method", resource.CodeUnsupported, "data planes show their secret to the provider", "write client_secret_basic or client_secret_post")
+	}
+	return checkURLs(config, "https://id.example.com/introspect", "introspection_endpoint")
+}
+
+// callChecks has package extension check the token. It returns the header in which it expects the claims
+// that Envoy has verified.
+func (c openIDConfig) callChecks(out *Output, config Config) string {
+	fields, header := config.withDefaults(), wire.PrivateHeaderPrefix+"claims"
+	if out.global() {
+		header += "-global"
+	}
+	delete(fields, "session")
+	fields["timeout"], fields["claims_header"], fields["token_cookie"] = min(c.Timeout, 60)*1000, header, c.loginCookies()+"access"
+	out.Guards = true
+	out.call("openid-connect", fields, failClosed)
+	return header
+}
