@@ -66,10 +66,11 @@ e2e: envoy grpc ## Run the end-to-end tests on the newest and the oldest support
 		$(GO) test -tags e2e -count 1 -parallel 6 -timeout $(E2E_TIMEOUT) ./test/e2e/...
 
 .PHONY: e2e-upgrade
-e2e-upgrade: ## Upgrade a running cluster of commit 68ca236, one server after another.
+e2e-upgrade: envoy ## Upgrade a running cluster of commit 68ca236, one server after another.
 	mkdir -p .tmp/68ca236 && git archive 68ca236 | tar -x -C .tmp/68ca236
 	$(GO) -C .tmp/68ca236 build ./cmd/muster
-	MUSTER_E2E_68CA236=$(CURDIR)/.tmp/68ca236/muster $(GO) test -tags e2e -count 1 -v -run TestUpgrade_One ./test/e2e
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_68CA236=$(CURDIR)/.tmp/68ca236/muster \
+		$(GO) test -tags e2e -count 1 -v -run TestUpgrade_One ./test/e2e
 
 .PHONY: behaviour
 behaviour: envoy ## Run the behaviour cases and random requests on Envoy and the embedded gateway, and count them.
