@@ -229,7 +229,12 @@ func (k *kong) translate(p *kongPlugin, on auth) (string, map[string]any) {
 	case "opentelemetry":
 		share := map[string]any{"fraction": c.get("sampling_rate").number(0.01)}
 		return p.name, map[string]any{"sampler": map[string]any{"name": "trace_id_ratio", "options": share}}
-	case "zipkin", "prometheus", "grpc-web":
+	case "zipkin":
+		return p.name, given(map[string]any{
+			"endpoint": c.get("http_endpoint").text(), "sample_ratio": max(c.get("sample_ratio").number(0.001), 0.00001),
+			"service_name": cmp.Or(c.get("local_service_name").text(), "kong"),
+		})
+	case "prometheus", "grpc-web":
 		return p.name, map[string]any{}
 	case "rate-limiting", "rate-limiting-advanced":
 		return k.rateLimiting(p, on)

@@ -31,6 +31,7 @@ func Plugins(h *extension.Host) []extension.Plugin {
 		s.plugin("loki-logger", func() storeConfig { return &lokiLogger{} }),
 		s.plugin("elasticsearch-logger", func() storeConfig { return &elasticsearchLogger{} }),
 		s.plugin("otlp-logger", func() storeConfig { return &otlpLogger{} }),
+		s.zipkin(),
 	}
 	// The first does for all.
 	all[0].Register = func(server grpc.ServiceRegistrar) { alsv3.RegisterAccessLogServiceServer(server, accessLogs{h, s}) }

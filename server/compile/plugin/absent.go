@@ -27,7 +27,7 @@ func (s *Plugins) withoutEffect(name string) string {
 	case s.byName[name] != nil:
 	case slices.Contains(loggers, name):
 		return "data planes write every request to stdout, and http-logger or otlp-logger to a collector that can send it on"
-	case name == "zipkin" || name == "skywalking":
+	case name == "skywalking":
 		return "opentelemetry sends traces to a collector, which can send them on"
 	case slices.Contains(watchers, name):
 		return "there are metrics and an access log"
@@ -40,7 +40,7 @@ var (
 	loggers = strings.Fields(`
 		clickhouse-logger error-log-logger google-cloud-logging loggly rocketmq-logger skywalking-logger sls-logger
 		splunk-hec-logging tencent-cloud-cls`)
-	watchers = strings.Fields(`datadog inspect log-rotate node-status server-info skywalking zipkin`)
+	watchers = strings.Fields(`datadog inspect log-rotate node-status server-info`)
 )
 
 // absent are the other plugins of APISIX that muster does not have.

@@ -59,6 +59,7 @@ func All() []Plugin {
 		trafficSplit(),
 		uaRestriction(),
 		uriBlocker(),
+		zipkin(),
 	}
 }
 
