@@ -97,6 +97,9 @@ func (w *World) start(name string) (*upstream.Backend, error) {
 	return upstream.Start(cfg)
 }
 
+// Backend returns a backend that the case names.
+func (w *World) Backend(name string) *upstream.Backend { return w.backends[name] }
+
 // Close stops the backends.
 func (w *World) Close() {
 	w.stores.close()

@@ -141,7 +141,7 @@ func once(ctx context.Context, transport *http.Transport, url string, header htt
 	if resp.StatusCode != want && (or == 0 || resp.StatusCode != or) {
 		return fmt.Errorf("status %d, want %d: %.200s", resp.StatusCode, want, body)
 	}
-	if resp.Close {
+	if resp.Close && header.Get("Connection") != "close" {
 		return errors.New("the data plane asked for the connection to be closed")
 	}
 	return nil

@@ -1,0 +1,101 @@
+package e2e
+
+import (
+	"crypto/tls"
+	"flag"
+	"net"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	plugins "github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/test/e2e/behaviour"
+	"github.com/musterhq/muster/test/e2e/load"
+	"github.com/musterhq/muster/test/e2e/upstream"
+)
+
+var rounds = flag.Int("rounds", 20, "how often TestEverything changes everything")
+
+// TestEverything_ChangesUnderLoad sends requests through every plugin while each revision changes
+// all plugins, consumers, certificates and stream routes. No request fails.
+func TestEverything_ChangesUnderLoad(t *testing.T) {
+	const group = "agent-everything"
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	template, err := os.ReadFile("testdata/everything.yaml")
+	must(err)
+	w, err := behaviour.NewWorld(&behaviour.Case{Configs: map[string]string{"": string(template) + "$a $b"}}, authority)
+	must(err)
+	t.Cleanup(w.Close)
+	must(w.Backend("c").Set(upstream.Behaviour{Body: `{"result": {"allow": true}}`}))
+	expand := func(text string) string {
+		text, err := w.Expand(text)
+		must(err)
+		return text
+	}
+	s := newSiteHere(t)
+	s.group(t, group)
+	apply := func(round int) uint64 {
+		leaf, err := authority.Fresh("all.test")
+		must(err)
+		revision, err := s.sync(t.Context(), group, expand(strings.NewReplacer(
+			"ROUND", strconv.Itoa(round+1), "FLIP", strconv.FormatBool(round%2 == 1), "NODE", []string{"$a", "$b"}[round%2],
+			"CERT", strconv.Quote(leaf.CertPEM), "PRIVATE", strconv.Quote(leaf.KeyPEM),
+		).Replace(string(template))))
+		must(err)
+		return revision
+	}
+	first := apply(0)
+	planes := s.planes(t, group)
+	must(s.wait(t.Context(), group, first, len(planes)))
+	var requests []load.Request
+	for _, p := range planes {
+		must(p.settled(t.Context()))
+		requests = append(requests, requestsForEverything(p, expand)...)
+	}
+
+	running := load.Start(t.Context(), 200*time.Millisecond, requests...)
+	defer running.Stop()
+	for round := range *rounds {
+		must(s.wait(t.Context(), group, apply(round+1), len(planes)))
+		for running.Report().Sent < (round+1)*len(requests) { // so that the changes do not outrun the load
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	report := running.Stop()
+	t.Logf("%d requests through %d data planes during %d revisions; the slowest took %v", report.Sent, len(planes), *rounds, report.Slowest)
+	if report.Failed > 0 {
+		t.Errorf("%d of %d requests failed:\n%s", report.Failed, report.Sent, strings.Join(report.Failures, "\n"))
+	}
+}
+
+func requestsForEverything(p *plane, expand func(string) string) []load.Request {
+	host, _, _ := net.SplitHostPort(p.gate.HTTP)
+	requests := []load.Request{
+		{Name: p.name + " https", Addr: p.gate.HTTPS, Host: "all.test", Path: "/cors", TLS: &tls.Config{RootCAs: authority.Pool()}},
+		{Name: p.name + " kept stream", Addr: net.JoinHostPort(host, expand("$port(kept)")), Host: "all.test"},
+		// Other plugins on a stream route drain its connections.
+		{Name: p.name + " new streams", Addr: net.JoinHostPort(host, expand("$port(replaced)")), Host: "all.test", Header: http.Header{"Connection": {"close"}}},
+	}
+	authorization := map[string][]string{
+		"authz-keycloak": {"Bearer any"},
+		"basic-auth":     {"Basic Ym9iOndvcmQ="},
+		"jwt-auth":       {expand("Bearer $jwt(key=steady exp=9000 secret=0123456789abcdef0123456789abcdef)")},
+		"openid-connect": {expand("Bearer $jwt(sub=steady exp=9000)")},
+	}
+	for _, name := range plugins.Set().Names() {
+		requests = append(requests, load.Request{
+			Name: p.name + " " + name, Addr: p.gate.HTTP, Host: "all.test", Path: "/" + name,
+			Header: http.Header{"Apikey": {"steady"}, "Authorization": authorization[name]},
+			Want:   map[string]int{"redirect": http.StatusFound}[name],
+		})
+	}
+	return requests
+}
