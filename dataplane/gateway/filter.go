@@ -174,12 +174,16 @@ func (g *Gateway) newPerFilter(config *anypb.Any) (perFilter, error) {
 type extensionConfig struct {
 	name   string
 	filter httpFilter
+	stream *streamFilter // of a network filter, which lets no request pass
 }
 
 func (g *Gateway) newExtensionConfig(body *anypb.Any, previous *extensionConfig) (*extensionConfig, error) {
 	m := &corev3.TypedExtensionConfig{}
 	if err := g.checker.decode(body, m); err != nil {
 		return nil, err
+	}
+	if f, err := newStreamFilter(m.GetTypedConfig()); !errors.Is(err, errNoStreamFilter) {
+		return &extensionConfig{name: m.GetName(), filter: missingFilter{}, stream: f}, err
 	}
 	var old httpFilter
 	if previous != nil {
@@ -219,6 +223,8 @@ func (x *exchange) selectFilters() {
 // missingFilter stands for a filter whose configuration ECDS has not delivered. It lets
 // no request pass.
 type missingFilter struct{}
+
+func (f missingFilter) begin(any) activeFilter { return f }
 
 func (missingFilter) request(*exchange) *reply {
 	return &reply{status: http.StatusInternalServerError}

@@ -11,13 +11,10 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
-	connectionlimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/connection_limit/v3"
-	networkrbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/rbac/v3"
 	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 )
@@ -37,45 +34,12 @@ type streamChain struct {
 	names       []string // of servers; none for all connections
 	from, to    []netip.Prefix
 	tls         *downstreamTLS // nil to forward the bytes as they are
-	rules       []*rbacRules
-	limits      []*connectionLimit
+	filters     []*streamFilter
+	discovered  []string // the names of further filters, which ECDS delivers
 	cluster     string
 	idle        time.Duration // 0 is no limit
 	maxAttempts int
 	fingerprint string // equal for the same configuration
-}
-
-// connectionLimit bounds the connections of a chain that are open at once.
-type connectionLimit struct {
-	most int64
-	open atomic.Int64
-}
-
-// enter counts a connection, unless there are enough. leave takes it off again.
-func (c *streamChain) enter() bool {
-	for i, l := range c.limits {
-		if l.open.Add(1) > l.most {
-			leave(c.limits[:i+1])
-			return false
-		}
-	}
-	return true
-}
-
-func leave(limits []*connectionLimit) {
-	for _, l := range limits {
-		l.open.Add(-1)
-	}
-}
-
-// admits reports whether clients from an address may connect.
-func (c *streamChain) admits(from netip.Addr) bool {
-	for _, r := range c.rules {
-		if (r.matched(&exchange{client: from}) != nil) != r.allow {
-			return false
-		}
-	}
-	return true
 }
 
 // helloTimeout bounds the wait for a client's first bytes and for its handshake. Envoy's
@@ -134,9 +98,15 @@ func newStreamChain(m *listenerv3.FilterChain) (*streamChain, error) {
 		return nil, errors.New("the last filter of a stream has to be a TCP proxy")
 	}
 	for _, f := range m.GetFilters()[:last] {
-		if err := c.addFilter(f.GetTypedConfig()); err != nil {
+		if f.GetConfigDiscovery() != nil {
+			c.discovered = append(c.discovered, f.GetName())
+			continue
+		}
+		filter, err := newStreamFilter(f.GetTypedConfig())
+		if err != nil {
 			return nil, fmt.Errorf("filter %q: %w", f.GetName(), err)
 		}
+		c.filters = append(c.filters, filter)
 	}
 	c.cluster = proxy.GetCluster()
 	if proxy.GetIdleTimeout() != nil {
@@ -147,29 +117,6 @@ func newStreamChain(m *listenerv3.FilterChain) (*streamChain, error) {
 	}
 	c.tls, err = newDownstreamTLS(m.GetTransportSocket())
 	return c, err
-}
-
-// addFilter adds what stands before the TCP proxy.
-func (c *streamChain) addFilter(config *anypb.Any) error {
-	m, err := config.UnmarshalNew()
-	if err != nil {
-		return err
-	}
-	switch m := m.(type) {
-	case *networkrbacv3.RBAC:
-		rules, err := newRBACRules(m.GetRules())
-		if err != nil {
-			return err
-		}
-		if rules != nil {
-			c.rules = append(c.rules, rules)
-		}
-	case *connectionlimitv3.ConnectionLimit:
-		c.limits = append(c.limits, &connectionLimit{most: int64(m.GetMaxConnections().GetValue())})
-	default:
-		return fmt.Errorf("%s is not supported", config.MessageName())
-	}
-	return nil
 }
 
 // find returns the chain for a connection, nil for none. As in Envoy the address that it came
@@ -311,10 +258,15 @@ func (s *streamServer) serve(accepted net.Conn) {
 	}
 	from := addrPortOf(client.RemoteAddr().String()).Addr()
 	chain := l.find(name, from, addrPortOf(client.LocalAddr().String()).Addr())
-	if chain == nil || !chain.admits(from) || !chain.enter() {
+	if chain == nil {
 		return
 	}
-	defer leave(chain.limits)
+	for _, f := range chain.filtersIn(table) {
+		if f == nil || !f.enter(from) {
+			return
+		}
+		defer f.open.Add(-1)
+	}
 	if chain.tls != nil {
 		config, err := chain.tls.configFor(table)
 		if err != nil {

@@ -75,7 +75,7 @@ envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector:
 envoy.extensions.filters.listener.proxy_protocol.v3.ProxyProtocol:
 envoy.config.listener.v3.FilterChain: name filter_chain_match filters transport_socket
 envoy.config.listener.v3.FilterChainMatch: server_names transport_protocol source_prefix_ranges prefix_ranges
-envoy.config.listener.v3.Filter: name typed_config
+envoy.config.listener.v3.Filter: name typed_config config_discovery
 envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy: stat_prefix cluster idle_timeout max_connect_attempts
 envoy.extensions.filters.network.rbac.v3.RBAC: rules stat_prefix
 envoy.extensions.filters.network.connection_limit.v3.ConnectionLimit: stat_prefix max_connections

@@ -43,6 +43,7 @@ func (t *txn) streamListeners(objects map[string]*musterv1.Listener, ports ports
 	listeners := map[string]*listenerv3.Listener{}
 	origins := map[string][]resource.Key{}
 	taken := map[string]resource.Key{}
+	var resources []Resource
 	for e := range t.view.All(musterv1.Kind_KIND_STREAM_ROUTE) {
 		r := e.Served().GetStreamRoute()
 		object, problem := t.listenerOf(r, objects, ports)
@@ -63,6 +64,7 @@ func (t *txn) streamListeners(objects map[string]*musterv1.Listener, ports ports
 			continue
 		}
 		taken[what] = e.Key
+		resources = append(resources, discoverPlugins(e.Key, chain)...)
 		l := listeners[name]
 		if l == nil {
 			l = listener(object)
@@ -77,11 +79,26 @@ func (t *txn) streamListeners(objects map[string]*musterv1.Listener, ports ports
 		l.FilterChains = append(l.FilterChains, chain)
 		origins[name] = append(origins[name], e.Key)
 	}
-	var resources []Resource
 	for _, name := range slices.Sorted(maps.Keys(listeners)) {
 		resources = append(resources, Resource{Key: Key{wire.ListenerType, name}, Body: marshal(listeners[name]), Origins: origins[name]})
 	}
 	t.hold(resource.Key{Kind: musterv1.Kind_KIND_STREAM_ROUTE}, resources)
+}
+
+// discoverPlugins moves the configurations of a stream route's plugins from its chain to ECDS
+// resources, whose changes drain no connection.
+func discoverPlugins(route resource.Key, chain *listenerv3.FilterChain) []Resource {
+	var resources []Resource
+	for _, f := range chain.Filters[:len(chain.Filters)-1] {
+		config := f.GetTypedConfig()
+		f.Name = streamCluster(route.ID) + "/" + f.Name
+		f.ConfigType = &listenerv3.Filter_ConfigDiscovery{ConfigDiscovery: discoveredFilter(f.Name, config.TypeUrl).GetConfigDiscovery()}
+		resources = append(resources, Resource{
+			Key: Key{wire.ExtensionConfigType, f.Name}, Origins: []resource.Key{route},
+			Body: marshal(&corev3.TypedExtensionConfig{Name: f.Name, TypedConfig: config}),
+		})
+	}
+	return resources
 }
 
 // listenerOf is where a stream route gets connections: at a listener of the group, or at a port of

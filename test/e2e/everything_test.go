@@ -34,6 +34,7 @@ func TestEverything_ChangesUnderLoad(t *testing.T) {
 	w, err := behaviour.NewWorld(&behaviour.Case{Configs: map[string]string{"": string(template) + "$a $b"}}, authority)
 	must(err)
 	t.Cleanup(w.Close)
+	must(w.Backend("b").Set(upstream.Behaviour{Body: `{"result": true}`}))
 	must(w.Backend("c").Set(upstream.Behaviour{Body: `{"result": {"allow": true}}`}))
 	expand := func(text string) string {
 		text, err := w.Expand(text)
@@ -80,9 +81,8 @@ func requestsForEverything(p *plane, expand func(string) string) []load.Request 
 	host, _, _ := net.SplitHostPort(p.gate.HTTP)
 	requests := []load.Request{
 		{Name: p.name + " https", Addr: p.gate.HTTPS, Host: "all.test", Path: "/cors", TLS: &tls.Config{RootCAs: authority.Pool()}},
-		{Name: p.name + " kept stream", Addr: net.JoinHostPort(host, expand("$port(kept)")), Host: "all.test"},
-		// Other plugins on a stream route drain its connections.
-		{Name: p.name + " new streams", Addr: net.JoinHostPort(host, expand("$port(replaced)")), Host: "all.test", Header: http.Header{"Connection": {"close"}}},
+		{Name: p.name + " kept stream", Addr: net.JoinHostPort(host, expand("$port(tcp)")), Host: "all.test"},
+		{Name: p.name + " new streams", Addr: net.JoinHostPort(host, expand("$port(tcp)")), Host: "all.test", Header: http.Header{"Connection": {"close"}}},
 	}
 	authorization := map[string][]string{
 		"authz-keycloak": {"Bearer any"},

@@ -1,6 +1,6 @@
 # A route for each plugin, on which every request passes. From one revision to the next ROUND rises
 # by one, FLIP turns between true and false, and NODE between two backends. Dollar signs are as in
-# the behaviour cases; the backend c allows what it is asked about.
+# the behaviour cases; the backend b allows all as Keycloak does, c as OPA does.
 plugin_metadata:
   opentelemetry: {collector: {address: "127.0.0.1:$collector"}}
 ssls:
@@ -24,9 +24,9 @@ services:
   type: stream
   upstream: {scheme: tcp, nodes: [{host: 127.0.0.1, port: NODE}]}
   stream_routes:
-  - {name: kept, server_port: $port(kept)}
-  - name: replaced
-    server_port: $port(replaced)
+  - {name: new-ROUND, server_port: $port(tcp), remote_addr: "2001:db8::ROUND"}
+  - name: steady
+    server_port: $port(tcp)
     plugins:
       ip-restriction: {blacklist: ["2001:db8::ROUND"]}
       limit-conn: {conn: ROUND000, burst: 0, default_conn_delay: 1, key: server_addr}
@@ -34,7 +34,7 @@ services:
   upstream: {nodes: [{host: 127.0.0.1, port: NODE}]}
   routes:
   - {name: api-breaker, uris: [/api-breaker], plugins: {api-breaker: {break_response_code: 503, unhealthy: {failures: ROUND}}}}
-  - {name: authz-keycloak, uris: [/authz-keycloak], plugins: {authz-keycloak: {token_endpoint: "http://127.0.0.1:$c/", client_id: shop, permissions: [pROUND]}}}
+  - {name: authz-keycloak, uris: [/authz-keycloak], plugins: {authz-keycloak: {token_endpoint: "http://127.0.0.1:$b/", timeout: 10000, client_id: shop, permissions: [pROUND]}}}
   - {name: basic-auth, uris: [/basic-auth], plugins: {basic-auth: {hide_credentials: FLIP}}}
   - {name: brotli, uris: [/brotli], plugins: {brotli: {types: "*", _meta: {disable: FLIP}}}}
   - {name: client-control, uris: [/client-control], plugins: {client-control: {max_body_size: ROUND000}}}
