@@ -49,6 +49,10 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 	var err error
 	o.identity, err = join.Read(o.dir)
 	switch {
+	case c.AuthorityCertFile != "" || c.AuthorityKeyFile != "":
+		if o.made, err = join.ReadAuthority(c.AuthorityCertFile, c.AuthorityKeyFile, time.Now()); err == nil {
+			err = o.provide(o.made)
+		}
 	case err == nil && o.identity.Subject().ID == c.ServerID: // expired or not: the log has the authority
 	case c.JoinToken != "":
 		ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)

@@ -79,6 +79,9 @@ type Config struct {
 	// cluster's own authority, in the directory tls of DataDir: a server of a new cluster
 	// (Bootstrap) makes the authority, others get theirs for JoinToken.
 	JoinToken string
+	// AuthorityCertFile and AuthorityKeyFile, when set, hold that authority. Servers with the same
+	// files need no token, and can all start at once.
+	AuthorityCertFile, AuthorityKeyFile string
 	// Hosts are names and addresses for that certificate, beside those that this server knows of.
 	Hosts []string
 	// CertificateLifetime is how long certificates of the cluster's own authority are valid; they are
