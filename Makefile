@@ -23,6 +23,7 @@ GRPC_CLIENTS       ?= python node
 GRPC_ALL_CLIENTS   ?= $(GRPC_CLIENTS) java
 BUF_VERSION        := 1.75.0
 KUBERNETES_VERSION := 1.34.3
+HELM_VERSION       := 4.2.0
 CADDY_VERSION      := 2.11.9
 
 BUF         := .tmp/buf/node_modules/.bin/buf
@@ -214,6 +215,20 @@ conformance: build envoy kubernetes ## Run the Gateway API's conformance suite a
 	$(CLUSTER_TEST) -v -run TestConformance -conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP \
 		-organization musterhq -project muster -url https://github.com/musterhq/muster -contact https://github.com/musterhq/muster/issues \
 		-version "$$(git describe --tags --always)" -report-output $(CURDIR)/ingress/conformance-report.yaml
+
+HELM := .tmp/helm/$(HELM_VERSION)/bin
+
+.PHONY: chart
+chart: $(HELM)/helm ## Lint and render the Helm chart.
+	for values in --set=image=muster --values=deploy/helm/muster/ci/other-values.yaml; do \
+		$< lint --strict deploy/helm/muster $$values; $< template deploy/helm/muster $$values >/dev/null; done
+
+.PHONY: chart-e2e
+chart-e2e: build envoy kubernetes $(HELM)/helm ## Install and upgrade the Helm chart in a cluster. Needs root on Linux.
+	PATH="$(CURDIR)/$(HELM):$$PATH"; $(CLUSTER_TEST) -run TestChart
+
+$(HELM)/helm:
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(HELM)) --channel conda-forge kubernetes-helm=$(HELM_VERSION)
 
 .PHONY: ingress-measure
 ingress-measure: build envoy kubernetes ## Measure the Kubernetes controller with 1,000 HTTPRoutes.

@@ -85,6 +85,9 @@ func (k *kubelet) runPod(life context.Context, pod *corev1.Pod, ip string) error
 	if err != nil {
 		return err
 	}
+	if pod.Labels["app.kubernetes.io/name"] == "muster" {
+		return k.runChartPod(life, pod, ip)
+	}
 	var cmd *exec.Cmd
 	port := ":3000"
 	if version, is := strings.CutPrefix(container.Image, "envoy:v"); is {
@@ -175,6 +178,9 @@ func (k *kubelet) mount(ctx context.Context, namespace string, volume corev1.Vol
 		items = from.Items
 	}
 	for _, item := range items {
+		if files[item.Key] == nil {
+			return fmt.Errorf("volume %s has no %s yet", volume.Name, item.Key)
+		}
 		files[item.Path] = files[item.Key]
 	}
 	err := os.MkdirAll(dir, 0o700)

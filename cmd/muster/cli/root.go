@@ -103,6 +103,7 @@ Start here:  muster dev`,
 	add("fleet", a.dpCommand(), a.waitCommand(), a.bootstrapCommand())
 	add("cluster", a.clusterCommand(), a.snapshotCommand(), a.fallbackStoreCommand(), a.apiKeyCommand(), a.authCommand(), a.joinTokenCommand(), a.certificateCommand(), a.auditCommand())
 	add("local", a.lintCommand(), a.convertCommand(), a.explainCommand(), a.pluginCommand(), a.contextCommand(), a.loginCommand(), a.logoutCommand(), a.versionCommand())
+	root.AddCommand(a.chartCommand())
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(newName(name))
 	})
