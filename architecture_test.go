@@ -93,10 +93,10 @@ var mayImport = map[string][]string{
 	"dataplane/gateway":  {"extension", "dataplane", "resource", "wire", "proto"},
 	"server/ops":         {"server/fleet"},
 	"server/xds/session": {"server/compile", "server/snapshot", "resource", "wire", "proto"},
-	"server":             {"join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
+	"server":             {"extension/limits/lease", "join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
 	"relay": {
 		"server/compile", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport",
-		"join", "dataplane", "manifest", "resource", "wire", "proto",
+		"extension/limits/lease", "join", "dataplane", "manifest", "resource", "wire", "proto",
 	},
 	"examples": {"dataplane", "proto"},
 	"cmd":      {"extension", "join", "convert", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/extension/limits/lease"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/ops"
@@ -29,6 +30,7 @@ type Relay struct {
 	fleet   *fleet.Registry
 	groups  *subscriptions
 	control *control
+	leases  *lease.Service
 	xds     *xdsport.Port
 	certs   *auth.TLS // nil for plaintext
 	ln      net.Listener
@@ -76,8 +78,9 @@ func New(cfg Config) (_ *Relay, err error) {
 		reports: reporter{id: cfg.ID, version: cfg.Version, fleet: r.fleet, groups: r.groups},
 	}
 	r.metrics.registry.MustRegister(upstreamAttended(r.control))
+	r.leases = lease.NewService(r.leaseUpstream, func() bool { return false }, cfg.Logger)
 	r.xds = xdsport.New(xdsport.Config{
-		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain,
+		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain, Leases: r.leases,
 		Groups: r.groups, Fleet: r.fleet, Route: r.control.Route, Serves: func() error { return nil }, Ready: r.Ready,
 		Join: r.control.joinService(), Revoked: r.control.revoked.Load, CheckRevoked: r.control.checkRevoked,
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
@@ -153,6 +156,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	r.groups.restore()
 	parts.Go(func() error { return r.control.run(following) })
 	parts.Go(func() error { return r.groups.fallBack(following) })
+	parts.Go(func() error { return r.leases.Run(following) })
 	parts.Go(func() error { return r.rebalance(following) })
 	if r.certs != nil {
 		parts.Go(func() error { return r.certs.Run(following, reloadInterval) })

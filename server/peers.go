@@ -8,12 +8,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore"
 )
 
 // peerMessages answers the messages of other servers.
 type peerMessages struct {
 	presence *presence
 	write    func(context.Context, *musterv1.WriteRequest) (*musterv1.WriteResponse, error)
+	lease    func(*musterv1.LeaseRequest) (*musterv1.LeaseResponse, error)
 }
 
 // handle is for raftstore.Config.Handle.
@@ -32,6 +34,12 @@ func (p peerMessages) handle(ctx context.Context, message []byte) ([]byte, error
 			return nil, err
 		}
 		answer.Message = &musterv1.PeerMessage_WriteResponse{WriteResponse: resp}
+	case *musterv1.PeerMessage_LeaseRequest:
+		resp, err := p.lease(q.LeaseRequest)
+		if err != nil {
+			return nil, err
+		}
+		answer.Message = &musterv1.PeerMessage_LeaseResponse{LeaseResponse: resp}
 	default:
 		return nil, errors.New("unknown kind of message")
 	}
@@ -40,11 +48,17 @@ func (p peerMessages) handle(ctx context.Context, message []byte) ([]byte, error
 
 // forward sends a write to the leader; see admin.Config.
 func (s *Server) forward(ctx context.Context, repeatable bool, req *musterv1.WriteRequest) (*musterv1.WriteResponse, error) {
-	message, err := proto.Marshal(&musterv1.PeerMessage{Message: &musterv1.PeerMessage_WriteRequest{WriteRequest: req}})
+	m := &musterv1.PeerMessage{Message: &musterv1.PeerMessage_WriteRequest{WriteRequest: req}}
+	return askLeader(ctx, s.store, repeatable, m, (*musterv1.PeerMessage).GetWriteResponse)
+}
+
+// askLeader sends a message to the leader, and returns the expected part of its answer.
+func askLeader[T any](ctx context.Context, store *raftstore.Store, repeatable bool, req *musterv1.PeerMessage, part func(*musterv1.PeerMessage) *T) (*T, error) {
+	message, err := proto.Marshal(req)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := s.store.CallLeader(ctx, repeatable, message)
+	answer, err := store.CallLeader(ctx, repeatable, message)
 	if err != nil {
 		return nil, err
 	}
@@ -52,8 +66,8 @@ func (s *Server) forward(ctx context.Context, repeatable bool, req *musterv1.Wri
 	if err := proto.Unmarshal(answer, m); err != nil {
 		return nil, fmt.Errorf("the leader's answer: %w", err)
 	}
-	if m.GetWriteResponse() == nil {
+	if part(m) == nil {
 		return nil, errors.New("the leader sent an unknown kind of answer")
 	}
-	return m.GetWriteResponse(), nil
+	return part(m), nil
 }

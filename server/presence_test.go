@@ -188,7 +188,7 @@ func FuzzPeerMessage(f *testing.F) {
 	}
 	p := newPresence(peerOf{&peerNet{}, "a"}, fleet.New(fleet.Config{Now: time.Now}), f.TempDir(), "v", "addr", slog.New(slog.DiscardHandler))
 	refused := &musterv1.WriteResponse{Outcome: &musterv1.WriteResponse_Status{}}
-	messages := peerMessages{p, func(context.Context, *musterv1.WriteRequest) (*musterv1.WriteResponse, error) { return refused, nil }}
+	messages := peerMessages{presence: p, write: func(context.Context, *musterv1.WriteRequest) (*musterv1.WriteResponse, error) { return refused, nil }}
 	f.Fuzz(func(t *testing.T, message []byte) {
 		answer, err := messages.handle(t.Context(), message)
 		if err != nil {

@@ -45,6 +45,7 @@ func (s *Server) Run(ctx context.Context) error {
 		}
 		return s.present.run(ctx)
 	})
+	leases := parts.start("leases", s.leases.Run)
 	p := s.openPorts(parts)
 	readiness := parts.start("readiness", func(ctx context.Context) error { return s.reportReadiness(ctx, p.health) })
 	rebalancing := parts.start("rebalancing", s.rebalance)
@@ -72,6 +73,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.closePorts(grace, p)
 	// 4. All streams have ended, so presence saves their final state.
 	present.stop()
+	leases.stop()
 	// 5. The publisher uses the store.
 	publisher.stop()
 	for _, c := range files {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/musterhq/muster/extension/limits/lease"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -45,6 +46,7 @@ type Server struct {
 	fleet   *fleet.Registry
 	pub     *publish.Publisher
 	present *presence
+	leases  *lease.Service
 	xds     *xdsport.Port
 	admin   *admin.Service
 	auth    *auth.Authenticator
@@ -112,8 +114,9 @@ func New(cfg Config) (_ *Server, err error) {
 	}); err != nil {
 		return nil, err
 	}
+	s.leases = lease.NewService(s.leaseFromLeader, s.leads, cfg.Logger)
 	s.xds = xdsport.New(xdsport.Config{
-		Listener: s.xdsLn, TLS: s.xdsTLS, TrustDomain: cfg.TrustDomain,
+		Listener: s.xdsLn, TLS: s.xdsTLS, TrustDomain: cfg.TrustDomain, Leases: s.leases,
 		Groups: servedGroups{s}, Fleet: s.fleet, Route: s.route, Serves: s.serves, Ready: s.Ready,
 		Revoked:      func() *revoked.List { return s.store.State().Revoked() },
 		CheckRevoked: func(cert *x509.Certificate) error { return joinapi.CheckRevoked(s.store.State(), cert) },
@@ -189,7 +192,7 @@ func (s *Server) openStore() (err error) {
 
 		Serves: func() bool { return s.serves() == nil },
 		Handle: func(ctx context.Context, _ string, message []byte) ([]byte, error) {
-			return peerMessages{s.present, s.admin.CommitForwarded}.handle(ctx, message)
+			return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer}.handle(ctx, message)
 		},
 		TLS:      s.cfg.RaftTLS,
 		AtRest:   s.cfg.AtRest,

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/extension/limits/lease"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -48,6 +49,8 @@ type Config struct {
 	TrustDomain string
 	Groups      Groups
 	Fleet       *fleet.Registry
+	// Leases, if set, divides the budgets of limits among the data planes.
+	Leases *lease.Service
 	// Route returns the route to a server that receives changes.
 	Route func() *musterv1.RelayRoute
 	// Serves returns why nobody can be served at the moment, nil if that is not so.
@@ -98,6 +101,9 @@ func New(cfg Config) *Port {
 	p.grpc = grpc.NewServer(opts...)
 	if cfg.Join != nil {
 		musterv1.RegisterJoinServiceServer(p.grpc, cfg.Join)
+	}
+	if cfg.Leases != nil {
+		musterv1.RegisterLeaseServiceServer(p.grpc, leaseService{port: p})
 	}
 	p.xds.Register(p.grpc)
 	p.relays.Register(p.grpc)

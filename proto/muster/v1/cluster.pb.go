@@ -1184,6 +1184,8 @@ type PeerMessage struct {
 	//	*PeerMessage_PresenceResponse
 	//	*PeerMessage_WriteRequest
 	//	*PeerMessage_WriteResponse
+	//	*PeerMessage_LeaseRequest
+	//	*PeerMessage_LeaseResponse
 	Message       isPeerMessage_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1262,6 +1264,24 @@ func (x *PeerMessage) GetWriteResponse() *WriteResponse {
 	return nil
 }
 
+func (x *PeerMessage) GetLeaseRequest() *LeaseRequest {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_LeaseRequest); ok {
+			return x.LeaseRequest
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetLeaseResponse() *LeaseResponse {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_LeaseResponse); ok {
+			return x.LeaseResponse
+		}
+	}
+	return nil
+}
+
 type isPeerMessage_Message interface {
 	isPeerMessage_Message()
 }
@@ -1282,6 +1302,14 @@ type PeerMessage_WriteResponse struct {
 	WriteResponse *WriteResponse `protobuf:"bytes,4,opt,name=write_response,json=writeResponse,proto3,oneof"`
 }
 
+type PeerMessage_LeaseRequest struct {
+	LeaseRequest *LeaseRequest `protobuf:"bytes,11,opt,name=lease_request,json=leaseRequest,proto3,oneof"`
+}
+
+type PeerMessage_LeaseResponse struct {
+	LeaseResponse *LeaseResponse `protobuf:"bytes,12,opt,name=lease_response,json=leaseResponse,proto3,oneof"`
+}
+
 func (*PeerMessage_PresenceRequest) isPeerMessage_Message() {}
 
 func (*PeerMessage_PresenceResponse) isPeerMessage_Message() {}
@@ -1289,6 +1317,10 @@ func (*PeerMessage_PresenceResponse) isPeerMessage_Message() {}
 func (*PeerMessage_WriteRequest) isPeerMessage_Message() {}
 
 func (*PeerMessage_WriteResponse) isPeerMessage_Message() {}
+
+func (*PeerMessage_LeaseRequest) isPeerMessage_Message() {}
+
+func (*PeerMessage_LeaseResponse) isPeerMessage_Message() {}
 
 // WriteRequest asks the leader to validate and commit a transaction that another server received and
 // authorised.
@@ -1702,7 +1734,7 @@ var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/relay.proto\"\xfb\x02\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x15muster/v1/relay.proto\"\xfb\x02\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -1782,12 +1814,14 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x16RestoreSnapshotRequest\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\fR\x05chunk\"F\n" +
 	"\x17RestoreSnapshotResponse\x12+\n" +
-	"\x04info\x18\x01 \x01(\v2\x17.muster.v1.SnapshotInfoR\x04info\"\xb0\x02\n" +
+	"\x04info\x18\x01 \x01(\v2\x17.muster.v1.SnapshotInfoR\x04info\"\xb3\x03\n" +
 	"\vPeerMessage\x12G\n" +
 	"\x10presence_request\x18\x01 \x01(\v2\x1a.muster.v1.PresenceRequestH\x00R\x0fpresenceRequest\x12J\n" +
 	"\x11presence_response\x18\x02 \x01(\v2\x1b.muster.v1.PresenceResponseH\x00R\x10presenceResponse\x12>\n" +
 	"\rwrite_request\x18\x03 \x01(\v2\x17.muster.v1.WriteRequestH\x00R\fwriteRequest\x12A\n" +
-	"\x0ewrite_response\x18\x04 \x01(\v2\x18.muster.v1.WriteResponseH\x00R\rwriteResponseB\t\n" +
+	"\x0ewrite_response\x18\x04 \x01(\v2\x18.muster.v1.WriteResponseH\x00R\rwriteResponse\x12>\n" +
+	"\rlease_request\x18\v \x01(\v2\x17.muster.v1.LeaseRequestH\x00R\fleaseRequest\x12A\n" +
+	"\x0elease_response\x18\f \x01(\v2\x18.muster.v1.LeaseResponseH\x00R\rleaseResponseB\t\n" +
 	"\amessage\"\x9d\x01\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x122\n" +
@@ -1869,13 +1903,15 @@ var file_muster_v1_cluster_proto_goTypes = []any{
 	(*RememberedFleet)(nil),          // 23: muster.v1.RememberedFleet
 	(*durationpb.Duration)(nil),      // 24: google.protobuf.Duration
 	(*Group)(nil),                    // 25: muster.v1.Group
-	(*CommitRequest)(nil),            // 26: muster.v1.CommitRequest
-	(*RollbackRequest)(nil),          // 27: muster.v1.RollbackRequest
-	(*CommitResponse)(nil),           // 28: muster.v1.CommitResponse
-	(*DataPlane)(nil),                // 29: muster.v1.DataPlane
-	(*RelayState)(nil),               // 30: muster.v1.RelayState
-	(*TurnedAway)(nil),               // 31: muster.v1.TurnedAway
-	(*timestamppb.Timestamp)(nil),    // 32: google.protobuf.Timestamp
+	(*LeaseRequest)(nil),             // 26: muster.v1.LeaseRequest
+	(*LeaseResponse)(nil),            // 27: muster.v1.LeaseResponse
+	(*CommitRequest)(nil),            // 28: muster.v1.CommitRequest
+	(*RollbackRequest)(nil),          // 29: muster.v1.RollbackRequest
+	(*CommitResponse)(nil),           // 30: muster.v1.CommitResponse
+	(*DataPlane)(nil),                // 31: muster.v1.DataPlane
+	(*RelayState)(nil),               // 32: muster.v1.RelayState
+	(*TurnedAway)(nil),               // 33: muster.v1.TurnedAway
+	(*timestamppb.Timestamp)(nil),    // 34: google.protobuf.Timestamp
 }
 var file_muster_v1_cluster_proto_depIdxs = []int32{
 	24, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
@@ -1889,36 +1925,38 @@ var file_muster_v1_cluster_proto_depIdxs = []int32{
 	22, // 8: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
 	19, // 9: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
 	20, // 10: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
-	26, // 11: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
-	27, // 12: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
-	28, // 13: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
-	29, // 14: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
-	29, // 15: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
-	30, // 16: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
-	31, // 17: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
-	32, // 18: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
-	29, // 19: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
-	1,  // 20: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
-	3,  // 21: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
-	5,  // 22: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
-	7,  // 23: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
-	9,  // 24: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
-	12, // 25: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
-	14, // 26: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
-	16, // 27: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
-	2,  // 28: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
-	4,  // 29: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
-	6,  // 30: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
-	8,  // 31: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
-	10, // 32: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
-	13, // 33: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
-	15, // 34: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
-	17, // 35: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
-	28, // [28:36] is the sub-list for method output_type
-	20, // [20:28] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	26, // 11: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
+	27, // 12: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
+	28, // 13: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
+	29, // 14: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
+	30, // 15: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
+	31, // 16: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
+	31, // 17: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
+	32, // 18: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
+	33, // 19: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
+	34, // 20: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
+	31, // 21: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
+	1,  // 22: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
+	3,  // 23: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
+	5,  // 24: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
+	7,  // 25: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
+	9,  // 26: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
+	12, // 27: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
+	14, // 28: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
+	16, // 29: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
+	2,  // 30: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
+	4,  // 31: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
+	6,  // 32: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
+	8,  // 33: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
+	10, // 34: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
+	13, // 35: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
+	15, // 36: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
+	17, // 37: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
+	30, // [30:38] is the sub-list for method output_type
+	22, // [22:30] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_cluster_proto_init() }
@@ -1929,6 +1967,7 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_admin_proto_init()
 	file_muster_v1_fleet_proto_init()
 	file_muster_v1_group_proto_init()
+	file_muster_v1_lease_proto_init()
 	file_muster_v1_relay_proto_init()
 	file_muster_v1_cluster_proto_msgTypes[13].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Chunk)(nil),
@@ -1939,6 +1978,8 @@ func file_muster_v1_cluster_proto_init() {
 		(*PeerMessage_PresenceResponse)(nil),
 		(*PeerMessage_WriteRequest)(nil),
 		(*PeerMessage_WriteResponse)(nil),
+		(*PeerMessage_LeaseRequest)(nil),
+		(*PeerMessage_LeaseResponse)(nil),
 	}
 	file_muster_v1_cluster_proto_msgTypes[19].OneofWrappers = []any{
 		(*WriteRequest_Commit)(nil),
