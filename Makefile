@@ -242,6 +242,17 @@ $(KUBERNETES)/bin/kube-apiserver:
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(KUBERNETES) --channel conda-forge \
 		kubernetes-server=$(KUBERNETES_VERSION) kubernetes-client=$(KUBERNETES_VERSION) etcd=3
 
+.PHONY: redis
+redis: ## Install Debian's redis-server, without which the tests of limits in Redis are skipped. Needs root or sudo.
+	@command -v redis-server >/dev/null || { sudo=$$([[ $$(id -u) == 0 ]] || echo sudo -n); \
+		$$sudo apt-get update -qq && $$sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends redis-server; }
+
+.PHONY: limits-measure
+limits-measure: envoy ## Measure how exact limits with policy group are, and what their leases cost.
+	$(GO) test -count 1 -v -run TestSimulation_Keeps ./extension/limits/lease -large
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
+		$(GO) test -tags e2e -count 1 -timeout 30m -v -run TestLimits_Measure ./test/e2e -limits.measure
+
 .PHONY: relay-measure
 relay-measure: ## Measure what a relay takes from the core and adds in time, with 2,000 data planes below four.
 	$(GO) test -count 1 -timeout 20m -v -run TestRelay_Costs ./relay -edges 2000 -services 100 -changes 30 | grep -v level=

@@ -90,6 +90,8 @@ func (t *txn) globalRules() {
 	for _, f := range t.common(t.parts.Root()) {
 		if perFilter[f.Name] == nil { // a global rule may have added its settings
 			perFilter[f.Name] = packed(f.Common)
+		} else if f.Name == wire.ExtensionFilter { // the steps add up
+			plugin.AddFilters(perFilter, map[string]*anypb.Any{f.Name: packed(f.Common)})
 		}
 		if f.Name == plugin.RealIP {
 			toUpstream = append(toUpstream, headerOption(realIP, wire.RealClientFormat, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))

@@ -17,6 +17,9 @@ func needAgent(s *snapshot.Snapshot) []string {
 	}
 	var named []string
 	for r := range s.Set(wire.SecretType, snapshot.View{}).Under(wire.ExtensionSecrets) {
+		if strings.HasPrefix(r.Name, wire.ExtensionSecrets+wire.ConsumerLimit+"/") {
+			continue // local limits have these, too
+		}
 		if len(named) == maxNamed {
 			named = append(named, "and more")
 			break

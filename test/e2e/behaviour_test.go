@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/musterhq/muster/test/e2e/behaviour"
+	"github.com/musterhq/muster/test/e2e/redisserver"
 )
 
 // TestBehaviour runs every behaviour case on the embedded gateway, and on the Envoys that
@@ -58,6 +60,9 @@ func runCase(t *testing.T, s *site, c *behaviour.Case, right *tally) {
 	}
 	t.Cleanup(w.Close)
 	first, err := w.Expand(c.Configs[behaviour.FirstConfig])
+	if errors.Is(err, redisserver.ErrMissing) {
+		t.Skip(err)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

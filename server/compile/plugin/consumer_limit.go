@@ -2,9 +2,11 @@ package plugin
 
 import (
 	matcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
 	localratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/local_ratelimit/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	metadatav3 "github.com/envoyproxy/go-control-plane/envoy/type/metadata/v3"
@@ -12,6 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
+
+	"github.com/musterhq/muster/wire"
 )
 
 // A limit of a consumer or consumer group holds on every route, in place of the route's own. The
@@ -74,11 +78,29 @@ func whoseLimit(otherwise string) *routev3.RateLimit_Action {
 	}}}
 }
 
+// anyConsumer is the id of consumerLimitStep. No username has a slash.
+const anyConsumer = "of/request"
+
+// consumerLimitStep is a step of all requests while a consumer has a shared limit. It fails open: otherwise
+// one consumer's limit would close every route of an Envoy without an agent.
+func consumerLimitStep() proto.Message {
+	return &extprocv3.ExtProcPerRoute{Override: &extprocv3.ExtProcPerRoute_Overrides{Overrides: &extprocv3.ExtProcOverrides{
+		GrpcInitialMetadata: []*corev3.HeaderValue{{Key: wire.GlobalStep + wire.ConsumerLimit, Value: anyConsumer}},
+	}}}
+}
+
 func compileConsumerLimit(out *Output, username string, config Config) {
 	c := limitCountOf(config)
 	owner := out.owner.String()
 	if username != "" {
 		out.join(Part{Plugin: "limit-count", Name: consumerLimitsFilter, Config: packed(limitOf(username, owner)).Value})
+		out.join(Delivered(wire.ConsumerLimit, username, owner)) // shared limits of routes pass the consumer over
+	}
+	if isShared(config) {
+		out.deliver("limit-count", owner, sharedLimit(out, config))
+		out.deliver(wire.ConsumerLimit, anyConsumer, "")
+		out.need(wire.ExtensionFilter)
+		return
 	}
 	parts, _ := c.parts()
 	d := descriptor{}.with(whoseLimit(""), consumerLimit, owner)

@@ -23,7 +23,7 @@ const maxBodySchema = `{"type": "integer", "minimum": 1, "description": "Longer 
 // extensionFilter makes the one call for all plugins that package extension runs. Envoy merges what the
 // route configuration and a route say to it, so global rules need no twin.
 func extensionFilter() Filter {
-	return Filter{Name: wire.ExtensionFilter, Single: true, Config: &extprocv3.ExternalProcessor{
+	return Filter{Name: wire.ExtensionFilter, Single: true, Common: consumerLimitStep(), Config: &extprocv3.ExternalProcessor{
 		GrpcService: &corev3.GrpcService{TargetSpecifier: &corev3.GrpcService_EnvoyGrpc_{
 			EnvoyGrpc: &corev3.GrpcService_EnvoyGrpc{ClusterName: wire.AgentCluster},
 		}},

@@ -18,14 +18,15 @@ func limitConn() Plugin {
 		Text: `Limits how many requests to the upstream run at once, for each route. Others are answered 503. On a
 stream route it limits connections, and closes others.
 
-All callers are counted together, and each data plane counts for itself. Up to burst requests
-above conn pass at once; API7 delays them.`,
+With policy local all callers are counted together, and each data plane counts for itself. With
+another policy data planes count together, by any key of limit-count, and so do the routes of a
+service. Up to burst requests above conn pass at once; API7 delays them.`,
 		Example: `
 services:
   - name: shop
     upstream: {nodes: [{host: 10.0.0.5, port: 8080}]}
     plugins:
-      limit-conn: {conn: 50, burst: 10, default_conn_delay: 0.1, key: server_addr}
+      limit-conn: {conn: 50, burst: 10, default_conn_delay: 0.1, key: remote_addr, policy: group}
     routes:
       - {name: orders, uris: [/orders/*]}`,
 		Schemas: onRequests(`{
@@ -36,15 +37,14 @@ services:
 				"default_conn_delay": {"type": "number", "exclusiveMinimum": 0, "description": "Has no effect: no request is delayed."},
 				"only_use_default_delay": {"type": "boolean", "default": false, "description": "Has no effect: no request is delayed."},
 				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "What key is: a variable, or a combination such as \"$server_addr $route_id\"."},
-				"key": {"type": "string", "minLength": 1, "description": "What is counted apart: server_addr, route_id, route_name, service_id or service_name."},
-				"rejected_code": {"type": "integer", "default": 503, "x-only": [503], "x-reason": "Envoy's circuit breaker always answers 503", "description": "The status that others are answered."},
-				"policy": {"type": "string", "default": "local", "x-only": ["local"], "x-reason": "requests are counted by each data plane", "description": "Where requests are counted."},
-				"allow_degradation": {"type": "boolean", "default": false, "description": "Has no effect: counting does not fail."},
-				"rejected_msg": {"x-unsupported": "Envoy's circuit breaker answers with a text of its own"},
-				"rules": {"x-unsupported": "all callers are counted together"}
+				"key": {"type": "string", "minLength": 1, "description": "What is counted apart: server_addr, route_id, route_name, service_id or service_name. Unless the policy is local, also as in limit-count."},
+				`+policyFields+`,
+				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as in limit-count. Not with policy local."},
+				"key_ttl": {"type": "integer", "default": 3600, "minimum": 1, "maximum": 31536000, "description": "After how many seconds Redis takes a request for ended, such as one of a data plane that died."},
+				"rules": {"x-unsupported": "limit-conn has one limit"}
 			},
 			"required": ["conn", "burst", "default_conn_delay", "key"]
-		}`).on(`{"x-unsupported": "use it on a service, for each of its routes"}`, resource.WhereGlobalRule).on(`{
+		}`).on(`{
 			"type": "object",
 			"properties": {
 				"conn": {"type": "integer", "minimum": 1, "maximum": 1000000, "description": "How many connections are open at once."},
@@ -57,6 +57,14 @@ services:
 			"required": ["conn", "burst", "default_conn_delay", "key"]
 		}`, resource.WhereStreamRoute),
 		Check: func(config Config) resource.Problems {
+			switch problems := checkPolicy(config, 503); {
+			case problems != nil || isShared(config):
+				return problems
+			case config.where == resource.WhereGlobalRule:
+				return problemAt("", resource.CodeUnsupported, "limit-conn with policy local cannot be used on a global rule", "use it on a service, for each of its routes, or "+sharedHint)
+			case config.GetFields()["rejected_msg"] != nil:
+				return problemAt("rejected_msg", resource.CodeUnsupported, "cannot be honoured: Envoy's circuit breaker answers with a text of its own", sharedHint)
+			}
 			keys := []string{config.GetFields()["key"].GetStringValue()}
 			if config.GetFields()["key_type"].GetStringValue() == "var_combination" {
 				keys = strings.FieldsFunc(keys[0], func(r rune) bool { return strings.ContainsRune("${} ", r) })
@@ -69,12 +77,17 @@ services:
 				case slices.Contains([]string{"route_id", "route_name", "service_id", "service_name"}, key):
 				default:
 					return problemAt("key", resource.CodeUnsupported, "callers cannot be counted apart, as Envoy counts the requests of an upstream",
-						"limit callers by limit-req or limit-count, or write key: server_addr to count all together")
+						"write policy: group to count callers, or key: server_addr to count all together")
 				}
 			}
 			return nil
 		},
+		CheckNew: checkUnusedRedis,
 		Compile: func(out *Output, config Config) {
+			if isShared(config) {
+				compileSharedLimit(out, "limit-conn", config)
+				return
+			}
 			out.Tuning.MaxRequests = atOnce(config)
 		},
 		Stream: func(config Config) *listenerv3.Filter {

@@ -29,7 +29,10 @@ func limitCount() Plugin {
 		Text: `Limits how many requests each caller makes in a time window. Others are answered rejected_code
 with rejected_msg, or the text "local_rate_limited".
 
-Each data plane counts for itself. Each route counts for itself, too; on a service its routes
+With policy group or one of Redis, all data planes count together, in windows that begin with a
+caller's first request; Envoy needs an agent for such [shared limits](limits.md).
+
+With policy local each data plane counts for itself. Each route counts for itself, too; on a service its routes
 count together. On a consumer or a consumer group the limit is for their requests to all routes,
 in place of the routes' own limits; global rules count apart. The counter is full at first and fills evenly, count in time_window; API7's
 jumps back at the end of a window. Responses carry X-RateLimit-Limit, -Remaining and -Reset.
@@ -56,11 +59,8 @@ services:
 					"description": "What key is: a variable, a combination such as \"$remote_addr $http_x_tenant\", or any text, for one counter for all."},
 				"key": {"type": "string", "default": "remote_addr",
 					"description": "What tells callers apart: remote_addr, consumer_name, http_<header>, host, request_method or request_uri. A request without the header is counted by its address."},
-				"rejected_code": {"type": "integer", "default": 503, "x-only": [503, 429], "x-reason": "the status stands in the filter, and the chain has one for 503 and one for 429",
-					"description": "The status that others are answered."},
-				"policy": {"type": "string", "default": "local", "x-only": ["local"], "x-reason": "counters are kept by each data plane", "description": "Where counters are kept."},
-				"window_type": {"type": "string", "default": "fixed", "x-only": ["fixed"], "x-reason": "Envoy has one kind of window", "description": "The kind of window."},
-				"allow_degradation": {"type": "boolean", "default": false, "description": "Has no effect: counters do not fail."},
+				`+policyFields+`,
+				"window_type": {"type": "string", "default": "fixed", "enum": ["fixed", "sliding"], "description": "The kind of window. A sliding one, only in Redis, also counts a part of the window before it."},
 				"show_limit_quota_header": {"type": "boolean", "default": true, "description": "Whether responses tell the limit. False removes an upstream's headers of these names, too."},
 				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as error_msg in a JSON object. All limits of a route have one, and those of global rules with the same rejected_code."},
 				"group": {"type": "string", "minLength": 1, "description": "A name. All limits with the same name, which must be equal, have one counter."},
@@ -74,19 +74,13 @@ services:
 					}}
 				},
 				"nodelay": {"x-unsupported": "it is a field of limit-req"},
-				"redis_host": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_port": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_username": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_password": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_database": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_timeout": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_ssl": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_ssl_verify": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_cluster_nodes": {"x-unsupported": "counters are kept by each data plane"},
-				"redis_cluster_name": {"x-unsupported": "counters are kept by each data plane"}
+				"sync_interval": {"type": "number", "default": -1, "description": "With Redis: a data plane counts for itself, and adds to Redis after so many seconds. -1 asks Redis for each request."}
 			}
 		}`, resource.WhereService, resource.WhereRoute, resource.WhereGlobalRule, resource.WhereConsumer, resource.WhereConsumerGroup),
-		Check: checkLimitCount,
+		Check: func(config Config) resource.Problems {
+			return append(checkPolicy(config, 503, 429), checkLimitCount(config)...)
+		},
+		CheckNew: checkUnusedRedis,
 		// The status of a refusal stands in the filter.
 		Filters: append(consumerLimitFilters(), Filter{Name: "limit-count"}, Filter{Name: "limit-count-429"}),
 		Shared: append(consumerLimits(),
@@ -103,7 +97,7 @@ func checkLimitCount(config Config) resource.Problems {
 		return problems
 	}
 	c := limitCountOf(config)
-	ofConsumer := config.where == resource.WhereConsumer || config.where == resource.WhereConsumerGroup
+	ofConsumer := !isShared(config) && (config.where == resource.WhereConsumer || config.where == resource.WhereConsumerGroup)
 	if ofConsumer && c.KeyType != "constant" && c.Key != "remote_addr" && c.Key != "consumer_name" {
 		return problemAt("key", resource.CodeUnsupported, "the requests of a "+config.where.String()+" are counted together, by address or by name", "write remote_addr or consumer_name, or key_type: constant")
 	}
@@ -116,7 +110,7 @@ func checkLimitCount(config Config) resource.Problems {
 		}
 	}
 	if c.Rules == nil {
-		_, problems := c.parts()
+		problems := c.checkLocalKey(config)
 		for _, name := range []string{"count", "time_window"} {
 			if config.GetFields()[name] == nil {
 				problems = append(problems, problemAt(name, resource.CodeRequired, "is required", "")...)
@@ -129,8 +123,7 @@ func checkLimitCount(config Config) resource.Problems {
 	}
 	var problems resource.Problems
 	for i, rule := range c.all() {
-		_, found := rule.parts()
-		for _, p := range found {
+		for _, p := range rule.checkLocalKey(config) {
 			p.Path = fmt.Sprintf("rules[%d].%s", i, p.Path)
 			problems = append(problems, p)
 		}
@@ -140,7 +133,7 @@ func checkLimitCount(config Config) resource.Problems {
 
 // checkRejectedText refuses a text where nothing tells whose limit refuses.
 func checkRejectedText(config Config) resource.Problems {
-	if config.GetFields()["rejected_msg"] == nil || config.where != resource.WhereConsumer && config.where != resource.WhereConsumerGroup {
+	if config.GetFields()["rejected_msg"] == nil || isShared(config) || config.where != resource.WhereConsumer && config.where != resource.WhereConsumerGroup {
 		return nil
 	}
 	return problemAt("rejected_msg", resource.CodeUnsupported, "the limits of all consumers share a filter, and it has one text", "leave it out")
@@ -178,22 +171,36 @@ func limitCountOf(config Config) (c limitCountConfig) {
 
 var combinedVariable = regexp.MustCompile(`\$(\w+|\{\w+\})`)
 
-// parts are what a request is counted by: headers, and "" for its address.
-func (c limitCountConfig) parts() ([]string, resource.Problems) {
+// variables lists those of the key.
+func (c limitCountConfig) variables() (names []string) {
 	switch c.KeyType {
 	case "constant":
-		return nil, nil
+		return nil
 	case "var":
-		part, ok := limitPart(c.Key)
-		if !ok {
-			return nil, problemAt("key", resource.CodeUnsupported, fmt.Sprintf("Envoy cannot count by the variable %q", c.Key), limitHint)
-		}
-		return []string{part}, nil
+		return []string{c.Key}
+	}
+	for _, v := range combinedVariable.FindAllString(c.Key, -1) {
+		names = append(names, strings.Trim(v, "${}"))
+	}
+	return names
+}
+
+// checkLocalKey checks the key of a limit that Envoy counts.
+func (c limitCountConfig) checkLocalKey(config Config) (problems resource.Problems) {
+	if !isShared(config) {
+		_, problems = c.parts()
+	}
+	return problems
+}
+
+// parts are what a request is counted by: headers, and "" for its address.
+func (c limitCountConfig) parts() ([]string, resource.Problems) {
+	if c.KeyType == "constant" {
+		return nil, nil
 	}
 	var parts []string
 	headers := 0
-	for _, v := range combinedVariable.FindAllString(c.Key, -1) {
-		v = strings.Trim(v, "${}")
+	for _, v := range c.variables() {
 		part, ok := limitPart(v)
 		if !ok {
 			return nil, problemAt("key", resource.CodeUnsupported, fmt.Sprintf("Envoy cannot count by the variable %q", v), limitHint)
@@ -246,6 +253,10 @@ func (o *Output) rejected(text string) {
 }
 
 func compileLimitCount(out *Output, config Config) {
+	if isShared(config) {
+		compileSharedLimit(out, "limit-count", config)
+		return
+	}
 	out.rejected(limitCountOf(config).RejectedText)
 	if !limitCountOf(config).Shown {
 		out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: withoutQuota}})

@@ -22,8 +22,8 @@ func limitReq() Plugin {
 		Text: `Limits how many requests a second each caller makes. Others are answered rejected_code with
 rejected_msg, or the text "local_rate_limited".
 
-Up to burst requests above the rate pass at once; API7 delays them unless nodelay is true. Data
-planes count as for limit-count.`,
+Up to burst requests above the rate pass at once; with Redis they are delayed, as in API7, unless
+nodelay is true. Data planes count as for limit-count, each for itself or together.`,
 		Example: `
 services:
   - name: shop
@@ -40,30 +40,30 @@ services:
 				"burst": {"type": "number", "minimum": 0, "maximum": 1000000, "description": "How many requests above the rate pass."},
 				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "What key is: a variable, or a combination such as \"$remote_addr $http_x_tenant\"."},
 				"key": {"type": "string", "minLength": 1, "description": "What tells callers apart, as in limit-count."},
-				"rejected_code": {"type": "integer", "default": 503, "x-only": [503, 429], "x-reason": "the status stands in the filter, and the chain has one for 503 and one for 429",
-					"description": "The status that others are answered."},
-				"nodelay": {"type": "boolean", "default": false, "description": "Whether requests above the rate pass at once. They always do."},
-				"policy": {"type": "string", "default": "local", "x-only": ["local"], "x-reason": "counters are kept by each data plane", "description": "Where counters are kept."},
-				"allow_degradation": {"type": "boolean", "default": false, "description": "Has no effect: counters do not fail."},
+				"nodelay": {"type": "boolean", "default": false, "description": "Whether requests above the rate pass at once. Without Redis they always do."},
+				` + policyFields + `,
 				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as in limit-count."}
 			},
 			"required": ["rate", "burst", "key"]
 		}`),
 		Check: func(config Config) resource.Problems {
-			_, problems := limitCountOf(config).parts()
-			return append(problems, checkRejectedText(config)...)
+			return append(checkPolicy(config, 503, 429), limitCountOf(config).checkLocalKey(config)...)
 		},
 		CheckNew: func(config Config) resource.Problems {
-			if fields := config.GetFields(); fields["nodelay"].GetBoolValue() || fields["burst"].GetNumberValue() == 0 {
-				return nil
+			if fields := config.GetFields(); fields["nodelay"].GetBoolValue() || fields["burst"].GetNumberValue() == 0 || inRedis(config) {
+				return checkUnusedRedis(config)
 			}
 			problems := problemAt("nodelay", resource.CodeUnsupported, "requests above the rate are not delayed, but pass up to burst", "write nodelay: true")
 			problems[0].Warning = true
-			return problems
+			return append(problems, checkUnusedRedis(config)...)
 		},
 		// It stands here since limit-count has shared parts, with which it would always be on.
 		Filters: []Filter{{Name: wire.LimitText, Config: scripted(), Common: script(limitTextScript, nil)}},
 		Compile: func(out *Output, config Config) {
+			if isShared(config) {
+				compileSharedLimit(out, "limit-req", config)
+				return
+			}
 			rate, burst := config.GetFields()["rate"].GetNumberValue(), config.GetFields()["burst"].GetNumberValue()
 			// Envoy fills buckets every 50 ms at most.
 			tokens := math.Ceil(rate / 20)

@@ -17,13 +17,14 @@
 //	$rsakey         the public key of $jwt(rsa=1), in PEM
 //	$logs           the port of a log store that speaks HTTP
 //	$store(NAME)    the port of a log store; the name begins with tcp, udp or kafka
+//	$redis          the port of a Redis; without redis-server the case is skipped
 //	$dead           a port on which nothing listens
 //	$cert(NAME)     a certificate chain for the DNS name, in PEM
 //	$key(NAME)      its key
 //	$ca             the certificate of the authority that signs them all
 //
 // In the headers and paths of steps, $jwt(NAME=VALUE ...) is a token with these claims; see
-// idp.token.
+// idp.token. A header with the value $run differs for each data plane, for counters that they share.
 //
 // Step lists the actions of a step, Expect its expectations.
 package behaviour

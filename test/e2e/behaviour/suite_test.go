@@ -11,6 +11,7 @@ import (
 
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/test/e2e/pki"
+	"github.com/musterhq/muster/test/e2e/redisserver"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -34,6 +35,9 @@ func TestLoad_AllCases(t *testing.T) {
 		}
 		for name, config := range c.Configs {
 			expanded, err := w.Expand(config)
+			if errors.Is(err, redisserver.ErrMissing) {
+				continue
+			}
 			if err != nil {
 				t.Errorf("case %s: %s: %v", c.Name, name, err)
 			}

@@ -93,7 +93,7 @@ func (p *idp) token(text string) (string, error) {
 
 // withTokens replaces the tokens in what a step sends.
 func (w *World) withTokens(text string) (string, error) {
-	if !strings.Contains(text, "$jwt(") {
+	if !strings.Contains(text, "$jwt(") && text != "$run" {
 		return text, nil
 	}
 	return w.Expand(text)

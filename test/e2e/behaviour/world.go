@@ -16,6 +16,7 @@ import (
 
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/ports"
+	"github.com/musterhq/muster/test/e2e/redisserver"
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
 
@@ -29,6 +30,8 @@ type World struct {
 	stores    *stores
 	backends  map[string]*upstream.Backend
 	dead      string
+	redis     *redisserver.Server // nil until a configuration names it
+	runs      int
 	browsers  map[string]http.CookieJar // by name
 	ports     map[string]int            // of data planes, by name
 }
@@ -103,6 +106,9 @@ func (w *World) Backend(name string) *upstream.Backend { return w.backends[name]
 // Close stops the backends.
 func (w *World) Close() {
 	w.stores.close()
+	if w.redis != nil {
+		w.redis.Close()
+	}
 	for _, b := range w.backends {
 		b.Close()
 	}
@@ -111,6 +117,7 @@ func (w *World) Close() {
 // Reset gives all backends their default behaviour.
 func (w *World) Reset() error {
 	w.stores.reset()
+	w.runs++
 	w.browsers = map[string]http.CookieJar{}
 	var problems []error
 	for _, b := range w.backends {
@@ -150,6 +157,16 @@ func (w *World) Expand(config string) (string, error) {
 
 func (w *World) value(name, arg string) (string, error) {
 	switch name {
+	case "run":
+		return strconv.Itoa(w.runs), nil
+	case "redis":
+		if w.redis == nil {
+			var err error
+			if w.redis, err = redisserver.Start(""); err != nil {
+				return "", err
+			}
+		}
+		return strconv.Itoa(w.redis.Port), nil
 	case "dead":
 		return w.dead, nil
 	case "port":

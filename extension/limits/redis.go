@@ -1,0 +1,84 @@
+package limits
+
+import (
+	"context"
+	"crypto/rand"
+	_ "embed" // the script
+	"encoding/hex"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/musterhq/muster/wire"
+)
+
+//go:embed counters.lua
+var countersScript string
+
+// redisStore asks Redis for each request.
+type redisStore struct {
+	client         *redisClient
+	script         *redis.Script
+	plugin, prefix string
+	config         *wire.Limit
+}
+
+func (cs *redisClients) store(group, plugin string, config *wire.Limit) *redisStore {
+	s := &redisStore{script: redis.NewScript(countersScript), plugin: plugin, prefix: "muster:" + group + ":" + plugin + ":", config: config}
+	s.client = cs.use(config.Policy, config.Redis)
+	return s
+}
+
+func (s *redisStore) name(k key) []string {
+	return []string{s.prefix + k.Name + ":" + hex.EncodeToString(k.hash[:])}
+}
+
+// bound limits a call. It does not end with the request: a client that leaves is no fault of Redis.
+func (s *redisStore) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	r := &s.config.Redis
+	return context.WithTimeout(context.WithoutCancel(ctx), milliseconds(max(r.ConnectTimeout, r.ReadTimeout)))
+}
+
+func (s *redisStore) take(ctx context.Context, k key) (verdict, error) {
+	ctx, cancel := s.bound(ctx)
+	defer cancel()
+	c, name := s.config, s.name(k)
+	switch s.plugin {
+	case limitCount:
+		return verdictOf(s.script.Run(ctx, s.client, name, s.window(k, 0, 1)...))
+	case limitReq:
+		return verdictOf(s.script.Run(ctx, s.client, name, limitReq, c.Rate, c.Burst))
+	}
+	request := "r" + rand.Text()
+	v, err := verdictOf(s.script.Run(ctx, s.client, name, limitConn, c.Conn+int64(c.Burst), c.KeyTTL*1000, request))
+	if v.passed || err != nil { // after an error Redis may have counted it
+		s.client.hold() // the request may outlast the configuration
+		v.release = func() {
+			ctx, cancel := s.bound(ctx)
+			defer cancel()
+			s.client.ZRem(ctx, name[0], request) // if this fails, key_ttl ends the request
+			_ = s.client.release()
+		}
+	}
+	return v, err
+}
+
+func (s *redisStore) slides() bool { return s.config.WindowType == "sliding" }
+
+// window returns the script's arguments for limit-count.
+func (s *redisStore) window(k key, passed, asked int64) []any {
+	return []any{limitCount, k.Count, k.Window * 1000, s.slides(), passed, asked}
+}
+
+func verdictOf(cmd *redis.Cmd) (verdict, error) {
+	n, err := cmd.Int64Slice()
+	if err != nil {
+		return verdict{}, err
+	}
+	if len(n) != 3 {
+		return verdict{}, fmt.Errorf("the answer has %d numbers, not 3", len(n))
+	}
+	return verdict{passed: n[0] == 1, remaining: n[1], wait: milliseconds(n[2])}, nil
+}
+
+func (s *redisStore) Close() error { return s.client.release() }

@@ -1,0 +1,2 @@
+// Package redisserver runs the machine's redis-server for tests, on loopback.
+package redisserver
