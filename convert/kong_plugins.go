@@ -358,9 +358,7 @@ func (k *kong) rateLimiting(p *kongPlugin, on auth) (string, map[string]any) {
 	if c.get("hide_client_headers").is(false) {
 		config["show_limit_quota_header"] = false
 	}
-	if policy := cmp.Or(c.get("policy"), c.get("strategy")); policy != nil && policy.text() != "local" {
-		k.left(policy, "becomes local: each data plane counts for itself", "")
-	}
+	k.limitPolicy(c, config)
 	key := "remote_addr"
 	switch by := cmp.Or(c.get("limit_by"), c.get("identifier")).text(); {
 	case by == "header":
@@ -383,10 +381,15 @@ func (k *kong) rateLimiting(p *kongPlugin, on auth) (string, map[string]any) {
 			windows = append(windows, window{limit.number(0), sizes[i].number(60)})
 		}
 	}
+	// Where a window is shorter than the interval, each request asks Redis.
+	if every := c.get("sync_rate").number(0); every > 0 && config["policy"] != nil && config["policy"] != "group" &&
+		!slices.ContainsFunc(windows, func(w window) bool { return w.seconds <= every }) {
+		config["sync_interval"] = max(every, 0.1)
+	}
 	switch {
 	case len(windows) == 0:
 		return "", map[string]any{}
-	case len(windows) > 1 && !on.consumer:
+	case len(windows) > 1 && (!on.consumer || config["policy"] != nil):
 		var rules []any
 		if config["key_type"] == nil {
 			key = "$" + key
