@@ -13,6 +13,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	datav3 "github.com/envoyproxy/go-control-plane/envoy/data/accesslog/v3"
 	alsv3 "github.com/envoyproxy/go-control-plane/envoy/service/accesslog/v3"
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -28,6 +29,14 @@ import (
 type accessLogs struct {
 	host *extension.Host
 	set  *set
+	// Envoy counts what a broken connection loses as written. The difference to this shows it.
+	received prometheus.Counter
+}
+
+func newAccessLogs(h *extension.Host, s *set) accessLogs {
+	received := prometheus.NewCounter(prometheus.CounterOpts{Name: "muster_logger_received_total", Help: "Requests that Envoy reported for loggers."})
+	h.Metrics.MustRegister(received)
+	return accessLogs{h, s, received}
 }
 
 // StreamAccessLogs takes the entries of one of Envoy's workers.
@@ -41,6 +50,7 @@ func (a accessLogs) StreamAccessLogs(stream alsv3.AccessLogService_StreamAccessL
 			return err
 		}
 		for _, e := range m.GetHttpLogs().GetLogEntry() {
+			a.received.Inc()
 			noted := notes(e.GetCommonProperties().GetMetadata().GetFilterMetadata()[wire.LogMetadata].GetFields())
 			r := recordOf(e, noted)
 			for name := range strings.SplitSeq(noted[wire.NotedLoggers].GetStringValue(), "\n") {

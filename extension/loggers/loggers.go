@@ -34,7 +34,7 @@ func Plugins(h *extension.Host) []extension.Plugin {
 		s.zipkin(),
 	}
 	// The first does for all.
-	all[0].Register = func(server grpc.ServiceRegistrar) { alsv3.RegisterAccessLogServiceServer(server, accessLogs{h, s}) }
+	all[0].Register = func(server grpc.ServiceRegistrar) { alsv3.RegisterAccessLogServiceServer(server, newAccessLogs(h, s)) }
 	all[0].Run = func(ctx context.Context) {
 		<-ctx.Done()
 		s.closing.Wait()

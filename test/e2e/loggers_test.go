@@ -182,14 +182,23 @@ global_rules: {http-logger: {uri: "http://%s/", batch_max_size: 100, inactive_ti
 			}
 			requests.Wait() // they end while the store still hangs
 		}
-		var stored, dropped int
+		var stored, dropped, byEnvoy int
 		if err := eventually(t.Context(), ackTimeout, func() error {
-			counts, err := behaviour.Metrics(t.Context(), p.pluginMetrics(), `muster_logger_sent_total{plugin="http-logger"}`, `muster_logger_dropped_total{plugin="http-logger"}`)
+			counts, err := behaviour.Metrics(t.Context(), p.pluginMetrics(), `muster_logger_sent_total{plugin="http-logger"}`, `muster_logger_dropped_total{plugin="http-logger"}`, "muster_logger_received_total")
 			if err != nil {
 				return err
 			}
-			if stored, dropped = len(store.from(p)), int(counts[1]); stored != int(counts[0]) || stored+dropped != sent || stored == 0 || dropped == 0 {
-				return fmt.Errorf("%s: of %d requests %d are stored; sent and dropped are %v", p.name, sent, stored, counts)
+			if p.envoy != nil { // it drops what its agent is too slow for
+				n, err := p.envoy.Sum(t.Context(), `grpc_access_log\.logs_dropped$`)
+				if err != nil {
+					return err
+				}
+				if byEnvoy = int(n); int(counts[2])+byEnvoy != sent {
+					return fmt.Errorf("%s: of %d requests it dropped %d, and the agent received %v", p.name, sent, n, counts[2])
+				}
+			}
+			if stored, dropped = len(store.from(p)), int(counts[1])+byEnvoy; stored != int(counts[0]) || stored+dropped != sent || stored == 0 || dropped == 0 {
+				return fmt.Errorf("%s: of %d requests %d are stored; sent and dropped are %v", p.name, sent, stored, counts[:2])
 			}
 			return nil
 		}); err != nil {
@@ -199,8 +208,8 @@ global_rules: {http-logger: {uri: "http://%s/", batch_max_size: 100, inactive_ti
 			slices.Sort(times[phase])
 			return times[phase][len(times[phase])*99/100].Seconds() * 1000
 		}
-		t.Logf("%s: %d requests, %d stored, %d counted as dropped; p99 %.2f ms with the store up, times %.2f dead, %.2f hung, %.2f coming back",
-			p.name, sent, stored, dropped, p99("up"), p99("dead")/p99("up"), p99("hung")/p99("up"), p99("back")/p99("up"))
+		t.Logf("%s: %d requests, %d stored, %d counted as dropped (%d by Envoy); p99 %.2f ms with the store up, times %.2f dead, %.2f hung, %.2f coming back",
+			p.name, sent, stored, dropped, byEnvoy, p99("up"), p99("dead")/p99("up"), p99("hung")/p99("up"), p99("back")/p99("up"))
 	}
 }
 

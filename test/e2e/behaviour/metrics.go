@@ -65,7 +65,10 @@ func sum(text, metric string) float64 {
 	name, labels, _ := strings.Cut(strings.TrimSuffix(metric, "}"), "{")
 	total := 0.0
 	for line := range strings.Lines(text) {
-		series, value, _ := strings.Cut(strings.TrimSpace(line), "} ")
+		series, value, labelled := strings.Cut(strings.TrimSpace(line), "} ")
+		if !labelled {
+			series, value, _ = strings.Cut(series, " ")
+		}
 		of, have, _ := strings.Cut(series, "{")
 		matches := of == name
 		for label := range strings.SplitSeq(labels, ",") {
