@@ -9,11 +9,15 @@ import (
 	"filippo.io/age"
 )
 
-// Passphrase returns the keys that a passphrase stands for. Each use takes about a second and 256 MiB.
-func Passphrase(phrase string) (*Keys, error) {
+// Passphrase returns the keys that a passphrase stands for. They encrypt with scrypt's cost 2^work, up to
+// 22; 0 is the default of age, at which each use takes about a second and 256 MiB.
+func Passphrase(phrase string, work int) (*Keys, error) {
 	recipient, err := age.NewScryptRecipient(phrase)
 	if err != nil {
 		return nil, err
+	}
+	if work > 0 {
+		recipient.SetWorkFactor(work)
 	}
 	identity, err := age.NewScryptIdentity(phrase)
 	return &Keys{[]age.Identity{identity}, recipient}, err

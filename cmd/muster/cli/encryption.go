@@ -35,7 +35,7 @@ func (a *app) passphrase(file, env string) (*atrest.Keys, error) {
 	if phrase == "" {
 		return nil, nil
 	}
-	return atrest.Passphrase(phrase)
+	return atrest.Passphrase(phrase, a.env.passphraseWork)
 }
 
 // atRestWrapper returns what encrypts a server's key file; nil if nothing does.

@@ -26,6 +26,9 @@ type Env struct {
 
 	// Whether each stream is a terminal, for questions, colour and progress.
 	StdinTTY, StdoutTTY, StderrTTY bool
+
+	// passphraseWork is lower in tests: with the race detector each use of a passphrase takes seconds.
+	passphraseWork int
 }
 
 // OSEnv is the environment of this process.

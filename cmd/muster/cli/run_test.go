@@ -77,7 +77,7 @@ func background(t *testing.T, dir string, vars map[string]string, args ...string
 
 func testEnv(dir string, vars map[string]string, stdout, stderr *lines) Env {
 	return Env{
-		Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr, Dir: dir, Now: time.Now,
+		Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr, Dir: dir, Now: time.Now, passphraseWork: 10,
 		LookupEnv: func(key string) (string, bool) {
 			v, ok := vars[key]
 			return v, ok
