@@ -385,7 +385,7 @@ var churnKinds = []churnKind{
 // call other machines, and those of plugins whose first use drains connections (docs/logs.md).
 func exampleOf(round int) []*musterv1.Resource {
 	examples := slices.DeleteFunc(plugins.All(), func(p plugins.Plugin) bool {
-		return strings.Contains(p.Example, "://") || p.Name == plugins.FileLogger || p.Name == plugins.OpenTelemetry
+		return strings.Contains(p.Example, "://") || strings.Contains(p.Example, ".internal") || p.Name == plugins.FileLogger
 	})
 	if round < 0 {
 		return nil
