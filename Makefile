@@ -153,6 +153,10 @@ bench-tree: ## Put 20,000 simulated data planes below ten relays, which takes 4 
 	$(GO) -C bench run . run -only tree -samples 5 -section "A tree of relays" -out $(CURDIR)/docs/benchmarks.md
 
 # nginx is the machine's own: `apt-get install nginx-light`.
+.PHONY: bench-plugins
+bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into docs/benchmarks.md.
+	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section "Plugins that need an agent" -out $(CURDIR)/docs/benchmarks.md
+
 .PHONY: bench-proxies
 bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request against nginx, Caddy and a minimal Envoy, and write it into docs/benchmarks.md.
 	$(GO) -C bench run . run -only proxies -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -section Proxies -out $(CURDIR)/docs/benchmarks.md

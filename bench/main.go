@@ -65,7 +65,7 @@ func runCommand(ctx context.Context, args []string) error {
 	envoy := fs.String("envoy", "", "an Envoy 1.40 binary, for B16 and proxies; without it they are left out")
 	nginx := fs.String("nginx", "", "an nginx binary, for proxies; without it nginx is left out")
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")
-	muster := fs.String("muster", "", "a muster binary, for B17; without it B17 is left out")
+	muster := fs.String("muster", "", "a muster binary, for B17 and plugins; without it B17 is left out")
 	tlsModes := fs.String("tls", "plain", "plain, mtls or both")
 	if err := fs.Parse(args); err != nil {
 		return err

@@ -463,7 +463,7 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "memory", "tree"}
+var plainOnly = []string{"B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "plugins", "memory", "tree"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -489,14 +489,15 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"B17"}, r.bulk},
 		{[]string{"B18"}, r.changes},
 		{[]string{"proxies"}, r.proxies},
+		{[]string{"plugins"}, r.plugins},
 		{[]string{"memory"}, r.groupMemory},
 	} {
 		if r.tls && slices.Contains(plainOnly, s.names[0]) {
 			continue
 		}
 		named := slices.ContainsFunc(s.names, func(n string) bool { return slices.Contains(only, n) })
-		if !named && (len(only) > 0 || s.names[0] == "tree" || s.names[0] == "proxies") {
-			continue // tree takes gigabytes and minutes, proxies needs other software
+		if !named && (len(only) > 0 || s.names[0] == "tree" || s.names[0] == "proxies" || s.names[0] == "plugins") {
+			continue // tree takes gigabytes and minutes, proxies and plugins need other software
 		}
 		if err := s.run(ctx); err != nil {
 			fmt.Fprintf(os.Stderr, "%s: %v\n", s.names[0], err)

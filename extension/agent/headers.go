@@ -1,5 +1,7 @@
 package agent
 
+//lint:file-ignore SA1019 ext_proc goes by the field append
+
 import (
 	"cmp"
 	"net/http"

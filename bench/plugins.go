@@ -1,0 +1,171 @@
+package main
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/test/e2e/control"
+)
+
+// pluginRoutes are the routes /s0/x, /s1/x and so on. NODE is a server that answers everything.
+var pluginRoutes = []struct{ name, plugins, body string }{
+	{name: "no plugin"},
+	{name: "hmac-auth", plugins: signed},
+	{name: "opa", plugins: "opa: {host: NODE, policy: p}"},
+	{name: "request-validation, POST of 1 KB", plugins: "request-validation: {body_schema: {required: [a]}}", body: `{"a": "` + strings.Repeat("x", 1000) + `"}`},
+	{name: "response-rewrite with a filter", plugins: "response-rewrite: {filters: [{regex: allow, replace: ALLOW}]}"},
+	{name: "proxy-cache, a hit", plugins: "proxy-cache: {cache_ttl: 3600}"},
+	{name: "limit-count of the group", plugins: limited},
+	{name: "http-logger", plugins: logged},
+	{name: "hmac-auth, that limit and that logger", plugins: signed + ", " + limited + ", " + logged},
+}
+
+const (
+	signed  = "hmac-auth: {clock_skew: 3600}"
+	limited = "limit-count: {policy: group, count: 100000000, time_window: 60}"
+	logged  = "http-logger: {uri: NODE, batch_max_size: 100}"
+)
+
+func pluginConfig(node *httptest.Server) string {
+	config := fmt.Sprintf(`settings: {access_log: {enabled: false}}
+consumers: [{username: u, plugins: {hmac-auth: {key_id: id, secret_key: secret}}}]
+services:
+- name: s
+  upstream: {nodes: {"%s": 1}}
+  routes:
+`, node.Listener.Addr())
+	for i, route := range pluginRoutes {
+		config += fmt.Sprintf("  - {name: r%d, uris: [/s%[1]d/x], plugins: {%s}}\n", i, strings.ReplaceAll(route.plugins, "NODE", `"`+node.URL+`"`))
+	}
+	return config
+}
+
+// plugins measures the CPU that a request takes with the plugins of package extension.
+func (r *runner) plugins(ctx context.Context) error {
+	if r.muster == "" || r.envoy == "" {
+		return errors.New("it needs -muster and -envoy")
+	}
+	dir, err := os.MkdirTemp("", "muster-bench-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		fmt.Fprintf(w, "%-100s", `{"result": {"allow": true}}`)
+	}))
+	defer node.Close()
+	dev, err := control.StartDev(ctx, control.DevConfig{Binary: r.muster, DataDir: filepath.Join(dir, "dev")})
+	if err != nil {
+		return err
+	}
+	defer dev.Close()
+	if _, err := dev.CLI(ctx, pluginConfig(node), "sync", "-f", "-", "--yes"); err != nil {
+		return err
+	}
+	agent, err := control.StartAgent(r.muster, dir, "default", "envoy", dev.XDSAddr())
+	if err != nil {
+		return err
+	}
+	defer agent.Kill()
+	gateway, err := startProxy(ctx, filepath.Join(dir, "gateway.out"), r.muster, func(port int) ([]string, error) {
+		return []string{
+			"gateway", "--group", "default", "--servers", dev.XDSAddr(),
+			"--http-addr", loopback(port), "--https-addr", loopback(0), "--status-addr", loopback(0),
+		}, nil
+	})
+	if err != nil {
+		return err
+	}
+	defer gateway.stop()
+	envoy, err := startProxy(ctx, filepath.Join(dir, "envoy.out"), r.envoy, func(port int) ([]string, error) {
+		text, err := bootstrap.Envoy{
+			Group: "default", NodeID: agent.ID, Servers: []string{agent.XDSAddr}, AgentSocket: filepath.Join(agent.Dir, "agent.sock"),
+			ListenAddress: "127.0.0.1", HTTPPort: port,
+		}.YAML()
+		if err != nil {
+			return nil, err
+		}
+		return (&proxyRun{dir: dir}).envoyArguments("envoy.yaml", string(text))
+	})
+	if err != nil {
+		return err
+	}
+	defer envoy.stop()
+	return errors.Join(r.pluginRows("embedded gateway", gateway, gateway.cmd.Process.Pid), r.pluginRows("Envoy and agent", envoy, envoy.cmd.Process.Pid, agent.Pid()))
+}
+
+// pluginRows measures the routes in turn, so that all see the same machine.
+func (r *runner) pluginRows(name string, p *proxy, pids ...int) error {
+	spent := func() (sum float64, err error) {
+		for _, pid := range pids {
+			one, failed := cpuOf(pid)
+			sum, err = sum+one, errors.Join(err, failed)
+		}
+		return sum, err
+	}
+	each := r.size(50, 25)
+	cpu := make([][]float64, len(pluginRoutes))
+	for range r.samples + 1 {
+		for i, route := range pluginRoutes {
+			request := signedRequest(fmt.Sprintf("/s%d/x", i), route.body)
+			before, early := spent()
+			var all errgroup.Group
+			for _, c := range p.conns {
+				all.Go(func() error { return c.repeat(request, each) })
+			}
+			failed := all.Wait()
+			after, late := spent()
+			if err := errors.Join(early, failed, late); err != nil {
+				return fmt.Errorf("%s, %s: %w", name, route.name, err)
+			}
+			cpu[i] = append(cpu[i], (after-before)*1e6/float64(each*len(p.conns)))
+		}
+	}
+	for i, route := range pluginRoutes[1:] {
+		r.report.row("plugins", name+": "+route.name, "µs", cpu[i+1][1:], cpu[0][1:], nil) // the first sample warms up
+	}
+	return nil
+}
+
+func signedRequest(path, body string) string {
+	date := time.Now().UTC().Format(http.TimeFormat)
+	mac := hmac.New(sha256.New, []byte("secret"))
+	fmt.Fprintf(mac, "id\ndate: %s\n", date)
+	head := fmt.Sprintf(" %s HTTP/1.1\r\nHost: %s\r\nDate: %s\r\nAuthorization: Signature keyId=\"id\",algorithm=\"hmac-sha256\",headers=\"date\",signature=%q\r\n",
+		path, gatewayHost, date, base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+	if body == "" {
+		return "GET" + head + "\r\n"
+	}
+	return fmt.Sprintf("POST%sContent-Length: %d\r\n\r\n%s", head, len(body), body)
+}
+
+func (c *proxyClient) repeat(request string, times int) error {
+	for range times {
+		if _, err := io.WriteString(c, request); err != nil {
+			return err
+		}
+		resp, err := http.ReadResponse(c.in, nil)
+		if err != nil {
+			return err
+		}
+		if n, _ := io.Copy(io.Discard, resp.Body); n != 100 || resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("status %d with %d bytes", resp.StatusCode, n)
+		}
+	}
+	return nil
+}
