@@ -36,9 +36,7 @@ func TestLimits_MeasureCost(t *testing.T) {
 				relay := lease.NewService(m.dial(s.XDSAddrs[i%3]), func() bool { return false }, slog.New(slog.DiscardHandler))
 				m.running.Go(func() { _ = relay.Run(t.Context()) })
 				for range 1000 {
-					m.add(func(_ context.Context, req *musterv1.LeaseRequest) (*musterv1.LeaseResponse, error) {
-						return relay.Lease(limitedGroup, req)
-					})
+					m.addReporter(relay)
 				}
 			}
 			m.measure(keys)
@@ -58,7 +56,7 @@ func TestLimits_MeasureCost(t *testing.T) {
 type leaseMeter struct {
 	t            *testing.T
 	pids         []int
-	planes       []*lease.Group
+	planes       []func(lease.Budget)
 	running      sync.WaitGroup
 	calls, bytes atomic.Int64
 }
@@ -89,10 +87,23 @@ func (m *leaseMeter) dial(addr string) lease.Parent {
 
 func (m *leaseMeter) add(parent lease.Parent) {
 	g := lease.NewGroup(parent, slog.New(slog.DiscardHandler))
-	m.planes = append(m.planes, g)
+	m.planes = append(m.planes, func(b lease.Budget) { g.Take(b, false) })
 	m.running.Go(func() {
 		time.Sleep(rand.N(time.Second))
 		g.Run(m.t.Context(), func() bool { return true })
+	})
+}
+
+// addReporter adds a data plane that only reports each request: the timers of 10,000 would take a CPU.
+func (m *leaseMeter) addReporter(relay *lease.Service) {
+	counter := &musterv1.LimitCounter{Ends: time.Now().Add(time.Hour).UnixNano()}
+	req := &musterv1.LeaseRequest{Instance: rand.Uint64(), DataPlanes: 1, Usage: []*musterv1.CounterUsage{{Counter: counter, Passed: 1, Demand: 1}}}
+	m.planes = append(m.planes, func(b lease.Budget) {
+		counter.Id, counter.Size, counter.Refill, counter.Period = b.ID, b.Size, b.Refill, int64(b.Period)
+		req.Number++
+		if _, err := relay.Lease(limitedGroup, req); err != nil {
+			m.t.Fatal(err)
+		}
 	})
 }
 
@@ -102,20 +113,18 @@ func (m *leaseMeter) measure(keys uint64) {
 	time.Sleep(8 * time.Second)
 	m.calls.Store(0)
 	m.bytes.Store(0)
-	size, passed := int64(10*len(m.planes))/int64(keys), 0
+	size := int64(10*len(m.planes)) / int64(keys)
 	before, began := m.cpu(), time.Now()
 	for i := range seconds * len(m.planes) {
 		time.Sleep(time.Duration(i)*time.Second/time.Duration(len(m.planes)) - time.Since(began))
 		if time.Since(began) > seconds*1100*time.Millisecond {
 			m.t.Fatal("the machine is too busy to simulate the data planes")
 		}
-		if m.planes[rand.N(len(m.planes))].Take(lease.Budget{ID: rand.N(keys), Size: size, Refill: size, Period: time.Hour}, false).Passed {
-			passed++
-		}
+		m.planes[i%len(m.planes)](lease.Budget{ID: rand.N(keys), Size: size, Refill: size, Period: time.Hour})
 	}
 	took := time.Since(began).Seconds()
-	m.t.Logf("a second, over %.0f s: %.0f ms of CPU, %.0f calls, %.0f bytes; %d passed of a budget of %d", took,
-		float64((m.cpu()-before).Milliseconds())/took, float64(m.calls.Load())/took, float64(m.bytes.Load())/took, passed, 10*len(m.planes))
+	m.t.Logf("a second, over %.0f s: %.0f ms of CPU, %.0f calls, %.0f bytes", took,
+		float64((m.cpu()-before).Milliseconds())/took, float64(m.calls.Load())/took, float64(m.bytes.Load())/took)
 }
 
 func (m *leaseMeter) cpu() (sum time.Duration) {
