@@ -32,10 +32,12 @@ func newBatched(s *redisStore) *batched {
 	ctx, stop := context.WithCancel(context.Background())
 	b := &batched{redis: s, stop: stop, callers: map[key]*caller{}}
 	b.syncing.Go(func() {
+		tick := time.NewTicker(seconds(s.config.SyncInterval))
+		defer tick.Stop()
 		for ctx.Err() == nil {
 			select {
 			case <-ctx.Done():
-			case <-time.After(seconds(s.config.SyncInterval)):
+			case <-tick.C:
 			}
 			b.sync(ctx)
 		}

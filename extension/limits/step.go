@@ -81,10 +81,9 @@ func (l *limit) Request(ctx context.Context, r *extension.Request) *extension.Re
 	}
 	l.record("passed")
 	if l.plugin == limitReq && !l.NoDelay && lowest.wait > 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(min(lowest.wait, maxDelay)):
-		}
+		turn, cancel := context.WithTimeout(ctx, min(lowest.wait, maxDelay))
+		defer cancel()
+		<-turn.Done()
 	}
 	return nil
 }
