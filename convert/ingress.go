@@ -54,7 +54,7 @@ func (k *kubernetes) ingress(m *manifest) {
 
 	add := func(host string, path, backend *value) {
 		up := k.ingressUpstream(i, backend)
-		if _, err := withoutGroups(path.get("path").text()); err != nil { // its route would take every path
+		if _, err := withoutGroups(path.get("path").text()); err != nil && i.isRegex(path.get("path").text()) { // its route would take every path
 			k.left(path, "is left out: its path is no regular expression of RE2", "")
 			path.plain()
 			return
@@ -110,12 +110,15 @@ func (k *kubernetes) toHTTPS(i ingress, host string) bool {
 	return i.nginx && i.note("ssl-redirect").is(true) && (k.tls[host] || k.tls["*."+parent])
 }
 
+func (i ingress) isRegex(path string) bool {
+	return i.note("use-regex").is(false) || i.note("rewrite-target") != nil && !isText(path) || strings.ContainsAny(path, "()[]^$|?+")
+}
+
 // ingressPath gives a route its paths, and what becomes of them. of are its service's plugins.
 func (k *kubernetes) ingressPath(i ingress, r *kubeRoute, of plugins, path, kind string) {
 	target := i.note("rewrite-target")
-	regex := i.note("use-regex").is(false) || target != nil && !isText(path) || strings.ContainsAny(path, "()[]^$|?+")
 	switch {
-	case regex:
+	case i.isRegex(path):
 		var condition string
 		if r.Uris, condition = urisOf(path); condition != "" {
 			r.Vars = listOf([]any{[]any{"uri", "~~", condition}})
