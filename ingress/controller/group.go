@@ -3,12 +3,15 @@ package controller
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/ingress/translate"
@@ -68,8 +71,15 @@ func (g *group) sync(ctx context.Context, plan *translate.Plan, keys []resource.
 	}
 	tx := newTransaction(plan, g.digests, slices.AppendSeq(slices.Collect(maps.Keys(plan.Items)), maps.Keys(g.digests)))
 	changed, err := g.commit(ctx, tx)
-	if err == nil {
+	switch status.Code(err) {
+	case codes.OK:
 		g.written = g.record(tx, changed)
+	case codes.ResourceExhausted, codes.InvalidArgument: // too much as a whole: what is served must still follow its pods
+		upstreams := slices.DeleteFunc(sortedKeys(g.digests), func(key resource.Key) bool {
+			return key.Kind != musterv1.Kind_KIND_UPSTREAM && key.Kind != musterv1.Kind_KIND_STREAM_ROUTE || plan.Items[key] == nil
+		})
+		_, also := g.commit(ctx, newTransaction(plan, g.digests, upstreams))
+		err = errors.Join(err, also)
 	}
 	return err
 }

@@ -4,6 +4,7 @@ package test
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -16,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"k8s.io/client-go/util/cert"
 )
 
 const (
@@ -109,11 +112,13 @@ func revision(t *testing.T) (n int) {
 func TestController(t *testing.T) {
 	c := newShop(t)
 	t.Run("Ingress", c.ingress)
+	t.Run("IngressFollowsItsSecret", c.ingressSecret)
 	t.Run("StatusWaitsForTheDataPlane", c.statusWaits)
 	t.Run("StatusNamesWhoRefused", c.statusNamesRefusal)
 	t.Run("RefusedRouteHoldsUpNoOther", c.refusedRoute)
 	t.Run("ClaimKeepsPeopleOut", c.claim)
 	t.Run("KindsInstalledLater", c.laterKinds)
+	t.Run("FullGroupFollowsEndpoints", c.fullGroup)
 	t.Run("RollingUpdateFailsNoRequest", c.rollingUpdate)
 	t.Run("NewLeaderChangesNothing", c.newLeader)
 	t.Run("ImageTagRollsEnvoy", c.imageTag)
@@ -134,6 +139,43 @@ func (c *shop) ingress(t *testing.T) {
 	c.await(t, "events", "{.items[*].message}", "enable-modsecurity")
 	c.kubectl(t, "", "delete", "ingress/old")
 	answers(t, address, "old.test/api/orders", "404")
+}
+
+func (c *shop) ingressSecret(t *testing.T) {
+	c.apply(t, `{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: secure}, spec: {ingressClassName: muster, tls: [{hosts: [secure.test], secretName: secure}],
+  rules: [{host: secure.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: shop, port: {number: 80}}}}]}}]}}`)
+	address := c.await(t, "ingress/secure", "{.status.loadBalancer.ingress[0].ip}", ".")
+	for range 2 { // issued, then renewed
+		chain, key, err := cert.GenerateSelfSignedCertKey("secure.test", nil, nil)
+		check(t, err)
+		roots, err := cert.NewPoolFromBytes(chain)
+		check(t, err)
+		c.apply(t, fmt.Sprintf(`{apiVersion: v1, kind: Secret, metadata: {name: secure}, stringData: {tls.crt: %q, tls.key: %q}}`, chain, key))
+		client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
+			TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true,
+			DialContext: func(_ context.Context, network, to string) (net.Conn, error) {
+				return net.Dial(network, strings.Replace(to, "secure.test", address, 1))
+			},
+		}}
+		eventually(t, "HTTP leads to HTTPS with the certificate", func() error {
+			resp, err := client.Get("http://secure.test/")
+			if err != nil {
+				return err
+			}
+			return holds(resp.Request.URL.Scheme+" "+resp.Status, resp.Body.Close(), "https 200")
+		})
+	}
+}
+
+func (c *shop) fullGroup(t *testing.T) {
+	must(t, "", "muster", "group", "quota", "edge", "--objects", "1")
+	c.apply(t, httpRoute("over", "shop"))
+	c.await(t, "httproute/over", routeProgrammed, "quota")
+	c.kubectl(t, "", "set", "selector", "service/shop", "app=none")
+	answers(t, c.address, "shop.test/", "503")
+	c.kubectl(t, "", "set", "selector", "service/shop", "app=shop")
+	must(t, "", "muster", "group", "quota", "edge", "--objects", "0")
+	answers(t, c.address, "over.test/", "200 OK")
 }
 
 func (c *shop) statusWaits(t *testing.T) {
