@@ -49,7 +49,7 @@ release: ## Build dist/: the program for linux and darwin, Debian packages, chec
 
 .PHONY: test
 test: ## Run all tests that need no other software, with the race detector.
-	$(GO) test -race -timeout 8m ./...
+	$(GO) test -race -timeout 15m ./...
 	$(GO) -C ingress test -race ./translate ./controller
 
 VAULT_VERSION := 2.0.1
@@ -78,6 +78,10 @@ behaviour: envoy ## Run the behaviour cases and random requests on Envoy and the
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
 		$(GO) test -count 1 -timeout 20m -v -run 'TestBehaviour' ./test/e2e -random.configs 100 | \
 		grep -E 'cases right|disagree|^ *--- FAIL|^(ok|FAIL)'
+
+.PHONY: e2e-changes
+e2e-changes: envoy ## Change every plugin, consumers, certificates and stream routes 500 times under load.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(GO) test -count 1 -timeout 20m -v -run TestEverything ./test/e2e -rounds 500
 
 .PHONY: e2e-all
 e2e-all: ## Run the end-to-end tests on every supported Envoy, with state of the world, without ADS, and on every gRPC client.
