@@ -141,13 +141,19 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 	})
 	mustApply(t, c.members[0].Store, groupG())
 	leader, follower := c.leader(), c.followers()[0]
-	disks[leader.id].free.Store(1 << 20)
 	refused := func(m *member) bool {
 		_, err := m.Apply(testCtx(t), putService("g", "a", ""))
 		var full *DiskFullError
 		return errors.As(err, &full) && full.Free == 1<<20 && full.Floor == 64<<20
 	}
-	eventually(t, "writes to be refused", func() bool { return refused(leader) })
+	eventually(t, "writes to be refused", func() bool {
+		if now := c.leader(); now != leader { // as may happen on a busy machine
+			disks[leader.id].free.Store(1 << 40)
+			leader, follower = now, leader
+		}
+		disks[leader.id].free.Store(1 << 20)
+		return refused(leader)
+	})
 	if !refused(follower) {
 		t.Error("not refused when forwarded")
 	}
