@@ -147,7 +147,7 @@ func TestCertificatesAndKeysAreChecked(t *testing.T) {
 		}), "client.ca invalid: this is not a certificate in PEM\nclient.skip_mtls_uri_regex unsupported: skip_mtls_uri_regex is not supported: the client certificate is demanded before the URI is known"},
 		"protocols": {with(func(s *musterv1.Ssl) { s.SslProtocols = []string{"TLSv1.1", "TLSv1.2", "SSLv3", "TLSv1.2"} }),
 			"ssl_protocols[0] unsupported: TLSv1.1 is not supported: it is not secure\nssl_protocols[2] invalid: \"SSLv3\" is not one of TLSv1.2, TLSv1.3\nssl_protocols[3] duplicate: \"TLSv1.2\" is in the list already, at [1]"},
-		"type": {with(func(s *musterv1.Ssl) { s.Type = "sever" }), `type invalid: "sever" is not one of server, client`},
+		"type": {with(func(s *musterv1.Ssl) { s.Type = "sever" }), `type invalid: "sever" is not one of server, client, listener`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: test.ssl}}
