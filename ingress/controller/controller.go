@@ -113,9 +113,14 @@ func (c *Controller) lead(ctx context.Context) {
 	defer tick.Stop()
 	var plan *translate.Plan
 	failures := changedErrors{log: c.cfg.Logger}
+	var batchEnd time.Time
 	for check := true; ctx.Err() == nil; {
-		var keys []resource.Key
+		var keys, more []resource.Key
+		// Most changes come alone, so the window is used to translate the first.
 		plan, keys = c.replan(plan)
+		sleep(ctx, time.Until(batchEnd))
+		plan, more = c.replan(plan)
+		keys = append(keys, more...)
 		err := g.sync(ctx, plan, keys, check)
 		failures.note(ctx, "cannot write the group", err)
 		r.publish(outcome{g.written, plan, err})
@@ -128,8 +133,7 @@ func (c *Controller) lead(ctx context.Context) {
 		case <-tick.C:
 			check = true
 		case <-c.watcher.changed:
-			check = false
-			sleep(ctx, batchWindow)
+			check, batchEnd = false, time.Now().Add(batchWindow)
 		}
 	}
 }

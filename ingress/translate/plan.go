@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -75,16 +76,17 @@ type translator struct {
 // affect the others. before, if not nil, is a plan with the same options. It saves work, and its items
 // must not be used afterwards.
 func Translate(c Cluster, o Options, before *Plan) *Plan {
+	before = cmp.Or(before, &Plan{})
 	t := &translator{
 		Plan: &Plan{
-			Items: map[resource.Key]*Item{}, Reports: map[Key]*Report{}, Services: map[Key]*corev1.Service{},
-			options: o, reads: map[Key]bool{}, users: map[Key][]resource.Key{}, memos: map[string]*memo{},
+			Items: make(map[resource.Key]*Item, len(before.Items)), Reports: make(map[Key]*Report, len(before.Reports)), Services: map[Key]*corev1.Service{},
+			options: o, reads: make(map[Key]bool, len(before.reads)), users: map[Key][]resource.Key{}, memos: make(map[string]*memo, len(before.memos)),
 		},
 		cluster: c, parents: map[Key]*parent{}, grants: map[string][]*gatewayv1.ReferenceGrant{},
 		policies: map[servicePort][]*policy{}, ports: map[int32]bool{},
 	}
 	t.rules = append(t.all("ReferenceGrant"), t.all("BackendTLSPolicy")...)
-	if before != nil && slices.EqualFunc(t.rules, before.rules, same) {
+	if slices.EqualFunc(t.rules, before.rules, same) {
 		t.earlier = before.memos
 	}
 	for _, grant := range t.all("ReferenceGrant") {
@@ -95,6 +97,10 @@ func Translate(c Cluster, o Options, before *Plan) *Plan {
 	for _, kind := range []string{"HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute"} {
 		for _, r := range t.all(kind) {
 			t.route(r)
+			// The controller does not look at the status of a report that it knows.
+			if old := before.Reports[r.Key()]; old != nil && sameOfRoute(old, t.report(r)) {
+				t.Reports[r.Key()] = old
+			}
 		}
 	}
 	t.ingresses()

@@ -51,7 +51,7 @@ type attachment struct {
 func (t *translator) route(o *Object) {
 	spec, status := body[route](o).Spec, &t.report(o).status
 	done := map[*listener]attachment{}
-	for _, ref := range spec.ParentRefs {
+	for at, ref := range spec.ParentRefs {
 		p := t.parents[Key{text(ref.Kind, "Gateway"), text(ref.Namespace, o.Namespace), string(ref.Name)}]
 		if p == nil || text(ref.Group, gatewayv1.GroupName) != gatewayv1.GroupName {
 			continue
@@ -72,10 +72,17 @@ func (t *translator) route(o *Object) {
 		} else if n > 0 {
 			partial = append(partial, despite("PartiallyInvalid", faultf("UnsupportedValue", "Dropped Rule: %s", strings.Join(best.invalid, "; "))))
 		}
-		status.Parents = append(status.Parents, ParentStatus{ParentRef: &ref, Conditions: append([]metav1.Condition{
+		status.Parents = append(status.Parents, ParentStatus{ParentRef: &spec.ParentRefs[at], Conditions: append([]metav1.Condition{
 			condition("Accepted", refused), condition("ResolvedRefs", t.unresolved(o)), condition("Programmed", cmp.Or(refused, best.unserved)),
 		}, partial...)})
 	}
+}
+
+// sameOfRoute reports whether two reports say the same of one version of a route.
+func sameOfRoute(a, b *Report) bool {
+	return a.Object == b.Object && slices.Equal(a.Warnings, b.Warnings) && slices.EqualFunc(a.status.Parents, b.status.Parents, func(a, b ParentStatus) bool {
+		return a.ParentRef == b.ParentRef && slices.Equal(a.Conditions, b.Conditions)
+	})
 }
 
 // listenersFor returns the listeners of a parent that take a route, or why none does.
