@@ -3,6 +3,7 @@
 package test
 
 import (
+	"errors"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -62,7 +63,20 @@ func TestChart(t *testing.T) {
 	serves()
 
 	t.Log("All servers come back at other addresses, and an upgrade adds a group and keeps keys and tag.")
-	c.kubectl(t, "", "delete", "-n", "muster", "pods", "-l", "app.kubernetes.io/component=server")
+	servers := func(args string) string {
+		return c.kubectl(t, "", strings.Fields(args+" pods -n muster -l app.kubernetes.io/component=server")...)
+	}
+	const uids = "get -o jsonpath={.items[*].metadata.uid}"
+	old := strings.Fields(servers(uids))
+	servers("delete --wait=false") // kubectl may wait for ever for a pod that has come back under its name
+	for _, uid := range old {
+		eventually(t, "the servers are replaced", func() error {
+			if strings.Contains(servers(uids), uid) {
+				return errors.New("an old pod is still there")
+			}
+			return nil
+		})
+	}
 	helm("upgrade muster " + chart + " --reuse-values --set groups.files.concurrency=1")
 	muster("dp status -g files --state synced", "envoy/1.40.0")
 	pod("envoy-files") // is ready without a route
