@@ -144,7 +144,7 @@ func TestLoggers_LongBodiesPassWholeAndAreLoggedCut(t *testing.T) {
 func TestLoggers_StoreDiesAndComesBack(t *testing.T) {
 	rounds, rate, unit := 1, 200, 50 // requests
 	if *measureLogs {
-		rounds, rate, unit = 3, 1000, 1000
+		rounds, rate, unit = 9, 1000, 1000
 	}
 	store, client := startLogStore(t), loadClient(t)
 	planes, configure := loggingGroup(t, withAgents+"outage")
