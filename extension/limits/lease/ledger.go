@@ -27,7 +27,7 @@ const (
 	maxCounters = 1 << 16
 	maxLoans    = 1 << 18
 	maxChildren = 1 << 15
-	maxScarce   = 1 << 12 // times the children, each of which is told of them
+	maxScarce   = 1 << 12 // times the children, each of which receives them
 	minScarce   = 8
 	maxReported = 1 << 12 // in one request
 	maxPlanes   = 1 << 20
