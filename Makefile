@@ -144,9 +144,8 @@ kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Ne
 	MUSTER_KAFKA_JARS=$(CURDIR)/.tmp/kafka $(GO) test -count 1 -run TestKafka ./extension/loggers
 
 .PHONY: logs-measure
-logs-measure: .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,000 requests a second through a log store that dies, hangs and comes back.
-	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(firstword $(ENVOY_VERSIONS)))" \
-		$(GO) test -count 1 -v -run TestLoggers_StoreDies ./test/e2e -logs.measure
+logs-measure: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,000 requests a second while a log store dies, hangs and comes back, and write it into docs/benchmarks.md.
+	$(GO) -C bench run . run -only logs -samples 21 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section "A log store that fails" -out $(CURDIR)/docs/benchmarks.md
 
 .PHONY: bench
 bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write docs/benchmarks.md.
@@ -156,11 +155,11 @@ bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against 
 bench-tree: ## Put 20,000 simulated data planes below ten relays, which takes 4 GB, and write it into docs/benchmarks.md.
 	$(GO) -C bench run . run -only tree -samples 5 -section "A tree of relays" -out $(CURDIR)/docs/benchmarks.md
 
-# nginx is the machine's own: `apt-get install nginx-light`.
 .PHONY: bench-plugins
 bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into docs/benchmarks.md.
 	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section "Plugins that need an agent" -out $(CURDIR)/docs/benchmarks.md
 
+# nginx is the machine's own: `apt-get install nginx-light`.
 .PHONY: bench-proxies
 bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request against nginx, Caddy and a minimal Envoy, and write it into docs/benchmarks.md.
 	$(GO) -C bench run . run -only proxies -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -section Proxies -out $(CURDIR)/docs/benchmarks.md

@@ -10,15 +10,10 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/musterhq/muster/cmd/muster/bootstrap"
-	"github.com/musterhq/muster/test/e2e/control"
 )
 
 // pluginRoutes are the routes /s0/x, /s1/x and so on. NODE is a server that answers everything.
@@ -56,63 +51,18 @@ services:
 
 // plugins measures the CPU that a request takes with the plugins of package extension.
 func (r *runner) plugins(ctx context.Context) error {
-	if r.muster == "" || r.envoy == "" {
-		return errors.New("it needs -muster and -envoy")
-	}
-	dir, err := os.MkdirTemp("", "muster-bench-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		fmt.Fprintf(w, "%-100s", `{"result": {"allow": true}}`)
 	}))
 	defer node.Close()
-	dev, err := control.StartDev(ctx, control.DevConfig{Binary: r.muster, DataDir: filepath.Join(dir, "dev")})
-	if err != nil {
-		return err
-	}
-	defer dev.Close()
-	if _, err := dev.CLI(ctx, pluginConfig(node), "sync", "-f", "-", "--yes"); err != nil {
-		return err
-	}
-	agent, err := control.StartAgent(r.muster, dir, "default", "envoy", dev.XDSAddr())
-	if err != nil {
-		return err
-	}
-	defer agent.Kill()
-	gateway, err := startProxy(ctx, filepath.Join(dir, "gateway.out"), r.muster, func(port int) ([]string, error) {
-		return []string{
-			"gateway", "--group", "default", "--servers", dev.XDSAddr(),
-			"--http-addr", loopback(port), "--https-addr", loopback(0), "--status-addr", loopback(0),
-		}, nil
-	})
-	if err != nil {
-		return err
-	}
-	defer gateway.stop()
-	envoy, err := startProxy(ctx, filepath.Join(dir, "envoy.out"), r.envoy, func(port int) ([]string, error) {
-		text, err := bootstrap.Envoy{
-			Group: "default", NodeID: agent.ID, Servers: []string{agent.XDSAddr}, AgentSocket: filepath.Join(agent.Dir, "agent.sock"),
-			ListenAddress: "127.0.0.1", HTTPPort: port,
-		}.YAML()
-		if err != nil {
-			return nil, err
-		}
-		return (&proxyRun{dir: dir}).envoyArguments("envoy.yaml", string(text))
-	})
-	if err != nil {
-		return err
-	}
-	defer envoy.stop()
-	return errors.Join(r.pluginRows("embedded gateway", gateway, gateway.cmd.Process.Pid), r.pluginRows("Envoy and agent", envoy, envoy.cmd.Process.Pid, agent.Pid()))
+	return r.onDataPlanes(ctx, pluginConfig(node), r.pluginRows)
 }
 
 // pluginRows measures the routes in turn, so that all see the same machine.
-func (r *runner) pluginRows(name string, p *proxy, pids ...int) error {
+func (r *runner) pluginRows(p dataPlane) error {
 	spent := func() (sum float64, err error) {
-		for _, pid := range pids {
+		for _, pid := range p.pids {
 			one, failed := cpuOf(pid)
 			sum, err = sum+one, errors.Join(err, failed)
 		}
@@ -131,13 +81,13 @@ func (r *runner) pluginRows(name string, p *proxy, pids ...int) error {
 			failed := all.Wait()
 			after, late := spent()
 			if err := errors.Join(early, failed, late); err != nil {
-				return fmt.Errorf("%s, %s: %w", name, route.name, err)
+				return fmt.Errorf("%s, %s: %w", p.name, route.name, err)
 			}
 			cpu[i] = append(cpu[i], (after-before)*1e6/float64(each*len(p.conns)))
 		}
 	}
 	for i, route := range pluginRoutes[1:] {
-		r.report.row("plugins", name+": "+route.name, "µs", cpu[i+1][1:], cpu[0][1:], nil) // the first sample warms up
+		r.report.row("plugins", p.name+": "+route.name, "µs", cpu[i+1][1:], cpu[0][1:], nil) // the first sample warms up
 	}
 	return nil
 }

@@ -343,7 +343,7 @@ func startProxy(ctx context.Context, output, binary string, command func(port in
 		conn, err := net.Dial("tcp", loopback(port))
 		if err == nil {
 			c = &proxyClient{conn, bufio.NewReader(conn)}
-			if err = c.get(); err == nil {
+			if err = c.get("/s0/x"); err == nil {
 				p.conns = append(p.conns, c)
 				continue
 			}
@@ -360,8 +360,8 @@ func startProxy(ctx context.Context, output, binary string, command func(port in
 }
 
 // get sends a request and reads the answer.
-func (c *proxyClient) get() error {
-	_, err := io.WriteString(c, "GET /s0/x HTTP/1.1\r\nHost: "+gatewayHost+"\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n")
+func (c *proxyClient) get(path string) error {
+	_, err := io.WriteString(c, "GET "+path+" HTTP/1.1\r\nHost: "+gatewayHost+"\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n")
 	if err != nil {
 		return err
 	}
@@ -392,7 +392,7 @@ func (p *proxy) sample(n int) (float64, error) {
 	for _, c := range p.conns {
 		all.Go(func() error {
 			for range n / proxyClients {
-				if err := c.get(); err != nil {
+				if err := c.get("/s0/x"); err != nil {
 					return err
 				}
 			}

@@ -463,7 +463,10 @@ func (r *runner) slowReader(ctx context.Context) error {
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "plugins", "memory", "tree"}
+var plainOnly = []string{"B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "plugins", "logs", "memory", "tree"}
+
+// namedOnly are scenarios that take gigabytes or minutes, or need other software.
+var namedOnly = []string{"tree", "proxies", "plugins", "logs"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -490,14 +493,15 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"B18"}, r.changes},
 		{[]string{"proxies"}, r.proxies},
 		{[]string{"plugins"}, r.plugins},
+		{[]string{"logs"}, r.logs},
 		{[]string{"memory"}, r.groupMemory},
 	} {
 		if r.tls && slices.Contains(plainOnly, s.names[0]) {
 			continue
 		}
 		named := slices.ContainsFunc(s.names, func(n string) bool { return slices.Contains(only, n) })
-		if !named && (len(only) > 0 || s.names[0] == "tree" || s.names[0] == "proxies" || s.names[0] == "plugins") {
-			continue // tree takes gigabytes and minutes, proxies and plugins need other software
+		if !named && (len(only) > 0 || slices.Contains(namedOnly, s.names[0])) {
+			continue
 		}
 		if err := s.run(ctx); err != nil {
 			fmt.Fprintf(os.Stderr, "%s: %v\n", s.names[0], err)

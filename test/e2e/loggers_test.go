@@ -3,12 +3,10 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,8 +16,6 @@ import (
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
-
-var measureLogs = flag.Bool("logs.measure", false, "send 1,000 requests a second through a log store's outages, for 24 s on each data plane")
 
 // logStore takes batches of http-logger.
 type logStore struct {
@@ -140,12 +136,9 @@ func TestLoggers_LongBodiesPassWholeAndAreLoggedCut(t *testing.T) {
 	}
 }
 
-// Every request is either in the store or counted as dropped. With -logs.measure the times count, too.
+// Every request is either in the store or counted as dropped.
 func TestLoggers_StoreDiesAndComesBack(t *testing.T) {
-	rounds, rate, unit := 1, 200, 50 // requests
-	if *measureLogs {
-		rounds, rate, unit = 9, 1000, 1000
-	}
+	const rate, unit = 200, 50 // requests
 	store, client := startLogStore(t), loadClient(t)
 	planes, configure := loggingGroup(t, withAgents+"outage")
 	// The buffer holds half of an outage.
@@ -156,33 +149,26 @@ global_rules: {http-logger: {uri: "http://%s/", batch_max_size: 100, inactive_ti
 			t.Error(err)
 		}
 	}
-	phases := slices.Repeat([]struct {
-		name     string
+	phases := []struct {
 		requests int
 		begin    func()
 	}{
-		{"up", 2 * unit, func() {}},
-		{"dead", 2 * unit, func() { down(true) }},
-		{"back", unit, func() { down(false) }},
-		{"hung", 2 * unit, store.hung.Lock},
-		{"back", unit, store.hung.Unlock},
-	}, rounds)
+		{2 * unit, func() {}},
+		{2 * unit, func() { down(true) }},
+		{unit, func() { down(false) }},
+		{2 * unit, store.hung.Lock},
+		{unit, store.hung.Unlock},
+	}
 	for _, p := range planes {
-		var mu sync.Mutex
 		var requests sync.WaitGroup
-		times, sent, began := map[string][]time.Duration{}, 0, time.Now()
+		sent, began := 0, time.Now()
 		for _, phase := range phases {
 			phase.begin()
 			for range phase.requests {
-				time.Sleep(time.Until(began.Add(time.Duration(sent) * time.Second / time.Duration(rate))))
-				n, due := sent, time.Now()
+				time.Sleep(time.Until(began.Add(time.Duration(sent) * time.Second / rate)))
+				n := sent
 				sent++
-				requests.Go(func() {
-					mirrored(t, client, p, n, nil)
-					mu.Lock()
-					defer mu.Unlock()
-					times[phase.name] = append(times[phase.name], time.Since(due))
-				})
+				requests.Go(func() { mirrored(t, client, p, n, nil) })
 			}
 			requests.Wait() // they end while the store still hangs
 		}
@@ -208,12 +194,6 @@ global_rules: {http-logger: {uri: "http://%s/", batch_max_size: 100, inactive_ti
 		}); err != nil {
 			t.Fatal(err)
 		}
-		p99 := func(phase string) float64 {
-			slices.Sort(times[phase])
-			return times[phase][len(times[phase])*99/100].Seconds() * 1000
-		}
-		t.Logf("%s: %d requests, %d stored, %d counted as dropped (%d by Envoy); p99 %.2f ms with the store up, times %.2f dead, %.2f hung, %.2f coming back",
-			p.name, sent, stored, dropped, byEnvoy, p99("up"), p99("dead")/p99("up"), p99("hung")/p99("up"), p99("back")/p99("up"))
 	}
 }
 

@@ -1,0 +1,165 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/musterhq/muster/test/e2e/behaviour"
+	"github.com/musterhq/muster/test/e2e/upstream"
+)
+
+// phaseRequests, at 1,000 a second, fill the logger's buffer and outlast its pause between two tries.
+const phaseRequests = 1500
+
+const logsConfig = `settings: {access_log: {enabled: false}}
+plugin_metadata: {http-logger: {max_pending_entries: 1000}}
+services:
+- name: s
+  upstream: {nodes: {"%s": 1}}
+  routes:
+  - {name: plain, uris: [/s0/x]}
+  - name: logged
+    uris: [/s1/x]
+    plugins: {http-logger: {uri: "http://%s/", concat_method: new_line, batch_max_size: 100, inactive_timeout: 1, max_retry_count: 100}}
+`
+
+// logStore notes the numbers of the requests that it got entries of.
+type logStore struct {
+	*upstream.Backend
+	mu   sync.Mutex // held to make it hang
+	seen map[int]bool
+}
+
+func (s *logStore) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for lines := bufio.NewScanner(r.Body); lines.Scan(); {
+		_, rest, _ := bytes.Cut(lines.Bytes(), []byte("?n="))
+		digits, _, whole := bytes.Cut(rest, []byte(`"`))
+		if n, err := strconv.Atoi(string(digits)); whole && err == nil {
+			s.seen[n] = true
+		}
+	}
+}
+
+// logs measures the latency of requests while their log store dies, hangs and comes back.
+func (r *runner) logs(ctx context.Context) error {
+	node, err := startNode()
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+	store := &logStore{seen: map[int]bool{}}
+	if store.Backend, err = upstream.Start(upstream.Config{Name: "logs", Handler: store}); err != nil {
+		return err
+	}
+	defer store.Close()
+	return r.onDataPlanes(ctx, fmt.Sprintf(logsConfig, node.Addr(), store.Addr()), func(p dataPlane) error { return r.logRows(ctx, p, store) })
+}
+
+func (r *runner) logRows(ctx context.Context, p dataPlane, store *logStore) error {
+	phases := []struct {
+		name                        string
+		dead, hung, unlogged, gated bool
+		p99, all                    []float64
+	}{
+		{name: "up"},
+		{name: "store dead", dead: true, gated: true},
+		{name: "store back from the dead", gated: true},
+		{name: "store up once more, which shows the noise"},
+		{name: "store hung", hung: true, gated: true},
+		{name: "store back from hanging", gated: true},
+		{name: "a route without a logger", unlogged: true},
+	}
+	logged := 0
+	for n := range r.samples * len(phases) {
+		phase := &phases[n%len(phases)]
+		if err := store.Set(upstream.Behaviour{Down: phase.dead}); err != nil {
+			return err
+		}
+		if phase.hung {
+			store.mu.Lock()
+		}
+		times, err := p.paced(func() string {
+			if phase.unlogged {
+				return "/s0/x"
+			}
+			logged++
+			return "/s1/x?n=" + strconv.Itoa(logged)
+		})
+		if phase.hung {
+			store.mu.Unlock()
+		}
+		if err != nil {
+			return fmt.Errorf("%s, %s: %w", p.name, phase.name, err)
+		}
+		phase.p99, phase.all = append(phase.p99, quantile(times, 0.99)), append(phase.all, times...)
+	}
+	var failing []float64
+	for _, phase := range phases[1:] {
+		r.report.row("logs", p.name+", p99: "+phase.name, "ms", phase.p99, phases[0].p99, nil)
+		if phase.gated {
+			r.report.gate(p.name+", "+phase.name, median(phase.p99)/median(phases[0].p99), 1.1)
+			failing = append(failing, phase.all...)
+		}
+	}
+	r.report.row("logs", p.name+", p99 of all requests with the store dead, hung or coming back", "ms",
+		[]float64{quantile(failing, 0.99)}, []float64{quantile(slices.Concat(phases[0].all, phases[3].all), 0.99)}, nil)
+	return r.countEntries(ctx, p, store, logged)
+}
+
+// countEntries demands that each request is in the store or counted as dropped, and empties the store.
+func (r *runner) countEntries(ctx context.Context, p dataPlane, store *logStore, logged int) error {
+	time.Sleep(2 * time.Second) // the last batch leaves
+	dropped, err := behaviour.Metrics(ctx, p.metrics, `muster_logger_dropped_total{plugin="http-logger"}`)
+	if err != nil {
+		return err
+	}
+	store.mu.Lock()
+	defer store.mu.Unlock()
+	defer clear(store.seen)
+	if len(store.seen)+int(dropped[0]) != logged {
+		return fmt.Errorf("%s: of %d requests %d are in the store and %.0f counted as dropped", p.name, logged, len(store.seen), dropped[0])
+	}
+	r.report.row("logs", fmt.Sprintf("%s: of %d entries, counted as dropped; all others are in the store", p.name, logged), "", dropped, nil, nil)
+	return nil
+}
+
+// paced sends a request every millisecond, whether or not others are answered, and returns how many
+// milliseconds each took, with its wait for a free connection.
+func (p *proxy) paced(path func() string) ([]float64, error) {
+	type request struct {
+		path   string
+		queued time.Time
+		took   *float64
+	}
+	times, queue := make([]float64, phaseRequests), make(chan request, phaseRequests)
+	var all errgroup.Group
+	for _, c := range p.conns {
+		all.Go(func() error {
+			for r := range queue {
+				if err := c.get(r.path); err != nil {
+					return err
+				}
+				*r.took = time.Since(r.queued).Seconds() * 1000
+			}
+			return nil
+		})
+	}
+	began := time.Now()
+	for i := range times {
+		time.Sleep(time.Until(began.Add(time.Duration(i) * time.Millisecond)))
+		queue <- request{path(), time.Now(), &times[i]}
+	}
+	close(queue)
+	return times, all.Wait()
+}
