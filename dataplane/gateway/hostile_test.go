@@ -453,6 +453,15 @@ func TestServe_HTTP2AuthorityCannotNameAPath(t *testing.T) {
 	}
 }
 
+func TestServe_HTTP2MethodCannotNameAPath(t *testing.T) {
+	l := newLab(t, catchAll(tag("it", `{"prefix":"/"}`)))
+	for method, want := range map[string]string{"GET": "200 it", "QUERY": "200 it", "GET /admin?": "400", "GET\t/admin?": "400"} {
+		if got := l.h2(":method", method, ":scheme", "http", ":path", "/x", ":authority", "a.example"); got != want {
+			t.Errorf("%q: %s, want %s", method, got, want)
+		}
+	}
+}
+
 func TestAddrPortOf_DropsTheZone(t *testing.T) {
 	for text, want := range map[string]string{
 		"[fe80::1%eth0]:80": "[fe80::1]:80", "[::ffff:10.0.0.1]:80": "10.0.0.1:80", "10.0.0.1:80": "10.0.0.1:80", "[2001:db8::1]:80": "[2001:db8::1]:80",

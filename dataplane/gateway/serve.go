@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/net/http/httpguts"
+
 	"github.com/musterhq/muster/wire"
 )
 
@@ -76,9 +78,9 @@ func (x *exchange) refusal() *reply {
 	if x.in.ProtoMajor == 1 && (!knownMethods[x.method] || !mayNominate(x.in.Header["Connection"])) {
 		return badRequest
 	}
-	// Over HTTP/2 net/http accepts any authority. One with a slash could select a virtual
-	// host of another path.
-	if x.in.ProtoMajor > 1 && !validAuthority(x.host) {
+	// Over HTTP/2 net/http accepts any authority and method. A slash in the one could select a
+	// virtual host of another path, a blank in the other write a path into the upstream's request line.
+	if x.in.ProtoMajor > 1 && (!validAuthority(x.host) || !httpguts.ValidHeaderFieldName(x.method)) {
 		return badRequest
 	}
 	return x.parseTarget()
@@ -355,7 +357,7 @@ func (x *exchange) identify() {
 		h["X-Forwarded-For"] = x.single(strings.Join(forwarded, ","))
 	}
 	if x.chain.trustedHops == 0 || h["X-Forwarded-Proto"] == nil {
-		h["X-Forwarded-Proto"] = []string{x.scheme}
+		h["X-Forwarded-Proto"] = x.single(x.scheme)
 	}
 	h["X-Envoy-External-Address"] = x.single(x.clientText())
 	if x.chain.generateRequestID {
