@@ -13,6 +13,8 @@ const (
 	RouteKeyHeader = PrivateHeaderPrefix + "route-key"
 	// LoginHeader says which login a request is for.
 	LoginHeader = PrivateHeaderPrefix + "login"
+	// ReturnHeader holds the path to which the provider of a login is to send the browser back.
+	ReturnHeader = PrivateHeaderPrefix + "return"
 	// CSRFHeader holds the key by which the plugin csrf signs.
 	CSRFHeader = PrivateHeaderPrefix + "csrf"
 	// ClientHeader holds the client's address for limits, where the plugin real-ip says it.
@@ -72,6 +74,15 @@ const (
 	RealClient       = "muster.client"
 	RealClientText   = "muster.client.text"
 	RealClientFormat = "%FILTER_STATE(" + RealClientText + ":PLAIN)%"
+)
+
+// Scheme holds in the filter state what replaces the X-Forwarded-Proto of a connection's requests, and
+// SchemeFormat gives it. SchemeExpression writes it, once for a connection: the scheme, which is to be
+// put in, or nothing for a proxy on the gateway's own machine, which knows how its client connected.
+const (
+	Scheme           = "muster.scheme"
+	SchemeFormat     = "%FILTER_STATE(" + Scheme + ":PLAIN)%"
+	SchemeExpression = `%%CEL(source.address.matches(r'^(?:127\..*|\[::1\]:.*)$') ? '' : '%s')%%`
 )
 
 // LimitText is the filter that runs LimitTextScript.

@@ -139,6 +139,14 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 			return x.route.name
 		})
 	case "FILTER_STATE":
+		if "%"+text+"%" == wire.SchemeFormat {
+			return func(x *exchange, _ http.Header) string {
+				if x.peer.Addr().IsLoopback() {
+					return ""
+				}
+				return x.scheme
+			}, nil
+		}
 		if "%"+text+"%" != wire.RealClientFormat {
 			break
 		}

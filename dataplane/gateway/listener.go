@@ -311,7 +311,7 @@ func (g *Gateway) newNetworkFilters(list []*listenerv3.Filter, previous *filterC
 }
 
 // setFilterState supports the values that the compiler writes: the peer's address, the chain's
-// name and texts.
+// name, the scheme and texts.
 func (c *filterChain) setFilterState(m *setfilterstatev3.Config) error {
 	for _, v := range m.GetOnNewConnection() {
 		text := v.GetFormatString().GetTextFormatSource().GetInlineString()
@@ -327,6 +327,8 @@ func (c *filterChain) setFilterState(m *setfilterstatev3.Config) error {
 			c.stateKeys = append(c.stateKeys, v.GetObjectKey())
 		case "envoy.string %FILTER_CHAIN_NAME%":
 			c.nameKeys = append(c.nameKeys, v.GetObjectKey())
+		case "envoy.string " + fmt.Sprintf(wire.SchemeExpression, "http"), "envoy.string " + fmt.Sprintf(wire.SchemeExpression, "https"):
+			// wire.SchemeFormat needs no state here.
 		default:
 			return fmt.Errorf("on_new_connection %q: only the remote address as envoy.network.ip and the filter chain's name as envoy.string are supported", v.GetObjectKey())
 		}

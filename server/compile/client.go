@@ -1,7 +1,6 @@
 package compile
 
 import (
-	"fmt"
 	"strings"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
@@ -13,13 +12,6 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// valueFrom is a header's value if the connection comes from certain addresses, else empty.
-// The embedded gateway knows it by its text.
-const valueFrom = `%%CEL(source.address.matches(r'%s') && '%s' in request.headers ? request.headers['%[2]s'] : '')%%`
-
-// loopback matches the addresses of this machine, with a port.
-const loopback = `^(?:127\..*|\[::1\]:.*)$`
-
 // Headers with which an upstream learns about the client.
 const (
 	forwardedFor   = "x-forwarded-for"
@@ -30,20 +22,12 @@ const (
 )
 
 // earlyMutations remove what a client may not say about itself and write what the gateway
-// knows, before the request is routed. scheme is that of the listener; proxies are those that
-// the connection comes from, nil for clients.
-func earlyMutations(scheme string, proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderMutation {
-	all := []*mutationrulesv3.HeaderMutation{removeLookalikes()}
-	for _, header := range append(plugin.PrivateHeaders(), wire.HostHeader) {
-		all = append(all, removeHeader(header))
-	}
+// knows, before the request is routed. proxies are those that the connection comes from, nil for
+// clients. Every request pays for each mutation, and most for those with CEL.
+func earlyMutations(proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderMutation {
+	all := []*mutationrulesv3.HeaderMutation{removeForged(proxies != nil), removeHeader("forwarded")}
 	if proxies == nil {
-		all = append(all, removeHeader(forwardedHost), removeHeader(forwardedPort))
-	}
-	all = append(all, removeHeader("forwarded"))
-	if proxies == nil {
-		// A proxy on the gateway's own machine knows how its client connected.
-		all = append(all, keepOnlyFrom(loopback, forwardedProto)...)
+		all = append(all, setHeader(forwardedProto, wire.SchemeFormat)) // Envoy writes it where it is still missing
 	}
 	const peer = "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"
 	if header := lower(proxies.GetHeader()); header != "" && header != forwardedFor {
@@ -52,10 +36,9 @@ func earlyMutations(scheme string, proxies *musterv1.TrustedProxies) []*mutation
 		all = append(all, setHeader(scratchHeader, peer), appendHeader(forwardedFor, "%REQ("+header+"?"+scratchHeader+")%"), removeHeader(scratchHeader))
 	}
 	return append(all,
-		addHeader(wire.HostHeader, "%CEL("+wire.HostExpression+")%"),
+		setHeader(wire.HostHeader, "%CEL("+wire.HostExpression+")%"),
 		setHeader(wire.PathHeader, "%CEL("+wire.PathExpression+")%"),
 		setHeader(wire.RouteKeyHeader, "%REQ("+wire.HostHeader+")%%REQ("+wire.PathHeader+")%"),
-		addHeader(forwardedProto, scheme),
 		addHeader(forwardedHost, "%REQ(:AUTHORITY)%"),
 		addHeader(forwardedPort, "%CEL("+wire.PortExpression+")%"),
 		addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%"),
@@ -65,17 +48,6 @@ func earlyMutations(scheme string, proxies *musterv1.TrustedProxies) []*mutation
 
 // scratchHeader holds a value between two mutations.
 const scratchHeader = wire.PrivateHeaderPrefix + "said"
-
-// keepOnlyFrom removes a header unless the connection comes from certain addresses.
-func keepOnlyFrom(addresses, header string) []*mutationrulesv3.HeaderMutation {
-	return []*mutationrulesv3.HeaderMutation{
-		removeHeader(scratchHeader),
-		addHeader(scratchHeader, fmt.Sprintf(valueFrom, addresses, header)),
-		removeHeader(header),
-		addHeader(header, "%REQ("+scratchHeader+")%"),
-		removeHeader(scratchHeader),
-	}
-}
 
 // removeHeader removes a header that only the gateway may write, since limits, hashing and
 // upstreams trust it.
@@ -104,12 +76,24 @@ func headerOption(header, value string, action corev3.HeaderValueOption_HeaderAp
 	return &corev3.HeaderValueOption{Header: &corev3.HeaderValue{Key: header, Value: value}, AppendAction: action}
 }
 
-// removeLookalikes takes out headers that an upstream behind CGI, WSGI or PHP could
-// not tell from those that the gateway writes: there every character but letters and
-// digits becomes an underscore. Other headers with underscores pass.
-func removeLookalikes() *mutationrulesv3.HeaderMutation {
-	headers := append(plugin.PrivateHeaders(), forwardedFor, forwardedProto, forwardedHost, forwardedPort, realIP, externalAddress)
-	alike := lookalikes(headers, true)
+// removeForged takes out the headers that only the gateway may write, and those that an upstream
+// behind CGI, WSGI or PHP could not tell from one about the client: there every character but
+// letters and digits becomes an underscore. Other headers with underscores pass.
+func removeForged(ofProxy bool) *mutationrulesv3.HeaderMutation {
+	own := append(plugin.PrivateHeaders(), wire.PrivateHeaderPrefix+".*")
+	read := []string{forwardedFor, forwardedProto, realIP, externalAddress}
+	if ofProxy {
+		read = append(read, forwardedHost, forwardedPort)
+	} else {
+		own = append(own, forwardedHost, forwardedPort)
+	}
+	// With an anchored first letter, RE2 passes other names over without running its automaton.
+	for _, names := range [][]string{own, read} {
+		for i := range names {
+			names[i] = strings.TrimPrefix(names[i], "x")
+		}
+	}
+	alike := "^x(?:" + lookalikes(own, false) + "|" + lookalikes(read, true) + ")"
 	return &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{
 		RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: &matcherv3.StringMatcher{
 			MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: alike}},

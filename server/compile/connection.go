@@ -2,7 +2,9 @@ package compile
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
@@ -30,21 +32,22 @@ func networkFilters(l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter, seen 
 		return &listenerv3.Filter{Name: name, ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: config}}
 	}
 	return []*listenerv3.Filter{
-		filter("state", packed(connectionState(l.GetId()))),
-		filter("http", packed(connectionManager(cmp.Or(l.GetProtocol(), ListenerHTTP), httpFilters, seen, proxies))),
+		filter("state", packed(connectionState(l))),
+		filter("http", packed(connectionManager(httpFilters, seen, proxies))),
 	}
 }
 
 // connectionState keeps the peer's address and the name of the filter chain, which is that of
-// the certificate object, for routes and filters to match, and the id of the listener if it has
-// one.
-func connectionState(listenerID string) *setfilterstatev3.Config {
+// the certificate object, for routes and filters to match, and the listener's port, scheme and id.
+func connectionState(l *musterv1.Listener) *setfilterstatev3.Config {
 	state := &setfilterstatev3.Config{OnNewConnection: []*filterstatev3.FilterStateValue{
 		stateValue(RemoteAddrKey, "envoy.network.ip", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"),
 		stateValue(FilterChainKey, "envoy.string", "%FILTER_CHAIN_NAME%"),
+		stateValue(portKey, "envoy.string", strconv.Itoa(int(l.GetPort()))),
+		stateValue(wire.Scheme, "envoy.string", fmt.Sprintf(wire.SchemeExpression, cmp.Or(l.GetProtocol(), ListenerHTTP))),
 	}}
-	if listenerID != "" {
-		state.OnNewConnection = append(state.OnNewConnection, stateValue(ListenerKey, "envoy.string", listenerID))
+	if l.GetId() != "" {
+		state.OnNewConnection = append(state.OnNewConnection, stateValue(ListenerKey, "envoy.string", l.GetId()))
 	}
 	return state
 }
@@ -59,7 +62,7 @@ func stateValue(key, kind, format string) *filterstatev3.FilterStateValue {
 	}
 }
 
-func connectionManager(scheme string, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
+func connectionManager(httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
 	hops := uint32(1) // the connection itself
 	if proxies != nil {
 		hops += max(uint32(proxies.GetHops()), 1)
@@ -83,7 +86,7 @@ func connectionManager(scheme string, httpFilters []*hcmv3.HttpFilter, seen tele
 		UpgradeConfigs:             []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket", Enabled: wrapperspb.Bool(false)}},
 		EarlyHeaderMutationExtensions: []*corev3.TypedExtensionConfig{{
 			Name:        wire.RouteKeyHeader,
-			TypedConfig: packed(&earlyheadersv3.HeaderMutation{Mutations: earlyMutations(scheme, proxies)}),
+			TypedConfig: packed(&earlyheadersv3.HeaderMutation{Mutations: earlyMutations(proxies)}),
 		}},
 		HttpFilters:      httpFilters,
 		AccessLog:        seen.logs,

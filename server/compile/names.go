@@ -22,6 +22,8 @@ const (
 	FilterChainKey = "muster.filter_chain"
 	// ListenerKey is the filter state that holds the id of the listener.
 	ListenerKey = "muster.listener"
+	// portKey is the filter state that holds the port of the listener, as the group has it.
+	portKey = "muster.port"
 	// ClientCertificates is the HTTP filter that keeps hosts whose clients need a
 	// certificate from being reached through the handshake of another host.
 	ClientCertificates = "client-certificates"
