@@ -129,8 +129,7 @@ func conditionsOf(r *musterv1.Route) (*conditions, resource.Problems) {
 // onListeners demands that requests come by one of the listeners.
 func (c *conditions) onListeners(ids []string) {
 	if len(ids) > 0 {
-		ids = slices.Sorted(slices.Values(ids))
-		c.state = []*matcherv3.FilterStateMatcher{{Key: ListenerKey, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: oneOf(ids)}}}
+		c.inState(ListenerKey, oneOf(slices.Sorted(slices.Values(ids))))
 		c.n++
 	}
 }

@@ -40,7 +40,7 @@ func TestFull_Problems(t *testing.T) {
 		{"check verification", upstream(`scheme: https, tls: {verify: true}, checks: {active: {type: https, https_verify_certificate: false}}`), "service/s", "upstream.checks.active.https_verify_certificate", "tls.verify"},
 		{"OR", route(`vars: [[OR, [arg_a, ==, "1"], [arg_b, ==, "1"]]]`), "route/r", "vars[0][0]", "OR cannot"},
 		{"ordering", route(`vars: [[arg_a, ">", 1]]`), "route/r", "vars[0][1]", "operator >"},
-		{"unknown variable", route(`vars: [[server_port, ==, "1"]]`), "route/r", "vars[0][0]", `"server_port"`},
+		{"unknown variable", route(`vars: [[server_addr, ==, "1"]]`), "route/r", "vars[0][0]", `"server_addr"`},
 		{"negated regex with &", route(`vars: [[arg_a, "!", "~~", "x&y"]]`), "route/r", "vars[0][3]", "ends the value"},
 		{"negated regex with an inner anchor", route(`vars: [[arg_a, "!", "~~", "x^y"]]`), "route/r", "vars[0][3]", "anchor"},
 		{"class beyond ASCII", route(`vars: [[http_a, "~~", "^\\p{L}+$"]]`), "route/r", "vars[0][2]", "byte by byte"},

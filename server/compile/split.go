@@ -29,6 +29,7 @@ func (a *alternative) apply(m *routev3.RouteMatch) {
 		m.Headers = slices.Concat(m.Headers, when.headers)
 		m.QueryParameters = slices.Concat(m.QueryParameters, when.query)
 		m.Cookies = slices.Concat(m.Cookies, when.cookies)
+		m.FilterState = slices.Concat(m.FilterState, when.state)
 	}
 	if a.below > 0 {
 		m.RuntimeFraction = &corev3.RuntimeFractionalPercent{DefaultValue: &typev3.FractionalPercent{

@@ -83,17 +83,27 @@ func (c *conditions) add(v resource.Condition) *resource.Problem {
 		return nil
 	case v.Var == "uri":
 		return c.addPath(m, negated, valuePath)
+	case v.Var == "server_port" && negated:
+		return unsupported(v.Path, "server_port cannot be negated: Envoy has no such matcher", "list the other ports with in")
+	case v.Var == "server_port":
+		c.inState(portKey, m.whole())
+		return nil
 	}
 	header, ok := headerOf(v.Var)
 	if !ok {
 		return unsupported(v.Path+"[0]", fmt.Sprintf("the variable %q cannot be matched by Envoy's routes", v.Var),
-			"supported are http_<header>, arg_<query parameter>, cookie_<name>, uri, request_uri, host, scheme and request_method, and remote_addr with ipmatch")
+			"supported are http_<header>, arg_<query parameter>, cookie_<name>, uri, request_uri, host, scheme, server_port and request_method, and remote_addr with ipmatch")
 	}
 	if header == ":authority" {
 		return c.addHost(m, negated, valuePath)
 	}
 	c.header(header, m.whole(), negated)
 	return nil
+}
+
+// inState adds a matcher of what the listener noted about the connection.
+func (c *conditions) inState(key string, m *matcherv3.StringMatcher) {
+	c.state = append(c.state, &matcherv3.FilterStateMatcher{Key: key, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: m}})
 }
 
 // header adds a matcher. A header that is missing is unequal to everything.
