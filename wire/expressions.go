@@ -33,6 +33,9 @@ const (
 	BasicExpression = `'authorization' in request.headers && request.headers['authorization'].startsWith('Basic ') ? request.headers['authorization'] : ''`
 	// ChallengeExpression gives a text with a 401. It is to be put in.
 	ChallengeExpression = `%%CEL(response.code == 401 ? '%s' : '')%%`
+	// PlainPathExpression gives the segments of the path until one begins with a dot or needs escapes.
+	PlainPathExpression = `re.capture(request.url_path, r'` + PlainPath + `')`
+	PlainPath           = `((?:/[\w~-][\w.~-]*)*)(?:/.*)?`
 	// LogoutExpression gives a text after a logout. It is to be put in.
 	LogoutExpression = `%%CEL(response.code_details == 'oauth.sign_out' ? '%s' : '')%%`
 	// LogoutAtProviderExpression gives what stands before it where the provider logs out, too.

@@ -13,7 +13,7 @@ import (
 var byMethod = regexp.MustCompile(`^request\.method in \[((?:'[A-Z]+'(?:, )?)+)\] \? '([^']*)' : '([^']*)'$`)
 
 // trustedHeaderExpression gives the value of a header if the connection comes from
-// certain addresses.
+// certain addresses. Servers of earlier versions write it.
 var trustedHeaderExpression = regexp.MustCompile(`^source\.address\.matches\(r'([^']*)'\) && '([a-z0-9-]+)' in request\.headers \? request\.headers\['([a-z0-9-]+)'\] : ''$`)
 
 // These are wire.IfHeaderExpression, LogoutExpression, CookieExpression, AddressExpression and ChallengeExpression.
@@ -51,6 +51,9 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 			}
 			return ""
 		}, nil
+	case wire.PlainPathExpression:
+		plain := regexp.MustCompile("^" + wire.PlainPath + "$")
+		return func(x *exchange, _ http.Header) string { return plain.ReplaceAllString(x.path, "$1") }, nil
 	case wire.LogoutAtProviderExpression:
 		return func(x *exchange, resp http.Header) string {
 			const last = "&post_logout_redirect_uri="

@@ -43,18 +43,20 @@ type loginFilter struct {
 	names            *oauth2v3.OAuth2Credentials_CookieNames
 	authorize, token *url.URL
 	redirect         format
+	back             stringMatch // the path to which the provider sends browsers
 	pass, deny       []headerMatch
 	cookieEnd        string // of all cookies that are set, behind their time
 }
 
 func newLoginFilter(m *oauth2v3.OAuth2Config) (*loginFilter, error) {
 	f := &loginFilter{OAuth2Config: m, names: m.GetCredentials().GetCookieNames(), cookieEnd: ";secure;HttpOnly"}
-	var errs [5]error
+	var errs [6]error
 	f.authorize, errs[0] = url.Parse(m.GetAuthorizationEndpoint())
 	f.token, errs[1] = url.Parse(m.GetTokenEndpoint().GetUri())
 	f.redirect, errs[2] = newFormat(m.GetRedirectUri())
 	f.pass, errs[3] = newHeaderMatches(m.GetPassThroughMatcher())
 	f.deny, errs[4] = newHeaderMatches(m.GetDenyRedirectMatcher())
+	f.back, errs[5] = newStringMatch(m.GetRedirectPathMatcher().GetPath())
 	if m.GetCookieConfigs().GetOauthHmacCookieConfig().GetSameSite() == oauth2v3.CookieConfig_LAX {
 		f.cookieEnd += ";SameSite=Lax"
 	}
@@ -90,7 +92,7 @@ func (l *loginRequest) request(x *exchange) *reply {
 		}
 	}
 	delete(x.in.Header, "Authorization")
-	back := x.path == l.GetRedirectPathMatcher().GetPath().GetExact()
+	back := l.back(x.path)
 	s := l.session(x)
 	switch {
 	case x.path == l.GetSignoutPath().GetPath().GetExact():
@@ -269,7 +271,7 @@ func (l *loginRequest) returning(x *exchange) (at, id string, err error) {
 		return "", "", errState
 	}
 	u, err := url.Parse(from.URL)
-	if err != nil || u.Host == "" || u.Path == l.GetRedirectPathMatcher().GetPath().GetExact() {
+	if err != nil || u.Host == "" || l.back(u.Path) {
 		return "", from.ID, errState
 	}
 	if q.Get("error") != "" || q.Get("code") == "" {

@@ -106,7 +106,7 @@ func (t *txn) globalRules() {
 			VhostHeader:            wire.RouteKeyHeader,
 			TypedPerFilterConfig:   perFilter,
 			RequestHeadersToAdd:    toUpstream,
-			RequestHeadersToRemove: []string{wire.HostHeader, wire.PathHeader, wire.LoginHeader, wire.ClientHeader, wire.TokenHeader, wire.AskHeader, wire.RandomHeader},
+			RequestHeadersToRemove: []string{wire.HostHeader, wire.PathHeader, wire.LoginHeader, wire.ReturnHeader, wire.ClientHeader, wire.TokenHeader, wire.AskHeader, wire.RandomHeader},
 			ResponseHeadersToAdd:   headers,
 		}),
 	})

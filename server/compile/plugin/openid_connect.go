@@ -68,7 +68,7 @@ services:
 				"bearer_only": {"type": "boolean", "default": false, "description": "Whether requests must have a token. Otherwise browsers log in."},
 				"client_id": {"type": "string", "description": "What the provider knows the gateway by, for a login. An audience of the token, with match_with_client_id."},
 				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login."},
-				"redirect_uri": {"type": "string", "description": "Where the provider sends browsers back: a URL or a path of the route. Required for a login."},
+				"redirect_uri": {"type": "string", "description": "Where the provider sends browsers back: a URL or a path of the route. By default it is the requested path with /.apisix/redirect behind it, as in API7: the route needs a * then, and the provider must allow all such URLs."},
 				"scope": {"type": "string", "default": "openid", "description": "What is asked of the provider, with blanks between."},
 				"authorization_endpoint": {"type": "string", "description": "The URL at which browsers log in, as the discovery document names it. Muster's own field."},
 				"token_endpoint": {"type": "string", "description": "The URL that gives tokens, as the discovery document names it. Muster's own field."},

@@ -26,6 +26,10 @@ import (
 // Browsers log in by Envoy's oauth2 filter. Envoy 1.37 takes none from routes (see chooseConfig).
 const loginFilter = "login"
 
+// returnSuffix ends the path to which browsers come back, unless redirect_uri names one. With its dot,
+// wire.PlainPathExpression gives the same for the first request and for the return, as providers demand.
+const returnSuffix = "/.apisix/redirect"
+
 // openIDLogin is what a login needs beyond a token.
 type openIDLogin struct {
 	Secret        string            `json:"client_secret"`
@@ -80,7 +84,6 @@ func checkLogin(c openIDConfig, provider openIDProvider, where resource.Where) r
 	back := loginPath(c.RedirectURI)
 	switch {
 	case c.RedirectURI == "":
-		add("redirect_uri", resource.CodeRequired, "is required for a login", "write a path of this route, such as /orders/callback, and register its URL with the provider")
 	case back == "":
 		add("redirect_uri", resource.CodeInvalid, "is neither a path nor a URL without a query", "for example https://shop.example.com/orders/callback")
 	case back == c.LogoutPath:
@@ -149,8 +152,12 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 		query.Set(name, value)
 	}
 	authorize.RawQuery = query.Encode()
-	redirect := c.RedirectURI
-	if strings.HasPrefix(redirect, "/") {
+	redirect, back := c.RedirectURI, pathIs(loginPath(c.RedirectURI))
+	if redirect == "" {
+		redirect = "%REQ(" + wire.ReturnHeader + ")%" // an expression here would end Envoy 1.37
+		back.GetPath().MatchPattern = &envoymatcherv3.StringMatcher_Suffix{Suffix: returnSuffix}
+	}
+	if !strings.HasPrefix(redirect, "http") {
 		redirect = "%REQ(:SCHEME)%://%REQ(:AUTHORITY)%" + redirect
 	}
 	sameSite := &oauth2v3.CookieConfig{SameSite: oauth2v3.CookieConfig_LAX} // the provider sends browsers back
@@ -171,7 +178,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 			},
 		},
 		RedirectUri:         redirect,
-		RedirectPathMatcher: pathIs(loginPath(c.RedirectURI)),
+		RedirectPathMatcher: back,
 		SignoutPath:         pathIs(c.LogoutPath),
 		ForwardBearerToken:  c.AccessToken && c.InAuthorization,
 		AuthScopes:          strings.Fields(c.Scope),
@@ -205,6 +212,10 @@ func (c openIDConfig) loginHeaders() *headermutationv3.Mutations {
 	m := &headermutationv3.Mutations{}
 	for _, header := range []string{"x-access-token", "x-id-token", "x-userinfo"} { // only the gateway tells them
 		m.RequestMutations = append(m.RequestMutations, removal(header))
+	}
+	if c.RedirectURI == "" {
+		back := "%CEL(" + wire.PlainPathExpression + ")%" + returnSuffix
+		m.RequestMutations = append(m.RequestMutations, addition(wire.ReturnHeader, back, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 	}
 	if c.AfterLogout != "" {
 		// Envoy has a field for it, but not in 1.37.
