@@ -55,8 +55,10 @@ type choice struct {
 	filter  httpFilter // without a name, or until ECDS has delivered it; may be nil then
 }
 
-// requestMatcher takes the first branch that matches.
+// requestMatcher takes the choice for a header's exact value, else the first branch that matches.
 type requestMatcher struct {
+	header   string
+	exact    map[string]choice
 	branches []branch
 	none     choice
 }
@@ -86,7 +88,16 @@ func (g *Gateway) newRequestMatcher(m *xdsmatcherv3.Matcher) (*requestMatcher, e
 	}
 	out := &requestMatcher{none: none}
 	if t := m.GetMatcherTree(); t != nil {
-		out.branches, err = g.newPrefixes(t)
+		if out.header, err = inputHeader(t.GetInput()); err != nil {
+			return nil, err
+		}
+		out.exact = map[string]choice{}
+		for value, on := range t.GetExactMatchMap().GetMap() {
+			if out.exact[value], err = g.newChoice(on); err != nil {
+				return nil, fmt.Errorf("value %q: %w", value, err)
+			}
+		}
+		out.branches, err = g.newPrefixes(out.header, t.GetPrefixMatchMap().GetMap())
 		return out, err
 	}
 	for i, fm := range m.GetMatcherList().GetMatchers() {
@@ -103,18 +114,12 @@ func (g *Gateway) newRequestMatcher(m *xdsmatcherv3.Matcher) (*requestMatcher, e
 }
 
 // newPrefixes compiles a map of prefixes. The longest match wins.
-func (g *Gateway) newPrefixes(t *xdsmatcherv3.Matcher_MatcherTree) ([]branch, error) {
-	header, err := inputHeader(t.GetInput())
-	if err != nil {
-		return nil, err
-	}
-	all := t.GetPrefixMatchMap().GetMap()
+func (g *Gateway) newPrefixes(header string, all map[string]*xdsmatcherv3.Matcher_OnMatch) (out []branch, err error) {
 	prefixes := make([]string, 0, len(all))
 	for p := range all {
 		prefixes = append(prefixes, p)
 	}
 	slices.SortFunc(prefixes, func(a, b string) int { return len(b) - len(a) })
-	var out []branch
 	for _, p := range prefixes {
 		b := branch{matches: onHeader(header, func(v string) bool { return strings.HasPrefix(v, p) })}
 		if b.choice, err = g.newChoice(all[p]); err != nil {
@@ -237,6 +242,11 @@ func (c choice) find(x *exchange) httpFilter {
 }
 
 func (m *requestMatcher) choose(x *exchange) choice {
+	if values := x.headerValues(m.header); len(values) > 0 {
+		if c, found := m.exact[strings.Join(values, ",")]; found {
+			return c
+		}
+	}
 	for i := range m.branches {
 		if m.branches[i].matches(x) {
 			return m.branches[i].choice

@@ -11,7 +11,6 @@ import (
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	metadatav3 "github.com/envoyproxy/go-control-plane/envoy/type/metadata/v3"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 
@@ -33,7 +32,7 @@ const (
 
 // consumerLimitFilters act on all routes while a consumer has a limit.
 func consumerLimitFilters() []Filter {
-	on := &routev3.FilterConfig{Config: &anypb.Any{}}
+	on := switchedOn()
 	return []Filter{
 		{Name: consumerLimitsFilter, Common: on},
 		{Name: consumerLimitPrefix + "limit-count", Common: on},

@@ -186,10 +186,13 @@ func (o *Output) filter(name string) string {
 // enable switches a filter on with a configuration, nil for the one that it has.
 func (o *Output) enable(name string, config proto.Message) {
 	if config == nil {
-		config = &routev3.FilterConfig{Config: &anypb.Any{}}
+		config = switchedOn()
 	}
 	o.configure(o.filter(name), config)
 }
+
+// switchedOn switches a filter on with the configuration that it has.
+func switchedOn() proto.Message { return &routev3.FilterConfig{Config: &anypb.Any{}} }
 
 func (o *Output) configure(filter string, config proto.Message) {
 	if o.PerFilter == nil {

@@ -30,17 +30,18 @@ func proxyRewrite() Plugin {
 		},
 		"additionalProperties": {}
 	},
-	"method": {"type": "string", "enum": ["GET", "POST", "PUT", "HEAD", "DELETE", "OPTIONS", "MKCOL", "COPY", "MOVE", "PROPFIND", "LOCK", "UNLOCK", "PATCH", "TRACE"],
-		"description": "The method that is sent upstream."},
 	"scheme": {"x-ignored": "the scheme of the upstream"},
 	"use_real_request_uri_unsafe": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy routes and forwards the normalised path",
 		"description": "Whether the path goes upstream as the client wrote it."}`
+	const method = `"method": {"type": "string", "enum": ["GET", "POST", "PUT", "HEAD", "DELETE", "OPTIONS", "MKCOL", "COPY", "MOVE", "PROPFIND", "LOCK", "UNLOCK", "PATCH", "TRACE"],
+		"description": "The method that is sent upstream."},`
 	return Plugin{
 		Name: "proxy-rewrite",
 		Text: `Changes what is sent upstream: the method, the path, the Host and headers; in a global rule the method
-and headers only.
+and headers only. On a consumer or consumer group it changes the headers of the consumer's requests, after the
+route's plugin has. Other callers can send such a header themselves, unless the route's plugin removes it.
 
-Values of headers may hold $remote_addr, $host, $scheme, $uri, $request_uri, $request_method
+Values of headers may hold $remote_addr, $host, $scheme, $uri, $request_uri, $request_method, $consumer_name
 and $http_<header>.`,
 		Example: `
 services:
@@ -62,7 +63,7 @@ global_rules:
 				"uri": {"type": "string", "minLength": 1, "maxLength": 4096, "pattern": "^/", "description": "The path that is sent upstream. The query stays."},
 				"regex_uri": {"type": "array", "minItems": 2, "items": {"type": "string"}, "description": "A regular expression, and what replaces its first match in the path; $1 is its first group. Of several such pairs the first that matches counts."},
 				"host": {"type": "string", "pattern": "^[0-9a-zA-Z-._]+(:[0-9]{1,5})?$", "description": "The Host that is sent upstream."},
-				`+headers+`
+				`+method+headers+`
 			}
 		}`).on(`{
 			"type": "object",
@@ -70,15 +71,30 @@ global_rules:
 				"uri": {"x-unsupported": "a global rule cannot change the path"},
 				"regex_uri": {"x-unsupported": "a global rule cannot change the path"},
 				"host": {"x-unsupported": "a global rule cannot change the host"},
+				`+method+headers+`
+			}
+		}`, resource.WhereGlobalRule).on(`{
+			"type": "object",
+			"properties": {
+				"uri": {"x-unsupported": "a consumer's plugin changes headers only"},
+				"regex_uri": {"x-unsupported": "a consumer's plugin changes headers only"},
+				"host": {"x-unsupported": "a consumer's plugin changes headers only"},
+				"method": {"x-unsupported": "a consumer's plugin changes headers only"},
 				`+headers+`
 			}
-		}`, resource.WhereGlobalRule),
+		}`, resource.WhereConsumer, resource.WhereConsumerGroup),
 		Check: checkProxyRewrite,
 		CheckNew: func(config Config) resource.Problems {
 			return append(checkHeaderLengths(config), hostHeaders(config)...)
 		},
-		Filters: []Filter{{Name: "proxy-rewrite", Config: &headermutationv3.HeaderMutation{}}, {Name: "proxy-rewrite-method", Config: scripted()}},
-		Compile: compileProxyRewrite,
+		Filters: []Filter{
+			{Name: "proxy-rewrite", Config: &headermutationv3.HeaderMutation{}},
+			{Name: "proxy-rewrite-method", Config: scripted()},
+			{Name: consumerHeadersFilter, Common: switchedOn()},
+		},
+		Shared:   []Shared{{Name: consumerHeadersFilter, Config: noConsumerHeaders}},
+		Identify: compileConsumerHeaders,
+		Compile:  compileProxyRewrite,
 	}
 }
 
@@ -103,7 +119,10 @@ func checkProxyRewrite(config Config) resource.Problems {
 			problems = append(problems, one.check("regex_uri", 2*i)...)
 		}
 	}
-	_, found := mutations(fields["headers"].GetStructValue())
+	changes, found := mutations(fields["headers"].GetStructValue())
+	if config.where == resource.WhereConsumer || config.where == resource.WhereConsumerGroup {
+		found = append(found, checkConsumerHeaders(changes)...)
+	}
 	return append(problems, found...)
 }
 
@@ -328,7 +347,7 @@ func mutations(headers *structpb.Struct) ([]*mutationrulesv3.HeaderMutation, res
 	return out, problems
 }
 
-const variablesHint = "supported variables are $remote_addr, $host, $scheme, $uri, $request_uri, $request_method and $http_<header>"
+const variablesHint = "supported variables are $remote_addr, $host, $scheme, $uri, $request_uri, $request_method, $consumer_name and $http_<header>"
 
 var headerName = regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z]+$")
 
@@ -365,6 +384,8 @@ func headerValue(v *structpb.Value) (value, why string) {
 			return "%REQ(" + wire.HostHeader + "?:AUTHORITY)%"
 		case name == "request_method":
 			return "%REQ(:METHOD)%"
+		case name == "consumer_name":
+			return "%REQ(" + ConsumerHeader + ")%"
 		case name == "uri":
 			return "%PATH(NQ:PATH)%"
 		case name == "request_uri":

@@ -36,7 +36,7 @@ func TestCheck_Problems(t *testing.T) {
 		{"response-rewrite", resource.WhereRoute, `{filters: [{regex: "(?=a)", replace: b}]}`, []string{"filters[0].regex: invalid: unsupported Perl syntax"}},
 		{"opa", resource.WhereRoute, `{host: "opa:8181", policy: p}`, []string{"host: invalid: is no URL"}},
 		{"openid-connect", resource.WhereRoute, `{bearer_only: true}`, []string{"discovery: required: is required"}},
-		{"openid-connect", resource.WhereRoute, `{discovery: "https://x.auth0.com"}`, []string{"client_id: required: for a login", "client_secret: required: for a login", "redirect_uri: required: for a login"}},
+		{"openid-connect", resource.WhereRoute, `{discovery: "https://x.auth0.com"}`, []string{"client_id: required: for a login", "client_secret: required: for a login"}},
 		{"openid-connect", resource.WhereRoute, `{discovery: "https://id.test", client_id: a, client_secret: b, redirect_uri: "/a?b", logout_path: bye, scope: email}`, []string{
 			"redirect_uri: invalid: neither a path nor a URL", "logout_path: invalid: no path", "authorization_endpoint: required: for this provider", "token_endpoint: required: for this provider", "scope: invalid: lacks openid",
 		}},
@@ -184,6 +184,8 @@ func TestCheck_Problems(t *testing.T) {
 		{"key-auth", resource.WhereCredential, `{key: "${KEY}"}`, []string{"key: unsupported: a reference is not resolved"}},
 		{"key-auth", resource.WhereConsumer, `{key: "$secret://vault/1/key"}`, []string{"key: unsupported: a reference is not resolved"}},
 		{"proxy-rewrite", resource.WhereGlobalRule, `{uri: /a, headers: {x: 1}}`, []string{"uri: unsupported: cannot change the path"}},
+		{"proxy-rewrite", resource.WhereConsumer, `{uri: /a}`, []string{"uri: unsupported: headers only"}},
+		{"proxy-rewrite", resource.WhereConsumerGroup, `{headers: {X-Consumer-Username: root}}`, []string{"headers: invalid: only the gateway"}},
 	} {
 		t.Run(c.plugin+" "+c.config, func(t *testing.T) {
 			problems := Set().Check(c.plugin, c.where, config(t, c.config))

@@ -1,0 +1,48 @@
+package plugin
+
+import (
+	"cmp"
+	"strings"
+
+	matcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
+	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
+)
+
+// consumerHeadersFilter holds the proxy-rewrite of all consumers, and chooses by the caller's name. It acts
+// on all routes while a consumer has the plugin.
+const consumerHeadersFilter = "consumer-headers"
+
+func noConsumerHeaders(bool) proto.Message {
+	return choosing(&matcherv3.Matcher{OnNoMatch: inPlace(packed(&headermutationv3.HeaderMutation{}))})
+}
+
+// checkConsumerHeaders keeps a consumer from passing for another, to limits and to upstreams.
+func checkConsumerHeaders(changes []*mutationrulesv3.HeaderMutation) resource.Problems {
+	for _, m := range changes {
+		name := cmp.Or(m.GetRemove(), m.GetAppend().GetHeader().GetKey())
+		if name == ConsumerHeader || strings.HasPrefix(name, wire.PrivateHeaderPrefix) {
+			return problemAt("headers", resource.CodeInvalid, "only the gateway writes "+name, "take another name")
+		}
+	}
+	return nil
+}
+
+func compileConsumerHeaders(out *Output, username string, config Config) {
+	if username == "" { // a group, which is compiled with each of its consumers
+		return
+	}
+	found, _ := mutations(config.GetFields()["headers"].GetStructValue())
+	change := inPlace(packed(&headermutationv3.HeaderMutation{Mutations: &headermutationv3.Mutations{RequestMutations: found}}))
+	byName := choosing(&matcherv3.Matcher{MatcherType: &matcherv3.Matcher_MatcherTree_{MatcherTree: &matcherv3.Matcher_MatcherTree{
+		Input: headerInput(ConsumerHeader),
+		TreeType: &matcherv3.Matcher_MatcherTree_ExactMatchMap{ExactMatchMap: &matcherv3.Matcher_MatcherTree_MatchMap{
+			Map: map[string]*matcherv3.Matcher_OnMatch{username: change},
+		}},
+	}}})
+	out.join(Part{Plugin: "proxy-rewrite", Name: consumerHeadersFilter, Config: packed(byName).Value})
+}
