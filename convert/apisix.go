@@ -48,19 +48,19 @@ func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
 		}
 	}
 	r.Vars = listOf(vars)
-	if r.Upstream = k.apisixBackends(m, rule); r.Upstream == nil {
-		return
-	}
-	if name := rule.get("plugin_config_name"); name != nil {
-		config := k.find("ApisixPluginConfig", cmp.Or(rule.get("plugin_config_namespace").text(), m.namespace), name.text())
-		if config == nil {
-			k.left(rule, "is left out: its plugin_config_name "+name.text()+" is not in the files", "give muster convert all manifests at once")
-			return
-		}
-		r.PluginConfigId = k.pluginConfigID(config)
-	}
 	k.apisixPlugins(r.GetPlugins(), resource.WhereRoute, m, rule)
 	k.apisixAuthentication(r.GetPlugins(), rule.get("authentication"))
+	// A rule that lacks something stays: a wider one might take its requests, and have no guard.
+	if r.Upstream = k.apisixBackends(m, rule); r.Upstream == nil {
+		r.Upstream, r.Plugins["mocking"] = &musterv1.Upstream{}, closed("it has no backend")
+	}
+	if name := rule.get("plugin_config_name"); name != nil {
+		if config := k.find("ApisixPluginConfig", cmp.Or(rule.get("plugin_config_namespace").text(), m.namespace), name.text()); config != nil {
+			r.PluginConfigId = k.pluginConfigID(config)
+		} else {
+			k.close(r.GetPlugins(), resource.WhereRoute, "plugin_config_name", "the ApisixPluginConfig "+name.text()+" is not in the files", name)
+		}
+	}
 	s.routes = append(s.routes, r)
 }
 
@@ -108,7 +108,7 @@ func (k *kubernetes) apisixBackends(m *manifest, rule *value) *musterv1.Upstream
 	for _, u := range rule.get("upstreams").items() {
 		external := k.find("ApisixUpstream", m.namespace, u.get("name").text())
 		if external == nil {
-			k.left(rule, "is left out: its ApisixUpstream "+u.get("name").text()+" is not in the files", "give muster convert all manifests at once")
+			k.left(rule, "answers 503: its ApisixUpstream "+u.get("name").text()+" is not in the files", "give muster convert all manifests at once")
 			return nil
 		}
 		options = cmp.Or(options, external)
@@ -121,8 +121,7 @@ func (k *kubernetes) apisixBackends(m *manifest, rule *value) *musterv1.Upstream
 		}
 	}
 	if len(nodes) == 0 {
-		k.left(rule, "is left out: it has no backend", "")
-		rule.plain()
+		k.left(rule, "answers 503: it has no backend", "")
 		return nil
 	}
 	up := weighted(nodes, weights, 100)
@@ -212,9 +211,19 @@ func (k *kubernetes) apisixPlugin(to plugins, where resource.Where, m *manifest,
 		p.plain()
 		return
 	}
-	config := p.get("config").object()
-	maps.Copy(config, k.secretRef(m, p.get("secretRef")))
-	k.add(to, where, p.get("name").text(), config, p)
+	name := p.get("name").text()
+	if config, whole := k.apisixConfig(m, p); whole || !IsGuard(name) || where == resource.WhereConsumer { // which cannot be closed
+		k.add(to, where, name, config, p)
+	} else {
+		k.close(to, where, name, "its Secret is missing", p)
+	}
+}
+
+// apisixConfig returns the fields of a plugin with those of its Secret, and false if that is missing.
+func (k *kubernetes) apisixConfig(m *manifest, p *value) (config map[string]any, whole bool) {
+	config, secret := p.get("config").object(), k.secretRef(m, p.get("secretRef"))
+	maps.Copy(config, secret)
+	return config, secret != nil || p.get("secretRef") == nil || p.get("secretRef").empty()
 }
 
 // secretRef returns the entries of a Secret, which are fields of a plugin.

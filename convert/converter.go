@@ -136,11 +136,16 @@ func (c *converter) close(to plugins, where resource.Where, guard, reason string
 		c.left(from, "the guard "+guard+" is left out: "+reason, "")
 		return
 	}
-	to["mocking"], _ = structpb.NewStruct(map[string]any{
-		"response_status": 503, "response_example": "closed: its guard " + guard + " was not converted\n",
-		"content_type": "text/plain", "with_mock_header": false,
-	})
+	to["mocking"] = closed("its guard " + guard + " was not converted")
 	c.left(from, "the guard "+guard+" is left out, and its "+where.String()+" answers 503: "+reason, hint)
+}
+
+// closed is the configuration of mocking that answers 503.
+func closed(why string) *structpb.Struct {
+	s, _ := structpb.NewStruct(map[string]any{
+		"response_status": 503, "response_example": "closed: " + why + "\n", "content_type": "text/plain", "with_mock_header": false,
+	})
+	return s
 }
 
 // listsOf makes a configuration one that structpb takes.

@@ -1,0 +1,55 @@
+package translate_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/ingress/translate"
+)
+
+func classed(kind, namespace, name, spec string) string {
+	return fmt.Sprintf("- {kind: %s, metadata: {namespace: %s, name: %s}, spec: {ingressClassName: muster, %s}}\n", kind, namespace, name, spec)
+}
+
+const toOrders = "backends: [{serviceName: orders, servicePort: 80}]"
+
+func apisixRoute(namespace, name, hosts, more string) string {
+	return classed("ApisixRoute", namespace, name, fmt.Sprintf("http: [{name: %s, match: {hosts: [%s], paths: [/*]}, %s}]", name, hosts, more))
+}
+
+// wantGuards compares each route's name, and what keeps callers out of it.
+func wantGuards(t *testing.T, plan *translate.Plan, want string) {
+	t.Helper()
+	groupOf(t, plan)
+	var lines []string
+	for _, item := range plan.Items {
+		if rule := item.Resource.GetGlobalRule(); rule != nil {
+			lines = append(lines, "global "+rule.Id)
+		}
+		if r := item.Resource.GetRoute(); r.GetPlugins()["mocking"] != nil {
+			lines = append(lines, r.Name+" closed")
+		} else if r != nil {
+			guards := slices.DeleteFunc(slices.Sorted(maps.Keys(r.Plugins)), func(name string) bool { return !convert.IsGuard(name) })
+			lines = append(lines, strings.Join(append([]string{r.Name}, guards...), " "))
+		}
+	}
+	slices.Sort(lines)
+	if got := strings.Join(lines, ", "); got != want {
+		t.Errorf("got %q, want %q\n%s", got, want, statusOf(plan))
+	}
+}
+
+func TestTranslate_ARuleThatLacksSomethingIsClosed(t *testing.T) {
+	for _, rule := range []string{
+		toOrders + ", plugin_config_name: gone",
+		toOrders + ", plugins: [{name: key-auth, secretRef: gone}]",
+		"upstreams: [{name: gone}]",
+		"backends: []",
+	} {
+		wantGuards(t, translate.Translate(load(apisixRoute("shop", "a", "", rule)), options(), nil), "a closed")
+	}
+}
