@@ -280,9 +280,16 @@ func (k *kubernetes) apisixGlobalRule(m *manifest) {
 	m.get("spec").ignore("ingressClassName")
 	for _, p := range m.get("spec", "plugins").items() {
 		one, name := plugins{}, p.get("name").text()
-		config, err := structpb.NewStruct(p.get("config").object())
-		if refused, _ := k.plugins.Check(name, resource.WhereGlobalRule, config).Warnings(); err == nil && len(refused) > 0 && p.get("enable").is(true) {
-			k.everywhere = append(k.everywhere, p)
+		if !p.get("enable").is(true) {
+			p.plain()
+			continue
+		}
+		fields, whole := k.apisixConfig(m, p)
+		config, err := structpb.NewStruct(fields)
+		refused, _ := k.plugins.Check(name, resource.WhereGlobalRule, config).Warnings()
+		_, taken := k.places[resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: name}]
+		if err != nil || len(refused) > 0 || IsGuard(name) && (taken || !whole) {
+			k.spread(m, p)
 			continue
 		}
 		k.apisixPlugin(one, resource.WhereGlobalRule, m, p)
@@ -290,6 +297,22 @@ func (k *kubernetes) apisixGlobalRule(m *manifest) {
 			k.emit(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: name, Plugins: one}}}, p)
 		}
 	}
+}
+
+// spread keeps a plugin of a global rule for all services. In a cluster only those of one namespace
+// are at hand, so guards are left to the caller.
+func (k *kubernetes) spread(m *manifest, p *value) {
+	one, name := plugins{}, p.get("name").text()
+	if k.live != nil && IsGuard(name) {
+		k.apisixPlugin(one, resource.WhereRoute, m, p)
+		k.guards = append(k.guards, Guard{File: m.file, Plugin: name, Config: one[name]})
+		return
+	}
+	k.apisixPlugin(one, resource.WhereService, m, p)
+	if k.live != nil && len(one) > 0 {
+		k.left(p, "acts only on the Ingresses and ApisixRoutes of this namespace: a global rule cannot have this "+name, "")
+	}
+	k.everywhere = append(k.everywhere, sharedPlugins{one, p})
 }
 
 func (k *kubernetes) apisixTLS(m *manifest) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -22,6 +23,13 @@ type Cluster struct {
 	Node func(namespace, name, port string) (*musterv1.Node, error)
 }
 
+// Guard is a plugin that keeps callers out of all routes, and that a global rule cannot have.
+type Guard struct {
+	File, Plugin string
+	// Config is nil if routes cannot have it either: they must be closed.
+	Config *structpb.Struct
+}
+
 // Objects converts Ingresses and APISIX's kinds. Each file is one object, and names its service.
 func (c Cluster) Objects(files []File) *Result {
 	k := newKubernetes(newConverter(c.Plugins), &c)
@@ -33,7 +41,9 @@ func (c Cluster) Objects(files []File) *Result {
 	}
 	k.read(documents)
 	k.reportUnread(documents)
-	return k.liveResult()
+	result := k.liveResult()
+	result.Guards = k.guards
+	return result
 }
 
 // Listener is where the requests of a rule arrive, as clients see it.

@@ -24,6 +24,8 @@ type Result struct {
 	// Places say which part of the files each object comes from, as problems without a
 	// message.
 	Places map[resource.Key]resource.Problem
+	// Guards are for the caller of [Cluster.Objects] to put on the routes of all namespaces.
+	Guards []Guard
 }
 
 // format is a kind of configuration that this package reads.

@@ -41,9 +41,17 @@ type kubernetes struct {
 	canaries []ingress
 	plain    []plainHosts
 	// everywhere are plugins for all requests that a global rule cannot have.
-	everywhere []*value
+	everywhere []sharedPlugins
+	// guards are those of Result.
+	guards []Guard
 	// lost are objects that keep callers out of the routes that they name.
 	lost []*manifest
+}
+
+// sharedPlugins are what a plugin for all services has become.
+type sharedPlugins struct {
+	plugins
+	from *value
 }
 
 // guardKind matches the kinds of other gateways that say who is let in.
@@ -306,8 +314,12 @@ func (k *kubernetes) write(s *kubeService) {
 		}
 	}
 	for _, p := range k.everywhere {
-		if name := p.get("name").text(); s.GetPlugins()[name] == nil {
-			k.add(s.GetPlugins(), resource.WhereService, name, p.get("config").object(), p)
+		for name, config := range p.plugins {
+			if own := s.Plugins[name]; own == nil {
+				s.Plugins[name] = proto.CloneOf(config)
+			} else if IsGuard(name) && !proto.Equal(own, config) {
+				k.close(s.Plugins, resource.WhereService, name, s.Name+" has another "+name, p.from)
+			}
 		}
 	}
 	for _, m := range k.lost {

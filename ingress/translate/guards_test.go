@@ -53,3 +53,25 @@ func TestTranslate_ARuleThatLacksSomethingIsClosed(t *testing.T) {
 		wantGuards(t, translate.Translate(load(apisixRoute("shop", "a", "", rule)), options(), nil), "a closed")
 	}
 }
+
+func TestTranslate_AGlobalGuardHoldsForAllRoutes(t *testing.T) {
+	others := routes(1) + apisixRoute("shop", "a", "", toOrders) +
+		"- {kind: Secret, metadata: {namespace: muster, name: csrf}, data: {key: c2VjcmV0}}\n" +
+		"- {kind: Secret, metadata: {namespace: muster, name: auth}, data: {uri: aHR0cDovL2F1dGgudGVzdA==}}\n"
+	for plugins, want := range map[string]string{
+		"{name: jwt-auth}":                                        "HTTPRoute/shop/r0/0 jwt-auth, a jwt-auth",
+		"{name: jwt-auth, enable: false}":                         "HTTPRoute/shop/r0/0, a",
+		"{name: csrf, secretRef: csrf}":                           "HTTPRoute/shop/r0/0 csrf, a csrf",
+		"{name: forward-auth, secretRef: auth}":                   "HTTPRoute/shop/r0/0, a, global forward-auth",
+		"{name: key-auth, secretRef: gone}":                       "HTTPRoute/shop/r0/0 closed, a closed",
+		"{name: ip-restriction, config: {whitelist: [x]}}":        "HTTPRoute/shop/r0/0 closed, a closed",
+		"{name: jwt-auth}, {name: jwt-auth, config: {header: x}}": "HTTPRoute/shop/r0/0 closed, a closed",
+		"{name: ip-restriction, config: {whitelist: [10.0.0.0/8]}}, {name: ip-restriction, config: {blacklist: [10.0.0.1]}}": "HTTPRoute/shop/r0/0 ip-restriction, a ip-restriction, global ip-restriction",
+	} {
+		cluster := load(others + classed("ApisixGlobalRule", "muster", "all", "plugins: ["+plugins+"]"))
+		plan := translate.Translate(cluster, options(), nil)
+		wantGuards(t, plan, want)
+		cluster.Remove(plan.Reports[translate.Key{Kind: "ApisixGlobalRule", Namespace: "muster", Name: "all"}].Object)
+		wantGuards(t, translate.Translate(cluster, options(), plan), "HTTPRoute/shop/r0/0, a")
+	}
+}

@@ -28,6 +28,7 @@ type certificate struct {
 func (t *translator) ingresses() {
 	objects := t.classedObjects()
 	var certificates []certificate
+	var guards []guard
 	for _, namespace := range slices.Sorted(maps.Keys(objects)) {
 		var keys []Key
 		for _, o := range objects[namespace] {
@@ -35,11 +36,15 @@ func (t *translator) ingresses() {
 		}
 		rest := remember(t, fmt.Sprint(keys), func() converted { return t.namespace(namespace, keys) })
 		certificates = append(certificates, rest.certificates...)
+		guards = append(guards, rest.guards...)
 		for key, warnings := range rest.warnings {
 			t.report(t.get(key)).Warnings = slices.Clone(warnings)
 		}
 	}
 	t.serve(certificates)
+	for _, g := range guards {
+		t.guardAll(g)
+	}
 	for _, o := range slices.Concat(slices.Collect(maps.Values(objects))...) {
 		r := t.report(o)
 		if o.Kind == "Ingress" {
@@ -81,6 +86,7 @@ func (t *translator) classedObjects() map[string][]*Object {
 // converted is what the objects of a namespace convert to, beside items.
 type converted struct {
 	certificates []certificate
+	guards       []guard
 	warnings     map[Key][]string
 }
 
@@ -109,6 +115,9 @@ func (t *translator) namespace(namespace string, keys []Key) converted {
 		if o := owners[p.File]; o != nil {
 			rest.warnings[o.Key()] = append(rest.warnings[o.Key()], strings.TrimPrefix(p.Path+": "+p.Message, ": "))
 		}
+	}
+	for _, g := range result.Guards {
+		rest.guards = append(rest.guards, guard{g, owners[g.File].Key()})
 	}
 	var service *musterv1.Service // its routes follow it
 	for _, r := range result.Resources {

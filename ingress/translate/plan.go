@@ -94,16 +94,20 @@ func Translate(c Cluster, o Options, before *Plan) *Plan {
 	}
 	t.readPolicies()
 	t.gateways()
+	var routes []*Object
 	for _, kind := range []string{"HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute"} {
 		for _, r := range t.all(kind) {
 			t.route(r)
-			// The controller does not look at the status of a report that it knows.
-			if old := before.Reports[r.Key()]; old != nil && sameOfRoute(old, t.report(r)) {
-				t.Reports[r.Key()] = old
-			}
+			routes = append(routes, r)
 		}
 	}
-	t.ingresses()
+	t.ingresses() // may add warnings to routes
+	for _, r := range routes {
+		// The controller does not look at the status of a report that it knows.
+		if old := before.Reports[r.Key()]; old != nil && sameOfRoute(old, t.report(r)) {
+			t.Reports[r.Key()] = old
+		}
+	}
 	return t.Plan
 }
 

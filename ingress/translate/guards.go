@@ -1,0 +1,60 @@
+package translate
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/convert"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// guard is one of an ApisixGlobalRule.
+type guard struct {
+	convert.Guard
+	owner Key
+}
+
+// guardAll gives every route a guard, and closes those that cannot have it.
+func (t *translator) guardAll(g guard) {
+	for _, item := range t.Items {
+		r := item.Resource.GetRoute()
+		if r == nil {
+			continue
+		}
+		own := cmp.Or(r.Plugins[g.Plugin],
+			t.planned(musterv1.Kind_KIND_PLUGIN_CONFIG, r.PluginConfigId).GetPluginConfig().GetPlugins()[g.Plugin],
+			t.planned(musterv1.Kind_KIND_SERVICE, r.ServiceId).GetService().GetPlugins()[g.Plugin])
+		switch {
+		case g.Config == nil:
+			t.close(item, "the "+g.Plugin+" of "+g.owner.String()+" is not valid")
+		case own == nil:
+			r = proto.CloneOf(r) // the next plan may start from it
+			proto.Merge(r, &musterv1.Route{Plugins: plugins{g.Plugin: g.Config}})
+			item.Resource = routeResource(r)
+			item.refresh(t.cluster)
+		case !proto.Equal(own, g.Config): // one would replace the other
+			t.close(item, "its "+g.Plugin+" differs from that of "+g.owner.String())
+		}
+		item.Owners = append(slices.Clip(item.Owners), g.owner) // the rule is programmed when the routes are
+	}
+}
+
+// planned returns an object of the plan, nil if there is none.
+func (p *Plan) planned(kind musterv1.Kind, id string) *musterv1.Resource {
+	if item := p.Items[resource.Key{Kind: kind, ID: id}]; item != nil {
+		return item.Resource
+	}
+	return nil
+}
+
+// close closes a route, and tells its owner why.
+func (t *translator) close(route *Item, why string) {
+	route.Resource = Closed(route.Resource.GetRoute())
+	route.refresh(t.cluster)
+	if r, warning := t.report(t.get(route.Owners[0])), "a route answers 500: "+why; !slices.Contains(r.Warnings, warning) {
+		r.Warnings = append(r.Warnings, warning)
+	}
+}
