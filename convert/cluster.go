@@ -42,7 +42,7 @@ func (c Cluster) Objects(files []File) *Result {
 	k.read(documents)
 	k.reportUnread(documents)
 	result := k.liveResult()
-	result.Guards = k.guards
+	result.Guards, result.Unverified = k.guards, k.unverified()
 	return result
 }
 

@@ -26,6 +26,8 @@ type Result struct {
 	Places map[resource.Key]resource.Problem
 	// Guards are for the caller of [Cluster.Objects] to put on the routes of all namespaces.
 	Guards []Guard
+	// Unverified are server names whose clients cannot be verified. That caller closes their routes.
+	Unverified []string
 }
 
 // format is a kind of configuration that this package reads.

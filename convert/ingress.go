@@ -220,6 +220,9 @@ func (k *kubernetes) ingressTLS(i ingress, to plugins) {
 			demanded = demanded || c.ca != "" && k.missing(c) == ""
 		} else {
 			k.left(tls, "is left out: it names no Secret or no hosts", "add the certificate to `ssls`")
+			if c.ca != "" {
+				k.unserved = append(k.unserved, c.hosts...)
+			}
 		}
 	}
 	if ca != nil && !demanded && (verify == nil || verify.text() == "on") {

@@ -36,6 +36,8 @@ type kubernetes struct {
 	services  []*kubeService
 	// certificates are in the order in which they were first named.
 	certificates []*kubeCertificate
+	// unserved are hosts that demand certificates of clients, and name no Secret.
+	unserved []string
 	// tls holds the hosts of Ingresses that have a certificate.
 	tls      map[string]bool
 	canaries []ingress
@@ -133,6 +135,9 @@ func (k *kubernetes) read(documents []*value) {
 		}
 	}
 	k.addCanaries()
+	if k.live == nil { // else the caller does, who has the routes of all namespaces
+		k.closeUnverified()
+	}
 	k.redirectToHTTPS()
 	for _, s := range k.services {
 		k.write(s)

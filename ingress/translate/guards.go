@@ -42,6 +42,28 @@ func (t *translator) guardAll(g guard) {
 	}
 }
 
+// demand is that of a namespace for certificates from the clients of a server name.
+type demand struct{ namespace, sni string }
+
+// guards reports whether an item is a route that must be closed while the demand is not enforced. Of other
+// namespaces only Ingresses and ApisixRoutes that name the host are: wider ones are open under other names.
+func (d demand) guards(item *Item) bool {
+	r, own := item.Resource.GetRoute(), item.Owners[0].Namespace == d.namespace
+	return r != nil && (own || slices.Contains(r.ListenerIds, "https")) && convert.NeedsClientCertificate(r, d.sni, own)
+}
+
+// closeUnverified closes the routes of a demand, unless a certificate of another namespace makes it, too.
+func (t *translator) closeUnverified(d demand, served []certificate) {
+	if slices.ContainsFunc(served, func(c certificate) bool { return c.Client != nil && slices.Contains(c.Snis, d.sni) }) {
+		return
+	}
+	for _, item := range t.Items {
+		if d.guards(item) {
+			t.close(item, "the namespace "+d.namespace+" demands certificates from the clients of "+d.sni+", and lacks a Secret for that")
+		}
+	}
+}
+
 // planned returns an object of the plan, nil if there is none.
 func (p *Plan) planned(kind musterv1.Kind, id string) *musterv1.Resource {
 	if item := p.Items[resource.Key{Kind: kind, ID: id}]; item != nil {

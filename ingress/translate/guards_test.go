@@ -75,3 +75,22 @@ func TestTranslate_AGlobalGuardHoldsForAllRoutes(t *testing.T) {
 		wantGuards(t, translate.Translate(cluster, options(), plan), "HTTPRoute/shop/r0/0, a")
 	}
 }
+
+func TestTranslate_HostsThatCannotVerifyClientsAreClosed(t *testing.T) {
+	cluster := load(classed("ApisixTls", "shop", "tls", `hosts: ["*.A.test"], secret: {name: tls}, client: {caSecret: {name: gone}}`) +
+		apisixRoute("shop", "a", "x.a.test", toOrders) + apisixRoute("shop", "all", "", toOrders) + apisixRoute("shop", "b", "b.test", toOrders) +
+		apisixRoute("team", "team-a", "y.a.test", toOrders) + apisixRoute("team", "team-all", "", toOrders) +
+		classed("ApisixRoute", "shop", "acme", "http: [{name: acme, match: {paths: [/.well-known/acme-challenge/x]}, "+toOrders+"}]"))
+	wantGuards(t, translate.Translate(cluster, options(), nil), "a closed, acme, all closed, b, team-a closed, team-all")
+
+	cluster = load(`- kind: Ingress
+  metadata: {namespace: shop, name: web, annotations: {nginx.ingress.kubernetes.io/auth-tls-secret: shop/tls}}
+  spec:
+    ingressClassName: muster
+    tls: [{hosts: [a.test], secretName: tls}, {hosts: [b.test], secretName: gone}, {hosts: [c.test]}]
+    rules:
+      - {host: a.test, http: &http {paths: [{path: /, backend: {service: {name: orders, port: {number: 80}}}}]}}
+      - {host: b.test, http: *http}
+      - {host: c.test, http: *http}`)
+	wantGuards(t, translate.Translate(cluster, options(), nil), "a.test /*, b.test /* closed, c.test /* closed")
+}

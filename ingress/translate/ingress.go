@@ -29,6 +29,7 @@ func (t *translator) ingresses() {
 	objects := t.classedObjects()
 	var certificates []certificate
 	var guards []guard
+	var unverified []demand
 	for _, namespace := range slices.Sorted(maps.Keys(objects)) {
 		var keys []Key
 		for _, o := range objects[namespace] {
@@ -37,6 +38,9 @@ func (t *translator) ingresses() {
 		rest := remember(t, fmt.Sprint(keys), func() converted { return t.namespace(namespace, keys) })
 		certificates = append(certificates, rest.certificates...)
 		guards = append(guards, rest.guards...)
+		for _, sni := range rest.unverified {
+			unverified = append(unverified, demand{namespace, sni})
+		}
 		for key, warnings := range rest.warnings {
 			t.report(t.get(key)).Warnings = slices.Clone(warnings)
 		}
@@ -44,6 +48,9 @@ func (t *translator) ingresses() {
 	t.serve(certificates)
 	for _, g := range guards {
 		t.guardAll(g)
+	}
+	for _, d := range unverified {
+		t.closeUnverified(d, certificates)
 	}
 	for _, o := range slices.Concat(slices.Collect(maps.Values(objects))...) {
 		r := t.report(o)
@@ -87,6 +94,7 @@ func (t *translator) classedObjects() map[string][]*Object {
 type converted struct {
 	certificates []certificate
 	guards       []guard
+	unverified   []string
 	warnings     map[Key][]string
 }
 
@@ -116,6 +124,7 @@ func (t *translator) namespace(namespace string, keys []Key) converted {
 			rest.warnings[o.Key()] = append(rest.warnings[o.Key()], strings.TrimPrefix(p.Path+": "+p.Message, ": "))
 		}
 	}
+	rest.unverified = result.Unverified
 	for _, g := range result.Guards {
 		rest.guards = append(rest.guards, guard{g, owners[g.File].Key()})
 	}
