@@ -45,6 +45,7 @@ func newTransaction(plan *translate.Plan, digests map[resource.Key]string, keys 
 			tx.refuse(key, "a Secret holds what is no text")
 		}
 	}
+	tx.closeGuarded(sortedKeys(tx.refusals))
 	return tx
 }
 
@@ -121,6 +122,7 @@ func (tx *transaction) learn(err error, changes []*musterv1.Change) bool {
 	for key, why := range blamed {
 		tx.refuse(key, why)
 	}
+	tx.closeGuarded(sortedKeys(blamed))
 	return len(blamed) > 0
 }
 
@@ -140,15 +142,19 @@ func (tx *transaction) objectOf(path string, changes []*musterv1.Change) (key re
 
 func (tx *transaction) refuse(key resource.Key, why string) {
 	tx.keys[key], tx.refusals[key] = true, append(tx.refusals[key], why)
-	item := tx.plan.Items[key]
-	if item == nil || item.Resource.GetSsl().GetClient() == nil || item.Resource.GetSsl().GetType() != "" {
-		return
-	}
-	// Another certificate may serve these hosts, and ask clients for none.
-	for key, other := range tx.plan.Items {
-		guarded := slices.ContainsFunc(other.Resource.GetRoute().GetHosts(), func(host string) bool { return slices.Contains(item.Resource.GetSsl().GetSnis(), host) })
-		if guarded && other.Owners[0].Namespace == item.Owners[0].Namespace && tx.refusals[key] == nil {
-			tx.refuse(key, why)
+}
+
+// closeGuarded closes the routes that would be served without the guards of refused objects. It comes
+// after the refusals of routes themselves, as a second one deletes a route.
+func (tx *transaction) closeGuarded(refused []resource.Key) {
+	for _, key := range refused {
+		if item := tx.plan.Items[key]; item == nil || item.Digest == tx.digests[key] { // the group has it as planned
+			continue
+		}
+		for _, route := range tx.plan.Guarded(key) {
+			if tx.refusals[route] == nil {
+				tx.refuse(route, tx.refusals[key][0])
+			}
 		}
 	}
 }

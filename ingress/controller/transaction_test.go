@@ -22,6 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestTransaction_OffersLessOfWhatIsRefused(t *testing.T) {
 	const (
 		route    = "routes: [{id: r, host: a.test, uri: /*}]\n"
+		service  = "{routes: [{id: r, uri: /*, service_id: s}], services: [{id: s}]}"
 		listener = "ssls: [{id: a}, {id: b}]\nlisteners: [{id: l, ssl_ids: [a, b]}]"
 	)
 	for _, c := range []struct{ name, plan, stored, refused, want string }{
@@ -32,6 +33,14 @@ func TestTransaction_OffersLessOfWhatIsRefused(t *testing.T) {
 		{"a listener does without a new one", listener, "", "ssl/a listener/l", "ssl/b, listener/l b"},
 		{"but not without all", listener, "", "ssl/a ssl/b listener/l", ""},
 		{"a host that cannot verify clients is closed", route + "ssls: [{id: a, snis: [a.test], client: {ca: x}}]", "", "ssl/a", "closed route/r"},
+		{"also by a wildcard", route + `ssls: [{id: a, snis: ["*.TEST"], client: {ca: x}}]`, "", "ssl/a", "closed route/r"},
+		{"and so are wider routes", `{routes: [{id: r, uri: /*}, {id: s, uri: /*, host: "*.test"}, {id: t, uri: /*, host: b.test}], ssls: [{id: a, snis: [a.test], client: {ca: x}}]}`, "", "ssl/a", "closed route/r, closed route/s, route/t"},
+		{"and those of a listener", "{routes: [{id: r, uri: /*, listener_ids: [l]}, {id: s, uri: /*}], listeners: [{id: l, ssl_ids: [a]}], ssls: [{id: a, type: listener, client: {ca: x}}]}", "ssl/a", "ssl/a", "closed route/r, route/s, listener/l a"},
+		{"of a plugin config", "{routes: [{id: r, uri: /*, plugin_config_id: p}, {id: s, uri: /*}], plugin_configs: [{id: p}]}", "plugin_config/p", "plugin_config/p", "closed route/r, route/s"},
+		{"of a service", service, "service/s", "service/s", "closed route/r"},
+		{"a route that is refused with it is not deleted", service, "route/r", "service/s+route/r", "closed route/r"},
+		{"a global guard closes all", route + "global_rules: [{id: key-auth, plugins: {key-auth: {}}}]", "", "global_rule/key-auth", "closed route/r"},
+		{"other global rules close none", route + "global_rules: [{id: cors, plugins: {cors: {}}}]", "", "global_rule/cors", "route/r"},
 		{"secrets of the servers are out of reach", `routes: [{id: r, uri: /*, plugins: {proxy-rewrite: {headers: {x: "$env://KEY"}}}}]`, "", "", "closed route/r"},
 	} {
 		file, _ := resource.DecodeFile("plan.yaml", []byte(c.plan))
@@ -43,11 +52,13 @@ func TestTransaction_OffersLessOfWhatIsRefused(t *testing.T) {
 			digests[key] = "old"
 		}
 		tx := newTransaction(plan, digests, slices.AppendSeq(sortedKeys(plan.Items), maps.Keys(digests)))
-		for key := range strings.FieldsSeq(c.refused) {
-			at := slices.IndexFunc(tx.changes(), func(c *musterv1.Change) bool { return keyOf(c).String() == key })
-			refusal, _ := status.New(codes.InvalidArgument, "").WithDetails(&errdetails.BadRequest{
-				FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: fmt.Sprintf("changes[%d].put", at)}},
-			})
+		for together := range strings.FieldsSeq(c.refused) {
+			bad := &errdetails.BadRequest{}
+			for key := range strings.SplitSeq(together, "+") {
+				at := slices.IndexFunc(tx.changes(), func(c *musterv1.Change) bool { return keyOf(c).String() == key })
+				bad.FieldViolations = append(bad.FieldViolations, &errdetails.BadRequest_FieldViolation{Field: fmt.Sprintf("changes[%d].put", at)})
+			}
+			refusal, _ := status.New(codes.InvalidArgument, "").WithDetails(bad)
 			tx.learn(refusal.Err(), tx.changes())
 		}
 		var got []string

@@ -64,6 +64,39 @@ func (t *translator) closeUnverified(d demand, served []certificate) {
 	}
 }
 
+// Guarded returns the routes that an item of the plan may keep callers out of.
+func (p *Plan) Guarded(key resource.Key) (routes []resource.Key) {
+	if key.Kind == musterv1.Kind_KIND_ROUTE { // many may be refused at once
+		return nil
+	}
+	by := p.Items[key]
+	for at, item := range p.Items {
+		if item.Resource.GetRoute() != nil && p.guards(by, item) {
+			routes = append(routes, at)
+		}
+	}
+	return routes
+}
+
+func (p *Plan) guards(by, route *Item) bool {
+	switch r, ssl := route.Resource.GetRoute(), by.Resource.GetSsl(); {
+	case by.Resource.GetService() != nil:
+		return r.ServiceId == by.Resource.GetService().Id
+	case by.Resource.GetPluginConfig() != nil:
+		return r.PluginConfigId == by.Resource.GetPluginConfig().Id
+	case by.Resource.GetGlobalRule() != nil:
+		return convert.IsGuard(by.Resource.GetGlobalRule().Id) // it is named after its plugin
+	case ssl.GetClient() == nil:
+		return false
+	case ssl.Type == "listener":
+		return slices.ContainsFunc(r.ListenerIds, func(id string) bool {
+			return slices.Contains(p.planned(musterv1.Kind_KIND_LISTENER, id).GetListener().GetSslIds(), ssl.Id)
+		}) && (len(ssl.Snis) == 0 || convert.NeedsClientCertificate(r, ssl.Snis[0], true))
+	default:
+		return slices.ContainsFunc(ssl.Snis, func(sni string) bool { return demand{by.Owners[0].Namespace, sni}.guards(route) })
+	}
+}
+
 // planned returns an object of the plan, nil if there is none.
 func (p *Plan) planned(kind musterv1.Kind, id string) *musterv1.Resource {
 	if item := p.Items[resource.Key{Kind: kind, ID: id}]; item != nil {
