@@ -40,7 +40,7 @@ func NewAuthority(trustDomain string, now time.Time) (*Authority, error) {
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial(),
-		Subject:      pkix.Name{CommonName: "muster " + trustDomain},
+		Subject:      pkix.Name{CommonName: authorityName(trustDomain)},
 		URIs:         []*url.URL{{Scheme: "spiffe", Host: trustDomain}},
 		NotBefore:    now.Add(-clockSkew), NotAfter: now.AddDate(authorityYears, 0, 0),
 		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
@@ -52,6 +52,8 @@ func NewAuthority(trustDomain string, now time.Time) (*Authority, error) {
 	cert, err := x509.ParseCertificate(der)
 	return &Authority{cert, key}, err
 }
+
+func authorityName(trustDomain string) string { return "muster " + trustDomain }
 
 func serial() *big.Int {
 	var b [16]byte

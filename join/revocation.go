@@ -19,6 +19,16 @@ func admission(cert *x509.Certificate) (at time.Time, stated bool) {
 	return cert.NotBefore, false
 }
 
+// groupExisted returns a time by which the group of a certificate had been created, if the cluster's own
+// authority signed it. Others may sign before there is a group.
+func groupExisted(cert *x509.Certificate) (by time.Time, own bool) {
+	if at, stated := admission(cert); stated {
+		return at, true
+	}
+	// Earlier versions stated no admission. NotBefore is dated back, and cut to seconds.
+	return cert.NotBefore.Add(clockSkew + time.Second), len(cert.URIs) == 1 && cert.Issuer.CommonName == authorityName(cert.URIs[0].Host)
+}
+
 // RevokedError says that a certificate is no longer accepted.
 type RevokedError struct {
 	// Holder has no group if that is gone.
@@ -33,8 +43,9 @@ func (e *RevokedError) Error() string {
 // CheckRevoked returns a *RevokedError for a verified certificate that is revoked, or is for an earlier
 // group of the same id. group finds a group by id or name; its id is empty if there is none.
 func CheckRevoked(cert *x509.Certificate, list *revoked.List, group func(idOrName string) (id string, created time.Time)) error {
-	admitted, stated := admission(cert)
-	if list == nil && !stated {
+	admitted, _ := admission(cert)
+	existed, own := groupExisted(cert)
+	if list == nil && !own {
 		return nil
 	}
 	for _, uri := range cert.URIs {
@@ -44,7 +55,7 @@ func CheckRevoked(cert *x509.Certificate, list *revoked.List, group func(idOrNam
 		}
 		if s.Group != "" {
 			id, created := group(s.Group)
-			if stated && id != "" && (id != s.Group || admitted.Before(created)) {
+			if own && id != "" && (id != s.Group || existed.Before(created)) {
 				return &RevokedError{Subject{Role: s.Role, ID: s.ID}, fmt.Sprintf("is for a group %q that was deleted", s.Group)}
 			}
 			s.Group = cmp.Or(id, s.Group)

@@ -2,6 +2,7 @@ package join
 
 import (
 	"crypto/x509"
+	"encoding/pem"
 	"net/url"
 	"strings"
 	"testing"
@@ -51,6 +52,29 @@ func TestCheckRevoked(t *testing.T) {
 		}
 		if err := CheckRevoked(cert, list, group); (err != nil) != c.refused {
 			t.Errorf("%s: %v", c.what, err)
+		}
+	}
+}
+
+func TestCheckRevoked_OwnCertificateThatStatesNoAdmission(t *testing.T) {
+	signed := time.Unix(1000, 5e8)
+	a, err := NewAuthority("example.com", signed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := a.Issue(Subject{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: "x", Group: "g"}, a.key.Public(), signed, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	block, _ := pem.Decode(text)
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for later, refused := range map[time.Duration]bool{-time.Millisecond: false, time.Second: true} {
+		err := CheckRevoked(cert, nil, func(string) (string, time.Time) { return "g", signed.Add(later) })
+		if (err != nil) != refused {
+			t.Errorf("the group was created %v later: %v", later, err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"net"
@@ -52,11 +53,28 @@ func (m *machine) svids(by *join.Authority, lifetime time.Duration) *workload.X5
 	return resp
 }
 
+// foreignAuthority is not named as a cluster's own, whose certificates must be younger than their group.
+func (m *machine) foreignAuthority() *join.Authority {
+	a, err := join.NewAuthority("example.org", time.Now())
+	m.must(err)
+	kept, err := a.Kept()
+	m.must(err)
+	cert, err := x509.ParseCertificate(kept.Certificate)
+	m.must(err)
+	key, err := x509.ParsePKCS8PrivateKey(kept.Key)
+	m.must(err)
+	cert.RawSubject, cert.Subject.CommonName = nil, "SPIRE"
+	kept.Certificate, err = x509.CreateCertificate(rand.Reader, cert, cert, cert.PublicKey, key)
+	m.must(err)
+	a, err = join.LoadAuthority(kept)
+	m.must(err)
+	return a
+}
+
 func TestSPIFFESocket(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
-	authority, err := join.NewAuthority("example.org", time.Now())
-	m.must(err)
+	authority := m.foreignAuthority()
 	api := &workloadAPI{first: m.svids(authority, time.Hour), next: m.svids(authority, time.Until(time.Date(2100, 6, 1, 0, 0, 0, 0, time.UTC))), rotate: make(chan struct{})}
 	ln, err := net.Listen("unix", filepath.Join(m.dir, "s"))
 	m.must(err)
