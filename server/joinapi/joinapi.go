@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -48,19 +49,42 @@ type Service struct {
 	cfg Config
 	// reading holds a token while the leader is asked about an unknown secret, which anybody can send.
 	reading chan struct{}
-	// recorded holds when the last renewal of a holder went into the audit records.
+
+	mu sync.Mutex // held from reading one of the following to writing it
+	// recorded holds when the last certificate of a holder went into the audit records.
 	recorded *lru.Cache[holder, time.Time]
+	tallies  *lru.Cache[origin, tally]
 }
 
-type holder struct{ name, group string }
+// origin stands for the joins with one token, or for the renewals that go back to it.
+type origin struct {
+	group, by string
+	admitted  int64
+}
 
-// maxRecorded bounds Service.recorded.
-const maxRecorded = 10_000
+type holder struct {
+	origin
+	name string
+}
+
+// tally counts the records of an origin in a day.
+type tally struct {
+	since   time.Time
+	records int
+}
+
+const (
+	// maxRecorded bounds Service.recorded and Service.tallies.
+	maxRecorded = 10_000
+	// maxDaily bounds a tally: whoever has a token can make up ids.
+	maxDaily = 1000
+)
 
 // New returns the service.
 func New(cfg Config) *Service {
 	recorded, _ := lru.New[holder, time.Time](maxRecorded) // fails only for a size below 1
-	return &Service{cfg: cfg, reading: make(chan struct{}, 1), recorded: recorded}
+	tallies, _ := lru.New[origin, tally](maxRecorded)
+	return &Service{cfg: cfg, reading: make(chan struct{}, 1), recorded: recorded, tallies: tallies}
 }
 
 // Join implements JoinService. It is for callers without a certificate: what it does before it has
@@ -87,7 +111,7 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 		to, by, err = s.joining(ctx, req)
 	}
 	if err != nil {
-		s.audit(ctx, req, to, by, err)
+		s.audit(ctx, to, by, err)
 		return nil, err
 	}
 	if g, found := s.cfg.Store.State().Group(to.Group); found && to.Admitted.Before(g.Meta().GetCreatedAt().AsTime()) {
@@ -101,27 +125,48 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	s.cfg.Logger.Info("audit", "action", "sign a certificate", "role", join.RoleName(to.Role), "id", to.ID, "group", to.Group, "by", by)
-	s.audit(ctx, req, to, by, nil)
+	s.audit(ctx, to, by, nil)
 	return &musterv1.JoinResponse{Certificate: cert, Authorities: authority.PEM()}, nil
 }
 
-// audit records the outcome of a request. It leaves out renewals that come far too often, with which one
-// data plane could push out all other records; the log has each.
-func (s *Service) audit(ctx context.Context, req *musterv1.JoinRequest, to join.Subject, by string, err error) {
+// audit records the outcome of a request. It leaves out certificates that come far too often, with which
+// one token or data plane could push out all other records; the log has each.
+func (s *Service) audit(ctx context.Context, to join.Subject, by string, err error) {
 	if s.cfg.Audit == nil {
 		return
 	}
-	now, h := s.cfg.Now(), holder{group: to.Group}
+	now, h := s.cfg.Now(), holder{origin: origin{to.Group, by, to.Admitted.UnixNano()}}
 	if auth.CheckNodeID(to.ID) == nil {
 		h.name = to.Name()
 	}
-	if err == nil && req.GetRenewal() != nil {
-		if last, known := s.recorded.Get(h); known && now.Sub(last) < min(s.cfg.Lifetime/4, time.Hour) {
+	detail := fmt.Sprintf("for %s, until %s", by, now.Add(s.cfg.Lifetime).UTC().Format(time.RFC3339))
+	if err == nil {
+		record, last := s.count(h, now)
+		if !record {
 			return
 		}
-		s.recorded.Add(h, now)
+		if last {
+			detail += "; for up to a day, further ones of its token are in the server's log only"
+		}
 	}
-	s.cfg.Audit(ctx, h.name, h.group, fmt.Sprintf("for %s, until %s", by, now.Add(s.cfg.Lifetime).UTC().Format(time.RFC3339)), err)
+	s.cfg.Audit(ctx, h.name, h.group, detail, err)
+}
+
+// count reports whether a certificate gets a record, and whether that is its origin's last of the day.
+func (s *Service) count(h holder, now time.Time) (record, last bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t, _ := s.tallies.Get(h.origin)
+	if now.Sub(t.since) >= 24*time.Hour {
+		t = tally{since: now}
+	}
+	if at, known := s.recorded.Get(h); t.records == maxDaily || known && now.Sub(at) < min(s.cfg.Lifetime/4, time.Hour) {
+		return false, false
+	}
+	t.records++
+	s.tallies.Add(h.origin, t)
+	s.recorded.Add(h, now)
+	return true, t.records == maxDaily
 }
 
 // renewed returns whom the certificate names that a request renews.
