@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -67,9 +68,11 @@ func New(path string, now func() time.Time, logger *slog.Logger) (*Provider, err
 // Run reads the file every interval and keeps the provider's keys current, until ctx ends. The last
 // good ones of both stay in use.
 func (p *Provider) Run(ctx context.Context, interval time.Duration) error {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for logged := ""; ; {
+	var fetcher sync.WaitGroup // apart, so that blocking a person does not wait for a slow provider
+	defer fetcher.Wait()
+	fetcher.Go(func() { every(ctx, interval, func() { p.refresh(ctx, p.file.Load(), keysMaxAge) }) })
+	logged := ""
+	every(ctx, interval, func() {
 		if f, err := readFile(p.path); err == nil {
 			p.file.Store(f)
 			logged = ""
@@ -77,10 +80,19 @@ func (p *Provider) Run(ctx context.Context, interval time.Duration) error {
 			p.logger.Error("oidc_file changed but cannot be used, keeping the last good one", "error", err)
 			logged = err.Error()
 		}
-		p.refresh(ctx, p.file.Load(), keysMaxAge)
+	})
+	return nil
+}
+
+// every calls do at once and then at intervals, until ctx ends.
+func every(ctx context.Context, interval time.Duration, do func()) {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		do()
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case <-ticker.C:
 		}
 	}

@@ -194,3 +194,25 @@ func TestNew_RefusesWrongFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestRun_ASlowProviderDoesNotDelayTheFile(t *testing.T) {
+	h, asked := newHarness(t), make(chan struct{})
+	tell := sync.OnceFunc(func() { close(asked) })
+	slow := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		tell()
+		<-t.Context().Done()
+	}))
+	t.Cleanup(slow.Close)
+	head := strings.Replace(h.head, h.issuer.URL, slow.URL, 1)
+	write(t, h.path, head)
+	var running sync.WaitGroup
+	running.Go(func() { _ = h.Run(t.Context(), time.Millisecond) })
+	t.Cleanup(running.Wait)
+	<-asked
+	write(t, h.path, head+roles)
+	for end := time.Now().Add(requestTimeout / 2); len(h.file.Load().Blocked) == 0; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the file is not read while the provider is asked")
+		}
+	}
+}
