@@ -110,6 +110,14 @@ func (x *exchange) headerValue(name string) (string, bool) {
 	return "", false
 }
 
+// firstValue is Header.Get for a name that is canonical already.
+func firstValue(h http.Header, name string) string {
+	if values := h[name]; len(values) > 0 {
+		return values[0]
+	}
+	return ""
+}
+
 // single returns the values of a header that has one. Many share an allocation.
 func (x *exchange) single(value string) []string {
 	if len(x.values) == 0 {

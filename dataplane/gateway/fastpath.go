@@ -89,7 +89,7 @@ func (f *fastPath) serveUsual(c *bufferedConn) bool {
 	ctx, gone := context.WithCancel(context.WithValue(f.on.upgrades, http.LocalAddrContextKey, c.LocalAddr()))
 	defer gone()
 	blank := (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody, RemoteAddr: c.RemoteAddr().String()}).WithContext(ctx)
-	out := bufio.NewWriter(c.Conn)
+	out, header := bufio.NewWriter(c.Conn), http.Header{}
 	watch := newHangUpWatch(c, gone)
 	for wait := headerTimeout; ; wait = clientIdle {
 		// In this order, so that the deadline of a drain stays.
@@ -103,10 +103,11 @@ func (f *fastPath) serveUsual(c *bufferedConn) bool {
 		if !readUsualRequest(c.in, &r) {
 			return true
 		}
-		w := &fastResponse{conn: c, out: out, header: http.Header{}, draining: &f.on.closing}
+		w := &fastResponse{conn: c, out: out, header: header, draining: &f.on.closing}
 		watch.start()
 		reusable := f.answer(w, &r)
 		watch.stop()
+		clear(header)
 		if !reusable || ctx.Err() != nil {
 			return false
 		}

@@ -199,8 +199,12 @@ func (g *Gateway) newExtensionConfig(body *anypb.Any, previous *extensionConfig)
 // selectFilters finds the filters that are on for a request. The most specific of
 // route, virtual host and route configuration decides.
 func (x *exchange) selectFilters() {
+	plain := len(x.route.perFilter)+len(x.vhost.perFilter)+len(x.routeConfig.perFilter) == 0
 	for i := range x.chain.filters {
 		cf := &x.chain.filters[i]
+		if plain && cf.disabled {
+			continue
+		}
 		per, configured := x.perFilter(cf.name)
 		if per.disabled || !configured && cf.disabled {
 			continue

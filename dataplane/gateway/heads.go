@@ -20,7 +20,7 @@ import (
 // that it neither sorts the headers nor adds a User-Agent.
 func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 	target, host := req.URL.RequestURI(), cmp.Or(req.Host, req.URL.Host)
-	if !httpguts.ValidHostHeader(host) || strings.ContainsFunc(target, func(c rune) bool { return c < ' ' || c == 0x7f }) {
+	if !httpguts.ValidHostHeader(host) || strings.ContainsFunc(target, isControl) {
 		return nil, errors.New("the host or the path is invalid")
 	}
 	b = append(append(append(b, req.Method...), ' '), target...)
@@ -66,7 +66,7 @@ func readResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	first, h, size := peekUsualHead(in, 0)
-	length, err := strconv.ParseUint(h.Get("Content-Length"), 10, 63)
+	length, err := strconv.ParseUint(firstValue(h, "Content-Length"), 10, 63)
 	if first != "HTTP/1.1 200 OK" || err != nil || length == 0 || req.Method == http.MethodHead {
 		return http.ReadResponse(in, req)
 	}
@@ -81,25 +81,27 @@ func readResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
 const addedHeaders = 10
 
 // readUsualRequest reads a valid request of HTTP/1.1 that has no body and asks nothing of its
-// connection. For every other it returns false and has read nothing.
+// connection. For every other it returns false and has read nothing. It sets no URL: the gateway reads RequestURI.
 func readUsualRequest(in *bufio.Reader, r *http.Request) bool {
 	first, h, size := peekUsualHead(in, addedHeaders)
 	method, rest, _ := strings.Cut(first, " ")
 	target, version, _ := strings.Cut(rest, " ")
-	host := h.Get("Host")
+	host := firstValue(h, "Host")
 	if version != "HTTP/1.1" || !knownMethods[method] || method == http.MethodHead || !strings.HasPrefix(target, "/") ||
 		!validAuthority(host) || h["Content-Length"] != nil || h["Expect"] != nil {
 		return false
 	}
-	var err error
-	if r.URL, err = url.ParseRequestURI(target); err != nil {
+	path, _, _ := strings.Cut(target, "?")
+	if _, err := url.PathUnescape(path); err != nil || strings.ContainsFunc(target, isControl) { // as url.ParseRequestURI
 		return false
 	}
 	delete(h, "Host")
 	r.Method, r.RequestURI, r.Host, r.Header = method, target, host, h
-	_, err = in.Discard(size)
+	_, err := in.Discard(size)
 	return err == nil
 }
+
+func isControl(c rune) bool { return c < ' ' || c == 0x7f }
 
 // peekUsualHead returns the first line of a message, its headers with room for more, and the
 // bytes that both take. It returns nothing unless they have come whole, name no header twice and

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"regexp"
 	"strings"
 
 	mutationv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 )
 
 var errForbiddenHeader = errors.New(":-prefixed or host headers may not be modified")
@@ -17,7 +19,7 @@ var errForbiddenHeader = errors.New(":-prefixed or host headers may not be modif
 type mutation struct {
 	name      string // canonical
 	remove    bool
-	matching  func(string) bool // removes all headers whose lower-case names match
+	matching  func(string) bool // removes all headers whose names match
 	value     format
 	action    corev3.HeaderValueOption_HeaderAppendAction
 	keepEmpty bool
@@ -38,7 +40,7 @@ func (m *mutation) apply(x *exchange, h, resp http.Header) {
 		return
 	}
 	if m.matching != nil {
-		maps.DeleteFunc(h, func(name string, _ []string) bool { return m.matching(strings.ToLower(name)) })
+		maps.DeleteFunc(h, func(name string, _ []string) bool { return m.matching(name) })
 		return
 	}
 	var old []string
@@ -94,7 +96,7 @@ func newMutations(list []*mutationv3.HeaderMutation) (mutations, error) {
 			}
 			out = append(out, mutation{name: headerName(a.Remove), remove: true})
 		case *mutationv3.HeaderMutation_RemoveOnMatch_:
-			matching, err := newStringMatch(a.RemoveOnMatch.GetKeyMatcher())
+			matching, err := newNameMatch(a.RemoveOnMatch.GetKeyMatcher())
 			if err != nil {
 				return nil, err
 			}
@@ -110,6 +112,19 @@ func newMutations(list []*mutationv3.HeaderMutation) (mutations, error) {
 		}
 	}
 	return out, nil
+}
+
+// newNameMatch compiles a matcher of header names in lower case. It sees each header of each request, so
+// names without the literal beginning of its regular expression are passed over at once.
+func newNameMatch(m *matcherv3.StringMatcher) (stringMatch, error) {
+	matches, err := newStringMatch(m)
+	prefix := ""
+	if re, err := regexp.Compile(strings.TrimPrefix(m.GetSafeRegex().GetRegex(), "^")); err == nil {
+		prefix, _ = re.LiteralPrefix()
+	}
+	return func(name string) bool {
+		return strings.EqualFold(truncate(name, len(prefix)), prefix) && matches(strings.ToLower(name))
+	}, err
 }
 
 // newHeaderOptions compiles the lists of routes, virtual hosts and route configurations.

@@ -83,15 +83,17 @@ var onlyResets = &retryPolicy{retries: 1, base: 25 * time.Millisecond, longest: 
 // retry policy for one request.
 func (x *exchange) readRetryHeaders() {
 	const on, most = "X-Envoy-Retry-On", "X-Envoy-Max-Retries"
-	for condition := range strings.SplitSeq(x.in.Header.Get(on), ",") {
+	for condition := range strings.SplitSeq(firstValue(x.in.Header, on), ",") {
 		x.resendable = x.resendable || strings.TrimSpace(condition) == "reset"
 	}
 	x.retries = -1
-	if n, err := strconv.Atoi(x.in.Header.Get(most)); err == nil {
-		x.retries = n
+	if values := x.in.Header[most]; len(values) > 0 {
+		if n, err := strconv.Atoi(values[0]); err == nil {
+			x.retries = n
+		}
+		delete(x.in.Header, most)
 	}
 	delete(x.in.Header, on)
-	delete(x.in.Header, most)
 }
 
 // maxRetries returns the number of retries that the request may have.

@@ -139,7 +139,7 @@ var knownMethods = map[string]bool{
 // prepareHeaders removes the headers that apply to the client's connection only.
 func (x *exchange) prepareHeaders() {
 	h := x.in.Header
-	if u := h.Get("Upgrade"); u != "" && x.in.ProtoMajor == 1 && hasToken(h["Connection"], "upgrade") && !strings.EqualFold(u, "h2c") {
+	if u := firstValue(h, "Upgrade"); u != "" && x.in.ProtoMajor == 1 && hasToken(h["Connection"], "upgrade") && !strings.EqualFold(u, "h2c") {
 		x.upgrade = u
 	}
 	for _, line := range h["Connection"] {
@@ -151,7 +151,7 @@ func (x *exchange) prepareHeaders() {
 	}
 	removeHopHeaders(h)
 	delete(h, "Http2-Settings")
-	x.expects = h.Get("Expect") != ""
+	x.expects = firstValue(h, "Expect") != ""
 	delete(h, "Expect") // net/http answers it
 	if te := h["Te"]; te != nil {
 		delete(h, "Te")
