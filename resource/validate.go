@@ -278,10 +278,18 @@ func (c *checker) plugin(path, name string, where Where, config *structpb.Struct
 		c.add(path, CodeUnknown, "there is no plugin of such a name", "")
 		return
 	}
-	secret := secretPaths(config)
-	for _, p := range c.validator.Plugins.Check(name, where, config) {
+	problems := c.validator.Plugins.Check(name, where, config)
+	if len(problems) == 0 {
+		return
+	}
+	secret, hints := secretPaths(config), map[string]string{}
+	eachString("", structpb.NewStructValue(config), func(path string, text *string) { hints[path] = unreplaced(*text) })
+	for _, p := range problems {
 		if slices.Contains(secret, p.Path) {
 			continue
+		}
+		if hint := hints[p.Path]; hint != "" && !p.Warning {
+			p.Hint = hint
 		}
 		p.Object, p.Path = c.object, shownPath(joinPath(path, p.Path))
 		c.problems = append(c.problems, p)
