@@ -8,7 +8,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// NeedsClientCertificate says whether a route must be closed while the clients of a server name cannot
+// NeedsClientCertificate reports whether a route must be closed while the clients of a server name cannot
 // be verified: it names a host of that name or, with wider, takes such hosts among others.
 func NeedsClientCertificate(r *musterv1.Route, sni string, wider bool) bool {
 	// The certificate may be missing because its authority still waits for the challenge.
@@ -18,7 +18,7 @@ func NeedsClientCertificate(r *musterv1.Route, sni string, wider bool) bool {
 	return wider && len(r.Hosts) == 0 || slices.ContainsFunc(r.Hosts, func(host string) bool { return covers(sni, host) || wider && covers(host, sni) })
 }
 
-// covers says whether a name, which may be a wildcard, matches all that another does.
+// covers reports whether a name, which may be a wildcard, matches all that another does.
 func covers(name, other string) bool {
 	name, other = strings.ToLower(name), strings.ToLower(other)
 	return name == other || strings.HasPrefix(name, "*.") && strings.HasSuffix(other, name[1:])
