@@ -1,7 +1,7 @@
 package extension
 
 import (
-	"net/http"
+	"iter"
 	"net/url"
 	"strings"
 )
@@ -37,11 +37,29 @@ func (r *Request) Var(name string) string {
 	case "arg":
 		return Arguments(r.Query).Get(name)
 	case "cookie":
-		if c, err := (&http.Request{Header: r.Header}).Cookie(name); err == nil {
-			return c.Value
+		for cookie, value := range r.Cookies() {
+			if cookie == name {
+				return value
+			}
 		}
 	}
 	return ""
+}
+
+// Cookies yields names and values. net/http would hide those with unusual characters, and all if there are
+// many, which the upstream gets nevertheless.
+func (r *Request) Cookies() iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		for cookie := range strings.SplitSeq(strings.Join(r.Header["Cookie"], ";"), ";") {
+			name, value, ok := strings.Cut(strings.Trim(cookie, " \t"), "=")
+			if len(value) > 1 && value[0] == '"' && value[len(value)-1] == '"' {
+				value = value[1 : len(value)-1]
+			}
+			if ok && !yield(strings.TrimRight(name, " \t"), value) {
+				return
+			}
+		}
+	}
 }
 
 // Arguments reads a query or a form. url.ParseQuery would hide from a check the arguments with

@@ -94,9 +94,9 @@ func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 	parts := append(values(r, p.Key), p.id, r.Scheme, strconv.FormatBool(r.Method == http.MethodPost))
 	if p.Isolate {
 		parts = append(parts, r.Consumer(), strings.Join(r.Header["Authorization"], ","))
-		for _, c := range (&http.Request{Header: r.Header}).Cookies() {
-			if strings.HasPrefix(c.Name, "login_") && strings.HasSuffix(c.Name, "_id") { // of openid-connect
-				parts = append(parts, c.Value)
+		for name, value := range r.Cookies() {
+			if strings.HasPrefix(name, "login_") && strings.HasSuffix(name, "_id") { // of openid-connect
+				parts = append(parts, name+"="+value)
 			}
 		}
 	}
