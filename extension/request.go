@@ -26,6 +26,8 @@ type Request struct {
 	Client netip.Addr
 	// Upgrade: the client asks for another protocol. What follows the headers is no body, and has no end.
 	Upgrade bool
+	// Identifying names the headers by which earlier steps may have told who the caller is.
+	Identifying []string
 	// ReadBody is how the data plane reads the whole body, nil if there is none. Steps call Body.
 	ReadBody func() ([]byte, error)
 

@@ -26,7 +26,8 @@ const (
 	HideHeader = PrivateHeaderPrefix + "hide"
 	// TokenHeader holds the token of a request to a route with jwt-auth, "-" until it is found.
 	TokenHeader = PrivateHeaderPrefix + "token"
-	// AskHeader stands in requests about which a service is asked first.
+	// AskHeader stands in requests about which a service is asked first. For proxy-cache it lists the
+	// headers that the service reads and writes.
 	AskHeader = PrivateHeaderPrefix + "ask"
 	// RandomHeader holds a random UUID, by which requests are chosen for traces.
 	RandomHeader = PrivateHeaderPrefix + "random"

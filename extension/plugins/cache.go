@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/wire"
 )
 
 // What proxy-cache keeps, in bytes: in all, and of one response.
@@ -93,7 +94,10 @@ func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 	// With the scheme, or a redirect to HTTPS would be kept for HTTPS, too.
 	parts := append(values(r, p.Key), p.id, r.Scheme, strconv.FormatBool(r.Method == http.MethodPost))
 	if p.Isolate {
-		parts = append(parts, r.Consumer(), strings.Join(r.Header["Authorization"], ","))
+		parts = append(parts, r.Consumer())
+		for _, name := range identifying(r) {
+			parts = append(parts, name+":"+strings.Join(r.Header.Values(name), "\n"))
+		}
 		for name, value := range r.Cookies() {
 			if strings.HasPrefix(name, "login_") && strings.HasSuffix(name, "_id") { // of openid-connect
 				parts = append(parts, name+"="+value)
@@ -101,6 +105,15 @@ func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 		}
 	}
 	return keyOf(parts...)
+}
+
+// identifying lists the headers that tell who the caller is. Names that a client adds to those of forward-auth
+// only set it apart; each counts once, or it could have a long header copied thousands of times.
+func identifying(r *extension.Request) []string {
+	lists := slices.Concat([]string{"Authorization"}, r.Identifying, r.Header.Values(wire.AskHeader))
+	names := strings.Split(strings.ToLower(strings.Join(lists, ",")), ",")
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 func (p *proxyCache) keep(key storeKey, asked http.Header, resp *extension.Response) {

@@ -49,6 +49,7 @@ func (p *opa) Request(ctx context.Context, r *extension.Request) *extension.Resp
 		}
 		return &extension.Response{Status: d.Status, Header: header, Body: []byte(textOf(d.Reason))}
 	}
+	r.Identifying = append(append(r.Identifying, "Cookie"), p.Upstream...)
 	for _, name := range p.Upstream {
 		r.Header.Del(name)
 		for _, v := range header.Values(name) {

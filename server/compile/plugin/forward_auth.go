@@ -1,7 +1,9 @@
 package plugin
 
 import (
+	"cmp"
 	_ "embed" // the script
+	"slices"
 	"strconv"
 	"strings"
 
@@ -128,9 +130,11 @@ func compileForwardAuth(out *Output, config Config) {
 	settings := &structpb.Struct{Fields: map[string]*structpb.Value{"service": structpb.NewStructValue(&structpb.Struct{Fields: service})}}
 	out.Guards = true
 	out.need(wire.ForwardAuth)
-	// Any filter before it that changes headers can say so.
+	// Any filter before it that changes headers can say so. The names of a global rule and a route add up,
+	// and an empty header would not be added.
+	identifying := cmp.Or(strings.Join(slices.Concat(c.Request, c.Upstream), ","), "1")
 	out.enable(requestIDFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{
-		RequestMutations: []*mutationrulesv3.HeaderMutation{addition(wire.AskHeader, "1", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)},
+		RequestMutations: []*mutationrulesv3.HeaderMutation{addition(wire.AskHeader, identifying, corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD)},
 	}})
 	if out.global() {
 		out.configure(wire.ForwardAuth, forwardAuthConfig(settings))

@@ -20,6 +20,9 @@ Apisix-Cache-Status says HIT, MISS or BYPASS, and the method PURGE removes a res
 of responses up to 1 MiB, apart for each route and in one variant (Vary) for each key. It keeps none that is private, no-store or
 no-cache. Local limits do not count hits.
 
+With consumer_isolation the key also has forward-auth's request_headers and upstream_headers, and behind opa
+Cookie and send_headers_upstream. If a policy or the upstream knows callers by something else, add that to cache_key.
+
 A hit would come before a route's restrictions and csrf, so such a route is not cached: it says BYPASS. Restrictions in
 global rules come first and are fine. In a global rule the plugin has no effect.
 
