@@ -139,6 +139,8 @@ func (p *proxyCache) lifetime(h http.Header) float64 {
 	switch {
 	case d.has("private", "no-store", "no-cache"), h["Set-Cookie"] != nil && !p.Cookies, strings.Contains(strings.Join(h["Vary"], ""), "*"):
 		return 0
+	case h["Grpc-Status"] != nil: // by its Content-Type any client can have a refusal say 200
+		return 0
 	case p.Strategy == "memory" && !p.Control:
 		return cmp.Or(p.TTL, 300)
 	case d.has("s-maxage"):
