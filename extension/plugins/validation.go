@@ -95,7 +95,7 @@ func (p *validation) checkBody(contentType string, body []byte) error {
 	case strings.Contains(contentType, ","):
 		return errors.New("the request has several content types")
 	case strings.HasPrefix(strings.ToLower(contentType), formType):
-		return p.ofBody.Validate(argumentsOf(string(body)))
+		return p.checkForm(contentType, body)
 	case !json.Valid(body):
 		return errors.New("the body is not JSON")
 	}
@@ -106,6 +106,18 @@ func (p *validation) checkBody(contentType string, body []byte) error {
 		return err
 	}
 	return p.ofBody.Validate(value)
+}
+
+// checkForm refuses what an upstream could read as JSON: some go by the end of the type or ignore it,
+// and some stop after the first value.
+func (p *validation) checkForm(contentType string, body []byte) error {
+	switch media, _, _ := strings.Cut(contentType, ";"); {
+	case !strings.EqualFold(strings.Trim(media, " \t"), formType):
+		return errors.New("the content type only resembles that of a form")
+	case json.Valid(body), bytes.HasPrefix(bytes.TrimLeft(body, "\ufeff \t\r\n"), []byte("{")):
+		return errors.New("the form looks like JSON")
+	}
+	return p.ofBody.Validate(argumentsOf(string(body)))
 }
 
 // Bounds on what makes validating expensive. Numbers are compared exactly, so 1e999999 has a million digits.

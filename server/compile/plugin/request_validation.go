@@ -11,7 +11,8 @@ func requestValidation() Plugin {
 		Text: `Checks the headers and the body of requests against JSON Schemas.
 
 A body is JSON, or a form if its Content-Type says so. It goes upstream as it came; JSON with a name twice in one
-object is refused. Schemas are of draft 7 unless $schema names another, and can refer to their own parts only.
+object is refused, and so is a form that looks like JSON.
+Schemas are of draft 7 unless $schema names another, and can refer to their own parts only.
 Patterns have the syntax of RE2. The texts that say what is wrong differ from API7's.` + needsAgent,
 		Example: `
 services:
