@@ -74,6 +74,10 @@ func (r *Request) OnDone(f func()) { r.onDone = append(r.onDone, f) }
 
 // The other methods are for data planes.
 
+// UpgradeBody is ReadBody for an upgrade that declares a body. Envoy cannot tell where that ends, and
+// a step must not take it for empty.
+func UpgradeBody() ([]byte, error) { return nil, errors.New("an upgrade has a body") }
+
 // NewBody returns the body that a step has set.
 func (r *Request) NewBody() (body []byte, set bool) { return r.body, r.newBody }
 

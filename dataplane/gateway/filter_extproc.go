@@ -67,6 +67,8 @@ func (c *pluginCall) request(x *exchange) *reply {
 	}
 	if r.Upgrade = x.upgrade != ""; x.in.ContentLength != 0 && !r.Upgrade {
 		r.ReadBody = func() ([]byte, error) { return x.holdBody(wire.MaxBody) }
+	} else if x.in.ContentLength != 0 {
+		r.ReadBody = extension.UpgradeBody
 	}
 	x.extended = r
 	if answer := steps.Run(x.in.Context(), r); answer != nil {

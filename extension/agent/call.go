@@ -5,6 +5,7 @@ import (
 	"io"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -50,6 +51,8 @@ func (p processor) Process(stream extprocv3.ExternalProcessor_ProcessServer) (er
 	defer c.r.Done()
 	if !first.GetRequestHeaders().GetEndOfStream() && !c.r.Upgrade {
 		c.r.ReadBody = c.readBody
+	} else if h := c.r.Header; c.r.Upgrade && (strings.Trim(h.Get("Content-Length"), "0") != "" || h["Transfer-Encoding"] != nil) {
+		c.r.ReadBody = extension.UpgradeBody
 	}
 	if passed, err := c.request(steps); err != nil || !passed {
 		return err
