@@ -78,6 +78,7 @@ services:
 				out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: found}})
 			}
 			if filters := config.GetFields()["filters"]; filters != nil {
+				out.Guards = true // they may be there to hide something
 				out.call("response-rewrite", map[string]any{"filters": filters.AsInterface()}, failClosed)
 			}
 			changes := map[string]*structpb.Value{}
