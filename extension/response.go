@@ -87,6 +87,9 @@ func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
 }
 
 func (r *Response) rewritten(body []byte) []byte {
+	if len(body) == 0 { // Envoy passes on no body that a step could fill
+		return body
+	}
 	for _, f := range r.rewrites {
 		body = f(body)
 	}

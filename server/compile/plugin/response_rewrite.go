@@ -22,7 +22,7 @@ status or body, Envoy runs a Lua script for each response, which costs it some Â
 
 filters hold a body back until it is whole, and break off one of more than 8 MiB. The upstream is asked for
 the whole body without compression; if it compresses anyway, the client gets 502. gRPC passes unchanged, and so do
-the refusals of authentication and of other plugins in the agent.
+empty bodies and the refusals of authentication and of other plugins in the agent.
 For filters, Envoy needs [an agent](extensions.md); without one it answers 503.`,
 		Example: `
 services:
