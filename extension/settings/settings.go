@@ -50,6 +50,7 @@ func CompileSchema(schema any) (*jsonschema.Schema, error) {
 	if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
 		err = FirstFault(invalid.Err)
 	}
+	replaceItems(compiled, map[*jsonschema.Schema]bool{})
 	return compiled, err
 }
 
