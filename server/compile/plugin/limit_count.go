@@ -61,7 +61,7 @@ services:
 					"description": "What tells callers apart: remote_addr, consumer_name, http_<header>, host, request_method or request_uri. A request without the header is counted by its address."},
 				`+policyFields+`,
 				"window_type": {"type": "string", "default": "fixed", "enum": ["fixed", "sliding"], "description": "The kind of window. A sliding one, only in Redis, also counts a part of the window before it."},
-				"show_limit_quota_header": {"type": "boolean", "default": true, "description": "Whether responses tell the limit. False removes an upstream's headers of these names, too."},
+				"show_limit_quota_header": {"type": "boolean", "default": true, "description": "Whether responses tell the limit. False removes an upstream's headers of these names, too, except on a consumer or consumer group."},
 				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as error_msg in a JSON object. All limits of a route have one, and those of global rules with the same rejected_code."},
 				"group": {"type": "string", "minLength": 1, "description": "A name. All limits with the same name, which must be equal, have one counter."},
 				"rules": {
@@ -253,14 +253,14 @@ func (o *Output) rejected(text string) {
 }
 
 func compileLimitCount(out *Output, config Config) {
+	if !limitCountOf(config).Shown {
+		out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: withoutQuota}})
+	}
 	if isShared(config) {
 		compileSharedLimit(out, "limit-count", config)
 		return
 	}
 	out.rejected(limitCountOf(config).RejectedText)
-	if !limitCountOf(config).Shown {
-		out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: withoutQuota}})
-	}
 	for i, c := range limitCountOf(config).all() {
 		kind := ""
 		if i > 0 {
