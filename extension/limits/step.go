@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// maxDelay is the longest that limit-req holds a request. Envoy waits a minute for all steps.
+	// maxDelay is the longest that limit-req holds a request. Envoy waits wire.MaxCallTime for all steps.
 	maxDelay = 25 * time.Second
 	// warnInterval is the time between warnings of one limit.
 	warnInterval = 10 * time.Second

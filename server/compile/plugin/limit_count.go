@@ -63,9 +63,9 @@ services:
 				"window_type": {"type": "string", "default": "fixed", "enum": ["fixed", "sliding"], "description": "The kind of window. A sliding one, only in Redis, also counts a part of the window before it."},
 				"show_limit_quota_header": {"type": "boolean", "default": true, "description": "Whether responses tell the limit. False removes an upstream's headers of these names, too, except on a consumer or consumer group."},
 				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as error_msg in a JSON object. All limits of a route have one, and those of global rules with the same rejected_code."},
-				"group": {"type": "string", "minLength": 1, "description": "A name. All limits with the same name, which must be equal, have one counter."},
+				"group": {"type": "string", "minLength": 1, "description": "A name. Equal limits with the same name have one counter. With policy local unequal ones are refused; with other policies they are accepted, and may count apart."},
 				"rules": {
-					"type": "array", "minItems": 1, "description": "Several limits, in place of count, time_window and key. Each counts every request that has the variables of its key.",
+					"type": "array", "minItems": 1, "description": "Several limits, in place of count, time_window and key. Each counts every request; one with none of the variables of its key by its address.",
 					"items": {"type": "object", "required": ["count", "time_window", "key"], "properties": {
 						"count": {"type": "integer", "exclusiveMinimum": 0, "maximum": 4294967295, "description": "How many requests a caller may make."},
 						"time_window": {"type": "integer", "exclusiveMinimum": 0, "maximum": 31536000, "description": "In how many seconds."},
