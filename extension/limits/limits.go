@@ -22,17 +22,18 @@ type limits struct {
 	host     *extension.Host
 	leases   *leases
 	clients  redisClients
+	ends     background
 	requests *prometheus.CounterVec
 }
 
 // Plugins returns the limits, in API7's order.
 func Plugins(h *extension.Host) []extension.Plugin {
-	all := &limits{host: h, leases: newLeases(h), requests: prometheus.NewCounterVec(prometheus.CounterOpts{
+	all := &limits{host: h, leases: newLeases(h), ends: make(background, maxBackground), requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_limit_requests_total", Help: "Requests that shared limits saw, by result: passed, refused, or failed for want of Redis.",
 	}, []string{"plugin", "policy", "result"})}
 	h.Metrics.MustRegister(all.requests)
 	return []extension.Plugin{
-		{Name: limitConn, New: all.reader(limitConn)},
+		{Name: limitConn, New: all.reader(limitConn), Run: all.ends.run},
 		{Name: limitCount, New: all.reader(limitCount), Run: all.leases.run},
 		{Name: limitReq, New: all.reader(limitReq)},
 		{Name: wire.ConsumerLimit, New: func(_ string, config []byte) (any, error) {
@@ -52,7 +53,7 @@ func (all *limits) reader(plugin string) func(string, []byte) (any, error) {
 		case wire.PolicyGroup:
 			l.store = all.leases.store(plugin, &l.Limit)
 		case wire.PolicyRedis, wire.PolicyCluster, wire.PolicySentinel:
-			direct := all.clients.store(all.host.Group, plugin, &l.Limit)
+			direct := all.clients.store(all.host.Group, plugin, &l.Limit, all.ends)
 			if l.store = direct; l.SyncInterval > 0 {
 				l.store = newBatched(direct)
 			}

@@ -21,10 +21,11 @@ type redisStore struct {
 	script         *redis.Script
 	plugin, prefix string
 	config         *wire.Limit
+	ends           background
 }
 
-func (cs *redisClients) store(group, plugin string, config *wire.Limit) *redisStore {
-	s := &redisStore{script: redis.NewScript(countersScript), plugin: plugin, prefix: "muster:" + group + ":" + plugin + ":", config: config}
+func (cs *redisClients) store(group, plugin string, config *wire.Limit, ends background) *redisStore {
+	s := &redisStore{script: redis.NewScript(countersScript), plugin: plugin, prefix: "muster:" + group + ":" + plugin + ":", config: config, ends: ends}
 	s.client = cs.use(config.Policy, config.Redis)
 	return s
 }
@@ -53,12 +54,14 @@ func (s *redisStore) take(ctx context.Context, k key) (verdict, error) {
 	v, err := verdictOf(s.script.Run(ctx, s.client, name, limitConn, c.Conn+int64(c.Burst), c.KeyTTL*1000, request))
 	if v.passed || err != nil { // after an error Redis may have counted it
 		s.client.hold() // the request may outlast the configuration
-		v.release = func() {
+		end := func() {
 			ctx, cancel := s.bound(ctx)
 			defer cancel()
 			s.client.ZRem(ctx, name[0], request) // if this fails, key_ttl ends the request
 			_ = s.client.release()
 		}
+		// The embedded gateway sends the end of a response only after this.
+		v.release = func() { s.ends.do(end) }
 	}
 	return v, err
 }

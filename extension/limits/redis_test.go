@@ -276,3 +276,20 @@ func TestRedis_ForgetsRequestsThatNeverEnd(t *testing.T) {
 	}
 	eventually(t, "a request passes", func() bool { return p.send("a") == 200 })
 }
+
+func TestRedis_EndOfARequestDoesNotWait(t *testing.T) {
+	t.Parallel()
+	s := start(t, "")
+	r := &extension.Request{}
+	if resp := newPlane(t, "g", "limit-conn", s.limit(wire.PolicyRedis)).step.Request(t.Context(), r); resp != nil {
+		t.Fatalf("status %d", resp.Status)
+	}
+	must(t, s.admin.Do(t.Context(), "client", "pause", 600_000, "write").Err())
+	began := time.Now()
+	r.Done()
+	if took := time.Since(began); took > 10*time.Second {
+		t.Fatalf("it waited %v for Redis", took)
+	}
+	must(t, s.admin.ClientUnpause(t.Context()).Err())
+	eventually(t, "Redis learns of the end", func() bool { return s.admin.DBSize(t.Context()).Val() == 0 })
+}
