@@ -19,6 +19,8 @@ type opa struct {
 	Host, Policy string
 	Upstream     []string `json:"send_headers_upstream"`
 	WithConsumer bool     `json:"with_consumer"`
+	// Objects are the route and the service, as far as the input is to have them.
+	Objects map[string]json.RawMessage
 }
 
 // decision is the result of a policy.
@@ -69,6 +71,9 @@ func (p *opa) input(r *extension.Request) string {
 			"headers": headersOf(r), "query": argumentsOf(r.Query),
 		},
 		"var": map[string]any{"remote_addr": r.Client, "server_port": port, "timestamp": time.Now().Unix()},
+	}
+	for kind, object := range p.Objects {
+		input[kind] = object
 	}
 	if name := r.Consumer(); p.WithConsumer && name != "" {
 		input["consumer"] = map[string]string{"username": name, "consumer_name": name}

@@ -58,6 +58,7 @@ func TestFull_Problems(t *testing.T) {
 		{"plugin of a consumer", `consumers: [{username: a, plugins: {cors: {}}}]`, "consumer/a", "plugins.cors", "cannot be used on a consumer"},
 		{"plugin of a consumer group", `{consumer_groups: [{id: g, plugins: {key-auth: {key: k}}}]}`, "consumer_group/g", "plugins.key-auth", "cannot be used on a consumer group"},
 		{"a count of two sizes", `services: [{id: s, name: s, upstream: {nodes: []}, plugins: {limit-count: {count: 1, time_window: 1, group: x}}, routes: [{id: r, name: r, uris: [/a], plugins: {limit-count: {count: 2, time_window: 1, group: x}}}]}]`, "route/r", "plugins.limit-count.group", "has another configuration in service/s"},
+		{"opa's route in a rule", `global_rules: [{id: g, plugins: {opa: {host: "http://opa.test", policy: p, with_route: true}}}]`, "global_rule/g", "plugins.opa.with_route", "does not know the route"},
 		{"plugin in two rules", `global_rules: [{id: one, plugins: {cors: {}}}, {id: two, plugins: {cors: {}}}]`, "global_rule/two", "plugins.cors", "stands in global_rule/one already"},
 		{"metadata", `plugin_metadata: {cors: {allow_origins: {}}}`, "plugin_metadata/cors", "", "no metadata"},
 		{"a compiled name", `{services: [{id: s, name: s, upstream: {nodes: []}}], xds_resources: [{id: x, resource: {"@type": type.googleapis.com/envoy.config.cluster.v3.Cluster, name: service/s}}]}`, "xds_resource/x", "name", "compiled from other objects"},

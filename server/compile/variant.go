@@ -60,7 +60,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 				seen = append(seen, p)
 			}
 		}
-		output, problems := c.plugins.Compile(c.key, seen)
+		output, problems := c.plugins.CompileRoute(c.service, c.route, seen)
 		c.problems = append(c.problems, problems...)
 		list := c.alternatives(output)
 		combinations := [][]*conditions{nil}

@@ -9,7 +9,9 @@ func opa() Plugin {
 gets the result's status_code (403), headers and reason.
 
 The input has request (scheme, method, host, port, path, headers, query) and var (remote_addr, server_port,
-timestamp). While OPA does not answer, clients get 403; without a result, 503.` + needsAgent,
+timestamp). While OPA does not answer, clients get 403; without a result, 503.
+
+API7 sends whole routes and services. Here they lack plugins and upstreams, which may hold secrets, and empty fields.` + needsAgent,
 		Example: `
 services:
   - name: shop
@@ -26,15 +28,50 @@ services:
 				"policy": {"type": "string", "minLength": 1, "description": "The path of the policy below /v1/data/."},
 				"send_headers_upstream": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Headers of the result that the upstream gets. The request loses its own of these names."},
 				"with_consumer": {"type": "boolean", "default": false, "description": "Whether the input has consumer.username. API7 sends the whole consumer."},
-				"with_route": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "data planes do not have the objects; name a policy for each route", "description": "Whether the input has the route."},
-				"with_service": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "data planes do not have the objects; name a policy for each service", "description": "Whether the input has the service."},
+				"with_route": {"type": "boolean", "default": false, "description": "Whether the input has route, with its own id, name, uris, hosts, methods and labels. Not in a global rule."},
+				"with_service": {"type": "boolean", "default": false, "description": "Whether the input has service, with id, name, hosts and labels. Not in a global rule."},
 				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether OPA's certificate is verified."},
 				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Milliseconds to wait for the answer."},
 				` + unused(`keepalive keepalive_pool keepalive_timeout`) + `
 			},
 			"required": ["host", "policy"]
 		}`),
-		Check:   func(config Config) resource.Problems { return checkURLs(config, "http://127.0.0.1:8181", "host") },
-		Compile: guardCall("opa", ""),
+		Check:   checkOPA,
+		Compile: compileOPA,
 	}
+}
+
+func checkOPA(config Config) resource.Problems {
+	problems := checkURLs(config, "http://127.0.0.1:8181", "host")
+	for _, name := range []string{"with_route", "with_service"} {
+		if config.where == resource.WhereGlobalRule && config.GetFields()[name].GetBoolValue() {
+			problems = append(problems, problemAt(name, resource.CodeUnsupported, "a global rule does not know the route of a request", "use the plugin on services")...)
+		}
+	}
+	return problems
+}
+
+// opaObject is what a policy learns of a route or a service.
+type opaObject struct {
+	ID      string            `json:"id"`
+	Name    string            `json:"name,omitempty"`
+	URIs    []string          `json:"uris,omitempty"`
+	Hosts   []string          `json:"hosts,omitempty"`
+	Methods []string          `json:"methods,omitempty"`
+	Labels  map[string]string `json:"labels,omitempty"`
+}
+
+func compileOPA(out *Output, config Config) {
+	fields, objects := config.withDefaults(), map[string]opaObject{}
+	if r := out.route; r != nil && config.GetFields()["with_route"].GetBoolValue() {
+		objects["route"] = opaObject{ID: r.GetId(), Name: r.GetName(), URIs: r.GetUris(), Hosts: r.GetHosts(), Methods: r.GetMethods(), Labels: r.GetLabels()}
+	}
+	if s := out.service; s != nil && config.GetFields()["with_service"].GetBoolValue() {
+		objects["service"] = opaObject{ID: s.GetId(), Name: s.GetName(), Hosts: s.GetHosts(), Labels: s.GetLabels()}
+	}
+	if len(objects) > 0 {
+		fields["objects"], out.owner = objects, out.object // each route needs a configuration of its own
+	}
+	out.Guards = true
+	out.call("opa", fields, failClosed)
 }

@@ -59,6 +59,9 @@ type Output struct {
 	// object is what is compiled, owner the object that has the plugin being compiled:
 	// a route or its service.
 	object, owner resource.Key
+	// route is the object if that is a route, with its service if it has one.
+	route   *musterv1.Route
+	service *musterv1.Service
 	// realIP reports whether the plugin real-ip says who the client is.
 	realIP bool
 	// restricted reports whether a plugin keeps requests out after package extension has seen them.

@@ -148,6 +148,14 @@ func (s *Plugins) Compile(object resource.Key, configs []Configured) (*Output, r
 	return s.compile(object, configs, func(p *Plugin, out *Output, c Config) { p.Compile(out, c) })
 }
 
+// CompileRoute is Compile for a route, about which plugins may tell others. The service may be nil.
+func (s *Plugins) CompileRoute(service *musterv1.Service, route *musterv1.Route, configs []Configured) (*Output, resource.Problems) {
+	return s.compile(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()}, configs, func(p *Plugin, out *Output, c Config) {
+		out.service, out.route = service, route
+		p.Compile(out, c)
+	})
+}
+
 // Identify translates the plugins by which a consumer is known, which are its own or a
 // credential's.
 func (s *Plugins) Identify(object resource.Key, username string, configs []Configured) (*Output, resource.Problems) {
