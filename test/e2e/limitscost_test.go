@@ -29,7 +29,7 @@ func TestLimits_MeasureCost(t *testing.T) {
 		t.Skip("run make limits-measure")
 	}
 	s := newLimitedSite(t, time.Minute)
-	for _, keys := range []uint64{1, 1000} {
+	for _, keys := range []uint64{1, 1000, 10_000} {
 		t.Run(fmt.Sprintf("servers, 10 relays, 10000 data planes, %d keys", keys), func(t *testing.T) {
 			m := newLeaseMeter(t, s.cluster.Members[0].Pid(), s.cluster.Members[1].Pid(), s.cluster.Members[2].Pid())
 			for i := range 10 {
