@@ -51,7 +51,7 @@ func (p processor) Process(stream extprocv3.ExternalProcessor_ProcessServer) (er
 	defer c.r.Done()
 	if !first.GetRequestHeaders().GetEndOfStream() && !c.r.Upgrade {
 		c.r.ReadBody = c.readBody
-	} else if h := c.r.Header; c.r.Upgrade && (strings.Trim(h.Get("Content-Length"), "0") != "" || h["Transfer-Encoding"] != nil) {
+	} else if c.r.Upgrade && strings.Trim(c.r.Header.Get("Content-Length"), "0") != "" { // Envoy has dropped Transfer-Encoding
 		c.r.ReadBody = extension.UpgradeBody
 	}
 	if passed, err := c.request(steps); err != nil || !passed {
