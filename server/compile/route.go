@@ -131,6 +131,9 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 			output.Answers = append(output.Answers, plugin.Answer{Status: 503})
 			return &musterv1.Upstream{}, "", nil
 		}
+		if up == nil && output.Preflight != "" && slices.Equal(c.route.GetMethods(), []string{"OPTIONS"}) {
+			return &musterv1.Upstream{}, missingCluster, nil
+		}
 		if up == nil {
 			c.problem("", resource.CodeRequired, "neither the route nor its service has an upstream", "give one of them an upstream with nodes")
 			return &musterv1.Upstream{}, "", nil

@@ -24,11 +24,13 @@ func notFound() []byte {
 	})
 }
 
-// notFoundAction routes to a missing cluster, which Envoy answers with 404. Envoy's cors
-// filter ignores direct responses.
+// missingCluster is for routes that lead nowhere. Envoy's cors filter ignores direct responses.
+const missingCluster = "404"
+
+// notFoundAction answers 404.
 func notFoundAction() *routev3.Route_Route {
 	return &routev3.Route_Route{Route: &routev3.RouteAction{
-		ClusterSpecifier:            &routev3.RouteAction_Cluster{Cluster: "404"},
+		ClusterSpecifier:            &routev3.RouteAction_Cluster{Cluster: missingCluster},
 		ClusterNotFoundResponseCode: routev3.RouteAction_NOT_FOUND,
 	}}
 }
