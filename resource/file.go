@@ -569,6 +569,10 @@ func (d *fileDecoder) globalRules(n *node, c *cursor) {
 			if rule.GetId() == "" && c.place.silent("id") {
 				d.report(&cursor{parent: c, seg: "id"}, n.at, CodeRequired, "a global rule in a list needs an id", "")
 			}
+			if slices.ContainsFunc(n.fields, func(f field) bool { return f.key == "plugins" && f.value.kind == nullNode }) { // all are commented out
+				d.warn(c, n.at, "is left out: it has no plugin", "")
+				return
+			}
 			d.keep(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: rule}}, n, c)
 		})(n, c)
 		return
