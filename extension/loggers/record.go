@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/andybalholm/brotli"
+
+	"github.com/musterhq/muster/extension"
 )
 
 // Record is a finished request. What does not apply is zero.
@@ -188,10 +190,8 @@ func (r *Record) named(variable string) string {
 		query, _ := url.ParseQuery(r.query()) // what is well-formed counts
 		return query.Get(name)
 	}
-	if name, is := strings.CutPrefix(variable, "cookie_"); is {
-		if c, err := (&http.Request{Header: r.Request.Header}).Cookie(name); err == nil {
-			return c.Value
-		}
+	if strings.HasPrefix(variable, "cookie_") {
+		return (&extension.Request{Header: r.Request.Header}).Var(variable)
 	}
 	return ""
 }
