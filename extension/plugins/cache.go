@@ -107,8 +107,7 @@ func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 	return keyOf(parts...)
 }
 
-// identifying lists the headers that tell who the caller is. Names that a client adds to those of forward-auth
-// only set it apart; each counts once, or it could have a long header copied thousands of times.
+// identifying lists the headers that tell who the caller is.
 func identifying(r *extension.Request) []string {
 	lists := slices.Concat([]string{"Authorization"}, r.Identifying, r.Header.Values(wire.AskHeader))
 	names := strings.Split(strings.ToLower(strings.Join(lists, ",")), ",")
