@@ -37,7 +37,7 @@ func (t *txn) compileShared() {
 	if t.ruleSet || len(t.stale) > 0 && !slices.Equal(t.common(t.parts.Root()), t.common(t.from.parts.Root())) {
 		t.globalRules()
 	}
-	for name, prefix := range map[string]string{plugin.FileLogger: loggerParts, plugin.OpenTelemetry: traceParts} {
+	for name, prefix := range map[string]string{plugin.FileLogger: loggerParts, plugin.OpenTelemetry: traceParts, plugin.ProxiesPart: proxyParts} {
 		if _, stale := t.stale[name]; stale && !slices.EqualFunc(partsAt(t.parts.Root(), prefix), partsAt(t.from.parts.Root(), prefix), part.equal) {
 			t.listener = true
 		}
@@ -124,6 +124,7 @@ func (t *txn) settings() (*musterv1.Settings, []resource.Key) {
 // requestListeners compiles the listeners for HTTP.
 func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 	settings, from := t.settings()
+	settings = t.withProxiesOfRule(settings)
 	offers, seen := t.offers(), t.telemetry(settings)
 	var resources []Resource
 	for _, id := range slices.Sorted(maps.Keys(all)) {

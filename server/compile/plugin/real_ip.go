@@ -13,10 +13,10 @@ import (
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	setfilterstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_filter_state/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
-	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -25,6 +25,9 @@ import (
 // change the address of a request itself.
 const RealIP = "real-ip"
 
+// ProxiesPart is the part that holds the TrustedProxies of a global rule.
+const ProxiesPart = "trusted-proxies"
+
 func realIP() Plugin {
 	return Plugin{
 		Name: RealIP,
@@ -32,7 +35,10 @@ func realIP() Plugin {
 
 It counts for ip-restriction, for limits by remote_addr and for X-Real-IP. The access log, vars, hashing, global
 rules and limits of consumers have the address of the connection. For proxies in front of all routes name them in the
-group's settings, under trusted_proxies: then all have the client's.`,
+group's settings, under trusted_proxies: then all have the client's.
+
+In a global rule the plugin is another way to write that setting, which goes before it. The proxies are believed about
+X-Forwarded-Proto, -Host and -Port, too. Like the setting, a change of the rule drains connections.`,
 		Example: `
 services:
   - name: shop
@@ -51,7 +57,7 @@ services:
 				"recursive": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy's expressions cannot skip trusted addresses; write hops into the group's trusted_proxies", "description": "Whether trusted addresses in X-Forwarded-For are skipped."}
 			},
 			"required": ["source"]
-		}`).on(`{"x-unsupported": "name the proxies in the group's settings, under trusted_proxies"}`, resource.WhereGlobalRule),
+		}`),
 		Check: func(config Config) resource.Problems {
 			var problems resource.Problems
 			if name, ok := sourceHeader(config); !ok || !plainName.MatchString(name) || reservedName.MatchString(name) {
@@ -64,9 +70,22 @@ services:
 			}
 			return problems
 		},
+		CheckNew: func(config Config) resource.Problems {
+			if config.where != resource.WhereGlobalRule || config.GetFields()["trusted_addresses"] != nil {
+				return nil
+			}
+			return resource.Problems{{
+				Path: "trusted_addresses", Code: resource.CodeRequired, Warning: true,
+				Message: "is missing, so every client can name its own address", Hint: "list the addresses of your proxies",
+			}}
+		},
 		// While a route has the plugin, the filter is on for all: see Output.need.
-		Filters: []Filter{{Name: RealIP, Config: &setfilterstatev3.Config{}, Common: &routev3.FilterConfig{Config: &anypb.Any{}}}},
+		Filters: []Filter{{Name: RealIP, Config: &setfilterstatev3.Config{}, Common: switchedOn()}},
 		Compile: func(out *Output, config Config) {
+			if out.global() {
+				out.share(ProxiesPart, ProxiesPart, trustedProxies(config))
+				return
+			}
 			const connection = "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"
 			name, _ := sourceHeader(config)
 			told := fmt.Sprintf(wire.AddressExpression, name)
@@ -83,6 +102,16 @@ services:
 			}})
 		},
 	}
+}
+
+// trustedProxies is the setting that a global rule stands for.
+func trustedProxies(config Config) *musterv1.TrustedProxies {
+	c := struct {
+		Addresses []string `json:"trusted_addresses"`
+	}{[]string{"0.0.0.0/0", "::/0"}}
+	config.decode(&c)
+	header, _ := sourceHeader(config)
+	return &musterv1.TrustedProxies{Addresses: c.Addresses, Header: header}
 }
 
 // sourceHeader is the header that the variable in source stands for.

@@ -176,7 +176,8 @@ func (s *Plugins) Streams(service *musterv1.Service, route *musterv1.StreamRoute
 }
 
 func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*Plugin, *Output, Config)) (*Output, resource.Problems) {
-	out := &Output{object: object, realIP: slices.ContainsFunc(configs, func(c Configured) bool { return c.Name == RealIP && !disabled(c.Config) })}
+	out := &Output{object: object}
+	out.realIP = !out.global() && slices.ContainsFunc(configs, func(c Configured) bool { return c.Name == RealIP && !disabled(c.Config) })
 	out.restricted = slices.ContainsFunc(configs, func(c Configured) bool {
 		return s.byName[c.Name] != nil && s.byName[c.Name].Phase == Restricting && !disabled(c.Config)
 	})
