@@ -17,7 +17,7 @@ import (
 const FileLogger = "file-logger"
 
 func fileLogger() Plugin {
-	const body = `{"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy does not log bodies", "description": "Whether lines hold the body."}`
+	const body = `{"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy writes no bodies to files; http-logger and the other loggers take them", "description": "Whether lines hold the body."}`
 	const expression = `{"x-unsupported": "Envoy does not log bodies"}`
 	return Plugin{
 		Name:    FileLogger,
