@@ -35,7 +35,8 @@ func (k *kubernetes) ingressPlugins(i ingress, to plugins) {
 		add("limit-req", i.limit(v.number(1)/60), v)
 	}
 	if v := i.note("limit-connections"); v != nil {
-		add("limit-conn", map[string]any{"conn": v.number(1), "burst": 0.0, "default_conn_delay": 0.1, "key": "remote_addr", "rejected_code": 503.0}, v)
+		// An Envoy without an agent is to serve the route without the limit.
+		add("limit-conn", map[string]any{"conn": v.number(1), "burst": 0.0, "default_conn_delay": 0.1, "key": "remote_addr", "allow_degradation": true}, v)
 	}
 	if v := i.note("mirror-target"); v != nil {
 		target, _ := url.Parse(strings.ReplaceAll(v.text(), "$", ""))

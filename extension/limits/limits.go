@@ -23,6 +23,7 @@ type limits struct {
 	leases   *leases
 	clients  redisClients
 	ends     background
+	running  running
 	requests *prometheus.CounterVec
 }
 
@@ -31,6 +32,7 @@ func Plugins(h *extension.Host) []extension.Plugin {
 	all := &limits{host: h, leases: newLeases(h), ends: make(background, maxBackground), requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_limit_requests_total", Help: "Requests that shared limits saw, by result: passed, refused, or failed for want of Redis.",
 	}, []string{"plugin", "policy", "result"})}
+	all.running.of = map[[16]byte]int64{}
 	h.Metrics.MustRegister(all.requests)
 	return []extension.Plugin{
 		{Name: limitConn, New: all.reader(limitConn), Run: all.ends.run},
@@ -50,6 +52,8 @@ func (all *limits) reader(plugin string) func(string, []byte) (any, error) {
 			return nil, err
 		}
 		switch l.Policy {
+		case wire.PolicyLocal: // of limit-conn: data planes keep the other local limits themselves
+			l.store = runningStore{&all.running, l.Conn + int64(l.Burst)}
 		case wire.PolicyGroup:
 			l.store = all.leases.store(plugin, &l.Limit)
 		case wire.PolicyRedis, wire.PolicyCluster, wire.PolicySentinel:

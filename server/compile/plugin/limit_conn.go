@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -18,9 +19,11 @@ func limitConn() Plugin {
 		Text: `Limits how many requests to the upstream run at once, for each route. Others are answered 503. On a
 stream route it limits connections, and closes others.
 
-With policy local all callers are counted together, and each data plane counts for itself. With
-another policy data planes count together, by any key of limit-count, and so do the routes of a
-service. Up to burst requests above conn pass at once; API7 delays them.`,
+With policy local each data plane counts for itself, with another all count together. Up to burst requests
+above conn pass at once; API7 delays them.
+
+Envoy by itself counts all callers of a route together. For other keys, policies, statuses or texts, and for a global
+rule, it needs [an agent](extensions.md), and the routes of a service have one counter.`,
 		Example: `
 services:
   - name: shop
@@ -37,9 +40,9 @@ services:
 				"default_conn_delay": {"type": "number", "exclusiveMinimum": 0, "description": "Has no effect: no request is delayed."},
 				"only_use_default_delay": {"type": "boolean", "default": false, "description": "Has no effect: no request is delayed."},
 				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "What key is: a variable, or a combination such as \"$server_addr $route_id\"."},
-				"key": {"type": "string", "minLength": 1, "description": "What is counted apart: server_addr, route_id, route_name, service_id or service_name. Unless the policy is local, also as in limit-count."},
+				"key": {"type": "string", "minLength": 1, "description": "What is counted apart: server_addr, route_id, route_name, service_id, service_name, or a key of limit-count."},
 				`+policyFields+`,
-				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as in limit-count. Not with policy local."},
+				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as in limit-count."},
 				"key_ttl": {"type": "integer", "default": 3600, "minimum": 1, "maximum": 31536000, "description": "After how many seconds Redis takes a request for ended, such as one of a data plane that died."},
 				"rules": {"x-unsupported": "limit-conn has one limit"}
 			},
@@ -57,34 +60,20 @@ services:
 			"required": ["conn", "burst", "default_conn_delay", "key"]
 		}`, resource.WhereStreamRoute),
 		Check: func(config Config) resource.Problems {
-			switch problems := checkPolicy(config, 503); {
-			case problems != nil || isShared(config):
-				return problems
-			case config.where == resource.WhereGlobalRule:
-				return problemAt("", resource.CodeUnsupported, "limit-conn with policy local cannot be used on a global rule", "use it on a service, for each of its routes, or "+sharedHint)
-			case config.GetFields()["rejected_msg"] != nil:
-				return problemAt("rejected_msg", resource.CodeUnsupported, "cannot be honoured: Envoy's circuit breaker answers with a text of its own", sharedHint)
+			switch {
+			case isShared(config):
+				return checkPolicy(config)
+			case byEnvoyAlone(config):
+				return nil
+			case config.where == resource.WhereStreamRoute:
+				return problemAt("key", resource.CodeUnsupported, "clients cannot be counted apart, as Envoy counts the connections of a route", "write key: server_addr to count all together")
 			}
-			keys := []string{config.GetFields()["key"].GetStringValue()}
-			if config.GetFields()["key_type"].GetStringValue() == "var_combination" {
-				keys = strings.FieldsFunc(keys[0], func(r rune) bool { return strings.ContainsRune("${} ", r) })
-			}
-			for _, key := range keys {
-				switch {
-				case key == "server_addr", config.where == resource.WhereStreamRoute && key == "server_port":
-				case config.where == resource.WhereStreamRoute:
-					return problemAt("key", resource.CodeUnsupported, "clients cannot be counted apart, as Envoy counts the connections of a route", "write key: server_addr to count all together")
-				case slices.Contains([]string{"route_id", "route_name", "service_id", "service_name"}, key):
-				default:
-					return problemAt("key", resource.CodeUnsupported, "callers cannot be counted apart, as Envoy counts the requests of an upstream",
-						"write policy: group to count callers, or key: server_addr to count all together")
-				}
-			}
-			return nil
+			_, problems := sharedCounters(config, "")
+			return problems
 		},
 		CheckNew: checkUnusedRedis,
 		Compile: func(out *Output, config Config) {
-			if isShared(config) {
+			if isShared(config) || !byEnvoyAlone(config) {
 				compileSharedLimit(out, "limit-conn", config)
 				return
 			}
@@ -94,6 +83,23 @@ services:
 			return networkFilter("limit-conn", &connectionlimitv3.ConnectionLimit{StatPrefix: "stream", MaxConnections: wrapperspb.UInt64(uint64(atOnce(config)))})
 		},
 	}
+}
+
+// byEnvoyAlone reports whether Envoy can keep a local limit. It counts all that go to an upstream, and has
+// one answer for those that are too many.
+func byEnvoyAlone(config Config) bool {
+	fields := config.GetFields()
+	keys, alike := []string{fields["key"].GetStringValue()}, []string{"server_addr", "route_id", "route_name", "service_id", "service_name"}
+	if fields["key_type"].GetStringValue() == "var_combination" {
+		keys = strings.FieldsFunc(keys[0], func(r rune) bool { return strings.ContainsRune("${} ", r) })
+	}
+	switch {
+	case config.where == resource.WhereStreamRoute:
+		alike = []string{"server_addr", "server_port"}
+	case config.where == resource.WhereGlobalRule, fields["rejected_msg"] != nil, cmp.Or(fields["rejected_code"].GetNumberValue(), 503) != 503:
+		return false
+	}
+	return !slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(alike, key) })
 }
 
 // atOnce is how many requests or connections pass at once.

@@ -20,7 +20,7 @@ const policyFields = `
 		"description": "Who counts: each data plane for itself, all of the group together without a store, or Redis."},
 	"allow_degradation": {"type": "boolean", "default": false,
 		"description": "Whether requests pass while Redis or an Envoy's agent fails. With policy group, a data plane that is cut off may then use the whole limit."},
-	"rejected_code": {"type": "integer", "default": 503, "minimum": 200, "maximum": 599, "description": "The status that others are answered. With policy local only 503, or except in limit-conn 429."},
+	"rejected_code": {"type": "integer", "default": 503, "minimum": 200, "maximum": 599, "description": "The status that others are answered. With policy local only 503 or 429, except in limit-conn."},
 	"redis_host": {"type": "string", "minLength": 1, "description": "The server, for policy redis."},
 	"redis_port": {"type": "integer", "default": 6379, "minimum": 1, "maximum": 65535, "description": "Its port."},
 	"redis_username": {"type": "string", "description": "The user of Redis's ACL."},
@@ -128,7 +128,7 @@ func sharedCounters(config Config, owner string) (counters []wire.LimitCounter, 
 			case known, name == "uri", strings.HasPrefix(name, "arg_"), strings.HasPrefix(name, "cookie_"):
 				counter.By = append(counter.By, name)
 			default:
-				problems = append(problems, problemAt(path, resource.CodeUnsupported, fmt.Sprintf("a shared limit of a %s cannot count by the variable %q", config.where, name),
+				problems = append(problems, problemAt(path, resource.CodeUnsupported, fmt.Sprintf("this limit of a %s cannot count by the variable %q", config.where, name),
 					limitHint+"; also uri, arg_<name>, cookie_<name>, and server_addr for all callers together")...)
 			}
 		}
