@@ -140,6 +140,10 @@ func (l *logger) write(r *Record, defaults metadata) {
 	if len(l.Match) > 0 && !slices.ContainsFunc(l.Match, v.meets) {
 		return
 	}
+	limit := cmp.Or(defaults.Pending, defaultPending)
+	if l.queue.dropIfFull(limit) {
+		return
+	}
 	if l.RequestBody && v.meets(l.RequestIf) {
 		v.requestBody = r.Request.text(l.RequestBytes)
 	}
@@ -155,7 +159,7 @@ func (l *logger) write(r *Record, defaults metadata) {
 	} else {
 		e.text = encode(v.entry(l.or(defaults.formats)))
 	}
-	l.queue.add(e, cmp.Or(defaults.Pending, defaultPending))
+	l.queue.add(e, limit)
 }
 
 // Close implements io.Closer. The last entries leave in the background, so that loggers with dead

@@ -128,10 +128,7 @@ func (q *queue) add(e entry, limit int) {
 		q.failed.Inc()
 		return
 	}
-	if q.entries >= limit || q.bytes+size > loggerBytes || q.set.bytes.Load()+int64(size) > allBytes {
-		q.full.Inc()
-		q.overflowed = true
-		q.cut()
+	if q.overflows(size, limit) {
 		return
 	}
 	q.account(1, size)
@@ -147,6 +144,25 @@ func (q *queue) add(e entry, limit int) {
 		q.first = q.last
 		q.timer = time.AfterFunc(q.due(), q.expire)
 	}
+}
+
+// dropIfFull drops an entry that is not yet formatted, so that a store that is down saves CPU. It reports
+// whether it did.
+func (q *queue) dropIfFull(limit int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.overflows(0, limit)
+}
+
+// overflows reports whether an entry finds no room, and counts it then. The caller holds mu.
+func (q *queue) overflows(size, limit int) bool {
+	if q.entries < limit && q.bytes+size <= loggerBytes && q.set.bytes.Load()+int64(size) <= allBytes {
+		return false
+	}
+	q.full.Inc()
+	q.overflowed = true
+	q.cut()
+	return true
 }
 
 func (q *queue) account(entries, bytes int) {
