@@ -145,7 +145,7 @@ kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Ne
 
 .PHONY: logs-measure
 logs-measure: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,000 requests a second while a log store dies, hangs and comes back, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only logs -samples 21 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section "A log store that fails" -out $(CURDIR)/docs/benchmarks.md
+	$(GO) -C bench run . run -only logs -samples 41 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section "A log store that fails" -out $(CURDIR)/docs/benchmarks.md
 
 .PHONY: bench
 bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write docs/benchmarks.md.

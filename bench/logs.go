@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -37,13 +36,16 @@ type logStore struct {
 	*upstream.Backend
 	mu   sync.Mutex // held to make it hang
 	seen map[int]bool
+	body bytes.Buffer // kept: the store shares the CPUs with what is measured
 }
 
 func (s *logStore) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for lines := bufio.NewScanner(r.Body); lines.Scan(); {
-		_, rest, _ := bytes.Cut(lines.Bytes(), []byte("?n="))
+	s.body.Reset()
+	_, _ = s.body.ReadFrom(r.Body) // the logger sends a broken batch again
+	for line := range bytes.Lines(s.body.Bytes()) {
+		_, rest, _ := bytes.Cut(line, []byte("?n="))
 		digits, _, whole := bytes.Cut(rest, []byte(`"`))
 		if n, err := strconv.Atoi(string(digits)); whole && err == nil {
 			s.seen[n] = true
@@ -72,10 +74,10 @@ func (r *runner) logRows(ctx context.Context, p dataPlane, store *logStore) erro
 		dead, hung, unlogged, gated bool
 		p99, all                    []float64
 	}{
-		{name: "up"},
+		{name: "store up"},
 		{name: "store dead", dead: true, gated: true},
 		{name: "store back from the dead", gated: true},
-		{name: "store up once more, which shows the noise"},
+		{name: "store up once more"},
 		{name: "store hung", hung: true, gated: true},
 		{name: "store back from hanging", gated: true},
 		{name: "a route without a logger", unlogged: true},
@@ -105,10 +107,11 @@ func (r *runner) logRows(ctx context.Context, p dataPlane, store *logStore) erro
 		phase.p99, phase.all = append(phase.p99, quantile(times, 0.99)), append(phase.all, times...)
 	}
 	var failing []float64
-	for _, phase := range phases[1:] {
-		r.report.row("logs", p.name+", p99: "+phase.name, "ms", phase.p99, phases[0].p99, nil)
+	up := slices.Concat(phases[0].p99, phases[3].p99)
+	for _, phase := range phases {
+		r.report.row("logs", p.name+", p99: "+phase.name, "ms", phase.p99, up, nil)
 		if phase.gated {
-			r.report.gate(p.name+", "+phase.name, median(phase.p99)/median(phases[0].p99), 1.1)
+			r.report.gate(p.name+", "+phase.name, median(phase.p99)/median(up), 1.1)
 			failing = append(failing, phase.all...)
 		}
 	}
