@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -68,55 +67,54 @@ func (r *runner) logs(ctx context.Context) error {
 	return r.onDataPlanes(ctx, fmt.Sprintf(logsConfig, node.Addr(), store.Addr()), func(p dataPlane) error { return r.logRows(ctx, p, store) })
 }
 
+// What a sample compares.
+const (
+	storeUp    = "the store is up"
+	storeDies  = "the store dies and comes back"
+	storeHangs = "the store hangs and comes back"
+	noLogger   = "a route without a logger"
+)
+
+var logPhases = []struct {
+	of         string
+	dead, hung bool
+}{{of: storeUp}, {of: storeDies, dead: true}, {of: storeDies}, {of: storeUp}, {of: storeHangs, hung: true}, {of: storeHangs}, {of: noLogger}}
+
 func (r *runner) logRows(ctx context.Context, p dataPlane, store *logStore) error {
-	phases := []struct {
-		name                        string
-		dead, hung, unlogged, gated bool
-		p99, all                    []float64
-	}{
-		{name: "store up"},
-		{name: "store dead", dead: true, gated: true},
-		{name: "store back from the dead", gated: true},
-		{name: "store up once more"},
-		{name: "store hung", hung: true, gated: true},
-		{name: "store back from hanging", gated: true},
-		{name: "a route without a logger", unlogged: true},
-	}
-	logged := 0
-	for n := range r.samples * len(phases) {
-		phase := &phases[n%len(phases)]
-		if err := store.Set(upstream.Behaviour{Down: phase.dead}); err != nil {
-			return err
-		}
-		if phase.hung {
-			store.mu.Lock()
-		}
-		times, err := p.paced(func() string {
-			if phase.unlogged {
-				return "/s0/x"
+	p99, logged := map[string][]float64{}, 0
+	for range r.samples {
+		sample := map[string][]float64{}
+		for _, phase := range logPhases {
+			if err := store.Set(upstream.Behaviour{Down: phase.dead}); err != nil {
+				return err
 			}
-			logged++
-			return "/s1/x?n=" + strconv.Itoa(logged)
-		})
-		if phase.hung {
-			store.mu.Unlock()
+			if phase.hung {
+				store.mu.Lock()
+			}
+			times, err := p.paced(func() string {
+				if phase.of == noLogger {
+					return "/s0/x"
+				}
+				logged++
+				return "/s1/x?n=" + strconv.Itoa(logged)
+			})
+			if phase.hung {
+				store.mu.Unlock()
+			}
+			if err != nil {
+				return fmt.Errorf("%s, %s: %w", p.name, phase.of, err)
+			}
+			sample[phase.of] = append(sample[phase.of], times...)
 		}
-		if err != nil {
-			return fmt.Errorf("%s, %s: %w", p.name, phase.name, err)
+		for of, times := range sample {
+			p99[of] = append(p99[of], quantile(times, 0.99))
 		}
-		phase.p99, phase.all = append(phase.p99, quantile(times, 0.99)), append(phase.all, times...)
 	}
-	var failing []float64
-	up := slices.Concat(phases[0].p99, phases[3].p99)
-	for _, phase := range phases {
-		r.report.row("logs", p.name+", p99: "+phase.name, "ms", phase.p99, up, nil)
-		if phase.gated {
-			r.report.gate(p.name+", "+phase.name, median(phase.p99)/median(up), 1.1)
-			failing = append(failing, phase.all...)
-		}
+	for _, of := range []string{storeDies, storeHangs} {
+		r.report.row("logs", p.name+", p99: "+of, "ms", p99[of], p99[storeUp], nil)
+		r.report.gate(p.name+", "+of, median(p99[of])/median(p99[storeUp]), 1.1)
 	}
-	r.report.row("logs", p.name+", p99 of all requests with the store dead, hung or coming back", "ms",
-		[]float64{quantile(failing, 0.99)}, []float64{quantile(slices.Concat(phases[0].all, phases[3].all), 0.99)}, nil)
+	r.report.row("logs", p.name+", p99: "+storeUp+" (floor: "+noLogger+")", "ms", p99[storeUp], p99[noLogger], nil)
 	return r.countEntries(ctx, p, store, logged)
 }
 
