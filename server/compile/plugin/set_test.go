@@ -143,7 +143,7 @@ func TestCheck_Problems(t *testing.T) {
 		{"file-logger", resource.WhereRoute, `{path: /etc/passwd, log_format: {a: $nope, b: $request_body, c: $http_}, include_req_body: true}`,
 			[]string{"include_req_body: unsupported: no bodies to files"}},
 		{"file-logger", resource.WhereRoute, `{path: /etc/passwd, log_format: {a: $nope, b: $request_body, c: $http_}}`,
-			[]string{"path: unsupported: no file in the data planes' directory", "log_format.a: unsupported: no variable nope", "log_format.b: unsupported: no bodies to files", "log_format.c: unsupported: no variable http_"}},
+			[]string{"path: unsupported: no file in the data planes' directory", "log_format.a: unsupported: no variable nope", "log_format.b: unsupported: does not log bodies", "log_format.c: unsupported: no variable http_"}},
 		{"file-logger", resource.WhereMetadata, `{path: logs/../x, log_format: {a: 1}}`, []string{"log_format.a: type: must be a string"}},
 		{"file-logger", resource.WhereMetadata, `{path: logs/../x}`, []string{"path: unsupported: no file"}},
 		{"file-logger", resource.WhereService, `{path: logs/..}`, []string{"path: unsupported: no file"}},
