@@ -28,7 +28,7 @@ func TestEveryAlertIsOfDocumentedMetricsAndExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	explained := map[string]bool{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `(Muster[A-Za-z]+)` \\|").FindAllSubmatch(read("../../docs/operations.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `(Muster[A-Za-z]+)` \\|").FindAllSubmatch(read("../../docs/troubleshooting.md"), -1) {
 		explained[string(m[1])] = true
 	}
 	for _, g := range rules.Groups {
@@ -39,7 +39,7 @@ func TestEveryAlertIsOfDocumentedMetricsAndExplained(t *testing.T) {
 				}
 			}
 			if !explained[r.Alert] {
-				t.Errorf("docs/operations.md does not say what %s means", r.Alert)
+				t.Errorf("docs/troubleshooting.md does not say what %s means", r.Alert)
 			}
 			delete(explained, r.Alert)
 		}
