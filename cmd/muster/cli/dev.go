@@ -121,7 +121,7 @@ func (a *app) devBanner(i dev.Info) {
 	if i.EchoService != "" && i.EchoService != i.EchoAddr {
 		a.say("The echo service still leads to %s, as in an earlier run: see muster edit service/echo", i.EchoService)
 	}
-	if len(i.Gateways) > 0 {
+	if len(i.Gateways) > 0 && (i.GroupIsNew || i.EchoService != "") {
 		fmt.Fprintf(w, "\nTry:\n\n  curl http://%s/echo/hello\n", i.Gateways[0].HTTP)
 	}
 	self := selfCommand()

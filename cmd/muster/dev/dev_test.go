@@ -51,7 +51,7 @@ func running(t *testing.T, cfg Config) (Info, func()) {
 			if err != nil {
 				t.Errorf("Run: %v", err)
 			}
-		case <-time.NewTimer(20 * time.Second).C:
+		case <-time.NewTimer(2 * time.Minute).C:
 			t.Fatal("Run does not return")
 		}
 	}
@@ -67,7 +67,7 @@ func running(t *testing.T, cfg Config) (Info, func()) {
 
 func get(t *testing.T, url string) (int, string) {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
 	resp, err := client.Get(url)
 	if err != nil {
 		t.Fatal(err)

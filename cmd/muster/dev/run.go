@@ -16,7 +16,7 @@ import (
 )
 
 // startTimeout bounds how long the server may take until it answers.
-const startTimeout = 30 * time.Second
+const startTimeout = 2 * time.Minute
 
 // part is something that runs: it has a context of its own, so that the parts
 // can be stopped one after the other.
@@ -183,14 +183,7 @@ func (p *process) startControlPlane(ctx context.Context, cfg Config, info *Info,
 func prepare(ctx context.Context, client *api, info *Info) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	g, err := client.defaultGroup(ctx)
-	if err == nil && g.GetRevision() == 0 {
-		info.GroupIsNew = true
-		err = client.seed(ctx, info.EchoAddr)
-	} else if err == nil {
-		info.EchoService, err = client.echoAddress(ctx)
-	}
-	if err != nil {
+	if err := client.seed(ctx, info); err != nil {
 		return err
 	}
 	// Gateways that come too early would be turned away, with a warning.

@@ -9,6 +9,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
@@ -30,7 +31,10 @@ type api struct {
 }
 
 func dial(addr, key string) (*api, error) {
-	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	// A server in its own process does not listen yet, and gRPC would wait for a second or more.
+	reconnect := backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, MaxDelay: 200 * time.Millisecond}
+	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: startTimeout}))
 	if err != nil {
 		return nil, fmt.Errorf("connect to the admin API: %w", err)
 	}
@@ -46,46 +50,68 @@ func (a *api) as(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "x-api-key", a.key)
 }
 
-// defaultGroup returns the group; it waits until the server has a leader, and
-// makes the group when there is none.
-func (a *api) defaultGroup(ctx context.Context) (*musterv1.Group, error) {
+// seed creates the group if there is none and adds the echo service to a group that was
+// never changed, and records the outcome in info. The admin port is open by now: when a
+// client gets ahead, or the leader changes, seed starts over from what is there.
+func (a *api) seed(ctx context.Context, info *Info) error {
+	service, err := echoService(info.EchoAddr)
+	if err != nil {
+		return err
+	}
 	for {
-		resp, err := a.admin.GetGroup(a.as(ctx), &musterv1.GetGroupRequest{Group: group})
+		err := a.seedOnce(ctx, service, info)
 		switch status.Code(err) {
-		case codes.OK:
-			return resp.GetGroup(), nil
-		case codes.NotFound:
-			made, err := a.admin.CreateGroup(a.as(ctx), &musterv1.CreateGroupRequest{
-				Group: &musterv1.Group{Id: group, Description: "Made by muster dev."},
-			})
-			if err != nil {
-				return nil, fmt.Errorf("create group %s: %w", group, err)
-			}
-			return made.GetGroup(), nil
-		case codes.Unavailable:
-			if err := sleep(ctx, 20*time.Millisecond); err != nil {
-				return nil, fmt.Errorf("wait for the server: %w", err)
-			}
+		case codes.AlreadyExists, codes.Aborted, codes.NotFound: // a client got ahead
+		case codes.Unavailable, codes.Unknown, codes.DeadlineExceeded: // no leader, or the outcome is unknown
 		default:
-			return nil, fmt.Errorf("get group %s: %w", group, err)
+			return err
+		}
+		if sleep(ctx, 20*time.Millisecond) != nil {
+			return fmt.Errorf("wait for the server: %w", err)
 		}
 	}
 }
 
-// seed gives a new group the echo service. Only revision 0 is seeded: what the
-// user made of the group afterwards is the user's.
-func (a *api) seed(ctx context.Context, echoAddr string) error {
-	service, err := echoService(echoAddr)
+func (a *api) seedOnce(ctx context.Context, service *musterv1.Service, info *Info) error {
+	g, err := a.defaultGroup(ctx)
 	if err != nil {
 		return err
 	}
+	if g.GetChangedAt() != nil || g.GetResources() > 0 || g.GetManagedBy() != "" {
+		info.EchoService, err = a.echoAddress(ctx)
+		return err
+	}
+	err = a.addEcho(ctx, service, g.GetRevision())
+	info.GroupIsNew = err == nil
+	return err
+}
+
+// defaultGroup returns the group, which it creates when there is none.
+func (a *api) defaultGroup(ctx context.Context) (*musterv1.Group, error) {
+	resp, err := a.admin.GetGroup(a.as(ctx), &musterv1.GetGroupRequest{Group: group})
+	if err == nil {
+		return resp.GetGroup(), nil
+	} else if status.Code(err) != codes.NotFound {
+		return nil, fmt.Errorf("get group %s: %w", group, err)
+	}
+	made, err := a.admin.CreateGroup(a.as(ctx), &musterv1.CreateGroupRequest{
+		Group: &musterv1.Group{Id: group, Description: "Made by muster dev."},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("create group %s: %w", group, err)
+	}
+	return made.GetGroup(), nil
+}
+
+// addEcho commits the echo service unless the group has moved on from a revision: a group
+// that the user has changed is left as it is.
+func (a *api) addEcho(ctx context.Context, service *musterv1.Service, revision uint64) error {
 	route := &musterv1.Resource{Kind: &musterv1.Resource_Route{Route: &musterv1.Route{
 		Id: "echo", Name: "echo", ServiceId: "echo", Uris: []string{"/echo/*"},
 	}}}
-	var zero uint64
-	_, err = a.admin.Commit(a.as(ctx), &musterv1.CommitRequest{
+	_, err := a.admin.Commit(a.as(ctx), &musterv1.CommitRequest{
 		Group:            group,
-		ExpectedRevision: &zero,
+		ExpectedRevision: &revision,
 		Message:          "the first service, by muster dev",
 		Changes: []*musterv1.Change{
 			{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Service{Service: service}}}},
