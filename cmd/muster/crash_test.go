@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net"
@@ -17,6 +16,7 @@ import (
 	"github.com/musterhq/muster/test/e2e/ports"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
@@ -41,7 +41,7 @@ const crashKey = "mst-a-key-of-the-crash-test"
 // devProcess is `muster dev` in a process of its own.
 type devProcess struct {
 	cmd    *exec.Cmd
-	output bytes.Buffer // read it only after wait
+	output transcript
 }
 
 func startDev(t *testing.T, dir string, offset int) *devProcess {
@@ -78,6 +78,7 @@ func adminClient(t *testing.T, addr string) musterv1.AdminServiceClient {
 	conn, err := grpc.NewClient("passthrough:///"+addr,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.WaitForReady(true)),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 20 * time.Millisecond}, MinConnectTimeout: time.Minute}),
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			return invoke(metadata.AppendToOutgoingContext(ctx, "x-api-key", crashKey), method, req, reply, cc, opts...)
 		}))
@@ -139,6 +140,7 @@ func consumers(t *testing.T, admin musterv1.AdminServiceClient) (map[string]bool
 // Eight writers make 1,000 changes; meanwhile the process is killed with SIGKILL
 // three times and started again on its data.
 func TestNoAcknowledgedWriteIsLostAndNoneIsDoneTwiceWhenMusterDevIsKilled(t *testing.T) {
+	t.Parallel()
 	const writes, writers, kills = 1000, 8, 3
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -149,7 +151,7 @@ func TestNoAcknowledgedWriteIsLostAndNoneIsDoneTwiceWhenMusterDevIsKilled(t *tes
 	dir := t.TempDir()
 	admin := adminClient(t, net.JoinHostPort("127.0.0.1", strconv.Itoa(7443+offset)))
 	dev := startDev(t, dir, offset)
-	consumers(t, admin) // the group is there
+	dev.output.await(t, 1, `muster dev is running`) // the group has its first revision
 
 	var acknowledged [writes]atomic.Bool
 	var count atomic.Int64

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -45,7 +46,7 @@ func (o *transcript) String() string {
 func (o *transcript) await(t *testing.T, n int, pattern string) []string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		if all := re.FindAllStringSubmatch(o.String(), -1); len(all) >= n {
 			return all[len(all)-1]
 		}
@@ -117,26 +118,26 @@ func asAdmin(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "x-api-key", crashKey)
 }
 
-// leader returns the number of the server that leads, from 0.
+// leader waits for a leader and returns its number, from 0.
 func (d *devServers) leader() int {
 	d.t.Helper()
-	resp, err := d.cluster(0).ListPeers(asAdmin(d.t.Context()), &musterv1.ListPeersRequest{})
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	for i, p := range resp.GetPeers() {
-		if p.GetLeader() {
+	ctx, cancel := context.WithTimeout(asAdmin(d.t.Context()), time.Minute)
+	defer cancel()
+	for client := d.cluster(0); ; time.Sleep(20 * time.Millisecond) {
+		resp, err := client.ListPeers(ctx, &musterv1.ListPeersRequest{})
+		if i := slices.IndexFunc(resp.GetPeers(), (*musterv1.Peer).GetLeader); i >= 0 {
 			return i
 		}
+		if ctx.Err() != nil {
+			d.t.Fatalf("no leader in %v, %v", resp, err)
+		}
 	}
-	d.t.Fatalf("no leader in %v", resp)
-	return -1
 }
 
 // gone waits until a process has ended. One whose parent died may stay as a
 // zombie until somebody looks after it.
 func gone(pid int) bool {
-	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		if errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
 			return true
 		}
@@ -149,7 +150,7 @@ func gone(pid int) bool {
 
 func (d *devServers) gateway() int {
 	d.t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
 	resp, err := client.Get("http://" + d.port(9080) + "/echo/hello")
 	if err != nil {
 		d.t.Fatal(err)
@@ -159,6 +160,7 @@ func (d *devServers) gateway() int {
 }
 
 func TestTheLeaderOfDevIsKilledWritesGoOnAndItComesBack(t *testing.T) {
+	t.Parallel()
 	d := startDevServers(t)
 	leader := d.leader()
 	name := "server-" + strconv.Itoa(leader+1)
@@ -172,10 +174,10 @@ func TestTheLeaderOfDevIsKilledWritesGoOnAndItComesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	began := time.Now()
 	if err := syscall.Kill(d.pid(name, 1), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
 	if err := write(ctx, other, 1); err != nil {
 		t.Fatalf("a write after the leader's death: %v", err)
 	}
@@ -211,6 +213,7 @@ func TestTheLeaderOfDevIsKilledWritesGoOnAndItComesBack(t *testing.T) {
 }
 
 func TestServersOfDevDoNotOutliveItsViolentDeath(t *testing.T) {
+	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux ends a child with its parent")
 	}
@@ -229,6 +232,7 @@ func TestServersOfDevDoNotOutliveItsViolentDeath(t *testing.T) {
 }
 
 func TestAServerOfDevThatCannotStartEndsItWithTheReason(t *testing.T) {
+	t.Parallel()
 	offset, err := ports.Offset(7443, 7444, 7445, 7943, 7944, 7945, 7100, 7101, 7102, 7180)
 	if err != nil {
 		t.Fatal(err)

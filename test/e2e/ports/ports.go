@@ -2,74 +2,81 @@ package ports
 
 import (
 	"errors"
+	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
+	"testing"
 )
 
 // The range lies below the kernel's range of ephemeral ports, so that a free port stays
 // free until it is used.
 const (
-	lowest  = 12000
-	highest = 32000
-	// A process takes this many ports at a time. It listens on the first of them until it
-	// ends, so that tests of other packages, which run at the same time, take others.
-	blockSize = 100
+	lowest   = 12000
+	highest  = 32000
+	attempts = 1000
 )
 
-var block struct {
+// held keeps the locks of all reserved ports open until the process ends.
+var held struct {
 	sync.Mutex
-	next, end int
-	held      []net.Listener
+	locks []io.Closer
 }
 
-// Free returns a port on which nothing listens, each time another one.
-func Free() (int, error) {
-	block.Lock()
-	defer block.Unlock()
-	for range highest - lowest {
-		if block.next == block.end {
-			first := lowest + rand.IntN((highest-lowest)/blockSize)*blockSize
-			lis, err := listen(first)
-			if err != nil {
-				continue
-			}
-			block.held = append(block.held, lis)
-			block.next, block.end = first+1, first+blockSize
-		}
-		port := block.next
-		block.next++
-		if free(port) {
-			return port, nil
-		}
-	}
-	return 0, errors.New("no free port")
-}
+// Free reserves a port on which nothing listens. No other caller gets it, in this process
+// or another, until this process ends.
+func Free() (int, error) { return Offset(0) }
 
-// Offset returns a number such that each of the ports is free with it added.
+// Offset returns a number such that each of the ports is free with it added, and reserves
+// the resulting ports as Free does.
 func Offset(ports ...int) (int, error) {
-	for range 1000 {
-		offset := rand.IntN(40000)
-		if offset < 100 {
-			continue
-		}
-		ok := true
-		for _, p := range ports {
-			ok = ok && p+offset >= lowest && p+offset < highest && free(p+offset)
-		}
-		if ok {
+	first, last := slices.Min(ports), slices.Max(ports)
+	for range attempts {
+		offset := lowest - first + rand.IntN(highest-lowest-(last-first))
+		if reserve(ports, offset) {
 			return offset, nil
 		}
 	}
-	return 0, errors.New("no offset with all ports free")
+	return 0, errors.New("no free ports")
+}
+
+// reserve reserves all of the ports or none. The lock of a port is a UDP socket above the
+// range: it leaves the port itself unused, and the kernel releases it with the process.
+func reserve(ports []int, offset int) bool {
+	var locks []io.Closer
+	for _, port := range slices.Compact(slices.Sorted(slices.Values(ports))) {
+		lock, err := net.ListenPacket("udp", address(port+offset+highest-lowest))
+		if err == nil {
+			locks = append(locks, lock)
+		}
+		if err != nil || !free(port+offset) {
+			for _, lock := range locks {
+				_ = lock.Close()
+			}
+			return false
+		}
+	}
+	held.Lock()
+	defer held.Unlock()
+	held.locks = append(held.locks, locks...)
+	return true
 }
 
 func free(port int) bool {
-	lis, err := listen(port)
+	lis, err := net.Listen("tcp", address(port))
 	return err == nil && lis.Close() == nil
 }
 
-func listen(port int) (net.Listener, error) {
-	return net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+func address(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+
+// Addr returns the loopback address of a port that Free reserved, or fails the test.
+func Addr(t testing.TB) string {
+	t.Helper()
+	port, err := Free()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return address(port)
 }

@@ -4,7 +4,7 @@ import "testing"
 
 func TestFree(t *testing.T) {
 	seen := map[int]bool{}
-	for range 2 * blockSize {
+	for range 200 {
 		p, err := Free()
 		if err != nil {
 			t.Fatal(err)
@@ -25,6 +25,9 @@ func TestOffset(t *testing.T) {
 	for _, p := range want {
 		if !free(p + offset) {
 			t.Errorf("port %d is taken", p+offset)
+		}
+		if reserve([]int{p}, offset) {
+			t.Errorf("port %d can be reserved twice", p+offset)
 		}
 	}
 }
