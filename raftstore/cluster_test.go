@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // testNet is the network between the servers of a test: it knows which of
@@ -103,15 +105,27 @@ type cluster struct {
 	made    int
 }
 
-// quick are timeouts that suit a test on a busy machine.
+// quick are the settings of a test's server. A leader keeps its term through a pause of two
+// seconds, so that a busy machine causes no election.
 func quick(cfg Config) Config {
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease = 400*time.Millisecond, 400*time.Millisecond, 300*time.Millisecond
+	setTimeouts(&cfg, 2*time.Second)
 	cfg.Autopilot.interval = 50 * time.Millisecond
 	cfg.Autopilot.Stabilize = 50 * time.Millisecond
-	cfg.ApplyTimeout = 10 * time.Second
+	cfg.ApplyTimeout = patience
 	cfg.MinFreeBytes = -1
 	return cfg
 }
+
+func setTimeouts(cfg *Config, d time.Duration) {
+	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease = d, d, d
+}
+
+// shortTimeouts is for tests that wait for many timeouts and tolerate an election at any time.
+func shortTimeouts(_ int, cfg *Config) { setTimeouts(cfg, 400*time.Millisecond) }
+
+// noTimeouts is for tests of what must happen without a timeout: if it needs one, it does
+// not happen at all.
+func noTimeouts(_ int, cfg *Config) { setTimeouts(cfg, time.Hour) }
 
 // newCluster forms a cluster of n servers, the first by bootstrap, the others
 // by joining it.
@@ -141,7 +155,7 @@ func (c *cluster) add(bootstrap bool, change func(*Config)) *member {
 	c.t.Helper()
 	id := fmt.Sprint("s", c.made)
 	c.made++
-	cfg := quick(Config{DataDir: c.t.TempDir(), ServerID: id, RaftAddr: "127.0.0.1:0", Insecure: true, Bootstrap: bootstrap})
+	cfg := quick(Config{DataDir: c.t.TempDir(), ServerID: id, RaftAddr: ports.Addr(c.t), Insecure: true, Bootstrap: bootstrap})
 	cfg.dial = c.net.dialer(id)
 	cfg.listen = func(addr string) (net.Listener, error) {
 		ln, err := net.Listen("tcp", addr)
@@ -160,7 +174,6 @@ func (c *cluster) add(bootstrap bool, change func(*Config)) *member {
 	}
 	m := &member{cfg: cfg}
 	m.Store, m.stop = start(c.t, cfg)
-	m.cfg.RaftAddr = string(m.trans.LocalAddr())
 	c.members = append(c.members, m)
 	return m
 }
@@ -251,7 +264,7 @@ func (c *cluster) converge() {
 
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(patience)
 	for !ok() {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain for %s", what)
@@ -353,3 +366,9 @@ func (l *load) end(c *cluster) {
 }
 
 func groupG() *musterv1.Command { return createGroup("g") }
+
+// repeatable gives a command a request id, so that Apply repeats it after an election.
+func repeatable(cmd *musterv1.Command) *musterv1.Command {
+	cmd.RequestId = rand.Text()
+	return cmd
+}

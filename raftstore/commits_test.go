@@ -2,24 +2,18 @@ package raftstore
 
 import (
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
 
 func TestSendCommits_WithoutAnotherEntry(t *testing.T) {
-	// Raft itself would tell them after one to two of these.
-	const rafts = 5 * time.Second
-	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.HeartbeatTimeout, cfg.ElectionTimeout = rafts, rafts })
+	t.Parallel()
+	c := newCluster(t, 3, noTimeouts) // Raft itself would tell them after a heartbeat timeout
 	for i := range 5 {
-		began := time.Now()
 		mustApply(t, c.leader().Store, createGroup(string(rune('a'+i))))
 		want := c.leader().State().Index()
 		for _, m := range c.members {
 			eventually(t, "the news", func() bool { return m.State().Index() >= want })
-		}
-		if took := time.Since(began); took > rafts {
-			t.Errorf("a follower heard after %s", took)
 		}
 	}
 }

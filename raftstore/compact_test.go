@@ -11,6 +11,7 @@ import (
 )
 
 func TestTakeSnapshots_AfterManyBytes(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s, stop := start(t, Config{DataDir: dir, Bootstrap: true})
 	mustApply(t, s, createGroup("g"))
@@ -31,6 +32,7 @@ func TestTakeSnapshots_AfterManyBytes(t *testing.T) {
 }
 
 func TestTakeSnapshots_AfterManyEntries(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t, Config{DataDir: t.TempDir(), Bootstrap: true, SnapshotThreshold: 5, SnapshotInterval: 10e6})
 	mustApply(t, s, createGroup("g"))
 	for range 5 {
@@ -50,6 +52,7 @@ func TestTakeSnapshots_AfterManyEntries(t *testing.T) {
 }
 
 func TestTrailing_FewLargeEntries(t *testing.T) {
+	t.Parallel()
 	l, err := openLog(t.TempDir(), diskHooks{}, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
@@ -72,6 +75,7 @@ func TestTrailing_FewLargeEntries(t *testing.T) {
 }
 
 func TestLogCache_KeepsNewestEntriesUpToASize(t *testing.T) {
+	t.Parallel()
 	l, err := openLog(t.TempDir(), diskHooks{}, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -57,7 +58,9 @@ func (d *brokenDisk) stall() (release func()) {
 // TestWatchdog_LeaderWithHungDiskIsReplaced stands in for the end of the process by
 // cutting the server off the moment it asks for its end.
 func TestWatchdog_LeaderWithHungDiskIsReplaced(t *testing.T) {
+	t.Parallel()
 	disks := map[string]*brokenDisk{}
+	const limit = 3 * time.Second // more than a write takes on a busy machine
 	fatal := make(chan error, 3)
 	var c *cluster
 	cut := func(id string) { c.net.isolate(id) }
@@ -65,7 +68,7 @@ func TestWatchdog_LeaderWithHungDiskIsReplaced(t *testing.T) {
 		d := &brokenDisk{}
 		id := cfg.ServerID
 		disks[id] = d
-		cfg.disk, cfg.DiskTimeout = d.hooks(), 500*time.Millisecond
+		cfg.disk, cfg.DiskTimeout = d.hooks(), limit
 		cfg.Fatal = func(err error) { cut(id); fatal <- err }
 	}, &c)
 	mustApply(t, c.members[0].Store, groupG())
@@ -79,11 +82,11 @@ func TestWatchdog_LeaderWithHungDiskIsReplaced(t *testing.T) {
 	select {
 	case err := <-fatal:
 		var stalled *DiskStalledError
-		if !errors.As(err, &stalled) || stalled.For < 500*time.Millisecond {
+		if !errors.As(err, &stalled) || stalled.For < limit {
 			t.Errorf("got %v", err)
 		}
 		t.Logf("%v", err)
-	case <-time.After(20 * time.Second):
+	case <-time.After(patience):
 		t.Fatal("the hung disk went unnoticed")
 	}
 	c.leader(old)
@@ -96,6 +99,7 @@ func TestWatchdog_LeaderWithHungDiskIsReplaced(t *testing.T) {
 }
 
 func TestStore_FollowerRecoversFromFailedWrite(t *testing.T) {
+	t.Parallel()
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -113,6 +117,7 @@ func TestStore_FollowerRecoversFromFailedWrite(t *testing.T) {
 }
 
 func TestStore_LeaderWithFailedWriteIsReplaced(t *testing.T) {
+	t.Parallel()
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -133,11 +138,11 @@ func TestStore_LeaderWithFailedWriteIsReplaced(t *testing.T) {
 }
 
 func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
+	t.Parallel()
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
 		cfg.disk, cfg.MinFreeBytes = disks[cfg.ServerID].hooks(), 64<<20
-		cfg.DiskTimeout = time.Second
 	})
 	mustApply(t, c.members[0].Store, groupG())
 	leader, follower := c.leader(), c.followers()[0]
@@ -172,15 +177,16 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 }
 
 func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {
+	t.Parallel()
 	disks := map[string]*brokenDisk{}
-	c := newCluster(t, 3, func(_ int, cfg *Config) {
+	c := newCluster(t, 3, func(i int, cfg *Config) {
+		shortTimeouts(i, cfg)
 		disks[cfg.ServerID] = &brokenDisk{}
 		cfg.disk, cfg.MinFreeBytes = disks[cfg.ServerID].hooks(), 64<<20
-		cfg.DiskTimeout = time.Second
 	})
-	mustApply(t, c.members[0].Store, groupG())
+	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	old := c.leader()
-	left := c.followers()
+	left := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m == old })
 	for _, d := range disks {
 		d.free.Store(1 << 20)
 	}
@@ -206,6 +212,7 @@ func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {
 }
 
 func TestOpen_NamesDamagedLog(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, path string){
 		"truncated": func(t *testing.T, path string) {
 			info, _ := os.Stat(path)
@@ -251,6 +258,7 @@ func TestOpen_NamesDamagedLog(t *testing.T) {
 }
 
 func TestOpen_RemovesTemporaryFiles(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, groupG())

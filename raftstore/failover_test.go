@@ -34,6 +34,7 @@ func (w *warnings) String() string {
 // TestAccept_PortProbeIsNoWarning, since servers ask that of a
 // leader whose connection has ended, and load balancers all the time.
 func TestAccept_PortProbeIsNoWarning(t *testing.T) {
+	t.Parallel()
 	for name, secure := range map[string]func(*Config){"plaintext": func(*Config) {}, "TLS": newTestCA(t).secure} {
 		t.Run(name, func(t *testing.T) {
 			var logged warnings
@@ -43,14 +44,14 @@ func TestAccept_PortProbeIsNoWarning(t *testing.T) {
 			})
 			logs := func(words string) bool {
 				before := logged.String()
-				raw, err := net.DialTimeout("tcp", c.members[0].cfg.RaftAddr, 5*time.Second)
+				raw, err := net.DialTimeout("tcp", c.members[0].cfg.RaftAddr, patience)
 				if err == nil {
 					_, err = io.WriteString(raw, words)
 				}
 				if err == nil {
 					// The server hangs up once it has had its say, which may be before us.
 					_ = raw.(*net.TCPConn).CloseWrite()
-					_ = raw.SetReadDeadline(time.Now().Add(5 * time.Second))
+					_ = raw.SetReadDeadline(time.Now().Add(patience))
 					_, _ = io.Copy(io.Discard, raw)
 					_ = raw.Close()
 				}
@@ -112,6 +113,7 @@ func termsOfFailover(t *testing.T) uint64 {
 }
 
 func TestHasVoted_WaitsForVoteOnDisk(t *testing.T) {
+	t.Parallel()
 	reached, release := make(chan struct{}, 1), make(chan struct{})
 	var holding atomic.Bool
 	c := newCluster(t, 3, func(_ int, cfg *Config) {

@@ -4,12 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // nodeSpec is a server that runs in a process of its own.
@@ -78,27 +79,18 @@ func (n *node) kill() {
 	_ = n.cmd.Wait()
 }
 
-func freeAddr(t *testing.T) string {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	return ln.Addr().String()
-}
-
 // TestFailover_DoesNotWaitForHeartbeats kills leaders whose silence
-// would be noticed only after three seconds. A machine that is busy may miss it once.
+// would be noticed only after ten seconds. A machine that is busy may miss it once.
 func TestFailover_DoesNotWaitForHeartbeats(t *testing.T) {
-	const heartbeat = 3 * time.Second
+	const heartbeat = 10 * time.Second
 	shortest := time.Hour
-	self := nodeSpec{Dir: t.TempDir(), ID: "observer", Addr: freeAddr(t), Heartbeat: heartbeat}.config()
+	self := nodeSpec{Dir: t.TempDir(), ID: "observer", Addr: ports.Addr(t), Heartbeat: heartbeat}.config()
 	self.Bootstrap = true
 	s, _ := start(t, self)
 	mustApply(t, s, groupG())
 	nodes := map[string]*node{}
 	for _, id := range []string{"a", "z"} { // one before and one after this one
-		nodes[id] = startNode(t, nodeSpec{Dir: t.TempDir(), ID: id, Addr: freeAddr(t), Join: []string{self.RaftAddr}, Heartbeat: heartbeat})
+		nodes[id] = startNode(t, nodeSpec{Dir: t.TempDir(), ID: id, Addr: ports.Addr(t), Join: []string{self.RaftAddr}, Heartbeat: heartbeat})
 	}
 	ready := func() bool {
 		peers, err := s.Peers(testCtx(t))
@@ -137,13 +129,13 @@ func TestFailover_DoesNotWaitForHeartbeats(t *testing.T) {
 // TestFailover_PausesWritesBriefly kills leaders that are processes of
 // their own, with the timeouts of production, and measures the pause.
 func TestFailover_PausesWritesBriefly(t *testing.T) {
-	self := nodeSpec{Dir: t.TempDir(), ID: "observer", Addr: freeAddr(t)}.config()
+	self := nodeSpec{Dir: t.TempDir(), ID: "observer", Addr: ports.Addr(t)}.config()
 	self.Bootstrap = true
 	s, _ := start(t, self)
 	mustApply(t, s, groupG())
 	nodes := map[string]*node{}
 	for _, id := range []string{"a", "b"} {
-		nodes[id] = startNode(t, nodeSpec{Dir: t.TempDir(), ID: id, Addr: freeAddr(t), Join: []string{self.RaftAddr}})
+		nodes[id] = startNode(t, nodeSpec{Dir: t.TempDir(), ID: id, Addr: ports.Addr(t), Join: []string{self.RaftAddr}})
 	}
 	eventually(t, "three voters", func() bool { return s.voters() == 3 })
 	c := &cluster{t: t, net: newTestNet(), members: []*member{{Store: s, cfg: self}}}

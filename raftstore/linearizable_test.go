@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,14 +57,16 @@ var register = porcupine.Model{
 // history. A write of unknown outcome ends its client; it is taken to last until the
 // end, so that it may have happened at any time or, by its condition, never.
 func TestApply_RevisionsAreLinearizable(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	mustApply(t, c.members[0].Store, groupG())
+	t.Parallel()
+	c := newCluster(t, 3, shortTimeouts)
+	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	var mu sync.Mutex
 	var history []porcupine.Operation
 	begin := time.Now()
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	client := 0
+	var taken atomic.Int64
 	for i := range 6 {
 		m := c.members[i%3]
 		wg.Go(func() {
@@ -85,6 +88,9 @@ func TestApply_RevisionsAreLinearizable(t *testing.T) {
 				if out.unknown {
 					op.Return = int64(time.Hour)
 				}
+				if out.ok {
+					taken.Add(1)
+				}
 				op.Output = out
 				known = out.revision
 				mu.Lock()
@@ -98,31 +104,30 @@ func TestApply_RevisionsAreLinearizable(t *testing.T) {
 			}
 		})
 	}
+	// awaitWrites waits until more writes have been acknowledged.
+	awaitWrites := func(more int64) {
+		want := taken.Load() + more
+		eventually(t, "writes to go on", func() bool { return taken.Load() >= want })
+	}
 	for range 3 {
-		time.Sleep(700 * time.Millisecond)
+		awaitWrites(30)
 		old := c.leader()
 		c.net.isolate(old.id)
 		c.leader(old)
-		time.Sleep(300 * time.Millisecond)
+		awaitWrites(15)
 		c.net.heal()
 	}
-	time.Sleep(500 * time.Millisecond)
+	awaitWrites(30)
 	cancel()
 	wg.Wait()
-	writes, unknown := 0, 0
+	unknown := 0
 	for _, op := range history {
-		if op.Output.(registerOutput).ok {
-			writes++
-		}
 		if op.Output.(registerOutput).unknown {
 			unknown++
 		}
 	}
-	t.Logf("%d operations, %d writes taken, %d of unknown outcome", len(history), writes, unknown)
-	if writes < 20 {
-		t.Errorf("only %d writes", writes)
-	}
-	if result := porcupine.CheckOperationsTimeout(register, history, 30*time.Second); result != porcupine.Ok {
+	t.Logf("%d operations, %d writes taken, %d of unknown outcome", len(history), taken.Load(), unknown)
+	if result := porcupine.CheckOperationsTimeout(register, history, 5*patience); result != porcupine.Ok {
 		t.Errorf("the history is %v", result)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"go.uber.org/goleak"
 )
 
+// Tests that start processes do not call t.Parallel: until it has executed its program, a
+// child holds the ports and file locks that another test may just have released.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("RAFTSTORE_TEST_CHILD"); dir != "" {
 		os.Exit(childMain(dir))

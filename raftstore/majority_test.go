@@ -3,23 +3,23 @@ package raftstore
 import (
 	"errors"
 	"testing"
-	"time"
 )
 
 func TestNoMajorityError_CountsAnsweringVoters(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	mustApply(t, c.members[0].Store, groupG())
+	t.Parallel()
+	c := newCluster(t, 3, shortTimeouts)
+	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	left := c.members[2]
 	for _, m := range c.members[:2] {
 		m.stop()
 	}
 	eventually(t, "its term to end", func() bool { return left.Leaderless() > left.cfg.ElectionTimeout }) // it may have got leadership from those
-	began := time.Now()
+	ctx := testCtx(t)
 	for what, call := range map[string]func() error{
-		"a write": func() error { _, err := left.Apply(testCtx(t), putService("g", "a", "")); return err },
-		"a read":  func() error { return left.ReadIndex(testCtx(t)) },
-		"a call":  func() error { _, err := left.CallLeader(testCtx(t), true, nil); return err },
-		"removal": func() error { return left.Remove(testCtx(t), "s0", false) },
+		"a write": func() error { _, err := left.Apply(ctx, putService("g", "a", "")); return err },
+		"a read":  func() error { return left.ReadIndex(ctx) },
+		"a call":  func() error { _, err := left.CallLeader(ctx, true, nil); return err },
+		"removal": func() error { return left.Remove(ctx, "s0", false) },
 	} {
 		err := call()
 		var lost *NoMajorityError
@@ -27,8 +27,8 @@ func TestNoMajorityError_CountsAnsweringVoters(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if took := time.Since(began); took > left.noLeaderTimeout()+8*time.Second {
-		t.Errorf("that took %s", took)
+	if ctx.Err() != nil {
+		t.Error("a call waited for its caller's deadline")
 	}
 	// The way back is the usual one.
 	c.restart(c.members[0])

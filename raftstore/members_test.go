@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 func TestRemove_AndReplaceAServer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	gone := c.followers()[0]
@@ -33,7 +35,7 @@ func TestRemove_AndReplaceAServer(t *testing.T) {
 }
 
 func TestRemove_ServerCannotReturnWithOldData(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	gone := c.followers()[0]
@@ -53,6 +55,7 @@ func TestRemove_ServerCannotReturnWithOldData(t *testing.T) {
 }
 
 func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
+	t.Parallel()
 	for _, from := range []string{"itself", "another server"} {
 		t.Run(from, func(t *testing.T) {
 			c := newCluster(t, 3, nil)
@@ -73,6 +76,7 @@ func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
 }
 
 func TestRemove_RefusesWithoutRemainingMajority(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	dead, live := c.followers()[0], c.followers()[1]
@@ -91,6 +95,7 @@ func TestRemove_RefusesWithoutRemainingMajority(t *testing.T) {
 // TestJoin_RefusesVoterWithoutItsData guards against amnesia: a voter
 // that forgot what it acknowledged would let an entry of a majority vanish.
 func TestJoin_RefusesVoterWithoutItsData(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	m := c.followers()[0]
@@ -111,6 +116,7 @@ func TestJoin_RefusesVoterWithoutItsData(t *testing.T) {
 }
 
 func TestStore_CorruptFollowerIsReplaced(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.SnapshotThreshold, cfg.TrailingLogs = 16, 8 })
 	mustApply(t, c.members[0].Store, groupG())
 	for i := range 40 {
@@ -160,7 +166,7 @@ func flip(data, text []byte) (n int) {
 }
 
 func TestAutopilot_KeepsMinimumQuorum(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel()
 	c := newCluster(t, 4, func(_ int, cfg *Config) {
 		cfg.Autopilot.MinQuorum, cfg.Autopilot.DeadAfter = 3, 500*time.Millisecond
 	})
@@ -168,22 +174,19 @@ func TestAutopilot_KeepsMinimumQuorum(t *testing.T) {
 	c.followers()[0].stop()
 	eventually(t, "the dead server to be removed", func() bool { return c.leader().voters() == 3 })
 	c.followers()[0].stop()
-	time.Sleep(1500 * time.Millisecond)
+	time.Sleep(3 * c.leader().cfg.HeartbeatTimeout) // it counts as unhealthy after two
 	if n := c.leader().voters(); n != 3 {
 		t.Errorf("%d voters are left of a minimum of 3", n)
 	}
 }
 
 func TestAnnounce_ReportsChangedAddress(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	m := c.followers()[0]
-	old := m.cfg.RaftAddr
-	m.cfg.RaftAddr = "127.0.0.1:0"
+	m.cfg.RaftAddr = ports.Addr(t)
 	c.restart(m)
-	if string(m.trans.LocalAddr()) == old {
-		t.Skip("the port was given out again")
-	}
 	eventually(t, "the new address", func() bool { return c.leader().addressOf(m.id) == string(m.trans.LocalAddr()) })
 	c.waitVoters(3)
 	c.converge()
@@ -192,6 +195,7 @@ func TestAnnounce_ReportsChangedAddress(t *testing.T) {
 // TestAutopilot_DoesNotRestoreRemovedServer asks for what autopilot asks for
 // when its view of the cluster is older than a removal.
 func TestAutopilot_DoesNotRestoreRemovedServer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	leader, gone := c.leader(), c.followers()[0]

@@ -23,8 +23,11 @@ func quiet() *slog.Logger {
 	return slog.New(slog.DiscardHandler)
 }
 
+// patience bounds the wait for what must happen eventually.
+const patience = time.Minute
+
 func testCtx(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -96,15 +99,12 @@ func serviceKey(id string) resource.Key {
 }
 
 func TestRun_SingleServerElectsItselfAtOnce(t *testing.T) {
-	begin := time.Now()
-	s, _ := one(t, t.TempDir())
+	t.Parallel()
+	cfg := Config{DataDir: t.TempDir(), Bootstrap: true}
+	noTimeouts(0, &cfg)
+	s, _ := start(t, cfg)
 	if err := s.WaitLeader(testCtx(t)); err != nil {
 		t.Fatal(err)
-	}
-	if took := time.Since(begin); took > 400*time.Millisecond {
-		t.Errorf("took %s, an ordinary election takes from 500ms on", took)
-	} else {
-		t.Logf("took %s", took)
 	}
 	if id, _, self := s.Leader(); id != s.ServerID() || !self {
 		t.Errorf("leader is %q, self %v", id, self)
@@ -112,6 +112,7 @@ func TestRun_SingleServerElectsItselfAtOnce(t *testing.T) {
 }
 
 func TestApply_SurvivesRestart(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, createGroup("g"))
@@ -135,6 +136,7 @@ func TestApply_SurvivesRestart(t *testing.T) {
 }
 
 func TestOpen_StartsFromSnapshot(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, createGroup("g"))
@@ -166,6 +168,7 @@ func TestOpen_StartsFromSnapshot(t *testing.T) {
 }
 
 func TestReadIndex_ShowsAcknowledgedWrites(t *testing.T) {
+	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	var wg sync.WaitGroup
@@ -189,6 +192,7 @@ func TestReadIndex_ShowsAcknowledgedWrites(t *testing.T) {
 }
 
 func TestWatch_WakesAfterEachState(t *testing.T) {
+	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	ch, cancel := s.Watch()
 	mustApply(t, s, createGroup("g"))
@@ -214,6 +218,7 @@ func TestWatch_WakesAfterEachState(t *testing.T) {
 }
 
 func TestApply_CommandErrorIsInTheResult(t *testing.T) {
+	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	result, err := s.Apply(testCtx(t), putService("nope", "a", ""))
 	if err != nil || !errors.Is(result.Err, state.ErrNotFound) {
@@ -222,6 +227,7 @@ func TestApply_CommandErrorIsInTheResult(t *testing.T) {
 }
 
 func TestApply_RepeatedRequestID(t *testing.T) {
+	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	cmd := putService("g", "a", "")
@@ -238,6 +244,7 @@ func TestApply_RepeatedRequestID(t *testing.T) {
 }
 
 func TestApply_RefusesTooLargeCommand(t *testing.T) {
+	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	before := s.raft.LastIndex()
@@ -251,7 +258,7 @@ func TestApply_RefusesTooLargeCommand(t *testing.T) {
 }
 
 func TestOpen_RefusesDirectoryInUse(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel()
 	dir := t.TempDir()
 	one(t, dir)
 	if _, err := Open(Config{DataDir: dir, Logger: quiet()}); err == nil {
@@ -278,6 +285,7 @@ func TestOpen_RefusesOtherServerID(t *testing.T) {
 }
 
 func TestStore_RefusesCallsAfterStop(t *testing.T) {
+	t.Parallel()
 	s, stop := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	stop()
@@ -293,9 +301,10 @@ func TestStore_RefusesCallsAfterStop(t *testing.T) {
 }
 
 func TestReady_OnlyAfterCatchingUp(t *testing.T) {
+	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(patience)
 	for s.Ready() != nil {
 		if time.Now().After(deadline) {
 			t.Fatal(s.Ready())
@@ -313,6 +322,7 @@ func TestReady_OnlyAfterCatchingUp(t *testing.T) {
 // The data directory may have been made by someone else, with the mode that they
 // thought right: what holds secrets in it does not rely on that.
 func TestOpen_FilesAreReadableByOwnerOnly(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -332,6 +342,7 @@ func TestOpen_FilesAreReadableByOwnerOnly(t *testing.T) {
 
 // Raft never answers a question about its leadership that it is asked as it stops.
 func TestRun_ReadsDoNotDelayTheStop(t *testing.T) {
+	t.Parallel()
 	for range 20 {
 		s, stop := one(t, t.TempDir())
 		mustApply(t, s, createGroup("g"))
@@ -350,7 +361,7 @@ func TestRun_ReadsDoNotDelayTheStop(t *testing.T) {
 		}()
 		select {
 		case <-stopped:
-		case <-time.After(20 * time.Second):
+		case <-time.After(patience):
 			t.Fatal("the stop does not end")
 		}
 		wg.Wait()

@@ -95,21 +95,21 @@ func (ca *testCA) secure(cfg *Config) {
 }
 
 // knock tries to speak a protocol with a server and reports whether the server
-// kept the connection.
-func knock(t *testing.T, m *member, files TLSFiles, proto string) error {
+// kept the connection for so long.
+func knock(t *testing.T, m *member, files TLSFiles, proto string, wait time.Duration) error {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(files.CertFile, files.KeyFile)
 	cfg := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{proto}, MinVersion: tls.VersionTLS12}
 	if err == nil {
 		cfg.Certificates = []tls.Certificate{pair}
 	}
-	c, err := tls.DialWithDialer(&net.Dialer{Timeout: 5 * time.Second}, "tcp", m.cfg.RaftAddr, cfg)
+	c, err := tls.DialWithDialer(&net.Dialer{Timeout: patience}, "tcp", m.cfg.RaftAddr, cfg)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	// A server that refuses hangs up; one that agrees waits for us.
-	_ = c.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
+	_ = c.SetReadDeadline(time.Now().Add(wait))
 	_, err = c.Read(make([]byte, 1))
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
@@ -122,13 +122,13 @@ func knock(t *testing.T, m *member, files TLSFiles, proto string) error {
 }
 
 func TestRaftPort_MembersOnly(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel()
 	ca := newTestCA(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.followers()[0].Store, groupG())
 	c.converge()
 	m := c.leader()
-	if err := knock(t, m, c.followers()[0].cfg.TLS, protoRaft); err != nil {
+	if err := knock(t, m, c.followers()[0].cfg.TLS, protoRaft, 500*time.Millisecond); err != nil {
 		t.Errorf("a member was refused: %v", err)
 	}
 	other := newTestCA(t)
@@ -148,13 +148,13 @@ func TestRaftPort_MembersOnly(t *testing.T) {
 		"no certificate":                            {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := knock(t, m, files, protoRaft); err == nil {
+			if err := knock(t, m, files, protoRaft, patience); err == nil {
 				t.Error("may speak raft")
 			}
 		})
 	}
 	t.Run("no protocol", func(t *testing.T) {
-		if err := knock(t, m, c.followers()[0].cfg.TLS, "h2"); err == nil {
+		if err := knock(t, m, c.followers()[0].cfg.TLS, "h2", patience); err == nil {
 			t.Error("accepted")
 		}
 	})
@@ -165,7 +165,7 @@ func TestRaftPort_MembersOnly(t *testing.T) {
 		}
 		defer conn.Close()
 		_, _ = io.WriteString(conn, protoRaft)
-		_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
+		_ = conn.SetReadDeadline(time.Now().Add(patience))
 		if n, err := io.ReadFull(conn, make([]byte, 64)); err == nil {
 			t.Errorf("%d bytes were answered", n)
 		}
@@ -183,6 +183,7 @@ func TestRaftPort_MembersOnly(t *testing.T) {
 // TestPeerService_NonMembersMayOnlyJoin calls the peer service with the
 // certificate of a server that is not part of the cluster.
 func TestPeerService_NonMembersMayOnlyJoin(t *testing.T) {
+	t.Parallel()
 	ca := newTestCA(t)
 	c := newCluster(t, 1, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.members[0].Store, groupG())
@@ -245,6 +246,7 @@ func TestPeerService_NonMembersMayOnlyJoin(t *testing.T) {
 }
 
 func TestSweep_ClosesConnectionsOfRemovedServers(t *testing.T) {
+	t.Parallel()
 	ca := newTestCA(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.members[0].Store, groupG())
@@ -255,7 +257,7 @@ func TestSweep_ClosesConnectionsOfRemovedServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the connections that speak raft to be closed", func() bool { return connsOf(leader, gone.id) == 0 })
-	if err := knock(t, leader, gone.cfg.TLS, protoRaft); err == nil {
+	if err := knock(t, leader, gone.cfg.TLS, protoRaft, patience); err == nil {
 		t.Error("a removed server may still speak raft")
 	}
 }
@@ -272,20 +274,22 @@ func connsOf(m *member, id string) (n int) {
 }
 
 func TestCerts_ReloadAndExpiry(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel()
 	ca := newTestCA(t)
-	c := newCluster(t, 2, func(_ int, cfg *Config) {
-		ca.secure(cfg)
-		cfg.TLS = ca.issue(cfg.ServerID, 3*time.Second, serverURI(cfg.ServerID))
-	})
-	mustApply(t, c.members[0].Store, groupG())
-	time.Sleep(1200 * time.Millisecond)
-	for _, m := range c.members {
+	const life = 4 * time.Second
+	c := &cluster{t: t, net: newTestNet()}
+	for i := range 2 {
+		m := c.add(i == 0, func(cfg *Config) {
+			cfg.Insecure, cfg.TLS = false, ca.issue(cfg.ServerID, life, serverURI(cfg.ServerID))
+		})
+		// The files are read again after a second, in which the servers connect.
 		ca.issue(m.id, time.Hour, serverURI(m.id))
 	}
-	// Long after the first certificates have run out the cluster still works,
-	// and on connections with the new ones only.
-	time.Sleep(3500 * time.Millisecond)
+	c.waitVoters(2)
+	mustApply(t, c.members[0].Store, repeatable(groupG()))
+	// After the first certificates have expired the cluster still works, and on
+	// connections with the new ones only.
+	time.Sleep(life)
 	write := func(m *member, id string) {
 		t.Helper()
 		cmd := putService("g", id, "")
@@ -295,11 +299,13 @@ func TestCerts_ReloadAndExpiry(t *testing.T) {
 	write(c.members[0], "a")
 	c.converge()
 	for _, m := range c.members {
-		m.wire.conns.closeWhere(func(p *peerConn) bool {
-			if time.Until(p.cert.NotAfter) < time.Minute {
-				t.Errorf("%s still has a connection that expired %s", m.id, p.cert.NotAfter)
-			}
-			return false
+		eventually(t, m.id+" to close the connections of expired certificates", func() bool {
+			expired := false
+			m.wire.conns.closeWhere(func(p *peerConn) bool {
+				expired = expired || time.Until(p.cert.NotAfter) < time.Minute
+				return false
+			})
+			return !expired
 		})
 	}
 	// A file that does not load keeps the last good one in use.

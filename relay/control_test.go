@@ -8,6 +8,7 @@ import (
 )
 
 func TestControl_RelaysInACircleFindTheServer(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -39,6 +40,7 @@ func TestControl_RelaysInACircleFindTheServer(t *testing.T) {
 }
 
 func TestRelay_CutOffRelaySendsDataPlanesElsewhere(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -65,6 +67,7 @@ func TestRelay_CutOffRelaySendsDataPlanesElsewhere(t *testing.T) {
 }
 
 func TestControl_TriesEveryUpstreamForARouteToAServer(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -97,6 +100,7 @@ func TestControl_TriesEveryUpstreamForARouteToAServer(t *testing.T) {
 }
 
 func TestControl_ListIsCompleteOnceTheUpstreamHasARoute(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)

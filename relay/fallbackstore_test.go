@@ -61,6 +61,7 @@ func valueOf(m prometheus.Metric) float64 {
 const nobody = "127.0.0.1:1"
 
 func TestRelay_FallbackStoreServesWhatTheRelayServed(t *testing.T) {
+	t.Parallel()
 	pub, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -132,6 +133,7 @@ func TestRelay_FallbackStoreServesWhatTheRelayServed(t *testing.T) {
 }
 
 func TestRelay_ServesWhileTheFallbackStoreFails(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "one", 80)
@@ -164,6 +166,7 @@ func (m moody) List(ctx context.Context, prefix string) ([]dataplane.Object, err
 }
 
 func TestRelay_FindsItsGroupsInTheFallbackStore(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	at := s3(t)
 	for _, name := range []string{"edge", "shop", "test"} {

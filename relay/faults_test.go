@@ -23,6 +23,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 var (
@@ -140,7 +141,7 @@ func newWorld(t *testing.T) *world {
 	for i := range 2 {
 		w.up = append(w.up, newLink(t, w.centre.addr()))
 		v := &victim{t: t, log: &logTail{}, spec: relayProcess{
-			ID: fmt.Sprintf("relay-%d", i), Addr: freeAddr(t), Dir: t.TempDir(), Upstream: []string{w.up[i].addr()},
+			ID: fmt.Sprintf("relay-%d", i), Addr: ports.Addr(t), Dir: t.TempDir(), Upstream: []string{w.up[i].addr()},
 		}}
 		v.start()
 		t.Cleanup(func() { _ = v.cmd.Process.Kill(); _ = v.cmd.Wait() })
@@ -155,14 +156,6 @@ func newWorld(t *testing.T) *world {
 	}
 	w.settle("the start")
 	return w
-}
-
-// freeAddr returns a loopback address that nobody listens on.
-func freeAddr(t testing.TB) string {
-	l := newLink(t, "")
-	addr := l.addr()
-	_ = l.ln.Close()
-	return addr
 }
 
 // change commits a change of the counter, and sometimes adds or removes a service.
@@ -345,6 +338,7 @@ func (w *world) move() {
 // links, no data plane is ever given something older than it had, and none loses
 // what was there all the time. `make relay-faults` runs each fault a hundred times.
 func TestRelay_NeverServesOlderRevisionsThroughFaults(t *testing.T) {
+	// Not parallel: a starting process holds the ports and locks that another test has released.
 	w := newWorld(t)
 	kinds := []struct {
 		name  string

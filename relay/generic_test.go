@@ -30,6 +30,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/server/snapshot"
+	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -62,7 +63,7 @@ type byCluster struct{}
 func (byCluster) ID(n *corev3.Node) string { return n.GetCluster() }
 
 func newForeign(t testing.TB, kind string) *foreign {
-	f := &foreign{t: t, kind: kind, addr: "127.0.0.1:0", content: map[string]map[string]types.Resource{}}
+	f := &foreign{t: t, kind: kind, addr: ports.Addr(t), content: map[string]map[string]types.Resource{}}
 	f.start()
 	t.Cleanup(f.stop)
 	return f
@@ -247,6 +248,7 @@ func (f *foreign) refused() []string {
 }
 
 func TestRelay_ServesAGenericUpstream(t *testing.T) {
+	t.Parallel()
 	for _, kind := range kindsOfForeign {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -334,6 +336,7 @@ func TestRelay_ServesAGenericUpstream(t *testing.T) {
 }
 
 func TestRelay_RefusesRelaysBelowAGenericUpstream(t *testing.T) {
+	t.Parallel()
 	f := newForeign(t, "SnapshotCache")
 	f.set(f.foreignContent(1))
 	named := func(cfg *Config) { cfg.Groups = []string{"edge"} }

@@ -41,6 +41,7 @@ func (r *testRelay) stop(t testing.TB) {
 }
 
 func TestRelay_RestartServesUnlistedGroupsFromDisk(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	for _, name := range []string{"edge", "shop"} {
 		c.group(name, map[string]string{"env": "prod"})
@@ -90,6 +91,7 @@ func TestRelay_RestartServesUnlistedGroupsFromDisk(t *testing.T) {
 }
 
 func TestNew_RefusesADataDirectoryInUse(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	r := newRelay(t, "one", []string{c.addr()})
 	if _, err := New(Config{ID: "two", Upstream: []string{c.addr()}, UpstreamInsecure: true, Insecure: true, Addr: "127.0.0.1:0", DataDir: r.cfg.DataDir}); !errors.Is(err, dataplane.ErrCacheInUse) {
@@ -99,6 +101,7 @@ func TestNew_RefusesADataDirectoryInUse(t *testing.T) {
 
 // An admin port, say, speaks neither muster's protocol of relays nor xDS.
 func TestRelay_ForgetsAWrongUpstream(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -114,6 +117,7 @@ func TestRelay_ForgetsAWrongUpstream(t *testing.T) {
 }
 
 func TestRelay_RestartServesGRPCClientsFromDisk(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)

@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/xds"
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // testWriter sends logs to the test's, until that has ended.
@@ -43,7 +44,7 @@ func testLogger(t testing.TB, who string) *slog.Logger {
 
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain: %s", what)
 		}
@@ -87,7 +88,7 @@ type centre struct {
 
 func newCentre(t testing.TB, change ...func(*server.Config)) *centre {
 	t.Helper()
-	return centreIn(t, t.TempDir(), "127.0.0.1:0", change...)
+	return centreIn(t, t.TempDir(), ports.Addr(t), change...)
 }
 
 func centreIn(t testing.TB, dir, addr string, change ...func(*server.Config)) *centre {
@@ -114,7 +115,7 @@ func centreIn(t testing.TB, dir, addr string, change ...func(*server.Config)) *c
 func (c *centre) addr() string { return c.srv.XDSAddr().String() }
 
 func (c *centre) as() context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	c.t.Cleanup(cancel)
 	return auth.WithIdentity(ctx, auth.Identity{Name: "ann", Role: auth.RoleAdmin})
 }
@@ -182,7 +183,7 @@ func (c *centre) planes(group string) *musterv1.ListDataPlanesResponse {
 }
 
 // quick are waiting times for tests.
-var quick = dataplane.Timing{BackoffMin: 10 * time.Millisecond, BackoffMax: 100 * time.Millisecond, Connect: time.Second}
+var quick = dataplane.Timing{BackoffMin: 10 * time.Millisecond, BackoffMax: 100 * time.Millisecond, Connect: 10 * time.Second}
 
 type testRelay struct {
 	*Relay
@@ -192,7 +193,7 @@ type testRelay struct {
 func newRelay(t testing.TB, id string, upstream []string, change ...func(*Config)) *testRelay {
 	t.Helper()
 	cfg := Config{
-		ID: id, Upstream: upstream, UpstreamInsecure: true, Insecure: true, Addr: "127.0.0.1:0",
+		ID: id, Upstream: upstream, UpstreamInsecure: true, Insecure: true, Addr: ports.Addr(t),
 		DataDir: t.TempDir(), Upstreaming: quick, Logger: testLogger(t, id), ShutdownGrace: time.Second,
 		Timing: xds.Timing{CatchUp: 500 * time.Millisecond},
 		Limits: xds.Limits{Replacements: -1},
@@ -335,6 +336,11 @@ func (l *link) accept() {
 			continue
 		}
 		l.mu.Lock()
+		if l.cut || l.target != target { // it changed during the dial
+			l.mu.Unlock()
+			_, _ = c.Close(), d.Close()
+			continue
+		}
 		l.accepted++
 		l.conns[c], l.conns[d] = struct{}{}, struct{}{}
 		l.mu.Unlock()

@@ -20,6 +20,7 @@ import (
 )
 
 func TestLease_OnlyForTheGroupOfTheCertificate(t *testing.T) {
+	t.Parallel()
 	ca, err := pki.New("leases")
 	if err != nil {
 		t.Fatal(err)

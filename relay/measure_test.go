@@ -103,6 +103,7 @@ func medianOf(ds []time.Duration) time.Duration {
 // data planes have a change. The usual sizes only keep it working; the figures come
 // from `make relay-measure`.
 func TestRelay_Costs(t *testing.T) {
+	t.Parallel()
 	const relays = 4
 	c := newCentre(t)
 	c.group("edge", nil)

@@ -22,6 +22,7 @@ import (
 )
 
 func TestRelay_ServesWhatTheServerServes(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	for i := range 20 {
@@ -47,6 +48,7 @@ func TestRelay_ServesWhatTheServerServes(t *testing.T) {
 }
 
 func TestRelay_ReportsDataPlanesAndRelaysBelow(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -129,6 +131,7 @@ func (w waitStream) Context() context.Context          { return w.ctx }
 func (w waitStream) Send(*musterv1.WaitResponse) error { return nil }
 
 func TestRelay_ReportsSoonWhileAServerWaits(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -151,6 +154,7 @@ func TestRelay_ReportsSoonWhileAServerWaits(t *testing.T) {
 // TestRelay_ReportsDataPlanesOfARecreatedGroup deletes a group and makes another of
 // its id: the data planes below a relay are seen there, once, with what they hold of it.
 func TestRelay_ReportsDataPlanesOfARecreatedGroup(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -172,6 +176,7 @@ func TestRelay_ReportsDataPlanesOfARecreatedGroup(t *testing.T) {
 }
 
 func TestRelay_DataPlanesMoveToAServerWithoutFetching(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	for i := range 10 {
@@ -204,6 +209,7 @@ func TestRelay_DataPlanesMoveToAServerWithoutFetching(t *testing.T) {
 }
 
 func TestRelay_UsesOneConnectionForAllGroups(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	for i := range 5 {
 		c.group(fmt.Sprintf("g%d", i), map[string]string{"env": map[bool]string{true: "prod", false: "test"}[i < 3]})
@@ -237,6 +243,7 @@ func TestRelay_UsesOneConnectionForAllGroups(t *testing.T) {
 }
 
 func TestRelay_ReconnectFetchesOnlyChanges(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	for i := range 200 {
@@ -269,6 +276,7 @@ func TestRelay_ReconnectFetchesOnlyChanges(t *testing.T) {
 }
 
 func TestRelay_ReconnectWithoutChangesSendsNothing(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -300,6 +308,7 @@ func TestRelay_ReconnectWithoutChangesSendsNothing(t *testing.T) {
 }
 
 func TestRelay_ServesDataPlanesWithoutManifestKeys(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "s", 80)
@@ -309,6 +318,7 @@ func TestRelay_ServesDataPlanesWithoutManifestKeys(t *testing.T) {
 }
 
 func TestRelay_ServesOnlySignedRevisions(t *testing.T) {
+	t.Parallel()
 	pub, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -344,6 +354,7 @@ func TestRelay_ServesOnlySignedRevisions(t *testing.T) {
 }
 
 func TestRelay_ReportsARecoveredDataPlaneAsSynced(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	for _, name := range []string{"one", "two", "three"} {

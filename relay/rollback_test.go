@@ -10,6 +10,7 @@ import (
 // a bad revision comes and is rolled back, so that nothing has changed for it. The other
 // relay has heard of the bad revision only.
 func TestRelay_LaggingRelayDoesNotUndoARollback(t *testing.T) {
+	t.Parallel()
 	const good, bad = 10, 20
 	c := newCentre(t)
 	c.group("edge", nil)

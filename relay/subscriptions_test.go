@@ -53,6 +53,7 @@ func (p *plane) has(service string) func() bool {
 // A relay is told `--groups prod`. While it runs, the group of that name is deleted and
 // another one made, with another id.
 func TestRelay_ServesDeletedGroupBesideOneOfItsName(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.groupNamed("g-1", "prod")
 	for range 5 { // so that it is ahead of the other one
@@ -88,6 +89,7 @@ func TestRelay_ServesDeletedGroupBesideOneOfItsName(t *testing.T) {
 
 // While the link is down a group is renamed and another one takes its name.
 func TestRelay_RenamedGroupKeepsItsConfiguration(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.groupNamed("g-1", "prod")
 	c.service("g-1", "old", 1001)
@@ -116,6 +118,7 @@ func TestRelay_RenamedGroupKeepsItsConfiguration(t *testing.T) {
 // A group whose id is its name, as most have it, is deleted, and one with another id made
 // of that name. At a server that ends the streams, and data planes follow the name.
 func TestRelay_DataPlanesFollowTheNameOfAGroup(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("prod", nil)
 	c.service("prod", "old", 1001)
@@ -149,6 +152,7 @@ func TestRelay_DataPlanesFollowTheNameOfAGroup(t *testing.T) {
 
 // A group is deleted and made again, and its configuration is to follow in a moment.
 func TestRelay_RecreatedGroupRemovesNothingBeforeItsFirstRevision(t *testing.T) {
+	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
 	c.service("edge", "old", 1001)

@@ -19,6 +19,7 @@ import (
 // What holds for a server's connections holds for a relay's: what a certificate
 // proves does not outlive it.
 func TestRelay_ClosesConnectionsWhenCertificatesExpire(t *testing.T) {
+	t.Parallel()
 	ca, err := pki.New("relays")
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +55,8 @@ func TestRelay_ClosesConnectionsWhenCertificatesExpire(t *testing.T) {
 			cfg.TLS = &tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{leaf.TLS}}
 		})
 	}
-	const life = 3 * time.Second
+	eventually(t, "the relay to serve", func() bool { return r.Ready() == nil })
+	const life = 8 * time.Second // in which a busy machine connects
 	began := time.Now()
 	lasting, brief, strange := plane("lasting", time.Hour, "g"), plane("brief", life, "g"), plane("strange", time.Hour, "other")
 	eventually(t, "both to have the revision", func() bool { return lasting.at(rev)() && brief.at(rev)() })

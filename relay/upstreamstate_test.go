@@ -42,6 +42,7 @@ func TestUpstreamKind(t *testing.T) {
 }
 
 func TestRelay_SubscribesToNewConfiguredGroupsOfAGenericUpstream(t *testing.T) {
+	t.Parallel()
 	f := newForeign(t, "SnapshotCache")
 	f.set(f.foreignContent(1))
 	dir := t.TempDir()
@@ -72,6 +73,7 @@ func unimplemented(t *testing.T) (addr string) {
 }
 
 func TestRelay_SwitchesFromAGenericToAMusterUpstream(t *testing.T) {
+	t.Parallel()
 	pub, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ func (n *node) as(key string) context.Context {
 }
 
 func TestAPIKeys_WorkAtEveryServerAndWhileCutOff(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	c.nodes[0].group("shop")
 	c.nodes[0].group("pay")

@@ -10,6 +10,7 @@ import (
 )
 
 func TestXDSPort_ServesHealthAndReflection(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
 	conn, err := grpc.NewClient(n.srv.XDSAddr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -35,6 +35,7 @@ func (l *lockedBuffer) String() string {
 }
 
 func TestServer_AuditLogsWhoDidWhatAndNoSecret(t *testing.T) {
+	t.Parallel()
 	var log lockedBuffer
 	cfg := testConfig(t)
 	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -58,7 +59,7 @@ func TestServer_AuditLogsWhoDidWhatAndNoSecret(t *testing.T) {
 	}
 	// The same is in the state, within a second or two.
 	records := &musterv1.ListAuditRecordsResponse{}
-	for deadline := time.Now().Add(10 * time.Second); len(records.GetRecords()) < 7 && time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); len(records.GetRecords()) < 7 && time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		var err error
 		if records, err = musterv1.NewAccessServiceClient(n.conn).ListAuditRecords(n.ctx(), &musterv1.ListAuditRecordsRequest{}); err != nil {
 			t.Fatal(err)

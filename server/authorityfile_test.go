@@ -13,6 +13,7 @@ import (
 )
 
 func TestServer_TakesItsAuthorityFromFiles(t *testing.T) {
+	t.Parallel()
 	given, err := join.NewAuthority("example.org", time.Now())
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 // Groups change while data planes connect and disconnect. At the end every data plane has exactly
 // its group's snapshot.
 func TestServer_DataPlanesConvergeUnderChurn(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	const groups, commits = 4, 40
 	dps := make([][]*adsClient, groups)

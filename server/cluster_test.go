@@ -18,6 +18,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
+	testports "github.com/musterhq/muster/test/e2e/ports"
 )
 
 // trio is a cluster of three servers in this process.
@@ -33,7 +34,7 @@ func startTrio(t *testing.T, change ...func(*Config)) *trio {
 	for i := range 3 {
 		cfg := testConfig(t)
 		cfg.ServerID = fmt.Sprintf("srv-%d", i+1)
-		cfg.RaftAddr = "127.0.0.1:0"
+		cfg.RaftAddr = testports.Addr(t)
 		cfg.Autopilot = raftstore.Autopilot{Stabilize: 200 * time.Millisecond}
 		cfg.Bootstrap = i == 0
 		if i > 0 {
@@ -89,6 +90,7 @@ func (c *trio) followers() []*node {
 }
 
 func TestCluster_WriteAndReadAnywhere(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	c.followers()[0].group("g")
 	for i, n := range c.nodes {
@@ -109,6 +111,7 @@ func TestCluster_WriteAndReadAnywhere(t *testing.T) {
 }
 
 func TestCluster_EveryServerServesAndListsDataPlanes(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	c.nodes[0].group("g")
 	for i, n := range c.nodes {
@@ -117,7 +120,7 @@ func TestCluster_EveryServerServesAndListsDataPlanes(t *testing.T) {
 	}
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()
 	for i, n := range c.nodes {
-		stream, err := n.dps.Wait(n.ctx(), &musterv1.WaitRequest{Group: "g", Revision: rev, MinDataPlanes: ptr(uint32(3)), Timeout: durationpb.New(15 * time.Second)})
+		stream, err := n.dps.Wait(n.ctx(), &musterv1.WaitRequest{Group: "g", Revision: rev, MinDataPlanes: ptr(uint32(3)), Timeout: durationpb.New(time.Minute)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -143,10 +146,11 @@ func TestCluster_EveryServerServesAndListsDataPlanes(t *testing.T) {
 		}
 	}
 	// A group with data planes on another server only is in use, too.
-	peers, err := c.nodes[1].ops.ListPeers(c.nodes[1].ctx(), &musterv1.ListPeersRequest{})
-	if err != nil || len(peers.GetPeers()) != 3 {
-		t.Fatalf("peers = %v, %v", peers, err)
-	}
+	var peers *musterv1.ListPeersResponse
+	eventually(t, "the three servers are listed as reachable", func() bool {
+		peers, _ = c.nodes[1].ops.ListPeers(c.nodes[1].ctx(), &musterv1.ListPeersRequest{})
+		return len(peers.GetPeers()) == 3 && !slices.ContainsFunc(peers.GetPeers(), func(p *musterv1.Peer) bool { return !p.GetReachable() })
+	})
 	for i, p := range peers.GetPeers() {
 		if p.GetId() != fmt.Sprintf("srv-%d", i+1) || !p.GetReachable() || !p.GetVoter() || p.GetVersion() == "" || p.GetAdminAddress() != c.nodes[i].srv.AdminAddr().String() {
 			t.Errorf("peer = %v", p)
@@ -157,6 +161,7 @@ func TestCluster_EveryServerServesAndListsDataPlanes(t *testing.T) {
 func ptr[T any](v T) *T { return &v }
 
 func TestCluster_StoppedLeaderHandsOver(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	c.nodes[0].group("g")
 	leader := c.leader()
@@ -200,6 +205,7 @@ func TestCluster_StoppedLeaderHandsOver(t *testing.T) {
 }
 
 func TestCluster_RemovePeerAndTransferLeader(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	leader := c.leader()
 	target := (leader + 1) % 3
@@ -219,6 +225,7 @@ func TestCluster_RemovePeerAndTransferLeader(t *testing.T) {
 }
 
 func TestCluster_RestoreRaisesEpoch(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	n := c.followers()[0]
 	n.group("g")
@@ -289,6 +296,7 @@ func (n *node) saveSnapshot() []byte {
 }
 
 func TestCluster_DataPlanesSurviveRestart(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n := start(t, cfg)
 	n.group("g")
@@ -318,6 +326,7 @@ func TestCluster_DataPlanesSurviveRestart(t *testing.T) {
 }
 
 func TestCluster_IsolatedServerServesNoOldState(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	c.nodes[0].group("g")
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()

@@ -12,6 +12,7 @@ import (
 )
 
 func TestCutOff_SendsDataPlanesElsewhere(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t, func(cfg *Config) { cfg.CutOffAfter = 200 * time.Millisecond })
 	c.nodes[0].group("g")
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()
@@ -35,6 +36,7 @@ func TestCutOff_SendsDataPlanesElsewhere(t *testing.T) {
 }
 
 func TestCutOff_RemovedServerServesNobody(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t, func(cfg *Config) { cfg.CutOffAfter = 200 * time.Millisecond })
 	c.nodes[0].group("g")
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()

@@ -40,8 +40,10 @@ func testConfig(t *testing.T) Config {
 		ServerID: "srv-1", DataDir: t.TempDir(), Bootstrap: true, Insecure: true,
 		AdminAddr: "127.0.0.1:0", XDSAddr: "127.0.0.1:0", OpsAddr: "127.0.0.1:0",
 		Keys:          auth.NewKeys(auth.NewKey("ann", auth.RoleAdmin, testKey)),
-		ShutdownGrace: 5 * time.Second,
-		Logger:        slog.New(slog.NewTextHandler(testWriter{t}, nil)),
+		ShutdownGrace: 20 * time.Second,
+		// A busy machine must cause no election.
+		HeartbeatTimeout: 2 * time.Second, LeaderLease: 2 * time.Second,
+		Logger: slog.New(slog.NewTextHandler(testWriter{t}, nil)),
 	}
 }
 
@@ -100,7 +102,7 @@ func startUnready(t *testing.T, cfg Config) *node {
 
 // ctx is a call of the administrator, with a deadline.
 func (n *node) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(n.t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(n.t.Context(), time.Minute)
 	n.t.Cleanup(cancel)
 	return metadata.AppendToOutgoingContext(ctx, "x-api-key", testKey)
 }
@@ -142,7 +144,7 @@ func routeOf(id, service string, uris ...string) *musterv1.Resource {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain: %s", what)
 		}

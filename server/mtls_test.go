@@ -27,6 +27,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
+	testports "github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -112,6 +113,7 @@ func (a *authority) files(uris ...string) (cert, key, ca string) {
 }
 
 func TestMTLS_DataPlaneGetsOnlyGroupOfCertificate(t *testing.T) {
+	t.Parallel()
 	ca, stranger := newAuthority(t), newAuthority(t)
 	cfg := testConfig(t)
 	cert, key, caFile := ca.files()
@@ -139,7 +141,7 @@ func TestMTLS_DataPlaneGetsOnlyGroupOfCertificate(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		stream, err := discoveryv3.NewAggregatedDiscoveryServiceClient(conn).DeltaAggregatedResources(ctx)
 		if err != nil {
@@ -185,12 +187,13 @@ func TestMTLS_DataPlaneGetsOnlyGroupOfCertificate(t *testing.T) {
 }
 
 func TestMTLS_Cluster(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t)
 	var nodes []*node
 	for i := range 3 {
 		cfg := testConfig(t)
 		cfg.ServerID = "srv-" + string(rune('1'+i))
-		cfg.RaftAddr = "127.0.0.1:0"
+		cfg.RaftAddr = testports.Addr(t)
 		cfg.Autopilot.Stabilize = 200 * time.Millisecond
 		cfg.RaftTLS.CertFile, cfg.RaftTLS.KeyFile, cfg.RaftTLS.CAFile = ca.files("spiffe://example.org/server/" + cfg.ServerID)
 		cfg.TrustDomain = "example.org"
@@ -213,6 +216,7 @@ func TestMTLS_Cluster(t *testing.T) {
 }
 
 func TestMTLS_StreamEndsAtCertificateExpiry(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t)
 	cfg := testConfig(t)
 	cert, key, caFile := ca.files()
@@ -253,13 +257,13 @@ func TestMTLS_StreamEndsAtCertificateExpiry(t *testing.T) {
 		}()
 		return ended
 	}
-	long, brief := streamed(time.Hour), streamed(3*time.Second)
+	long, brief := streamed(time.Hour), streamed(8*time.Second) // in which a busy machine connects
 	select {
 	case err := <-brief:
 		if status.Code(err) != codes.Unavailable {
 			t.Errorf("it ended with %v, want UNAVAILABLE", err)
 		}
-	case <-time.NewTimer(10 * time.Second).C:
+	case <-time.NewTimer(time.Minute).C:
 		t.Error("the stream outlived its certificate")
 	}
 	select {

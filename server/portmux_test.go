@@ -35,7 +35,7 @@ func (m *portMux) dialTest(t *testing.T, says string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	_ = c.SetDeadline(time.Now().Add(5 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	if _, err := io.WriteString(c, says); err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestPortMux_LimitsConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer refused.Close()
-	_ = refused.SetDeadline(time.Now().Add(5 * time.Second))
+	_ = refused.SetDeadline(time.Now().Add(time.Minute))
 	var timeout net.Error
 	if _, err := refused.Read(make([]byte, 1)); err == nil || errors.As(err, &timeout) && timeout.Timeout() {
 		t.Fatalf("one too many was let in: %v", err)

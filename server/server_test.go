@@ -27,9 +27,11 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
+	testports "github.com/musterhq/muster/test/e2e/ports"
 )
 
 func TestServer_AcknowledgedWritesSurviveRestart(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	n := start(t, cfg)
 	n.group("g")
@@ -45,6 +47,7 @@ func TestServer_AcknowledgedWritesSurviveRestart(t *testing.T) {
 }
 
 func TestAdminPort_ServesGRPCAndHTTP(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	base := "http://" + n.srv.AdminAddr().String()
 	client := &http.Client{Transport: &http.Transport{}}
@@ -67,6 +70,7 @@ func TestAdminPort_ServesGRPCAndHTTP(t *testing.T) {
 }
 
 func TestOpsPort_NeedsNoKey(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
 	client := &http.Client{Transport: &http.Transport{}}
@@ -87,6 +91,7 @@ func TestOpsPort_NeedsNoKey(t *testing.T) {
 }
 
 func TestAdminPort_HealthNeedsNoKeyReflectionDoes(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	eventually(t, "the health service serves", func() bool {
 		resp, err := grpc_health_v1.NewHealthClient(n.conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
@@ -139,11 +144,11 @@ func TestNew_ReportsAllMissingSettings(t *testing.T) {
 
 func TestServer_CloseWithoutRun(t *testing.T) {
 	cfg := testConfig(t)
+	cfg.AdminAddr = testports.Addr(t)
 	srv, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.AdminAddr = srv.AdminAddr().String()
 	if err := srv.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -151,6 +156,7 @@ func TestServer_CloseWithoutRun(t *testing.T) {
 }
 
 func TestAdminPort_NegotiatesProtocolUnderTLS(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.AdminTLS = selfSigned(t)
 	n := start(t, cfg)
@@ -201,6 +207,7 @@ func selfSigned(t *testing.T) auth.TLSFiles {
 
 func TestAdminPort_SilentConnectionBlocksNobody(t *testing.T) {
 	n := start(t, testConfig(t))
+	began := time.Now()
 	for range 20 {
 		conn, err := net.Dial("tcp", n.srv.AdminAddr().String())
 		if err != nil {
@@ -211,12 +218,12 @@ func TestAdminPort_SilentConnectionBlocksNobody(t *testing.T) {
 	if _, err := n.admin.ListGroups(n.ctx(), &musterv1.ListGroupsRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
+	// A stop that waited for them would return only after the first one's timeout.
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(began); took > sniffTimeout/2 {
-		t.Fatalf("stopping took %s", took)
+	if took := time.Since(began); took >= sniffTimeout {
+		t.Fatalf("the server stopped %s after they connected", took)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	testports "github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -56,7 +57,7 @@ func (n *node) until(group, id string, state musterv1.DataPlaneState, revision u
 // waitAcked is `muster wait`.
 func (n *node) waitAcked(group string, revision uint64) error {
 	n.t.Helper()
-	stream, err := n.dps.Wait(n.ctx(), &musterv1.WaitRequest{Group: group, Revision: revision, Timeout: durationpb.New(10 * time.Second)})
+	stream, err := n.dps.Wait(n.ctx(), &musterv1.WaitRequest{Group: group, Revision: revision, Timeout: durationpb.New(time.Minute)})
 	if err != nil {
 		return err
 	}
@@ -70,6 +71,7 @@ func (n *node) waitAcked(group string, revision uint64) error {
 }
 
 func TestServer_CommitReachesDataPlane(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
 	dp := n.dataPlane("dp-1", "g")
@@ -102,6 +104,7 @@ func TestServer_CommitReachesDataPlane(t *testing.T) {
 }
 
 func TestServer_SendsOnlyChangedResources(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
 	var changes []*musterv1.Change
@@ -157,6 +160,7 @@ func refusingRaw(c *adsClient, _ *corev3.Node) {
 }
 
 func TestServer_RefusalIsTracedAndBlocksNothingElse(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
 	dp := n.dataPlane("dp-1", "g", refusingRaw)
@@ -188,6 +192,7 @@ func TestServer_RefusalIsTracedAndBlocksNothingElse(t *testing.T) {
 }
 
 func TestServer_GroupsAreIsolated(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("red")
 	n.group("blue")
@@ -215,6 +220,7 @@ func TestServer_GroupsAreIsolated(t *testing.T) {
 }
 
 func TestServer_RefusesUnknownGroup(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	dp := n.dataPlane("dp", "nope")
 	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
@@ -227,6 +233,7 @@ func TestServer_RefusesUnknownGroup(t *testing.T) {
 }
 
 func TestServer_DeletedGroupEndsStreams(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
 	n.group("other")
@@ -251,6 +258,7 @@ func TestServer_DeletedGroupEndsStreams(t *testing.T) {
 }
 
 func TestServer_DisconnectedDataPlaneIsOffline(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
 	rev := n.commit("g", put(serviceOf("pay", 8080))).GetRevision()
@@ -261,7 +269,9 @@ func TestServer_DisconnectedDataPlaneIsOffline(t *testing.T) {
 }
 
 func TestServer_RestartResendsNothing(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
+	cfg.XDSAddr = testports.Addr(t)
 	n := start(t, cfg)
 	n.group("g")
 	n.commit("g", put(serviceOf("pay", 8080)))
@@ -269,7 +279,6 @@ func TestServer_RestartResendsNothing(t *testing.T) {
 	dp := n.dataPlane("dp", "g")
 	n.until("g", "dp", synced, rev)
 	was := dp.version(wire.ClusterType, "service/pay")
-	cfg.XDSAddr = n.srv.XDSAddr().String()
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -287,6 +296,7 @@ func TestServer_RestartResendsNothing(t *testing.T) {
 }
 
 func TestServer_EveryMutationReachesDataPlane(t *testing.T) {
+	t.Parallel()
 	n := start(t, testConfig(t))
 	n.group("g")
 	dp := n.dataPlane("dp", "g")

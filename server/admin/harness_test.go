@@ -96,7 +96,7 @@ func (f *fakeStore) hold() {
 // await returns once n commands wait.
 func (f *fakeStore) await(t *testing.T, n int) {
 	t.Helper()
-	for deadline := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		f.mu.Lock()
 		have := len(f.queue)
 		f.mu.Unlock()
@@ -269,7 +269,7 @@ func newHarness(t *testing.T) *harness {
 
 // as returns a context of a caller.
 func (h *harness) as(key string) context.Context {
-	ctx, cancel := context.WithTimeout(h.t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
 	h.t.Cleanup(cancel)
 	return metadata.AppendToOutgoingContext(ctx, "x-api-key", key)
 }

@@ -91,8 +91,8 @@ func TestListenerFor(t *testing.T) {
 				t.Errorf("listens on %v", socket)
 			}
 			got.Address = want.Address
-			if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
-				t.Errorf("more than the address differs:\n%s", diff)
+			if !proto.Equal(want, got) {
+				t.Errorf("more than the address differs:\n%s", cmp.Diff(want, got, protocmp.Transform()))
 			}
 		})
 	}

@@ -57,7 +57,9 @@ func TestAttend_AcceptsReportsOnARenamedGroup(t *testing.T) {
 	}
 	a.requests <- hello(func(h *musterv1.RelayHello) { h.Relay = "r" })
 	tell(1, 5)
-	time.Sleep(100 * time.Millisecond)
+	for len(f.List("g-1", fleet.ListOptions{})) == 0 { // the report has arrived
+		time.Sleep(time.Millisecond)
+	}
 	groups.mu.Lock()
 	groups.name = "legacy"
 	groups.mu.Unlock()
@@ -65,7 +67,7 @@ func TestAttend_AcceptsReportsOnARenamedGroup(t *testing.T) {
 	f.Published("g-1", fleet.Version{Epoch: 1, Revision: 6})
 	tell(2, 6)
 	tell(3, 6)
-	wait, stop := context.WithTimeout(t.Context(), 3*time.Second)
+	wait, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	err := f.Wait(wait, "g-1", fleet.WaitSpec{Version: fleet.Version{Epoch: 1, Revision: 6}, Percent: 100, Min: 1}, func(*musterv1.WaitResponse) error { return nil })
 	if err != nil {

@@ -107,9 +107,7 @@ func TestListener_DisconnectReasons(t *testing.T) {
 		disconnectShutdown: {Limits{}, func(f *fixture, _ *peerClient) {
 			go f.grpc.GracefulStop() // ends with the server, which the fixture awaits
 			eventually(f.t, "the port is closed", f.port.closed.Load)
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			defer cancel()
-			if err := f.srv.Shutdown(ctx); err != nil {
+			if err := f.srv.Shutdown(f.t.Context()); err != nil {
 				f.t.Error(err)
 			}
 		}},

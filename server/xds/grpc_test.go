@@ -61,8 +61,7 @@ func serve(t *testing.T, cfg Config, opts ...grpc.ServerOption) *fixture {
 	done := make(chan error, 1)
 	go func() { done <- f.grpc.Serve(f.port) }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
+		ctx := context.WithoutCancel(t.Context()) // without a deadline, streams end at once
 		stopped := make(chan struct{})
 		go func() { f.grpc.GracefulStop(); close(stopped) }()
 		if err := f.srv.Shutdown(ctx); err != nil {
@@ -109,7 +108,7 @@ func (f *fixture) dial() *grpc.ClientConn {
 }
 
 func testContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -436,6 +435,7 @@ func TestServer_TransportWithoutWriteStatus(t *testing.T) {
 }
 
 func TestServer_ShutdownSpreadsDisconnections(t *testing.T) {
+	t.Parallel()
 	f := serve(t, Config{})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	cc := f.dial()
@@ -446,13 +446,13 @@ func TestServer_ShutdownSpreadsDisconnections(t *testing.T) {
 		recv(t, s)
 		streams = append(streams, s)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
 	began := time.Now()
+	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
+	defer cancel()
 	if err := f.srv.Shutdown(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(began); took < 400*time.Millisecond {
+	if took := time.Since(began); took < 2400*time.Millisecond {
 		t.Errorf("shutdown took %s: it was not spread over the time given", took)
 	}
 	for _, s := range streams {

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"go.uber.org/goleak"
 )
 
 // TestMain is the test, or a stand-in for Envoy: it prints its restart epoch and process id, and
@@ -29,9 +31,9 @@ func TestMain(m *testing.M) {
 			}
 		}
 		fmt.Printf("epoch %s is process %d.\n", os.Args[at+1], os.Getpid())
-		time.Sleep(time.Minute)
+		time.Sleep(5 * time.Minute)
 	default:
-		os.Exit(m.Run())
+		goleak.VerifyTestMain(m)
 	}
 }
 
@@ -50,7 +52,7 @@ func (o *output) Write(p []byte) (int, error) {
 // process returns the last number after a text, once the output has that so many times.
 func (o *output) process(t *testing.T, text string, times int) (pid int) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		o.mu.Lock()
 		got := o.b.String()
 		o.mu.Unlock()
