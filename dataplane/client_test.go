@@ -193,13 +193,11 @@ func TestClient_StartsWithoutAControlPlane(t *testing.T) {
 
 			g := &gatherer{}
 			cfg = config(g)
-			cfg.Servers, cfg.CacheDir, cfg.CacheKey = []string{"127.0.0.1:1"}, dir, []byte(key)
-			began := time.Now()
+			// A client that waited for this server would never serve.
+			cfg.Servers, cfg.CacheDir, cfg.CacheKey = []string{deaf(t)}, dir, []byte(key)
+			cfg.Timing.Connect, cfg.Timing.FirstResponse, cfg.Timing.FallbackStore = time.Hour, time.Hour, time.Hour
 			c, stop = run(t, cfg)
 			eventually(t, "served from disk", func() bool { return c.Status().Configured })
-			if d := time.Since(began); d > time.Second {
-				t.Errorf("it took %v", d)
-			}
 			want(t, "in service", names(c.State(), ClusterType), "a@1.1.aaaaaaaa b@1.3.bbbbbbbb")
 			if st := c.Status(); !st.Cached || st.Revision != 3 || st.Epoch != 1 {
 				t.Errorf("status: %+v", st)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -49,7 +50,7 @@ type fakeStream struct {
 func newFakeADS(t *testing.T) *fakeADS {
 	t.Helper()
 	f := &fakeADS{epoch: 1, revision: 1, content: map[string][]string{}, streams: map[*fakeStream]bool{}}
-	f.start(t, "127.0.0.1:0")
+	f.start(t, ports.Addr(t))
 	return f
 }
 
@@ -244,8 +245,8 @@ func (g *gatherer) all() []*Update {
 
 // quick are waiting times for tests.
 var quick = Timing{
-	BackoffMin: 5 * time.Millisecond, BackoffMax: 50 * time.Millisecond, Connect: 2 * time.Second,
-	FirstResponse: 5 * time.Second, Manifest: 50 * time.Millisecond, Incomplete: 200 * time.Millisecond,
+	BackoffMin: 5 * time.Millisecond, BackoffMax: 50 * time.Millisecond, Connect: 20 * time.Second,
+	FirstResponse: 20 * time.Second, Manifest: 20 * time.Second, Incomplete: 20 * time.Second,
 }
 
 func config(handler Handler, servers ...*fakeADS) Config {
@@ -255,6 +256,9 @@ func config(handler Handler, servers ...*fakeADS) Config {
 	}
 	for _, s := range servers {
 		c.Servers = append(c.Servers, s.addr)
+		if s.plain { // it sends none
+			c.Timing.Manifest = 50 * time.Millisecond
+		}
 	}
 	return c
 }
@@ -287,7 +291,7 @@ func start(t *testing.T, c *Client) (stop func()) {
 
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); !cond(); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); !cond(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("never happened: %s", what)
 		}

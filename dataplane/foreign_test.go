@@ -98,9 +98,7 @@ func TestUpstream_PingsOtherControlPlanesSeldom(t *testing.T) {
 	ads := newFakeADS(t)
 	ads.plain = true
 	ads.set(map[string][]string{ClusterType: {"a@1"}})
-	cfg := config(&gatherer{})
-	cfg.Servers = []string{ads.addr}
-	c, _ := run(t, cfg)
+	c, _ := run(t, config(&gatherer{}, ads))
 	eventually(t, "a calm connection", func() bool {
 		c.upstream.mu.Lock()
 		defer c.upstream.mu.Unlock()
@@ -122,8 +120,7 @@ func TestClient_SkipsTypesThatEndStreams(t *testing.T) {
 	ads.plain = true
 	ads.set(map[string][]string{ClusterType: {"a@1"}, EndpointType: {"e@1"}})
 	p := &picky{ads: ads, only: []string{ClusterType, EndpointType}}
-	g := &gatherer{}
-	cfg := config(g)
+	cfg := config(&gatherer{}, ads)
 	cfg.Servers = []string{p.serve(t)}
 	c, _ := run(t, cfg)
 	eventually(t, "both types", func() bool { return c.State().Len(ClusterType) == 1 && c.State().Len(EndpointType) == 1 })

@@ -3,6 +3,7 @@ package dataplane
 import (
 	"crypto/ed25519"
 	"crypto/rand"
+	"math/bits"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -82,8 +83,10 @@ func TestUpstream_TriesAnsweringServerNext(t *testing.T) {
 	<-tried
 	<-tried
 	b.fail(nil)
-	time.Sleep(20 * time.Millisecond) // it waits
-	c.upstream.Heard(b.addr)
+	eventually(t, "it is woken", func() bool { // only a client that already waits hears it
+		c.upstream.Heard(b.addr)
+		return len(tried) > 0
+	})
 	if got := <-tried; got != b.addr {
 		t.Errorf("%s was tried, not %s", got, b.addr)
 	}
@@ -101,14 +104,18 @@ func TestUpstream_RefusingClientsDoNotWakeEachOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	const clients = 10
+	began := time.Now()
 	for range clients {
 		cfg := config(&gatherer{})
 		cfg.Upstream, cfg.ManifestKeys, cfg.Timing.BackoffMin, cfg.Timing.BackoffMax = up, []ed25519.PublicKey{trusted}, 100*time.Millisecond, time.Minute
 		run(t, cfg)
 	}
-	time.Sleep(time.Second) // 0, 0.1, 0.3 and 0.7 s at the earliest half of that
-	if _, streams := ads.openStreams(); streams > 6*clients {
-		t.Errorf("%d streams in a second", streams)
+	time.Sleep(time.Second)
+	_, streams := ads.openStreams()
+	// The pauses double, and the first takes 50 ms at least: six attempts in a second.
+	took := time.Since(began)
+	if attempts := 1 + bits.Len(uint(took/(50*time.Millisecond))); streams > attempts*clients {
+		t.Errorf("%d streams in %v", streams, took)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/johannesboyne/gofakes3"
@@ -338,18 +339,20 @@ func TestBucket_FollowsNoRedirectToAnotherHost(t *testing.T) {
 }
 
 func TestBucket_SilentConnectionFails(t *testing.T) {
-	near, far := net.Pipe()
-	defer far.Close()
-	w := watched{near, 200 * time.Millisecond}
-	defer w.Close()
-	go func() { // ends with the pipe
-		for range 8 {
-			time.Sleep(50 * time.Millisecond)
-			_, _ = far.Write([]byte("x"))
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer far.Close()
+		w := watched{near, 200 * time.Millisecond}
+		defer w.Close()
+		go func() { // ends with the pipe
+			for range 8 {
+				time.Sleep(50 * time.Millisecond)
+				_, _ = far.Write([]byte("x"))
+			}
+		}()
+		n, err := io.Copy(io.Discard, w)
+		if n != 8 || !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("read %d bytes, then %v", n, err)
 		}
-	}()
-	n, err := io.Copy(io.Discard, w)
-	if n != 8 || !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("read %d bytes, then %v", n, err)
-	}
+	})
 }

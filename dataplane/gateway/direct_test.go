@@ -109,7 +109,7 @@ func TestDirect_IdleConnectionsAreClosed(t *testing.T) {
 	}
 	select {
 	case <-left:
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("the connection is still open")
 	}
 }

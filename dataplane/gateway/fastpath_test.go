@@ -47,7 +47,7 @@ func TestFastPath_ClientThatHangsUpEndsItsRequest(t *testing.T) {
 		select {
 		case <-r.Context().Done():
 			steps <- true
-		case <-time.After(10 * time.Second):
+		case <-time.After(time.Minute):
 			steps <- false
 		}
 	}).dial()

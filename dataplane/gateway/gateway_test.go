@@ -88,7 +88,10 @@ func runGateway(t *testing.T, cacheDir string, servers ...string) (g *Gateway, s
 		HTTPAddr: "127.0.0.1:0", HTTPSAddr: "127.0.0.1:0", StatusAddr: "127.0.0.1:0", DrainTimeout: time.Second,
 		Servers: servers, Insecure: true, Group: "g", NodeID: "n", Version: "0", CacheDir: cacheDir,
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
-		Timing: dataplane.Timing{Manifest: 20 * time.Millisecond, BackoffMin: 5 * time.Millisecond, BackoffMax: 20 * time.Millisecond},
+		Timing: dataplane.Timing{
+			Manifest: 20 * time.Millisecond, BackoffMin: 5 * time.Millisecond, BackoffMax: 20 * time.Millisecond,
+			Connect: time.Hour, FirstResponse: time.Hour, FallbackStore: time.Hour,
+		},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -163,13 +166,15 @@ func TestGateway_OutlivesItsControlPlane(t *testing.T) {
 	}
 	stop()
 
-	began := time.Now()
-	g, _ = runGateway(t, dir, addr)
+	// A gateway that waited for this server, which never answers, would not serve.
+	deaf, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer deaf.Close()
+	g, _ = runGateway(t, dir, deaf.Addr().String())
 	l.gw = g
 	eventually(t, "it serves from disk", serves)
-	if d := time.Since(began); d > time.Second {
-		t.Errorf("it took %v", d)
-	}
 	// It serves a moment before it says so.
 	eventually(t, "it is ready", func() bool { code, s := statusOf(t, g, "/status/ready"); return code == 200 && s.Status == "ok" })
 	if _, s := statusOf(t, g, "/status"); !s.Cached || s.Connected {

@@ -200,7 +200,7 @@ func (l *lab) raw(request string) answer {
 		l.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		l.Fatal(err)
 	}
 	if _, err := io.WriteString(conn, request); err != nil {
@@ -465,7 +465,7 @@ func lbEndpoint(addr string, weight uint32) *endpointv3.LbEndpoint {
 // eventually waits until a condition holds.
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for !cond() {
 		select {

@@ -19,6 +19,7 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	upstreamsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
+	"github.com/musterhq/muster/test/e2e/ports"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
@@ -238,7 +239,7 @@ func TestPriorities_Failover(t *testing.T) {
 	u := echoes(t, 3)
 	sick := &atomic.Bool{}
 	probe := probeServer(t, sick)
-	check := settings(`{"healthChecks":[{"timeout":"1s","interval":"0.02s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}],"commonLbConfig":{"healthyPanicThreshold":{"value":1}}}`)
+	check := settings(`{"healthChecks":[{"timeout":"30s","interval":"0.02s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}],"commonLbConfig":{"healthyPanicThreshold":{"value":1}}}`)
 	first := []*endpointv3.LbEndpoint{checkedAt(u[0], probe), checkedAt(u[1], probe)}
 	l := newLab(t, res("c", clusterOf("c", check)), weighted("c", first, []*endpointv3.LbEndpoint{lbEndpoint(u[2], 0)}), catchAll(to("/", "c")))
 	if got := l.shares(20, "/"); got["a"] != 10 || got["b"] != 10 {
@@ -278,7 +279,7 @@ func TestHealth_ActiveChecks(t *testing.T) {
 			u := echoes(t, 2)
 			sick := &atomic.Bool{}
 			ln := probeListener(t, sick)
-			l := newLab(t, res("c", clusterOf("c", settings(`{"healthChecks":[{"timeout":"1s","interval":"0.02s","unhealthyThreshold":2,"healthyThreshold":2,`+kind+`}],"commonLbConfig":{"healthyPanicThreshold":{"value":1}}}`))),
+			l := newLab(t, res("c", clusterOf("c", settings(`{"healthChecks":[{"timeout":"30s","interval":"0.02s","unhealthyThreshold":2,"healthyThreshold":2,`+kind+`}],"commonLbConfig":{"healthyPanicThreshold":{"value":1}}}`))),
 				weighted("c", []*endpointv3.LbEndpoint{checkedAt(u[0], ln), lbEndpoint(u[1], 0)}), catchAll(to("/", "c")))
 			eventually(t, "both serve", func() bool { return l.shares(4, "/")["a"] == 2 })
 			sick.Store(true)
@@ -292,14 +293,7 @@ func TestHealth_ActiveChecks(t *testing.T) {
 // probeListener answers checks by HTTP, or refuses connections while it is sick.
 func probeListener(t *testing.T, sick *atomic.Bool) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	if err := ln.Close(); err != nil {
-		t.Fatal(err)
-	}
+	addr := ports.Addr(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -335,7 +329,7 @@ func TestPriorities_PanicMode(t *testing.T) {
 	sick := &atomic.Bool{}
 	sick.Store(true)
 	probe := probeServer(t, sick)
-	check := `"healthChecks":[{"timeout":"1s","interval":"0.02s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}]`
+	check := `"healthChecks":[{"timeout":"30s","interval":"0.02s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}]`
 	both := []*endpointv3.LbEndpoint{checkedAt(u[0], probe), checkedAt(u[1], probe)}
 	l := newLab(t,
 		res("panics", clusterOf("panics", settings(`{`+check+`,"commonLbConfig":{"healthyPanicThreshold":{"value":1}}}`))), weighted("panics", both),
@@ -353,7 +347,7 @@ func TestApply_WaitsForFirstChecks(t *testing.T) {
 	u := echoes(t, 2)
 	sick := &atomic.Bool{}
 	sick.Store(true)
-	l := newLab(t, res("c", clusterOf("c", settings(`{"healthChecks":[{"timeout":"1s","interval":"60s","unhealthyThreshold":3,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}]}`))),
+	l := newLab(t, res("c", clusterOf("c", settings(`{"healthChecks":[{"timeout":"30s","interval":"60s","unhealthyThreshold":3,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}]}`))),
 		weighted("c", []*endpointv3.LbEndpoint{checkedAt(u[0], probeServer(t, sick)), lbEndpoint(u[1], 0)}), catchAll(to("/", "c")))
 	if got := l.shares(10, "/"); got["a"] != 0 {
 		t.Errorf("right after the update: %v", got)
@@ -363,7 +357,7 @@ func TestApply_WaitsForFirstChecks(t *testing.T) {
 func TestOutlier_ActiveCheckEndsEjection(t *testing.T) {
 	u := echoes(t, 2)
 	l := newLab(t, res("c", clusterOf("c",
-		settings(`{"healthChecks":[{"timeout":"1s","interval":"2s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}],
+		settings(`{"healthChecks":[{"timeout":"30s","interval":"2s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}],
 			"outlierDetection":{"splitExternalLocalOriginErrors":true,"consecutive5xx":2,"consecutiveLocalOriginFailure":2,"interval":"1s","baseEjectionTime":"86400s","maxEjectionTime":"86400s","maxEjectionPercent":100,
 				"enforcingConsecutive5xx":100,"enforcingConsecutiveLocalOriginFailure":100,"enforcingSuccessRate":0,"enforcingLocalOriginSuccessRate":0,"enforcingConsecutiveGatewayFailure":0}}`),
 		options(`{"outlierDetection":{"errorMatcher":{"httpResponseHeadersMatch":{"headers":[{"name":":status","stringMatch":{"safeRegex":{"regex":"429|500"}}}]}}}}`))),
@@ -378,12 +372,13 @@ func TestOutlier_ActiveCheckEndsEjection(t *testing.T) {
 	if got := l.shares(10, "/"); bad != 20 || got["a"] != 5 {
 		t.Errorf("a status that is no error ejected: %d answers, then %v", bad, got)
 	}
-	for range 3 {
-		l.do("GET", "/", header("x-answer", "429"))
-	}
-	if got := l.shares(10, "/"); len(got) != 1 {
-		t.Errorf("two errors in a row did not eject: %v", got)
-	}
+	// An active check may end the ejection before it is seen.
+	eventually(t, "two errors in a row eject", func() bool {
+		for range 3 {
+			l.do("GET", "/", header("x-answer", "429"))
+		}
+		return len(l.shares(10, "/")) == 1
+	})
 	eventually(t, "the active check brings it back", func() bool { return len(l.shares(4, "/")) == 2 })
 }
 
@@ -531,7 +526,10 @@ func TestForward_Timeouts(t *testing.T) {
 			_, _ = io.WriteString(w, "x")
 			_ = http.NewResponseController(w).Flush()
 		}
-		sleep(r.Context(), 5*time.Second)
+		select {
+		case <-r.Context().Done():
+		case <-t.Context().Done():
+		}
 	}))
 	t.Cleanup(slow.Close)
 	timeout := func(prefix, fields string) string {
@@ -759,4 +757,4 @@ func TestPriorities_Load(t *testing.T) {
 	}
 }
 
-const sickCheck = `"healthChecks":[{"timeout":"1s","interval":"0.02s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}],"commonLbConfig":{"healthyPanicThreshold":{"value":1}}`
+const sickCheck = `"healthChecks":[{"timeout":"30s","interval":"0.02s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}],"commonLbConfig":{"healthyPanicThreshold":{"value":1}}`

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"testing"
 	"time"
@@ -71,17 +72,20 @@ func TestServeFinishesRequestsUnderWayAndEnds(t *testing.T) {
 	go func() { done <- Serve(ctx, ln, "one") }()
 	answer := make(chan error, 1)
 	go func() {
-		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
-		resp, err := client.Post("http://"+ln.Addr().String()+"/?delay=300ms", "text/plain", bytes.NewReader(nil))
+		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, ExpectContinueTimeout: time.Minute}, Timeout: time.Minute}
+		// The server asks for the body once the handler reads it: the request is under way.
+		trace := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got100Continue: cancel})
+		req, _ := http.NewRequestWithContext(trace, http.MethodPost, "http://"+ln.Addr().String()+"/?delay=300ms", bytes.NewReader([]byte("body")))
+		req.Header.Set("Expect", "100-continue")
+		resp, err := client.Do(req)
 		if err == nil {
 			err = resp.Body.Close()
 		}
 		answer <- err
 	}()
-	time.Sleep(100 * time.Millisecond) // the request is under way
-	cancel()
-	if err := <-answer; err != nil {
+	if err := <-answer; err != nil || ctx.Err() == nil {
 		t.Errorf("the request under way: %v", err)
+		cancel()
 	}
 	if err := <-done; err != nil {
 		t.Errorf("Serve: %v", err)
