@@ -25,14 +25,16 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // TestQuarantine_Certificate adds a certificate without names, which every Envoy refuses, to
 // a listener with good ones.
 func TestQuarantine_Certificate(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, 0)
 	s.group(t, "team")
-	at := freeAddr(t)
+	at := ports.Addr(t)
 	raw := func(name string, m proto.Message) *musterv1.Change {
 		return put(&musterv1.Resource{Kind: &musterv1.Resource_XdsResource{XdsResource: &musterv1.XdsResource{Id: name, Name: name, Resource: packed(m)}}})
 	}
@@ -44,10 +46,10 @@ func TestQuarantine_Certificate(t *testing.T) {
 	p := s.startEnvoy(t, "team", envoys[0])
 	check := func(host string) {
 		t.Helper()
-		if err := eventually(ctx, 20*time.Second, func() error { return serves(at, host) }); err != nil {
+		if err := eventually(ctx, ackTimeout, func() error { return serves(at, host) }); err != nil {
 			t.Errorf("%s: %v", host, err)
 		}
-		if err := eventually(ctx, 20*time.Second, func() error {
+		if err := eventually(ctx, ackTimeout, func() error {
 			dp, err := s.status(ctx, "team", p.id)
 			if err == nil && (len(dp.Refusals) != 1 || dp.Refusals[0].ResourceName != "bad") {
 				err = fmt.Errorf("%v, it refuses %v, want the secret bad", dp.State, dp.Refusals)

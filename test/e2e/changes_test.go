@@ -20,6 +20,7 @@ import (
 // group with Envoys and the embedded gateway. All data planes must acknowledge each change
 // and then give the same responses.
 func TestChanges_AreAcknowledgedByAll(t *testing.T) {
+	t.Parallel()
 	a, b := startBackend(t, "a"), startBackend(t, "b")
 	s := newSite(t, 0)
 	ctx := t.Context()
@@ -109,7 +110,7 @@ services:
 					t.Errorf("%s is %v at revision %d, want SYNCED at %d; refusals: %v", p.name, dp.State, dp.Revision, revision, dp.Refusals)
 				}
 				// An Envoy acknowledges a moment before its workers have the change.
-				if err := eventually(ctx, time.Second, func() error { return step.proof(ctx, p) }); err != nil {
+				if err := eventually(ctx, ackTimeout, func() error { return step.proof(ctx, p) }); err != nil {
 					t.Error(err)
 				}
 			}
@@ -122,6 +123,7 @@ services:
 
 // TestChanges_StayInTheirGroup gives two groups the same ids, hosts and keys.
 func TestChanges_StayInTheirGroup(t *testing.T) {
+	t.Parallel()
 	a, b := startBackend(t, "a"), startBackend(t, "b")
 	s := newSite(t, 0)
 	ctx := t.Context()
@@ -154,7 +156,7 @@ func TestChanges_StayInTheirGroup(t *testing.T) {
 			if err := p.settled(ctx); err != nil {
 				t.Error(err)
 			}
-			if err := eventually(ctx, time.Second, func() error {
+			if err := eventually(ctx, ackTimeout, func() error {
 				return errors.Join(
 					p.answeredBy(ctx, "same.example.com/same", want),
 					p.answeredBy(ctx, own+".example.com/x", want),
@@ -183,7 +185,7 @@ func (p *plane) answeredBy(ctx context.Context, url, backend string) error {
 
 // answersTLS expects a 200 over https, with a certificate of the authority.
 func (p *plane) answersTLS(ctx context.Context, host, path string) error {
-	return eventually(ctx, 5*time.Second, func() error {
+	return eventually(ctx, ackTimeout, func() error {
 		probe := load.Start(ctx, 5*time.Millisecond, load.Request{
 			Name: p.name, Addr: p.gate.HTTPS, Host: host, Path: path,
 			TLS: &tls.Config{ServerName: host, RootCAs: authority.Pool()},

@@ -67,7 +67,7 @@ func TestChanges_UnderLoadFailNoRequest(t *testing.T) {
 	}
 	// Every data plane must answer before the load counts.
 	for _, r := range requests {
-		if err := eventually(ctx, 20*time.Second, func() error {
+		if err := eventually(ctx, ackTimeout, func() error {
 			probe := load.Start(ctx, time.Millisecond, r)
 			time.Sleep(30 * time.Millisecond)
 			if report := probe.Stop(); report.Failed > 0 || report.Sent == 0 {

@@ -105,6 +105,7 @@ func TestExtension_LargeBodies(t *testing.T) {
 }
 
 func TestExtension_EnvoyWithoutItsAgent(t *testing.T) {
+	t.Parallel()
 	if len(envoys) == 0 {
 		t.Skip("needs an Envoy: make e2e")
 	}
@@ -140,6 +141,7 @@ func TestExtension_EnvoyWithoutItsAgent(t *testing.T) {
 }
 
 func TestExtension_RouteDoesNotOpenAGlobalRule(t *testing.T) {
+	t.Parallel()
 	_, planes := extendedPlanes(t, "no-agent", extended+"global_rules: {hmac-auth: {}}\n")
 	for _, p := range planes {
 		if got, _ := p.posted("/open", "", false); got != map[bool]int{true: 401, false: 503}[p.envoy == nil] {

@@ -23,6 +23,7 @@ import (
 // agent, and an embedded gateway, with empty disks. Only a bucket holds the group, where a
 // relay has written it.
 func TestFallbackStore_StartsANewSite(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	backend := s3mem.New()
 	if err := backend.CreateBucket("edge-config"); err != nil {

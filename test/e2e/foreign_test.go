@@ -33,6 +33,7 @@ import (
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/envoy"
+	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
 
@@ -143,7 +144,7 @@ func TestRelay_ForeignControlPlane(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	a, b := startBackend(t, "a"), startBackend(t, "b")
-	other := startOtherPlane(t, "127.0.0.1:0")
+	other := startOtherPlane(t, ports.Addr(t))
 	defer func() { other.end() }()
 	other.routes(map[string]*upstream.Backend{"/one": a})
 	dir := t.TempDir()

@@ -24,7 +24,7 @@ import (
 )
 
 // followTimeout limits the time until calls show a change.
-const followTimeout = 20 * time.Second
+const followTimeout = time.Minute
 
 // mesh is the group of these tests.
 const mesh = "mesh"
@@ -163,6 +163,7 @@ func eachClient(t *testing.T, f func(t *testing.T, s *site, c grpcclient.Client)
 // TestGRPCClients_FollowChanges drives each client with steady calls through
 // changes of endpoints and routes and a restart of the server.
 func TestGRPCClients_FollowChanges(t *testing.T) {
+	t.Parallel()
 	eachClient(t, func(t *testing.T, s *site, c grpcclient.Client) {
 		ctx := t.Context()
 		a, b := startHealth(t, "a"), startHealth(t, "b")
@@ -232,6 +233,7 @@ func vars(t *testing.T, text string) *structpb.ListValue {
 // TestGRPCClients_SwitchClusters moves the calls of each client from one new cluster to the
 // next.
 func TestGRPCClients_SwitchClusters(t *testing.T) {
+	t.Parallel()
 	const switches = 15
 	eachClient(t, func(t *testing.T, s *site, c grpcclient.Client) {
 		ctx := t.Context()
@@ -263,6 +265,7 @@ func TestGRPCClients_SwitchClusters(t *testing.T) {
 // TestGRPCClients_ServiceIsRestored deletes a service and creates the same one again.
 // grpc-js would stay without it if the new resources did not differ.
 func TestGRPCClients_ServiceIsRestored(t *testing.T) {
+	t.Parallel()
 	eachClient(t, func(t *testing.T, s *site, c grpcclient.Client) {
 		ctx := t.Context()
 		a := startHealth(t, "a")
@@ -311,6 +314,7 @@ func fails(t *testing.T, run *grpcclient.Run, mark int) {
 // timeouts and passive checks. It runs longer than the interval after which a wrong
 // outlier detection would crash grpc-js.
 func TestGRPCClients_UpstreamFields(t *testing.T) {
+	t.Parallel()
 	eachClient(t, func(t *testing.T, s *site, c grpcclient.Client) {
 		ctx := t.Context()
 		light, heavy, spare := startHealth(t, "light"), startHealth(t, "heavy"), startHealth(t, "spare")

@@ -89,6 +89,7 @@ func (f *front) move(to string) {
 // TestGRPCClients_FailOver kills the server to which the clients are connected. They connect
 // to another one, lose no call and follow its changes.
 func TestGRPCClients_FailOver(t *testing.T) {
+	t.Parallel()
 	cluster, err := control.StartCluster(t.Context(), muster, t.TempDir(), 3)
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ var tlsClients = map[string]bool{"go": true, "python": true}
 // TestGRPCClients_MutualTLS starts clients with the bootstrap that the command line prints for
 // certificate files: one with a certificate of its group, and one with another group's.
 func TestGRPCClients_MutualTLS(t *testing.T) {
+	t.Parallel()
 	for _, client := range clients {
 		if !tlsClients[client.Name] {
 			continue

@@ -178,7 +178,8 @@ func TestKeyAuth_GlobalRuleIsAddedAndRemoved(t *testing.T) {
 		}
 		want := map[int]int{0: http.StatusUnauthorized, 1: http.StatusOK}[round%2]
 		for _, p := range planes {
-			if err := p.answers(ctx, "open.example.com/x", want); err != nil {
+			// An Envoy acknowledges a moment before its workers have the change.
+			if err := eventually(ctx, ackTimeout, func() error { return p.answers(ctx, "open.example.com/x", want) }); err != nil {
 				t.Error(err)
 			}
 		}
@@ -252,6 +253,7 @@ func TestKeyAuth_FirstAndLastKey(t *testing.T) {
 // TestEnvoy_ConfigDump reads the whole dump of each Envoy. Missing shards of keys must not
 // prevent that, and no key may cost a line in the log.
 func TestEnvoy_ConfigDump(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, 0)
 	s.group(t, "dump")
 	ctx := t.Context()

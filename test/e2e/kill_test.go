@@ -20,6 +20,7 @@ import (
 // middle of 1,000 writes. Envoy must serve throughout and never move back, and
 // after the restart every write that was acknowledged must be there.
 func TestKill_LosesNoAcknowledgedWrite(t *testing.T) {
+	t.Parallel()
 	const (
 		writes  = 1000
 		writers = 4
@@ -65,7 +66,7 @@ func TestKill_LosesNoAcknowledgedWrite(t *testing.T) {
 		down.Go(func() {
 			for n := w; n < writes; n += writers {
 				next.Add(1)
-				call, cancel := context.WithTimeout(ctx, 5*time.Second)
+				call, cancel := context.WithTimeout(ctx, ackTimeout)
 				err := write(call, n)
 				cancel()
 				if err != nil {

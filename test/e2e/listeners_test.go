@@ -17,6 +17,7 @@ import (
 // TestListeners_LeaveOthersAlone keeps a connection to the listener http, and one to a stream
 // route, while other listeners come, change and go.
 func TestListeners_LeaveOthersAlone(t *testing.T) {
+	t.Parallel()
 	s := newSiteHere(t)
 	s.group(t, "kept")
 	backend, err := upstream.Start(upstream.Config{Name: "a"})

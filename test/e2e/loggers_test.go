@@ -138,6 +138,7 @@ func TestLoggers_LongBodiesPassWholeAndAreLoggedCut(t *testing.T) {
 
 // Every request is either in the store or counted as dropped.
 func TestLoggers_StoreDiesAndComesBack(t *testing.T) {
+	t.Parallel()
 	const rate, unit = 200, 50 // requests
 	store, client := startLogStore(t), loadClient(t)
 	planes, configure := loggingGroup(t, withAgents+"outage")

@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // The plugin file-logger writes to files where a data plane has a directory for them. Only a
 // logger that is new to the group changes the listeners, and so drains connections.
 func TestFileLogger_WritesFiles(t *testing.T) {
+	t.Parallel()
 	s := newSiteHere(t)
 	s.group(t, "logs")
 	a := startBackend(t, "a")
@@ -62,11 +62,11 @@ services:
 			t.Errorf("%s: the listeners changed %v times", p.name, n-before[p])
 		}
 		for _, path := range []string{"/one", "/two"} {
-			if err := eventually(t.Context(), 5*time.Second, func() error { return p.answeredBy(t.Context(), "shop.test"+path, "a") }); err != nil {
+			if err := eventually(t.Context(), ackTimeout, func() error { return p.answeredBy(t.Context(), "shop.test"+path, "a") }); err != nil {
 				t.Error(err)
 			}
 		}
-		if err := eventually(t.Context(), 15*time.Second, func() error {
+		if err := eventually(t.Context(), ackTimeout, func() error {
 			text, err := os.ReadFile(filepath.Join(dir, "file.log"))
 			if err == nil && (!strings.Contains(string(text), `"uri":"/one"`) || !strings.Contains(string(text), `"uri":"/two"`)) {
 				err = fmt.Errorf("%s wrote %q", p.name, text)
@@ -81,7 +81,7 @@ services:
 		if p.envoy == nil {
 			continue
 		}
-		if err := eventually(t.Context(), 5*time.Second, func() error {
+		if err := eventually(t.Context(), ackTimeout, func() error {
 			if changes(p) == before[p] {
 				return fmt.Errorf("%s: a new format did not change the listeners, so that nothing above was tested", p.name)
 			}

@@ -33,6 +33,7 @@ const matrixGroup = "matrix"
 // TestChanges_OnEveryEnvoy takes all of them through changes, refusals, restarts and failovers,
 // with requests after each step.
 func TestChanges_OnEveryEnvoy(t *testing.T) {
+	t.Parallel()
 	cluster, err := control.StartCluster(t.Context(), muster, t.TempDir(), 3)
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +116,7 @@ func (m *matrix) prove(t *testing.T, proof func(ctx context.Context, p *plane) e
 	t.Helper()
 	for _, p := range m.planes {
 		t.Run(p.name, func(t *testing.T) {
-			if err := eventually(t.Context(), 20*time.Second, func() error { return proof(t.Context(), p) }); err != nil {
+			if err := eventually(t.Context(), ackTimeout, func() error { return proof(t.Context(), p) }); err != nil {
 				t.Error(err)
 			}
 		})
@@ -276,7 +277,7 @@ func (m *matrix) failover(t *testing.T) {
 			host := s.ID + ".example.com"
 			// The first write may meet a cluster without a leader.
 			var revision uint64
-			if err := eventually(t.Context(), 20*time.Second, func() (err error) {
+			if err := eventually(t.Context(), ackTimeout, func() (err error) {
 				revision, err = m.commit(t.Context(), matrixGroup, serviceOn(s.ID, host, "", m.b), routeOf(s.ID, "/*"))
 				return err
 			}); err != nil {

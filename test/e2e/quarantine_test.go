@@ -43,6 +43,7 @@ func rawCluster(c *clusterv3.Cluster) *musterv1.Change {
 // TestQuarantine_HoldsBackNothingElse commits good changes together with a raw xDS resource that
 // Envoy refuses.
 func TestQuarantine_HoldsBackNothingElse(t *testing.T) {
+	t.Parallel()
 	a := startBackend(t, "a")
 	s := newSite(t, 0)
 	s.group(t, "team")
@@ -76,7 +77,7 @@ func TestQuarantine_HoldsBackNothingElse(t *testing.T) {
 	t.Run("the good changes arrive", func(t *testing.T) {
 		for _, p := range planes {
 			for _, url := range []string{"api.example.com/first/x", "api.example.com/second/x", "other.example.com/third"} {
-				if err := eventually(ctx, 20*time.Second, func() error { return p.answers(ctx, url, http.StatusOK) }); err != nil {
+				if err := eventually(ctx, ackTimeout, func() error { return p.answers(ctx, url, http.StatusOK) }); err != nil {
 					t.Errorf("%s: %v", p.name, err)
 				}
 			}
@@ -85,7 +86,7 @@ func TestQuarantine_HoldsBackNothingElse(t *testing.T) {
 
 	t.Run("the refusal is reported with object, author and revision", func(t *testing.T) {
 		for _, p := range planes {
-			err := eventually(ctx, 20*time.Second, func() error {
+			err := eventually(ctx, ackTimeout, func() error {
 				dp, err := s.status(ctx, "team", p.id)
 				if err != nil {
 					return err
@@ -145,7 +146,7 @@ func TestQuarantine_HoldsBackNothingElse(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, p := range planes {
-			if err := eventually(ctx, 20*time.Second, func() error { return p.answers(ctx, "api.example.com/fourth/x", http.StatusOK) }); err != nil {
+			if err := eventually(ctx, ackTimeout, func() error { return p.answers(ctx, "api.example.com/fourth/x", http.StatusOK) }); err != nil {
 				t.Errorf("%s: %v", p.name, err)
 			}
 		}
@@ -156,7 +157,7 @@ func TestQuarantine_HoldsBackNothingElse(t *testing.T) {
 		if err := s.wait(ctx, "other", rev, 1); err != nil {
 			t.Error(err)
 		}
-		if err := eventually(ctx, 10*time.Second, func() error { return bystander.answers(ctx, "own.example.com/own", http.StatusOK) }); err != nil {
+		if err := eventually(ctx, ackTimeout, func() error { return bystander.answers(ctx, "own.example.com/own", http.StatusOK) }); err != nil {
 			t.Error(err)
 		}
 		if err := bystander.answers(ctx, "api.example.com/first/x", http.StatusNotFound); err != nil {

@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -137,6 +136,7 @@ const coldStart = 2 * time.Second
 // TestRelay_ColdStartWithoutControlPlane ends everything and starts only the edge again: an
 // Envoy with its agent, and an embedded gateway.
 func TestRelay_ColdStartWithoutControlPlane(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	a := startBackend(t, "a")
 	s := newSite(t, 0)
@@ -170,28 +170,21 @@ func TestRelay_ColdStartWithoutControlPlane(t *testing.T) {
 	s.Kill()
 	agent.Kill()
 
-	// The best of several tries counts, as the machine may be busy.
-	best := func(t *testing.T, start func(t *testing.T) *plane) {
+	serves := func(t *testing.T, start func(t *testing.T) *plane) {
 		t.Helper()
-		least := time.Hour
-		for try := 0; try < 5 && least > coldStart; try++ {
-			t.Run(fmt.Sprint("try ", try), func(t *testing.T) {
-				began := time.Now()
-				p := start(t)
-				if err := poll(ctx, 30*time.Second, func() error { return p.answers(ctx, "shop.example.com/shop/x", 200) }); err != nil {
-					t.Fatalf("%s: %v", p.name, err)
-				}
-				least = min(least, time.Since(began))
-			})
+		began := time.Now()
+		p := start(t)
+		if err := poll(ctx, time.Minute, func() error { return p.answers(ctx, "shop.example.com/shop/x", 200) }); err != nil {
+			t.Fatalf("%s: %v", p.name, err)
 		}
-		t.Logf("serving %v after its start", least.Round(time.Millisecond))
-		if least > coldStart {
-			t.Errorf("serving %v after its start, want %v", least, coldStart)
+		took := time.Since(began)
+		if t.Logf("serving %v after its start", took.Round(time.Millisecond)); *timed && took > coldStart {
+			t.Errorf("want %v at most", coldStart)
 		}
 	}
-	t.Run("the gateway alone", func(t *testing.T) { best(t, startGateway) })
+	t.Run("the gateway alone", func(t *testing.T) { serves(t, startGateway) })
 	t.Run("an Envoy through its agent", func(t *testing.T) {
-		best(t, func(t *testing.T) *plane {
+		serves(t, func(t *testing.T) *plane {
 			if err := agent.Start(); err != nil {
 				t.Fatal(err)
 			}

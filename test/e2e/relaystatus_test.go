@@ -8,7 +8,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/musterhq/muster/test/e2e/control"
 )
@@ -48,7 +47,7 @@ func TestRelay_StatusShowsEachHop(t *testing.T) {
 	var seen seenPlane
 	until := func(what string, is func() bool) {
 		t.Helper()
-		if err := eventually(ctx, 20*time.Second, func() error {
+		if err := eventually(ctx, ackTimeout, func() error {
 			out, err := s.CLI(ctx, "", "dp", "status", "-o", "json")
 			if err != nil {
 				return err

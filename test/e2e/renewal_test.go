@@ -24,7 +24,8 @@ import (
 // time. When the first expires, the server ends the connection, and the Envoy reconnects with
 // the second without a restart.
 func TestEnvoy_UsesItsRenewedCertificate(t *testing.T) {
-	const life = 20 * time.Second
+	t.Parallel()
+	const life = 45 * time.Second // in which a busy machine starts the Envoys
 	var which []envoy.Binary
 	for _, b := range envoys {
 		if !b.SotW && !b.PerType {
@@ -77,11 +78,13 @@ func TestEnvoy_UsesItsRenewedCertificate(t *testing.T) {
 		}
 		write(id, leaf)
 	}
-	planes := map[string]*envoy.Process{}
-	began := time.Now()
+	const closedByServer = "^cluster.muster_xds.upstream_cx_destroy_remote$"
+	planes, ended := map[string]*envoy.Process{}, map[string]int64{}
+	var expires time.Time // the last of the first certificates
 	for _, b := range which {
 		id := "envoy-" + b.Version
 		issue(id, life)
+		expires = time.Now().Add(life)
 		admin, err := ports.Free()
 		if err != nil {
 			t.Fatal(err)
@@ -107,6 +110,9 @@ func TestEnvoy_UsesItsRenewedCertificate(t *testing.T) {
 			}
 		})
 		planes[id] = p
+		if ended[id], err = p.Sum(t.Context(), closedByServer); err != nil {
+			t.Fatal(err)
+		}
 	}
 	commit := func(name string) {
 		t.Helper()
@@ -128,22 +134,13 @@ func TestEnvoy_UsesItsRenewedCertificate(t *testing.T) {
 		}
 	}
 	commit("before")
-	if took := time.Since(began); took > life-5*time.Second {
-		t.Skipf("the machine is too busy: %v until the first certificate was of use", took)
-	}
-	ended := make(map[string]int64)
-	for id, p := range planes {
+	for id := range planes {
 		issue(id, time.Hour)
-		n, err := p.Sum(t.Context(), "^cluster.muster_xds.upstream_cx_destroy_remote$")
-		if err != nil {
-			t.Fatal(err)
-		}
-		ended[id] = n
 	}
-	time.Sleep(time.Until(began.Add(life + time.Second)))
+	time.Sleep(time.Until(expires))
 	for id, p := range planes {
 		if err := p.Until(t.Context(), 30*time.Second, "the server has not ended the connection of the first certificate", func() bool {
-			n, err := p.Sum(t.Context(), "^cluster.muster_xds.upstream_cx_destroy_remote$")
+			n, err := p.Sum(t.Context(), closedByServer)
 			return err == nil && n > ended[id]
 		}); err != nil {
 			t.Fatalf("%s: %v", id, err)

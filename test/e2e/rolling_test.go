@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -37,8 +39,8 @@ import (
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
-// Writes may pause while one of three servers restarts: for writeGap and writeGapFactor times
-// the longest pause before any restart, at most for maxWriteGap.
+// With -timed, writes may pause while one of three servers restarts for writeGap and
+// writeGapFactor times the longest pause before any restart, at most for maxWriteGap.
 const (
 	writeGap       = 100 * time.Millisecond
 	writeGapFactor = 8
@@ -58,15 +60,6 @@ type rollingCluster struct {
 	key     string
 }
 
-func freeAddr(t *testing.T) string {
-	t.Helper()
-	port, err := ports.Free()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-}
-
 func startRolling(t *testing.T) *rollingCluster {
 	t.Helper()
 	c := newRolling(t)
@@ -75,7 +68,7 @@ func startRolling(t *testing.T) *rollingCluster {
 	}
 	raft := c.first()
 	for i := 1; i < len(c.procs); i++ {
-		c.add(i, freeAddr(t), "--join", raft)
+		c.add(i, ports.Addr(t), "--join", raft)
 	}
 	c.settled()
 	return c
@@ -116,7 +109,7 @@ func (c *rollingCluster) recipe(args ...string) {
 // first starts the server that bootstraps the cluster, and returns its raft address.
 func (c *rollingCluster) first() string {
 	c.t.Helper()
-	raft := freeAddr(c.t)
+	raft := ports.Addr(c.t)
 	c.add(0, raft, "--bootstrap")
 	return raft
 }
@@ -126,7 +119,7 @@ func (c *rollingCluster) add(i int, raft string, how ...string) {
 	id := fmt.Sprintf("s%d", i)
 	c.recipe("server", c.dir, id, "localhost", "127.0.0.1")
 	cert, key, ca := c.path("server-"+id+".pem"), c.path("server-"+id+".key"), c.path("ca.pem")
-	c.admin[i], c.xds[i] = freeAddr(c.t), freeAddr(c.t)
+	c.admin[i], c.xds[i] = ports.Addr(c.t), ports.Addr(c.t)
 	c.args[i] = append([]string{
 		"server", "--server-id", id, "--data-dir", c.path(id), "--api-keys-file", c.path("api-keys.json"), "--trust-domain", "example.org",
 		"--admin-addr", c.admin[i], "--xds-addr", c.xds[i], "--raft-addr", raft, "--promote-after", "300ms", "--log-level", "info",
@@ -196,21 +189,19 @@ func (c *rollingCluster) settled() {
 	}
 }
 
-func (c *rollingCluster) leader() int {
+// leader waits for a leader and returns its index.
+func (c *rollingCluster) leader() (at int) {
 	c.t.Helper()
-	for _, cl := range c.cluster {
-		resp, err := cl.ListPeers(c.as(c.t.Context()), &musterv1.ListPeersRequest{})
-		if err != nil {
-			continue
+	if err := eventually(c.t.Context(), ackTimeout, func() error {
+		resp, err := c.cluster[0].ListPeers(c.as(c.t.Context()), &musterv1.ListPeersRequest{})
+		if at = slices.IndexFunc(resp.GetPeers(), (*musterv1.Peer).GetLeader); at < 0 {
+			return errors.Join(errors.New("no leader"), err)
 		}
-		for i, p := range resp.GetPeers() {
-			if p.GetLeader() {
-				return i
-			}
-		}
+		return nil
+	}); err != nil {
+		c.t.Fatal(err)
 	}
-	c.t.Fatal("no leader")
-	return -1
+	return at
 }
 
 // put writes a number that data planes add to requests from then on. It returns the server that
@@ -319,7 +310,7 @@ func TestRollingRestart_FailsNoRequest(t *testing.T) {
 	upstream.Go(func() { _ = echo.Serve(stopped, ln, "echo") })
 	defer upstream.Wait()
 	defer stop()
-	if _, err := c.clients[0].CreateGroup(c.as(ctx), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "default"}}); err != nil {
+	if _, err := c.clients[0].CreateGroup(c.as(ctx), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "default"}, RequestId: "default"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.put(ctx, 0, 1, ln.Addr().(*net.TCPAddr)); err != nil {
@@ -327,7 +318,7 @@ func TestRollingRestart_FailsNoRequest(t *testing.T) {
 	}
 
 	// A data plane of each kind, and a client of each.
-	planes := map[string]string{"gateway": freeAddr(t)}
+	planes := map[string]string{"gateway": ports.Addr(t)}
 	files := func(node string) []string {
 		return []string{"--xds-ca-file", c.path("ca.pem"), "--xds-cert-file", c.path("dp-default-" + node + ".pem"), "--xds-key-file", c.path("dp-default-" + node + ".key")}
 	}
@@ -428,7 +419,7 @@ func TestRollingRestart_FailsNoRequest(t *testing.T) {
 		c.settled()
 		pause := time.Duration(gap.Load())
 		t.Logf("step %d: s%d, %s, restarted: writes paused for %s", step+1, i, role, pause.Round(time.Millisecond))
-		if pause > allowed {
+		if *timed && pause > allowed {
 			t.Errorf("step %d: writes paused for %s, at most %s are allowed", step+1, pause, allowed)
 		}
 	}

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"crypto/rand"
 	"strings"
 	"testing"
 
@@ -30,9 +31,10 @@ func newSite(t *testing.T, gateways int) *site {
 
 func tailOf(s string, n int) string { return strings.TrimSpace(s[max(0, len(s)-n):]) }
 
-// commit applies changes as one transaction and returns its revision.
+// commit applies changes as one transaction and returns its revision. The request id lets a
+// cluster repeat it after an election.
 func (s *site) commit(ctx context.Context, group string, changes ...*musterv1.Change) (uint64, error) {
-	resp, err := s.Admin.Commit(ctx, &musterv1.CommitRequest{Group: group, Changes: changes})
+	resp, err := s.Admin.Commit(ctx, &musterv1.CommitRequest{Group: group, Changes: changes, RequestId: rand.Text()})
 	return resp.GetRevision(), err
 }
 

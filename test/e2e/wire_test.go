@@ -148,7 +148,7 @@ func TestWire_BytesPerChange(t *testing.T) {
 			if r.Bytes > change.most {
 				t.Errorf("%d bytes, want %d at most", r.Bytes, change.most)
 			}
-			if err := eventually(ctx, 10*time.Second, change.proof); err != nil {
+			if err := eventually(ctx, ackTimeout, change.proof); err != nil {
 				t.Error(err)
 			}
 			after := p.updates(ctx, t)
@@ -198,7 +198,7 @@ func TestWire_OneConsumerOfTenThousand(t *testing.T) {
 	if err := s.wait(ctx, "many", rev, 1); err != nil {
 		t.Fatal(err)
 	}
-	if err := eventually(ctx, 10*time.Second, func() error {
+	if err := eventually(ctx, ackTimeout, func() error {
 		return p.answers(ctx, "api.example.com/x", 200, "apikey", key(consumers-1))
 	}); err != nil {
 		t.Fatal(err)
@@ -209,7 +209,7 @@ func TestWire_OneConsumerOfTenThousand(t *testing.T) {
 	} else if err := s.wait(ctx, "many", rev, 1); err != nil {
 		t.Fatal(err)
 	}
-	if err := eventually(ctx, 10*time.Second, func() error {
+	if err := eventually(ctx, ackTimeout, func() error {
 		return errors.Join(
 			p.answers(ctx, "api.example.com/x", 200, "apikey", "another-key"),
 			p.answers(ctx, "api.example.com/x", 401, "apikey", key(7)))

@@ -2,9 +2,11 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -87,7 +89,20 @@ func (d *Dev) Restart(ctx context.Context) error {
 	return nil
 }
 
-func (d *Dev) waitReady(ctx context.Context) error { return d.API.waitReady(ctx, d.Exited()) }
+// waitReady waits for the banner, before which the group may lack its first revision, and
+// for the connection.
+func (d *Dev) waitReady(ctx context.Context) error {
+	if err := poll(ctx, d.Exited(), func(context.Context) error {
+		if !strings.Contains(d.Output(), "muster dev is running") {
+			return errors.New("it has printed no banner")
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	d.conn.ResetConnectBackoff()
+	return d.API.waitReady(ctx, d.Exited())
+}
 
 // Close kills the process if it still runs, and the connection to it.
 func (d *Dev) Close() {

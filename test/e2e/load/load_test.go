@@ -19,7 +19,13 @@ func TestLoad_ReportsWrongAnswers(t *testing.T) {
 	}
 	t.Cleanup(b.Close)
 	l := Start(t.Context(), 5*time.Millisecond, Request{Name: "one", Addr: b.Addr(), Host: "x.test", Path: "/"})
-	time.Sleep(100 * time.Millisecond)
+	// Of two more requests, the second began after the call.
+	awaitResponses := func() {
+		for want := l.Report().Sent + 2; l.Report().Sent < want; {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	awaitResponses()
 	if r := l.Report(); r.Sent == 0 || r.Failed != 0 || r.Connections != 1 {
 		t.Errorf("while all is well: %+v", r)
 	}
@@ -27,7 +33,7 @@ func TestLoad_ReportsWrongAnswers(t *testing.T) {
 		if err := b.Set(bad); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(50 * time.Millisecond)
+		awaitResponses()
 	}
 	r := l.Stop()
 	all := strings.Join(r.Failures, "\n")
