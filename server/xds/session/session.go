@@ -356,7 +356,7 @@ func (s *Session) send(now time.Time, t *typeState, r response) {
 	if s.cfg.ResourceErrors && len(r.missing) > 0 {
 		r.frame = s.withErrors(r.frame, r.missing)
 	}
-	if s.client.OnlyType != "" && s.client.View.Sources == (compile.Sources{}) && slices.ContainsFunc(r.frame.Upserts, needsADS) {
+	if s.client.Family == Envoy && s.client.OnlyType != "" && s.client.View.Sources == (compile.Sources{}) && slices.ContainsFunc(r.frame.Upserts, needsADS) {
 		s.fault = errNeedsADS
 		return
 	}
@@ -387,7 +387,7 @@ func needsADS(r *snapshot.Resource) bool {
 }
 
 // errNeedsADS is for an Envoy that would refuse a listener because of its source, and then
-// wait for ever.
+// wait for ever. Other clients may follow the references on streams of their own.
 var errNeedsADS = status.Error(codes.FailedPrecondition, "this group's resources refer to others, and a data plane without ADS must name its source: "+
 	"put the bootstrap's cluster for this server in node.metadata muster.xds_cluster, as muster bootstrap envoy --per-type does")
 
