@@ -148,7 +148,7 @@ func (st *stream) end(err error) {
 func lasting(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied, codes.NotFound, codes.AlreadyExists, codes.FailedPrecondition, codes.ResourceExhausted:
-		return true
+		return !errors.Is(err, session.ErrResync)
 	}
 	return false
 }

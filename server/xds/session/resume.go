@@ -159,6 +159,14 @@ func (s *Session) resumeRelay(t *typeState, r *Request, set *snapshot.Set) error
 			return nil
 		}
 	}
-	return status.Error(codes.FailedPrecondition,
-		"this server does not remember a revision with the relay's content: the relay must send its versions by name")
+	return ErrResync
 }
+
+// ErrResync ends the stream of a relay or agent whose content this server cannot identify by its
+// digest, as after a restart or an upgrade. The client reconnects at once and lists its resources.
+// This is a normal step of the protocol, not a rejection.
+//
+// Clients depend on the code. The message identifies this step in the reports of servers and relays
+// of 4413781, so it must not change.
+var ErrResync = status.Error(codes.FailedPrecondition,
+	"this server does not remember a revision with the relay's content: the relay must send its versions by name")
