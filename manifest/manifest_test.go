@@ -1,11 +1,14 @@
 package manifest
 
 import (
+	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -85,12 +88,34 @@ func TestParseKeys_PEM(t *testing.T) {
 	if got, err := ParsePublicKeys(append(publicPEM, publicPEM...)); err != nil || len(got) != 2 || !got[1].Equal(pub) {
 		t.Errorf("public keys: %d, %v", len(got), err)
 	}
-	for _, bad := range [][]byte{nil, []byte("x"), publicPEM} {
-		if _, err := ParsePrivateKey(bad); err == nil {
-			t.Errorf("%q was taken for a private key", bad)
+	ecdsaKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ecdsaPrivate, privateErr := x509.MarshalPKCS8PrivateKey(ecdsaKey)
+	ecdsaPublic, publicErr := x509.MarshalPKIXPublicKey(ecdsaKey.Public())
+	if err := errors.Join(privateErr, publicErr); err != nil {
+		t.Fatal(err)
+	}
+	block := func(typ string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: typ, Bytes: der}) }
+	for name, text := range map[string][]byte{
+		"no PEM":             []byte("x"),
+		"another block type": block("PUBLIC KEY", private),
+		"invalid content":    block("PRIVATE KEY", public),
+		"ECDSA":              block("PRIVATE KEY", ecdsaPrivate),
+	} {
+		if _, err := ParsePrivateKey(text); err == nil {
+			t.Errorf("private key, %s: accepted", name)
 		}
 	}
-	if _, err := ParsePublicKeys(privatePEM); err == nil {
-		t.Error("a private key was taken for a public one")
+	for name, text := range map[string][]byte{
+		"no PEM":             []byte("x"),
+		"another block type": block("PRIVATE KEY", public),
+		"invalid content":    block("PUBLIC KEY", private),
+		"ECDSA":              slices.Concat(publicPEM, block("PUBLIC KEY", ecdsaPublic)),
+	} {
+		if _, err := ParsePublicKeys(text); err == nil {
+			t.Errorf("public keys, %s: accepted", name)
+		}
 	}
 }
