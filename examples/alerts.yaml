@@ -59,7 +59,7 @@ groups:
         for: 5m
         labels: {severity: warning}
       - alert: MusterNotPublished
-        expr: increase(muster_publish_failures_total[10m]) > 0 or increase(muster_compile_problems_total[10m]) > 0
+        expr: muster_compile_faults > 0 or increase(muster_publish_failures_total[10m]) > 0
         labels: {severity: critical}
       - alert: MusterDataPlanesTurnedAway
         expr: increase(muster_xds_limit_refusals_total[10m]) > 0

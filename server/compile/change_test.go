@@ -62,7 +62,7 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		{"an upstream's retries", []*musterv1.Resource{retries}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 400},
 		{"a limit", []*musterv1.Resource{route}, nil, []string{"+TypedExtensionConfig limit-count", "+VirtualHost muster/api.example.com|svc7"}, 750},
 		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limit-count", "+VirtualHost muster/api.example.com|svc7"}, 500},
-		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth"}, 2000},
+		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth"}, 2500},
 		{"a rotated certificate", []*musterv1.Resource{certificate("one", "c2")}, nil, []string{"+Secret ssl/one"}, 60},
 		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 24000}, // the chain of filters grows with each plugin
 		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 1900},

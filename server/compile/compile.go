@@ -65,6 +65,11 @@ type Compiled struct {
 	partsOf *iradix.Tree[[]string]
 	// out holds what was compiled, raw the xds_resources also by their ids.
 	out, raw *iradix.Tree[*Resource]
+	// faults are the objects that are not served as they are stored, the most severe first.
+	faults []fault
+	// problems are all that the compilation has, and large the resources above their size limit.
+	problems resource.Problems
+	large    []Key
 }
 
 // fixed is what all compilations of a group share.
@@ -104,16 +109,25 @@ func Guards(r *musterv1.Resource) bool {
 }
 
 // Next compiles the view that differs from the one c was compiled from by the
-// changes. It costs O(what the changes touch). The problems are those of the
-// objects touched; an object with a problem is left out, as far as the problem
-// goes, and everything else is compiled.
+// changes. It costs O(what the changes touch + the objects with faults). The problems
+// are those that the changes cause; Report has all. An object with a problem is closed or
+// left out, and everything else is compiled.
 func (c *Compiled) Next(v state.View, changes []state.Change) (*Compiled, Delta, resource.Problems) {
 	t := c.txn(v)
 	if !c.started {
 		t.begin()
 	}
 	for _, change := range changes {
+		// A new secret leaves the object itself as it is.
+		if change.Before == nil || change.After == nil || change.Before.Resource != change.After.Resource {
+			t.changed[change.Key] = struct{}{}
+		}
 		t.object(change.Key)
+	}
+	for _, f := range c.faults {
+		if _, done := t.changed[f.object]; !done {
+			t.object(f.object)
+		}
 	}
 	t.compileRoutes()
 	t.compileTree()

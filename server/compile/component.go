@@ -23,29 +23,26 @@ type component struct {
 	characters func(*syntax.Regexp) (string, error)
 }
 
-// queryValue is what stands behind a parameter's name. Regexes see its raw text.
-func queryValue() component {
+// upTo is raw text that ends before a separator.
+func upTo(separator rune, values func([]string) string) component {
 	return component{
-		any:    `[^&]*`,
-		values: written,
+		any:    `[^` + string(separator) + `]*`,
+		values: values,
 		characters: func(re *syntax.Regexp) (string, error) {
-			err := confine(re, '&')
+			err := confine(re, separator)
 			return "(?:" + re.String() + ")", err
 		},
 	}
 }
 
+// queryValue is what stands behind a parameter's name. Regexes see its raw text.
+func queryValue() component { return upTo('&', written) }
+
 // hostBeforePath is the Host without its port, as the route key begins with it.
-func hostBeforePath() component {
-	return component{
-		any:    `[^/]*`,
-		values: alternatives,
-		characters: func(re *syntax.Regexp) (string, error) {
-			err := confine(re, '/')
-			return "(?:" + re.String() + ")", err
-		},
-	}
-}
+func hostBeforePath() component { return upTo('/', alternatives) }
+
+// escapedPath is the path as the request carries it.
+func escapedPath() component { return upTo('?', alternatives) }
 
 // pathBeforeQuery is the path. As in API7, regexes see what the path says, however it is
 // escaped.

@@ -29,8 +29,11 @@ func (t *txn) offersOf(l *musterv1.Listener, group []offer) []offer {
 			continue
 		}
 		s := e.Served().GetSsl()
-		if !ofListeners(s) || !serves(s) || len(refuseSsl(s)) > 0 {
+		if !ofListeners(s) || !serves(s) {
 			continue
+		}
+		if t.fail(listenerKey(l.GetId()), leftOut, t.sslProblems(s)) {
+			return nil // another certificate would take over its names
 		}
 		names := snisOf(s)
 		for _, other := range offers {

@@ -23,6 +23,8 @@ type conditions struct {
 	state   []*matcherv3.FilterStateMatcher
 	// n counts the conditions as the user wrote them.
 	n int
+	// vars are the comparisons that were compiled.
+	vars []resource.Condition
 }
 
 // apply writes the conditions into a match.
@@ -99,10 +101,10 @@ func alternatives(values []string) string {
 	return strings.Join(quoted, "|")
 }
 
-// conditionsOf translates methods, vars and remote_addrs of a route.
+// conditionsOf translates methods, vars and remote_addrs of a route. A condition with a problem
+// is left out, so the result matches at least the route's requests.
 func conditionsOf(r *musterv1.Route) (*conditions, resource.Problems) {
 	c := &conditions{}
-	var problems resource.Problems
 	if methods := r.GetMethods(); len(methods) > 0 {
 		methods = slices.Clone(methods)
 		slices.Sort(methods)
@@ -113,17 +115,43 @@ func conditionsOf(r *musterv1.Route) (*conditions, resource.Problems) {
 		c.n++
 	}
 	vars, found := resource.ParseVars(r.GetVars())
-	problems = append(problems, found...)
-	if len(found) == 0 {
-		problems = append(problems, c.addAll(vars)...)
-	}
+	vars = c.parsed(vars, found)
+	problems := append(found, c.addAll(vars)...)
 	for i := range problems {
 		problems[i].Path = "vars" + problems[i].Path
 	}
 	if len(r.GetRemoteAddrs()) > 0 {
 		problems = append(problems, c.addAddresses("remote_addrs", r.GetRemoteAddrs())...)
+		c.n++
 	}
 	return c, problems
+}
+
+// parsed returns the conditions that have none of the problems of parsing, and turns the problems
+// that a stored route may have into warnings.
+func (c *conditions) parsed(vars []resource.Condition, problems resource.Problems) []resource.Condition {
+	if len(problems) == 0 {
+		return vars
+	}
+	var good []resource.Condition
+	for _, v := range vars {
+		at := slices.IndexFunc(problems, func(p resource.Problem) bool { return strings.HasPrefix(p.Path, v.Path) })
+		whole, tolerated := terminated(v)
+		switch {
+		case at < 0:
+			good = append(good, v)
+		case v.Logic == "AND":
+			good = append(good, c.parsed(v.All, problems)...)
+		case tolerated:
+			good, problems[at].Warning = append(good, whole), true
+		default:
+			c.n++
+		}
+	}
+	if len(vars) == 0 {
+		c.n = unknownConditions
+	}
+	return good
 }
 
 // onListeners demands that requests come by one of the listeners.
@@ -150,8 +178,9 @@ func (c *conditions) addAddresses(path string, addrs []string) resource.Problems
 		}
 		patterns = append(patterns, addressPattern(p))
 	}
-	c.header(externalAddress, matching(strings.Join(patterns, "|")), false)
-	c.n++
+	if len(problems) == 0 {
+		c.header(externalAddress, matching(strings.Join(patterns, "|")), false)
+	}
 	return problems
 }
 

@@ -2,7 +2,6 @@ package compile_test
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net/url"
 	"regexp"
@@ -194,6 +193,17 @@ func (w *world) step(t *rapid.T, view state.View, changes []state.Change) {
 	w.compiled = next
 }
 
+// closedObjects lists what a report says is closed.
+func closedObjects(c *compile.Compiled) []string {
+	var closed []string
+	for _, f := range c.Report(1000).GetFaults() {
+		if slices.Contains([]string{"responds with 503", "closes its connections", "cannot authenticate"}, f.GetEffect()) {
+			closed = append(closed, resource.KeyFromProto(f.GetObject()).String())
+		}
+	}
+	return closed
+}
+
 func TestNext_EqualsFull(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &world{newStore(t), compile.Empty(), map[compile.Key]compile.Resource{}}
@@ -204,7 +214,10 @@ func TestNext_EqualsFull(t *testing.T) {
 			w.step(rt, view, changes)
 		}
 		view := w.store.group().View()
-		_, delta, problems := compile.Full(view)
+		compiled, delta, problems := compile.Full(view)
+		if want, got := closedObjects(compiled), closedObjects(w.compiled); !slices.Equal(want, got) {
+			rt.Fatalf("closed by steps: %v\nby Full: %v", got, want)
+		}
 		full := map[compile.Key]compile.Resource{}
 		for _, r := range delta.Upsert {
 			full[r.Key] = r
@@ -357,14 +370,9 @@ type oracleRoute struct {
 	priority      int32
 }
 
-// routesOf lists the routes that are good: those that the compiler would place.
+// routesOf lists the enabled routes. One with a problem takes its requests too, to refuse them.
 func routesOf(v state.View) []oracleRoute {
 	var out []oracleRoute
-	_, _, problems := compile.Full(v)
-	bad := map[resource.Key]bool{}
-	for _, p := range problems {
-		bad[p.Object] = true
-	}
 	for e := range v.All(musterv1.Kind_KIND_ROUTE) {
 		r := e.Resource.GetRoute()
 		var s *musterv1.Service
@@ -372,7 +380,7 @@ func routesOf(v state.View) []oracleRoute {
 			entry, _ := v.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id})
 			s = entry.Resource.GetService()
 		}
-		if r.Status != nil && r.GetStatus() == 0 || bad[e.Key] || referredBad(v, s, r, problems) {
+		if r.Status != nil && r.GetStatus() == 0 {
 			continue
 		}
 		hosts := r.GetHosts()
@@ -389,34 +397,6 @@ func routesOf(v state.View) []oracleRoute {
 		}
 	}
 	return out
-}
-
-// referredBad reports whether a problem of what the route refers to is one of the route's, too.
-func referredBad(v state.View, s *musterv1.Service, r *musterv1.Route, problems resource.Problems) bool {
-	config := resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetPluginConfigId()}
-	var shared map[string]*structpb.Struct
-	if e, found := v.Get(config); found {
-		shared = e.Resource.GetPluginConfig().GetPlugins()
-	}
-	service := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: s.GetId()}
-	upstream := resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: r.GetUpstreamId()}
-	own := r.GetUpstream() != nil || upstream.ID != ""
-	if !own && s.GetUpstream() == nil {
-		upstream.ID = s.GetUpstreamId()
-	}
-	copied := r.GetTimeout().GetConnect() == 1 // the cluster
-	for _, p := range problems {
-		if name, found := strings.CutPrefix(p.Path, "plugins."); found && (p.Object == service || p.Object == config) {
-			name, _, _ = strings.Cut(name, ".")
-			if r.GetPlugins()[name] == nil && (p.Object == config || shared[name] == nil) {
-				return true
-			}
-		}
-		if copied && (p.Object == upstream || p.Object == service && strings.HasPrefix(p.Path, "upstream.") && !own) {
-			return true
-		}
-	}
-	return false
 }
 
 func oracle(routes []oracleRoute, req request) string {
@@ -511,7 +491,13 @@ func newTable(t testing.TB, client map[compile.Key]compile.Resource) *table {
 	return out
 }
 
+// route returns the name of the route that takes a request.
 func (t *table) route(req request) string {
+	r := t.find(req)
+	return cmp.Or(r.GetName(), r.GetRoute().GetCluster(), "nothing") // the 404 has only a cluster
+}
+
+func (t *table) find(req request) *routev3.Route {
 	key := strings.ToLower(req.host + req.path)
 	v := t.hosts[key]
 	for i := len(key) - 1; v == nil && i >= 0; i-- {
@@ -519,10 +505,10 @@ func (t *table) route(req request) string {
 	}
 	for _, r := range v.GetRoutes() {
 		if matches(t.t, r.GetMatch(), req) {
-			return cmp.Or(r.GetName(), r.GetRoute().GetCluster()) // of the 404
+			return r
 		}
 	}
-	return fmt.Sprintf("nothing in %s", v.GetName())
+	return nil
 }
 
 func matches(t testing.TB, m *routev3.RouteMatch, req request) bool {

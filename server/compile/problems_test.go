@@ -98,34 +98,6 @@ func route(fields string) string {
 	return `services: [{id: s, name: s, upstream: {nodes: []}, routes: [{id: r, name: r, uris: [/a], ` + fields + `}]}]`
 }
 
-// What has a problem is left out, everything else is there.
-func TestFull_ProblemLeavesOutOneObject(t *testing.T) {
-	file, problems := resource.DecodeFile("case.yaml", []byte(`
-services:
-  - {id: good, name: good, upstream: {nodes: []}, routes: [{id: r1, name: r1, uris: [/good]}, {id: r2, name: r2, uris: [/bad], vars: [[OR, [arg_a, ==, "1"]]]}]}
-  - {id: bad, name: bad, upstream: {nodes: [], tls: {verify: true}}}
-`))
-	if len(problems) > 0 {
-		t.Fatal(problems)
-	}
-	view, _ := newStore(t).commit(file.Resources)
-	_, delta, problems := compile.Full(view)
-	if len(problems) != 2 {
-		t.Error(problems)
-	}
-	for _, r := range delta.Upsert {
-		switch r.Name {
-		case "service/good":
-		case "service/bad":
-			t.Errorf("%s %s is there", r.TypeURL, r.Name)
-		case compile.CatchAll:
-			if text := asJSON(t, r); !strings.Contains(text, "/good") || strings.Contains(text, "/bad") {
-				t.Error(text)
-			}
-		}
-	}
-}
-
 // A resource above the size that data planes take is a problem of the object that
 // made it so large, be it by itself or by the part that it has in a shared one.
 func TestNext_TooLargeResource(t *testing.T) {

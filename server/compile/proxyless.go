@@ -185,7 +185,7 @@ func (t *grpcTxn) service(id string) {
 		}
 		return
 	}
-	c := &grpcCompiler{plugins: t.plugins, view: t.view, service: e}
+	c := &grpcCompiler{plugins: t.plugins, view: t.view, service: e, obstacles: t.routeObstacles}
 	resources := c.compile()
 	name := e.Served().GetService().GetName()
 	t.services.Insert([]byte(id), &grpcService{name, sortedProblems(c.warnings)})

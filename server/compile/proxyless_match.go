@@ -36,7 +36,7 @@ type grpcMatch struct {
 
 // conditions returns the conditions of a route as alternatives, each a list of
 // header matchers that must all hold; false when the route must be left out.
-func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route) ([][]*routev3.HeaderMatcher, bool) {
+func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route, vars []resource.Condition) ([][]*routev3.HeaderMatcher, bool) {
 	m := &grpcMatch{c: c, key: key}
 	if methods := r.GetMethods(); len(methods) > 0 && !slices.Contains(methods, "POST") {
 		m.leaveOut("methods", "gRPC calls are POST, so the route can take none")
@@ -47,8 +47,9 @@ func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route) ([][]*rou
 	if len(listenersOf(c.service.Served().GetService(), r)) > 0 {
 		m.leaveOut("listener_ids", "a proxyless gRPC client comes by no listener: the route is left out")
 	}
-	vars, _ := resource.ParseVars(r.GetVars())
-	m.all(vars)
+	for _, v := range vars {
+		m.one(v)
+	}
 	if n := 1 << min(len(m.any), 30); !m.never && n > maxAlternatives {
 		m.leaveOut("vars", fmt.Sprintf("more than %d negated conditions would become too many routes for gRPC clients: the route is left out", 4))
 	}
@@ -71,16 +72,6 @@ func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route) ([][]*rou
 func (m *grpcMatch) leaveOut(path, message string) {
 	m.never = true
 	m.c.warn(m.key, path, message, "")
-}
-
-func (m *grpcMatch) all(vars []resource.Condition) {
-	for _, v := range vars {
-		if v.Logic != "" {
-			m.all(v.All) // AND: others have no compiled route
-			continue
-		}
-		m.one(v)
-	}
 }
 
 // one adds one comparison.

@@ -29,6 +29,8 @@ type grpcCompiler struct {
 	view     state.View
 	service  *state.Entry
 	warnings resource.Problems
+	// obstacles returns what keeps a route from being compiled at all.
+	obstacles func(*musterv1.Service, *musterv1.Route) resource.Problems
 	// clusters are those of the service and of each of its routes, by owner.
 	clusters map[resource.Key][]Resource
 	// actions are the upstreams that were compiled, by the name of their cluster;
@@ -82,14 +84,16 @@ func (c *grpcCompiler) compile() []Resource {
 	}
 }
 
-// route compiles one route. It returns nothing for one that gateways do not get.
+// route compiles one route. The calls of one that cannot be compiled fail with UNAVAILABLE.
 func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 	r, s := e.Served().GetRoute(), c.service.Served().GetService()
 	all, problems := conditionsOf(r)
-	_, wrong := c.plugins.Compile(e.Key, pluginsOf(c.view, s, r))
-	if problems = append(problems, wrong...); len(problems) > 0 {
-		return nil
+	output, wrong := c.plugins.Compile(e.Key, pluginsOf(c.view, s, r))
+	obstacles := c.obstacles(s, r)
+	if len(obstacles) > 0 && obstacles[0].Object == e.Key {
+		all.n = unknownConditions
 	}
+	problems, _ = slices.Concat(obstacles, problems, wrong).Warnings()
 	c.refusePlugins(r.GetPlugins(), e.Key)
 	if shared, found := c.view.Get(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetPluginConfigId()}); found {
 		c.refusePlugins(shared.Served().GetPluginConfig().GetPlugins(), shared.Key)
@@ -97,28 +101,34 @@ func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 	if len(r.GetHosts()) > 0 {
 		c.warn(e.Key, "hosts", "a proxyless gRPC client does not look at hosts: it names the service itself", "")
 	}
-	alternatives, ok := c.conditions(e.Key, r)
+	alternatives, ok := c.conditions(e.Key, r, all.vars)
 	if !ok {
 		return nil
 	}
 	action := c.action(e)
-	if action == nil {
-		return nil
+	switch {
+	case len(problems) == 0 && action != nil:
+		c.timeouts(e.Key, action, r)
+	case len(problems) == 0 && output.Answered():
+		return nil // gateways respond themselves, and the route needs no upstream
+	default:
+		c.warn(e.Key, "", "the route or its upstream cannot be compiled: its calls fail with UNAVAILABLE", "")
+		action = &routev3.RouteAction{ClusterSpecifier: &routev3.RouteAction_Cluster{Cluster: grpcNone}}
 	}
-	c.timeouts(e.Key, action, r)
 	var out []grpcRoute
 	seen := map[string]bool{}
 	for _, uri := range r.GetUris() {
 		// A client calls what the node serves: the path after the rewrite.
+		var prefixed *musterv1.Service
 		if s.StripPathPrefix != nil && !s.GetStripPathPrefix() {
-			uri = trimmedPrefix(s) + uri
+			prefixed = s
 		}
-		p := parsePattern("", uri)
+		p, priority := coveringPattern(prefixed, uri, r.GetPriority())
 		if p.parameters != "" {
 			c.warn(e.Key, "uris", "gRPC clients match no parameters in paths: the URI "+uri+" is left out", "")
 			continue
 		}
-		order := orderOf(p, r.GetPriority(), all.n, r.GetId())
+		order := orderOf(p, priority, all.n, r.GetId())
 		if seen[order] {
 			continue
 		}

@@ -32,6 +32,8 @@ type compiledRoute struct {
 	resources []Resource
 	// parts are what it adds to shared configurations.
 	parts []plugin.Part
+	// skipped are the problems of the plugins that it is served without.
+	skipped resource.Problems
 }
 
 // routeCompiler compiles one route of one service.
@@ -44,34 +46,40 @@ type routeCompiler struct {
 	problems resource.Problems
 	// resources are those of the route's own cluster.
 	resources []Resource
+	// clusters are the names of all that it sends requests to.
+	clusters []string
 }
 
 func (c *routeCompiler) problem(path, code, message, hint string) {
 	c.problems = append(c.problems, resource.Problem{Object: c.key, Path: path, Code: code, Message: message, Hint: hint})
 }
 
-// compile compiles the route. One with a problem routes nothing.
-func (c *routeCompiler) compile() compiledRoute {
-	if !enabled(c.route.Status) {
-		return compiledRoute{}
-	}
+// failed reports whether the route has a problem that is not tolerated.
+func (c *routeCompiler) failed() bool {
+	return slices.ContainsFunc(c.problems, func(p resource.Problem) bool { return !p.Warning })
+}
+
+// conditions returns those of the route's conditions that can be compiled.
+func (c *routeCompiler) conditions() *conditions {
 	conditions, problems := conditionsOf(c.route)
 	for _, p := range problems {
 		p.Object = c.key
 		c.problems = append(c.problems, p)
 	}
 	conditions.onListeners(listenersOf(c.service, c.route))
+	return conditions
+}
+
+// compile compiles the route. The result is of no use if the route has failed.
+func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	variants := c.variants(pluginsOf(c.view, c.service, c.route))
-	brought, problems := clustersOf(variants[0].output)
+	all := variants[0].output
+	brought, problems := clustersOf(all)
 	c.problems = append(c.problems, problems...)
-	if len(c.problems) > 0 {
+	if c.failed() {
 		return compiledRoute{}
 	}
-	placements := c.place(variants, conditions)
-	if len(c.problems) > 0 {
-		return compiledRoute{}
-	}
-	return compiledRoute{placements, append(c.resources, brought...), variants[0].output.Parts}
+	return compiledRoute{c.place(variants, conditions), append(c.resources, brought...), all.Parts, all.Skipped}
 }
 
 // listenersOf lists the listeners whose requests a route takes, none for all.
@@ -159,6 +167,9 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 
 // template is the Route without what depends on the URI.
 func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugin.Output) *routev3.Route {
+	if cluster != "" && cluster != missingCluster {
+		c.clusters = append(c.clusters, cluster)
+	}
 	action := &routev3.RouteAction{
 		ClusterSpecifier: &routev3.RouteAction_Cluster{Cluster: cluster},
 		Timeout:          durationpb.New(seconds(cmp.Or(c.route.GetTimeout().GetTotal(), up.GetTimeout().GetTotal()), 0)),
@@ -263,23 +274,22 @@ func (c *routeCompiler) idleTimeout(up *musterv1.Upstream) time.Duration {
 	return max(send, read)
 }
 
+// hosts returns the hosts of the route, "" for all.
+func (c *routeCompiler) hosts() []string {
+	if hosts := c.route.GetHosts(); len(hosts) > 0 {
+		return hosts
+	}
+	if hosts := c.service.GetHosts(); len(hosts) > 0 {
+		return hosts
+	}
+	return []string{""}
+}
+
 // place makes a placement of each host and URI.
 func (c *routeCompiler) place(variants []variant, conditions *conditions) []*placement {
-	hosts := c.route.GetHosts()
-	if len(hosts) == 0 {
-		hosts = c.service.GetHosts()
-	}
-	if len(hosts) == 0 {
-		hosts = []string{""}
-	}
-	var service resource.Key
-	if c.service != nil {
-		service = resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}
-	}
 	all := variants[0].output
 	once := len(c.route.GetUris()) == 1 && len(variants) == 1 && len(variants[0].list) == 1
 	var placements []*placement
-	seen := map[string]bool{}
 	for i, uri := range c.route.GetUris() {
 		p := parsePattern(trimmedPrefix(c.service), uri)
 		var routes []*routev3.Route
@@ -302,25 +312,42 @@ func (c *routeCompiler) place(variants []variant, conditions *conditions) []*pla
 		if conditions.n > 0 && all.Preflight != "" {
 			routes = append(routes, preflight(first, all.Preflight, p, conditions))
 		}
-		body := encodedRoutes(routes...)
-		order := orderOf(p, c.route.GetPriority(), conditions.n, c.route.GetId())
-		for _, h := range hosts {
-			l := levelOf(h)
-			if seen[l+"\x00"+order] {
-				continue
-			}
-			seen[l+"\x00"+order] = true
-			one := &placement{
-				order: order, pattern: p, conditional: conditions.n > 0 || p.parameters != "", body: body,
-				level: l, route: c.key, service: service,
-			}
-			if isWildcard(l) {
-				one.open = openBody(routes, l)
-			}
-			placements = append(placements, one)
+		placements = append(placements, c.placed(c.hosts(), p, c.route.GetPriority(), conditions, routes)...)
+	}
+	return distinct(placements)
+}
+
+// placed returns the placements of the routes of one URI, one for each host.
+func (c *routeCompiler) placed(hosts []string, p pattern, priority int32, conditions *conditions, routes []*routev3.Route) []*placement {
+	var service resource.Key
+	if c.service != nil {
+		service = resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}
+	}
+	body := encodedRoutes(routes...)
+	order := orderOf(p, priority, conditions.n, c.route.GetId())
+	placements := make([]*placement, len(hosts))
+	for i, h := range hosts {
+		one := &placement{
+			order: order, pattern: p, conditional: conditions.n > 0 || p.parameters != "", body: body,
+			level: levelOf(h), route: c.key, service: service,
 		}
+		if isWildcard(one.level) {
+			one.open = openBody(routes, one.level)
+		}
+		placements[i] = one
 	}
 	return placements
+}
+
+// distinct keeps the first of the placements that have the same level and order.
+func distinct(placements []*placement) []*placement {
+	seen := map[[2]string]bool{}
+	return slices.DeleteFunc(placements, func(p *placement) bool {
+		at := [2]string{p.level, p.order}
+		again := seen[at]
+		seen[at] = true
+		return again
+	})
 }
 
 // routes are those of one URI: answers in place of the upstream's, then the alternatives. It

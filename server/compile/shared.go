@@ -9,6 +9,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/anypb"
 
@@ -22,8 +23,12 @@ import (
 func (t *txn) ssl(key resource.Key, s *musterv1.Ssl) {
 	t.listener = true
 	var resources []Resource
+	if len(t.obstacles(key)) > 0 {
+		t.referrers(key)
+	}
 	if s != nil {
 		t.problem(key, refuseSsl(s)...)
+		t.fail(key, closedSsl, t.sslProblems(s))
 		for _, secret := range secretsOf(s) {
 			resources = append(resources, Resource{Key: Key{wire.SecretType, secret.GetName()}, Body: marshal(secret)})
 		}
@@ -31,10 +36,21 @@ func (t *txn) ssl(key resource.Key, s *musterv1.Ssl) {
 	t.own(key, resources)
 }
 
+// sslProblems returns why a certificate object cannot be served.
+func (t *txn) sslProblems(s *musterv1.Ssl) resource.Problems {
+	return slices.Concat(t.obstacles(resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: s.GetId()}), refuseSsl(s))
+}
+
+// realIPFormat is the value of X-Real-IP in the route configuration, "" for none.
+func realIPFormat(parts *iradix.Node[part]) string {
+	return plugin.RealIPFormat(func(name string) bool { return holds(parts, "\x00"+name+"\x00") })
+}
+
 // compileShared compiles resources that many objects share.
 func (t *txn) compileShared() {
 	t.checkUnique()
-	if t.ruleSet || len(t.stale) > 0 && !slices.Equal(t.common(t.parts.Root()), t.common(t.from.parts.Root())) {
+	now, before := t.parts.Root(), t.from.parts.Root()
+	if t.ruleSet || len(t.stale) > 0 && (!slices.Equal(t.common(now), t.common(before)) || realIPFormat(now) != realIPFormat(before)) {
 		t.globalRules()
 	}
 	for name, prefix := range map[string]string{plugin.FileLogger: loggerParts, plugin.OpenTelemetry: traceParts, plugin.ProxiesPart: proxyParts} {
@@ -60,11 +76,7 @@ func (t *txn) globalRules() {
 	taken := map[string]resource.Key{}
 	perFilter := map[string]*anypb.Any{}
 	var headers []*corev3.HeaderValueOption
-	toUpstream := []*corev3.HeaderValueOption{
-		resendHeader(),
-		// API7 overwrites it last, whatever a plugin wrote.
-		headerOption(realIP, "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD),
-	}
+	toUpstream := []*corev3.HeaderValueOption{resendHeader()}
 	var origins []resource.Key
 	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
 		origins = append(origins, e.Key)
@@ -82,10 +94,14 @@ func (t *txn) globalRules() {
 		}
 		output, problems := t.plugins.Compile(e.Key, configs)
 		t.problem(e.Key, problems...)
+		t.fail(e.Key, withoutPlugin, output.Skipped)
 		plugin.AddFilters(perFilter, output.PerFilter)
 		toUpstream = append(toUpstream, output.RequestHeaders...)
 		headers = append(headers, output.ResponseHeaders...)
 		t.share(e.Key, output.Parts)
+	}
+	if format := realIPFormat(t.parts.Root()); format != "" {
+		toUpstream = slices.Insert(toUpstream, 1, headerOption(realIP, format, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 	}
 	for _, f := range t.common(t.parts.Root()) {
 		if perFilter[f.Name] == nil { // a global rule may have added its settings
@@ -168,9 +184,14 @@ func (t *txn) offers() []offer {
 	taken := map[string]resource.Key{}
 	demanding := map[string][]string{} // by id: names whose clients need certificates
 	var out []offer
+	var closed []*musterv1.Ssl
 	for e := range t.view.All(musterv1.Kind_KIND_SSL) {
 		s := e.Served().GetSsl()
-		if !serves(s) || ofListeners(s) || len(refuseSsl(s)) > 0 {
+		if !serves(s) || ofListeners(s) {
+			continue
+		}
+		if len(t.sslProblems(s)) > 0 {
+			closed = append(closed, s)
 			continue
 		}
 		var own []string
@@ -192,6 +213,17 @@ func (t *txn) offers() []offer {
 			}
 		}
 	}
+	// A client could reach the names of a closed certificate through a wildcard certificate or
+	// another connection. They demand a filter chain that does not exist.
+	for _, s := range closed {
+		for _, sni := range snisOf(s) {
+			name := coveringHost(sni)
+			if _, found := taken[name]; !found {
+				taken[name] = resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: s.GetId()}
+			}
+			demanding[s.GetId()] = append(demanding[s.GetId()], name)
+		}
+	}
 	t.put(clientCertificates(taken, demanding))
 	return out
 }
@@ -205,7 +237,7 @@ func (t *txn) rawResource(key resource.Key, x *musterv1.XdsResource) {
 			t.touched[k] = nil
 		}
 	}
-	if x == nil {
+	if x == nil || t.fail(key, leftOut, t.obstacles(key)) {
 		return
 	}
 	r := Resource{

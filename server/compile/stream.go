@@ -44,45 +44,92 @@ func (t *txn) streamListeners(objects map[string]*musterv1.Listener, ports ports
 	origins := map[string][]resource.Key{}
 	taken := map[string]resource.Key{}
 	var resources []Resource
-	for e := range t.view.All(musterv1.Kind_KIND_STREAM_ROUTE) {
-		r := e.Served().GetStreamRoute()
-		object, problem := t.listenerOf(r, objects, ports)
-		if object == nil {
-			continue // the listener is at fault
-		}
-		var chain *listenerv3.FilterChain
-		if problem == nil {
-			chain, problem = t.streamChain(r, object)
-		}
-		name := listenerName(object)
-		what := fmt.Sprint(name, " ", strings.ToLower(r.GetSni()), " ", r.GetServerAddr(), " ", r.GetRemoteAddr())
-		if other, found := taken[what]; found && problem == nil {
-			problem = &resource.Problem{Code: resource.CodeConflict, Message: other.String() + " takes the same connections", Hint: "give them another port, sni, server_addr or remote_addr"}
-		}
-		if problem != nil {
-			t.problem(e.Key, *problem)
+	for _, s := range t.streamChains(objects, ports) {
+		name := listenerName(s.listener)
+		match := s.chain.GetFilterChainMatch()
+		what := name + " " + string(marshal(match))
+		if other, found := taken[what]; found {
+			t.problem(s.key, resource.Problem{Code: resource.CodeConflict, Message: other.String() + " takes the same connections", Hint: "give them another port, sni, server_addr or remote_addr"})
 			continue
 		}
-		taken[what] = e.Key
-		resources = append(resources, discoverPlugins(e.Key, chain)...)
+		taken[what] = s.key
+		resources = append(resources, discoverPlugins(s.key, s.chain)...)
 		l := listeners[name]
 		if l == nil {
-			l = listener(object)
+			l = listener(s.listener)
 			listeners[name] = l
-			if object.GetProtocol() != "" {
-				origins[name] = []resource.Key{listenerKey(object.GetId())}
+			if s.listener.GetProtocol() != "" {
+				origins[name] = []resource.Key{listenerKey(s.listener.GetId())}
 			}
 		}
-		if (chain.GetTransportSocket() != nil || r.GetSni() != "") && l.ListenerFilters == nil {
+		if (s.chain.GetTransportSocket() != nil || len(match.GetServerNames()) > 0) && l.ListenerFilters == nil {
 			l.ListenerFilters = []*listenerv3.ListenerFilter{listenerFilter("envoy.filters.listener.tls_inspector", &tlsinspectorv3.TlsInspector{})}
 		}
-		l.FilterChains = append(l.FilterChains, chain)
-		origins[name] = append(origins[name], e.Key)
+		l.FilterChains = append(l.FilterChains, s.chain)
+		origins[name] = append(origins[name], s.key)
 	}
 	for _, name := range slices.Sorted(maps.Keys(listeners)) {
 		resources = append(resources, Resource{Key: Key{wire.ListenerType, name}, Body: marshal(listeners[name]), Origins: origins[name]})
 	}
 	t.hold(resource.Key{Kind: musterv1.Kind_KIND_STREAM_ROUTE}, resources)
+}
+
+// streamChain is the filter chain of a stream route, and its listener.
+type streamChain struct {
+	key      resource.Key
+	listener *musterv1.Listener
+	chain    *listenerv3.FilterChain
+}
+
+// streamChains compiles the stream routes that have a listener. The closed ones come first:
+// one of them may differ from an open one only in a condition that this version cannot read.
+func (t *txn) streamChains(objects map[string]*musterv1.Listener, ports ports) []streamChain {
+	var open, closed []streamChain
+	for e := range t.view.All(musterv1.Kind_KIND_STREAM_ROUTE) {
+		r := e.Served().GetStreamRoute()
+		l, problem := t.listenerOf(r, objects, ports)
+		if problem != nil {
+			t.problem(e.Key, *problem)
+			continue
+		}
+		if l == nil {
+			t.fail(e.Key, leftOut, resource.Problems{{Path: "listener_id", Code: resource.CodeReference, Message: "its listener cannot be compiled"}})
+			continue
+		}
+		causes := slices.Concat(t.obstacles(e.Key), t.obstacles(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()}))
+		chain, more, problem := t.streamChain(r, l)
+		if problem != nil {
+			t.problem(e.Key, *problem)
+			more = append(more, *problem)
+		}
+		if t.fail(e.Key, closedStream, append(causes, more...)) {
+			closed = append(closed, streamChain{e.Key, l, closedChain(r)})
+		} else {
+			open = append(open, streamChain{e.Key, l, chain})
+		}
+	}
+	return append(closed, open...)
+}
+
+// closedChain closes the connections of a stream route: its cluster does not exist.
+func closedChain(r *musterv1.StreamRoute) *listenerv3.FilterChain {
+	proxy := &tcpproxyv3.TcpProxy{StatPrefix: "stream", ClusterSpecifier: &tcpproxyv3.TcpProxy_Cluster{Cluster: missingCluster}}
+	return &listenerv3.FilterChain{
+		FilterChainMatch: streamMatch(r),
+		Filters:          []*listenerv3.Filter{{Name: "tcp", ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: packed(proxy)}}},
+	}
+}
+
+// streamMatch matches the connections of a stream route. A condition that cannot be read is widened.
+func streamMatch(r *musterv1.StreamRoute) *listenerv3.FilterChainMatch {
+	match := &listenerv3.FilterChainMatch{
+		SourcePrefixRanges: sourceRanges([]string{r.GetRemoteAddr()}),
+		PrefixRanges:       sourceRanges([]string{r.GetServerAddr()}),
+	}
+	if sni := coveringHost(r.GetSni()); sni != "*" {
+		match.ServerNames = []string{lower(sni)}
+	}
+	return match
 }
 
 // discoverPlugins moves the configurations of a stream route's plugins from its chain to ECDS
@@ -121,11 +168,9 @@ func (t *txn) listenerOf(r *musterv1.StreamRoute, objects map[string]*musterv1.L
 	return l, nil
 }
 
-// streamChain compiles the filter chain of a stream route, or says what is wrong with it.
-func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*listenerv3.FilterChain, *resource.Problem) {
-	unsupported := func(path, message, hint string) *resource.Problem {
-		return &resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint}
-	}
+// streamChain compiles the filter chain of a stream route. It also returns which of the objects that
+// the chain needs cannot be served, and the route's own problem.
+func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*listenerv3.FilterChain, resource.Problems, *resource.Problem) {
 	var service *musterv1.Service
 	if e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()}); found {
 		service = e.Served().GetService()
@@ -134,11 +179,11 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	if up == nil {
 		up, cluster = service.GetUpstream(), serviceCluster(r.GetServiceId())
 		if up == nil {
-			return nil, &resource.Problem{Code: resource.CodeRequired, Message: "neither the route nor its service has an upstream", Hint: "give one of them an upstream with nodes"}
+			return nil, nil, &resource.Problem{Code: resource.CodeRequired, Message: "neither the route nor its service has an upstream", Hint: "give one of them an upstream with nodes"}
 		}
 	}
 	if up.GetType() == "chash" {
-		return nil, unsupported("", "its upstream hashes what requests have, and connections have not", "use an upstream of type roundrobin or least_conn")
+		return nil, nil, unsupported("", "its upstream hashes what requests have, and connections have not", "use an upstream of type roundrobin or least_conn")
 	}
 	idle := streamIdle
 	if timeout := max(up.GetTimeout().GetRead(), up.GetTimeout().GetSend()); timeout > 0 {
@@ -146,10 +191,10 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	}
 	filters, problems := t.plugins.Streams(service, r)
 	if len(problems) > 0 {
-		return nil, &problems[0]
+		return nil, nil, &problems[0]
 	}
 	chain := &listenerv3.FilterChain{
-		FilterChainMatch: &listenerv3.FilterChainMatch{},
+		FilterChainMatch: streamMatch(r),
 		Filters: append(filters, &listenerv3.Filter{Name: "tcp", ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: packed(&tcpproxyv3.TcpProxy{
 			StatPrefix:         "stream",
 			ClusterSpecifier:   &tcpproxyv3.TcpProxy_Cluster{Cluster: cluster},
@@ -157,26 +202,22 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 			MaxConnectAttempts: wrapperspb.UInt32(retriesOf(up) + 1),
 		})}}),
 	}
-	match := chain.FilterChainMatch
-	if r.GetRemoteAddr() != "" {
-		match.SourcePrefixRanges = sourceRanges([]string{r.GetRemoteAddr()})
+	missing := t.missingClusters([]string{cluster}, nil)
+	if r.GetTlsPassthrough() {
+		return chain, missing, nil
 	}
-	if r.GetServerAddr() != "" {
-		match.PrefixRanges = sourceRanges([]string{r.GetServerAddr()})
+	ssl, problem := t.streamSsl(l, lower(r.GetSni()))
+	if ssl == nil {
+		return chain, missing, problem
 	}
-	if r.GetSni() != "" {
-		match.ServerNames = []string{lower(r.GetSni())}
-	}
-	var problem *resource.Problem
-	if !r.GetTlsPassthrough() {
-		chain.TransportSocket, problem = t.streamTLS(l, lower(r.GetSni()))
-	}
-	return chain, problem
+	context := tlsOf(ssl)
+	context.CommonTlsContext.AlpnProtocols = nil
+	chain.TransportSocket = tlsSocketOf(context)
+	return chain, append(missing, t.sslProblems(ssl)...), nil
 }
 
-// streamTLS ends TLS for a server name, empty for all, with the certificates of the ssl that serves
-// it: as for HTTP but for the protocols that are offered. It returns nil for plaintext.
-func (t *txn) streamTLS(l *musterv1.Listener, sni string) (*corev3.TransportSocket, *resource.Problem) {
+// streamSsl returns the ssl that serves a server name, which is empty for all. It returns nil for plaintext.
+func (t *txn) streamSsl(l *musterv1.Listener, sni string) (*musterv1.Ssl, *resource.Problem) {
 	switch {
 	case sni != "" && l.GetProtocol() == "tcp":
 		return nil, &resource.Problem{Path: "sni", Code: resource.CodeConflict, Message: listenerKey(l.GetId()).String() + " has the protocol tcp, which knows no names", Hint: "set its protocol to tls"}
@@ -189,7 +230,7 @@ func (t *txn) streamTLS(l *musterv1.Listener, sni string) (*corev3.TransportSock
 	var best, fallback *musterv1.Ssl
 	for e := range t.view.All(musterv1.Kind_KIND_SSL) {
 		s := e.Served().GetSsl()
-		if !serves(s) || len(refuseSsl(s)) > 0 || !offered(l, s.GetId()) || ofListeners(s) && len(l.GetSslIds()) == 0 {
+		if !serves(s) || !offered(l, s.GetId()) || ofListeners(s) && len(l.GetSslIds()) == 0 {
 			continue
 		}
 		names := snisOf(s)
@@ -207,9 +248,7 @@ func (t *txn) streamTLS(l *musterv1.Listener, sni string) (*corev3.TransportSock
 	if best = cmp.Or(best, fallback); best == nil {
 		return nil, &resource.Problem{Path: "sni", Code: resource.CodeReference, Message: "no ssl serves this name", Hint: "add one with a certificate for it"}
 	}
-	context := tlsOf(best)
-	context.CommonTlsContext.AlpnProtocols = nil
-	return tlsSocketOf(context), nil
+	return best, nil
 }
 
 func tlsSocketOf(context *tlsv3.DownstreamTlsContext) *corev3.TransportSocket {

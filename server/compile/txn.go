@@ -46,6 +46,9 @@ type txn struct {
 	listener, ruleSet, start, streams bool
 
 	problems resource.Problems
+	faults   []fault
+	// checked holds the results of obstacles.
+	checked map[resource.Key]resource.Problems
 }
 
 func (c *Compiled) txn(v state.View) *txn {
@@ -54,7 +57,7 @@ func (c *Compiled) txn(v state.View) *txn {
 		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(),
 		out: c.out.Txn(), raw: c.raw.Txn(),
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
-		changed: map[resource.Key]struct{}{},
+		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{},
 	}
 }
 
@@ -118,12 +121,14 @@ func (t *txn) begin() {
 	t.put(badRequestHost())
 }
 
-// object compiles a changed object.
+// object compiles an object, or removes one that was deleted.
 func (t *txn) object(key resource.Key) {
-	t.changed[key] = struct{}{}
 	var r *musterv1.Resource
 	if e, found := t.view.Get(key); found {
 		r = e.Served()
+	}
+	if effect := t.effectOn(key); effect == closesDependents {
+		t.fail(key, effect, t.obstacles(key))
 	}
 	switch key.Kind {
 	case musterv1.Kind_KIND_SERVICE:
@@ -133,29 +138,30 @@ func (t *txn) object(key resource.Key) {
 	case musterv1.Kind_KIND_PLUGIN_CONFIG:
 		output, problems := t.plugins.Compile(key, plugin.Of(key, resource.WhereRoute, r.GetPluginConfig().GetPlugins()))
 		t.problem(key, problems...)
+		t.fail(key, withoutPlugin, output.Skipped)
 		t.share(key, output.Parts)
 		t.own(key, t.brought(key, output))
 		t.referrers(key)
 	case musterv1.Kind_KIND_ROUTE:
 		t.todo[key.ID] = struct{}{}
 	case musterv1.Kind_KIND_CONSUMER:
-		t.consumer(key, r.GetConsumer())
+		t.consumer(key)
 	case musterv1.Kind_KIND_CONSUMER_GROUP:
-		t.identify(key, "", plugin.Of(key, resource.WhereConsumerGroup, r.GetConsumerGroup().GetPlugins()))
-		for e := range t.view.Referrers(key) {
-			t.consumer(e.Key, e.Served().GetConsumer())
-		}
+		t.consumerGroup(key, r.GetConsumerGroup())
 	case musterv1.Kind_KIND_CREDENTIAL:
-		t.identify(key, r.GetCredential().GetConsumer(), plugin.Of(key, resource.WhereCredential, r.GetCredential().GetPlugins()))
+		t.credential(key, r.GetCredential())
 	case musterv1.Kind_KIND_SSL:
 		t.ssl(key, r.GetSsl())
 	case musterv1.Kind_KIND_GLOBAL_RULE:
+		t.fail(key, withholds, t.obstacles(key))
 		t.ruleSet = true
 		t.share(key, nil) // those that there are get theirs again
 	case musterv1.Kind_KIND_SETTINGS:
+		t.fail(key, withholds, t.obstacles(key))
 		t.share(key, collector(r.GetSettings()))
 		t.listener = true
 	case musterv1.Kind_KIND_LISTENER:
+		t.fail(key, withholds, t.obstacles(key))
 		t.listener = true
 		for e := range t.view.Referrers(key) {
 			if e.Key.Kind != musterv1.Kind_KIND_STREAM_ROUTE && resource.ForConnections(r.GetListener()) {
@@ -168,37 +174,14 @@ func (t *txn) object(key resource.Key) {
 		t.streamRoute(key, r.GetStreamRoute())
 	case musterv1.Kind_KIND_PLUGIN_METADATA:
 		t.listener = true
+		if t.fail(key, leftOut, t.obstacles(key)) {
+			r = nil
+		}
 		t.share(key, append(t.traceCollector(key, r.GetPluginMetadata().GetMetadata()), t.plugins.Defaults(key.ID, r.GetPluginMetadata().GetMetadata())...))
 		if r != nil {
 			t.problem(key, t.plugins.Faults(key.ID, resource.WhereMetadata, r.GetPluginMetadata().GetMetadata())...)
 		}
 	}
-}
-
-// consumer compiles the plugins of a consumer: its own, and those of its group that it does not
-// replace.
-func (t *txn) consumer(key resource.Key, c *musterv1.Consumer) {
-	plugins := plugin.Of(key, resource.WhereConsumer, c.GetPlugins())
-	group := resource.Key{Kind: musterv1.Kind_KIND_CONSUMER_GROUP, ID: c.GetGroupId()}
-	if e, found := t.view.Get(group); found {
-		for _, p := range plugin.Of(group, resource.WhereConsumerGroup, e.Served().GetConsumerGroup().GetPlugins()) {
-			if c.GetPlugins()[p.Name] == nil {
-				plugins = append(plugins, p)
-			}
-		}
-	}
-	var more []plugin.Part
-	if c.GetGroupId() != "" {
-		more = append(more, plugin.InGroup(c.GetUsername(), c.GetGroupId()))
-	}
-	t.identify(key, c.GetUsername(), plugins, more...)
-}
-
-// identify compiles the plugins of a consumer, a credential or a consumer group.
-func (t *txn) identify(key resource.Key, username string, plugins []plugin.Configured, more ...plugin.Part) {
-	output, problems := t.plugins.Identify(key, username, plugins)
-	t.problem(key, problems...)
-	t.share(key, append(output.Parts, more...))
 }
 
 // service compiles the clusters of a service and schedules its routes.
@@ -217,6 +200,7 @@ func (t *txn) service(key resource.Key, s *musterv1.Service) {
 		output, problems = t.plugins.Compile(key, plugin.Merge(s, nil))
 	}
 	t.problem(key, problems...)
+	t.fail(key, withoutPlugin, output.Skipped)
 	t.share(key, output.Parts)
 	t.own(key, append(resources, t.brought(key, output)...))
 	for e := range t.view.RoutesOf(key.ID) {
@@ -234,7 +218,7 @@ func (t *txn) brought(key resource.Key, output *plugin.Output) []Resource {
 // upstream compiles the cluster of an upstream that services and routes share.
 func (t *txn) upstream(key resource.Key, u *musterv1.Upstream) {
 	var resources []Resource
-	if u != nil {
+	if u != nil && len(t.obstacles(key)) == 0 {
 		var problems resource.Problems
 		resources, problems = clusterOf(upstreamCluster(key.ID), "", u, connectTimeout(u), plugin.Tuning{})
 		t.problem(key, problems...)
@@ -249,7 +233,7 @@ func (t *txn) referrers(key resource.Key) {
 		switch e.Key.Kind {
 		case musterv1.Kind_KIND_ROUTE:
 			t.todo[e.Key.ID] = struct{}{}
-		case musterv1.Kind_KIND_PLUGIN_CONFIG:
+		case musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_UPSTREAM:
 			t.referrers(e.Key)
 		}
 		for r := range t.view.RoutesOf(e.Key.ID) {
@@ -299,22 +283,31 @@ func (t *txn) compileRoutes() {
 	}
 }
 
+// route compiles a route, or closes it.
 func (t *txn) route(key resource.Key) compiledRoute {
 	e, found := t.view.Get(key)
-	if !found {
+	if !found || !enabled(e.Served().GetRoute().Status) {
 		return compiledRoute{}
 	}
 	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: key}
 	if id := c.route.GetServiceId(); id != "" {
-		s, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id})
-		if !found {
-			t.problem(key, resource.Problem{Path: "service_id", Code: resource.CodeReference, Message: "there is no service " + id})
-			return compiledRoute{}
+		if s, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}); found {
+			c.service = s.Served().GetService()
+		} else {
+			c.problem("service_id", resource.CodeReference, "there is no service "+id, "")
 		}
-		c.service = s.Served().GetService()
 	}
-	r := c.compile()
+	conditions := c.conditions()
+	r := c.compile(conditions)
 	t.problem(key, c.problems...)
+	if len(t.obstacles(key)) > 0 {
+		conditions.n = unknownConditions
+	}
+	refused, _ := c.problems.Warnings()
+	if t.fail(key, closedRoute, slices.Concat(t.routeObstacles(c.service, c.route), refused, t.missingClusters(c.clusters, r.resources))) {
+		return compiledRoute{placements: c.closed(conditions)}
+	}
+	t.fail(key, withoutPlugin, r.skipped)
 	return r
 }
 
@@ -367,6 +360,11 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 		parts: t.parts.CommitOnly(), partsOf: t.partsOf.CommitOnly(),
 		out: t.out.CommitOnly(), raw: t.raw.CommitOnly(),
 	}
+	for _, key := range t.from.large {
+		if _, touched := t.touched[key]; !touched {
+			t.touched[key] = nil
+		}
+	}
 	var delta Delta
 	for key, after := range t.touched {
 		before := t.from.effective(key)
@@ -382,11 +380,15 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 		if next.raw.Len() > 0 {
 			t.clashes(next, key)
 		}
-		t.tooLarge(before, after)
+		if after != nil && len(after.Body) > after.maxSize() {
+			next.large = append(next.large, key)
+			t.tooLarge(before, after)
+		}
 	}
 	slices.SortFunc(delta.Upsert, func(a, b Resource) int { return compareKeys(a.Key, b.Key) })
 	slices.SortFunc(delta.Remove, compareKeys)
-	return next, delta, sortedProblems(t.problems)
+	next.faults, next.problems = t.settle()
+	return next, delta, t.caused(next.faults, next.problems)
 }
 
 // MaxResource is how large a resource may be, in bytes: what a message of 4 MiB
@@ -411,12 +413,9 @@ func (r *Resource) maxSize() int {
 	return MaxResource
 }
 
-// tooLarge reports a resource that became too large, as a problem of a changed object that it
-// was made from.
+// tooLarge reports a resource that is too large. If it grew, that is a problem of a changed
+// object that it was made from.
 func (t *txn) tooLarge(before, after *Resource) {
-	if after == nil || len(after.Body) <= after.maxSize() || before != nil && len(after.Body) <= len(before.Body) {
-		return
-	}
 	var object resource.Key
 	for i, k := range after.Origins {
 		if _, changed := t.changed[k]; changed || i == 0 {
@@ -430,12 +429,17 @@ func (t *txn) tooLarge(before, after *Resource) {
 	if after.isListener() {
 		hint = "a group has room for about 10,000 ssls: put several certificates into one, or spread them over several groups"
 	}
-	t.problem(object, resource.Problem{
+	problem := resource.Problem{
 		Code: resource.CodeInvalid,
 		Message: fmt.Sprintf("with it the xDS resource %s %s comes to %d bytes, and data planes take %d at most",
 			after.TypeURL[strings.LastIndexByte(after.TypeURL, '.')+1:], after.Name, len(after.Body), after.maxSize()),
 		Hint: hint,
-	})
+	}
+	if before == nil || len(after.Body) > len(before.Body) {
+		t.problem(object, problem)
+	} else {
+		t.fail(object, t.effectOn(object), resource.Problems{problem})
+	}
 }
 
 // effective returns the resource that clients get under a key.

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"fmt"
 	"regexp/syntax"
 	"strconv"
@@ -20,12 +21,18 @@ func (c *conditions) addAll(vars []resource.Condition) resource.Problems {
 	for _, v := range vars {
 		switch v.Logic {
 		case "":
-			if p := c.add(v); p != nil {
+			c.n++
+			p := c.add(v)
+			if p == nil || p.Warning {
+				c.vars = append(c.vars, v)
+			}
+			if p != nil {
 				problems = append(problems, *p)
 			}
 		case "AND":
 			problems = append(problems, c.addAll(v.All)...)
 		default:
+			c.n += len(v.All)
 			problems = append(problems, resource.Problem{
 				Path: v.Path + "[0]", Code: resource.CodeUnsupported,
 				Message: v.Logic + " cannot be honoured: Envoy's route matchers must all hold",
@@ -36,16 +43,14 @@ func (c *conditions) addAll(vars []resource.Condition) resource.Problems {
 	return problems
 }
 
-// add adds one comparison.
+// add adds one comparison. If the problem is a warning, the comparison was added in the way of
+// level 1, which stored routes depend on.
 func (c *conditions) add(v resource.Condition) *resource.Problem {
 	at := 2
 	if v.Negated {
 		at = 3
 	}
 	valuePath := fmt.Sprintf("%s[%d]", v.Path, at)
-	unsupported := func(path, message, hint string) *resource.Problem {
-		return &resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint}
-	}
 	negated := v.Negated
 	var m matcher
 	switch v.Op {
@@ -67,14 +72,23 @@ func (c *conditions) add(v resource.Condition) *resource.Problem {
 		return unsupported(fmt.Sprintf("%s[%d]", v.Path, at-1), fmt.Sprintf("the operator %s cannot be honoured by Envoy's route matchers", v.Op),
 			"supported are == ~= ~~ ~* in and, for remote_addr, ipmatch, each also after !")
 	}
+	var tolerated *resource.Problem
 	if re, err := syntax.Parse(m.regex, syntax.Perl); err == nil && needsCharacters(re) && v.Var != "uri" {
-		var problem *resource.Problem
-		if m.regex, problem = m.inside(headerValue(), valuePath); problem != nil {
-			return problem
+		if bytewise, problem := m.inside(headerValue(), valuePath); problem == nil {
+			m.regex = "^" + bytewise + "$"
+		} else {
+			tolerated, problem.Warning = problem, true
 		}
-		m.regex = "^" + m.regex + "$"
 	}
-	c.n++
+	return cmp.Or(c.compare(v, m, negated, valuePath), tolerated)
+}
+
+func unsupported(path, message, hint string) *resource.Problem {
+	return &resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint}
+}
+
+// compare adds a matcher for the variable of a comparison.
+func (c *conditions) compare(v resource.Condition, m matcher, negated bool, valuePath string) *resource.Problem {
 	switch name, value, _ := strings.Cut(v.Var, "_"); {
 	case name == "arg" && value != "":
 		return c.addQuery(value, m, negated, valuePath)
@@ -201,6 +215,9 @@ func (c *conditions) addHost(m matcher, negated bool, valuePath string) *resourc
 	value, problem := m.inside(hostBeforePath(), valuePath)
 	if problem == nil {
 		c.header(wire.RouteKeyHeader, matching(`(?i)(?:`+value+`)/.*`), negated)
+	} else if regex, err := hostAnywhere(m.regex); err == nil {
+		c.header(wire.RouteKeyHeader, matching(regex), negated)
+		problem.Warning = true
 	}
 	return problem
 }
@@ -208,7 +225,17 @@ func (c *conditions) addHost(m matcher, negated bool, valuePath string) *resourc
 // addPath matches the path without the query, which Envoy keeps in one header.
 func (c *conditions) addPath(m matcher, negated bool, valuePath string) *resource.Problem {
 	value, problem := m.inside(pathBeforeQuery(), valuePath)
-	if problem == nil {
+	// A regular expression with a % may be written for the escaped path, as level 1 matched it.
+	if problem != nil || strings.Contains(m.regex, "%") {
+		switch escaped, failed := m.inside(escapedPath(), valuePath); {
+		case failed != nil:
+		case problem != nil:
+			value, problem.Warning = escaped, true
+		default:
+			value += "|" + escaped
+		}
+	}
+	if problem == nil || problem.Warning {
 		c.header(":path", matching(`(?:`+value+`)(?:\?.*)?`), negated)
 	}
 	return problem

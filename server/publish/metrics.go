@@ -6,6 +6,7 @@ type metrics struct {
 	seconds  prometheus.Histogram
 	failures *prometheus.CounterVec
 	problems *prometheus.CounterVec
+	faults   *prometheus.GaugeVec
 	revision *prometheus.GaugeVec
 }
 
@@ -24,12 +25,16 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "muster_compile_problems_total",
 			Help: "Objects that could not be compiled and were left out.",
 		}, []string{"group"}),
+		faults: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "muster_compile_faults",
+			Help: "Stored objects that this server does not serve as they are stored. muster dp status lists them.",
+		}, []string{"group"}),
 		revision: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "muster_group_revision",
 			Help: "The revision of the group that this server serves.",
 		}, []string{"group"}),
 	}
-	r.MustRegister(m.seconds, m.failures, m.problems, m.revision)
+	r.MustRegister(m.seconds, m.failures, m.problems, m.faults, m.revision)
 	return m
 }
 
@@ -44,5 +49,6 @@ func (m *metrics) add(group string) {
 func (m *metrics) remove(group string) {
 	m.failures.DeleteLabelValues(group)
 	m.problems.DeleteLabelValues(group)
+	m.faults.DeleteLabelValues(group)
 	m.revision.DeleteLabelValues(group)
 }

@@ -2,6 +2,7 @@ package publish
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -13,7 +14,6 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/failpoint"
 	"github.com/musterhq/muster/raftstore/state"
-	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/snapshot"
@@ -63,8 +63,9 @@ type Publisher struct {
 type group struct {
 	id        string
 	current   atomic.Pointer[publication]
-	withheld  atomic.Pointer[withheld] // nil when the newest state is served
-	trial     atomic.Pointer[trial]    // the latest trial that is not published yet
+	withheld  atomic.Pointer[withheld]               // nil when the newest state is served
+	trial     atomic.Pointer[trial]                  // the latest trial that is not published yet
+	report    atomic.Pointer[musterv1.CompileReport] // of the newest state; nil without faults
 	proxyless proxylessGroup
 
 	mu     sync.Mutex
@@ -181,7 +182,8 @@ func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 		return
 	}
 	began := p.cfg.Now()
-	pub, err := p.compile(g, last, next, v)
+	pub, report, err := p.compile(g, last, next, v)
+	p.report(g, next, report)
 	if err != nil {
 		g.withheld.Store(&withheld{next, err})
 		p.metrics.failures.WithLabelValues(g.id).Inc()
@@ -207,46 +209,36 @@ func Uncommitted(g *state.Group) bool {
 	return g.Revision() > 0 && g.View().Len() == 0 && g.Oldest() == g.Revision()
 }
 
-// compile returns the publication of next that follows last, which may be nil. It recovers
-// from a panic of the compiler, so that one group's object cannot stop the others.
-func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wire.Version) (pub *publication, err error) {
+// compile returns the publication of next that follows last, which may be nil, and its report.
+// It recovers from a panic of the compiler, so that one group's object cannot stop the others.
+func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wire.Version) (pub *publication, report *musterv1.CompileReport, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			pub, err = nil, fmt.Errorf("the compiler failed: %v", r)
+			report = &musterv1.CompileReport{Withheld: err.Error(), Total: 1}
 		}
 	}()
 	var (
 		compiled *compile.Compiled
 		delta    compile.Delta
-		problems resource.Problems
 		snap     *snapshot.Snapshot
 	)
 	if last == nil {
-		compiled, delta, problems = compile.Full(next.View())
+		compiled, delta, _ = compile.Full(next.View())
 		snap = snapshot.Empty(g.id, v.Epoch).Signed(p.cfg.Sign)
 	} else {
 		if t := g.takeTrial(last, next); t != nil {
 			compiled, delta = t.compiled, t.delta
 		} else {
-			compiled, delta, problems = last.compiled.Next(next.View(), changesBetween(last.group, next))
+			compiled, delta, _ = last.compiled.Next(next.View(), changesBetween(last.group, next))
 		}
 		snap = last.snap
 	}
-	var guards resource.Problems
-	for _, problem := range problems {
-		if e, ok := next.View().Get(problem.Object); ok && compile.Guards(e.Resource) {
-			guards = append(guards, problem)
-		}
+	report = compiled.Report(maxReported)
+	if why := report.GetWithheld(); why != "" {
+		return nil, report, errors.New(why)
 	}
-	if len(guards) > 0 {
-		return nil, fmt.Errorf("requests would pass without %w", guards)
-	}
-	for _, problem := range problems {
-		p.metrics.problems.WithLabelValues(g.id).Inc()
-		p.cfg.Logger.Error("object left out, it cannot be compiled",
-			"group", g.id, "revision", next.Revision(), "object", problem.Object.String(), "field", problem.Path, "problem", problem.Message)
-	}
-	return &publication{next, compiled, snap.Next(v, delta).Published(p.cfg.Now())}, nil
+	return &publication{next, compiled, snap.Next(v, delta).Published(p.cfg.Now())}, report, nil
 }
 
 // changesBetween returns the differences between two states of a group. The group's own

@@ -641,9 +641,11 @@ type ListDataPlanesResponse struct {
 	Withheld string `protobuf:"bytes,4,opt,name=withheld,proto3" json:"withheld,omitempty"`
 	// Data planes that were refused lately and not accepted since: those that name the group, and those
 	// that name no existing one.
-	TurnedAway    []*TurnedAway `protobuf:"bytes,5,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TurnedAway []*TurnedAway `protobuf:"bytes,5,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
+	// The listed groups that have objects which this server cannot compile.
+	CompileReports []*CompileReport `protobuf:"bytes,6,rep,name=compile_reports,json=compileReports,proto3" json:"compile_reports,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListDataPlanesResponse) Reset() {
@@ -707,6 +709,13 @@ func (x *ListDataPlanesResponse) GetWithheld() string {
 func (x *ListDataPlanesResponse) GetTurnedAway() []*TurnedAway {
 	if x != nil {
 		return x.TurnedAway
+	}
+	return nil
+}
+
+func (x *ListDataPlanesResponse) GetCompileReports() []*CompileReport {
+	if x != nil {
+		return x.CompileReports
 	}
 	return nil
 }
@@ -1375,7 +1384,7 @@ var File_muster_v1_fleet_proto protoreflect.FileDescriptor
 
 const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/fleet.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xcb\x05\n" +
+	"\x15muster/v1/fleet.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/compile.proto\x1a\x19muster/v1/resources.proto\"\xcb\x05\n" +
 	"\tDataPlane\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12/\n" +
@@ -1426,7 +1435,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x05types\x18\x02 \x01(\bR\x05types\x12\x10\n" +
 	"\x03ids\x18\x03 \x03(\tR\x03ids\x12\x1d\n" +
 	"\n" +
-	"all_groups\x18\x04 \x01(\bR\tallGroups\"\xf4\x01\n" +
+	"all_groups\x18\x04 \x01(\bR\tallGroups\"\xb7\x02\n" +
 	"\x16ListDataPlanesResponse\x125\n" +
 	"\vdata_planes\x18\x01 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
 	"dataPlanes\x12%\n" +
@@ -1434,7 +1443,8 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x06relays\x18\x03 \x03(\v2\x10.muster.v1.RelayR\x06relays\x12\x1a\n" +
 	"\bwithheld\x18\x04 \x01(\tR\bwithheld\x126\n" +
 	"\vturned_away\x18\x05 \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
-	"turnedAway\"\x9d\x02\n" +
+	"turnedAway\x12A\n" +
+	"\x0fcompile_reports\x18\x06 \x03(\v2\x18.muster.v1.CompileReportR\x0ecompileReports\"\x9d\x02\n" +
 	"\n" +
 	"TurnedAway\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1536,6 +1546,7 @@ var file_muster_v1_fleet_proto_goTypes = []any{
 	(*durationpb.Duration)(nil),     // 15: google.protobuf.Duration
 	(*timestamppb.Timestamp)(nil),   // 16: google.protobuf.Timestamp
 	(*ResourceKey)(nil),             // 17: muster.v1.ResourceKey
+	(*CompileReport)(nil),           // 18: muster.v1.CompileReport
 }
 var file_muster_v1_fleet_proto_depIdxs = []int32{
 	0,  // 0: muster.v1.DataPlane.state:type_name -> muster.v1.DataPlaneState
@@ -1553,25 +1564,26 @@ var file_muster_v1_fleet_proto_depIdxs = []int32{
 	1,  // 12: muster.v1.ListDataPlanesResponse.data_planes:type_name -> muster.v1.DataPlane
 	10, // 13: muster.v1.ListDataPlanesResponse.relays:type_name -> muster.v1.Relay
 	7,  // 14: muster.v1.ListDataPlanesResponse.turned_away:type_name -> muster.v1.TurnedAway
-	16, // 15: muster.v1.TurnedAway.first_at:type_name -> google.protobuf.Timestamp
-	16, // 16: muster.v1.TurnedAway.last_at:type_name -> google.protobuf.Timestamp
-	16, // 17: muster.v1.Relay.connected_at:type_name -> google.protobuf.Timestamp
-	16, // 18: muster.v1.Relay.last_seen:type_name -> google.protobuf.Timestamp
-	15, // 19: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
-	15, // 20: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
-	1,  // 21: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
-	14, // 22: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
-	5,  // 23: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
-	11, // 24: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
-	8,  // 25: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
-	6,  // 26: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
-	12, // 27: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
-	9,  // 28: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
-	26, // [26:29] is the sub-list for method output_type
-	23, // [23:26] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	18, // 15: muster.v1.ListDataPlanesResponse.compile_reports:type_name -> muster.v1.CompileReport
+	16, // 16: muster.v1.TurnedAway.first_at:type_name -> google.protobuf.Timestamp
+	16, // 17: muster.v1.TurnedAway.last_at:type_name -> google.protobuf.Timestamp
+	16, // 18: muster.v1.Relay.connected_at:type_name -> google.protobuf.Timestamp
+	16, // 19: muster.v1.Relay.last_seen:type_name -> google.protobuf.Timestamp
+	15, // 20: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
+	15, // 21: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	1,  // 22: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
+	14, // 23: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
+	5,  // 24: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
+	11, // 25: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
+	8,  // 26: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
+	6,  // 27: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
+	12, // 28: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
+	9,  // 29: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
+	27, // [27:30] is the sub-list for method output_type
+	24, // [24:27] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_fleet_proto_init() }
@@ -1579,6 +1591,7 @@ func file_muster_v1_fleet_proto_init() {
 	if File_muster_v1_fleet_proto != nil {
 		return
 	}
+	file_muster_v1_compile_proto_init()
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_fleet_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}

@@ -37,12 +37,21 @@ func compileConsumerHeaders(out *Output, username string, config Config) {
 		return
 	}
 	found, _ := mutations(config.GetFields()["headers"].GetStructValue())
-	change := inPlace(packed(&headermutationv3.HeaderMutation{Mutations: &headermutationv3.Mutations{RequestMutations: found}}))
+	change := &headermutationv3.HeaderMutation{Mutations: &headermutationv3.Mutations{RequestMutations: out.keepRealIP(found)}}
+	out.join(forConsumer(username, inPlace(packed(change))))
+}
+
+// Refused is the part of a consumer that cannot be served. It responds with 401 to requests that
+// get the consumer's name without a credential, through anonymous_consumer.
+func Refused(username string) Part { return forConsumer(username, refuse()) }
+
+// forConsumer is the part that sends the requests of a consumer through a filter.
+func forConsumer(username string, change *matcherv3.Matcher_OnMatch) Part {
 	byName := choosing(&matcherv3.Matcher{MatcherType: &matcherv3.Matcher_MatcherTree_{MatcherTree: &matcherv3.Matcher_MatcherTree{
 		Input: headerInput(ConsumerHeader),
 		TreeType: &matcherv3.Matcher_MatcherTree_ExactMatchMap{ExactMatchMap: &matcherv3.Matcher_MatcherTree_MatchMap{
 			Map: map[string]*matcherv3.Matcher_OnMatch{username: change},
 		}},
 	}}})
-	out.join(Part{Plugin: "proxy-rewrite", Name: consumerHeadersFilter, Config: packed(byName).Value})
+	return Part{Plugin: "proxy-rewrite", Name: consumerHeadersFilter, Config: packed(byName).Value}
 }

@@ -16,11 +16,13 @@ import (
 )
 
 // The shards of key-auth hold what tells callers apart, whichever plugin asks for it. What is no
-// API key has a prefix that begins with a blank: keyChooser refuses such a key from a client.
+// API key has one of reservedPrefixes: guarding refuses such a key from a client.
 const (
 	basicPrefix     = " basic/"
 	anonymousPrefix = " anonymous/"
 )
+
+func reservedPrefixes() []string { return []string{basicPrefix, anonymousPrefix, jwtPrefix} }
 
 // keySourceFilter reads the credentials where a route says that they are, so that one filter
 // behind it serves every route.

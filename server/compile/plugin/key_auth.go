@@ -88,10 +88,16 @@ consumers:
 	}
 }
 
-// checkKeyNames refuses names that Envoy's substitution formats cannot hold.
+// checkKeyNames refuses names that Envoy's substitution formats cannot hold, and keys that could
+// be mistaken for another kind of credential.
 func checkKeyNames(config Config) resource.Problems {
 	var problems resource.Problems
 	fields := config.GetFields()
+	for _, prefix := range reservedPrefixes() {
+		if config.schema.Properties["key"] != nil && strings.HasPrefix(fields["key"].GetStringValue(), prefix) {
+			return problemAt("key", resource.CodeInvalid, "begins with a space and a reserved word", "choose another key")
+		}
+	}
 	switch name := fields["header"].GetStringValue(); {
 	case name == "":
 	case !headerName.MatchString(name):

@@ -77,9 +77,13 @@ func keyHolder(credentials []byte) proto.Message {
 
 // guarding refuses requests with a key that only the gateway may write.
 func guarding(next *matcherv3.Matcher) proto.Message {
+	forged := []*predicate{prefixed(keyHeader, " ")} // as listeners of earlier versions have it
+	for _, prefix := range reservedPrefixes() {
+		forged = append(forged, prefixed(plainHeader, prefix))
+	}
 	return choosing(&matcherv3.Matcher{
 		MatcherType: &matcherv3.Matcher_MatcherList_{MatcherList: &matcherv3.Matcher_MatcherList{Matchers: []*matcherv3.Matcher_MatcherList_FieldMatcher{{
-			Predicate: either(prefixed(plainHeader, " "), prefixed(keyHeader, " ")), // the second as listeners of earlier versions have it
+			Predicate: either(forged...),
 			OnMatch:   refuse(),
 		}}}},
 		OnNoMatch: &matcherv3.Matcher_OnMatch{OnMatch: &matcherv3.Matcher_OnMatch_Matcher{Matcher: next}},
@@ -178,8 +182,8 @@ func single(p *singlePredicate) *predicate {
 	return &predicate{MatchType: &matcherv3.Matcher_MatcherList_Predicate_SinglePredicate_{SinglePredicate: p}}
 }
 
-func either(a, b *predicate) *predicate {
-	return &predicate{MatchType: &matcherv3.Matcher_MatcherList_Predicate_OrMatcher{OrMatcher: &predicates{Predicate: []*predicate{a, b}}}}
+func either(all ...*predicate) *predicate {
+	return &predicate{MatchType: &matcherv3.Matcher_MatcherList_Predicate_OrMatcher{OrMatcher: &predicates{Predicate: all}}}
 }
 
 // prefixed matches requests whose header begins so.

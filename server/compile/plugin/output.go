@@ -55,6 +55,8 @@ type Output struct {
 	Preflight string
 	// Parts are what the object adds to shared configurations.
 	Parts []Part
+	// Skipped are the problems of plugins that were left out without harm (Plugin.Watches).
+	Skipped resource.Problems
 
 	// object is what is compiled, owner the object that has the plugin being compiled:
 	// a route or its service.

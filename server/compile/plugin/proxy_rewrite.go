@@ -42,7 +42,10 @@ and headers only. On a consumer or consumer group it changes the headers of the 
 route's plugin has. Other callers can send such a header themselves, unless the route's plugin removes it.
 
 Values of headers may hold $remote_addr, $host, $scheme, $uri, $request_uri, $request_method, $consumer_name
-and $http_<header>.`,
+and $http_<header>.
+
+X-Real-IP can be set, added to or removed like other headers. What the client sent in it is never kept, and
+the upstream does not get X-Envoy-External-Address unless the plugin is in a global rule.`,
 		Example: `
 services:
   - name: shop
@@ -281,7 +284,7 @@ func compileProxyRewrite(out *Output, config Config) {
 		out.enable("proxy-rewrite-method", methodScript(method))
 	}
 	if found, _ := mutations(fields["headers"].GetStructValue()); len(found) > 0 {
-		out.enable("proxy-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{RequestMutations: found}})
+		out.enable("proxy-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{RequestMutations: out.keepRealIP(found)}})
 	}
 }
 

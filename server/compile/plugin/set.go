@@ -185,17 +185,23 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 	for _, c := range configs {
 		found, _ := s.Faults(c.Name, c.Where, c.Config).Warnings()
 		if len(found) == 0 && !disabled(c.Config) && s.withoutEffect(c.Name) == "" {
-			out.owner, out.conflict = c.Origin, nil
-			one(s.byName[c.Name], out, s.config(c.Name, c.Where, c.Config))
-			found = out.conflict
+			// An unknown field that Check refuses was stored by a version that knows it. Other
+			// unknown fields were accepted with a warning.
+			config := s.config(c.Name, c.Where, c.Config)
+			if found, _ = config.schema.unused("", structpb.NewStructValue(config.Struct)).Warnings(); len(found) == 0 {
+				out.owner, out.conflict = c.Origin, nil
+				one(s.byName[c.Name], out, config)
+				found = out.conflict
+			}
+		}
+		for i, p := range found {
+			found[i].Object = c.Origin
+			found[i].Path = strings.TrimSuffix("plugins."+c.Name+"."+p.Path, ".")
 		}
 		if p := s.byName[c.Name]; p != nil && p.Watches {
-			continue
-		}
-		for _, p := range found {
-			p.Object = c.Origin
-			p.Path = strings.TrimSuffix("plugins."+c.Name+"."+p.Path, ".")
-			problems = append(problems, p)
+			out.Skipped = append(out.Skipped, found...)
+		} else {
+			problems = append(problems, found...)
 		}
 	}
 	return out, problems

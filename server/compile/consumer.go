@@ -1,0 +1,74 @@
+package compile
+
+import (
+	"slices"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// consumer compiles a consumer. One that cannot be compiled loses all its credentials: the
+// missing part may be a limit or a restriction.
+func (t *txn) consumer(key resource.Key) {
+	parts, causes := t.consumerParts(key)
+	if t.fail(key, closedConsumer, causes) {
+		parts = []plugin.Part{plugin.Refused(key.ID)}
+		for e := range t.view.Credentials(key.ID) {
+			t.credential(e.Key, e.Served().GetCredential())
+		}
+	}
+	t.share(key, parts)
+}
+
+// consumerParts compiles the plugins of a consumer: its own, and those of its group that it does
+// not replace. It also returns why the consumer cannot be served.
+func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems) {
+	e, found := t.view.Get(key)
+	if !found {
+		return nil, nil
+	}
+	t.fail(key, withoutPlugin, unresolvedKey(e))
+	c := e.Served().GetConsumer()
+	plugins := plugin.Of(key, resource.WhereConsumer, c.GetPlugins())
+	group := resource.Key{Kind: musterv1.Kind_KIND_CONSUMER_GROUP, ID: c.GetGroupId()}
+	if e, found := t.view.Get(group); found {
+		for _, p := range plugin.Of(group, resource.WhereConsumerGroup, e.Served().GetConsumerGroup().GetPlugins()) {
+			if c.GetPlugins()[p.Name] == nil {
+				plugins = append(plugins, p)
+			}
+		}
+	}
+	parts, problems := t.identify(key, c.GetUsername(), plugins)
+	if c.GetGroupId() != "" {
+		parts = append(parts, plugin.InGroup(c.GetUsername(), c.GetGroupId()))
+	}
+	return parts, slices.Concat(t.obstacles(key), t.obstacles(group), problems)
+}
+
+// consumerGroup compiles a consumer group and its consumers.
+func (t *txn) consumerGroup(key resource.Key, g *musterv1.ConsumerGroup) {
+	parts, _ := t.identify(key, "", plugin.Of(key, resource.WhereConsumerGroup, g.GetPlugins()))
+	t.share(key, parts)
+	for e := range t.view.Referrers(key) {
+		t.consumer(e.Key)
+	}
+}
+
+// credential compiles a credential, unless it or its consumer cannot be served.
+func (t *txn) credential(key resource.Key, c *musterv1.Credential) {
+	parts, problems := t.identify(key, c.GetConsumer(), plugin.Of(key, resource.WhereCredential, c.GetPlugins()))
+	_, ofConsumer := t.consumerParts(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: c.GetConsumer()})
+	if t.fail(key, closedConsumer, slices.Concat(t.obstacles(key), problems, ofConsumer)) {
+		parts = nil
+	}
+	t.share(key, parts)
+}
+
+// identify compiles the plugins of a consumer, a credential or a consumer group.
+func (t *txn) identify(key resource.Key, username string, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
+	output, problems := t.plugins.Identify(key, username, plugins)
+	t.problem(key, problems...)
+	t.fail(key, withoutPlugin, output.Skipped)
+	return output.Parts, problems
+}

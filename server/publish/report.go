@@ -1,0 +1,40 @@
+package publish
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+)
+
+// maxReported bounds the objects that the report on a group lists.
+const maxReported = 100
+
+// Report returns the objects in the newest revision of a group that are not served as they are
+// stored, or nil if there are none. The caller must not modify it.
+func (p *Publisher) Report(id string) *musterv1.CompileReport {
+	if g := p.group(id); g != nil {
+		return g.report.Load()
+	}
+	return nil
+}
+
+// report records the report on a state of a group and logs the new faults.
+func (p *Publisher) report(g *group, st *state.Group, report *musterv1.CompileReport) {
+	report.Group, report.Revision = g.id, st.Revision()
+	if report.GetTotal() == 0 {
+		report = nil
+	}
+	before := g.report.Swap(report)
+	p.metrics.faults.WithLabelValues(g.id).Set(float64(report.GetTotal()))
+	for _, f := range report.GetFaults() {
+		if !slices.ContainsFunc(before.GetFaults(), func(old *musterv1.CompileFault) bool { return proto.Equal(old, f) }) {
+			p.metrics.problems.WithLabelValues(g.id).Inc()
+			p.cfg.Logger.Error("object cannot be compiled", "group", g.id, "revision", st.Revision(),
+				"object", resource.KeyFromProto(f.GetObject()).String(), "effect", f.GetEffect(), "reason", f.GetReason())
+		}
+	}
+}
