@@ -107,7 +107,7 @@ func persist[T any](repeatable bool, once func() (T, error), pause func(attempt 
 }
 
 // errHandingOver: the leader is about to step down, or to restore a snapshot. Nothing was done.
-var errHandingOver = errors.New("the leader accepts no writes at the moment")
+var errHandingOver = errors.New("the leader is not accepting writes at the moment")
 
 // bound gives a context without a deadline the store's.
 func (s *Store) bound(ctx context.Context) (context.Context, context.CancelFunc) {

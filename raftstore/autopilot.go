@@ -153,7 +153,7 @@ func (p *pilot) RemoveFailedServer(server *autopilot.Server) {
 	p.removals.Go(func() {
 		ctx, cancel := p.s.bound(p.ctx)
 		defer cancel()
-		p.s.logger.Warn("removing a server that has been out of reach for too long", "id", server.ID, "address", server.Address)
+		p.s.logger.Warn("removing a server that has been unreachable for too long", "id", server.ID, "address", server.Address)
 		if err := p.s.removeAsLeader(ctx, string(server.ID), false); err != nil {
 			p.s.logger.Warn("cannot remove the dead server", "id", server.ID, "error", err)
 		}

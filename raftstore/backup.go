@@ -220,7 +220,7 @@ func (s *Store) restore(ctx context.Context, st *state.State) (SnapshotInfo, err
 		}
 		return SnapshotInfo{}, fmt.Errorf("restore: %w", err)
 	}
-	s.logger.Warn("the state was replaced with a snapshot", "epoch", st.Epoch(), "index", index+1)
+	s.logger.Warn("state restored from a snapshot", "epoch", st.Epoch(), "index", index+1)
 	return describe(st, size)
 }
 

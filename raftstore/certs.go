@@ -28,7 +28,7 @@ func (f TLSFiles) enabled() bool { return f != TLSFiles{} }
 
 func (f TLSFiles) validate() error {
 	if f.CertFile == "" || f.KeyFile == "" || f.CAFile == "" {
-		return errors.New("raftstore: raft_tls_cert_file, raft_tls_key_file and raft_tls_ca_file belong together")
+		return errors.New("raftstore: raft_tls_cert_file, raft_tls_key_file and raft_tls_ca_file must be set together")
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (c *certs) load() (*loadedCerts, error) {
 		return nil, fmt.Errorf("raftstore: %s: %w", c.files.CertFile, err)
 	}
 	if id != c.id {
-		return nil, fmt.Errorf("raftstore: the certificate in %s is server %q's, this is server %q", c.files.CertFile, id, c.id)
+		return nil, fmt.Errorf("raftstore: the certificate in %s belongs to server %q, but this is server %q", c.files.CertFile, id, c.id)
 	}
 	pem, err := os.ReadFile(c.files.CAFile)
 	if err != nil {
@@ -100,7 +100,7 @@ func (c *certs) load() (*loadedCerts, error) {
 	}
 	l.roots = x509.NewCertPool()
 	if !l.roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("raftstore: %s holds no certificate", c.files.CAFile)
+		return nil, fmt.Errorf("raftstore: %s contains no certificate", c.files.CAFile)
 	}
 	return l, nil
 }
@@ -109,7 +109,7 @@ func (c *certs) load() (*loadedCerts, error) {
 func (c *certs) valid(l *loadedCerts) error {
 	now, leaf := time.Now(), l.cert.Leaf
 	if now.After(leaf.NotAfter) || now.Before(leaf.NotBefore) {
-		return fmt.Errorf("raftstore: the certificate in %s is valid from %s to %s only", c.files.CertFile, leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("raftstore: the certificate in %s is only valid from %s to %s", c.files.CertFile, leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -201,10 +201,10 @@ func (l *loadedCerts) verify(usage x509.ExtKeyUsage) func(tls.ConnectionState) e
 			return err
 		}
 		if domain != l.domain {
-			return fmt.Errorf("the peer is of trust domain %q, not %q", domain, l.domain)
+			return fmt.Errorf("the peer is in trust domain %q, not %q", domain, l.domain)
 		}
 		if cs.NegotiatedProtocol == "" {
-			return errors.New("no protocol was agreed on")
+			return errors.New("no ALPN protocol was negotiated")
 		}
 		return nil
 	}
@@ -215,7 +215,7 @@ func (l *loadedCerts) verify(usage x509.ExtKeyUsage) func(tls.ConnectionState) e
 // same authority.
 func serverIdentity(leaf *x509.Certificate) (domain, id string, err error) {
 	if leaf == nil || len(leaf.URIs) != 1 {
-		return "", "", errors.New("the certificate does not carry exactly one URI")
+		return "", "", errors.New("the certificate must have exactly one URI SAN")
 	}
 	u := leaf.URIs[0]
 	id, found := strings.CutPrefix(u.Path, "/server/")

@@ -172,7 +172,7 @@ var (
 	// errSkip marks an entry that this version does not know and may skip.
 	errSkip = errors.New("unknown ignorable entry")
 	// errDamaged marks an entry with a wrong checksum or header.
-	errDamaged = errors.New("entry is damaged")
+	errDamaged = errors.New("entry is corrupt")
 
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
@@ -188,7 +188,7 @@ func encodeCommand(cmd *musterv1.Command) ([]byte, error) {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
 	if len(body) > MaxCommand {
-		return nil, fmt.Errorf("%d bytes of at most %d: %w", len(body), MaxCommand, ErrTooLarge)
+		return nil, fmt.Errorf("%d bytes, the limit is %d: %w", len(body), MaxCommand, ErrTooLarge)
 	}
 	if len(body) > largeCommit && cmd.GetCommit() != nil && typ < typeLargeCommit {
 		typ = typeLargeCommit
@@ -224,7 +224,7 @@ func checkEntry(entry []byte) error {
 	case len(entry) < headerSize:
 		return fmt.Errorf("%d bytes: %w", len(entry), errDamaged)
 	case entry[0] != codecMagic[0] || entry[1] != codecMagic[1]:
-		return fmt.Errorf("no magic: %w", errDamaged)
+		return fmt.Errorf("missing magic number: %w", errDamaged)
 	case binary.BigEndian.Uint32(entry[6:]) != entrySum(entry):
 		return fmt.Errorf("checksum: %w", errDamaged)
 	}
@@ -257,7 +257,7 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 		return nil, fmt.Errorf("%w: %w", ErrPoison, err)
 	}
 	if commandType(cmd) != typ && (typ != typeLargeCommit || cmd.GetCommit() == nil) {
-		return nil, fmt.Errorf("%w: the entry is of type %d, its command of type %d", ErrPoison, typ, commandType(cmd))
+		return nil, fmt.Errorf("%w: the entry has type %d, but its command has type %d", ErrPoison, typ, commandType(cmd))
 	}
 	return cmd, nil
 }

@@ -132,7 +132,7 @@ func (c Config) withDefaults() Config {
 	if c.Fatal == nil {
 		logger := c.Logger
 		c.Fatal = func(err error) {
-			logger.Error("the server cannot go on", "error", err)
+			logger.Error("fatal error, the server cannot continue", "error", err)
 			os.Exit(1) // vet:allow a process whose disk hangs cannot return in order
 		}
 	}
@@ -169,7 +169,7 @@ func (c Config) validate() error {
 	case c.DataDir == "":
 		return errors.New("raftstore: data_dir is required")
 	case c.LeaderLease > c.HeartbeatTimeout || c.HeartbeatTimeout > c.ElectionTimeout:
-		return fmt.Errorf("raftstore: leader_lease (%s) <= heartbeat_timeout (%s) <= election_timeout (%s) does not hold", c.LeaderLease, c.HeartbeatTimeout, c.ElectionTimeout)
+		return fmt.Errorf("raftstore: timeouts must satisfy leader_lease (%s) <= heartbeat_timeout (%s) <= election_timeout (%s)", c.LeaderLease, c.HeartbeatTimeout, c.ElectionTimeout)
 	case c.Autopilot.MinQuorum == 1 || c.Autopilot.MinQuorum == 2:
 		return errors.New("raftstore: remove_dead_min_quorum must be 0 or at least 3")
 	case len(c.ServerID) > 128:

@@ -125,7 +125,7 @@ func (w *wire) greet(ctx context.Context, raw net.Conn) (*peerConn, error) {
 		}
 	}
 	if c.proto != protoRaft && c.proto != protoPeer {
-		return nil, fmt.Errorf("the protocol %q is not known", c.proto)
+		return nil, fmt.Errorf("unknown protocol %q", c.proto)
 	}
 	return c, raw.SetDeadline(time.Time{})
 }
@@ -185,7 +185,7 @@ func (w *wire) introduce(ctx context.Context, raw net.Conn, proto, wantID string
 			return nil, err
 		}
 		if wantID != "" && c.id != wantID {
-			return nil, fmt.Errorf("the server there is %q, not %q", c.id, wantID)
+			return nil, fmt.Errorf("the remote server is %q, not %q", c.id, wantID)
 		}
 	}
 	return c, raw.SetDeadline(time.Time{})

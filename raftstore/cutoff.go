@@ -47,7 +47,7 @@ func (s *Store) watchMembership(ctx context.Context) {
 			if errors.Is(err, ErrNotMember) && answer.GetIndex() >= s.State().Index() {
 				s.removed.Store(true)
 				s.watch.wake()
-				s.logger.Error("this server was removed from the cluster and no longer serves; stop it, or start it with an empty data directory to join again")
+				s.logger.Error("this server was removed from the cluster and no longer serves; stop it, or start it with an empty data directory to rejoin")
 				break
 			}
 		}

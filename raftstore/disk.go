@@ -141,7 +141,7 @@ func openLog(dir string, hooks diskHooks, fatal func(error)) (_ *logStore, err e
 func openError(path string, err error) error {
 	switch {
 	case errors.Is(err, bbolterrors.ErrTimeout):
-		return fmt.Errorf("open %s: another process uses this data directory", path)
+		return fmt.Errorf("open %s: the data directory is in use by another process", path)
 	case errors.Is(err, bbolterrors.ErrInvalid), errors.Is(err, bbolterrors.ErrChecksum), errors.Is(err, bbolterrors.ErrVersionMismatch):
 		return &CorruptError{path, err.Error()}
 	}
@@ -220,7 +220,7 @@ func (l *logStore) size() uint64 {
 
 func checkLog(index uint64, entry *raft.Log) error {
 	if entry.Index != index {
-		return fmt.Errorf("log entry %d says it is %d", index, entry.Index)
+		return fmt.Errorf("log entry %d has index %d", index, entry.Index)
 	}
 	if err := checkStamp(entry); err != nil {
 		return fmt.Errorf("log entry %d: %w", index, err)

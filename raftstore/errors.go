@@ -13,7 +13,7 @@ var (
 	ErrNotLeader = errors.New("not the leader")
 	// ErrUnknown is wrapped by errors after which a command may have been committed. A
 	// command with a request_id can be repeated safely.
-	ErrUnknown = errors.New("the outcome is not known")
+	ErrUnknown = errors.New("the outcome is unknown")
 	// ErrStopped says that the store stops or has stopped. Nothing was done.
 	ErrStopped = errors.New("the store has stopped")
 	// ErrNotReady says that the server has not caught up with the cluster yet.
@@ -26,10 +26,10 @@ var (
 	ErrCorrupt = errors.New("data on disk is corrupt")
 	// ErrIncompatible says that the log holds an entry that this version does
 	// not know and must not skip.
-	ErrIncompatible = errors.New("the log holds an entry of a newer version")
+	ErrIncompatible = errors.New("the log contains an entry from a newer version")
 	// ErrPoison says that a command was committed but cannot be applied. All servers
 	// skipped it; the state is unchanged.
-	ErrPoison = errors.New("the command cannot be carried out")
+	ErrPoison = errors.New("the command cannot be applied")
 )
 
 // NotLeaderError names the server that should be asked instead.
@@ -40,9 +40,9 @@ type NotLeaderError struct {
 
 func (e *NotLeaderError) Error() string {
 	if e.Leader == "" {
-		return "not the leader, and none is known"
+		return "not the leader, and no leader is known"
 	}
-	return fmt.Sprintf("not the leader; it is at %s", e.Leader)
+	return fmt.Sprintf("not the leader; the leader is at %s", e.Leader)
 }
 
 func (e *NotLeaderError) Unwrap() error { return ErrNotLeader }
@@ -50,7 +50,7 @@ func (e *NotLeaderError) Unwrap() error { return ErrNotLeader }
 // unknownError is an error that leaves the outcome open.
 type unknownError struct{ cause error }
 
-func (e *unknownError) Error() string   { return "the outcome is not known: " + e.cause.Error() }
+func (e *unknownError) Error() string   { return "the outcome is unknown: " + e.cause.Error() }
 func (e *unknownError) Unwrap() []error { return []error{ErrUnknown, e.cause} }
 
 // DiskFullError says that writes are refused because too little space is free.
@@ -73,7 +73,7 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%s is corrupt: %s (move the data directory away; then remove this server from its cluster and let it join again, or, if it was the only one, start with an empty one and restore a backup)", e.Path, e.Detail)
+	return fmt.Sprintf("%s is corrupt: %s (move the data directory away; then remove this server from its cluster and let it rejoin, or, if it was the only server, start with an empty directory and restore a backup)", e.Path, e.Detail)
 }
 
 func (e *CorruptError) Unwrap() error { return ErrCorrupt }
@@ -86,7 +86,7 @@ type LockedError struct {
 }
 
 func (e *LockedError) Error() string {
-	return fmt.Sprintf("%s cannot be read: %s (give the key file that it was written with; a new key goes before the old ones in it)", e.Path, e.Reason)
+	return fmt.Sprintf("%s cannot be read: %s (provide the key file that it was written with; when rotating, add the new key above the old ones)", e.Path, e.Reason)
 }
 
 func (e *LockedError) Unwrap() error { return e.Reason }
@@ -98,5 +98,5 @@ type DiskStalledError struct {
 }
 
 func (e *DiskStalledError) Error() string {
-	return fmt.Sprintf("the disk hangs: %s has taken %s", e.Op, e.For.Round(time.Millisecond))
+	return fmt.Sprintf("disk stalled: %s has taken %s", e.Op, e.For.Round(time.Millisecond))
 }

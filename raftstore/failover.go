@@ -48,12 +48,12 @@ func (s *Store) runFailover(ctx context.Context) {
 			if !s.shouldReplace(ctx, leader) {
 				continue
 			}
-			s.logger.Info("the leader's process has ended; standing for election", "leader", leader)
+			s.logger.Info("the leader's process has exited; starting an election", "leader", leader)
 			// Raft asks each server for its vote only once: a connection from before that
 			// server's restart would lose the request.
 			s.wire.trans.CloseStreams()
 			if err := s.stand(); err != nil {
-				s.logger.Warn("cannot stand for election", "error", err)
+				s.logger.Warn("cannot start an election", "error", err)
 			}
 		}
 	}

@@ -132,7 +132,7 @@ func (f *fsm) apply(s *state.State, index uint64, data []byte) (*state.State, ap
 	next, result, err := safely(s, cmd)
 	if err != nil {
 		// The panic's text and stack go to the log only: they may hold other callers' data.
-		f.logger.Error("skipped a command that made the state machine panic", "index", index, "error", err)
+		f.logger.Error("skipped a command that caused a panic in the state machine", "index", index, "error", err)
 		return s, applied{err: ErrPoison}
 	}
 	return next, applied{result: result}

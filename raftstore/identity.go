@@ -38,7 +38,7 @@ func bindID(dir, wanted string) (string, error) {
 		wanted = uuid.NewString()
 	}
 	if err := writeFileSync(filepath.Join(dir, idFile), []byte(wanted+"\n"), 0o600); err != nil {
-		return "", fmt.Errorf("keep server id: %w", err)
+		return "", fmt.Errorf("save server id: %w", err)
 	}
 	return wanted, nil
 }

@@ -59,9 +59,9 @@ func (s *Store) join(ctx context.Context, addresses []string, founder bool) erro
 			case !answer.GetNoCluster():
 				waits = append(waits, fmt.Sprintf("%s: %v", addr, err))
 			case founder && answer.GetFounder() != "" && answer.GetFounder() < s.id:
-				waits = append(waits, fmt.Sprintf("%s: server %q will make the cluster", addr, answer.GetFounder()))
+				waits = append(waits, fmt.Sprintf("%s: server %q will bootstrap the cluster", addr, answer.GetFounder()))
 			default:
-				without = append(without, addr+": in no cluster")
+				without = append(without, addr+": not in a cluster")
 			}
 		}
 		if founder && len(waits) == 0 {
@@ -78,7 +78,7 @@ func (s *Store) join(ctx context.Context, addresses []string, founder bool) erro
 		s.joining.Store(&why)
 		if why != logged && time.Since(started) > joinQuiet {
 			logged = why
-			message := "this server is in no cluster yet, retrying"
+			message := "this server is not in a cluster yet, retrying"
 			if !fresh {
 				message = "cannot update this server's address in the cluster yet, retrying"
 			}
@@ -106,7 +106,7 @@ func (s *Store) found(asked []string) (made bool, err error) {
 		return false, fmt.Errorf("bootstrap: %w", err)
 	}
 	s.admitted.Store(true)
-	s.logger.Info("made a new cluster", "address", s.trans.LocalAddr())
+	s.logger.Info("bootstrapped a new cluster", "address", s.trans.LocalAddr())
 	return true, nil
 }
 
@@ -250,7 +250,7 @@ func (s *Store) addAsLeader(ctx context.Context, req *musterv1.PeerServiceJoinRe
 		member = member || server.ID == id
 		switch {
 		case server.ID == id && server.Suffrage == raft.Voter && req.GetFresh():
-			return fmt.Errorf("%w: server %q has a vote but has lost its data; remove it first", ErrRefused, id)
+			return fmt.Errorf("%w: server %q is a voter but has lost its data; remove it first", ErrRefused, id)
 		case server.ID == id && server.Address == addr:
 			return nil
 		case server.ID == id:
@@ -262,7 +262,7 @@ func (s *Store) addAsLeader(ctx context.Context, req *musterv1.PeerServiceJoinRe
 	if !member && !req.GetFresh() {
 		// Raft does not always tell a server of its removal: it may still believe that
 		// it is a member.
-		return fmt.Errorf("server %q has data of a cluster and is %w; move its data directory away first", id, ErrNotMember)
+		return fmt.Errorf("server %q has existing cluster data and is %w; move its data directory away first", id, ErrNotMember)
 	}
 	var future raft.Future
 	if suffrage == raft.Voter {

@@ -70,7 +70,7 @@ func TestJoin_UnlistedFounderMakesNoSecondCluster(t *testing.T) {
 func TestOpen_RefusesJoinThatNamesOnlyItself(t *testing.T) {
 	_, err := Open(quick(Config{DataDir: t.TempDir(), ServerID: "a", RaftAddr: "127.0.0.1:0", Advertise: "127.0.0.1:7", Insecure: true,
 		Bootstrap: true, Join: []string{"127.0.0.1:7"}}))
-	if err == nil || !strings.Contains(err.Error(), "name the others as well") {
+	if err == nil || !strings.Contains(err.Error(), "list the other servers too") {
 		t.Errorf("got %v", err)
 	}
 }

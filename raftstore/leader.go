@@ -77,7 +77,7 @@ func (s *Store) workAsLeader(ctx context.Context) {
 	s.leader.term.Store(term)
 	s.reads.poke()
 	s.watch.wake()
-	s.logger.Info("leads the cluster", "term", term)
+	s.logger.Info("became the cluster leader", "term", term)
 	if s.wire != nil {
 		s.keepMembers(ctx)
 	}

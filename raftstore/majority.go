@@ -16,14 +16,14 @@ type NoMajorityError struct {
 func (e *NoMajorityError) Error() string {
 	switch {
 	case e.Voters == 0:
-		return "there is no leader: this server is part of no cluster yet"
+		return "there is no leader: this server is not in a cluster yet"
 	case e.Answering > e.Voters/2:
 		// They reach each other but elect nobody, or are about to.
-		return fmt.Sprintf("there is no leader, though %d of %d voters answer", e.Answering, e.Voters)
+		return fmt.Sprintf("there is no leader, although %d of %d voters are reachable", e.Answering, e.Voters)
 	case e.Answering == 1:
-		return fmt.Sprintf("there is no leader: 1 of %d voters answers", e.Voters)
+		return fmt.Sprintf("there is no leader: 1 of %d voters is reachable", e.Voters)
 	}
-	return fmt.Sprintf("there is no leader: %d of %d voters answer", e.Answering, e.Voters)
+	return fmt.Sprintf("there is no leader: %d of %d voters are reachable", e.Answering, e.Voters)
 }
 
 func (e *NoMajorityError) Unwrap() error { return ErrNoLeader }

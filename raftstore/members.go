@@ -246,7 +246,7 @@ func (s *Store) survives(ctx context.Context, without string) error {
 		}
 	}
 	if alive <= voters/2 {
-		return fmt.Errorf("%w: without server %q only %d of %d voters would be within reach", ErrRefused, without, alive, voters)
+		return fmt.Errorf("%w: without server %q only %d of %d voters would be reachable", ErrRefused, without, alive, voters)
 	}
 	return nil
 }

@@ -176,7 +176,7 @@ func (p *peerServer) Call(ctx context.Context, req *musterv1.PeerServiceCallRequ
 	}
 	handle := p.store.cfg.Handle
 	if handle == nil {
-		return nil, status.Error(codes.Unimplemented, "this server accepts no messages")
+		return nil, status.Error(codes.Unimplemented, "this server does not accept messages")
 	}
 	answer, err := handle(ctx, caller(ctx), req.GetMessage())
 	switch {

@@ -163,7 +163,7 @@ func sealBatch(batch []*proposal) []byte {
 func answer(batch []*proposal, future raft.ApplyFuture, err error) {
 	answers, _ := future.Response().([]applied)
 	if err == nil && len(answers) != len(batch) {
-		err = errors.New("the state machine gave no answer")
+		err = errors.New("the state machine returned no result")
 	}
 	for i, p := range batch {
 		if err != nil {

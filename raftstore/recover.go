@@ -35,7 +35,7 @@ func (s *Store) recoverPeers() error {
 	}
 	if !slices.ContainsFunc(servers.Servers, func(one raft.Server) bool { return string(one.ID) == s.id }) {
 		// It would wait for a leader forever, in an epoch of its own.
-		return fmt.Errorf("recover: %s does not list this server, %q; it must list the servers that are left, and be the same on each", path, s.id)
+		return fmt.Errorf("recover: %s does not list this server, %q; it must list the remaining servers and be identical on all of them", path, s.id)
 	}
 	throwaway := &recoveryFSM{fsm: newFSM(s.logger, func() {}, func(error) {})}
 	if throwaway.epoch, err = s.recoveryTarget(); err != nil {

@@ -93,7 +93,7 @@ func (s *snapshotStore) checkSeal(id string) error {
 		return err
 	}
 	if sum := sha256.Sum256(data); !bytes.Equal(sum[:], want) {
-		return fmt.Errorf("%s has a wrong checksum", meta)
+		return fmt.Errorf("%s has a checksum mismatch", meta)
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func stampLog(entry *raft.Log) {
 // checkStamp checks an entry that has a checksum.
 func checkStamp(entry *raft.Log) error {
 	if len(entry.Extensions) == stampSize && binary.BigEndian.Uint32(entry.Extensions) != logSum(entry) {
-		return errors.New("its checksum is wrong")
+		return errors.New("checksum mismatch")
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func writeSnapshot(w io.Writer, s *state.State) error {
 		}
 		if len(record) > maxRecord {
 			// No server could read such a snapshot.
-			return fmt.Errorf("encode snapshot: a record has %d bytes, %d are allowed", len(record), maxRecord)
+			return fmt.Errorf("encode snapshot: a record has %d bytes; the limit is %d", len(record), maxRecord)
 		}
 		if _, err := w.Write(binary.AppendUvarint(length[:0], uint64(len(record)))); err != nil {
 			return fmt.Errorf("write snapshot: %w", err)
@@ -80,7 +80,7 @@ func readRecord(r *bufio.Reader, into *bytes.Buffer) error {
 		return fmt.Errorf("its length cannot be read: %w", cutShort(err))
 	}
 	if size > maxRecord {
-		return fmt.Errorf("is %d bytes long, %d are allowed", size, maxRecord)
+		return fmt.Errorf("is %d bytes long; the limit is %d", size, maxRecord)
 	}
 	// CopyN grows the buffer as data arrives: a false length costs no memory.
 	if _, err := io.CopyN(into, r, int64(size)); err != nil {

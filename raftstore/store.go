@@ -198,7 +198,7 @@ func (s *Store) checkData() error {
 		s.snapshotIndex = metas[0].Index
 		from = metas[0].Index + 1
 		if term, err := s.log.GetUint64([]byte("CurrentTerm")); err != nil || term == 0 {
-			return &CorruptError{s.log.path, "it is a new one, and there are snapshots of an older one"}
+			return &CorruptError{s.log.path, "the file is new, but snapshots of an older log exist"}
 		}
 	}
 	return s.log.verify(from)
@@ -234,7 +234,7 @@ func (s *Store) raftConfig(notify chan<- bool) *raft.Config {
 }
 
 func errNoCluster(dir string) error {
-	return fmt.Errorf("the data directory %s is new; bootstrap makes it a cluster", dir)
+	return fmt.Errorf("the data directory %s is new; set bootstrap to create a cluster", dir)
 }
 
 // bootstrap makes a new data directory the first server of a cluster, if asked to.
@@ -255,7 +255,7 @@ func (s *Store) bootstrap() error {
 	}
 	if s.wire != nil && len(s.cfg.Join) > 0 {
 		if len(s.peersToAsk()) == 0 {
-			return fmt.Errorf("join names only this server (%s), so no other can say whether there is a cluster already: name the others as well, or leave join out to make a cluster at once", s.trans.LocalAddr())
+			return fmt.Errorf("join lists only this server (%s), so it cannot check whether a cluster already exists: list the other servers too, or omit join to create a cluster immediately", s.trans.LocalAddr())
 		}
 		return nil // they are asked first; see join
 	}
@@ -263,7 +263,7 @@ func (s *Store) bootstrap() error {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 	s.admitted.Store(true)
-	s.logger.Info("made a new cluster", "address", s.trans.LocalAddr())
+	s.logger.Info("bootstrapped a new cluster", "address", s.trans.LocalAddr())
 	return nil
 }
 
@@ -272,7 +272,7 @@ func (s *Store) bootstrap() error {
 // only once everything that it started has ended.
 func (s *Store) Run(ctx context.Context) error {
 	if !s.running.CompareAndSwap(false, true) {
-		return errors.New("raftstore: the store runs or has run")
+		return errors.New("raftstore: the store has already been started")
 	}
 	defer s.closeFiles()
 	defer close(s.stopped)
@@ -301,11 +301,11 @@ func (s *Store) Run(ctx context.Context) error {
 			s.turns.wake()
 		case raft.FailedHeartbeatObservation:
 			if _, known := away.LoadOrStore(data.PeerID, true); !known {
-				s.logger.Warn("a server does not answer", "id", data.PeerID)
+				s.logger.Warn("a server is unreachable", "id", data.PeerID)
 			}
 		case raft.ResumedHeartbeatObservation:
 			away.Delete(data.PeerID)
-			s.logger.Info("a server answers again", "id", data.PeerID)
+			s.logger.Info("a server is reachable again", "id", data.PeerID)
 		case raft.RequestVoteRequest:
 			s.voteRequested.Store(time.Now().UnixNano())
 		}
@@ -338,7 +338,7 @@ func (s *Store) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		s.handOver()
 	case err = <-s.failed:
-		s.logger.Error("the store cannot go on", "error", err)
+		s.logger.Error("fatal error, the store cannot continue", "error", err)
 	}
 	endReads()
 	if s.wire != nil {
@@ -360,7 +360,7 @@ func (s *Store) Run(ctx context.Context) error {
 // Close releases the resources of a store that is never run.
 func (s *Store) Close() error {
 	if !s.running.CompareAndSwap(false, true) {
-		return errors.New("raftstore: the store runs or has run")
+		return errors.New("raftstore: the store has already been started")
 	}
 	close(s.stopped)
 	s.closeTransport()
@@ -382,7 +382,7 @@ func (s *Store) handOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()
 	if err := s.Drain(ctx); err != nil {
-		s.logger.Warn("cannot transfer leadership before the stop", "error", err)
+		s.logger.Warn("cannot transfer leadership before shutdown", "error", err)
 	}
 }
 

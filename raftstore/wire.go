@@ -136,7 +136,7 @@ func (s *Store) openTransport() error {
 		w.advertise = addrString(w.ln.Addr().String())
 		if host, _, _ := net.SplitHostPort(w.ln.Addr().String()); net.ParseIP(host).IsUnspecified() {
 			_ = w.ln.Close()
-			return fmt.Errorf("raftstore: %s is not an address that others can reach; set raft_advertise", w.ln.Addr())
+			return fmt.Errorf("raftstore: %s is not an address that other servers can reach; set raft_advertise", w.ln.Addr())
 		}
 	}
 	w.raft, w.peers = newQueue(w.advertise), newQueue(w.advertise)

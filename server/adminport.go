@@ -62,7 +62,7 @@ func (s *Server) recoverStream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 func (s *Server) recovered(method string, err *error) {
 	if r := recover(); r != nil {
 		s.cfg.Logger.Error("call panicked", "method", method, "panic", r, "stack", string(debug.Stack()))
-		*err = status.Error(codes.Internal, "the server failed on this call, see its log")
+		*err = status.Error(codes.Internal, "internal server error, see the server's log")
 	}
 }
 

@@ -25,11 +25,11 @@ func newCallMetrics(r prometheus.Registerer, logger *slog.Logger) *callMetrics {
 	m := &callMetrics{
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_admin_calls_total",
-			Help: "Calls of the admin API by method and gRPC code.",
+			Help: "Admin API calls by method and gRPC code.",
 		}, []string{"method", "code"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "muster_admin_call_seconds",
-			Help:    "Duration of unary calls of the admin API.",
+			Help:    "Duration of unary admin API calls.",
 			Buckets: []float64{0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5},
 		}, []string{"method"}),
 		logger: logger,

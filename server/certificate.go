@@ -137,7 +137,7 @@ func (s *Server) keepCertificate(ctx context.Context) error {
 		}
 		failing = err != nil
 		if renewed && err == nil {
-			s.records.AddCertificate(ctx, s.own.identity.Subject().Name(), "", "by itself, until "+s.own.identity.Expires().Format(time.RFC3339), nil)
+			s.records.AddCertificate(ctx, s.own.identity.Subject().Name(), "", "automatically, until "+s.own.identity.Expires().Format(time.RFC3339), nil)
 			s.adminTLS.Reload()
 			s.xdsTLS.Reload()
 		}
@@ -185,7 +185,7 @@ func (o *ownCertificate) give(ctx context.Context, store *raftstore.Store) error
 			}},
 		})
 		if err != nil && !errors.Is(err, state.ErrExists) {
-			return fmt.Errorf("keep API key %q in the cluster: %w", k.Name, err)
+			return fmt.Errorf("store API key %q in the cluster: %w", k.Name, err)
 		}
 	}
 	if o.made == nil {
@@ -209,7 +209,7 @@ func (o *ownCertificate) give(ctx context.Context, store *raftstore.Store) error
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("give the cluster a certificate authority: %w", err)
+		return fmt.Errorf("create the cluster's CA: %w", err)
 	}
 	return nil
 }

@@ -169,7 +169,7 @@ func (c Config) validate() error {
 		errs = append(errs, errors.New("data directory is missing"))
 	}
 	if (c.Keys == nil || c.Keys.Len() == 0) && !c.joined {
-		errs = append(errs, errors.New("no API key: nobody could call the admin port"))
+		errs = append(errs, errors.New("no API key is configured, so the admin port would be unusable"))
 	}
 	if err := (secrets.Managers{File: c.SecretsFile}).Check(); err != nil {
 		errs = append(errs, fmt.Errorf("secret managers: %w", err))
@@ -177,11 +177,11 @@ func (c Config) validate() error {
 	switch admin, data := c.AdminTLS.Enabled(), c.XDSTLS.Enabled(); {
 	case c.Insecure:
 	case !admin && !data:
-		errs = append(errs, errors.New("the server has no certificate yet: it makes one for a new cluster (--bootstrap), gets one from the servers of a cluster (--join-token), or reads files; plaintext on loopback needs --insecure"))
+		errs = append(errs, errors.New("the server has no certificate yet: create a new cluster (--bootstrap), get a certificate from an existing one (--join-token), or configure certificate files; plaintext on loopback needs --insecure"))
 	case !admin:
-		errs = append(errs, errors.New("the admin port has no certificate and plaintext was not asked for (--insecure, on loopback)"))
+		errs = append(errs, errors.New("the admin port has no certificate and plaintext is not enabled (--insecure, on loopback)"))
 	case !data:
-		errs = append(errs, errors.New("the xDS port has no certificate and plaintext was not asked for (--insecure, on loopback)"))
+		errs = append(errs, errors.New("the xDS port has no certificate and plaintext is not enabled (--insecure, on loopback)"))
 	}
 	if c.CertificateLifetime < 10*time.Second {
 		errs = append(errs, errors.New("certificates must be valid for at least 10s"))

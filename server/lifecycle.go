@@ -36,7 +36,7 @@ func (c *children) start(name string, run func(context.Context) error) *child {
 		case err != nil:
 			c.fail(fmt.Errorf("%s: %w", name, err))
 		case ctx.Err() == nil:
-			c.fail(fmt.Errorf("%s ended unexpectedly", name))
+			c.fail(fmt.Errorf("%s exited unexpectedly", name))
 		}
 	})
 	return ch

@@ -64,10 +64,10 @@ func askLeader[T any](ctx context.Context, store *raftstore.Store, repeatable bo
 	}
 	m := &musterv1.PeerMessage{}
 	if err := proto.Unmarshal(answer, m); err != nil {
-		return nil, fmt.Errorf("the leader's answer: %w", err)
+		return nil, fmt.Errorf("the leader's response: %w", err)
 	}
 	if part(m) == nil {
-		return nil, errors.New("the leader sent an unknown kind of answer")
+		return nil, errors.New("the leader sent an unknown kind of response")
 	}
 	return part(m), nil
 }

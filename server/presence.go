@@ -226,7 +226,7 @@ func (p *presence) request(ctx context.Context, peer *peerPresence) (*musterv1.P
 		return nil, err
 	}
 	if m.GetPresenceResponse() == nil {
-		return nil, errors.New("unexpected kind of answer")
+		return nil, errors.New("unexpected kind of response")
 	}
 	return m.GetPresenceResponse(), nil
 }
@@ -290,7 +290,7 @@ func (p *presence) outdated(ctx context.Context) error {
 		if version == "" {
 			version = "not known yet"
 		}
-		return fmt.Errorf("%w: server %q (version %s) may be older than this kind of log entry, at which it would stop. Upgrade it first; a key in a key file needs no upgrade", raftstore.ErrRefused, id, version)
+		return fmt.Errorf("%w: server %q (version %s) may be too old for this kind of log entry and would stop on it. Upgrade it first; a key in a key file needs no upgrade", raftstore.ErrRefused, id, version)
 	}
 	return nil
 }

@@ -49,13 +49,13 @@ func (s *Server) Run(ctx context.Context) error {
 	p := s.openPorts(parts)
 	readiness := parts.start("readiness", func(ctx context.Context) error { return s.reportReadiness(ctx, p.health) })
 	rebalancing := parts.start("rebalancing", s.rebalance)
-	s.cfg.Logger.Info("server runs", "server", s.cfg.ServerID, "admin", s.adminLn.Addr().String(), "xds", s.xdsLn.Addr().String())
+	s.cfg.Logger.Info("server started", "server", s.cfg.ServerID, "admin", s.adminLn.Addr().String(), "xds", s.xdsLn.Addr().String())
 
 	var failure error
 	select {
 	case <-ctx.Done():
 	case failure = <-parts.failed:
-		s.cfg.Logger.Error("a part of the server failed, stopping", "error", failure)
+		s.cfg.Logger.Error("a server component failed, shutting down", "error", failure)
 	}
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.ShutdownGrace)
 	defer cancel()
@@ -67,7 +67,7 @@ func (s *Server) Run(ctx context.Context) error {
 	// 2. Hand leadership over: writes are forwarded to the new leader from now on, and the others
 	// need no election timeout.
 	if err := s.store.Drain(grace); err != nil && failure == nil {
-		s.cfg.Logger.Warn("could not hand leadership over before the stop", "error", err)
+		s.cfg.Logger.Warn("could not transfer leadership before shutdown", "error", err)
 	}
 	// 3. Close the ports: running calls finish, and data planes are sent to other servers.
 	s.closePorts(grace, p)
@@ -230,7 +230,7 @@ func (s *Server) refreshSecrets(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 			if err := s.admin.RefreshSecrets(ctx); err != nil && ctx.Err() == nil {
-				s.cfg.Logger.Warn("secrets could not be looked up again; groups keep those that they have", "error", err)
+				s.cfg.Logger.Warn("cannot refresh secrets; groups keep their current values", "error", err)
 			}
 		}
 	}

@@ -73,7 +73,7 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 	})
 
 	write("token", "canary\x01red")
-	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || !strings.Contains(err.Error(), "does not fit") || strings.Contains(err.Error(), "canary") {
+	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || !strings.Contains(err.Error(), "is not valid for") || strings.Contains(err.Error(), "canary") {
 		t.Errorf("a faulty secret: %v", err)
 	}
 	write("token", "canary-green")

@@ -216,7 +216,7 @@ func (s *Server) openStore() (err error) {
 		},
 	})
 	if err == nil && s.cfg.SecretsFile != "" && !s.store.Encrypted() && !s.cfg.Insecure {
-		return errors.New("a file of secret managers is given, and no key that encrypts the log, in which their secrets stand")
+		return errors.New("a secret managers file is configured, but no key to encrypt the log, which stores the resolved secrets")
 	}
 	return err
 }

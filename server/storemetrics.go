@@ -17,24 +17,24 @@ var storeGauges = []struct {
 	desc  *prometheus.Desc
 	value func(raftstore.Status) float64
 }{
-	{storeDesc("leader", "1 on the server that leads the cluster."), func(s raftstore.Status) float64 { return boolValue(s.Role == "leader") }},
-	{storeDesc("ready", "1 once the server has caught up with the cluster after its start."), func(s raftstore.Status) float64 { return boolValue(s.Ready) }},
+	{storeDesc("leader", "1 on the cluster leader."), func(s raftstore.Status) float64 { return boolValue(s.Role == "leader") }},
+	{storeDesc("ready", "1 once the server has caught up with the cluster after starting."), func(s raftstore.Status) float64 { return boolValue(s.Ready) }},
 	{storeDesc("term", "The Raft term."), func(s raftstore.Status) float64 { return float64(s.Term) }},
-	{storeDesc("epoch", "The epoch: it rises on restore and recovery."), func(s raftstore.Status) float64 { return float64(s.Epoch) }},
-	{storeDesc("commit_index", "The newest log entry that is known to be committed."), func(s raftstore.Status) float64 { return float64(s.CommitIndex) }},
-	{storeDesc("applied_index", "The newest log entry that the state reflects. A server whose number stays behind the others' while it hears from the leader is wedged."), func(s raftstore.Status) float64 { return float64(s.AppliedIndex) }},
-	{storeDesc("snapshot_index", "The log entry that the newest snapshot reflects."), func(s raftstore.Status) float64 { return float64(s.SnapshotIndex) }},
-	{storeDesc("last_contact_seconds", "How long ago the leader was heard of; -1 when it never was, 0 on the leader."), func(s raftstore.Status) float64 {
+	{storeDesc("epoch", "The epoch, which increases on restore and recovery."), func(s raftstore.Status) float64 { return float64(s.Epoch) }},
+	{storeDesc("commit_index", "Index of the last log entry known to be committed."), func(s raftstore.Status) float64 { return float64(s.CommitIndex) }},
+	{storeDesc("applied_index", "Index of the last applied log entry. A server that stays behind the others while in contact with the leader is stuck."), func(s raftstore.Status) float64 { return float64(s.AppliedIndex) }},
+	{storeDesc("snapshot_index", "Index of the last log entry in the newest snapshot."), func(s raftstore.Status) float64 { return float64(s.SnapshotIndex) }},
+	{storeDesc("last_contact_seconds", "Time since the last contact with the leader; -1 if there was none, 0 on the leader."), func(s raftstore.Status) float64 {
 		if s.LastContact < 0 {
 			return -1
 		}
 		return s.LastContact.Seconds()
 	}},
-	{storeDesc("voters", "Servers with a vote."), func(s raftstore.Status) float64 { return float64(s.Voters) }},
-	{storeDesc("non_voters", "Servers without a vote."), func(s raftstore.Status) float64 { return float64(s.NonVoters) }},
+	{storeDesc("voters", "Number of voting servers."), func(s raftstore.Status) float64 { return float64(s.Voters) }},
+	{storeDesc("non_voters", "Number of non-voting servers."), func(s raftstore.Status) float64 { return float64(s.NonVoters) }},
 	{storeDesc("log_bytes", "Size of the log file."), func(s raftstore.Status) float64 { return float64(s.LogBytes) }},
 	{storeDesc("free_bytes", "Free space on the disk of the data directory."), func(s raftstore.Status) float64 { return float64(s.FreeBytes) }},
-	{storeDesc("disk_full", "1 while writes are refused because too little space is free."), func(s raftstore.Status) float64 { return boolValue(s.DiskFull) }},
+	{storeDesc("disk_full", "1 while writes are refused because of low disk space."), func(s raftstore.Status) float64 { return boolValue(s.DiskFull) }},
 }
 
 func boolValue(b bool) float64 {

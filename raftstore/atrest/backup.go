@@ -28,7 +28,7 @@ func PublicKey(text string) (*Keys, error) {
 	recipients, err := age.ParseRecipients(strings.NewReader(text))
 	if err != nil || len(recipients) != 1 {
 		// The parser's error may quote a secret key that was given by mistake.
-		return nil, errors.New("it is not a public key of age, which begins with age1")
+		return nil, errors.New("not an age public key (must begin with age1)")
 	}
 	return &Keys{recipient: recipients[0]}, nil
 }

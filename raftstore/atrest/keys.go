@@ -11,7 +11,7 @@ import (
 )
 
 // ErrKey says that none of the given keys decrypts the data.
-var ErrKey = errors.New("none of the given keys decrypts it")
+var ErrKey = errors.New("none of the given keys can decrypt it")
 
 // Keys are the keys of a key file. They are safe for concurrent use.
 type Keys struct {
@@ -54,7 +54,7 @@ func Parse(text []byte) (*Keys, error) {
 	identities, err := age.ParseIdentities(bytes.NewReader(text))
 	if err != nil {
 		// The parser's error may quote a part of a key.
-		return nil, errors.New("it is not a file of age identities, a line each that begins with AGE-SECRET-KEY-")
+		return nil, errors.New("not an age identity file (each line must begin with AGE-SECRET-KEY-)")
 	}
 	k := &Keys{identities: identities}
 	switch first := identities[0].(type) {
@@ -72,7 +72,7 @@ func Parse(text []byte) (*Keys, error) {
 func Generate() ([]byte, error) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
-		return nil, fmt.Errorf("make a key: %w", err)
+		return nil, fmt.Errorf("generate a key: %w", err)
 	}
 	return fmt.Appendf(nil, "# public key: %s\n%s\n", id.Recipient(), id), nil
 }

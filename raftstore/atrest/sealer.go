@@ -99,7 +99,7 @@ func (s *Sealer) Seal(record, place []byte) []byte {
 func Sealed(record []byte) bool { return bytes.HasPrefix(record, sealedMagic) }
 
 // errForged: a sealed record was changed or moved.
-var errForged = errors.New("it is encrypted, and was changed or moved")
+var errForged = errors.New("the encrypted data was modified or moved")
 
 // Open decrypts a sealed record.
 func (s *Sealer) Open(record, place []byte) ([]byte, error) {

@@ -44,7 +44,7 @@ func (c Commands) run(command string, in []byte) ([]byte, error) {
 	cmd.Dir, cmd.Stdin, cmd.WaitDelay = c.Dir, bytes.NewReader(in), time.Second
 	out, err := cmd.Output()
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("the command did not end within %s", commandTimeout)
+		return nil, fmt.Errorf("the command timed out after %s", commandTimeout)
 	}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		said, _, _ := bytes.Cut(exit.Stderr, []byte(keyPrefix)) // a command may quote its input
@@ -85,14 +85,14 @@ func wrapChecked(plain []byte, w Wrapper) ([]byte, error) {
 		return nil, fmt.Errorf("wrap it: %w", err)
 	}
 	if bytes.Contains(wrapped, []byte(keyPrefix)) {
-		return nil, errors.New("wrapping leaves the key in clear")
+		return nil, errors.New("the wrap command leaves the key in plaintext")
 	}
 	back, err := w.Unwrap(wrapped)
 	if err != nil {
-		return nil, fmt.Errorf("unwrap it as a test: %w", err)
+		return nil, fmt.Errorf("verify unwrapping: %w", err)
 	}
 	if !bytes.Equal(bytes.TrimSpace(back), bytes.TrimSpace(plain)) {
-		return nil, errors.New("unwrapping does not return what was wrapped")
+		return nil, errors.New("the unwrapped key differs from the original")
 	}
 	return wrapped, nil
 }

@@ -56,7 +56,7 @@ func (s *State) changeAPIKeys(c *musterv1.ChangeApiKeysCommand, cmd *musterv1.Co
 	case *musterv1.ChangeApiKeysCommand_Used:
 		tx.used(change.Used)
 	default:
-		err = &InvalidError{"change", "is not set or not known"}
+		err = &InvalidError{"change", "is missing or unknown"}
 	}
 	if err != nil {
 		return s, Result{Err: err}
@@ -101,7 +101,7 @@ func (t keysTxn) add(k *musterv1.ApiKey) error {
 		}
 	}
 	if left >= MaxAPIKeys {
-		return &InvalidError{"name", fmt.Sprintf("there are %d API keys already: revoke some", left)}
+		return &InvalidError{"name", fmt.Sprintf("there are already %d API keys: revoke some", left)}
 	}
 	t.Insert(k.GetSha256(), k)
 	return nil

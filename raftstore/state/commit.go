@@ -74,12 +74,12 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 		return nil, &RevisionConflict{Group: g.ID(), Expected: cmd.GetExpectedRevision(), Actual: g.Revision(), Author: info.GetAuthor()}
 	}
 	if len(cmd.GetMessage()) > MaxMessage || strings.ContainsFunc(cmd.GetMessage(), resource.IsUnprintable) {
-		return nil, &InvalidError{"message", fmt.Sprintf("is longer than %d bytes, or holds a control character", MaxMessage)}
+		return nil, &InvalidError{"message", fmt.Sprintf("is longer than %d bytes or contains a control character", MaxMessage)}
 	}
 	changes := cmd.GetChanges()
 	if to := cmd.GetRollbackTo(); to != 0 {
 		if len(changes) != 0 {
-			return nil, &InvalidError{"rollback_to", "excludes changes"}
+			return nil, &InvalidError{"rollback_to", "cannot be combined with changes"}
 		}
 		var err error
 		if changes, err = g.changesBackTo(to); err != nil {
@@ -108,7 +108,7 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 // cascade deletes a route that only moved to another service.
 func (g *Group) changesBackTo(to uint64) ([]*musterv1.Change, error) {
 	if to > g.Revision() {
-		return nil, &InvalidError{"rollback_to", fmt.Sprintf("revision %d is not there yet", to)}
+		return nil, &InvalidError{"rollback_to", fmt.Sprintf("revision %d does not exist yet", to)}
 	}
 	diff, ok := g.Changes(g.Revision(), to)
 	if !ok {
@@ -143,7 +143,7 @@ func (t *transaction) apply(group string, i int, c *musterv1.Change) error {
 		return nil
 	}
 	if t.touched[key] {
-		t.problem(key, path(), resource.CodeDuplicate, "the transaction changes "+key.String()+" twice", "one change for each resource")
+		t.problem(key, path(), resource.CodeDuplicate, "the transaction changes "+key.String()+" twice", "change each resource once")
 		return nil
 	}
 	current := t.edit.get(key)
@@ -198,7 +198,7 @@ func (t *transaction) remove(key resource.Key) {
 	for _, child := range t.edit.children(key) {
 		if explicit, seen := t.touched[child]; explicit {
 			path, _ := parentOf(t.edit.get(child))
-			t.problem(child, path, resource.CodeReference, named(key)+" is deleted by the same transaction", "delete it too, or keep what it belongs to")
+			t.problem(child, path, resource.CodeReference, named(key)+" is deleted by the same transaction", "delete it too, or keep its parent")
 		} else if !seen {
 			t.touched[child] = false
 		}
@@ -240,7 +240,7 @@ func (t *transaction) checkReferences(e *Entry) {
 	for _, ref := range resource.References(e.Resource) {
 		switch target := t.edit.get(ref.To); {
 		case target == nil:
-			t.problem(e.Key, ref.Path, resource.CodeReference, named(ref.To)+" does not exist", "create the "+resource.KindName(ref.To.Kind)+" before, or in the same transaction")
+			t.problem(e.Key, ref.Path, resource.CodeReference, named(ref.To)+" does not exist", "create the "+resource.KindName(ref.To.Kind)+" first, or in the same transaction")
 		case ref.To.Kind == musterv1.Kind_KIND_SSL && !isClientCert(target) && e.Resource.GetListener() == nil:
 			t.problem(e.Key, ref.Path, resource.CodeReference, named(ref.To)+" is not of type client", "refer to an ssl of type client")
 		}
@@ -257,7 +257,7 @@ func (t *transaction) checkReferrers(shared resource.Key) {
 		}
 		for _, ref := range resource.References(e.Resource) {
 			if ref.To == shared {
-				t.problem(e.Key, ref.Path, resource.CodeReferenced, named(shared)+" is taken away, but is still referred to", "change or delete this object too")
+				t.problem(e.Key, ref.Path, resource.CodeReferenced, named(shared)+" would be deleted, but is still referenced", "change or delete this object too")
 			}
 		}
 	}

@@ -13,13 +13,13 @@ var (
 	// ErrExists is wrapped by every *ExistsError.
 	ErrExists = errors.New("already exists")
 	// ErrGroupNotEmpty says that a group holds resources and force was not set.
-	ErrGroupNotEmpty = errors.New("the group holds resources")
+	ErrGroupNotEmpty = errors.New("the group is not empty")
 	// ErrInvalid is wrapped by every *InvalidError.
 	ErrInvalid = errors.New("invalid")
 	// ErrTrimmed is wrapped by every *TrimmedError.
-	ErrTrimmed = errors.New("the revision is no longer kept")
+	ErrTrimmed = errors.New("the revision is no longer retained")
 	// ErrSnapshot is wrapped by every *SnapshotError.
-	ErrSnapshot = errors.New("snapshot does not hold")
+	ErrSnapshot = errors.New("snapshot is invalid")
 )
 
 // NotFoundError says that a group, a resource or an API key is not there.
@@ -57,9 +57,9 @@ type ExistsError struct {
 
 func (e *ExistsError) Error() string {
 	if e.Field == fieldAPIKey {
-		return fmt.Sprintf("API key %q exists already", e.Value)
+		return fmt.Sprintf("API key %q already exists", e.Value)
 	}
-	return fmt.Sprintf("%s %q collides with group %q", e.Field, e.Value, e.Group)
+	return fmt.Sprintf("%s %q conflicts with group %q", e.Field, e.Value, e.Group)
 }
 
 func (e *ExistsError) Unwrap() error { return ErrExists }
@@ -97,7 +97,7 @@ type TrimmedError struct {
 }
 
 func (e *TrimmedError) Error() string {
-	return fmt.Sprintf("revision %d of group %q is no longer kept; the oldest is %d", e.Revision, e.Group, e.Oldest)
+	return fmt.Sprintf("revision %d of group %q is no longer retained; the oldest is %d", e.Revision, e.Group, e.Oldest)
 }
 
 func (e *TrimmedError) Unwrap() error { return ErrTrimmed }

@@ -107,7 +107,7 @@ func (s *State) changeGroup(in *musterv1.Group, fields []string, at *timestamppb
 		}
 		set, known := groupFields[name]
 		if !known {
-			return s, Result{Err: &InvalidError{name, "is not a field that may change"}}
+			return s, Result{Err: &InvalidError{name, "is not a field that can be updated"}}
 		}
 		set(meta, in)
 	}
@@ -117,7 +117,7 @@ func (s *State) changeGroup(in *musterv1.Group, fields []string, at *timestamppb
 		{"control_plane_key_prefix", g.meta.GetControlPlaneKeyPrefix(), in.GetControlPlaneKeyPrefix()},
 	} {
 		if fixed.asked != "" && fixed.asked != fixed.now {
-			return s, Result{Err: &InvalidError{fixed.field, "is fixed at creation"}}
+			return s, Result{Err: &InvalidError{fixed.field, "cannot be changed after creation"}}
 		}
 	}
 	if err := checkGroup(meta); err != nil {
@@ -206,34 +206,34 @@ func (s *State) checkNameFree(meta *musterv1.Group) error {
 func checkGroup(meta *musterv1.Group) error {
 	switch {
 	case !segment(meta.GetId()) || len(meta.GetId()) > MaxGroupID:
-		return &InvalidError{"id", "must be 1 to 64 of a-z, A-Z, 0-9, '-', '_' and '.', and not '.' or '..'"}
+		return &InvalidError{"id", "must be 1 to 64 characters from a-z, A-Z, 0-9, '-', '_' and '.', and not '.' or '..'"}
 	case meta.GetName() == "" || len(meta.GetName()) > MaxGroupName || strings.ContainsFunc(meta.GetName(), unicode.IsControl):
 		return &InvalidError{"name", "must be 1 to 128 bytes without control characters"}
 	case meta.GetType() != TypeGateway && meta.GetType() != TypeIngressController:
 		return &InvalidError{"type", "must be api7_gateway or api7_ingress_controller"}
 	case !validPrefix(meta.GetControlPlaneKeyPrefix()):
-		return &InvalidError{"control_plane_key_prefix", "must be '/' and segments of a-z, A-Z, 0-9, '-', '_' and '.', without '.' or '..' or an end slash, 256 bytes at most"}
+		return &InvalidError{"control_plane_key_prefix", "must be '/' and segments of a-z, A-Z, 0-9, '-', '_' and '.', without '.' or '..' or a trailing slash, at most 256 bytes"}
 	case meta.GetControlPlaneKeyPrefix() == "/gateway_groups":
-		return &InvalidError{"control_plane_key_prefix", "/gateway_groups is where the default prefixes lie"}
+		return &InvalidError{"control_plane_key_prefix", "/gateway_groups is reserved for default prefixes"}
 	case len(meta.GetDescription()) > MaxDescription || strings.ContainsFunc(meta.GetDescription(), resource.IsUnprintable):
-		return &InvalidError{"description", "is longer than 4096 bytes, or holds a control character"}
+		return &InvalidError{"description", "is longer than 4096 bytes or contains a control character"}
 	case len(meta.GetImageTag()) > MaxLabel || strings.ContainsFunc(meta.GetImageTag(), unicode.IsControl):
-		return &InvalidError{"image_tag", "is longer than 256 bytes, or holds a control character"}
+		return &InvalidError{"image_tag", "is longer than 256 bytes or contains a control character"}
 	case len(meta.GetManagedBy()) > MaxLabel || strings.ContainsFunc(meta.GetManagedBy(), unicode.IsControl):
-		return &InvalidError{FieldManagedBy, "is longer than 256 bytes, or holds a control character"}
+		return &InvalidError{FieldManagedBy, "is longer than 256 bytes or contains a control character"}
 	case meta.GetManagedBy() != "" && meta.GetType() != TypeIngressController:
-		return &InvalidError{FieldManagedBy, "is for groups of type api7_ingress_controller"}
+		return &InvalidError{FieldManagedBy, "applies only to groups of type api7_ingress_controller"}
 	case meta.GetHistoryLimit() > MaxHistoryLimit:
-		return &InvalidError{"history_limit", "is more than 10000"}
+		return &InvalidError{"history_limit", "must be at most 10000"}
 	case len(meta.GetLabels()) > MaxLabels:
-		return &InvalidError{"labels", "are more than 64"}
+		return &InvalidError{"labels", "must have at most 64 entries"}
 	}
 	for k, v := range meta.GetLabels() {
 		if k == "" || len(k) > MaxLabel || len(v) > MaxLabel {
 			return &InvalidError{"labels", "have an empty key, or a key or value longer than 256 bytes"}
 		}
 		if strings.ContainsFunc(k, unicode.IsControl) || strings.ContainsFunc(v, unicode.IsControl) {
-			return &InvalidError{"labels", "hold a control character"}
+			return &InvalidError{"labels", "contain a control character"}
 		}
 	}
 	return nil

@@ -159,7 +159,7 @@ func (r *record) open() *musterv1.Revision {
 		err = proto.Unmarshal(encoded, info)
 	}
 	if err != nil {
-		panic("state: a packed revision does not open: " + err.Error()) // vet:allow the memory is damaged
+		panic("state: cannot decode a packed revision: " + err.Error()) // vet:allow the memory is damaged
 	}
 	return info
 }

@@ -84,7 +84,7 @@ func (s *State) changeJoining(c *musterv1.ChangeJoiningCommand, cmd *musterv1.Co
 			err = &InvalidError{"token", "is unknown"}
 		}
 	default:
-		err = &InvalidError{"change", "is not set or not known"}
+		err = &InvalidError{"change", "is missing or unknown"}
 	}
 	if err != nil {
 		return s, Result{Err: err}
@@ -103,7 +103,7 @@ func hashOf(b []byte) (hash [sha256.Size]byte) {
 // withToken returns the tokens with a new one, and without those that no longer work.
 func (j joining) withToken(t *musterv1.JoinToken, now time.Time) (*iradix.Tree[*musterv1.JoinToken], error) {
 	if len(t.GetSha256()) != sha256.Size || t.ExpiresAt == nil {
-		return nil, &InvalidError{"token", "has no hash or no end"}
+		return nil, &InvalidError{"token", "has no hash or no expiry time"}
 	}
 	if _, known := j.tokens.Get(t.GetSha256()); known {
 		return nil, &ExistsError{Field: "join token", Value: fmt.Sprintf("%x", t.GetSha256()[:4])}
@@ -118,7 +118,7 @@ func (j joining) withToken(t *musterv1.JoinToken, now time.Time) (*iradix.Tree[*
 	txn.Insert(t.GetSha256(), t)
 	tokens := txn.CommitOnly()
 	if tokens.Len() > maxJoinTokens {
-		return nil, &InvalidError{"token", fmt.Sprintf("there are %d join tokens already: revoke some", maxJoinTokens)}
+		return nil, &InvalidError{"token", fmt.Sprintf("there are already %d join tokens: revoke some", maxJoinTokens)}
 	}
 	return tokens, nil
 }
@@ -156,7 +156,7 @@ func (j joining) records() iter.Seq[*musterv1.SnapshotRecord] {
 func (j joining) restored(r *musterv1.SnapshotRecord) (joining, error) {
 	if a := r.GetAuthority(); a != nil {
 		if j.authority != nil && !bytes.Equal(j.authority.GetCertificate(), a.GetCertificate()) {
-			return j, errors.New("holds a second certificate authority")
+			return j, errors.New("contains a second certificate authority")
 		}
 		j.authority = a
 		return j, nil
@@ -167,7 +167,7 @@ func (j joining) restored(r *musterv1.SnapshotRecord) (joining, error) {
 	}
 	t := r.GetJoinToken()
 	if _, known := j.tokens.Get(t.GetSha256()); known || len(t.GetSha256()) != sha256.Size {
-		return j, errors.New("repeats a join token, or holds none")
+		return j, errors.New("has a duplicate or empty join token")
 	}
 	j.tokens, _, _ = j.tokens.Insert(t.GetSha256(), t)
 	return j, nil

@@ -47,7 +47,7 @@ func requestKey(cmd *musterv1.Command) (string, error) {
 		return "", nil
 	}
 	if len(id) > MaxRequestID || strings.Contains(id, "\x00") {
-		return "", &InvalidError{"request_id", fmt.Sprintf("is longer than %d bytes or holds a NUL", MaxRequestID)}
+		return "", &InvalidError{"request_id", fmt.Sprintf("is longer than %d bytes or contains a NUL", MaxRequestID)}
 	}
 	var verb, group string
 	switch c := cmd.GetCommand().(type) {
@@ -74,7 +74,7 @@ func requestKey(cmd *musterv1.Command) (string, error) {
 		verb = "add_audit"
 	}
 	if strings.Contains(group, "\x00") {
-		return "", &InvalidError{"group", "holds a NUL"}
+		return "", &InvalidError{"group", "contains a NUL"}
 	}
 	// The author comes last: it is the only part that may hold a NUL.
 	return strings.Join([]string{group, verb, id, cmd.GetAuthor()}, "\x00"), nil

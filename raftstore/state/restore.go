@@ -43,7 +43,7 @@ func RestoreEncoded(records iter.Seq2[[]byte, error]) (*State, error) {
 		}
 	}
 	if !b.done {
-		return nil, &SnapshotError{Record: b.sum.records, Reason: "the trailer is missing: the snapshot is cut short"}
+		return nil, &SnapshotError{Record: b.sum.records, Reason: "the trailer is missing: the snapshot is truncated"}
 	}
 	return b.state, nil
 }
@@ -69,7 +69,7 @@ func (b *builder) add(data []byte) error {
 	}
 	var r musterv1.SnapshotRecord
 	if err := proto.Unmarshal(data, &r); err != nil {
-		return fmt.Errorf("does not decode: %w", err)
+		return fmt.Errorf("cannot be decoded: %w", err)
 	}
 	if !b.header && r.GetHeader() == nil {
 		return errors.New("is not a header")
@@ -168,15 +168,15 @@ func (b *builder) resource(r *musterv1.SnapshotResource) error {
 	case b.from != 0:
 		return errors.New("is a resource after revisions")
 	case key != resource.KeyFromProto(r.GetKey()):
-		return fmt.Errorf("holds %s under the key %s", key, resource.KeyFromProto(r.GetKey()))
+		return fmt.Errorf("stores %s under the key %s", key, resource.KeyFromProto(r.GetKey()))
 	case checkKey(key) != "":
 		return fmt.Errorf("%s: %s", key, checkKey(key))
 	case b.edit.get(key) != nil:
-		return fmt.Errorf("repeats %s", key)
+		return fmt.Errorf("duplicates %s", key)
 	}
 	stored := r.GetStored()
 	if stored.GetRevision() == 0 || stored.GetCreatedRevision() > stored.GetRevision() {
-		return fmt.Errorf("%s is of revision %d, made in %d", key, stored.GetRevision(), stored.GetCreatedRevision())
+		return fmt.Errorf("%s has revision %d, but was created in %d", key, stored.GetRevision(), stored.GetCreatedRevision())
 	}
 	b.newest = max(b.newest, stored.GetRevision())
 	b.edit.set(b.edit.withSecrets(&Entry{
@@ -219,7 +219,7 @@ func (b *builder) revision(r *musterv1.SnapshotRevision) error {
 // setBase ends the resource records: they are the group at a revision.
 func (b *builder) setBase(revision uint64) error {
 	if b.newest > revision {
-		return fmt.Errorf("group %q at revision %d holds a resource of revision %d", b.group.ID(), revision, b.newest)
+		return fmt.Errorf("group %q at revision %d contains a resource of revision %d", b.group.ID(), revision, b.newest)
 	}
 	b.group.view = b.edit.commit()
 	b.group.history = history{base: b.group.view, baseRev: revision}
@@ -233,7 +233,7 @@ func replay(tx viewTxn, c *musterv1.ResourceChange, info *musterv1.Revision) err
 	}
 	before := tx.get(key)
 	if (before == nil) != (c.GetBefore() == nil) || (before != nil && !proto.Equal(before.Resource, c.GetBefore())) {
-		return fmt.Errorf("%s was not as the revision says", key)
+		return fmt.Errorf("%s does not match the revision's record", key)
 	}
 	switch {
 	case before == nil && c.GetAfter() == nil:
@@ -242,7 +242,7 @@ func replay(tx viewTxn, c *musterv1.ResourceChange, info *musterv1.Revision) err
 		c.Before = before.Resource // once in memory is enough
 	}
 	if c.GetAfter() != nil && resource.KeyOf(c.GetAfter()) != key {
-		return fmt.Errorf("holds %s under the key %s", resource.KeyOf(c.GetAfter()), key)
+		return fmt.Errorf("stores %s under the key %s", resource.KeyOf(c.GetAfter()), key)
 	}
 	redo(tx, c, info, View{})
 	return nil
@@ -286,7 +286,7 @@ func (b *builder) grave(g *musterv1.Group) error {
 	}
 	b.tail = true
 	if _, alive := b.state.groups.Get([]byte(g.GetId())); alive || g.GetRevision() == 0 || g.GetRevision() > maxVersion {
-		return fmt.Errorf("remembers a deletion of group %q that does not hold", g.GetId())
+		return fmt.Errorf("has an invalid deletion record for group %q", g.GetId())
 	}
 	b.state.graves, _, _ = b.state.graves.Insert([]byte(g.GetId()), g.GetRevision())
 	return nil
@@ -298,7 +298,7 @@ func (b *builder) apiKey(k *musterv1.ApiKey) error {
 	}
 	b.tail = true
 	if _, known := b.state.apiKeys.Get(k.GetSha256()); known || len(k.GetSha256()) != sha256.Size {
-		return fmt.Errorf("repeats the API key %q, or holds none", k.GetName())
+		return fmt.Errorf("has a duplicate or empty API key %q", k.GetName())
 	}
 	b.state.apiKeys, _, _ = b.state.apiKeys.Insert(k.GetSha256(), k)
 	return nil
@@ -314,7 +314,7 @@ func (b *builder) request(r *musterv1.SnapshotRequest) error {
 		return err
 	}
 	if _, known := b.state.requests.get(r.GetRequestId()); known || r.GetRequestId() == "" {
-		return errors.New("repeats a request")
+		return errors.New("duplicates a request")
 	}
 	b.state.requests = b.state.requests.remember(r.GetRequestId(), result)
 	return nil
@@ -325,10 +325,10 @@ func (b *builder) trailer(t *musterv1.SnapshotTrailer) error {
 		return err
 	}
 	if t.GetRecords() != b.sum.records {
-		return fmt.Errorf("counts %d records, there are %d", t.GetRecords(), b.sum.records)
+		return fmt.Errorf("counts %d records, but there are %d", t.GetRecords(), b.sum.records)
 	}
 	if sum := b.sum.hash.Sum(nil); len(t.GetSha256()) != sha256.Size || !bytes.Equal(sum, t.GetSha256()) {
-		return errors.New("has another checksum than the records before it")
+		return errors.New("has a checksum that does not match the preceding records")
 	}
 	b.done = true
 	return nil
@@ -342,7 +342,7 @@ func encodeResult(kind byte, body, group []byte) []byte {
 }
 
 func decodeResult(data []byte) (Result, error) {
-	bad := errors.New("holds a request whose answer does not decode")
+	bad := errors.New("contains a request whose response cannot be decoded")
 	if len(data) == 0 {
 		return Result{}, bad
 	}

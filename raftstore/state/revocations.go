@@ -29,7 +29,7 @@ func (s *State) revoke(r *musterv1.Revocation, cmd *musterv1.Command) (*State, R
 		}
 	}
 	if r.GetGroup() != "" && inGroup > maxRevocations {
-		return s, Result{Err: &InvalidError{"id", fmt.Sprintf("the group has %d revocations already: revoke all of its certificates, which replaces them", maxRevocations)}}
+		return s, Result{Err: &InvalidError{"id", fmt.Sprintf("the group already has %d revocations: revoke all of its certificates, which replaces them", maxRevocations)}}
 	}
 	return next, Result{}
 }

@@ -175,25 +175,25 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 			}
 			return r
 		},
-		"that does not hold": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
+		"invalid deletion record": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if g := r.GetGroup(); g != nil && g.GetControlPlaneKeyPrefix() == "" {
 				g.Revision = math.MaxUint64
 			}
 			return r
 		},
-		"holds a resource of revision": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
+		"contains a resource of revision": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetResource() != nil {
 				r.GetResource().Stored.Revision += 100
 			}
 			return r
 		},
-		"is of revision 0": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
+		"has revision 0": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetResource() != nil {
 				r.GetResource().Stored.Revision = 0
 			}
 			return r
 		},
-		", made in": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
+		"but was created in": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetResource() != nil {
 				r.GetResource().Stored.CreatedRevision = r.GetResource().Stored.GetRevision() + 1
 			}
@@ -223,7 +223,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 			}
 			return r
 		},
-		"was not as the revision says": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
+		"does not match the revision's record": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetRevision().GetGroup() == "short" {
 				r.GetRevision().Revision.Changes[0].Before = service("a", "forged")
 			}
@@ -252,7 +252,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 			}
 			return r
 		},
-		"answer does not decode": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
+		"answer cannot be decoded": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetRequest() != nil {
 				r.GetRequest().Result = []byte("c\xff")
 			}

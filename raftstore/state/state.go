@@ -191,7 +191,7 @@ func (s *State) apply(cmd *musterv1.Command) (*State, Result) {
 	case *musterv1.Command_ChangeJoining:
 		return s.changeJoining(c.ChangeJoining, cmd)
 	}
-	return s, Result{Err: &InvalidError{"command", "is not set or not known"}}
+	return s, Result{Err: &InvalidError{"command", "is missing or unknown"}}
 }
 
 func (s *State) commit(c *musterv1.CommitCommand, cmd *musterv1.Command) (*State, Result) {

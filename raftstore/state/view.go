@@ -203,7 +203,7 @@ func checkKey(key resource.Key) string {
 	case len(key.ID) > maxID:
 		return "the id is too long"
 	case strings.ContainsAny(id, "/\x00") || strings.Contains(key.ID, "\x00"):
-		return "the id holds a slash or a NUL"
+		return "the id contains a slash or a NUL"
 	}
 	return ""
 }

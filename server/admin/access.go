@@ -81,7 +81,7 @@ func (s *Service) checkKeysOfEarlier(ctx context.Context, group string) error {
 	}
 	for _, k := range keys {
 		if state.APIKeyWorks(k, s.cfg.Now()) && slices.Contains(k.GetGrant().GetGroups(), group) {
-			return fmt.Errorf("%w: API key %q is for an earlier group %q and would open the new one: revoke it first, or take another id", raftstore.ErrRefused, k.GetName(), group)
+			return fmt.Errorf("%w: API key %q was created for an earlier group %q and would grant access to the new one: revoke it first, or choose another id", raftstore.ErrRefused, k.GetName(), group)
 		}
 	}
 	return nil

@@ -24,7 +24,7 @@ func (s *Service) ListAuditRecords(ctx context.Context, req *musterv1.ListAuditR
 	}{{"actions", req.GetActions(), auth.Actions()}, {"results", req.GetResults(), auth.Results()}} {
 		for _, value := range c.asked {
 			if !slices.Contains(c.known, value) {
-				return nil, toStatus(&state.InvalidError{Field: c.field, Reason: fmt.Sprintf("%q is none of %s", value, strings.Join(c.known, ", "))})
+				return nil, toStatus(&state.InvalidError{Field: c.field, Reason: fmt.Sprintf("%q is not one of %s", value, strings.Join(c.known, ", "))})
 			}
 		}
 	}

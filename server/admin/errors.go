@@ -95,7 +95,7 @@ func (e *dataPlanesError) Error() string {
 }
 
 // errStopping ends calls that would delay the stop of the server.
-var errStopping = errors.New("the server is stopping")
+var errStopping = errors.New("the server is shutting down")
 
 // toStatus maps an error to the gRPC status that callers see. Nil and statuses stay as they
 // are.

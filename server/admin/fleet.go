@@ -23,7 +23,7 @@ const maxIDs = 1000
 // their data planes.
 func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlanesRequest) (*musterv1.ListDataPlanesResponse, error) {
 	if len(req.GetIds()) > maxIDs {
-		return nil, toStatus(&state.InvalidError{Field: "ids", Reason: fmt.Sprintf("are more than %d", maxIDs)})
+		return nil, toStatus(&state.InvalidError{Field: "ids", Reason: fmt.Sprintf("must have at most %d entries", maxIDs)})
 	}
 	opts := fleet.ListOptions{IDs: req.GetIds(), Types: req.GetTypes()}
 	if req.GetAllGroups() {
@@ -99,7 +99,7 @@ func (s *Service) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingSer
 		least = req.GetMinDataPlanes()
 	}
 	if percent > 100 {
-		return toStatus(&state.InvalidError{Field: "acked_percent", Reason: "is above 100"})
+		return toStatus(&state.InvalidError{Field: "acked_percent", Reason: "must be at most 100"})
 	}
 	g, err := s.readGroup(ctx, req.GetGroup(), false)
 	if err != nil {

@@ -112,7 +112,7 @@ func checkGroupName(g *musterv1.Group) error {
 	}
 	return &invalidError{[]violation{{
 		field: "group.name", code: resource.CodeInvalid,
-		message: "has a character that changes the direction of text", hint: "remove it: the name would look like another one",
+		message: "contains a bidirectional control character", hint: "remove it: it can make the name look like a different one",
 	}}}
 }
 
@@ -128,7 +128,7 @@ func changedFields(mask []string) ([]string, error) {
 		if !slices.Contains(names, name) {
 			vs = append(vs, violation{
 				field: fmt.Sprintf("update_mask[%d]", i), code: resource.CodeUnknown,
-				message: fmt.Sprintf("%q is not a field that may change", name),
+				message: fmt.Sprintf("%q is not a field that can be updated", name),
 				hint:    fmt.Sprintf("one of %v", names),
 			})
 		}

@@ -21,7 +21,7 @@ import (
 // maxTokenTTL bounds how long a join token works.
 const maxTokenTTL = 365 * 24 * time.Hour
 
-var errServerInGroup = &state.InvalidError{Field: "group", Reason: "does not apply to servers, which hold all groups"}
+var errServerInGroup = &state.InvalidError{Field: "group", Reason: "does not apply to servers, which store all groups"}
 
 // CreateJoinToken implements JoinTokenService.
 func (s *Service) CreateJoinToken(ctx context.Context, req *musterv1.CreateJoinTokenRequest) (*musterv1.CreateJoinTokenResponse, error) {
@@ -30,10 +30,10 @@ func (s *Service) CreateJoinToken(ctx context.Context, req *musterv1.CreateJoinT
 		return nil, toStatus(err)
 	}
 	if st.Authority() == nil && s.cfg.OwnAuthority {
-		return nil, status.Error(codes.Unavailable, "the cluster is still making its certificate authority")
+		return nil, status.Error(codes.Unavailable, "the cluster is still creating its CA")
 	}
 	if st.Authority() == nil {
-		return nil, toStatus(&state.InvalidError{Field: "role", Reason: "this cluster has no certificate authority of its own, as its servers' certificates come as files: make certificates like theirs"})
+		return nil, toStatus(&state.InvalidError{Field: "role", Reason: "this cluster has no built-in CA because its servers use certificate files: issue certificates from the CA that signed those"})
 	}
 	authority, err := join.LoadAuthority(st.Authority())
 	if err != nil {
@@ -160,7 +160,7 @@ func (s *Service) RevokeJoinToken(ctx context.Context, req *musterv1.RevokeJoinT
 		}
 	}
 	if len(found) != 1 {
-		return nil, toStatus(&state.InvalidError{Field: "sha256", Reason: fmt.Sprintf("%d join tokens begin with it", len(found))})
+		return nil, toStatus(&state.InvalidError{Field: "sha256", Reason: fmt.Sprintf("is a prefix of %d join tokens", len(found))})
 	}
 	auth.Note(ctx, "action", "revoke a join token", "token", fmt.Sprintf("%x", found[0].GetSha256()[:4]))
 	if err := s.changeJoining(ctx, &musterv1.ChangeJoiningCommand{Change: &musterv1.ChangeJoiningCommand_RevokeToken{RevokeToken: found[0].GetSha256()}}); err != nil {

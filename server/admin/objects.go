@@ -28,7 +28,7 @@ func (s *Service) prepareObjects(g *state.Group, changes []*musterv1.Change) ([]
 		}
 		for _, path := range missing {
 			vs = append(vs, violationAt(at, resource.Problem{
-				Path: path, Code: resource.CodeInvalid, Message: "*** stands for a stored secret, and none is stored for this",
+				Path: path, Code: resource.CodeInvalid, Message: "*** is a placeholder for a stored secret, but no secret is stored for this field",
 				Hint: "write the value itself, or read the object with its secrets revealed",
 			}))
 		}
@@ -46,7 +46,7 @@ func (s *Service) prepareObjects(g *state.Group, changes []*musterv1.Change) ([]
 				v := violationAt(at, p)
 				warnings = append(warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
 			case slices.Contains(restored, p.Path):
-				p.Message, p.Hint = "the stored secret, for which *** stands, does not fit: "+p.Message, "write the new one"
+				p.Message, p.Hint = "the stored secret that *** refers to is not valid here: "+p.Message, "write the new secret"
 				vs = append(vs, violationAt(at, p))
 			default:
 				vs = append(vs, violationAt(at, p))

@@ -52,7 +52,7 @@ type quotaError struct {
 func (e *quotaError) Error() string {
 	text := fmt.Sprintf("group %q has a quota of %d %s", e.group, e.limit, e.unit)
 	if e.wait > 0 {
-		return text + ", which is used up for now"
+		return text + ", which is currently exhausted"
 	}
 	return fmt.Sprintf("%s, and would have %d", text, e.asked)
 }
@@ -81,7 +81,7 @@ func (s *Service) checkRoom(before, after *state.Group) error {
 func (s *Service) countChange(group string) error {
 	if limit := s.quotaOf(group).GetChangesPerMinute(); limit > 0 {
 		if wait := s.rates.take(group, limit, s.cfg.Now()); wait > 0 {
-			return &quotaError{group: group, unit: "changes a minute", limit: uint64(limit), wait: wait}
+			return &quotaError{group: group, unit: "changes per minute", limit: uint64(limit), wait: wait}
 		}
 	}
 	return nil

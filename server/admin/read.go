@@ -98,7 +98,7 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 	}
 	noteReveal(ctx, req.GetRevealSecrets(), kindNames(req.GetKinds()))
 	if req.GetPageSize() > maxPageSize {
-		return nil, &state.InvalidError{Field: "page_size", Reason: fmt.Sprintf("is above %d", maxPageSize)}
+		return nil, &state.InvalidError{Field: "page_size", Reason: fmt.Sprintf("must be at most %d", maxPageSize)}
 	}
 	page, err := parsePageToken(req.GetPageToken())
 	if err != nil {

@@ -46,7 +46,7 @@ func (s *Service) newRevocation(ctx context.Context, req *musterv1.RevokeCertifi
 	case group == nil && (req.GetAll() || r.Role == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE):
 		return nil, requiredField("group")
 	case req.GetAll() && (r.Id != "" || r.Role != musterv1.JoinRole_JOIN_ROLE_UNSPECIFIED):
-		return nil, &state.InvalidError{Field: "all", Reason: "excludes role and id"}
+		return nil, &state.InvalidError{Field: "all", Reason: "cannot be combined with role and id"}
 	case req.GetAll():
 	case r.Role < musterv1.JoinRole_JOIN_ROLE_DATA_PLANE || r.Role > musterv1.JoinRole_JOIN_ROLE_SERVER:
 		return nil, requiredField("role")
@@ -55,7 +55,7 @@ func (s *Service) newRevocation(ctx context.Context, req *musterv1.RevokeCertifi
 	case server && group != nil:
 		return nil, errServerInGroup
 	case server && s.cfg.Member != nil && s.cfg.Member(r.Id): // the cluster could lose its majority for good
-		return nil, fmt.Errorf("%w: server %q is in the cluster: take it out first, with muster cluster remove", raftstore.ErrRefused, r.Id)
+		return nil, fmt.Errorf("%w: server %q is a cluster member: remove it first with muster cluster remove", raftstore.ErrRefused, r.Id)
 	}
 	return r, nil
 }

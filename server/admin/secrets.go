@@ -37,7 +37,7 @@ type unknownSecrets struct {
 }
 
 func (e *unknownSecrets) Error() string {
-	return "the secrets are not known: " + strings.Join(e.refs, ", ")
+	return "cannot resolve the secrets: " + strings.Join(e.refs, ", ")
 }
 
 // checkSecrets checks the changed resources with the secrets that they refer to.
@@ -56,7 +56,7 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change) (reso
 		}
 		for _, p := range validator.Resource(c.After.Served()) {
 			if !p.Warning {
-				p.Message = "with its secrets: " + p.Message
+				p.Message = "with its secrets resolved: " + p.Message
 				problems = append(problems, p)
 			}
 		}
@@ -159,7 +159,7 @@ func (s *Service) commitSecrets(ctx context.Context, group string, secrets map[s
 	}
 	if len(refs) == 1 {
 		// A message may quote the secret, and this one is logged.
-		return fmt.Errorf("group %q: %s: the new secret does not fit %s, the old one stays", group, refs[0], invalid.violations[0].field)
+		return fmt.Errorf("group %q: %s: the new secret is not valid for %s, keeping the old one", group, refs[0], invalid.violations[0].field)
 	}
 	var errs []error
 	for _, ref := range refs {

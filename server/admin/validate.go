@@ -60,7 +60,7 @@ func checkShape(req *musterv1.CommitRequest) error {
 			continue
 		}
 		if j, twice := first[key]; twice {
-			vs = append(vs, violation{path, resource.CodeDuplicate, fmt.Sprintf("%s is changed by changes[%d] already", key, j), "change each resource once"})
+			vs = append(vs, violation{path, resource.CodeDuplicate, fmt.Sprintf("%s is already changed by changes[%d]", key, j), "change each resource once"})
 		} else {
 			first[key] = i
 		}

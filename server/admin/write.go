@@ -110,7 +110,7 @@ func (s *Service) commit(ctx context.Context, tx *transaction) (*musterv1.Commit
 			return p.resp, p.invalid
 		}
 	}
-	return nil, fmt.Errorf("group %q: timed out behind other transactions: %w", tx.group, ctx.Err())
+	return nil, fmt.Errorf("group %q: timed out waiting for other transactions: %w", tx.group, ctx.Err())
 }
 
 // proposal is a validated transaction.
@@ -255,7 +255,7 @@ func (s *Service) forward(ctx context.Context, tx *transaction) (*musterv1.Commi
 	}
 	st := &spb.Status{}
 	if err := proto.Unmarshal(answer.GetStatus(), st); err != nil {
-		return nil, fmt.Errorf("the leader's answer: %w", err)
+		return nil, fmt.Errorf("the leader's response: %w", err)
 	}
 	return nil, status.FromProto(st).Err()
 }

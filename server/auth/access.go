@@ -71,9 +71,9 @@ func ParseRule(s string) (*musterv1.Rule, error) {
 	case err != nil:
 		return nil, err
 	case verb == Read:
-		return nil, errors.New("every role reads every kind: rules are for write, delete and reveal")
+		return nil, errors.New("every role can read every kind: rules apply to write, delete and reveal")
 	case !a.ofObjects():
-		return nil, fmt.Errorf("rules are for the objects of groups, not for %s: give a role", a.Kind)
+		return nil, fmt.Errorf("rules apply to the objects of groups, not to %s: grant a role instead", a.Kind)
 	}
 	return &musterv1.Rule{Verb: a.Verb, Kind: a.Kind}, nil
 }

@@ -27,13 +27,13 @@ func (c *call) decide(req any) error {
 	case c.keyErr != nil:
 		return c.keyErr
 	case !known:
-		return status.Errorf(codes.PermissionDenied, "nobody may call %s", c.record.Method)
+		return status.Errorf(codes.PermissionDenied, "no role may call %s", c.record.Method)
 	case req == nil && n.scope == inGroup:
 		return nil // the first message decides
 	}
 	caller := c.record.Caller
 	if c.held = caller.anywhere(); c.held == nil {
-		return denied(n.Action, caller.Name+" has no role: the servers' oidc_file gives none to this person or their groups")
+		return denied(n.Action, caller.Name+" has no role: the servers' oidc_file grants none to this user or their groups")
 	}
 	everywhere := caller.in(nil)
 	if n.scope == inAll {

@@ -202,7 +202,7 @@ func (c *call) end(err *error) {
 	if st.Code() == codes.Unauthenticated || st.Code() == codes.PermissionDenied {
 		c.record.Refusal = st.Message()
 	} else if c.hidden != "" {
-		c.record.Refusal = "the group does not exist, or not for the caller"
+		c.record.Refusal = "the group does not exist, or the caller has no access to it"
 	}
 	c.cfg.Audit(c.ctx, *c.record)
 }

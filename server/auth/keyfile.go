@@ -60,7 +60,7 @@ func ReadKeys(path string) ([]Key, error) {
 		return nil, fmt.Errorf("read API keys: %s: %w", path, err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("read API keys: %s: there is more text after the list", path)
+		return nil, fmt.Errorf("read API keys: %s: unexpected data after the list", path)
 	}
 	keys := make([]Key, 0, len(raw))
 	for i, r := range raw {
@@ -84,7 +84,7 @@ func CheckKeyName(name string) error {
 		return errors.New("name is missing")
 	}
 	if len(name) > maxKeyName || strings.ContainsFunc(name, unicode.IsControl) {
-		return fmt.Errorf("name is longer than %d bytes or holds a control character", maxKeyName)
+		return fmt.Errorf("name is longer than %d bytes or contains a control character", maxKeyName)
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (k *Keys) Follow(ctx context.Context, path string, interval time.Duration, 
 func (k *Keys) reread(path string, logger *slog.Logger) {
 	list, err := ReadKeys(path)
 	if err == nil && len(list) == 0 {
-		err = errors.New("it holds no key")
+		err = errors.New("it contains no key")
 	}
 	if err != nil {
 		logger.Error("API key file changed but cannot be used, keeping the last good keys", "file", path, "error", err)

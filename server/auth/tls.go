@@ -177,7 +177,7 @@ func (t *TLS) load() (*loadedTLS, error) {
 		}
 		pool := x509.NewCertPool()
 		if !pool.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("load TLS: %s holds no certificate", t.files.ClientCAFile)
+			return nil, fmt.Errorf("load TLS: %s contains no certificate", t.files.ClientCAFile)
 		}
 		l.config.ClientCAs = pool
 		l.config.ClientAuth = tls.RequireAndVerifyClientCert

@@ -11,8 +11,8 @@ var patched = map[int]int{37: 6, 38: 4, 39: 1}
 
 const (
 	newestPatched        = 39
-	vulnerabilitiesIn    = "known security holes in Envoy "
-	knownVulnerabilities = "CVE-2026-73551 (a path with /..; gets around rules for paths) and CVE-2026-73552 (a negated regular expression lets headers pass that are not UTF-8)"
+	vulnerabilitiesIn    = "known security vulnerabilities in Envoy "
+	knownVulnerabilities = "CVE-2026-73551 (a path with /..; bypasses path rules) and CVE-2026-73552 (a negated regular expression accepts headers that are not UTF-8)"
 )
 
 // vulnerabilities returns a warning for an Envoy with vulnerabilities that a newer release fixes.

@@ -35,7 +35,7 @@ func diskFaults() []fault {
 
 // What servers say that end because of their disk.
 const (
-	diskHangs = "the disk hangs"
+	diskHangs = "disk stalled"
 	diskFull  = "no space left on device"
 	diskFails = "input/output error"
 	corrupt   = "is corrupt"

@@ -214,7 +214,7 @@ func (n *node) lastRun() string {
 
 // excerpt is the part of a log that tells why a process ended.
 func excerpt(log string) string {
-	for _, mark := range []string{"panic: ", "fatal error: ", "DATA RACE", "cannot go on", "is corrupt"} {
+	for _, mark := range []string{"panic: ", "fatal error: ", "DATA RACE", "cannot continue", "cannot go on", "is corrupt"} {
 		if i := strings.Index(log, mark); i >= 0 {
 			return log[i:min(len(log), i+1500)]
 		}

@@ -375,7 +375,7 @@ func TestAServerThatDemandsCertificatesOfItsCallersGetsTheOperators(t *testing.T
 	if _, err := l.muster("cluster", "status"); err == nil {
 		t.Error("a caller without a certificate got in")
 	}
-	if _, err := l.muster("cluster", "status", "--cert-file", in("server.pem")); err == nil || !strings.Contains(err.Error(), "belong together") {
+	if _, err := l.muster("cluster", "status", "--cert-file", in("server.pem")); err == nil || !strings.Contains(err.Error(), "must be set together") {
 		t.Errorf("a certificate without its key: %v", err)
 	}
 }

@@ -21,15 +21,15 @@ func (a *app) agentCommand() *cobra.Command {
 	var e agentEnvoy
 	cmd := &cobra.Command{
 		Use:   "agent",
-		Short: "Run a small relay beside one Envoy, for times without a control plane, and the Envoy itself",
-		Long: `Run an agent: a relay of one group on the loopback address of one Envoy. It keeps the last
-configuration on disk, so that the Envoy can start and serve while no control plane
-answers. It connects with the data plane's own certificate. It also runs the plugins that
-Envoy cannot run alone.
+		Short: "Run a local relay for one Envoy, to survive control plane outages, and optionally the Envoy",
+		Long: `Run an agent: a relay for one group, on the loopback address of one Envoy. It caches the
+last configuration on disk, so that Envoy can start and serve while the control plane is
+unreachable. It connects with the data plane's own certificate. It also runs the plugins
+that Envoy cannot run alone.
 
-With --envoy the agent runs the Envoy, too: it starts it again when it ends, and a new file
-in place of the program takes over the connections of the old one. Arguments after -- are
-Envoy's. Without --envoy, start an Envoy with the same --node-id yourself.`,
+With --envoy the agent also supervises Envoy: it restarts Envoy when it exits, and performs
+a hot restart when the binary is replaced. Arguments after -- are passed to Envoy. Without
+--envoy, start an Envoy with the same --node-id yourself.`,
 		Example: `  muster agent --join-token "$(cat token)" --data-dir /var/lib/muster-agent --envoy /usr/bin/envoy -- --concurrency 2
   muster agent -g edge --servers a:7943,b:7943 --data-dir /var/lib/muster-agent --node-id gw-1 \
       --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key
@@ -44,18 +44,18 @@ Envoy's. Without --envoy, start an Envoy with the same --node-id yourself.`,
 	}
 	fl := cmd.Flags()
 	e.add(fl)
-	fl.StringSliceVar(&cfg.Upstream, "servers", nil, "host:port of the xDS ports of servers or relays, separated by commas (default: those of the join token)")
+	fl.StringSliceVar(&cfg.Upstream, "servers", nil, "host:port of the xDS ports of servers or relays, separated by commas (default: from the join token)")
 	fl.StringVar(&cfg.Addr, "addr", relay.DefaultAddr, "loopback host:port for the Envoy")
-	fl.StringVar(&cfg.DataDir, "data-dir", "", "directory for the last configuration (required)")
-	fl.StringVar(&cfg.OpsAddr, "ops-addr", "", "loopback host:port for metrics and health; empty serves none")
+	fl.StringVar(&cfg.DataDir, "data-dir", "", "directory for the cached configuration (required)")
+	fl.StringVar(&cfg.OpsAddr, "ops-addr", "", "loopback host:port for metrics and health; empty disables it")
 	fl.StringVar(&f.manifestFile, "manifest-key-file", "", "PEM file of public keys; each revision must be signed with one of them")
 	f.add(a, cmd, "envoy", "--data-dir")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(cfg.Upstream) == 0 && a.joinToken(f.joinToken) == "" || cfg.DataDir == "" {
-			return &usageError{err: usagef("--servers and --data-dir are required; a join token names the servers"), try: "muster agent --help"}
+			return &usageError{err: usagef("--servers and --data-dir are required; a join token can replace --servers"), try: "muster agent --help"}
 		}
 		if host, _, err := net.SplitHostPort(cfg.Addr); err != nil || !loopback(host) {
-			return usagef("--addr %s is not host:port on loopback: an agent is for the Envoy beside it", cfg.Addr)
+			return usagef("--addr %s is not a loopback host:port: an agent serves only the local Envoy", cfg.Addr)
 		}
 		p, err := a.planeSettings(cmd, &f, "envoy", cfg.Upstream, cfg.DataDir, false)
 		if err != nil {
@@ -90,13 +90,13 @@ func (a *app) runAgent(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper
 			return &failure{err: errors.Join(err, r.Close()), code: exitInvalid, try: "another --socket"}
 		}
 		// The data directory may be read-only, or its path too long for a socket.
-		cfg.Logger.Error("the agent runs no plugins; name another path with --socket", "error", err)
+		cfg.Logger.Error("the agent cannot run plugins; choose another path with --socket", "error", err)
 		e.socket = ""
 	}
 	if e.path != "" {
 		return a.runWithEnvoy(cmd, r, cfg, keeper, e, args)
 	}
-	a.say("Agent %s on %s, below %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
+	a.say("Agent %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
 	if err := renewing(cmd.Context(), keeper, r.Run); err != nil {
 		return &failure{err: err, code: exitUnavailable}
 	}

@@ -23,12 +23,12 @@ type agentEnvoy struct {
 }
 
 func (e *agentEnvoy) add(fl *pflag.FlagSet) {
-	fl.StringVar(&e.path, "envoy", "", "program of the Envoy to run; empty runs none")
-	fl.StringVar(&e.socket, "socket", "", "Unix socket on which the Envoy calls plugins, open to the agent's user and group (default agent.sock in --data-dir)")
-	fl.StringVar(&e.listenAddress, "listen-address", "", "address on which the Envoy serves (default all, of IPv4 and IPv6)")
+	fl.StringVar(&e.path, "envoy", "", "path of the Envoy binary to run; empty runs none")
+	fl.StringVar(&e.socket, "socket", "", "Unix socket on which the Envoy calls plugins, accessible to the agent's user and group (default agent.sock in --data-dir)")
+	fl.StringVar(&e.listenAddress, "listen-address", "", "address on which Envoy listens (default: all IPv4 and IPv6 addresses)")
 	fl.IntVar(&e.httpPort, "http-port", 0, "the Envoy's HTTP port (default 9080)")
 	fl.IntVar(&e.httpsPort, "https-port", 0, "the Envoy's HTTPS port (default 9443)")
-	fl.IntVar(&e.adminPort, "admin-port", 9901, "port of the Envoy's admin interface, on 127.0.0.1; 0 picks one")
+	fl.IntVar(&e.adminPort, "admin-port", 9901, "port of the Envoy's admin interface, on 127.0.0.1; 0 picks a free port")
 }
 
 // runWithEnvoy runs an agent and its Envoy until the command is interrupted or the agent fails.

@@ -77,13 +77,12 @@ func (a *app) apiKeyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "api-key",
 		Short: "Create, list, rotate and revoke API keys",
-		Long: `Create, list, rotate and revoke the API keys of a cluster. All its servers know them, as
-hashes. This takes a key with role admin for all groups.
-
-On a server's machine there is a way without a key: the server also accepts those of its key
-file, which --data-dir, --config and --api-keys-file name, or the environment; without a
-server to talk to, it is that of ` + systemConfig + `. Run this as root or as the server's
-user. The server applies a change within seconds. Other servers have files of their own.`,
+		Long: "Create, list, rotate and revoke the API keys of a cluster. Keys are replicated to all\n" +
+			"servers as hashes. Requires a key with role admin for all groups.\n\n" +
+			"On a server's machine no key is needed: the server also accepts the keys in its key file,\n" +
+			"which you select with --data-dir, --config, --api-keys-file or the environment. If no server\n" +
+			"is configured, the default is that of " + systemConfig + ". Run the command as root or as the server's user.\n" +
+			"The server applies a change within seconds. Each server has its own key file.",
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -94,7 +93,7 @@ user. The server applies a change within seconds. Other servers have files of th
 func (f *keyFileFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.config, "config", "", "the server's configuration file (env MUSTER_CONFIG)")
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "the server's data directory (env MUSTER_DATA_DIR)")
-	cmd.Flags().StringVar(&f.file, "api-keys-file", "", "the server's file of API keys (env MUSTER_API_KEYS_FILE)")
+	cmd.Flags().StringVar(&f.file, "api-keys-file", "", "the server's API key file (env MUSTER_API_KEYS_FILE)")
 	_ = cmd.MarkFlagFilename("config", "yaml", "yml")
 	_ = cmd.MarkFlagDirname("data-dir")
 }
@@ -123,7 +122,7 @@ func (a *app) serverKeyFile(cmd *cobra.Command, f keyFileFlags) (string, error) 
 	if f == (keyFileFlags{}) && a.env.getenv("MUSTER_CONFIG") == "" &&
 		a.env.getenv("MUSTER_DATA_DIR") == "" && a.env.getenv("MUSTER_API_KEYS_FILE") == "" {
 		if _, err := os.Stat(systemConfig); err != nil {
-			return "", &usageError{err: errors.New("which server's keys?"), try: cmd.CommandPath() + " --data-dir DIR, the directory that the server was started with"}
+			return "", &usageError{err: errors.New("no server key file is specified"), try: cmd.CommandPath() + " --data-dir DIR, the directory that the server was started with"}
 		}
 		f.config = systemConfig
 	}
@@ -139,7 +138,7 @@ func (a *app) serverKeyFile(cmd *cobra.Command, f keyFileFlags) (string, error) 
 		return file, nil
 	}
 	if v["data_dir"] == "" {
-		return "", usagef("%s names neither data_dir nor api_keys_file", f.config)
+		return "", usagef("%s sets neither data_dir nor api_keys_file", f.config)
 	}
 	dir := a.env.path(v["data_dir"])
 	if _, err := os.Stat(dir); err != nil {
@@ -157,10 +156,10 @@ type grantFlags struct {
 
 func (f *grantFlags) add(a *app, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.role, "role", "", strings.Join(auth.RoleNames(), ", ")+" (required)")
-	cmd.Flags().StringSliceVarP(&f.groups, "group", "g", nil, "group for which the role is; may be repeated")
-	cmd.Flags().StringSliceVar(&f.labels, "selector", nil, "the role is for groups with these labels, such as team=a")
-	cmd.Flags().BoolVar(&f.allGroups, "all-groups", false, "the role is for all groups, later ones too, and for the cluster")
-	cmd.Flags().StringSliceVar(&f.rules, "allow", nil, "what else is allowed there, as VERB:KIND, such as write:route")
+	cmd.Flags().StringSliceVarP(&f.groups, "group", "g", nil, "group to which the role applies; may be repeated")
+	cmd.Flags().StringSliceVar(&f.labels, "selector", nil, "apply the role to groups with these labels, such as team=a")
+	cmd.Flags().BoolVar(&f.allGroups, "all-groups", false, "apply the role to all current and future groups, and to the cluster")
+	cmd.Flags().StringSliceVar(&f.rules, "allow", nil, "additional permissions in those groups, as VERB:KIND, such as write:route")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.RoleNames(), cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("group", func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 		return a.completeGroups(cmd, nil, typed)
@@ -183,7 +182,7 @@ func (f *grantFlags) grant() (*musterv1.Grant, error) {
 		}
 	}
 	if chosen != 1 {
-		return nil, usagef("one of --group, --selector and --all-groups is required: a key is for the groups that you name, not for the context's")
+		return nil, usagef("one of --group, --selector and --all-groups is required: the context's group is not used for keys")
 	}
 	for _, text := range f.rules {
 		rule, err := auth.ParseRule(text)
@@ -201,12 +200,12 @@ func (a *app) apiKeyCreateCommand() *cobra.Command {
 	var expires string
 	cmd := &cobra.Command{
 		Use:   "create NAME --role ROLE --group GROUP",
-		Short: "Create an API key and print it, once",
+		Short: "Create an API key and print it once",
 		Long: `Create an API key and print it. It is shown once and stored only as a hash.
 
-A viewer reads everything but secrets, a secrets-reader those too, an editor also changes
-groups; an admin of all groups also operates the cluster and manages API keys. Groups
-that a key is not for do not exist for its holder.`,
+A viewer can read everything except secrets, a secrets-reader can also read secrets, and an
+editor can also change groups. An admin of all groups can also operate the cluster and
+manage API keys. Groups outside a key's scope are invisible to its holder.`,
 		Example: `  muster api-key create shop-ci --role editor --group shop --expires 90d
   muster api-key create router --role viewer --group shop --allow write:route,delete:route
   muster api-key create ann --role admin --all-groups --data-dir /var/lib/muster`,
@@ -214,7 +213,7 @@ that a key is not for do not exist for its holder.`,
 	}
 	where.add(cmd)
 	may.add(a, cmd)
-	cmd.Flags().StringVar(&expires, "expires", "", "how long the key works, such as 12h or 90d (default: until it is revoked)")
+	cmd.Flags().StringVar(&expires, "expires", "", "how long the key is valid, such as 12h or 90d (default: until it is revoked)")
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		key := &musterv1.ApiKey{Name: args[0]}
@@ -285,7 +284,7 @@ func (a *app) createInFile(cmd *cobra.Command, where keyFileFlags, key *musterv1
 	}
 	return file, auth.EditKeys(file, func(keys []auth.Key) ([]auth.Key, error) {
 		if slices.ContainsFunc(keys, func(k auth.Key) bool { return k.Name == added.Name }) {
-			return nil, &failure{err: fmt.Errorf("a key %q exists already", added.Name), code: exitConflict,
+			return nil, &failure{err: fmt.Errorf("a key %q already exists", added.Name), code: exitConflict,
 				try: "another name; or muster api-key revoke " + shellQuote(added.Name)}
 		}
 		return append(keys, added), nil
@@ -308,9 +307,10 @@ func (a *app) apiKeyListCommand() *cobra.Command {
 	var where keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the API keys, with what they may do and their last use",
-		Long: `List the API keys of the cluster, and those that stand only in the key file of the server
-that answers. The last use is exact to the hour, and not known of keys in files.`,
+		Short: "List the API keys with their permissions and last use",
+		Long: `List the API keys of the cluster, and those that exist only in the key file of the
+responding server. The last use is accurate to the hour, and is not tracked for keys in
+files.`,
 		Example: "  muster api-key list\n  muster api-key list --data-dir /var/lib/muster",
 		Args:    noArgs,
 	}
@@ -387,14 +387,14 @@ func (a *app) apiKeyRotateCommand() *cobra.Command {
 	var overlap string
 	cmd := &cobra.Command{
 		Use:   "rotate NAME",
-		Short: "Create a successor to an API key and print it, once",
-		Long: `Create a key that may do what the old one may, under the same name, and print it. The old
-key goes on working for a while, so that its users can change over. The new one lives as
-long as the old one was to live.`,
+		Short: "Create a replacement for an API key and print it once",
+		Long: `Create a key with the same name and permissions as the old one, and print it. The old key
+remains valid for an overlap period, so that its users can switch. The new key has the same
+lifetime as the old one.`,
 		Example: "  muster api-key rotate shop-ci --overlap 2d",
 		Args:    exactArgs("NAME"),
 	}
-	cmd.Flags().StringVar(&overlap, "overlap", "1d", "how long the old key goes on working")
+	cmd.Flags().StringVar(&overlap, "overlap", "1d", "how long the old key remains valid")
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
 		both, err := parseDays("--overlap", overlap)
@@ -413,7 +413,7 @@ long as the old one was to live.`,
 		info.Key = secret
 		return a.print(info, func(t *table) {
 			t.text("%s", secret)
-			a.say("The old key %q works for another %s.", args[0], shortDuration(both))
+			a.say("The old key %q remains valid for another %s.", args[0], shortDuration(both))
 		})
 	})
 	return cmd
@@ -422,7 +422,7 @@ long as the old one was to live.`,
 // noKey adds a suggestion to "not found".
 func noKey(err error) error {
 	if status.Code(err) == codes.NotFound {
-		return &failure{err: err, code: exitNotFound, try: "muster api-key list; keys in files become the cluster's with muster api-key import"}
+		return &failure{err: err, code: exitNotFound, try: "muster api-key list; muster api-key import adds keys from files to the cluster"}
 	}
 	return err
 }
@@ -433,7 +433,7 @@ func (a *app) apiKeyRevokeCommand() *cobra.Command {
 		Use:   "revoke NAME",
 		Short: "Revoke an API key, so that servers refuse it",
 		Long: `Revoke an API key and its predecessors. All servers of the cluster refuse it from then on,
-copies in their key files included.`,
+including copies in their key files.`,
 		Example: "  muster api-key revoke shop-ci",
 		Args:    exactArgs("NAME"),
 	}
@@ -480,9 +480,9 @@ func (a *app) apiKeyImportCommand() *cobra.Command {
 	var where keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "import",
-		Short: "Take the API keys of a server's key file into the cluster",
-		Long: `Take the API keys of a server's key file into the cluster: all servers accept them then, and
-list their last use; rotate and revoke work. The file stays as it is.`,
+		Short: "Import the API keys of a server's key file into the cluster",
+		Long: `Import the API keys of a server's key file into the cluster. All servers then accept them
+and track their last use, and they can be rotated and revoked. The file is not modified.`,
 		Example: "  muster api-key import --data-dir /var/lib/muster",
 		Args:    noArgs,
 	}
@@ -502,9 +502,9 @@ list their last use; rotate and revoke work. The file stays as it is.`,
 			_, err := c.access.CreateApiKey(cmd.Context(), &musterv1.CreateApiKeyRequest{Key: key, RequestId: requestID()})
 			switch {
 			case err == nil:
-				a.say("Key %q is the cluster's.", k.Name)
+				a.say("Key %q is imported.", k.Name)
 			case status.Code(err) == codes.AlreadyExists:
-				a.say("Key %q is left out: the cluster has it, has revoked it, or has another key of this name.", k.Name)
+				a.say("Key %q is skipped: the cluster already has it, has revoked it, or has another key with this name.", k.Name)
 			default:
 				return err
 			}

@@ -20,8 +20,8 @@ func (w *writeFlags) add(cmd *cobra.Command) {
 	fl.StringVar(&w.expected, "expected-revision", "", "refuse unless the group is at this revision (default: the one at the start of the command)")
 	fl.StringVarP(&w.message, "message", "m", "", "message for the history")
 	fl.BoolVar(&w.dryRun, "dry-run", false, "check everything and show the result, but change nothing")
-	fl.BoolVar(&w.wait, "wait", false, "wait until every connected data plane has acknowledged")
-	fl.DurationVar(&w.timeout, "timeout", defaultWait, "how long --wait waits")
+	fl.BoolVar(&w.wait, "wait", false, "wait until every connected data plane has acknowledged the revision")
+	fl.DurationVar(&w.timeout, "timeout", defaultWait, "timeout for --wait")
 }
 
 // base returns the revision on which the transaction is based.
@@ -42,13 +42,13 @@ func (a *app) applyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply FILE|DIR|- ...",
 		Short: "Create and update what files declare; never deletes",
-		Long: `Create and update the resources that files declare, in the format of API7's adc, as
-one transaction: either all of it becomes one new revision, or nothing changes.
-Resources that the files do not mention stay. A directory means every .yaml, .yml and
-.json file in it.
+		Long: `Create and update the resources that files declare, in API7's adc format, as one
+transaction: either all of it becomes one new revision, or nothing changes. Resources that
+the files do not mention are unchanged. A directory means every .yaml, .yml and .json file
+in it.
 
-With --skip-invalid it takes what is right, and lists the rest with places and reasons. Requests
-for a route that is left out may match a wider one.`,
+With --skip-invalid it applies the valid resources and lists the rest with locations and
+reasons. Requests for a skipped route may match a broader one.`,
 		Example: `  muster apply shop.yaml
   muster apply config/ -g edge -m "release 12" --wait
   cat shop.yaml | muster apply - --dry-run
@@ -57,7 +57,7 @@ for a route that is left out may match a wider one.`,
 	}
 	a.filesFlag(cmd, &files)
 	w.add(cmd)
-	cmd.Flags().BoolVar(&a.skipInvalid, "skip-invalid", false, "take the resources that are right, and list the others")
+	cmd.Flags().BoolVar(&a.skipInvalid, "skip-invalid", false, "apply the valid resources and list the others")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -88,7 +88,7 @@ for a route that is left out may match a wider one.`,
 }
 
 func (a *app) filesFlag(cmd *cobra.Command, files *[]string) {
-	cmd.Flags().BoolVar(&a.useEnv, "env", false, "put environment variables in place of ${NAME}, ${{NAME}} and ${{NAME:=default}}")
+	cmd.Flags().BoolVar(&a.useEnv, "env", false, "substitute environment variables for ${NAME}, ${{NAME}} and ${{NAME:=default}}")
 	cmd.Flags().StringSliceVarP(files, "file", "f", nil, "file, directory, or - for stdin; may be repeated")
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml", "json")
 }

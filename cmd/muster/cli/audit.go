@@ -23,26 +23,26 @@ func (a *app) auditCommand() *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "audit",
-		Short: "Show who did what, from where and with which result",
-		Long: `Show who did what, from where and with which result, the newest last: changes, refused calls,
-revealed secrets, backups, API keys and sign-ins. You see the groups that your API key is for,
-deleted ones too; an admin of all groups also sees what is about the cluster.
+		Short: "Show the audit log: who did what, from where and with what result",
+		Long: `Show the audit log, newest last: changes, refused calls, revealed secrets, backups, API keys
+and logins. You see the groups in your API key's scope, including deleted ones; an admin of
+all groups also sees cluster-level records.
 
-Filters take several values, separated by commas. Equal calls that were refused or failed are
-summed up over ten minutes.`,
+Filters take several values, separated by commas. Identical refused or failed calls are
+aggregated over ten minutes.`,
 		Example: `  muster audit -g shop --since 7d
   muster audit --action delete-group,commit --author ann -o json
   muster audit --result refused --follow`,
 		Args: noArgs,
 	}
 	f := cmd.Flags()
-	f.StringSliceVarP(&req.Groups, "group", "g", nil, "of these groups, by id or name (default: all)")
-	f.StringSliceVar(&req.Authors, "author", nil, "by these API keys")
-	f.StringSliceVar(&req.Actions, "action", nil, "these actions, such as commit, delete-group, reveal (secrets) or sign-in")
-	f.StringSliceVar(&req.Results, "result", nil, "with these results: ok, refused, failed")
-	f.StringVar(&since, "since", "", "since then: a duration such as 12h or 7d, or a time such as 2026-01-31T08:00:00Z")
-	f.Uint32Var(&req.Limit, "limit", 100, "the newest ones only; 0 shows all")
-	f.BoolVarP(&follow, "follow", "f", false, "go on with new records, until interrupted; with -o json one a line")
+	f.StringSliceVarP(&req.Groups, "group", "g", nil, "only these groups, by id or name (default: all)")
+	f.StringSliceVar(&req.Authors, "author", nil, "only these API keys")
+	f.StringSliceVar(&req.Actions, "action", nil, "only these actions, such as commit, delete-group, reveal (secrets) or sign-in")
+	f.StringSliceVar(&req.Results, "result", nil, "only these results: ok, refused, failed")
+	f.StringVar(&since, "since", "", "start time: a duration such as 12h or 7d, or a time such as 2026-01-31T08:00:00Z")
+	f.Uint32Var(&req.Limit, "limit", 100, "number of most recent records to show; 0 shows all")
+	f.BoolVarP(&follow, "follow", "f", false, "stream new records until interrupted; with -o json, one per line")
 	a.outputFlag(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("group", a.completeGroups)
 	_ = cmd.RegisterFlagCompletionFunc("action", cobra.FixedCompletions(auth.Actions(), cobra.ShellCompDirectiveNoFileComp))

@@ -12,7 +12,7 @@ import (
 func (a *app) authCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "auth",
-		Short: "Find out what you may do",
+		Short: "Check your permissions",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -24,19 +24,20 @@ func (a *app) canICommand() *cobra.Command {
 	var why, allGroups bool
 	cmd := &cobra.Command{
 		Use:   "can-i VERB KIND",
-		Short: "Tell whether you may do something, by the exit code",
-		Long: `Tell whether you may do something in a group. The exit code is 0 if you may and 1 if not.
+		Short: "Check whether you are allowed to do something",
+		Long: `Check whether you are allowed to do something in a group. The exit code is 0 if you are and
+1 if not.
 
 Verbs are read, write (create or change), delete and reveal (read secrets). Kinds are those
-of a group's objects, * for all of them, group, data-plane, join-token, quota, and of the
-cluster: server, snapshot, api-key, connection.`,
+of a group's objects, * for all of them, group, data-plane, join-token, quota, and, for the
+cluster, server, snapshot, api-key, connection.`,
 		Example: `  muster auth can-i write routes -g shop
   muster auth can-i write groups --all-groups --why   # create them`,
 		Args: exactArgs("VERB", "KIND"),
 	}
 	a.groupFlag(cmd)
-	cmd.Flags().BoolVar(&allGroups, "all-groups", false, "in all groups, later ones too")
-	cmd.Flags().BoolVar(&why, "why", false, "also say which role or rule decides")
+	cmd.Flags().BoolVar(&allGroups, "all-groups", false, "check for all current and future groups")
+	cmd.Flags().BoolVar(&why, "why", false, "also show the deciding role or rule")
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
 		action, err := auth.ParseAction(args[0], args[1])
 		if err != nil {

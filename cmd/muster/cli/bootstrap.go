@@ -30,9 +30,9 @@ func (a *app) bootstrapEnvoyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "envoy",
 		Short: "Print an Envoy bootstrap (Envoy 1.37.6, 1.38.4, 1.39.1 or newer)",
-		Long: `Print the bootstrap of an Envoy of the group. The command asks the servers for their
-xDS ports, unless --xds-address names them; for a server that does not answer it
-assumes the admin port plus 500.
+		Long: `Print the bootstrap of an Envoy of the group. The command asks the servers for their xDS
+ports, unless --xds-address is set; for a server that does not respond it assumes the admin
+port plus 500.
 
 Envoy accepts --max-connections at a time and refuses requests when its memory reaches
 --max-heap, so that it does not run out of memory or file descriptors. Start it with an
@@ -42,9 +42,10 @@ Envoy reads the certificate files in a bootstrap only once. With --sds-dir the c
 writes two more files there, through which Envoy reloads the certificate and the CA when
 new files are renamed into place. Run it on Envoy's machine, or copy the directory there.
 
-With --join-token the command needs no API key: the token names the servers and the group,
-and gives a certificate, which is kept in --data-dir. Run it as Envoy's user. The same
-command renews the certificate after half of its life, and Envoy reloads it.`,
+With --join-token the command needs no API key: the token identifies the servers and the
+group, and is exchanged for a certificate that is stored in --data-dir. Run it as Envoy's
+user. Running it again renews the certificate after half of its lifetime, and Envoy reloads
+it.`,
 		Example: `  muster bootstrap envoy -g edge > envoy.yaml && envoy -c envoy.yaml
   muster bootstrap envoy --join-token "$(cat token)" --data-dir /var/lib/envoy > envoy.yaml
   muster bootstrap envoy -g edge --sotw --http-port 9081 --https-port 9444 --admin-port 9902
@@ -56,17 +57,17 @@ command renews the certificate after half of its life, and Envoy reloads it.`,
 	fl := cmd.Flags()
 	fl.StringVar(&e.NodeID, "node-id", "", "the data plane's id (default envoy-HOSTNAME, with the port when --http-port is given)")
 	fl.BoolVar(&e.SotW, "sotw", false, "use state-of-the-world instead of delta xDS; all routes are then one resource, so a refused route blocks changes of the others")
-	fl.BoolVar(&e.PerType, "per-type", false, "use a stream for each type instead of one for all (ADS); updates then have no order")
+	fl.BoolVar(&e.PerType, "per-type", false, "use one stream per type instead of ADS; updates are then unordered")
 	fl.IntVar(&e.HTTPPort, "http-port", 0, "HTTP port (default 9080)")
 	fl.IntVar(&e.HTTPSPort, "https-port", 0, "HTTPS port (default 9443)")
-	fl.StringVar(&e.ListenAddress, "listen-address", "", "address to serve on (default all, of IPv4 and IPv6)")
-	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy sees it, for the files of the plugin file-logger (default stdout)")
-	fl.StringVar(&e.AgentSocket, "agent-socket", "", "the --socket of the agent beside this Envoy, for plugins that Envoy cannot run alone")
+	fl.StringVar(&e.ListenAddress, "listen-address", "", "address to listen on (default: all IPv4 and IPv6 addresses)")
+	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy sees it, for the file-logger plugin's files (default stdout)")
+	fl.StringVar(&e.AgentSocket, "agent-socket", "", "the --socket of this Envoy's agent, for plugins that Envoy cannot run alone")
 	fl.StringVar(&tls.SDSDir, "sds-dir", "", "directory, as Envoy sees it, for files that let Envoy reload a renewed certificate")
-	fl.IntVar(&e.AdminPort, "admin-port", 9901, "port of Envoy's admin interface, on 127.0.0.1; 0 picks one")
-	fl.IntVar(&e.MaxConnections, "max-connections", bootstrap.DefaultMaxConnections, "most client connections at a time")
+	fl.IntVar(&e.AdminPort, "admin-port", 9901, "port of Envoy's admin interface, on 127.0.0.1; 0 picks a free port")
+	fl.IntVar(&e.MaxConnections, "max-connections", bootstrap.DefaultMaxConnections, "maximum number of concurrent client connections")
 	fl.IntVar(&e.MaxHeapMB, "max-heap", bootstrap.DefaultMaxHeapMB, "megabytes of memory at which requests are refused; 0 is no limit")
-	fl.StringVar(&token, "join-token", "", "join token, traded for a certificate (with --data-dir also env "+joinTokenEnv+")")
+	fl.StringVar(&token, "join-token", "", "join token, exchanged for a certificate (with --data-dir also env "+joinTokenEnv+")")
 	fl.StringVar(&dir, "data-dir", "", "directory for the certificate of --join-token (default muster-NODE_ID)")
 	serverFlags(cmd, &e.Servers, &tls)
 	a.groupFlag(cmd)
@@ -85,10 +86,10 @@ command renews the certificate after half of its life, and Envoy reloads it.`,
 			return err
 		}
 		if e.LogDir != "" && (!path.IsAbs(e.LogDir) || path.Clean(e.LogDir) != e.LogDir) {
-			return usagef("--log-dir %q is no absolute path without .. and a slash at its end", e.LogDir)
+			return usagef("--log-dir %q must be an absolute path without .. or a trailing slash", e.LogDir)
 		}
 		if e.MaxConnections < 1 || e.MaxHeapMB < 0 {
-			return usagef("--max-connections must be above 0, --max-heap must not be negative")
+			return usagef("--max-connections must be greater than 0, and --max-heap must not be negative")
 		}
 		// The variable alone may be meant for the agent beside this Envoy.
 		if fl.Changed("join-token") || dir != "" {

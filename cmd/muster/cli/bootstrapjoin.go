@@ -16,10 +16,10 @@ import (
 // files, group and servers into the bootstrap.
 func (a *app) joinEnvoy(ctx context.Context, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
 	if a.joinToken(token) == "" {
-		return usagef("the join token is missing: give --join-token or %s", joinTokenEnv)
+		return usagef("the join token is missing: set --join-token or %s", joinTokenEnv)
 	}
 	if tls.CAFile+tls.CertFile+tls.KeyFile != "" {
-		return usagef("a join token gives the certificate: leave out --xds-ca-file, --xds-cert-file and --xds-key-file")
+		return usagef("a join token provides the certificate: omit --xds-ca-file, --xds-cert-file and --xds-key-file")
 	}
 	dir, err := filepath.Abs(a.env.path(cmp.Or(dir, "muster-"+url.PathEscape(e.NodeID)))) // Envoy may start elsewhere
 	if err != nil {

@@ -26,13 +26,14 @@ func (a *app) certificateRevokeCommand() *cobra.Command {
 	var all, yes bool
 	cmd := &cobra.Command{
 		Use:   "revoke (data-plane/ID | relay/ID | server/ID | --all)",
-		Short: "Shut out a data plane, a relay or a removed server",
-		Long: `Revoke all certificates that a data plane, a relay or a removed server has now. Servers
-and relays close its connections within seconds and renew nothing for it. It keeps what
-it has received, and serves on with that. To let it in again, start it with a join token
-that was created afterwards.
+		Short: "Revoke the certificates of a data plane, a relay or a removed server",
+		Long: `Revoke all current certificates of a data plane, a relay or a removed server. Servers and
+relays close its connections within seconds and refuse renewals. It keeps serving the
+configuration that it has received. To readmit it, start it with a join token created after
+the revocation.
 
-A join token that still works lets its holder in under another id: revoke that, too.`,
+A join token that is still valid lets its holder join under another id: revoke the token
+too.`,
 		Example: `  muster certificate revoke data-plane/gw-1 -g edge
   muster certificate revoke relay/north
   muster certificate revoke --all -g edge`,
@@ -44,7 +45,7 @@ A join token that still works lets its holder in under another id: revoke that, 
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "all data planes of the group, and its own relays")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before --all")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --all")
 	a.groupFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
 		req := &musterv1.RevokeCertificatesRequest{All: all}
@@ -55,7 +56,7 @@ A join token that still works lets its holder in under another id: revoke that, 
 		} else {
 			role, id, _ := strings.Cut(args[0], "/")
 			if req.Role, req.Id = joinRoles[role], id; req.Role == musterv1.JoinRole_JOIN_ROLE_UNSPECIFIED || id == "" {
-				return usagef("%q is none of data-plane/ID, relay/ID, server/ID", args[0])
+				return usagef("%q is not one of data-plane/ID, relay/ID, server/ID", args[0])
 			}
 		}
 		whose := join.Subject{Role: req.Role, ID: req.Id}.Name()
@@ -69,7 +70,7 @@ A join token that still works lets its holder in under another id: revoke that, 
 		}
 		a.say("The certificates of %s are revoked.", whose)
 		if unknown {
-			a.say("The servers know no %s: check the id with muster dp status.", whose)
+			a.say("The servers do not know %s: check the id with muster dp status.", whose)
 		}
 		return nil
 	})
@@ -97,7 +98,7 @@ type revocationInfo struct {
 func (a *app) certificateRevocationsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revocations",
-		Short:   "List whose certificates were revoked",
+		Short:   "List certificate revocations",
 		Example: "  muster certificate revocations\n  muster certificate revocations -g edge",
 		Args:    noArgs,
 	}

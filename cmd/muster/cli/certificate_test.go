@@ -99,7 +99,7 @@ func TestCertificateRevoke_ShutsOutAtServersAndRelays(t *testing.T) {
 
 	m.says(0, "", "certificate", "revoke", "relay/lower")
 	lowerSaid.await(t, "relay/lower was revoked")
-	m.says(exitInvalid, "without a confirmation", "certificate", "revoke", "--all")
+	m.says(exitInvalid, "without confirmation", "certificate", "revoke", "--all")
 	m.says(0, "", "certificate", "revoke", "--all", "--yes")
 	near.await(t, "was revoked")
 
@@ -144,7 +144,7 @@ func TestCertificateRevoke_KeepsARemovedServerOut(t *testing.T) {
 	b := serverArgs("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join", raft, "--join-token", m.token("server"))
 	_, joined, stop := background(t, m.dir, nil, b...)
 	joined.await(t, "ready=true")
-	m.says(exitConflict, "take it out first", "certificate", "revoke", "server/b")
+	m.says(exitConflict, "remove it first", "certificate", "revoke", "server/b")
 	stop()
 	m.says(0, "", "cluster", "remove", "b", "--yes")
 	m.says(0, "", "certificate", "revoke", "server/b")

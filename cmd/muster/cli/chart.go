@@ -14,7 +14,7 @@ import (
 )
 
 func (a *app) chartCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "chart", Short: "Steps of the Helm chart, whose image has no shell", Hidden: true, Args: noArgs}
+	cmd := &cobra.Command{Use: "chart", Short: "Helper commands for the Helm chart, whose image has no shell", Hidden: true, Args: noArgs}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "setup RELEASE",
 		Short: "Fill the Secrets and create the groups of a release, given as JSON",
@@ -36,7 +36,7 @@ func (a *app) chartCommand() *cobra.Command {
 		},
 	}, &cobra.Command{
 		Use:   "copy FILE... DIR",
-		Short: "Copy files, for this user alone",
+		Short: "Copy files, readable only by the current user",
 		Args:  cobra.MinimumNArgs(2),
 		RunE: func(_ *cobra.Command, args []string) (err error) {
 			files, dir := args[:len(args)-1], a.env.path(args[len(args)-1])

@@ -33,9 +33,10 @@ func (a *app) clusterPeersCommand() *cobra.Command {
 		Use:     "peers",
 		Aliases: []string{"list"},
 		Short:   "List the servers of the cluster",
-		Long: `List the servers of the cluster, as the server that answers knows them. It asks each for
-its state; a server that does not answer within a second is unreachable. If --addr names
-several servers, the first with a leader answers: others may have an outdated list.`,
+		Long: `List the servers of the cluster, as seen by the responding server. It queries each for its
+state; a server that does not respond within a second is unreachable. If --addr lists
+several servers, the first one that has a leader responds, because the others may have an
+outdated list.`,
 		Example: "  muster cluster peers\n  muster cluster peers -o json",
 		Args:    noArgs,
 	}
@@ -48,10 +49,10 @@ several servers, the first with a leader answers: others may have an outdated li
 		}
 		switch {
 		case resp.GetJoining() != "":
-			a.say("This server is in no cluster yet. It keeps asking these servers to join:\n  %s",
+			a.say("This server is not in a cluster yet. It keeps trying to join these servers:\n  %s",
 				strings.ReplaceAll(resp.GetJoining(), "; ", "\n  "))
 		case len(resp.GetPeers()) == 0:
-			a.say("This server is in no cluster yet.\nTry: muster cluster join ADDRESS")
+			a.say("This server is not in a cluster yet. Try: muster cluster join ADDRESS")
 		}
 		return a.print(messages(resp.GetPeers()), func(t *table) {
 			t.header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN")
@@ -107,8 +108,8 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of a server and its cluster",
-		Long: `Show the state of a server and its cluster. If --addr names several servers, the first
-with a leader answers; name one to see the state of that one.`,
+		Long: `Show the state of a server and its cluster. If --addr lists several servers, the first one
+that has a leader responds; pass a single address to see the state of that server.`,
 		Example: `  muster cluster status
   muster cluster status --addr https://b.example.com:7443
   muster cluster status -o json`,
@@ -181,7 +182,7 @@ func quorum(peers []*musterv1.Peer) string {
 		s += fmt.Sprintf(", and %d non-voting", others)
 	}
 	if answering <= voters/2 {
-		return s + "; NO MAJORITY: changes are impossible"
+		return s + "; NO QUORUM: changes are impossible"
 	}
 	return s + fmt.Sprintf("; %d may fail", answering-voters/2-1)
 }
@@ -204,9 +205,9 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 		Use:   "join ADDRESS...",
 		Short: "Add the server at --addr, whose data directory is new, to a cluster",
 		Long: `Add the server at --addr, whose data directory is new, to a cluster. ADDRESS is the raft
-address (host:port) of a server of that cluster; of several, the first that answers is
-used. The new server gets a vote once it has kept up for a while. "muster server --join
-ADDRESS" does the same when the server starts.`,
+address (host:port) of a server of that cluster; if several are given, the first that
+responds is used. The new server becomes a voter once it has kept up for a while. "muster
+server --join ADDRESS" does the same when the server starts.`,
 		Example: "  muster cluster join a.example.com:7100 --addr https://d.example.com:7443",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -222,7 +223,7 @@ ADDRESS" does the same when the server starts.`,
 		if _, err := c.cluster.JoinCluster(cmd.Context(), &musterv1.JoinClusterRequest{Addresses: args}); err != nil {
 			return err
 		}
-		fmt.Fprintln(a.env.Stdout, "joined; it gets a vote once it has kept up for a while")
+		fmt.Fprintln(a.env.Stdout, "joined; it becomes a voter once it has kept up for a while")
 		a.say("See: muster cluster peers")
 		return nil
 	})
@@ -234,16 +235,16 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove ID",
 		Short: "Remove a server from the cluster",
-		Long: `Remove a server from the cluster. This is refused if no majority of the remaining voters
-answers; --force removes it anyway. A leader transfers leadership first. The server's
-process keeps running without serving, and can be stopped. To use the server again, move
-its data directory away and let it join.`,
+		Long: `Remove a server from the cluster. This is refused if the remaining voters would have no
+reachable majority (quorum); --force removes it anyway. A leader transfers leadership first.
+The server's process keeps running without serving, and can be stopped. To use the server
+again, move its data directory away and let it join.`,
 		Example:           "  muster cluster remove c\n  muster cluster remove c --yes",
 		Args:              exactArgs("ID"),
 		ValidArgsFunction: a.completePeers,
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "remove it even if no majority of the remaining voters answers")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&force, "force", false, "remove it even if the remaining voters would have no quorum")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
 		id := args[0]
 		try := "muster cluster remove " + shellQuote(id)
@@ -318,7 +319,7 @@ wait for the few milliseconds that this takes.`,
 		if err != nil {
 			return err
 		}
-		return a.print(resp, func(t *table) { t.text("server/%s leads", resp.GetLeaderId()) })
+		return a.print(resp, func(t *table) { t.text("server/%s is the leader", resp.GetLeaderId()) })
 	})
 	return cmd
 }

@@ -191,7 +191,7 @@ func TestCluster_JoinTransferRemove(t *testing.T) {
 	}
 	c.muster("cluster", "transfer-leader")
 
-	if said := c.fails(exitInvalid, "cluster", "remove", "c"); !strings.Contains(said, "without a confirmation") || !strings.Contains(said, "2 voters remain") {
+	if said := c.fails(exitInvalid, "cluster", "remove", "c"); !strings.Contains(said, "without confirmation") || !strings.Contains(said, "2 voters remain") {
 		t.Errorf("remove without --yes: %s", said)
 	}
 	if said := c.fails(exitNotFound, "cluster", "remove", "nobody", "--yes"); !strings.Contains(said, "muster cluster peers") {
@@ -267,7 +267,7 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 		t.Fatalf("a refused restore made epoch %d", got)
 	}
 	c.muster("get", "consumer/late")
-	if said := c.fails(exitInvalid, "snapshot", "restore", "a.snap"); !strings.Contains(said, "without a confirmation") || !strings.Contains(said, "epoch 1") {
+	if said := c.fails(exitInvalid, "snapshot", "restore", "a.snap"); !strings.Contains(said, "without confirmation") || !strings.Contains(said, "epoch 1") {
 		t.Errorf("restore without --yes: %s", said)
 	}
 
@@ -329,7 +329,7 @@ func TestClusterPeers_NamesServersToJoin(t *testing.T) {
 	vars := map[string]string{"MUSTER_API_KEY": said.await(t, `(mst-\S+)`)[1], "MUSTER_ADDR": said.await(t, `admin on (\S+),`)[1]}
 	for range 50 {
 		code, _, peers := run(t, dir, vars, "cluster", "peers")
-		if code == 0 && strings.Contains(peers, "keeps asking") && strings.Contains(peers, "\n  127.0.0.1:1: ") {
+		if code == 0 && strings.Contains(peers, "keeps trying to join") && strings.Contains(peers, "\n  127.0.0.1:1: ") {
 			return
 		}
 		t.Logf("cluster peers: %d\n%s", code, peers)
@@ -386,7 +386,7 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 		}
 	}
 	// Without waiting, the command says what is missing.
-	if said := c.fails(exitTimeout, "snapshot", "save", "a.snap", "--request-timeout", "1ns"); !strings.Contains(said, "no answer within 1ns") {
+	if said := c.fails(exitTimeout, "snapshot", "save", "a.snap", "--request-timeout", "1ns"); !strings.Contains(said, "no response within 1ns") {
 		t.Errorf("a short time:\n%s", said)
 	}
 }

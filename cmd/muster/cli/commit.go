@@ -58,7 +58,7 @@ func checkSize(changes, size int) error {
 		err: fmt.Errorf("%s with %.1f MiB: one transaction can have at most %d changes and %d MiB; nothing was sent",
 			plural(changes, "change"), float64(size)/(1<<20), admin.MaxChanges, admin.MaxTransaction>>20),
 		code: exitInvalid,
-		try:  "muster apply with a part of the files at a time, then this command again: unchanged resources do not count",
+		try:  "muster apply with a subset of the files at a time, then this command again: unchanged resources do not count",
 	}
 }
 
@@ -126,7 +126,7 @@ func (c *client) conflict(ctx context.Context, err error, expected *uint64) erro
 	return &failure{
 		err:  errors.New(strings.Join(lines, "\n")),
 		code: exitConflict,
-		try:  "muster diff " + rev(*expected) + " -g " + shellQuote(c.group) + " to see what changed, then again",
+		try:  "muster diff " + rev(*expected) + " -g " + shellQuote(c.group) + " to see what changed, then retry",
 	}
 }
 

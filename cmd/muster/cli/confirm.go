@@ -15,7 +15,7 @@ func (a *app) confirm(yes bool, action, name, try string) error {
 	}
 	if !a.env.StdinTTY {
 		return &usageError{
-			err: fmt.Errorf("will not %s without a confirmation, and there is no terminal to ask on", action),
+			err: fmt.Errorf("will not %s without confirmation, and there is no terminal to prompt on", action),
 			try: try + " --yes",
 		}
 	}
@@ -23,10 +23,10 @@ func (a *app) confirm(yes bool, action, name, try string) error {
 	line, err := bufio.NewReader(a.env.Stdin).ReadString('\n')
 	if err != nil && line == "" {
 		fmt.Fprintln(a.env.Stderr)
-		return usagef("no answer; nothing was changed")
+		return usagef("not confirmed; nothing was changed")
 	}
 	if strings.TrimSpace(line) != name {
-		return usagef("the answer is not %q; nothing was changed", name)
+		return usagef("the input is not %q; nothing was changed", name)
 	}
 	return nil
 }

@@ -153,7 +153,7 @@ func (a *app) target() (target, error) {
 		t.certFile, t.keyFile = saved.CertFile, saved.KeyFile
 	}
 	if (t.certFile == "") != (t.keyFile == "") {
-		return target{}, usagef("--cert-file and --key-file belong together")
+		return target{}, usagef("--cert-file and --key-file must be set together")
 	}
 	t.group = "default"
 	if saved.Group != "" {
@@ -257,10 +257,10 @@ func majorityLost(err error) bool {
 
 func unavailable(t target, err error) error {
 	if majorityLost(err) {
-		return &failure{err: fmt.Errorf("%s: %s", t, message(err)), code: exitUnavailable, try: "muster cluster peers, which shows which servers answer"}
+		return &failure{err: fmt.Errorf("%s: %s", t, message(err)), code: exitUnavailable, try: "muster cluster peers, which shows which servers are reachable"}
 	}
 	if serverAnswered(err) {
-		return &failure{err: fmt.Errorf("%s: %s", t, message(err)), code: exitUnavailable, try: "again in a moment; the servers are choosing a leader or starting"}
+		return &failure{err: fmt.Errorf("%s: %s", t, message(err)), code: exitUnavailable, try: "again in a moment; the servers are electing a leader or starting"}
 	}
 	addr := t.endpoints[0].hostport
 	switch msg := message(err); {
@@ -271,7 +271,7 @@ func unavailable(t target, err error) error {
 	}
 	try := "check MUSTER_ADDR, --addr or the context"
 	if strings.Contains(message(err), x509.UnknownAuthorityError{}.Error()) {
-		try = "--ca-file FILE or MUSTER_CA_FILE, with the authority of the servers' certificates"
+		try = "--ca-file FILE or MUSTER_CA_FILE, with the CA of the servers' certificates"
 	} else if len(t.endpoints) == 1 && addr == defaultAdminAddr {
 		try = "muster dev, which starts a server here; or set MUSTER_ADDR"
 	}

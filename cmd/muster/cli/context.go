@@ -167,8 +167,8 @@ func (a *app) contextCommand() *cobra.Command {
 		Use:   "context",
 		Short: "Store servers, keys and groups under names",
 		Long: `A context is a name for an admin address, an API key and a group. Contexts are stored in
-$XDG_CONFIG_HOME/muster/contexts.yaml, which only its owner can read. Flags win over the
-environment, the environment over the context.`,
+$XDG_CONFIG_HOME/muster/contexts.yaml, which only its owner can read. Flags take precedence
+over the environment, and the environment over the context.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -209,7 +209,7 @@ func (a *app) contextSetCommand() *cobra.Command {
 			s.Group = a.group
 		}
 		if (a.certFile == "") != (a.keyFile == "") {
-			return usagef("--cert-file and --key-file belong together")
+			return usagef("--cert-file and --key-file must be set together")
 		}
 		for _, file := range []struct{ given, kept *string }{{&a.caFile, &s.CAFile}, {&a.certFile, &s.CertFile}, {&a.keyFile, &s.KeyFile}} {
 			if *file.given == "" {

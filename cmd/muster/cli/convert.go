@@ -18,20 +18,21 @@ func (a *app) convertCommand() *cobra.Command {
 	var from, output string
 	cmd := &cobra.Command{
 		Use:   "convert FILE|DIR|- ...",
-		Short: "Write muster's file for Kong, Kubernetes or OpenAPI files",
-		Long: `Write one file for apply and sync that does what other gateways' files do: declarative files
-of Kong and decK, Kubernetes manifests and OpenAPI documents. The format is recognised. Give
-all files at once if they name each other's objects.
+		Short: "Convert Kong, Kubernetes or OpenAPI files to muster's format",
+		Long: `Convert other gateways' configuration to one file for apply and sync. Supported inputs are
+declarative Kong and decK files, Kubernetes manifests and OpenAPI documents; the format is
+detected. Pass all files at once if they refer to each other's objects.
 
-What could not be carried over is listed on standard error, with its place and the reason.
-Where the lost plugin kept callers out, the route answers 503 until it has another guard.`,
+Anything that cannot be converted is listed on standard error, with its location and the
+reason. If an unconverted plugin restricted access, the route responds with 503 until you
+add a replacement.`,
 		Example: `  muster convert kong.yaml > muster.yaml
   muster convert manifests/ -o muster.yaml
   muster convert kong.yaml | muster diff -f -`,
 		Args: cobra.ArbitraryArgs,
 	}
 	a.filesFlag(cmd, &files)
-	cmd.Flags().StringVar(&from, "from", "", "the format, in place of what each file looks like: "+strings.Join(convert.Formats(), ", "))
+	cmd.Flags().StringVar(&from, "from", "", "input format, instead of detecting it: "+strings.Join(convert.Formats(), ", "))
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	_ = cmd.MarkFlagFilename("output", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
@@ -78,7 +79,7 @@ Where the lost plugin kept callers out, the route answers 503 until it has anoth
 // readTexts reads files, directories or stdin.
 func (a *app) readTexts(args []string) ([]convert.File, error) {
 	if len(args) == 0 {
-		return nil, usagef("no file: name files or directories, or - for stdin")
+		return nil, usagef("no input: specify files or directories, or - for stdin")
 	}
 	var texts []convert.File
 	for _, arg := range args {
@@ -120,11 +121,11 @@ func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
 			}
 			if !refused[p.Object] {
 				refused[p.Object] = true
-				if place.Message, place.Hint = "is left out: "+p.Message, p.Hint; p.Path != "" {
-					place.Message = "is left out: " + p.Path + ": " + p.Message
+				if place.Message, place.Hint = "is skipped: "+p.Message, p.Hint; p.Path != "" {
+					place.Message = "is skipped: " + p.Path + ": " + p.Message
 				}
 				if p.Object.Kind == musterv1.Kind_KIND_ROUTE {
-					place.Message += "; a wider route may take its requests"
+					place.Message += "; a broader route may match its requests"
 				}
 				place.Code = p.Code
 				converted.Problems = append(converted.Problems, place)

@@ -28,7 +28,7 @@ for confirmation.`,
 			return nil
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)

@@ -43,7 +43,7 @@ func (a *app) dpStatusCommand() *cobra.Command {
 	var s dpStatus
 	cmd := &cobra.Command{
 		Use:   "status [ID ...]",
-		Short: "Show what each data plane has acknowledged and refused",
+		Short: "Show the sync status of each data plane: what it has acknowledged or refused",
 		Long: `Show the data planes of a group: SYNCED (acknowledged everything), STALE (connected,
 behind), NACKED (refused something), OFFLINE (not connected). The table is followed by
 each refusal, with the object, its author and revision and the data plane's error, and by
@@ -71,7 +71,7 @@ the data planes that servers rejected, with the reason.`,
 		for i, name := range s.states {
 			s.states[i] = strings.ToUpper(name)
 			if _, ok := musterv1.DataPlaneState_value["DATA_PLANE_STATE_"+s.states[i]]; !ok {
-				return usagef("--state %q is none of synced, stale, nacked, offline", name)
+				return usagef("--state %q is not one of synced, stale, nacked, offline", name)
 			}
 		}
 		c, err := a.connect()
@@ -99,7 +99,7 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 		return c.noGroup(err)
 	}
 	if why := resp.GetWithheld(); why != "" {
-		a.say("Data planes do not get the newest revision of group %s: %s", c.group, why)
+		a.say("Data planes are not receiving the newest revision of group %s: %s", c.group, why)
 	}
 	dps := resp.GetDataPlanes()
 	if len(s.ids) > 0 && len(dps) == 0 {
@@ -182,8 +182,8 @@ func (a *app) dpForgetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget ID ...",
 		Short: "Remove disconnected data planes from the list",
-		Long: `Remove OFFLINE data planes from the list. Servers do so by themselves after seven days. A
-data plane that connects again is listed again.`,
+		Long: `Remove OFFLINE data planes from the list. Servers do so automatically after seven days. A
+data plane that reconnects is listed again.`,
 		Example:           "  muster dp forget envoy-1 envoy-2 -g edge",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeDataPlanes,
@@ -194,7 +194,7 @@ data plane that connects again is listed again.`,
 			if _, err := c.fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.group, Id: id}); err != nil {
 				return err
 			}
-			a.say("Forgot %s.", id)
+			a.say("Removed %s.", id)
 		}
 		return nil
 	})

@@ -22,9 +22,9 @@ func (a *app) editCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "edit KIND ID | KIND/ID",
 		Short: "Change one resource in your editor",
-		Long: `Open one resource in $VISUAL, $EDITOR or vi, as dump writes it, and apply what you save.
-It never overwrites a change that somebody else makes in the meantime. If your text is
-refused, it is kept in a file.`,
+		Long: `Open one resource in $VISUAL, $EDITOR or vi, as dump writes it, and apply what you save. It
+never overwrites a change that somebody else makes in the meantime. If your edit is refused,
+it is saved in a file.`,
 		Example: `  muster edit route/orders
   EDITOR="code --wait" muster edit service shop -g edge --wait`,
 		Args:              cobra.RangeArgs(1, 2),
@@ -39,7 +39,7 @@ refused, it is kept in a file.`,
 		if err != nil {
 			return err
 		} else if !one {
-			return usagef("which one? Write %s/ID", args[0])
+			return usagef("the id is missing: write %s/ID", args[0])
 		}
 		c, err := a.connect()
 		if err != nil {
@@ -60,12 +60,12 @@ refused, it is kept in a file.`,
 		}
 		if err != nil {
 			code, _ := classify(err)
-			return &failure{err: err, code: code, try: fmt.Sprintf("muster diff -f %s -g %s, then muster apply: your text is in that file", shellQuote(file), shellQuote(c.group))}
+			return &failure{err: err, code: code, try: fmt.Sprintf("muster diff -f %s -g %s, then muster apply: your edit is saved in that file", shellQuote(file), shellQuote(c.group))}
 		}
 		if w.dryRun {
-			a.say("Your text is in %s.", file)
+			a.say("Your edit is saved in %s.", file)
 		} else if err := os.Remove(file); err != nil {
-			return fmt.Errorf("remove the edited text: %w", err)
+			return fmt.Errorf("remove the edited file: %w", err)
 		}
 		if err := a.printChanges(c.group, resp, namesOf([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
 			return err
@@ -82,10 +82,10 @@ func (a *app) editFile(ctx context.Context, group string, r *musterv1.Resource) 
 	if err != nil {
 		return "", err
 	}
-	text = fmt.Appendf(nil, "# %s of group %s. Muster applies this text when you save it and quit.\n%s", resource.KeyOf(r), group, text)
+	text = fmt.Appendf(nil, "# %s of group %s. Muster applies this file when you save it and quit.\n%s", resource.KeyOf(r), group, text)
 	f, err := os.CreateTemp(a.env.getenv("TMPDIR"), "muster-*.yaml")
 	if err != nil {
-		return "", fmt.Errorf("make a file to edit: %w", err)
+		return "", fmt.Errorf("create a file to edit: %w", err)
 	}
 	_, err = f.Write(text)
 	if err = errors.Join(err, f.Close()); err == nil {
@@ -128,7 +128,7 @@ func (a *app) applyEdited(ctx context.Context, c *client, file string, before *m
 		return nil, err
 	}
 	if len(src.resources) != 1 || resource.KeyOf(src.resources[0]) != key {
-		return nil, usagef("the text must declare only %s, with the same id", key)
+		return nil, usagef("the file must declare only %s, with the same id", key)
 	}
 	now, seen, err := c.listOne(ctx, key, 0, false)
 	if err != nil {

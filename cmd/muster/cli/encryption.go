@@ -29,7 +29,7 @@ func (a *app) passphrase(file, env string) (*atrest.Keys, error) {
 			return nil, usagef("read the passphrase: %s", err)
 		}
 		if phrase = strings.TrimRight(string(text), "\r\n"); phrase == "" {
-			return nil, usagef("%s holds no passphrase", file)
+			return nil, usagef("%s contains no passphrase", file)
 		}
 	}
 	if phrase == "" {
@@ -46,9 +46,9 @@ func (a *app) atRestWrapper(v settingValues) (atrest.Wrapper, error) {
 	case err != nil:
 		return nil, err
 	case (c.WrapWith == "") != (c.UnwrapWith == ""):
-		return nil, usagef("at_rest_wrap_command and at_rest_unwrap_command belong together")
+		return nil, usagef("at_rest_wrap_command and at_rest_unwrap_command must be set together")
 	case c.WrapWith != "" && phrase != nil:
-		return nil, usagef("both a passphrase and at_rest_wrap_command are given: leave one out")
+		return nil, usagef("both a passphrase and at_rest_wrap_command are set: use only one")
 	case c.WrapWith != "":
 		return c, nil
 	case phrase != nil:
@@ -63,9 +63,9 @@ func (a *app) snapshotKeyFlags(cmd *cobra.Command, saves bool) func() (*atrest.K
 	var recipient, identityFile, passphraseFile string
 	fl := cmd.Flags()
 	if saves {
-		fl.StringVar(&recipient, "recipient", "", "public key of age to encrypt to, age1...")
+		fl.StringVar(&recipient, "recipient", "", "age public key to encrypt to, age1...")
 	}
-	fl.StringVar(&identityFile, "identity-file", "", "file with the snapshot's secret key, as age-keygen writes it")
+	fl.StringVar(&identityFile, "identity-file", "", "file with the snapshot's secret key, as written by age-keygen")
 	fl.StringVar(&passphraseFile, "passphrase-file", "", "file with the snapshot's passphrase (or the passphrase itself in "+snapshotPassphraseEnv+")")
 	return func() (keys *atrest.Keys, err error) {
 		var given []string
@@ -80,7 +80,7 @@ func (a *app) snapshotKeyFlags(cmd *cobra.Command, saves bool) func() (*atrest.K
 		}
 		switch {
 		case len(given) > 1:
-			return nil, usagef("%s exclude each other", strings.Join(given, " and "))
+			return nil, usagef("%s are mutually exclusive", strings.Join(given, " and "))
 		case recipient != "":
 			keys, err = atrest.PublicKey(recipient)
 		case identityFile != "":
@@ -126,7 +126,7 @@ func decrypted(name string, file io.Reader, keys *atrest.Keys) (_ io.Reader, enc
 		return nil, true, usagef("%s is encrypted with another key or passphrase", name)
 	}
 	if err != nil {
-		return nil, true, usagef("%s is damaged: %s", name, err)
+		return nil, true, usagef("%s is corrupt: %s", name, err)
 	}
 	return plain, true, nil
 }
@@ -134,6 +134,6 @@ func decrypted(name string, file io.Reader, keys *atrest.Keys) (_ io.Reader, enc
 // sayInClear warns of a snapshot that is not encrypted.
 func (a *app) sayInClear(encrypted bool) {
 	if !encrypted {
-		a.say("The snapshot is not encrypted: it holds every secret in clear. Save it with --recipient or --passphrase-file to encrypt it.")
+		a.say("The snapshot is not encrypted: it contains every secret in plaintext. Save it with --recipient or --passphrase-file to encrypt it.")
 	}
 }

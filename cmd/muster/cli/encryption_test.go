@@ -111,9 +111,9 @@ func TestServer_EncryptsByDefault(t *testing.T) {
 
 	moved := []string{"--at-rest-key-file", "moved.key"}
 	for _, c := range []struct{ wrap, unwrap, want string }{
-		{"base64", "", "belong together"},
-		{"cat", "cat", "leaves the key in clear"},
-		{"base64", "cat", "does not return what was wrapped"},
+		{"base64", "", "must be set together"},
+		{"cat", "cat", "leaves the key in plaintext"},
+		{"base64", "cat", "differs from the original"},
 		{"cat missing", "cat", "exit status 1: cat: missing"},
 	} {
 		m.says(exitInvalid, c.want, serverArgs(slices.Concat(moved, wrapFlags(c.wrap, c.unwrap))...)...)
@@ -161,7 +161,7 @@ func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 	m.says(0, "is not encrypted", "snapshot", "save", "clear.snap")
 	m.says(0, "is not encrypted", "snapshot", "inspect", "clear.snap")
 	m.says(exitInvalid, "--recipient is empty", "snapshot", "save", "x", "--recipient", "")
-	m.says(exitInvalid, "not a public key", "snapshot", "save", "x", "--recipient", key.String())
+	m.says(exitInvalid, "not an age public key", "snapshot", "save", "x", "--recipient", key.String())
 	m.says(0, "saved", "snapshot", "save", "key.snap", "--recipient", key.Recipient().String())
 	m.vars[snapshotPassphraseEnv] = "correct horse"
 	piped, saved := m.says(0, "", "snapshot", "save", "-"), m.read("key.snap")

@@ -96,7 +96,7 @@ func classify(err error) (code int, try string) {
 	case codes.FailedPrecondition:
 		return exitConflict, ""
 	case codes.Unauthenticated:
-		return exitDenied, "set MUSTER_API_KEY, pass --api-key-file, or use a context that holds the key; or muster login"
+		return exitDenied, "set MUSTER_API_KEY, pass --api-key-file, or use a context that stores the key; or muster login"
 	case codes.PermissionDenied:
 		return exitDenied, ""
 	case codes.DeadlineExceeded:

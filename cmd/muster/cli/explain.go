@@ -14,9 +14,9 @@ func (a *app) explainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain [KIND[.FIELD]...]",
 		Short: "Explain the fields of the objects in a file",
-		Long: `Explain what a field of an object means, its type, its default and the values that
-it takes; without a field the object and all its fields; without an object, what
-objects there are. It asks no server.`,
+		Long: `Explain a field of an object: its meaning, type, default and allowed values. Without a
+field, describe the object and all its fields; without an object, list the objects. No
+server is needed.`,
 		Example: `  muster explain
   muster explain route
   muster explain route.timeout
@@ -98,9 +98,9 @@ func (o *objects) find(path string) (*explained, error) {
 		i := slices.IndexFunc(fields, func(f *explained) bool { return f.name() == segment || slices.Contains(f.Also, segment) })
 		switch {
 		case found.name() == "plugins":
-			return nil, &usageError{err: fmt.Errorf("%s holds the configuration of plugins", at), try: "muster plugin show " + segment}
+			return nil, &usageError{err: fmt.Errorf("%s contains plugin configuration", at), try: "muster plugin show " + segment}
 		case len(fields) == 0 && strings.HasPrefix(found.Type, "map of"):
-			return nil, &usageError{err: fmt.Errorf("%s holds names of your own", at), try: "muster explain " + at}
+			return nil, &usageError{err: fmt.Errorf("%s has user-defined keys", at), try: "muster explain " + at}
 		case len(fields) == 0:
 			return nil, &usageError{err: fmt.Errorf("%s has no fields", at), try: "muster explain " + at}
 		case i < 0:

@@ -25,11 +25,11 @@ type storeFlags struct {
 }
 
 const (
-	storeHelp            = "s3://BUCKET/PREFIX of the fallback store, which holds the last good configurations; empty is none"
+	storeHelp            = "s3://BUCKET/PREFIX of the fallback store, which holds the last good configurations; empty disables it"
 	storeEndpointHelp    = "URL of the S3 endpoint"
 	storeRegionHelp      = "region of the bucket (default: ask the endpoint)"
 	storeCAHelp          = "PEM CAs to trust for the endpoint (default: the system's)"
-	storeCredentialsHelp = "file of credentials in AWS's shared format, its section default (or AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN)"
+	storeCredentialsHelp = "AWS shared credentials file, profile default (or AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN)"
 	storeKeyHelp         = "file with a key of 16 bytes or more that encrypts the fallback store (or the key itself in MUSTER_FALLBACK_STORE_KEY)"
 )
 
@@ -45,7 +45,7 @@ func (h *storeFlags) register(fl *pflag.FlagSet) {
 // storeSettings are storeFlags as settings of a relay.
 func storeSettings() []setting {
 	return []setting{
-		{section: "Fallback store", key: "fallback_store", help: storeHelp + ". The relay writes what it serves, and reads when no upstream answers"},
+		{section: "Fallback store", key: "fallback_store", help: storeHelp + ". The relay writes what it serves, and reads the store when no upstream is reachable"},
 		{key: "fallback_store_endpoint", help: storeEndpointHelp, fallback: bucket.DefaultEndpoint},
 		{key: "fallback_store_region", help: storeRegionHelp},
 		{key: "fallback_store_ca_file", help: storeCAHelp},
@@ -86,7 +86,7 @@ func (a *app) fallbackStore(h storeFlags, keys []ed25519.PublicKey, writes, inse
 			return nil, fmt.Errorf("read --fallback-store-ca-file: %w", err)
 		}
 		if cfg.RootCAs = x509.NewCertPool(); !cfg.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, usagef("%s holds no PEM certificate", h.caFile)
+			return nil, usagef("%s contains no PEM certificate", h.caFile)
 		}
 	}
 	at, err := bucket.New(cfg)
@@ -102,7 +102,7 @@ func (a *app) fallbackStore(h storeFlags, keys []ed25519.PublicKey, writes, inse
 		return nil, err
 	}
 	if writes && len(key) == 0 {
-		a.say("Warning: the fallback store is not encrypted; whoever can read the bucket has the private keys in it. Set fallback-store-key-file.")
+		a.say("Warning: the fallback store is not encrypted; anyone with access to the bucket can read the private keys in it. Set fallback-store-key-file.")
 	}
 	return dataplane.NewFallbackStore(dataplane.FallbackStoreConfig{Store: at, Key: key, ManifestKeys: keys})
 }
@@ -217,9 +217,9 @@ version and signature, and start from it alone, on loopback: the embedded gatewa
 an agent with a data plane. No server is needed, and no request goes to an upstream,
 except active health checks and DNS lookups.
 
-The exit code is 0 when everything serves; 2 when the newest snapshot is refused, too
-old or does not serve; 3 when there is none; 6 when the bucket cannot be read; 7 when
-serving takes too long.`,
+The exit code is 0 when everything serves; 2 when the newest snapshot is refused, too old or
+cannot be served; 3 when there is none; 6 when the bucket cannot be read; 7 when serving
+takes too long.`,
 		Example: `  muster fallback-store drill -g edge --fallback-store s3://edge-config/prod
   muster fallback-store drill -g edge --fallback-store s3://edge-config/prod --manifest-key-file manifest.pub \
       --min-epoch 3 -o json`,
@@ -230,7 +230,7 @@ serving takes too long.`,
 	fl.StringVar(&manifestFile, "manifest-key-file", "", "PEM file of public keys; the snapshot must be signed with one of them")
 	fl.StringVar(&as, "as", "", "gateway or agent (default: both, or the gateway if no relay wrote the snapshot)")
 	fl.Uint64Var(&atLeast, "min-epoch", 0, "refuse a snapshot with a lower epoch; muster cluster status shows the current one")
-	fl.DurationVar(&timeout, "timeout", 30*time.Second, "time for each start")
+	fl.DurationVar(&timeout, "timeout", 30*time.Second, "timeout for each start")
 	fl.StringVar(&level, "log-level", "error", "debug, info, warn or error")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
@@ -288,7 +288,7 @@ func (a *app) fillDrill(t *table, r *drill.Report, signed bool) {
 
 func nothingInStore(group string) error {
 	return &failure{
-		err: fmt.Errorf("the fallback store has nothing of the group %q", group), code: exitNotFound,
+		err: fmt.Errorf("the fallback store has no snapshot of group %q", group), code: exitNotFound,
 		try: "muster fallback-store list; is a relay or a backup gateway writing there?",
 	}
 }

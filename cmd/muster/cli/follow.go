@@ -26,13 +26,13 @@ var errNotYet = errors.New("not yet")
 // follow syncs whenever the files have changed, until ctx ends.
 func (s *syncing) follow(ctx context.Context) error {
 	if len(s.args) == 0 || slices.Contains(s.args, "-") {
-		return usagef("--watch follows files and directories: name at least one, and not stdin")
+		return usagef("--watch needs at least one file or directory, and cannot watch stdin")
 	}
 	if s.write.expected != "" {
-		return usagef("--watch makes many revisions, so --expected-revision cannot be given")
+		return usagef("--watch creates many revisions, so it cannot be combined with --expected-revision")
 	}
 	s.yes = s.yes || !s.env.StdinTTY
-	s.say("Following %s.", strings.Join(s.args, ", "))
+	s.say("Watching %s.", strings.Join(s.args, ", "))
 	var seen, done, told string // states of the files, and the last failure
 	var since time.Time
 	needed := settled
@@ -87,7 +87,7 @@ func (s *syncing) syncFolder(ctx context.Context, before map[string][]byte, stat
 	if src != nil {
 		for name, text := range src.texts {
 			if isCutOff(before[name], text) {
-				return before, usagef("%s is empty or cut off; nothing was changed", name)
+				return before, usagef("%s is empty or truncated; nothing was changed", name)
 			}
 		}
 	}

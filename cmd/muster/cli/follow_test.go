@@ -53,7 +53,7 @@ func TestSync_FollowsAFolder(t *testing.T) {
 	out.await(t, `consumer/b updated\nconsumer/d created\n2 resources unchanged\ngroup default → r2\n`)
 
 	for _, c := range []struct{ text, says string }{
-		{"", `a.yaml is empty or cut off; nothing was changed`},
+		{"", `a.yaml is empty or truncated; nothing was changed`},
 		{second[:31], `(?s)cut off.*cut off`},
 		{"consumers: [{", `Error: 1 problem; nothing was changed`},
 	} {

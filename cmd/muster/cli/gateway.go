@@ -17,9 +17,9 @@ func (a *app) gatewayCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Run the embedded gateway as a data plane of a group",
-		Long: `Run muster's embedded gateway, a data plane in Go for development and tests. It
-subscribes to the group at --servers, and with --cache-dir starts from the last good
-configuration when no server answers. It writes the access log to stdout.`,
+		Long: `Run muster's embedded gateway, a data plane in Go for development and tests. It subscribes
+to the group at --servers, and with --cache-dir starts from the last good configuration when
+no server is reachable. It writes the access log to stdout.`,
 		Example: `  muster gateway -g default --servers 127.0.0.1:7943
   muster gateway -g edge --servers a:7943,b:7943 --cache-dir /var/lib/muster-gateway \
       --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key`,
@@ -27,13 +27,13 @@ configuration when no server answers. It writes the access log to stdout.`,
 	}
 	fl := cmd.Flags()
 	fl.StringSliceVar(&cfg.Servers, "servers", []string{"127.0.0.1:7943"}, "host:port of the servers' xDS ports, separated by commas")
-	fl.StringVar(&cfg.HTTPAddr, "http-addr", ":9080", "where to serve HTTP; empty serves none")
-	fl.StringVar(&cfg.HTTPSAddr, "https-addr", ":9443", "where to serve HTTPS; empty serves none")
-	fl.StringVar(&cfg.StatusAddr, "status-addr", "127.0.0.1:7085", "where to serve /status; empty serves none")
-	fl.StringVar(&cfg.CacheDir, "cache-dir", "", "directory for the last good configuration; empty keeps none")
-	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the files of the plugin file-logger; empty writes them to stdout")
+	fl.StringVar(&cfg.HTTPAddr, "http-addr", ":9080", "HTTP listen address; empty disables it")
+	fl.StringVar(&cfg.HTTPSAddr, "https-addr", ":9443", "HTTPS listen address; empty disables it")
+	fl.StringVar(&cfg.StatusAddr, "status-addr", "127.0.0.1:7085", "listen address for /status; empty disables it")
+	fl.StringVar(&cfg.CacheDir, "cache-dir", "", "directory for the last good configuration; empty disables the cache")
+	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
-	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the configuration in service to the fallback store, as a backup gateway")
+	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the active configuration to the fallback store, as a backup gateway")
 	f.add(a, cmd, "gateway", "--cache-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !cmd.Flags().Changed("servers") && a.joinToken(f.joinToken) != "" {
@@ -78,7 +78,7 @@ func (a *app) dataPlaneTLSFor(f bootstrap.TLS, prefix string) (func() (*tls.Conf
 		return nil, nil
 	}
 	if f.CAFile == "" || f.CertFile == "" || f.KeyFile == "" {
-		return nil, usagef("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file belong together", prefix)
+		return nil, usagef("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file must be set together", prefix)
 	}
 	caFile, certFile, keyFile := a.env.path(f.CAFile), a.env.path(f.CertFile), a.env.path(f.KeyFile)
 	read := func() (*tls.Config, error) {
@@ -88,7 +88,7 @@ func (a *app) dataPlaneTLSFor(f bootstrap.TLS, prefix string) (func() (*tls.Conf
 		}
 		roots := x509.NewCertPool()
 		if !roots.AppendCertsFromPEM(pem) {
-			return nil, usagef("%s holds no PEM certificate", f.CAFile)
+			return nil, usagef("%s contains no PEM certificate", f.CAFile)
 		}
 		cert, err := tls.LoadX509KeyPair(certFile, keyFile)
 		if err != nil {

@@ -43,7 +43,7 @@ func (f *groupFields) add(cmd *cobra.Command) {
 	fl.StringVar(&f.description, "description", "", "what the group is for")
 	fl.StringSliceVarP(&f.labels, "label", "l", nil, "label key=value; may be repeated")
 	fl.StringVar(&f.imageTag, "image-tag", "", "data-plane version that the group should run")
-	fl.Uint32Var(&f.historyLimit, "history-limit", 0, "revisions kept for diff and rollback (default 200)")
+	fl.Uint32Var(&f.historyLimit, "history-limit", 0, "number of revisions retained for diff and rollback (default 200)")
 }
 
 func parseLabels(pairs []string) (map[string]string, error) {
@@ -188,14 +188,14 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 	var f groupFields
 	cmd := &cobra.Command{
 		Use:   "update GROUP",
-		Short: "Change a group's description, labels or limits; other fields stay",
+		Short: "Change a group's description, labels or limits; other fields are unchanged",
 		Example: `  muster group update edge --description "Edge, all regions"
   muster group update edge --image-tag 1.40.0 --label env=prod`,
 		Args:              exactArgs("GROUP"),
 		ValidArgsFunction: a.completeGroups,
 	}
 	f.add(cmd)
-	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and lets people write; "" lets a controller claim the group`)
+	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and allows manual changes; "" lets a controller claim the group`)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		labels, err := parseLabels(f.labels)
@@ -212,7 +212,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 			}
 		}
 		if len(mask) == 0 {
-			return &usageError{err: errors.New("nothing to change: give at least one of --name, --description, --label, --image-tag, --history-limit"), try: cmd.CommandPath() + " --help"}
+			return &usageError{err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit"), try: cmd.CommandPath() + " --help"}
 		}
 		c, err := a.connect()
 		if err != nil {
@@ -266,7 +266,7 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 		ValidArgsFunction: a.completeGroups,
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "delete it even if it has resources or connected data planes")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
 		got, err := c.GetGroup(cmd.Context(), &musterv1.GetGroupRequest{Group: args[0]})
 		if err != nil {

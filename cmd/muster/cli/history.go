@@ -22,7 +22,7 @@ func (a *app) historyCommand() *cobra.Command {
 		Example: "  muster history -g edge\n  muster history --limit 5 -o json",
 		Args:    noArgs,
 	}
-	cmd.Flags().Uint32Var(&limit, "limit", 0, "maximum number of revisions (default: all that are kept)")
+	cmd.Flags().Uint32Var(&limit, "limit", 0, "maximum number of revisions (default: all that are retained)")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
@@ -40,7 +40,7 @@ func (a *app) historyCommand() *cobra.Command {
 				t.row(rev(r.GetRevision()), a.ago(r.GetCommittedAt()), orDash(r.GetAuthor()), summary(r.GetChanges()), msg)
 			}
 			if n := len(resp.GetRevisions()); n > 0 && n != int(limit) && resp.GetRevisions()[n-1].GetRevision() > 1 {
-				a.say("Revisions before %s are no longer kept; see --history-limit of muster group update.", rev(resp.GetRevisions()[n-1].GetRevision()))
+				a.say("Revisions before %s are no longer retained; see --history-limit of muster group update.", rev(resp.GetRevisions()[n-1].GetRevision()))
 			}
 		})
 	})

@@ -30,21 +30,23 @@ func (a *app) ingressCommand() *cobra.Command {
 	var cfg IngressConfig
 	cmd := &cobra.Command{
 		Use:   "ingress",
-		Short: "Write a group from the Gateways, routes and Ingresses of a Kubernetes cluster",
+		Short: "Run the Kubernetes controller: sync a group from Gateways, routes and Ingresses",
 		Long: `Run the Kubernetes controller for a group of type api7_ingress_controller. It claims the
-group and replaces its objects by what the cluster says. It serves the GatewayClasses and
-IngressClasses whose controller is github.com/musterhq/muster/GROUP. Of several replicas one writes.
+group and replaces its objects with those translated from the cluster's resources. It serves
+the GatewayClasses and IngressClasses whose controller is github.com/musterhq/muster/GROUP.
+With several replicas, only the elected leader writes.
 
-The controller is the program muster-ingress, which lies beside muster or in PATH.`,
+The controller is the program muster-ingress, which must be in the same directory as muster
+or in PATH.`,
 		Example: "  muster ingress -g edge --namespace muster --service envoy --workload deployment/envoy",
 		Args:    noArgs,
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "file that says how to reach the cluster (default: as kubectl, else the pod's account)")
+	fl.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "kubeconfig file (default: as for kubectl, else the pod's service account)")
 	fl.StringVar(&cfg.Namespace, "namespace", "", "namespace of the data planes and of the Lease (default: the pod's, or the kubeconfig's)")
-	fl.StringVar(&cfg.Service, "service", "", "Service of the data planes: the address of Ingresses, and the model for each Gateway's Service")
+	fl.StringVar(&cfg.Service, "service", "", "Service of the data planes: the address of Ingresses, and the template for each Gateway's Service")
 	fl.StringSliceVar(&cfg.Workloads, "workload", nil, "deployment/NAME or daemonset/NAME whose container envoy gets the group's image tag; may be repeated")
-	fl.StringVar(&cfg.StatusAddr, "status-addr", "", "where to serve /healthz and /readyz; empty serves none")
+	fl.StringVar(&cfg.StatusAddr, "status-addr", "", "listen address for /healthz and /readyz; empty disables it")
 	level := fl.String("log-level", "info", "debug, info, warn or error")
 	format := fl.String("log-format", "text", "text or json")
 	a.groupFlag(cmd)
@@ -76,7 +78,7 @@ func execIngress(flags *pflag.FlagSet) error {
 	path, err := exec.LookPath(filepath.Join(filepath.Dir(self), name))
 	if err != nil {
 		if path, err = exec.LookPath(name); err != nil {
-			return &failure{err: fmt.Errorf("%s is neither beside muster nor in PATH", name), code: exitUnavailable, try: "a release of muster, which has both; or make build"}
+			return &failure{err: fmt.Errorf("%s is neither in muster's directory nor in PATH", name), code: exitUnavailable, try: "a release of muster, which has both; or make build"}
 		}
 	}
 	args := []string{name}

@@ -22,7 +22,7 @@ const joinTokenEnv = "MUSTER_JOIN_TOKEN"
 func (a *app) joinToken(given string) string { return cmp.Or(given, a.env.getenv(joinTokenEnv)) }
 
 // spiffeHelp describes the setting spiffe_socket.
-const spiffeHelp = "socket of a SPIRE agent's workload API, which gives and renews the certificate"
+const spiffeHelp = "socket of a SPIRE agent's Workload API, which issues and renews the certificate"
 
 // joined returns the keeper of a process's certificate, below dir, if the process has a join token or
 // the socket of a workload API; else nil.
@@ -32,9 +32,9 @@ func (a *app) joined(ctx context.Context, token, socket, dir string, cfg join.Ke
 	case cfg.Token == "" && socket == "":
 		return nil, nil
 	case cfg.Token != "" && socket != "":
-		return nil, usagef("both a join token and --spiffe-socket are given: leave one out")
+		return nil, usagef("both a join token and --spiffe-socket are set: use only one")
 	case dir == "":
-		return nil, usagef("a join token or --spiffe-socket needs a directory in which the certificate is kept")
+		return nil, usagef("a join token or --spiffe-socket needs a directory to store the certificate in")
 	case socket != "":
 		path, err := filepath.Abs(a.env.path(strings.TrimPrefix(socket, "unix:")))
 		if err == nil {

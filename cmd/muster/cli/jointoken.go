@@ -43,10 +43,10 @@ func joinTokenOf(t *musterv1.JoinToken) joinTokenInfo {
 func (a *app) joinTokenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join-token",
-		Short: "Let data planes, relays and servers join, with certificates of their own",
-		Long: `Let data planes, relays and servers join. Each trades a join token for a certificate of
-the cluster's own authority, and renews it by itself. This needs servers that run without
-certificate files; a cluster with files has an authority elsewhere.`,
+		Short: "Manage join tokens, which data planes, relays and servers exchange for certificates",
+		Long: `Manage join tokens. A data plane, relay or server exchanges a join token for a certificate
+from the cluster's built-in CA, and renews it automatically. This requires servers that run
+without certificate files; a cluster with certificate files uses an external CA.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -62,10 +62,9 @@ func (a *app) joinTokenCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create a join token and print it once",
-		Long: `Create a join token and print it once. It names the servers of --addr, or of
---xds-address, to whoever joins. Whoever has a token for a data plane or relay reads the
-group's configuration, certificates and keys included; a token for a server gives all
-groups.`,
+		Long: `Create a join token and print it once. It contains the server addresses from --addr or
+--xds-address. Anyone with a data plane or relay token can read the group's configuration,
+including certificates and keys; a server token gives access to all groups.`,
 		Example: `  muster join-token create --for data-plane -g edge
   muster agent --join-token "$(muster join-token create --for data-plane -g edge)" --data-dir /var/lib/muster-agent
   muster join-token create --for server --uses 2 --ttl 10m`,
@@ -73,9 +72,9 @@ groups.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&role, "for", "", "data-plane, relay or server (required)")
-	fl.DurationVar(&ttl, "ttl", time.Hour, "how long the token works")
-	fl.Uint32Var(&uses, "uses", 0, "how many processes may join with it; 0 is any number")
-	fl.StringSliceVar(&servers, "xds-address", nil, "host:port of the servers' xDS ports, separated by commas (default: those of --addr)")
+	fl.DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid")
+	fl.Uint32Var(&uses, "uses", 0, "how many processes may join with it; 0 is unlimited")
+	fl.StringSliceVar(&servers, "xds-address", nil, "host:port of the servers' xDS ports, separated by commas (default: from --addr)")
 	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"data-plane", "relay", "server"}, cobra.ShellCompDirectiveNoFileComp))
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
@@ -108,7 +107,7 @@ groups.`,
 		info.Token = resp.GetToken()
 		return a.print(info, func(t *table) {
 			t.text("%s", info.Token)
-			a.say("Join token %s for %s works until %s, at %s.", info.ID, forWhom(info), info.ExpiresAt, strings.Join(req.GetServers(), ", "))
+			a.say("Join token %s for %s is valid until %s, at %s.", info.ID, forWhom(info), info.ExpiresAt, strings.Join(req.GetServers(), ", "))
 		})
 	})
 	return cmd
@@ -125,7 +124,7 @@ func forWhom(i joinTokenInfo) string {
 func (a *app) joinTokenListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List the join tokens that still work",
+		Short:   "List the valid join tokens",
 		Example: "  muster join-token list\n  muster join-token list -g edge",
 		Args:    noArgs,
 	}
@@ -161,7 +160,7 @@ func (a *app) joinTokenListCommand() *cobra.Command {
 func (a *app) joinTokenRevokeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revoke ID",
-		Short:   "Revoke a join token; who has joined with it stays",
+		Short:   "Revoke a join token; certificates already issued remain valid",
 		Example: "  muster join-token revoke 6f0c21aa",
 		Args:    exactArgs("ID"),
 	}

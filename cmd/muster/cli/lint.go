@@ -18,11 +18,11 @@ func (a *app) lintCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lint FILE|DIR|- ...",
 		Short: "Check files without a server",
-		Long: `Check files like apply does, without a server: unknown fields and plugins, wrong values,
-broken certificates, settings that no data plane supports, conflicts between objects. It
-lists every problem with its place and exits with 2 if there is one. An expired certificate
-is only a warning, as the group may already have it. References to objects that are not in
-the files are not checked, as the group may have these objects.`,
+		Long: `Check files like apply does, without a server: unknown fields and plugins, invalid values,
+invalid certificates, settings that no data plane supports, conflicts between objects. It
+lists every problem with its location and exits with 2 if there is one. An expired
+certificate is only a warning, as the group may already have it. References to objects that
+are not in the files are not checked, as the group may have these objects.`,
 		Example: `  muster lint shop.yaml
   muster lint config/ -o json`,
 		Args: cobra.ArbitraryArgs,
@@ -51,7 +51,7 @@ the files are not checked, as the group may have these objects.`,
 				t.text("%s", strings.TrimSuffix(b.String(), "\n"))
 				return
 			}
-			t.text("%s: %s, no problem", strings.Join(args, ", "), plural(len(src.resources), "resource"))
+			t.text("%s: %s, no problems", strings.Join(args, ", "), plural(len(src.resources), "resource"))
 		})
 		if err == nil && len(problems) > 0 {
 			return &failure{err: errors.New(plural(len(problems), "problem")), code: exitInvalid}

@@ -48,7 +48,7 @@ func (a *app) reloadOnHangup(cmd *cobra.Command, log *slog.Logger, settings []se
 			err = a.logLevel.UnmarshalText([]byte(valuesOf(now)["log_level"]))
 		}
 		if err != nil {
-			log.Error("cannot reload the settings; the old ones stay in effect", "error", err)
+			log.Error("cannot reload the settings; the old ones remain in effect", "error", err)
 			return
 		}
 		var waiting []string

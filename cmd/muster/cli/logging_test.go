@@ -24,7 +24,7 @@ func TestServer_ReloadsOnHangupAndLogsJSONOnly(t *testing.T) {
 	_, said, stop := background(t, dir, nil, "server", "--config", "server.yaml")
 	said.await(t, `admin on`)
 	for _, c := range []struct{ settings, says string }{
-		{"log_level: wrong\n", `"level":"ERROR","msg":"cannot reload the settings; the old ones stay in effect"`},
+		{"log_level: wrong\n", `"level":"ERROR","msg":"cannot reload the settings; the old ones remain in effect"`},
 		{"log_level: debug\n", `"msg":"settings reloaded","log_level":"DEBUG"`},
 		{"log_level: info\nshutdown_grace: 7s\n", `"msg":"changed settings need a restart","settings":\["shutdown_grace"\]`},
 	} {

@@ -24,18 +24,18 @@ func (a *app) loginCommand() *cobra.Command {
 	var port uint16
 	cmd := &cobra.Command{
 		Use:   "login",
-		Short: "Sign in at the servers' identity provider",
-		Long: `Sign in at the OpenID Connect provider that the servers name: in a browser, or on a machine
-without one by a code that you enter on another device. BROWSER names the browser's program.
+		Short: "Log in with the servers' identity provider",
+		Long: `Log in with the servers' OpenID Connect provider: in a browser or, on a machine without one,
+with a code that you enter on another device. BROWSER selects the browser program.
 
-Commands for these servers then need no API key. They renew the sign-in for as long as the
+Commands for these servers then need no API key. They refresh the login for as long as the
 provider allows. It is stored in $XDG_CONFIG_HOME/muster/logins.json, which only its owner
 can read.`,
 		Example: "  muster login --addr https://a:7443,https://b:7443\n  muster login --device",
 		Args:    noArgs,
 	}
 	cmd.Flags().BoolVar(&device, "device", false, "show a code to enter on another device (default: if there is no browser)")
-	cmd.Flags().Uint16Var(&port, "port", 0, "port of 127.0.0.1 to which the browser returns, for providers that need a fixed one")
+	cmd.Flags().Uint16Var(&port, "port", 0, "redirect port on 127.0.0.1, for providers that require a fixed one")
 	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
 		file, err := a.logins()
 		if err != nil {
@@ -72,10 +72,10 @@ can read.`,
 		}
 		a.say("Signed in as %s: %s.", shown(who.GetName()), shown(auth.Describe(who.GetGrants()...)))
 		if session.RefreshToken == "" {
-			a.say("The sign-in ends in %s: the provider gave no refresh token.", shortDuration(session.Expires.Sub(a.env.Now())))
+			a.say("The login expires in %s: the provider issued no refresh token.", shortDuration(session.Expires.Sub(a.env.Now())))
 		}
 		if c.target.apiKey != "" {
-			a.say("An API key is set, too. Commands use that key for as long as it is set.")
+			a.say("An API key is also set. It takes precedence over the login.")
 		}
 		return nil
 	})
@@ -85,7 +85,7 @@ can read.`,
 func (a *app) logoutCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "logout",
-		Short:   "Remove your sign-in from this machine, and revoke it at the provider",
+		Short:   "Remove your login from this machine and revoke it at the provider",
 		Example: "  muster logout",
 		Args:    noArgs,
 		RunE: a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
@@ -128,7 +128,7 @@ func (s *servers) withCaller(ctx context.Context) (context.Context, error) {
 	secret := s.target.apiKey
 	if file, err := s.app.logins(); secret == "" && !s.target.anonymous && err == nil {
 		if secret, err = file.Token(ctx, s.target.urls(), s.app.env.Now()); err != nil {
-			return ctx, loginFailure("renew your sign-in", err)
+			return ctx, loginFailure("refresh your login", err)
 		}
 	}
 	return withKey(ctx, secret), nil

@@ -136,7 +136,7 @@ func (c *client) find(ctx context.Context, key resource.Key, revision uint64, re
 	case 1:
 		return found[0], nil
 	}
-	return nil, usagef("%s is the name of %d: %s", key, len(found), strings.Join(keys, ", "))
+	return nil, usagef("%s is ambiguous, %d objects have this name: %s", key, len(found), strings.Join(keys, ", "))
 }
 
 // unchanged counts the unchanged objects of a transaction.

@@ -41,7 +41,7 @@ func (f *planeFlags) add(a *app, cmd *cobra.Command, kind, dirFlag string) {
 	fl.StringVar(&f.tls.CAFile, "xds-ca-file", "", "PEM CAs to trust for the servers")
 	fl.StringVar(&f.tls.CertFile, "xds-cert-file", "", "PEM file of the data plane's certificate")
 	fl.StringVar(&f.tls.KeyFile, "xds-key-file", "", "PEM file of the data plane's key")
-	fl.StringVar(&f.joinToken, "join-token", "", "join token, traded for a certificate that is kept in "+dirFlag+" and renewed; it also names the servers (env "+joinTokenEnv+")")
+	fl.StringVar(&f.joinToken, "join-token", "", "join token, exchanged for a certificate that is stored in "+dirFlag+" and renewed; it also contains the server addresses (env "+joinTokenEnv+")")
 	fl.StringVar(&f.spiffeSocket, "spiffe-socket", "", spiffeHelp)
 	fl.StringVar(&f.cacheKeyFile, "cache-key-file", "", "file with a key that encrypts "+dirFlag+" (or the key itself in MUSTER_CACHE_KEY)")
 	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")

@@ -38,7 +38,7 @@ func (a *app) pluginListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the plugins",
-		Long:  "List the plugins that this program knows. It asks no server.",
+		Long:  "List the plugins that this program supports. No server is needed.",
 		Args:  noArgs,
 	}
 	a.outputFlag(cmd)
@@ -61,8 +61,8 @@ func (a *app) pluginShowCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show NAME",
 		Short: "Show what a plugin does, its fields and an example",
-		Long: `Show what a plugin does, its fields, what of API7's is refused and why, and an
-example. It asks no server.`,
+		Long: `Show what a plugin does, its fields, which API7 fields are unsupported and why, and an
+example. No server is needed.`,
 		Example: "  muster plugin show cors",
 		Args:    exactArgs("NAME"),
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {

@@ -13,16 +13,16 @@ import (
 func (a *app) groupQuotaCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quota GROUP",
-		Short: "Show or set what a group may use",
-		Long: `Show a group's quota and what it uses. Flags set limits, which takes role admin for all
-groups; 0 is no limit, and the other limits stay.`,
+		Short: "Show or set a group's quota",
+		Long: `Show a group's quota and usage. Flags set limits, which requires role admin for all groups;
+0 is unlimited, and limits that are not given are unchanged.`,
 		Example:           "  muster group quota shop\n  muster group quota shop --objects 5000 --bytes 10MiB --changes-per-minute 60",
 		Args:              exactArgs("GROUP"),
 		ValidArgsFunction: a.completeGroups,
 	}
-	objects := cmd.Flags().Uint64("objects", 0, "how many objects the group may hold")
-	size := cmd.Flags().String("bytes", "", "how large they may be together, such as 10MiB")
-	changes := cmd.Flags().Uint32("changes-per-minute", 0, "how many revisions it may get in a minute")
+	objects := cmd.Flags().Uint64("objects", 0, "maximum number of objects in the group")
+	size := cmd.Flags().String("bytes", "", "maximum total size of the objects, such as 10MiB")
+	changes := cmd.Flags().Uint32("changes-per-minute", 0, "maximum number of revisions per minute")
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
 		set := &musterv1.Quota{}
@@ -53,7 +53,7 @@ groups; 0 is no limit, and the other limits stay.`,
 			t.header("QUOTA", "LIMIT", "USED")
 			t.row("objects", orDash(mark(q.GetObjects() > 0, fmt.Sprint(q.GetObjects()))), fmt.Sprint(resp.GetUsedObjects()))
 			t.row("bytes", orDash(mark(q.GetBytes() > 0, byteSize(q.GetBytes()))), byteSize(resp.GetUsedBytes()))
-			t.row("changes a minute", orDash(mark(q.GetChangesPerMinute() > 0, fmt.Sprint(q.GetChangesPerMinute()))), "-")
+			t.row("changes per minute", orDash(mark(q.GetChangesPerMinute() > 0, fmt.Sprint(q.GetChangesPerMinute()))), "-")
 		})
 	})
 	return cmd

@@ -22,13 +22,13 @@ import (
 func relaySettings() []setting {
 	return append([]setting{
 		{section: "Relay", key: "relay_id", help: "the relay's stable name, which must be the ID of its certificate (default relay-HOSTNAME)"},
-		{key: "upstream", help: "host:port of the xDS ports of servers or relays to follow, separated by commas (default: those of join_token)"},
-		{key: "join_token", help: "join token, traded for a certificate for both sides that is kept in data_dir and renewed"},
-		{key: "spiffe_socket", help: spiffeHelp + " for both sides"},
+		{key: "upstream", help: "host:port of the xDS ports of servers or relays to follow, separated by commas (default: from join_token)"},
+		{key: "join_token", help: "join token, exchanged for an upstream and downstream certificate that is stored in data_dir and renewed"},
+		{key: "spiffe_socket", help: spiffeHelp + " for upstream and downstream"},
 		{key: "groups", help: "groups to serve, by id or name, separated by commas (default: all that match selector)"},
 		{key: "selector", help: "labels that a group must have, such as env=prod,region=eu"},
-		{key: "data_dir", help: "directory for the last configuration of each group (required)"},
-		{section: "Data planes and relays below", key: "xds_addr", help: "host:port for data planes and further relays", fallback: relay.DefaultAddr},
+		{key: "data_dir", help: "directory for the cached configuration of each group (required)"},
+		{section: "Downstream data planes and relays", key: "xds_addr", help: "host:port for data planes and downstream relays", fallback: relay.DefaultAddr},
 		{key: "xds_tls_cert_file", help: "PEM certificate of the xDS port"},
 		{key: "xds_tls_key_file", help: "PEM key of the xDS port"},
 		{key: "xds_tls_client_ca_file", help: "PEM CAs that data planes' certificates must chain to"},
@@ -37,13 +37,13 @@ func relaySettings() []setting {
 		{key: "upstream_cert_file", help: "PEM certificate of the relay, spiffe://DOMAIN/relay/ID"},
 		{key: "upstream_key_file", help: "PEM key of the relay"},
 		{key: "compression", help: "ask the upstream to compress what it sends", fallback: "true", kind: boolSetting},
-		{key: "manifest_key_file", help: "PEM file of public Ed25519 keys; each revision must be signed with one of them; empty checks no signature"},
+		{key: "manifest_key_file", help: "PEM file of public Ed25519 keys; each revision must be signed with one of them; empty disables verification"},
 		{key: "cache_key_file", help: "file with a key of 16 bytes or more that encrypts data_dir (or the key itself in MUSTER_CACHE_KEY)"},
-		{section: "Process", key: "ops_addr", help: "host:port for metrics and health, on loopback in plaintext, elsewhere with the certificate of the xDS port; empty serves none"},
+		{section: "Process", key: "ops_addr", help: "host:port for metrics and health, on loopback in plaintext, elsewhere with the certificate of the xDS port; empty disables it"},
 		{key: "ops_profiles", help: "serve Go's profiles at /debug/pprof/ of ops_addr, which must be on loopback", fallback: "false", kind: boolSetting},
 		{key: "insecure", help: "allow plaintext: on loopback addresses for data planes, to any upstream", fallback: "false", kind: boolSetting},
-		{key: "rebalance_after", help: "after this long without a connection to a server the relay asks its data planes, once, to try another address; 0 never asks", fallback: "1m", kind: durationSetting},
-		{key: "shutdown_grace", help: "how long a stop waits for data planes to disconnect", fallback: "5s", kind: durationSetting},
+		{key: "rebalance_after", help: "after this long without a connection to a server the relay asks its data planes, once, to try another address; 0 disables this", fallback: "1m", kind: durationSetting},
+		{key: "shutdown_grace", help: "how long shutdown waits for data planes to disconnect", fallback: "5s", kind: durationSetting},
 		{key: "log_level", help: "debug, info, warn or error", fallback: "info"},
 		{key: "log_format", help: "text or json", fallback: "text"},
 	}, storeSettings()...)
@@ -55,11 +55,11 @@ func (a *app) relayCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "relay",
 		Short: "Run a relay, which serves groups to any number of data planes over one connection to a server",
-		Long: `Run a relay. It receives groups from --upstream over one compressed connection and
-serves them to data planes like a server, from its own memory and disk: without the
-upstream, data planes work, start and reconnect as before. A relay can follow another
-relay. Each setting can be set in a file (--config), in the environment or by a flag;
-a flag wins over the environment, the environment over the file.`,
+		Long: `Run a relay. It receives groups from --upstream over one compressed connection and serves
+them to data planes like a server, from its own memory and disk: without the upstream, data
+planes work, start and reconnect as before. A relay can follow another relay. Each setting
+can be set in a file (--config), in the environment or by a flag; a flag takes precedence
+over the environment, and the environment over the file.`,
 		Example: `  muster relay --relay-id north --upstream a:7943,b:7943,c:7943 --groups edge --data-dir /var/lib/muster-relay \
       --upstream-ca-file ca.pem --upstream-cert-file relay.pem --upstream-key-file relay.key \
       --xds-addr 0.0.0.0:7943 --xds-tls-cert-file relay.pem --xds-tls-key-file relay.key \
@@ -142,7 +142,7 @@ func (a *app) runRelay(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper
 		}
 		return &failure{err: err, code: exitInvalid, try: try}
 	}
-	a.say("Relay %s on %s, below %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
+	a.say("Relay %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
 	if err := renewing(cmd.Context(), keeper, r.Run); err != nil {
 		return &failure{err: err, code: exitUnavailable}
 	}

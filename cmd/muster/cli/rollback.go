@@ -13,8 +13,8 @@ func (a *app) rollbackCommand() *cobra.Command {
 	var w writeFlags
 	cmd := &cobra.Command{
 		Use:   "rollback --to rN",
-		Short: "Restore a kept revision's content, as a new revision",
-		Long: `Restore the group's content at a kept revision, as a new revision: the history is never
+		Short: "Restore the content of an earlier revision, as a new revision",
+		Long: `Restore the group's content at an earlier revision, as a new revision: the history is never
 rewritten. The command shows the changes and asks for confirmation.`,
 		Example: `  muster rollback --to r41 -g edge
   muster rollback --to r41 --dry-run
@@ -23,7 +23,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 	}
 	cmd.Flags().StringVar(&to, "to", "", "the revision to restore")
 	_ = cmd.RegisterFlagCompletionFunc("to", a.completeRevisions)
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)

@@ -76,7 +76,7 @@ Start here:  muster dev`,
 	})
 	pf := root.PersistentFlags()
 	pf.StringVar(&a.addr, "addr", "", "admin address: URL or host:port, several separated by commas (env MUSTER_ADDR)")
-	pf.StringVar(&a.apiKeyFile, "api-key-file", "", "file that holds the API key, - for stdin (env MUSTER_API_KEY holds the key itself)")
+	pf.StringVar(&a.apiKeyFile, "api-key-file", "", "file that contains the API key, - for stdin (env MUSTER_API_KEY holds the key itself)")
 	pf.StringVar(&a.caFile, "ca-file", "", "PEM certificates to trust for https addresses (default: the system's; env MUSTER_CA_FILE)")
 	pf.StringVar(&a.certFile, "cert-file", "", "PEM client certificate for servers that require one (env MUSTER_CERT_FILE)")
 	pf.StringVar(&a.keyFile, "key-file", "", "PEM key of --cert-file (env MUSTER_KEY_FILE)")

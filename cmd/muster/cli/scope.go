@@ -54,7 +54,7 @@ func (s *scope) restrict(ctx context.Context, c *client, src *source) error {
 	}
 	for _, r := range src.resources {
 		if key := resource.KeyOf(r); src.foreign[key] {
-			return usagef("%s exists without the labels of --selector: it belongs to somebody else; give yours another id or name", key)
+			return usagef("%s exists without the labels of --selector: it has another owner; use a different id or name", key)
 		}
 	}
 	gone := map[resource.Key]bool{}
@@ -64,7 +64,7 @@ func (s *scope) restrict(ctx context.Context, c *client, src *source) error {
 	for _, sr := range stored {
 		for _, ref := range resource.References(sr.GetResource()) {
 			if key := resource.KeyOf(sr.GetResource()); src.foreign[key] && gone[ref.To] {
-				return usagef("%s is not in the files, but %s needs it, which --selector and --kind leave out", ref.To, key)
+				return usagef("%s is not in the files, but %s needs it, which --selector and --kind exclude", ref.To, key)
 			}
 		}
 	}
@@ -109,7 +109,7 @@ func (s *scope) label(r *musterv1.Resource) error {
 		}
 		labels, key := object.Mutable(field).Map(), protoreflect.ValueOfString(name).MapKey()
 		if labels.Has(key) && labels.Get(key).String() != value {
-			return usagef("%s has the label %s=%s, but --selector says %s", resource.KeyOf(r), name, labels.Get(key), value)
+			return usagef("%s has the label %s=%s, but --selector requires %s", resource.KeyOf(r), name, labels.Get(key), value)
 		}
 		labels.Set(key, protoreflect.ValueOfString(value))
 	}

@@ -15,9 +15,9 @@ func (a *app) serverCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "server",
 		Short: "Run a server",
-		Long: `Run a server. Each setting can be set in a file (--config), in the environment or by
-a flag; a flag wins over the environment, the environment over the file.
-"muster config print" lists all settings.`,
+		Long: `Run a server. Each setting can be set in a file (--config), in the environment or by a flag;
+a flag takes precedence over the environment, and the environment over the file. "muster
+config print" lists all settings.`,
 		Example: `  muster server --config /etc/muster/server.yaml
   muster server --server-id a --data-dir ./a --bootstrap --insecure`,
 		Args: noArgs,
@@ -45,7 +45,7 @@ a flag; a flag wins over the environment, the environment over the file.
 			return errors.Join(err, srv.Close())
 		}
 		if _, authorities := join.Files(filepath.Join(cfg.DataDir, "tls")); firstKey != "" && !cfg.Insecure && !cfg.AdminTLS.Enabled() {
-			a.say("The cluster's own authority signs the certificates: trust it with --ca-file %s", authorities)
+			a.say("Certificates are signed by the cluster's built-in CA: trust it with --ca-file %s", authorities)
 		}
 		a.say("Server %s: admin on %s, xDS on %s. Ctrl-C stops it.", cfg.ServerID, srv.AdminAddr(), srv.XDSAddr())
 		if err := renewing(cmd.Context(), keeper, srv.Run); err != nil {

@@ -47,7 +47,7 @@ func (a *app) dial(t target) (*servers, error) {
 			}
 			conf.RootCAs = x509.NewCertPool()
 			if !conf.RootCAs.AppendCertsFromPEM(pem) {
-				return nil, usagef("%s holds no PEM certificate", t.caFile)
+				return nil, usagef("%s contains no PEM certificate", t.caFile)
 			}
 		}
 		if t.certFile != "" {
@@ -133,11 +133,11 @@ func (s *servers) Invoke(ctx context.Context, method string, req, reply any, opt
 
 // silent returns the error for no answer within --request-timeout.
 func silent(t target, waited time.Duration) error {
-	return &failure{err: fmt.Errorf("%s: no answer within %s", t, exactDuration(waited)), code: exitTimeout, try: "muster cluster peers; or a longer --request-timeout"}
+	return &failure{err: fmt.Errorf("%s: no response within %s", t, exactDuration(waited)), code: exitTimeout, try: "muster cluster peers; or a longer --request-timeout"}
 }
 
 // errSilent: a server accepted a call and did not answer in time.
-var errSilent = errors.New("the server did not answer in time")
+var errSilent = errors.New("the server did not respond in time")
 
 // NewStream implements grpc.ClientConnInterface. Callers that can resume wrap it in retry.
 func (s *servers) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -231,7 +231,7 @@ func (s *servers) retry(ctx context.Context, call func() error) error {
 		}
 		if !said && time.Since(start) > 500*time.Millisecond && s.app.env.StderrTTY {
 			said = true
-			s.app.say("%s does not answer, retrying ...", s.target)
+			s.app.say("%s is not responding, retrying ...", s.target)
 		}
 		timer := time.NewTimer(wait)
 		select {

@@ -38,68 +38,68 @@ func serverSettings() []setting {
 	}
 	return []setting{
 		{section: "Server", key: "server_id", help: "the server's stable name in the cluster (required)"},
-		{key: "data_dir", help: "directory for everything the server keeps (required)"},
-		{key: "bootstrap", help: "make a new cluster if data_dir is new and all servers in join answer that they are in none", fallback: "false", kind: boolSetting},
+		{key: "data_dir", help: "directory for all server data (required)"},
+		{key: "bootstrap", help: "create a new cluster if data_dir is new and all servers in join report that they are not in one", fallback: "false", kind: boolSetting},
 		{section: "Addresses", key: "admin_addr", help: "host:port of the admin API", fallback: server.DefaultAdminAddr},
 		{key: "xds_addr", help: "host:port for data planes", fallback: server.DefaultXDSAddr},
 		{key: "raft_addr", help: "host:port for the other servers; empty runs a single server without a raft port"},
 		{key: "raft_advertise", help: "address at which the other servers reach this one, if not raft_addr"},
 		{key: "join", help: "raft addresses of servers of the cluster that a new server joins, separated by commas"},
-		{key: "ops_addr", help: "host:port for metrics and health without a key; empty serves none"},
+		{key: "ops_addr", help: "host:port for metrics and health without a key; empty disables it"},
 		{key: "ops_profiles", help: "serve Go's profiles at /debug/pprof/ of ops_addr", fallback: "false", kind: boolSetting},
-		{section: "Keys and certificates", key: "api_keys_file", help: "file of hashed API keys, mode 0600, beside the keys of the cluster (default: api-keys.json in data_dir, created with one key if it is missing)"},
-		{key: "oidc_file", help: "file that names the OpenID Connect provider at which people sign in, and their roles, the same on all servers; empty accepts only API keys"},
+		{section: "Keys and certificates", key: "api_keys_file", help: "file of hashed API keys, mode 0600, accepted in addition to the cluster's keys (default: api-keys.json in data_dir, created with one key if it is missing)"},
+		{key: "oidc_file", help: "file that configures the OpenID Connect provider for logins and the users' roles, identical on all servers; empty accepts only API keys"},
 		{key: "admin_tls_cert_file", help: "PEM certificate of the admin port"},
 		{key: "admin_tls_key_file", help: "PEM key of the admin port"},
-		{key: "admin_tls_client_ca_file", help: "PEM CAs that callers' certificates must chain to; empty asks for none"},
+		{key: "admin_tls_client_ca_file", help: "PEM CAs that client certificates must chain to; empty requires no client certificate"},
 		{key: "xds_tls_cert_file", help: "PEM certificate of the xDS port"},
 		{key: "xds_tls_key_file", help: "PEM key of the xDS port"},
 		{key: "xds_tls_client_ca_file", help: "PEM CAs that data planes' certificates must chain to"},
-		{key: "raft_tls_cert_file", help: "PEM certificate of this server among the others"},
-		{key: "raft_tls_key_file", help: "PEM key of this server among the others"},
+		{key: "raft_tls_cert_file", help: "PEM certificate for connections between servers"},
+		{key: "raft_tls_key_file", help: "PEM key for connections between servers"},
 		{key: "raft_tls_ca_file", help: "PEM CAs that the other servers' certificates must chain to"},
 		{key: "trust_domain", help: "SPIFFE trust domain of data planes' certificates"},
-		{key: "join_token", help: "join token, traded for a certificate for all ports when no files are named"},
-		{key: "spiffe_socket", help: spiffeHelp + " of all ports without files"},
-		{key: "authority_cert_file", help: "PEM certificate that a new cluster takes as its own authority; servers that have it and its key need no join token"},
-		{key: "authority_key_file", help: "PEM key of that authority"},
-		{key: "tls_hosts", help: "more names and addresses for a certificate of the cluster's own authority, separated by commas"},
-		duration("certificate_lifetime", 30*24*time.Hour, "how long certificates of the cluster's own authority last; they are renewed after half of it"),
-		{key: "manifest_key_file", help: "PEM file of the Ed25519 key that signs each revision for relays, the same on all servers; empty signs nothing"},
-		{key: "at_rest_key_file", help: "age identities, mode 0600, that encrypt the log and the snapshots on disk: the first encrypts, all decrypt (default: at-rest.key in data_dir, made at the first start)"},
+		{key: "join_token", help: "join token, exchanged for a certificate for all ports when no certificate files are set"},
+		{key: "spiffe_socket", help: spiffeHelp + " for all ports without certificate files"},
+		{key: "authority_cert_file", help: "PEM CA certificate that a new cluster adopts as its built-in CA; servers that have it and its key need no join token"},
+		{key: "authority_key_file", help: "PEM key of that CA"},
+		{key: "tls_hosts", help: "additional names and addresses (SANs) for a certificate from the built-in CA, separated by commas"},
+		duration("certificate_lifetime", 30*24*time.Hour, "lifetime of certificates from the built-in CA; they are renewed after half of it"),
+		{key: "manifest_key_file", help: "PEM file of the Ed25519 key that signs each revision for relays, identical on all servers; empty disables signing"},
+		{key: "at_rest_key_file", help: "age identities, mode 0600, that encrypt the log and the snapshots on disk: the first encrypts, all decrypt (default: at-rest.key in data_dir, created at the first start)"},
 		{key: "at_rest_passphrase_file", help: "file with a passphrase that encrypts that key file (or the passphrase itself in " + atRestPassphraseEnv + ")"},
 		{key: "at_rest_wrap_command", help: "command that encrypts that key file from stdin to stdout, as with a KMS; split at spaces, no shell"},
 		{key: "at_rest_unwrap_command", help: "command that decrypts it again, at each start"},
-		{key: "secrets_file", help: "file of the secret managers to which groups may refer, the same on all servers; empty names none"},
+		{key: "secrets_file", help: "file that configures the secret managers to which groups may refer, identical on all servers; empty configures none"},
 		{key: "insecure", help: "allow plaintext, on loopback addresses", fallback: "false", kind: boolSetting},
 
-		under("Members of the cluster", duration("promote_after", store.Autopilot.Stabilize, "how long a joined server must keep up before it gets a vote")),
-		number("promote_trailing", int64(store.Autopilot.MaxTrailing), "log entries that a server may be behind and still keep up"),
-		number("remove_dead_min_quorum", int64(store.Autopilot.MinQuorum), "voters below which no dead server is removed; 0 removes none, else at least 3"),
-		duration("remove_dead_after", store.Autopilot.DeadAfter, "after how long without an answer a server counts as dead"),
+		under("Members of the cluster", duration("promote_after", store.Autopilot.Stabilize, "how long a joined server must keep up before it becomes a voter")),
+		number("promote_trailing", int64(store.Autopilot.MaxTrailing), "number of log entries that a server may lag and still count as keeping up"),
+		number("remove_dead_min_quorum", int64(store.Autopilot.MinQuorum), "minimum number of voters to keep when removing dead servers; 0 disables removal, otherwise at least 3"),
+		duration("remove_dead_after", store.Autopilot.DeadAfter, "how long a server must be unreachable to count as dead"),
 
 		under("Replication and disk", duration("heartbeat_timeout", store.HeartbeatTimeout, "how long a follower waits for its leader before it starts an election")),
 		duration("election_timeout", 0, "how long an election may take; 0 is 500ms, or heartbeat_timeout when that is longer"),
-		duration("leader_lease", 0, "how long a leader keeps leading without a majority; 0 is half of heartbeat_timeout"),
+		duration("leader_lease", 0, "how long a leader remains leader without a quorum; 0 is half of heartbeat_timeout"),
 		duration("snapshot_interval", store.SnapshotInterval, "how often to check whether a snapshot is due"),
 		number("snapshot_threshold", int64(store.SnapshotThreshold), "log entries after which a snapshot is taken; earlier if they are large"),
 		number("trailing_logs", 0, "log entries kept after a snapshot for servers that lag; 0 is 1.25 times snapshot_threshold"),
-		signed(duration("disk_timeout", store.DiskTimeout, "how long one write to disk may take before the process ends; negative is no limit")),
+		signed(duration("disk_timeout", store.DiskTimeout, "how long one write to disk may take before the process exits; negative is no limit")),
 		signed(number("min_free_bytes", store.MinFreeBytes, "free bytes below which writes are refused; negative is no limit")),
 
-		under("Data planes", signed(number("xds_connections", int64(limits.Connections), "open connections on the xDS port; negative is no limit, here and below"))),
-		signed(number("xds_connections_per_address", int64(limits.ConnectionsPerAddress), "open connections from one IP address")),
-		signed(number("xds_streams_per_connection", int64(limits.StreamsPerConnection), "open streams of one connection")),
+		under("Data planes", signed(number("xds_connections", int64(limits.Connections), "maximum open connections on the xDS port; negative is no limit, here and below"))),
+		signed(number("xds_connections_per_address", int64(limits.ConnectionsPerAddress), "maximum open connections per IP address")),
+		signed(number("xds_streams_per_connection", int64(limits.StreamsPerConnection), "maximum open streams per connection")),
 		signed(duration("xds_first_message", limits.FirstMessage, "how long a stream may wait before its first request")),
-		signed(number("xds_message_size", int64(limits.MessageSize), "bytes of one request of a data plane")),
-		signed(number("xds_subscriptions", int64(limits.Subscriptions), "names that a stream may subscribe to")),
-		signed(number("xds_types", int64(limits.Types), "types that a stream may subscribe to")),
-		signed(number("xds_cold_starts", int64(limits.ColdStarts), "first requests handled at the same time")),
-		signed(number("xds_replacements", int64(limits.Replacements), "times a minute that a stream may be replaced by a newer one with the same node id")),
+		signed(number("xds_message_size", int64(limits.MessageSize), "maximum size of a data plane's request, in bytes")),
+		signed(number("xds_subscriptions", int64(limits.Subscriptions), "maximum number of names that a stream may subscribe to")),
+		signed(number("xds_types", int64(limits.Types), "maximum number of types that a stream may subscribe to")),
+		signed(number("xds_cold_starts", int64(limits.ColdStarts), "maximum number of initial requests handled concurrently")),
+		signed(number("xds_replacements", int64(limits.Replacements), "how many times per minute a stream may be replaced by a newer one with the same node id")),
 		signed(duration("xds_connection_age", limits.ConnectionAge, "age of a connection at which its data plane is asked to reconnect; 0 is never")),
 		signed(duration("xds_connection_age_grace", limits.ConnectionAgeGrace, "how long its streams may continue after that")),
 		signed(duration("xds_keepalive", limits.Keepalive, "how often an idle connection is pinged")),
-		signed(duration("xds_min_ping", limits.MinPing, "how often a data plane may ping; more often closes its connection")),
+		signed(duration("xds_min_ping", limits.MinPing, "minimum interval between a data plane's pings; more frequent pings close its connection")),
 		duration("xds_gate", timing.Gate, "how long routes wait for the acknowledgement of the clusters they may need"),
 		duration("xds_linger", timing.Linger, "how long a gRPC client keeps removed clusters to which it is still subscribed"),
 		duration("xds_settle", timing.Settle, "how long a new stream may take to name the resources that the client has, before any are removed"),
@@ -107,12 +107,12 @@ func serverSettings() []setting {
 		duration("xds_ttl", timing.TTL, "how long clients keep resources that the server does not confirm; 0 is no limit"),
 		duration("xds_ack", timing.Ack, "how long a response may stay unacknowledged before the stream is closed"),
 
-		{section: "Process", key: "shutdown_grace", help: "how long a stop waits for running calls", fallback: "5s", kind: durationSetting},
+		{section: "Process", key: "shutdown_grace", help: "how long shutdown waits for running calls", fallback: "5s", kind: durationSetting},
 		{key: "log_level", help: "debug, info, warn or error", fallback: "info"},
 		{key: "log_format", help: "text or json", fallback: "text"},
-		{key: "audit_file", help: "file that gets this server's audit records as lines of JSON; empty writes none"},
-		{key: "audit_otlp_url", help: "URL of a collector that gets them by OTLP over HTTP, such as https://collector:4318; empty sends none"},
-		{key: "audit_otlp_headers_file", help: "file of HTTP headers for that collector, one on each line"},
+		{key: "audit_file", help: "file to which this server writes its audit records as JSON lines; empty disables it"},
+		{key: "audit_otlp_url", help: "URL of a collector that receives audit records by OTLP over HTTP, such as https://collector:4318; empty disables it"},
+		{key: "audit_otlp_headers_file", help: "file of HTTP headers for that collector, one per line"},
 	}
 }
 
@@ -234,7 +234,7 @@ func (a *app) apiKeys(named, dir string, joins, founds bool) (keys *auth.Keys, f
 		list, err := auth.ReadKeys(named)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, "", "", &usageError{err: fmt.Errorf("api_keys_file: %s does not exist", named),
-				try: "the file of another server; or no api_keys_file, which makes one in data_dir"}
+				try: "the file of another server; or no api_keys_file, which creates one in data_dir"}
 		}
 		return auth.NewKeys(list...), named, "", err
 	}
@@ -259,7 +259,7 @@ func (a *app) keepFirstKey(file, secret string) error {
 	if err := auth.WriteKeys(file, []auth.Key{auth.NewKey("admin", auth.RoleAdmin, secret)}); err != nil {
 		return err
 	}
-	a.say("The first API key, shown once and kept only as a hash in %s:\n  %s", file, secret)
+	a.say("The first API key, shown once and stored only as a hash in %s:\n  %s", file, secret)
 	return nil
 }
 

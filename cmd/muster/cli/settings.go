@@ -70,7 +70,7 @@ func (k settingKind) String() string {
 	case durationSetting:
 		return "a duration such as 5s"
 	case numberSetting:
-		return "a whole number"
+		return "an integer"
 	}
 	return "text"
 }
@@ -256,10 +256,10 @@ func (a *app) configPrintCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "print",
 		Short: "Print a configuration file with every setting, or the resolved one",
-		Long: `Print a configuration file with every setting of "muster server" and its meaning;
-with --resolved, the values that result from the file, the environment and the flags,
-and the source of each. Keys and certificates are in files that settings name; a join
-token is not shown.`,
+		Long: `Print a configuration file with every setting of "muster server" and its meaning; with
+--resolved, the values that result from the file, the environment and the flags, and the
+source of each. Keys and certificates are in files that settings refer to; a join token is
+not shown.`,
 		Example: `  muster config print > muster.yaml
   muster config print --resolved --config muster.yaml
   muster config print --resolved -o json`,

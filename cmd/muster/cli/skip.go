@@ -62,7 +62,7 @@ func (s *source) leaveOut() error {
 				if s.refused[ref.To] && !s.refused[key] {
 					s.refused[key] = true
 					s.skipped = append(s.skipped, at(resource.Problem{
-						Path: ref.Path, Code: resource.CodeReference, Message: "needs " + called.of(ref.To) + ", which is left out",
+						Path: ref.Path, Code: resource.CodeReference, Message: "needs " + called.of(ref.To) + ", which is skipped",
 					}, s.places[key], key))
 				}
 			}
@@ -72,7 +72,7 @@ func (s *source) leaveOut() error {
 		for name := range r.GetGlobalRule().GetPlugins() {
 			if s.refused[resource.KeyOf(r)] && convert.IsGuard(name) {
 				s.skipped = append(s.skipped, at(resource.Problem{
-					Code: resource.CodeInvalid, Message: "keeps callers out of all routes: nothing is taken without it", Hint: "correct it, or remove it from the files",
+					Code: resource.CodeInvalid, Message: "restricts access to all routes: nothing is applied without it", Hint: "fix it, or remove it from the files",
 				}, s.places[resource.KeyOf(r)], resource.KeyOf(r)))
 				return &invalidError{problems: inOrder(s.skipped)}
 			}
@@ -123,7 +123,7 @@ func (a *app) printSkipped(group string, s *source, d *difference, resp *musterv
 	return a.print(json.RawMessage(answer), func(t *table) {
 		changesTable(group, resp, d.called, dryRun)(t)
 		if len(s.refused) > 0 {
-			t.text("%s left out", plural(len(s.refused), "resource"))
+			t.text("%s skipped", plural(len(s.refused), "resource"))
 		}
 	})
 }

@@ -25,10 +25,10 @@ func (a *app) snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
 		Short: "Back up and restore the whole cluster",
-		Long: `Back up the whole cluster to one file, and restore it. A snapshot has all groups with
-their history, private keys and credentials, the hashes of API keys, and the key of the
-cluster's authority: encrypt it when you save it. It does not include the servers' own
-settings, certificates and key files.`,
+		Long: `Back up the whole cluster to one file, and restore it. A snapshot has all groups with their
+history, private keys and credentials, the hashes of API keys, and the key of the cluster's
+CA: encrypt it when you save it. It does not include the servers' own settings, certificates
+and key files.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -44,8 +44,8 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 		Long: `Write all committed data to a file with mode 0600, or to stdout with -. The file appears
 under its name only when it is complete, checked and on disk.
 
-With a key or a passphrase the file is encrypted, in the format of age. Nothing else is
-needed to restore it, on any machine. Without one it holds every secret in clear.`,
+With a key or a passphrase the file is encrypted, in age format. Nothing else is needed to
+restore it, on any machine. Without one it contains every secret in plaintext.`,
 		Example: `  muster snapshot save muster.snap
   muster snapshot save /backup/muster-$(date +%F).snap --recipient age1...
   muster snapshot save - --passphrase-file phrase.txt > muster.snap`,
@@ -168,7 +168,7 @@ func (a *app) snapshotInspectCommand() *cobra.Command {
 		Use:   "inspect FILE",
 		Short: "Check a snapshot file and list its contents",
 		Long: `Check a whole snapshot file, or stdin with -, and list its groups with their revisions and
-last changes. It needs no server. The exit code is 2 if the file is damaged.`,
+last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 		Example: "  muster snapshot inspect muster.snap\n  muster snapshot inspect muster.snap --identity-file backup.key",
 		Args:    exactArgs("FILE"),
 	}
@@ -226,7 +226,7 @@ or a new one.`,
   muster snapshot restore - --yes --passphrase-file phrase.txt < muster.snap`,
 		Args: exactArgs("FILE"),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	givenKeys := a.snapshotKeyFlags(cmd, false)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -311,7 +311,7 @@ func (c *client) restore(ctx context.Context, r io.Reader) (*musterv1.SnapshotIn
 	}
 	resp, err := stream.CloseAndRecv()
 	if retriable(err) && !serverAnswered(err) {
-		return nil, &failure{err: fmt.Errorf("%s: the connection broke, and it is unknown whether the snapshot was restored: %s", c.target, message(err)),
+		return nil, &failure{err: fmt.Errorf("%s: the connection was lost, and it is unknown whether the snapshot was restored: %s", c.target, message(err)),
 			code: exitUnavailable, try: "muster cluster status; a restore raises the epoch"}
 	}
 	if err != nil {

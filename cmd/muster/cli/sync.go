@@ -87,10 +87,11 @@ confirmation.
 
 Several teams can share a group: with --selector or --kind the command sees only a part of it.
 
-With --watch it goes on and follows the files, also those of a mounted ConfigMap: what changed
-together is one transaction, made when the files have stood still for a second, or for five if
-it deletes something. Files that are missing, empty, cut off or wrong change nothing. It asks
-before deleting only at its start, and only on a terminal.`,
+With --watch it keeps running and watches the files, including those of a mounted ConfigMap.
+Changes made together form one transaction, which is committed once the files have been
+unchanged for a second, or for five seconds if it deletes something. Missing, empty,
+truncated or invalid files change nothing. It asks before deleting only at startup, and only
+on a terminal.`,
 		Example: `  muster sync config/ -g edge
   muster sync config/ -g edge --dry-run
   muster sync config/ -g edge --yes --wait
@@ -101,7 +102,7 @@ before deleting only at its start, and only on a terminal.`,
 	a.filesFlag(cmd, &files)
 	s.scope.add(cmd)
 	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false, "do not ask before deleting")
-	cmd.Flags().BoolVar(&s.watch, "watch", false, "follow the files until interrupted")
+	cmd.Flags().BoolVar(&s.watch, "watch", false, "watch the files until interrupted")
 	s.write.add(cmd)
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)

@@ -132,7 +132,7 @@ var errRefused = errors.New("refused")
 // is the elapsed time.
 func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitResponse, req *musterv1.WaitRequest, when string) error {
 	if last == nil {
-		return &failure{err: fmt.Errorf("%sthere was no answer", when), code: exitTimeout}
+		return &failure{err: fmt.Errorf("%sthere was no response", when), code: exitTimeout}
 	}
 	lines := []string{fmt.Sprintf("%s%d of %d connected data planes have acknowledged %s", when, last.GetAcked(), last.GetConnected(), rev(last.GetRevision()))}
 	if last.GetConnected() < req.GetMinDataPlanes() {

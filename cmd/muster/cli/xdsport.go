@@ -69,7 +69,7 @@ func guessedXDSPort(ep endpoint) (*musterv1.XDSPort, error) {
 	host, port, _ := net.SplitHostPort(ep.hostport)
 	n, err := strconv.Atoi(port)
 	if err != nil {
-		return nil, usagef("admin address %q has no numeric port; give --xds-address", ep.hostport)
+		return nil, usagef("admin address %q has no numeric port; set --xds-address", ep.hostport)
 	}
 	return &musterv1.XDSPort{Address: net.JoinHostPort(host, strconv.Itoa(n+xdsPortDistance)), Tls: ep.tls}, nil
 }
@@ -83,7 +83,7 @@ func (a *app) checkXDSTLS(port *musterv1.XDSPort, tls bootstrap.TLS) error {
 		}
 		a.say("The xDS port %s uses TLS, so a data plane with this bootstrap cannot connect. Try: %s", port.GetAddress(), what)
 	case !port.GetTls() && given:
-		return usagef("the xDS port %s does not use TLS: leave out --xds-ca-file, --xds-cert-file and --xds-key-file", port.GetAddress())
+		return usagef("the xDS port %s does not use TLS: omit --xds-ca-file, --xds-cert-file and --xds-key-file", port.GetAddress())
 	}
 	return nil
 }
