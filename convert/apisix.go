@@ -108,7 +108,7 @@ func (k *kubernetes) apisixBackends(m *manifest, rule *value) *musterv1.Upstream
 	for _, u := range rule.get("upstreams").items() {
 		external := k.find("ApisixUpstream", m.namespace, u.get("name").text())
 		if external == nil {
-			k.left(rule, "answers 503: its ApisixUpstream "+u.get("name").text()+" is not in the files", "give muster convert all manifests at once")
+			k.left(rule, "responds with 503: its ApisixUpstream "+u.get("name").text()+" is not in the files", "pass all manifests to muster convert at once")
 			return nil
 		}
 		options = cmp.Or(options, external)
@@ -121,7 +121,7 @@ func (k *kubernetes) apisixBackends(m *manifest, rule *value) *musterv1.Upstream
 		}
 	}
 	if len(nodes) == 0 {
-		k.left(rule, "answers 503: it has no backend", "")
+		k.left(rule, "responds with 503: it has no backend", "")
 		return nil
 	}
 	up := weighted(nodes, weights, 100)
@@ -179,12 +179,12 @@ func (k *kubernetes) apisixUpstream(m *manifest) *musterv1.Upstream {
 			namespace, name := cmp.Or(f.get("namespace").text(), m.namespace), f.get("name").text()
 			cert, key := k.secret(namespace, name, "tls.crt", "cert"), k.secret(namespace, name, "tls.key", "key")
 			if cert == "" || key == "" {
-				k.left(f.value, "is left out: the Secret "+name+" is not in the files", "give muster convert the Secret, too")
+				k.left(f.value, "is skipped: the Secret "+name+" is not in the files", "pass the Secret to muster convert too")
 				continue
 			}
 			object["tls"] = map[string]any{"client_cert": cert, "client_key": key}
 		case "discovery", "portLevelSettings", "subsets":
-			k.left(f.value, "is left out: it is not converted", "")
+			k.left(f.value, "is skipped: it is not converted", "")
 			f.plain()
 		default:
 			object[cmp.Or(apisixNames[f.name], capital.ReplaceAllStringFunc(f.name, func(c string) string { return "_" + strings.ToLower(c) }))] = apisixShape(f.value, f.name)
@@ -194,7 +194,7 @@ func (k *kubernetes) apisixUpstream(m *manifest) *musterv1.Upstream {
 	text, _ := json.Marshal(object) // of maps, lists and scalars
 	r, _, problems := resource.DecodeObject(musterv1.Kind_KIND_UPSTREAM, text)
 	for _, p := range problems {
-		k.left(spec, p.Path+" is left out: "+p.Message, p.Hint)
+		k.left(spec, p.Path+" is skipped: "+p.Message, p.Hint)
 	}
 	return r.GetUpstream()
 }
@@ -234,7 +234,7 @@ func (k *kubernetes) secretRef(m *manifest, ref *value) map[string]any {
 	name := cmp.Or(ref.get("name").text(), ref.text())
 	found := k.find("Secret", m.namespace, name)
 	if found == nil {
-		k.left(ref, "is left out: the Secret "+name+" is not in the files", "give muster convert the Secret, too")
+		k.left(ref, "is skipped: the Secret "+name+" is not in the files", "pass the Secret to muster convert too")
 		return nil
 	}
 	config := map[string]any{}
@@ -310,7 +310,7 @@ func (k *kubernetes) spread(m *manifest, p *value) {
 	}
 	k.apisixPlugin(one, resource.WhereService, m, p)
 	if k.live != nil && len(one) > 0 {
-		k.left(p, "acts only on the Ingresses and ApisixRoutes of this namespace: a global rule cannot have this "+name, "")
+		k.left(p, "applies only to the Ingresses and ApisixRoutes of this namespace: a global rule cannot have this "+name, "")
 	}
 	k.everywhere = append(k.everywhere, sharedPlugins{one, p})
 }

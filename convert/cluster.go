@@ -85,7 +85,7 @@ func (c Cluster) Rule(kind string, data []byte, at Listener) Rule {
 			if changes := f.get("requestHeaderModifier"); changes != nil {
 				out.Headers[i] = listsOf(headerChanges(changes, false))
 			} else {
-				k.left(f, "a backend can have the filter RequestHeaderModifier only", "")
+				k.left(f, "a backend supports only the filter RequestHeaderModifier", "")
 			}
 		}
 	}

@@ -71,7 +71,7 @@ func Files(files []File, o Options) (*Result, error) {
 	all := formats()
 	forced := slices.IndexFunc(all, func(f format) bool { return f.name == o.From })
 	if o.From != "" && forced < 0 {
-		return nil, fmt.Errorf("there is no format %q; known are %s", o.From, strings.Join(Formats(), ", "))
+		return nil, fmt.Errorf("unknown format %q; supported formats are %s", o.From, strings.Join(Formats(), ", "))
 	}
 	c := newConverter(o.Plugins)
 	documents := make([][]*value, len(all))
@@ -85,7 +85,7 @@ func Files(files []File, o Options) (*Result, error) {
 				at = slices.IndexFunc(all, func(f format) bool { return f.is(document) })
 			}
 			if at < 0 {
-				c.left(document, "this is in none of the formats "+strings.Join(Formats(), ", "), unknownHint(document))
+				c.left(document, "this is not in any of the formats "+strings.Join(Formats(), ", "), unknownHint(document))
 				continue
 			}
 			documents[at] = append(documents[at], document)
@@ -104,8 +104,8 @@ func Files(files []File, o Options) (*Result, error) {
 func unknownHint(document *value) string {
 	for _, section := range []string{"services", "routes", "upstreams", "consumers"} {
 		if document.has(section) {
-			return "muster apply reads its own files, adc's and APISIX's as they are; --from names the format of others"
+			return "muster apply reads muster, adc and APISIX files directly; use --from to specify another format"
 		}
 	}
-	return "--from names the format"
+	return "use --from to specify the format"
 }

@@ -40,7 +40,7 @@ func (c *converter) left(v *value, message, hint string) {
 // reportUnread reports what no reader asked for.
 func (c *converter) reportUnread(documents []*value) {
 	for _, document := range documents {
-		document.unread(func(v *value) { c.left(v, "was not carried over", "") })
+		document.unread(func(v *value) { c.left(v, "was not converted", "") })
 	}
 }
 
@@ -49,7 +49,7 @@ func (c *converter) emit(r *musterv1.Resource, from *value) {
 	resource.Normalize(r)
 	key := resource.KeyOf(r)
 	if first, taken := c.places[key]; taken {
-		c.left(from, "is left out: "+first.File+":"+strconv.Itoa(first.Line)+" has an object of the same name", "")
+		c.left(from, "is skipped: "+first.File+":"+strconv.Itoa(first.Line)+" has an object of the same name", "")
 		return
 	}
 	c.places[key] = resource.Problem{File: from.file, Line: from.line, Column: from.column, Path: from.path}
@@ -102,7 +102,7 @@ func (c *converter) add(to plugins, where resource.Where, name string, config ma
 	guard := IsGuard(name)
 	s, err := structpb.NewStruct(listsOf(config).(map[string]any))
 	if err != nil {
-		c.left(from, "the plugin "+name+" is left out: "+err.Error(), "")
+		c.left(from, "the plugin "+name+" is skipped: "+err.Error(), "")
 		return
 	}
 	for {
@@ -121,23 +121,23 @@ func (c *converter) add(to plugins, where resource.Where, name string, config ma
 				c.close(to, where, name, p.Message, from)
 				return
 			}
-			c.left(from, "the plugin "+name+" is left out: "+p.Message, p.Hint)
+			c.left(from, "the plugin "+name+" is skipped: "+p.Message, p.Hint)
 			return
 		}
-		c.left(from, name+" is without "+p.Path+": "+p.Message, p.Hint)
+		c.left(from, name+" is converted without "+p.Path+": "+p.Message, p.Hint)
 		delete(s.Fields, field)
 	}
 }
 
 // close keeps callers out where a guard is missing.
 func (c *converter) close(to plugins, where resource.Where, guard, reason string, from *value) {
-	const hint = "put another guard in its place, then take `mocking` out"
+	const hint = "add another access control plugin, then remove `mocking`"
 	if where != resource.WhereService && where != resource.WhereRoute {
-		c.left(from, "the guard "+guard+" is left out: "+reason, "")
+		c.left(from, "the access control "+guard+" is skipped: "+reason, "")
 		return
 	}
 	to["mocking"] = closed("its guard " + guard + " was not converted")
-	c.left(from, "the guard "+guard+" is left out, and its "+where.String()+" answers 503: "+reason, hint)
+	c.left(from, "the access control "+guard+" is skipped, and its "+where.String()+" responds with 503: "+reason, hint)
 }
 
 // closed is the configuration of mocking that answers 503.

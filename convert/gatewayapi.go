@@ -28,7 +28,7 @@ func (k *kubernetes) gateway(m *manifest) {
 	for _, l := range spec.get("listeners").items() {
 		l.ignore("name", "port", "allowedRoutes")
 		if protocol := l.get("protocol"); protocol.text() != "HTTP" && protocol.text() != "HTTPS" {
-			k.left(l, "is left out: listeners for "+protocol.text()+" are not converted", "")
+			k.left(l, "is skipped: listeners for "+protocol.text()+" are not converted", "")
 			l.plain()
 			continue
 		}
@@ -41,7 +41,7 @@ func (k *kubernetes) gateway(m *manifest) {
 			ref.ignore("kind", "group")
 			secret := cmp.Or(ref.get("namespace").text(), m.namespace) + "/" + ref.get("name").text()
 			if len(hosts) == 0 {
-				k.left(ref, "is left out: neither the listener nor a route has a host", "add the certificate to `ssls`")
+				k.left(ref, "is skipped: neither the listener nor a route has a host", "add the certificate to `ssls`")
 				continue
 			}
 			k.serve(kubeCertificate{secret: secret, hosts: hosts, from: ref})
@@ -164,7 +164,7 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 	timeout := cmp.Or(rule.get("timeouts", "backendRequest"), rule.get("timeouts", "request"))
 	if seconds := durationOf(timeout); seconds > 0 {
 		shared.Timeout = &musterv1.Timeout{Send: seconds, Read: seconds}
-		k.left(timeout, "becomes how long an answer may stand still", "")
+		k.left(timeout, "becomes the idle timeout of the response", "")
 	}
 	rule.get("timeouts").plain()
 	var nodes []*musterv1.Node
@@ -172,7 +172,7 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 	for _, ref := range rule.get("backendRefs").items() {
 		ref.ignore("group")
 		if kind := ref.get("kind").text(); kind != "" && kind != "Service" {
-			k.left(ref, "is left out: backends of the kind "+kind+" are not converted", "")
+			k.left(ref, "is skipped: backends of the kind "+kind+" are not converted", "")
 			ref.plain()
 			continue
 		}
@@ -192,7 +192,7 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 		path := k.match(r.Route, match)
 		k.filters(r, m, rule.get("filters"), path, Listener{})
 		if r.Upstream == nil && r.Plugins["redirect"] == nil {
-			k.left(rule, "has no backend: its requests are answered 503", "")
+			k.left(rule, "has no backend: its requests get 503", "")
 			r.Upstream = &musterv1.Upstream{}
 		}
 		s.add(r)
@@ -330,7 +330,7 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 // addOnce gives a route a plugin, unless another filter has done so.
 func (k *kubernetes) addOnce(to plugins, name string, config map[string]any, from *value) {
 	if to[name] != nil {
-		k.left(from, "is left out: another filter uses the plugin "+name+" already", "")
+		k.left(from, "is skipped: another filter already uses the plugin "+name, "")
 		return
 	}
 	k.add(to, resource.WhereRoute, name, config, from)

@@ -55,7 +55,7 @@ func (k *kubernetes) ingress(m *manifest) {
 	add := func(host string, path, backend *value) {
 		up := k.ingressUpstream(i, backend)
 		if _, err := withoutGroups(path.get("path").text()); err != nil && i.isRegex(path.get("path").text()) { // its route would take every path
-			k.left(path, "is left out: its path is no regular expression of RE2", "")
+			k.left(path, "is skipped: its path is not a valid RE2 regular expression", "")
 			path.plain()
 			return
 		}
@@ -153,7 +153,7 @@ func (k *kubernetes) ingressNode(i ingress, backend *value) *musterv1.Node {
 	service := backend.get("service")
 	name := cmp.Or(service.get("name").text(), backend.get("serviceName").text())
 	if name == "" {
-		k.left(cmp.Or(backend, i.value), "names no Service: its requests are answered 503", "")
+		k.left(cmp.Or(backend, i.value), "specifies no Service: its requests get 503", "")
 		backend.plain()
 		return nil
 	}
@@ -169,7 +169,7 @@ func (k *kubernetes) ingressUpstream(i ingress, backend *value) *musterv1.Upstre
 	case "https", "grpc", "grpcs":
 		up.Scheme = scheme
 	default:
-		k.left(protocol, "is left out: gateways speak HTTP and gRPC to Services", "")
+		k.left(protocol, "is skipped: gateways support only HTTP and gRPC to Services", "")
 	}
 	seconds := func(names ...string) float64 {
 		return cmp.Or(durationOf(i.note(names...)), 60)
@@ -219,7 +219,7 @@ func (k *kubernetes) ingressTLS(i ingress, to plugins) {
 			k.serve(c)
 			demanded = demanded || c.ca != "" && k.missing(c) == ""
 		} else {
-			k.left(tls, "is left out: it names no Secret or no hosts", "add the certificate to `ssls`")
+			k.left(tls, "is skipped: it specifies no Secret or no hosts", "add the certificate to `ssls`")
 			if c.ca != "" {
 				k.unserved = append(k.unserved, c.hosts...)
 			}
@@ -229,7 +229,7 @@ func (k *kubernetes) ingressTLS(i ingress, to plugins) {
 		k.close(to, resource.WhereService, "auth-tls-secret", "its certificates are not in the files", ca)
 	}
 	if verify != nil && strings.HasPrefix(verify.text(), "optional") {
-		k.left(verify, "is left out: clients are asked for a certificate always or never", "")
+		k.left(verify, "is skipped: optional client certificates are not supported", "")
 	}
 }
 
@@ -252,7 +252,7 @@ func (k *kubernetes) addCanaries() {
 					}
 				}
 				if !found {
-					k.left(path, "is left out: no other Ingress has the same host and path", "give muster convert all manifests at once")
+					k.left(path, "is skipped: no other Ingress has the same host and path", "pass all manifests to muster convert at once")
 				}
 			}
 		}

@@ -146,7 +146,7 @@ func (k *kubernetes) ingressAuth(i ingress, to plugins) {
 		}
 		k.add(to, resource.WhereService, "forward-auth", config, address)
 		if page := i.note("auth-signin"); page != nil {
-			k.left(page, "is left out: who is not let in gets the answer of auth-url", "")
+			k.left(page, "is skipped: rejected clients get the response of auth-url", "")
 		}
 	}
 	switch kind := i.note("auth-type"); kind.text() {
@@ -182,7 +182,7 @@ func (k *kubernetes) unknownGuards(i ingress, to plugins) {
 	annotations, _ := i.annotations.data.([]member)
 	for _, a := range annotations {
 		if !a.read && guardNote.MatchString(a.name) && !(guarded && strings.Contains(a.name, "/auth-")) {
-			k.close(to, resource.WhereService, a.name, "it is not known here", a.value)
+			k.close(to, resource.WhereService, a.name, "it is not supported", a.value)
 			a.read = true
 		}
 	}
@@ -203,11 +203,11 @@ func (k *kubernetes) snippets(i ingress, to plugins, request map[string]any) {
 	for _, name := range []string{"configuration-snippet", "server-snippet"} {
 		v := i.note(name)
 		if closing.MatchString(v.text()) {
-			k.close(to, resource.WhereService, name, "it keeps callers out with directives of nginx", v)
+			k.close(to, resource.WhereService, name, "it restricts access with nginx directives", v)
 			continue
 		}
 		if strings.Contains(v.text(), "{") {
-			k.left(v, "is left out: of nginx's directives only those are read that set headers", "")
+			k.left(v, "is skipped: only nginx directives that set headers are converted", "")
 			continue
 		}
 		for _, line := range statement.FindAllString(v.text(), -1) {
@@ -217,7 +217,7 @@ func (k *kubernetes) snippets(i ingress, to plugins, request map[string]any) {
 			}
 			m := directive.FindStringSubmatch(line)
 			if m == nil {
-				k.left(v, strconv.Quote(line)+" is left out: of nginx's directives only those are read that set headers", "")
+				k.left(v, strconv.Quote(line)+" is skipped: only nginx directives that set headers are converted", "")
 				continue
 			}
 			header, text := m[2]+m[3]+m[4], m[5]+m[6]+m[7]

@@ -119,7 +119,7 @@ func (k *kong) freeRoutes() {
 		}
 		i := slices.IndexFunc(k.services, func(s *kongService) bool { return s.names(reference) })
 		if i < 0 {
-			k.left(r, "is left out: its service is not in the files", "give muster convert all files at once")
+			k.left(r, "is skipped: its service is not in the files", "pass all files to muster convert at once")
 			continue
 		}
 		k.services[i].routes = append(k.services[i].routes, route)
@@ -144,7 +144,7 @@ func labels(tags *value) map[string]string {
 
 func (k *kong) writeService(s *kongService) {
 	if !s.get("enabled").is(true) {
-		k.left(s.value, "is left out: it is not enabled", "")
+		k.left(s.value, "is skipped: it is not enabled", "")
 		s.plain()
 		return
 	}
@@ -189,7 +189,7 @@ func (k *kong) upstream(s *value) (*musterv1.Upstream, string) {
 	if address := s.get("url"); address != nil {
 		u, err := url.Parse(address.text())
 		if err != nil || u.Host == "" {
-			k.left(address, "is no address; its service is left out", "")
+			k.left(address, "is not a valid address; its service is skipped", "")
 			return nil, ""
 		}
 		scheme, host, base = u.Scheme, u.Hostname(), u.EscapedPath()
@@ -203,7 +203,7 @@ func (k *kong) upstream(s *value) (*musterv1.Upstream, string) {
 	}
 	scheme = map[string]string{"ws": "http", "wss": "https"}[scheme] + map[string]string{"http": "http", "https": "https", "grpc": "grpc", "grpcs": "grpcs"}[scheme]
 	if scheme == "" {
-		k.left(s, "is left out: services for TCP, TLS and UDP are not converted", "")
+		k.left(s, "is skipped: services for TCP, TLS and UDP are not converted", "")
 		return nil, ""
 	}
 	up := &musterv1.Upstream{PassHost: "node", Nodes: []*musterv1.Node{{Host: host, Port: port}}}
@@ -287,11 +287,11 @@ func (k *kong) balancer(up *musterv1.Upstream, u *value) {
 	switch algorithm := field("algorithm"); algorithm.text() {
 	case "", "round-robin":
 		if !hashed(on, field("hash_on_header"), field("hash_on_cookie")) && on != nil && on.text() != "none" {
-			k.left(on, "cannot be carried over: requests are shared out in turn", "")
+			k.left(on, "cannot be converted: round robin is used instead", "")
 		}
 	case "consistent-hashing":
 		if !hashed(on, field("hash_on_header"), field("hash_on_cookie")) {
-			k.left(u, "cannot be carried over: requests are shared out in turn", "")
+			k.left(u, "cannot be converted: round robin is used instead", "")
 		}
 	case "least-connections":
 		up.Type = "least_conn"
@@ -342,7 +342,7 @@ func (k *kong) checks(up *musterv1.Upstream, checks *value) {
 	active.ignore("concurrency", "https_verify_certificate", "https_sni")
 	if interval(healthy) == nil && interval(unhealthy) == nil {
 		if count(passive.get("unhealthy", "http_failures")) != nil || count(passive.get("unhealthy", "tcp_failures")) != nil {
-			k.left(passive, "is left out: nodes that it takes out come back by active checks only", "add `checks.active` to the upstream, then `passive`")
+			k.left(passive, "is skipped: only active checks can mark an ejected node healthy again", "add `checks.active` to the upstream, then `passive`")
 		}
 		checks.plain()
 		return

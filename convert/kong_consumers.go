@@ -43,7 +43,7 @@ func (k *kong) readConsumers() {
 		}
 		taken[c.username] = true
 		if c.username != wanted {
-			k.left(v, "is called "+c.username+" here: usernames hold letters, digits, - and _", "")
+			k.left(v, "is renamed to "+c.username+": usernames may contain only letters, digits, - and _", "")
 		}
 		for _, group := range append(v.get("acls").items(), v.get("groups").items()...) {
 			group.ignore("id", "created_at", "tags")
@@ -148,7 +148,7 @@ func (k *kong) credential(c *kongConsumer, v *value, plugin string, fields map[s
 	for from, to := range fields {
 		text := v.get(from).text()
 		if kongReference.MatchString(text) {
-			k.left(v, "is left out: its "+from+" is a reference, which would be the "+from+" itself", "--env puts environment variables in their places; write others")
+			k.left(v, "is skipped: its "+from+" is a reference, which would be used literally as the "+from, "--env substitutes environment variables; replace other references with their values")
 			return
 		}
 		if text != "" {
@@ -156,7 +156,7 @@ func (k *kong) credential(c *kongConsumer, v *value, plugin string, fields map[s
 		}
 	}
 	if plugin == "basic-auth" && hashedPassword.MatchString(v.get("password").text()) {
-		k.left(v, "is left out: its password is a hash, which only Kong can check", "write the password itself")
+		k.left(v, "is skipped: its password is a hash, which only Kong can check", "write the password itself")
 		return
 	}
 	name := strings.TrimSuffix(plugin, "-auth")

@@ -18,13 +18,13 @@ func (k *kong) limitPolicy(c *value, config map[string]any) {
 		config["policy"] = wire.PolicyGroup
 	case "redis":
 		if !redisServers(c, config) {
-			k.left(policy, "names no Redis server, and becomes group: data planes count together without one", "")
+			k.left(policy, "specifies no Redis server, and becomes group: data planes share the count without one", "")
 			config["policy"] = wire.PolicyGroup
 			break
 		}
 		redisSettings(c, config)
 	default:
-		k.left(policy, "becomes local: each data plane counts for itself", "")
+		k.left(policy, "becomes local: each data plane counts separately", "")
 		return
 	}
 	config["allow_degradation"] = c.get("fault_tolerant").is(true)

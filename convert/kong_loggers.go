@@ -9,9 +9,9 @@ import (
 // logger translates the plugins that send logs to a store.
 func (k *kong) logger(p *kongPlugin) (string, map[string]any) {
 	c := p.config
-	k.left(p.value, "the entries of "+p.name+" have APISIX's fields here, not Kong's", "log_format names other fields")
+	k.left(p.value, "the entries of "+p.name+" have APISIX's fields here, not Kong's", "use log_format to choose other fields")
 	if fields := c.get("custom_fields_by_lua"); len(fields.members()) > 0 {
-		k.left(fields, "is left out: data planes run no Lua of users", "log_format_extra adds constants and variables")
+		k.left(fields, "is skipped: data planes do not run custom Lua", "log_format_extra adds constants and variables")
 	}
 	milliseconds := c.get("timeout").number(10000)
 	// Kong sends each entry for itself, not in an array, unless a queue says otherwise.
@@ -25,7 +25,7 @@ func (k *kong) logger(p *kongPlugin) (string, map[string]any) {
 	case "kafka-log":
 		k.kafkaLog(c, config)
 	case "syslog":
-		k.left(p.value, "syslog sends to UDP port 514 of the data plane's machine here, with the severity info", "have the daemon listen there, or name another host")
+		k.left(p.value, "syslog sends to UDP port 514 of the data plane's machine here, with the severity info", "have the daemon listen there, or set another host")
 		return p.name, map[string]any{"host": "127.0.0.1", "port": 514.0, "sock_type": "udp", "batch_max_size": 1.0}
 	case "tcp-log":
 		config["timeout"], config["tls_options"] = milliseconds, c.get("tls_sni").text()
@@ -78,6 +78,6 @@ func (k *kong) kafkaLog(c *value, config map[string]any) {
 		config["tls"] = map[string]any{"verify": c.get("security", "ssl_verify").is(false)}
 	}
 	if certificate := c.get("security", "certificate_id"); certificate.text() != "" {
-		k.left(certificate, "is left out: loggers have no client certificates", "log in by SASL")
+		k.left(certificate, "is skipped: loggers do not support client certificates", "authenticate with SASL")
 	}
 }

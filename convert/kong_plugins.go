@@ -50,7 +50,7 @@ func (k *kong) placePlugins() {
 		into := k.global
 		switch {
 		case (v.get("consumer_group") != nil || consumer != nil) && (service != nil || route != nil):
-			k.left(v, "is left out: here a plugin is for a service, a route, a consumer or all requests", "")
+			k.left(v, "is skipped: a muster plugin applies to a service, a route, a consumer or all requests", "")
 			v.plain()
 			continue
 		case route != nil:
@@ -85,7 +85,7 @@ func (k *kong) placePlugins() {
 			}
 		}
 		if into == nil {
-			k.left(v, "is left out: the object that it is for is not in the files", "give muster convert all files at once")
+			k.left(v, "is skipped: the object that it applies to is not in the files", "pass all files to muster convert at once")
 			v.plain()
 			continue
 		}
@@ -172,9 +172,9 @@ func (k *kong) place(to plugins, where resource.Where, p *kongPlugin, on auth) {
 		k.add(to, where, name, config, p.value)
 	case config != nil: // nothing is left to do
 	case slices.Contains(kongGuards, p.name):
-		k.close(to, where, p.name, "muster has no plugin that does the same", p.value)
+		k.close(to, where, p.name, "muster has no equivalent plugin", p.value)
 	default:
-		k.left(p.value, "the plugin "+p.name+" is left out: muster has no plugin that does the same", "")
+		k.left(p.value, "the plugin "+p.name+" is skipped: muster has no equivalent plugin", "")
 	}
 }
 
@@ -401,7 +401,7 @@ func (k *kong) rateLimiting(p *kongPlugin, on auth) (string, map[string]any) {
 		config["rules"] = rules
 		return "limit-count", config
 	case len(windows) > 1:
-		k.left(c, "becomes its lowest limit: a consumer has one here", "")
+		k.left(c, "becomes its lowest limit: a consumer can have only one", "")
 	}
 	lowest := slices.MinFunc(windows, func(a, b window) int { return cmp.Compare(a.count/a.seconds, b.count/b.seconds) })
 	config["key"], config["count"], config["time_window"] = key, lowest.count, lowest.seconds

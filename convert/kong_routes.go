@@ -33,18 +33,18 @@ func (k *kong) writeRoute(service *musterv1.Service, s *kongService, r *kongRout
 	field := func(name string) *value { return k.field(r.value, "route", name) }
 	r.ignore("id", "created_at", "updated_at", "ws_id", "service", "https_redirect_status_code", "regex_priority", "request_buffering", "response_buffering")
 	if expression := r.get("expression"); expression != nil {
-		k.left(expression, "is not read; its route is left out", "write the route with hosts, paths, methods and headers")
+		k.left(expression, "is not supported; its route is skipped", "write the route with hosts, paths, methods and headers")
 		r.plain()
 		return
 	}
 	if snis := r.get("snis"); snis != nil {
-		k.left(snis, "is left out: the route takes requests by their host", "")
+		k.left(snis, "is skipped: the route matches requests by their host", "")
 		snis.plain()
 	}
 	r.ignore("sources", "destinations")
 	protocols := field("protocols").texts()
 	if slices.ContainsFunc(protocols, func(p string) bool { return slices.Contains([]string{"tcp", "tls", "udp", "tls_passthrough"}, p) }) {
-		k.left(r.value, "is left out: routes for TCP, TLS and UDP are not converted", "")
+		k.left(r.value, "is skipped: routes for TCP, TLS and UDP are not converted", "")
 		r.plain()
 		return
 	}
@@ -99,7 +99,7 @@ func (k *kong) writeRoute(service *musterv1.Service, s *kongService, r *kongRout
 	for _, expression := range expressions {
 		regex, err := withoutGroups(expression)
 		if err != nil {
-			k.left(r.get("paths"), "the path "+expression+" is left out: "+err.Error(), "the syntax is that of RE2, without look-around and back-references")
+			k.left(r.get("paths"), "the path "+expression+" is skipped: "+err.Error(), "the syntax is RE2, without lookaround and backreferences")
 			continue
 		}
 		route := proto.CloneOf(one)

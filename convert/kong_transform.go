@@ -17,7 +17,7 @@ func (k *kong) headers(c *value, response bool) map[string]any {
 			if text, ok := kongTemplate(strings.TrimSpace(text)); ok {
 				into[name] = text
 			} else {
-				k.left(pair, "is left out: its template is not understood", "templates may hold headers")
+				k.left(pair, "is skipped: its template is not supported", "templates may refer to headers")
 			}
 		}
 	}
@@ -31,7 +31,7 @@ func (k *kong) headers(c *value, response bool) map[string]any {
 	for _, pair := range c.get("rename", "headers").items() {
 		from, to, _ := strings.Cut(pair.text(), ":")
 		if response {
-			k.left(pair, "is left out: a response's headers cannot be renamed", "")
+			k.left(pair, "is skipped: a response's headers cannot be renamed", "")
 			continue
 		}
 		set[to] = "$" + variableOf(from)
@@ -40,7 +40,7 @@ func (k *kong) headers(c *value, response bool) map[string]any {
 	for _, action := range []string{"add", "append", "replace", "remove", "rename"} {
 		for _, m := range c.get(action).members() {
 			if m.name != "headers" && m.name != "uri" && !m.empty() {
-				k.left(m.value, "is left out: only headers can be changed", "")
+				k.left(m.value, "is skipped: only headers can be changed", "")
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func (k *kong) transformRequest(p *kongPlugin, rewrite map[string]any) {
 	}
 	if uri := p.config.get("replace", "uri"); uri != nil {
 		if strings.Contains(uri.text(), "$(") {
-			k.left(uri, "is left out: its template is not understood", "write it as regex_uri of proxy-rewrite")
+			k.left(uri, "is skipped: its template is not supported", "write it as regex_uri of proxy-rewrite")
 			return
 		}
 		delete(rewrite, "regex_uri")

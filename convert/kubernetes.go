@@ -151,7 +151,7 @@ func (k *kubernetes) read(documents []*value) {
 }
 
 func notConverted(kind string) string {
-	return "is left out: objects of the kind " + kind + " are not converted"
+	return "is skipped: objects of the kind " + kind + " are not converted"
 }
 
 // gather adds an object, or those of a list, which need not say what they are.
@@ -170,7 +170,7 @@ func (k *kubernetes) gather(v *value, version, kind string) {
 		namespace: cmp.Or(v.get("metadata", "namespace").text(), "default"), name: v.get("metadata", "name").text(),
 	}
 	if first := k.byName[[3]string{kind, m.namespace, m.name}]; first != nil && first.group == group {
-		k.left(v, "is left out: "+first.file+":"+strconv.Itoa(first.line)+" is the same "+kind, "give muster convert the manifests of one environment")
+		k.left(v, "is skipped: "+first.file+":"+strconv.Itoa(first.line)+" is the same "+kind, "pass only one environment's manifests to muster convert")
 		v.plain()
 		return
 	}
@@ -252,7 +252,7 @@ func (k *kubernetes) node(namespace, name string, port, from *value) *musterv1.N
 		node.Host = external
 	}
 	if node.GetPort() == 0 {
-		k.left(cmp.Or(port, from), "the port of the Service "+name+" is not known: its requests are answered 503", "give muster convert the Service, too, or write the port's number")
+		k.left(cmp.Or(port, from), "the port of the Service "+name+" is unknown: its requests get 503", "pass the Service to muster convert too, or use the port number")
 		return nil
 	}
 	return node
@@ -323,7 +323,7 @@ func (k *kubernetes) write(s *kubeService) {
 			if own := s.Plugins[name]; own == nil {
 				s.Plugins[name] = proto.CloneOf(config)
 			} else if IsGuard(name) && !proto.Equal(own, config) {
-				k.close(s.Plugins, resource.WhereService, name, s.Name+" has another "+name, p.from)
+				k.close(s.Plugins, resource.WhereService, name, s.Name+" has a different "+name, p.from)
 			}
 		}
 	}
@@ -421,9 +421,9 @@ func (k *kubernetes) writeCertificates() {
 		if name := k.missing(*c); name != "" {
 			what := "the certificate for " + strings.Join(c.hosts, ", ")
 			if c.ca != "" {
-				what += ", which demands certificates of clients,"
+				what += ", which requires client certificates,"
 			}
-			k.left(c.from, what+" is left out: the Secret "+name+" is not in the files", "give muster convert the Secret, too")
+			k.left(c.from, what+" is skipped: the Secret "+name+" is not in the files", "pass the Secret to muster convert too")
 			continue
 		}
 		namespace, name, _ := strings.Cut(c.secret, "/")

@@ -40,7 +40,7 @@ func (o *openAPI) document() {
 	o.service = &musterv1.Service{Name: name, Labels: labels(o.get("x-adc-labels")), Plugins: plugins{}}
 	o.service.Upstream, o.base = o.upstream(o.value)
 	if o.service.GetUpstream() == nil {
-		o.left(cmp.Or(o.get("servers"), o.value), "names no server: requests are answered 503", "write the nodes into the service's `upstream`")
+		o.left(cmp.Or(o.get("servers"), o.value), "specifies no server: requests get 503", "add the nodes to the service's `upstream`")
 		o.service.Upstream = &musterv1.Upstream{}
 	}
 	o.defaults(musterv1.Kind_KIND_UPSTREAM, o.service.GetUpstream(), o.extension(o.value, "upstream-defaults", "upstream"))
@@ -51,7 +51,7 @@ func (o *openAPI) document() {
 	}
 	o.converter.service(o.service, o.value)
 	if schemes := cmp.Or(o.get("components", "securitySchemes"), o.get("securityDefinitions")); len(schemes.members()) > 0 {
-		o.left(schemes, "is left to the API: the gateway lets all callers in", "add key-auth or another plugin to the service")
+		o.left(schemes, "is left to the API: the gateway allows all callers", "add key-auth or another plugin to the service")
 	}
 	for _, path := range o.get("paths").members() {
 		if strings.HasPrefix(path.name, "/") {
@@ -81,7 +81,7 @@ func (o *openAPI) path(path member) {
 	if ref := item.get("$ref"); ref != nil {
 		name, inside := strings.CutPrefix(ref.text(), "#/")
 		if item = o.get(strings.Split(name, "/")...); !inside || item == nil {
-			o.left(ref, "is left out: it stands in another file", "join the files into one document first")
+			o.left(ref, "is skipped: it is defined in another file", "bundle the files into one document first")
 			return
 		}
 	}
@@ -174,7 +174,7 @@ func (o *openAPI) upstream(of *value) (*musterv1.Upstream, string) {
 		}
 		defaults := s.get("x-adc-upstream-node-defaults")
 		if i > 0 && defaults == nil {
-			o.left(s, "is left out: requests go to the first server", "add it to the upstream's `nodes` if it is to share them")
+			o.left(s, "is skipped: requests go to the first server", "add it to the upstream's `nodes` to balance requests over it too")
 			s.plain()
 			continue
 		}
@@ -203,7 +203,7 @@ func (o *openAPI) upstream(of *value) (*musterv1.Upstream, string) {
 func (o *openAPI) server(from *value, address string) (*musterv1.Upstream, string) {
 	u, err := url.Parse(address)
 	if err != nil || strings.Contains(address, "{") {
-		o.left(from, "is left out: "+strconv.Quote(address)+" is no address", "")
+		o.left(from, "is skipped: "+strconv.Quote(address)+" is not a valid address", "")
 		return nil, ""
 	}
 	base := strings.TrimSuffix(u.EscapedPath(), "/")
@@ -235,7 +235,7 @@ func (o *openAPI) defaults(kind musterv1.Kind, object proto.Message, given *valu
 	r, _, problems := resource.DecodeObject(kind, text)
 	for _, p := range problems {
 		if p.Code != resource.CodeRequired {
-			o.left(given, p.Path+" is left out: "+p.Message, p.Hint)
+			o.left(given, p.Path+" is skipped: "+p.Message, p.Hint)
 		}
 	}
 	switch kind {
@@ -261,7 +261,7 @@ func (o *openAPI) addPlugins(to plugins, where resource.Where, of *value) {
 			all[name] = m.value
 		}
 		if foreignExtension.MatchString(m.name) && !m.read && guardNote.MatchString(m.name) {
-			o.close(to, where, m.name, "it is not known here", m.value)
+			o.close(to, where, m.name, "it is not supported", m.value)
 			m.plain()
 		}
 	}

@@ -258,7 +258,7 @@ func (c *cache) replay(generation uint64, s *State) *State {
 		return s
 	}
 	refuse := func(reason error) {
-		c.log.Error("rest of the cached changes refused", "file", path, "reason", reason, "revision", s.Revision())
+		c.log.Error("remaining cached changes refused", "file", path, "reason", reason, "revision", s.Revision())
 	}
 	if err != nil {
 		refuse(err)

@@ -193,7 +193,7 @@ func TestCache_ReplaysJournalUpToDamage(t *testing.T) {
 	if !ok || got.Revision() != 5 {
 		t.Fatalf("loaded %v, want revision 5", got)
 	}
-	if !strings.Contains(d.log.String(), "rest of the cached changes refused") {
+	if !strings.Contains(d.log.String(), "remaining cached changes refused") {
 		t.Errorf("the log says: %s", &d.log)
 	}
 }

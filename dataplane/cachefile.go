@@ -53,13 +53,13 @@ func (h *cacheHeader) needs() int {
 // Reasons to refuse a file.
 var (
 	errNotCache     = errors.New("it is not a cache file")
-	errCacheFormat  = errors.New("its format is of another version of this program")
+	errCacheFormat  = errors.New("its format is from another version of this program")
 	errTruncated    = errors.New("it is truncated")
-	errChecksum     = errors.New("a checksum is wrong")
+	errChecksum     = errors.New("checksum mismatch")
 	errForeignGroup = errors.New("it belongs to another group")
 	errOlderEpoch   = errors.New("its epoch is older than one seen before")
 	errNoKey        = errors.New("it is encrypted and no key is configured")
-	errWrongKey     = errors.New("it was encrypted with another key, or changed")
+	errWrongKey     = errors.New("it was encrypted with another key, or modified")
 	errPlain        = errors.New("it is not encrypted although a key is configured")
 )
 

@@ -151,7 +151,7 @@ func (c *Client) Status() Status {
 }
 
 // ErrStarted is returned by a second Run.
-var ErrStarted = errors.New("dataplane: the client was run before")
+var ErrStarted = errors.New("dataplane: the client has already been run")
 
 // Run applies the configuration on disk, if there is one, and then subscribes until ctx ends.
 // While no server answers it reads the fallback store. It returns nil when ctx has ended, after
@@ -260,7 +260,7 @@ func (c *Client) skipType(r streamResult, now time.Time) bool {
 		c.skippedTypes = map[string]time.Time{}
 	}
 	c.skippedTypes[r.missingType] = now.Add(skipTypeFor)
-	c.log.Warn("the upstream ends streams over a type, subscribing without it", "type", r.missingType, "for", skipTypeFor, "error", r.err)
+	c.log.Warn("the upstream closes streams that request this type, subscribing without it", "type", r.missingType, "for", skipTypeFor, "error", r.err)
 	return true
 }
 
@@ -298,7 +298,7 @@ func (c *Client) streamEnded(ctx context.Context, server string, r streamResult)
 		c.log.Warn(message, "server", server, "error", r.err)
 	}
 	if errors.Is(r.err, errBehind) && c.cache != nil {
-		c.log.Warn("the server has an older version than this data plane: it lags, or the control plane was set up again and needs a higher epoch", "server", server)
+		c.log.Warn("the server has an older version than this data plane: it lags, or the control plane was rebuilt and needs a higher epoch", "server", server)
 	}
 	if r.lasted >= settled {
 		c.picker.worked(server)

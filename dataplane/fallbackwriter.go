@@ -109,7 +109,7 @@ func (sw *storeWriter) write(ctx context.Context, s *State) error {
 	switch {
 	case err != nil:
 	case done.newer != "":
-		sw.log.Warn("not written to the fallback store, which has a newer version; if the control plane was set up again, raise its epoch or remove the objects",
+		sw.log.Warn("not written to the fallback store, which has a newer version; if the control plane was rebuilt, raise its epoch or remove the objects",
 			"epoch", w.Epoch, "revision", w.Revision, "newer", done.newer)
 	case !done.there:
 		sw.log.Info("configuration written to the fallback store", "epoch", w.Epoch, "revision", w.Revision, "bytes", w.Bytes, "took", w.Took)

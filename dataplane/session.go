@@ -16,11 +16,11 @@ import (
 
 // Reasons to leave a stream.
 var (
-	errSilent     = errors.New("the server did not answer")
+	errSilent     = errors.New("the server did not respond")
 	errUnread     = errors.New("the server does not read its requests")
 	errIncomplete = errors.New("the resources do not match the manifest")
 	errBehind     = errors.New("the server is behind this data plane")
-	errOtherGroup = errors.New("the server answered for another group")
+	errOtherGroup = errors.New("the server responded for another group")
 	errNoManifest = errors.New("the server sends no manifest, which is required here")
 	// errPinged ends a stream whose connection would be pinged too often for the server.
 	errPinged = errors.New("the server is not muster, reconnecting with fewer pings")

@@ -47,7 +47,7 @@ func NewAuthority(trustDomain string, now time.Time) (*Authority, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make the cluster's authority: %w", err)
+		return nil, fmt.Errorf("create the cluster's CA: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	return &Authority{cert, key}, err
@@ -65,15 +65,15 @@ func serial() *big.Int {
 func LoadAuthority(kept *musterv1.ClusterAuthority) (*Authority, error) {
 	cert, err := x509.ParseCertificate(kept.GetCertificate())
 	if err != nil {
-		return nil, fmt.Errorf("load the cluster's authority: %w", err)
+		return nil, fmt.Errorf("load the cluster's CA: %w", err)
 	}
 	key, err := x509.ParsePKCS8PrivateKey(kept.GetKey())
 	if err != nil {
-		return nil, fmt.Errorf("load the cluster's authority: %w", err)
+		return nil, fmt.Errorf("load the cluster's CA: %w", err)
 	}
 	signer, ok := key.(crypto.Signer)
 	if !ok || len(cert.URIs) != 1 {
-		return nil, errors.New("load the cluster's authority: it is not one of muster's")
+		return nil, errors.New("load the cluster's CA: it is not a muster CA")
 	}
 	return &Authority{cert, signer}, nil
 }
@@ -184,11 +184,11 @@ func (a *Authority) SubjectOf(cert *x509.Certificate, now time.Time) (Subject, e
 // subjectOf reads whom a certificate names, without verifying it.
 func subjectOf(cert *x509.Certificate) (Subject, error) {
 	if len(cert.URIs) != 1 {
-		return Subject{}, errors.New("the certificate does not carry exactly one URI")
+		return Subject{}, errors.New("the certificate must have exactly one URI SAN")
 	}
 	s := subjectAt(cert.URIs[0].Path)
 	if s.ID == "" {
-		return s, fmt.Errorf("the certificate's URI %q names nobody", cert.URIs[0])
+		return s, fmt.Errorf("the certificate's URI %q is not a muster identity", cert.URIs[0])
 	}
 	s.Admitted, _ = admission(cert)
 	s.Hosts = cert.DNSNames

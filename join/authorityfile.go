@@ -11,7 +11,7 @@ import (
 func ReadAuthority(certFile, keyFile string, now time.Time) (*Authority, error) {
 	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("read the certificate and key of the cluster's authority: %w", err)
+		return nil, fmt.Errorf("read the certificate and key of the cluster's CA: %w", err)
 	}
 	cert := pair.Leaf
 	key, signs := pair.PrivateKey.(crypto.Signer)

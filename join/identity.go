@@ -84,7 +84,7 @@ func keep(dir string, resp *musterv1.JoinResponse, key *ecdsa.PrivateKey) (*Iden
 	}
 	identity := append(resp.GetCertificate(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
 	if _, err := tls.X509KeyPair(identity, identity); err != nil {
-		return nil, fmt.Errorf("the new certificate is of no use: %w", err)
+		return nil, fmt.Errorf("the new certificate is unusable: %w", err)
 	}
 	return write(dir, identity, resp.GetAuthorities())
 }
@@ -98,7 +98,7 @@ func write(dir string, identity, authorities []byte) (*Identity, error) {
 		err = replace(filepath.Join(dir, identityFile), identity)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("keep a certificate: %w", err)
+		return nil, fmt.Errorf("save a certificate: %w", err)
 	}
 	return Read(dir)
 }
@@ -136,7 +136,7 @@ func Read(dir string) (*Identity, error) {
 		return nil, fmt.Errorf("read a certificate of the cluster: %w", err)
 	}
 	if !id.roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s holds no certificate", authorities)
+		return nil, fmt.Errorf("%s contains no certificate", authorities)
 	}
 	return id, nil
 }
@@ -144,7 +144,7 @@ func Read(dir string) (*Identity, error) {
 // Check returns an error if the certificate has expired or names somebody else.
 func (id *Identity) Check(role musterv1.JoinRole, name string, now time.Time) error {
 	if id.subject.Role != role || id.subject.ID != name {
-		return fmt.Errorf("the certificate is that of %q, not of %q", id.subject.ID, name)
+		return fmt.Errorf("the certificate belongs to %q, not to %q", id.subject.ID, name)
 	}
 	if now.After(id.Expires()) {
 		return fmt.Errorf("the certificate of %q expired on %s", name, id.Expires().Format(time.RFC3339))
@@ -188,7 +188,7 @@ func serves(cs tls.ConnectionState, roots *x509.CertPool, domain string, client 
 	}
 	// A relay sees the tokens that it passes on, and decides what its clients serve.
 	if s.Role == musterv1.JoinRole_JOIN_ROLE_RELAY && client.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
-		return fmt.Errorf("%s is a relay, and servers join at servers", leaf.URIs[0])
+		return fmt.Errorf("%s is a relay, and a server can only join through another server", leaf.URIs[0])
 	}
 	shared := func(group string) bool { return slices.Contains(strings.Split(client.Group, "/"), group) }
 	if s.Group != "" && client.Group != "" && !slices.ContainsFunc(strings.Split(s.Group, "/"), shared) {

@@ -71,7 +71,7 @@ func NewKeeper(ctx context.Context, cfg KeeperConfig) (*Keeper, error) {
 		}
 	}
 	if len(k.cfg.Servers) == 0 {
-		return nil, errors.New("join: neither servers nor a token that names some")
+		return nil, errors.New("join: no server addresses are configured or contained in the token")
 	}
 	kept, err := Read(cfg.Dir)
 	if err == nil {
@@ -89,7 +89,7 @@ func NewKeeper(ctx context.Context, cfg KeeperConfig) (*Keeper, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout) // the process must start without servers, too
 		defer cancel()
 		if err := k.trade(ctx, token); err != nil {
-			cfg.Logger.Warn("the join token gave no certificate; keeping the one on disk", "error", err)
+			cfg.Logger.Warn("no certificate was issued for the join token; keeping the one on disk", "error", err)
 		}
 	}
 	return k, nil
@@ -235,7 +235,7 @@ func pinned(t Token, role musterv1.JoinRole) *tls.Config {
 					return serves(cs, roots, cert.URIs[0].Host, Subject{Role: role})
 				}
 			}
-			return errors.New("whoever answers is not of the cluster that the join token is for")
+			return errors.New("the peer does not belong to the cluster that issued the join token")
 		},
 	}
 }

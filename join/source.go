@@ -37,7 +37,7 @@ func (k *Keeper) firstOffer(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	last := errors.New("it does not answer")
+	last := errors.New("it does not respond")
 	err := k.cfg.Source(ctx, func(offers []Offer, err error) {
 		if last = k.accept(offers, err); last == nil {
 			cancel()

@@ -50,7 +50,7 @@ func ParseToken(s string) (Token, error) {
 	}
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil || len(b) < len(t.Secret)+len(t.Authority) {
-		return t, errors.New("the join token is incomplete or damaged: copy it whole")
+		return t, errors.New("the join token is incomplete or corrupt: copy all of it")
 	}
 	b = b[copy(t.Secret[:], b):]
 	b = b[copy(t.Authority[:], b):]
@@ -59,7 +59,7 @@ func ParseToken(s string) (Token, error) {
 	}
 	for _, s := range t.Servers {
 		if _, _, err := net.SplitHostPort(s); err != nil {
-			return t, errors.New("the join token is incomplete or damaged: copy it whole")
+			return t, errors.New("the join token is incomplete or corrupt: copy all of it")
 		}
 	}
 	return t, nil

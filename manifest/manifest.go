@@ -16,7 +16,7 @@ import (
 // Reasons not to trust a Manifest.
 var (
 	ErrUnsigned  = errors.New("the manifest is not signed")
-	ErrSignature = errors.New("the manifest's signature is of no trusted key")
+	ErrSignature = errors.New("the manifest is not signed with a trusted key")
 )
 
 // Sign sets the Manifest's signature.

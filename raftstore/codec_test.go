@@ -166,7 +166,7 @@ func TestDecodeCommand_UnknownEntries(t *testing.T) {
 		{"a later codec that is required", sealEntry(codecVersion+1, flagRequired, typeCommit, body), ErrIncompatible},
 		{"a later codec that is ignorable", sealEntry(codecVersion+1, 0, typeCommit, body), errSkip},
 		{"an unknown flag", sealEntry(codecVersion, flagRequired|0x40, typeCommit, body), ErrIncompatible},
-		{"a body that does not decode", sealEntry(codecVersion, flagRequired, typeCommit, []byte{0xff}), ErrPoison},
+		{"a body that cannot be decoded", sealEntry(codecVersion, flagRequired, typeCommit, []byte{0xff}), ErrPoison},
 		{"a body of another type", sealEntry(codecVersion, flagRequired, typeCommit, nil), ErrPoison},
 		{"a body that does not inflate", sealEntry(codecVersion, flagRequired|flagDeflate, typeCommit, []byte{0xff}), ErrPoison},
 		{"something else", []byte("hello, world"), errDamaged},

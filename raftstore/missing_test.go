@@ -50,7 +50,7 @@ func TestOpen_MissingFilesAreDamage(t *testing.T) {
 				return err
 			}
 			return l.Close()
-		}, "raft.db is corrupt: it is a new one"},
+		}, "raft.db is corrupt: the file is new"},
 		{"id missing", used, func(dir string) error { return os.Remove(filepath.Join(dir, "server-id")) }, "server-id is corrupt: it is missing"},
 		{"snapshots missing", used, func(dir string) error { return os.RemoveAll(filepath.Join(dir, "snapshots")) }, "the snapshot of the earlier ones is missing"},
 	} {

@@ -131,10 +131,10 @@ func (c Config) validate() error {
 		errs = append(errs, errors.New("data directory is missing"))
 	}
 	if c.UpstreamTLS == nil && !c.UpstreamInsecure {
-		errs = append(errs, errors.New("no certificate for the connection upstream, and plaintext was not asked for"))
+		errs = append(errs, errors.New("no certificate for the upstream connection, and plaintext is not enabled"))
 	}
 	if !c.TLS.Enabled() && !c.Insecure {
-		errs = append(errs, errors.New("the xDS port has no certificate, and plaintext was not asked for"))
+		errs = append(errs, errors.New("the xDS port has no certificate, and plaintext is not enabled"))
 	}
 	if c.TLS.Enabled() && c.TrustDomain == "" {
 		errs = append(errs, errors.New("the xDS port has a certificate but no trust domain to check data planes against"))

@@ -43,7 +43,7 @@ const (
 var (
 	errMoved  = errors.New("the groups are at another server")
 	errCutOff = errors.New("the upstream relay is cut off from the servers")
-	errSilent = fmt.Errorf("the upstream did not answer within %s", answerTimeout)
+	errSilent = fmt.Errorf("the upstream did not respond within %s", answerTimeout)
 )
 
 // control holds the control stream, on which the upstream lists the groups and the relay reports its

@@ -114,7 +114,7 @@ func (s *subscriptions) groupsInStore(ctx context.Context) (found []*musterv1.Re
 		case err != nil:
 			s.log.Warn("cannot read the fallback store", "carries", word, "error", err)
 		case len(kept) == 0:
-			s.log.Warn("the fallback store has nothing of a group", "carries", word)
+			s.log.Warn("the fallback store has no snapshot of a group", "carries", word)
 		default:
 			found = append(found, named(kept[0].Group, word))
 		}
@@ -163,10 +163,10 @@ type fallbackMetrics struct {
 func newFallbackMetrics(r prometheus.Registerer) *fallbackMetrics {
 	m := &fallbackMetrics{
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "writes_total", Help: "Writes of a group to the fallback store, by result: written, there already, or failed.",
+			Name: "writes_total", Help: "Writes of a group to the fallback store, by result: written, already present, or failed.",
 		}, []string{"group", "result"}),
 		reads: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "reads_total", Help: "Reads of the fallback store while no upstream answers, by result: found, nothing newer, or failed.",
+			Name: "reads_total", Help: "Reads of the fallback store while no upstream is reachable, by result: found, nothing newer, or failed.",
 		}, []string{"group", "result"}),
 		revision: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "revision", Help: "The newest revision of a group that is known to be in the fallback store.",

@@ -32,7 +32,7 @@ type genericProtocol struct {
 
 func (p genericProtocol) configure(cfg *dataplane.Config, out publisher, log *slog.Logger) (stop func(), err error) {
 	if len(p.cfg.ManifestKeys) > 0 {
-		return nil, errors.New("the upstream signs nothing, and only signed configuration is trusted")
+		return nil, errors.New("the upstream does not sign its configuration, and only signed configuration is trusted")
 	}
 	cfg.UserAgentName = "muster-relay-type-by-type" // has no meaning upstream
 	cfg.TypeURLs, cfg.Manifest = dataplane.DefaultTypes(), dataplane.ManifestOff
@@ -113,7 +113,7 @@ func (h *genericHandler) Apply(_ context.Context, u *dataplane.Update) error {
 		h.removalTimer = nil
 	}
 	if len(h.removals) > 0 && h.removalTimer == nil {
-		h.log.Warn("the upstream removed resources right after a reconnect; serving them for some time yet", "resources", len(h.removals), "for", removalDelay)
+		h.log.Warn("the upstream removed resources right after a reconnect; still serving them for a grace period", "resources", len(h.removals), "for", removalDelay)
 		h.removalTimer = time.AfterFunc(removalDelay, h.remove)
 	}
 	changed := len(up)+len(remove) > 0
@@ -164,7 +164,7 @@ func (h *genericHandler) silence() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.served && !h.closed {
-		h.log.Info("not every type was answered; serving what there is", "answered", len(h.answered), "types", h.types)
+		h.log.Info("the upstream did not respond for every type; serving the types received", "answered", len(h.answered), "types", h.types)
 		h.serve()
 	}
 }

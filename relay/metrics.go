@@ -34,17 +34,17 @@ func newMetrics() *metrics {
 			Name: "muster_relay_served_epoch", Help: "The epoch of the revision that is served.",
 		}, []string{"group"}),
 		updates: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "muster_relay_updates_total", Help: "Updates of a group, by result: applied, or refused because they were no whole revision.",
+			Name: "muster_relay_updates_total", Help: "Updates of a group, by result: applied, or refused because they were not a complete revision.",
 		}, []string{"group", "result"}),
 		bytes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_relay_upstream_received_bytes_total", Help: "Bytes of responses from upstream, before compression.",
 		}, []string{"group"}),
 		disk: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "muster_relay_disk_write_seconds", Help: "How long it took to make an update durable.",
+			Name: "muster_relay_disk_write_seconds", Help: "Time to persist an update to disk.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
 		}),
 		diskFails: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "muster_relay_disk_write_failures_total", Help: "Updates that could not be made durable; they are served all the same.",
+			Name: "muster_relay_disk_write_failures_total", Help: "Updates that could not be persisted to disk; they are still served.",
 		}),
 	}
 	m.registry.MustRegister(m.connected, m.revision, m.epoch, m.updates, m.bytes, m.disk, m.diskFails,

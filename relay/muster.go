@@ -55,7 +55,7 @@ var _ dataplane.Handler = (*revisionHandler)(nil)
 // data planes refuse is reported upstream, not refused there.
 func (h *revisionHandler) Apply(_ context.Context, u *dataplane.Update) error {
 	if !u.Whole || u.State.Manifest() == nil {
-		return fmt.Errorf("an update without a manifest: a relay serves whole revisions only")
+		return fmt.Errorf("an update without a manifest: a relay serves complete revisions only")
 	}
 	if is := u.State.Manifest().GetGroup(); is != h.id {
 		// The group was deleted, and another one has its id as a name.

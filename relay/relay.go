@@ -86,7 +86,7 @@ func New(cfg Config) (_ *Relay, err error) {
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
 	})
 	r.groups.reconnect = func(group string) {
-		r.xds.XDS().DisconnectGroup(group, "the group is gone, and another has its name")
+		r.xds.XDS().DisconnectGroup(group, "the group was deleted, and another group now has its name")
 	}
 	return r, nil
 }
@@ -162,7 +162,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		parts.Go(func() error { return r.certs.Run(following, reloadInterval) })
 	}
 	opsPort := r.openPorts(parts)
-	r.cfg.Logger.Info("relay runs", "relay", r.cfg.ID, "xds", r.ln.Addr().String(), "upstream", r.cfg.Upstream)
+	r.cfg.Logger.Info("relay started", "relay", r.cfg.ID, "xds", r.ln.Addr().String(), "upstream", r.cfg.Upstream)
 	select {
 	case <-ctx.Done():
 	case <-inside.Done():

@@ -25,7 +25,7 @@ func (c *control) restoreRevoked() {
 		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, kept)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.log.Error("cannot read the revocations on disk; revoked certificates work here until an upstream answers", "error", err)
+		c.log.Error("cannot read the revocations on disk; revoked certificates are accepted here until an upstream responds", "error", err)
 	}
 	c.revoked.Store(c.revoked.Load().With(kept.GetRevocations()...))
 }

@@ -58,7 +58,7 @@ func (s *subscriptions) Find(ctx context.Context, name string, node *corev3.Node
 			return "", errUnknownGroups
 		case found && (!waiting || s.serves(id, grpc)):
 			if s.cfg.Agent && node.GetId() != s.cfg.ID {
-				s.log.Warn("a data plane has another id than this agent; it is served, but not reported to the servers", "node", node.GetId(), "agent", s.cfg.ID)
+				s.log.Warn("a data plane's id differs from this agent's; it is served, but not reported to the servers", "node", node.GetId(), "agent", s.cfg.ID)
 			}
 			return id, nil
 		}

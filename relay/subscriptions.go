@@ -99,7 +99,7 @@ func (s *subscriptions) warnMissing() {
 		s.log.Warn("the upstream has no such group, or this relay's certificate does not allow it", "carries", word)
 	}
 	if len(s.cfg.Groups) == 0 && len(s.groups) == 0 {
-		s.log.Warn("the upstream has no group that the selector selects", "selector", s.cfg.Labels)
+		s.log.Warn("the upstream has no group that matches the selector", "selector", s.cfg.Labels)
 	}
 }
 
@@ -183,7 +183,7 @@ func (s *subscriptions) denied() {
 	s.mu.Lock()
 	switch {
 	case len(s.cfg.Groups) == 0:
-		s.log.Error("the upstream is not muster and cannot list groups: name them in the configuration")
+		s.log.Error("the upstream is not muster and cannot list groups: list them in the configuration")
 	case !s.kind.generic() && len(s.groups) > 0:
 		s.log.Error("the upstream was muster and now is not; the relay still serves the groups that it has. To follow the other control plane, remove the data directory and restart")
 	default:

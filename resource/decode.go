@@ -173,7 +173,7 @@ func (d *decoder) octal(c *cursor, n *node, wantText, secret bool) {
 	if wantText {
 		hint = "put it in quotes"
 	}
-	d.report(c, n.at, CodeInvalid, written+" begins with 0: some readers take it for an octal number, others for a decimal one", hint)
+	d.report(c, n.at, CodeInvalid, written+" has a leading zero: some parsers read it as octal, others as decimal", hint)
 }
 
 // extras are the fields of a file's objects that their messages do not have.
@@ -202,7 +202,7 @@ func (d *decoder) message(m protoreflect.Message, n *node, c *cursor, more extra
 			case !taken:
 				return true
 			case before == f.key:
-				d.report(&cursor{parent: c, seg: shownSegment(f.key)}, f.at, CodeDuplicate, "the field is given twice", "remove one")
+				d.report(&cursor{parent: c, seg: shownSegment(f.key)}, f.at, CodeDuplicate, "duplicate field", "remove one")
 			default:
 				d.report(&cursor{parent: c, seg: shownSegment(f.key)}, f.at, CodeConflict, fmt.Sprintf("%s and %s are the same field", before, f.key), "keep one of them")
 			}
@@ -233,7 +233,7 @@ func (d *decoder) message(m protoreflect.Message, n *node, c *cursor, more extra
 	if desc.FullName() == "muster.v1.Upstream" && !given["nodes"] && !given["service_name"] && !given["discovery_type"] {
 		// Forgotten nodes and none at all are the same to the message, so it is
 		// the text that must say which.
-		d.report(&cursor{parent: c, seg: "nodes"}, n.at, CodeRequired, "an upstream needs nodes", "write `nodes: []` for one that has none")
+		d.report(&cursor{parent: c, seg: "nodes"}, n.at, CodeRequired, "an upstream needs nodes", "write `nodes: []` for an upstream without nodes")
 	}
 }
 
@@ -286,10 +286,10 @@ func (d *decoder) unknown(desc protoreflect.MessageDescriptor, dialect dialect, 
 		names = append(names, name)
 	}
 	if d.file && open[desc.FullName()] {
-		d.warn(at, f.at, "has no effect, as in APISIX: there is no such field", suggestion(f.key, names))
+		d.warn(at, f.at, "has no effect, as in APISIX: unknown field", suggestion(f.key, names))
 		return
 	}
-	d.report(at, f.at, CodeUnknown, "there is no such field", suggestion(f.key, names))
+	d.report(at, f.at, CodeUnknown, "unknown field", suggestion(f.key, names))
 }
 
 // field sets one field of m.
@@ -330,7 +330,7 @@ func (d *decoder) field(m protoreflect.Message, fd protoreflect.FieldDescriptor,
 			return
 		}
 		if refuseZero[fd.FullName()] && value.Equal(fd.Default()) {
-			d.report(c, n.at, CodeInvalid, "0 is not allowed here", "leave the field out for its default")
+			d.report(c, n.at, CodeInvalid, "0 is not allowed here", "omit the field to use its default")
 			return
 		}
 		m.Set(fd, value)
@@ -353,7 +353,7 @@ func (d *decoder) mapField(m protoreflect.Message, fd protoreflect.FieldDescript
 			continue
 		}
 		if entries.Has(key) {
-			d.report(at, f.at, CodeDuplicate, "the key is given twice", "remove one")
+			d.report(at, f.at, CodeDuplicate, "duplicate key", "remove one")
 			continue
 		}
 		switch {
@@ -489,7 +489,7 @@ func (d *decoder) float(kind protoreflect.Kind, n *node, c *cursor, lenient bool
 	}
 	value, err := strconv.ParseFloat(n.text, bits)
 	if err != nil || math.IsInf(value, 0) || math.IsNaN(value) {
-		d.report(c, n.at, CodeInvalid, "value must be a number that can be represented", "")
+		d.report(c, n.at, CodeInvalid, "number is out of range", "")
 		return protoreflect.Value{}, false
 	}
 	if bits == 32 {

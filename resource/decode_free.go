@@ -94,11 +94,11 @@ func (d *decoder) free(n *node, c *cursor, rule secretRule) *structpb.Value {
 		}
 		value, err := strconv.ParseFloat(n.text, 64)
 		if err != nil || math.IsInf(value, 0) {
-			d.report(c, n.at, CodeInvalid, "value must be a number that can be represented", "")
+			d.report(c, n.at, CodeInvalid, "number is out of range", "")
 			return nil
 		}
 		if whole := strings.TrimPrefix(n.text, "-"); !strings.ContainsAny(whole, ".eE") && !isExact(math.Abs(value), whole) {
-			d.report(c, n.at, CodeInvalid, "the integer is too large to be kept exactly", "put it in quotes if it is an identifier")
+			d.report(c, n.at, CodeInvalid, "the integer is too large to be stored exactly", "put it in quotes if it is an identifier")
 			return nil
 		}
 		return structpb.NewNumberValue(value)
@@ -135,7 +135,7 @@ func (d *decoder) freeFields(n *node, c *cursor, rule secretRule) map[string]*st
 		f.hidden = f.hidden || rule.all
 		at := c.entry(f.key, f.place())
 		if values[f.key] != nil {
-			d.report(at, f.at, CodeDuplicate, "the key is given twice", "remove one")
+			d.report(at, f.at, CodeDuplicate, "duplicate key", "remove one")
 			continue
 		}
 		if value := d.free(f.value, at, rule.below(f.key)); value != nil {
@@ -168,7 +168,7 @@ func (d *decoder) any(out *anypb.Any, n *node, c *cursor) {
 	}
 	mt, err := d.types.FindMessageByURL(url)
 	if err != nil {
-		d.report(&cursor{parent: c, seg: nameSegment("@type")}, name.at, CodeUnknown, "no message of that type is known here", "check the name; a type that muster does not know can be given as base64 of its encoding in `@bytes`")
+		d.report(&cursor{parent: c, seg: nameSegment("@type")}, name.at, CodeUnknown, "unknown message type", "check the name; a type that muster does not know can be given base64-encoded in `@bytes`")
 		return
 	}
 	m := mt.New()
@@ -206,7 +206,7 @@ func (d *decoder) anyBytes(out *anypb.Any, url string, n *node, c *cursor) {
 				out.TypeUrl, out.Value = url, body.Bytes()
 			}
 		default:
-			d.report(&cursor{parent: c, seg: nameSegment(f.key)}, f.at, CodeConflict, "`@bytes` is the whole message, other fields cannot stand beside it", "remove the field")
+			d.report(&cursor{parent: c, seg: nameSegment(f.key)}, f.at, CodeConflict, "`@bytes` contains the whole message and cannot be combined with other fields", "remove the field")
 		}
 	}
 }

@@ -142,23 +142,23 @@ func TestYAMLValues(t *testing.T) {
 		"a comment":     {"desc: x # y", `{"desc":"x"}`},
 		"empty lists":   {"hosts: []\nplugins: {}\nvars: []", `{"vars":[]}`},
 
-		"leading zero":    {"priority: 010", "1:11: priority: 010 begins with 0: some readers take it for an octal number, others for a decimal one (remove the 0)"},
-		"infinity":        {"timeout: {read: .inf}", "1:17: infinity and NaN are not numbers here"},
-		"a custom tag":    {"desc: !secret x", "1:7: this YAML tag is not supported (remove it; of tags only those of the core schema that fit the value are read)"},
-		"a wrong tag":     {"desc: !!int x", "1:7: this YAML tag is not supported (remove it; of tags only those of the core schema that fit the value are read)"},
+		"leading zero":    {"priority: 010", "1:11: priority: 010 has a leading zero: some parsers read it as octal, others as decimal (remove the 0)"},
+		"infinity":        {"timeout: {read: .inf}", "1:17: infinity and NaN are not allowed"},
+		"a custom tag":    {"desc: !secret x", "1:7: this YAML tag is not supported (remove it; only core schema tags that match the value are supported)"},
+		"a wrong tag":     {"desc: !!int x", "1:7: this YAML tag is not supported (remove it; only core schema tags that match the value are supported)"},
 		"a boolean":       {"desc: true", "1:7: desc: value must be a string, not a boolean (put it in quotes)"},
-		"a template":      {"desc: {{ .Values.x }}", "1:8: a template's expression stands here, which nothing replaces (let the template's own tool write the file first)"},
-		"a template's if": {"{{- if .Values.x }}\ndesc: a\n{{- end }}", "1:1: this is not YAML: a template's expression stands here, which nothing replaces (let the template's own tool write the file first)"},
-		"an unknown name": {"desc: *x", "1:8: the alias names no anchor before it (write `&name` before the value that `*name` repeats)"},
-		"a strange merge": {"<<: 5", "1:5: `<<` merges objects only (refer to an anchor that holds an object)"},
+		"a template":      {"desc: {{ .Values.x }}", "1:8: found an unexpanded template expression (render the template first)"},
+		"a template's if": {"{{- if .Values.x }}\ndesc: a\n{{- end }}", "1:1: invalid YAML: found an unexpanded template expression (render the template first)"},
+		"an unknown name": {"desc: *x", "1:8: the alias refers to an undefined anchor (write `&name` before the value that `*name` refers to)"},
+		"a strange merge": {"<<: 5", "1:5: `<<` merges objects only (refer to an anchor whose value is an object)"},
 		"a list":          {"- a", "1:1: value must be an object, not a list"},
 		"nothing":         {"", "1:1: value must be an object, not null (write {} for an object without fields)"},
-		"a twin":          {"desc: a\ndesc: b", "2:1: desc: the field is given twice (remove one)"},
-		"twins in JSON":   {`{"plugins":{"cors":{},"cors":{}}}`, "1:23: plugins.cors: the key is given twice (remove one)"},
-		"a lonely comma":  {`{"desc":"x","hosts":[,]}`, "1:22: this is not JSON: invalid character ',' looking for beginning of value"},
-		"two values":      {`{} {}`, "1:4: there is more text after the end of the JSON value"},
-		"an end":          {`{"desc":`, "1:9: the JSON ends too early"},
-		"bytes":           {"desc: \xff", "1:7: the text is not UTF-8: the byte 0xff stands here, as in a text of Windows-1252 or another code page (save the file as UTF-8)"},
+		"a twin":          {"desc: a\ndesc: b", "2:1: desc: duplicate field (remove one)"},
+		"twins in JSON":   {`{"plugins":{"cors":{},"cors":{}}}`, "1:23: plugins.cors: duplicate key (remove one)"},
+		"a lonely comma":  {`{"desc":"x","hosts":[,]}`, "1:22: invalid JSON: invalid character ',' looking for beginning of value"},
+		"two values":      {`{} {}`, "1:4: unexpected data after the JSON value"},
+		"an end":          {`{"desc":`, "1:9: unexpected end of JSON"},
+		"bytes":           {"desc: \xff", "1:7: the file is not valid UTF-8: found byte 0xff, which suggests Windows-1252 or another code page (save the file as UTF-8)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, _, problems := resource.DecodeObject(musterv1.Kind_KIND_ROUTE, []byte(test.text))
@@ -216,9 +216,9 @@ func TestBytesOfACertificateStayAsTheyAre(t *testing.T) {
 // A file that is meant for another program is named as such, in one line.
 func TestFilesOfOtherProgramsAreNamed(t *testing.T) {
 	for text, want := range map[string]string{
-		"_format_version: '3.0'\nservices: [{url: http://a}]":                                           "this is a configuration of Kong",
-		"apiVersion: apisix.apache.org/v2\nkind: ApisixRoute\nspec: {http: []}":                         "this is an object of Kubernetes, of the kind ApisixRoute",
-		"apiVersion: networking.k8s.io/v1\nkind: Ingress\nspec: {}\n---\napiVersion: v1\nkind: Service": "this is an object of Kubernetes, of the kind Ingress",
+		"_format_version: '3.0'\nservices: [{url: http://a}]":                                           "this is a Kong configuration",
+		"apiVersion: apisix.apache.org/v2\nkind: ApisixRoute\nspec: {http: []}":                         "this is a Kubernetes object of kind ApisixRoute",
+		"apiVersion: networking.k8s.io/v1\nkind: Ingress\nspec: {}\n---\napiVersion: v1\nkind: Service": "this is a Kubernetes object of kind Ingress",
 	} {
 		_, problems := resource.DecodeFile("f", []byte(text))
 		if len(problems) != 1 || problems[0].Message != want {

@@ -44,8 +44,8 @@ type dialect struct {
 
 var (
 	description = alias{field: "desc", fileOnly: true}
-	noScript    = refusal{"scripts are not supported: data planes run no Lua", "use plugins", ""}
-	noVersion   = refusal{"published versions of a service are not supported: the group as a whole has revisions", "leave the field out; see `muster history` and `muster rollback`", ""}
+	noScript    = refusal{"scripts are not supported: data planes do not run custom Lua", "use plugins", ""}
+	noVersion   = refusal{"published versions of a service are not supported: the group as a whole has revisions", "remove the field; see `muster history` and `muster rollback`", ""}
 )
 
 // dialects are the texts' own ways, by message.
@@ -65,15 +65,15 @@ var dialects = map[protoreflect.FullName]dialect{
 		},
 		unsupported: map[string]refusal{
 			"script": noScript, "script_id": noScript,
-			"filter_func":      {"filter_func is not supported: data planes run no Lua", "use `vars`", ""},
+			"filter_func":      {"filter_func is not supported: data planes do not run custom Lua", "use `vars`", ""},
 			"service_protocol": {"service_protocol is not supported", "use an upstream whose scheme is grpc", "http"},
 		},
 	},
 	"muster.v1.StreamRoute": {
 		aliases: map[string]alias{"description": description, "stream_route_id": {field: "id"}},
 		unsupported: map[string]refusal{
-			"upstream_id": {"a stream route has its upstream in `upstream`", "write the upstream itself there", ""},
-			"protocol":    {"protocols inside of streams (xRPC) are not supported", "leave the field out to proxy the bytes as they are", ""},
+			"upstream_id": {"a stream route's upstream must be set in `upstream`", "define the upstream inline there", ""},
+			"protocol":    {"stream sub-protocols (xRPC) are not supported", "remove the field to proxy the bytes unchanged", ""},
 		},
 	},
 	"muster.v1.Upstream": {
@@ -82,8 +82,8 @@ var dialects = map[protoreflect.FullName]dialect{
 	"muster.v1.ActiveCheck": {
 		aliases: map[string]alias{"http_request_headers": {field: "req_headers"}},
 		unsupported: map[string]refusal{
-			"http_method":   {"a check sends GET", "leave the field out", "GET"},
-			"http_req_body": {"a check has no body", "leave the field out", ""},
+			"http_method":   {"health checks always use GET", "remove the field", "GET"},
+			"http_req_body": {"health checks send no body", "remove the field", ""},
 		},
 	},
 	"muster.v1.Listener": {
@@ -104,8 +104,8 @@ var dialects = map[protoreflect.FullName]dialect{
 	"muster.v1.Ssl": {
 		aliases: map[string]alias{"description": description, "sni": {field: "snis", form: singleForm}},
 		unsupported: map[string]refusal{
-			"validity_start": {"the validity of a certificate is read from the certificate", "leave the field out", ""},
-			"validity_end":   {"the validity of a certificate is read from the certificate", "leave the field out", ""},
+			"validity_start": {"the validity period is read from the certificate", "remove the field", ""},
+			"validity_end":   {"the validity period is read from the certificate", "remove the field", ""},
 		},
 	},
 }
@@ -157,7 +157,7 @@ func (d *decoder) nodeMap(list protoreflect.List, n *node, c *cursor) {
 		f := &n.fields[i]
 		at := &cursor{parent: c, seg: shownSegment(f.key), place: &place{}}
 		if seen[f.key] {
-			d.report(at, f.at, CodeDuplicate, "the node is given twice", "remove one")
+			d.report(at, f.at, CodeDuplicate, "duplicate node", "remove one")
 			continue
 		}
 		seen[f.key] = true

@@ -124,17 +124,17 @@ func (d *fileDecoder) place(at point) *place {
 
 // refusedKinds are API7's kinds that a file may not hold.
 var refusedKinds = map[string]refusal{
-	"plugins":           {"plugins stand on services, routes, consumers and in global rules", "write what is for every request into `global_rules`", ""},
+	"plugins":           {"plugins are configured on services, routes, consumers and in global rules", "put plugins that apply to every request in `global_rules`", ""},
 	"service_templates": {"service templates are not supported", "use `services`", ""},
 }
 
 // unusedSections are those of API7's and APISIX's files that say nothing about a group.
 var unusedSections = func() map[string]string {
-	const process = "it is a setting of APISIX's own process; `muster config` shows a server's"
-	const managers = "the servers' settings name the managers of secrets, and references to them stay as they are"
+	const process = "it configures the APISIX process; `muster config` shows the server's settings"
+	const managers = "secret managers are configured in the server settings, and references to them are kept unchanged"
 	m := map[string]string{
-		"protos": "they are for the plugin grpc-transcode, which muster does not have", "secrets": managers, "secret_providers": managers,
-		"name": "a group's name is not in its file", "version": "a group has revisions",
+		"protos": "they are for the plugin grpc-transcode, which muster does not support", "secrets": managers, "secret_providers": managers,
+		"name": "the group name is not set in files", "version": "a group has revisions",
 	}
 	for _, name := range []string{
 		"apisix", "nginx_config", "deployment", "etcd", "discovery", "graphql", "ext-plugin", "wasm", "xrpc", "plugin_attr", "stream_plugins",
@@ -157,7 +157,7 @@ func (d *fileDecoder) top(n *node) {
 		return
 	}
 	if format := foreignFormat(n); format != "" {
-		d.report(c, n.at, CodeUnsupported, "this is "+format, "`muster convert FILE` writes it as muster's")
+		d.report(c, n.at, CodeUnsupported, "this is "+format, "`muster convert FILE` converts it to muster's format")
 		return
 	}
 	sections := map[string]func(n *node, c *cursor){
@@ -226,11 +226,11 @@ func (d *fileDecoder) top(n *node) {
 			for name := range sections {
 				names = append(names, name)
 			}
-			d.report(at, f.at, CodeUnknown, "a file has no such section", suggestion(f.key, names))
+			d.report(at, f.at, CodeUnknown, "unknown section", suggestion(f.key, names))
 			continue
 		}
 		if seen[f.key] {
-			d.report(at, f.at, CodeDuplicate, "the section is given twice", "join the two")
+			d.report(at, f.at, CodeDuplicate, "duplicate section", "merge the two")
 			continue
 		}
 		seen[f.key] = true
@@ -247,10 +247,10 @@ func foreignFormat(n *node) string {
 	switch {
 	case kind != nil && version != nil && kind.kind == stringNode && isName(kind.text):
 		kind.public, version.public = true, true
-		return "an object of Kubernetes, of the kind " + kind.text
+		return "a Kubernetes object of kind " + kind.text
 	case kong != nil:
 		kong.public = true
-		return "a configuration of Kong"
+		return "a Kong configuration"
 	case openapi != nil && n.get("paths") != nil:
 		openapi.public = true
 		return "an OpenAPI document"
@@ -289,8 +289,8 @@ func (d *fileDecoder) keep(r *musterv1.Resource, n *node, c *cursor) {
 		return
 	}
 	if before, taken := d.seen[key]; taken {
-		d.report(c, n.at, CodeDuplicate, fmt.Sprintf("the file holds the same object already, at %s: %s", before, key),
-			"give one of them another name, or an id of its own")
+		d.report(c, n.at, CodeDuplicate, fmt.Sprintf("the file already contains the same object, at %s: %s", before, key),
+			"rename one of them, or give it an explicit id")
 		return
 	}
 	d.seen[key] = c
@@ -308,7 +308,7 @@ func (d *fileDecoder) id(given string, n *node, c *cursor, names ...string) stri
 	}
 	if names[len(names)-1] == "" {
 		if c.place.silent("name") && c.place.silent("id") {
-			d.report(&cursor{parent: c, seg: "name"}, n.at, CodeRequired, "the object has neither name nor id", "give it a name; its id is made of that")
+			d.report(&cursor{parent: c, seg: "name"}, n.at, CodeRequired, "the object has neither name nor id", "give it a name; its id is derived from the name")
 		}
 		// The file is refused; with any id the rest of the object is checked as well.
 		return GeneratedID(c.String())

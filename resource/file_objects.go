@@ -31,7 +31,7 @@ func (d *fileDecoder) service(n *node, c *cursor) {
 		case upstream.GetName() != "":
 			upstream.Id = GeneratedID(base, upstream.GetName())
 		default:
-			d.report(at, n.get("upstreams").items[i].at, CodeRequired, "the upstream has neither name nor id", "give it a name; its id is made of that")
+			d.report(at, n.get("upstreams").items[i].at, CodeRequired, "the upstream has neither name nor id", "give it a name; its id is derived from the name")
 		}
 	}
 	if service.GetType() == "" {
@@ -71,7 +71,7 @@ func (d *fileDecoder) adopt(parent *parentService, given, name string, n *node, 
 		return given, []string{name}
 	}
 	if at := n.get("service_id"); given != "" && given != parent.id && at != nil {
-		d.report(c.field("service_id", "service_id", at.at), at.at, CodeConflict, "the route nests in another service than this", "leave the field out")
+		d.report(c.field("service_id", "service_id", at.at), at.at, CodeConflict, "the route is nested in a different service", "remove the field")
 	}
 	return parent.id, []string{parent.name, name}
 }
@@ -126,7 +126,7 @@ func (d *fileDecoder) ssl(n *node, c *cursor) {
 	if ssl.GetId() == "" {
 		if len(ssl.GetSnis()) == 0 {
 			if c.place.silent("snis") {
-				d.report(&cursor{parent: c, seg: "snis"}, n.at, CodeRequired, "the ssl has neither snis nor an id", "give it snis; its id is made of them")
+				d.report(&cursor{parent: c, seg: "snis"}, n.at, CodeRequired, "the ssl has neither snis nor an id", "give it snis; its id is derived from them")
 			}
 			return
 		}
@@ -140,7 +140,7 @@ func (d *fileDecoder) ssl(n *node, c *cursor) {
 func (d *fileDecoder) certificates(ssl *musterv1.Ssl, whole, list *node, c *cursor) {
 	for _, name := range []string{"cert", "key", "certs", "keys"} {
 		if whole.get(name) != nil {
-			d.report(c, list.at, CodeConflict, fmt.Sprintf("certificates and %s are the same", name), "keep one of them")
+			d.report(c, list.at, CodeConflict, fmt.Sprintf("certificates and %s are mutually exclusive", name), "keep one of them")
 			return
 		}
 	}
@@ -204,11 +204,11 @@ func (d *fileDecoder) credential(n *node, c *cursor, parent *musterv1.Consumer) 
 		if !c.place.silent("consumer") {
 			return
 		}
-		d.report(&cursor{parent: c, seg: "consumer"}, n.at, CodeRequired, "the credential names no consumer", "write the username into `consumer`, or nest the credential in its consumer")
+		d.report(&cursor{parent: c, seg: "consumer"}, n.at, CodeRequired, "the credential names no consumer", "set `consumer` to the username, or nest the credential in its consumer")
 		return
 	case parent == nil:
 	case at != nil && credential.GetConsumer() != parent.GetUsername():
-		d.report(c.field("consumer", "consumer", at.at), at.at, CodeConflict, "the credential nests in another consumer than this", "leave the field out")
+		d.report(c.field("consumer", "consumer", at.at), at.at, CodeConflict, "the credential is nested in a different consumer", "remove the field")
 	default:
 		credential.Consumer = parent.GetUsername()
 	}
@@ -230,7 +230,7 @@ func (d *fileDecoder) typedConfig(credential *musterv1.Credential, n *node, c *c
 	}()
 	switch {
 	case n.get("plugins") != nil:
-		d.report(&cursor{parent: c, seg: "plugins"}, n.at, CodeConflict, "type and config, and plugins, are the same", "keep one of them")
+		d.report(&cursor{parent: c, seg: "plugins"}, n.at, CodeConflict, "type and config cannot be combined with plugins", "keep one of them")
 		return
 	case kind == nil:
 		d.report(&cursor{parent: c, seg: "type"}, n.at, CodeRequired, "a credential with a config needs a type", "for example key-auth")
@@ -262,7 +262,7 @@ func (d *fileDecoder) globalRules(n *node, c *cursor) {
 				d.report(&cursor{parent: c, seg: "id"}, n.at, CodeRequired, "a global rule in a list needs an id", "")
 			}
 			if slices.ContainsFunc(n.fields, func(f field) bool { return f.key == "plugins" && f.value.kind == nullNode }) { // all are commented out
-				d.warn(c, n.at, "is left out: it has no plugin", "")
+				d.warn(c, n.at, "is skipped: it has no plugin", "")
 				return
 			}
 			d.keep(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: rule}}, n, c)

@@ -48,7 +48,7 @@ func (c *checker) settings(s *musterv1.Settings) {
 	}
 	path := func(field string) string { return joinPath("trusted_proxies", field) }
 	if len(proxies.GetAddresses()) == 0 {
-		c.add(path("addresses"), CodeRequired, "the proxies have no addresses", "name their ranges; 0.0.0.0/0 and ::/0 are everybody")
+		c.add(path("addresses"), CodeRequired, "the trusted proxies have no addresses", "list their CIDR ranges; 0.0.0.0/0 and ::/0 match every address")
 	}
 	for i, address := range proxies.GetAddresses() {
 		c.addresses(joinPath(path("addresses"), indexSegment(i)), address)
@@ -60,10 +60,10 @@ func (c *checker) settings(s *musterv1.Settings) {
 	switch header := strings.ToLower(proxies.GetHeader()); {
 	case header == "" || header == "x-forwarded-for":
 	case !plainHeader.MatchString(header):
-		c.add(path("header"), CodeInvalid, quote(proxies.GetHeader())+" is not a header's name of letters, digits and hyphens", "for example X-Real-IP")
+		c.add(path("header"), CodeInvalid, quote(proxies.GetHeader())+" is not a valid header name (letters, digits and hyphens)", "for example X-Real-IP")
 	case header == "host" || header == "forwarded" || strings.HasPrefix(header, wire.PrivateHeaderPrefix):
-		c.add(path("header"), CodeUnsupported, "the client's address cannot be read from the header "+quote(header), "use one that holds an address and nothing else")
+		c.add(path("header"), CodeUnsupported, "the client's address cannot be read from the header "+quote(header), "use a header that contains only an address")
 	case proxies.Hops != nil:
-		c.add(path("hops"), CodeConflict, "hops are counted in X-Forwarded-For, and the header "+quote(header)+" is read", "leave one of the two out")
+		c.add(path("hops"), CodeConflict, "hops applies to X-Forwarded-For, but the configured header is "+quote(header), "remove one of the two")
 	}
 }

@@ -42,7 +42,7 @@ func parseStrictJSON(data []byte) (*node, *syntaxError) {
 	}
 	at := p.skip()
 	if _, err := p.dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, &syntaxError{at: p.locate(at), code: CodeSyntax, message: "there is more text after the end of the JSON value"}
+		return nil, &syntaxError{at: p.locate(at), code: CodeSyntax, message: "unexpected data after the JSON value"}
 	}
 	return root, nil
 }
@@ -206,11 +206,11 @@ func (p *jsonParser) failure(err error) *syntaxError {
 		return own
 	}
 	offset := int(p.dec.InputOffset())
-	message := "the JSON ends too early"
+	message := "unexpected end of JSON"
 	var syntax *json.SyntaxError
 	if errors.As(err, &syntax) {
 		offset = max(offset, int(syntax.Offset)-1)
-		message = "this is not JSON: " + syntax.Error()
+		message = "invalid JSON: " + syntax.Error()
 	} else {
 		offset = len(p.data)
 	}
@@ -218,13 +218,13 @@ func (p *jsonParser) failure(err error) *syntaxError {
 }
 
 func tooDeep(at point) *syntaxError {
-	return &syntaxError{at: at, code: CodeTooLarge, message: fmt.Sprintf("lists and objects nest deeper than %d levels", maxDepth)}
+	return &syntaxError{at: at, code: CodeTooLarge, message: fmt.Sprintf("lists and objects are nested more than %d levels deep", maxDepth)}
 }
 
 func tooManyNodes(at point) *syntaxError {
-	return &syntaxError{at: at, code: CodeTooLarge, message: fmt.Sprintf("the text holds more than %d values", maxNodes), hint: "split it"}
+	return &syntaxError{at: at, code: CodeTooLarge, message: fmt.Sprintf("the input contains more than %d values", maxNodes), hint: "split it"}
 }
 
 func tooManyRepeated(at point) *syntaxError {
-	return &syntaxError{at: at, code: CodeTooLarge, message: fmt.Sprintf("YAML aliases repeat more than %d values", maxRepeated), hint: "write values out, or split the text"}
+	return &syntaxError{at: at, code: CodeTooLarge, message: fmt.Sprintf("YAML aliases expand to more than %d values", maxRepeated), hint: "write the values out, or split the file"}
 }

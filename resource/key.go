@@ -138,7 +138,7 @@ func ParseKey(s string) (Key, error) {
 		return CredentialKey(username, credential), nil
 	}
 	if strings.Contains(id, "/") {
-		return Key{}, fmt.Errorf("resource: the id in key %q must not hold a slash", s)
+		return Key{}, fmt.Errorf("resource: the id in key %q must not contain a slash", s)
 	}
 	return Key{Kind: kind, ID: id}, nil
 }

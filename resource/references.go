@@ -133,9 +133,9 @@ func mismatch(r *musterv1.Resource, to Key, target *musterv1.Resource) (message,
 			return fmt.Sprintf("ssl %q is of type client, for upstreams", to.ID), "refer to an ssl of type server"
 		}
 	case r.GetStreamRoute() != nil && takes(false):
-		return fmt.Sprintf("listener %q takes requests, not connections", to.ID), "refer to one with protocol tcp or tls"
+		return fmt.Sprintf("listener %q is for HTTP requests, not for streams", to.ID), "refer to one with protocol tcp or tls"
 	case r.GetStreamRoute() == nil && takes(true):
-		return fmt.Sprintf("listener %q takes connections, not requests", to.ID), "refer to one with protocol http or https"
+		return fmt.Sprintf("listener %q is for streams, not for HTTP requests", to.ID), "refer to one with protocol http or https"
 	case target.GetSsl() != nil && target.GetSsl().GetType() != "client":
 		return fmt.Sprintf("ssl %q is not of type client", to.ID), "refer to an ssl of type client"
 	case r.GetRoute() != nil && target.GetService().GetType() == "stream":

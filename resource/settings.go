@@ -33,7 +33,7 @@ func DecodeSettings(name string, data []byte) ([]Setting, Problems) {
 	for _, f := range root.fields {
 		at := &cursor{seg: shownSegment(f.key)}
 		if seen[f.key] {
-			d.report(at, f.at, CodeDuplicate, "the setting is given twice", "remove one")
+			d.report(at, f.at, CodeDuplicate, "duplicate setting", "remove one")
 		}
 		seen[f.key] = true
 		values := []*node{f.value}

@@ -29,7 +29,7 @@ func parseSource(name string, data []byte, limit int) (*source, *syntaxError) {
 	s := &source{name: name, data: data}
 	if len(data) > limit {
 		return s, &syntaxError{at: point{line: 1, col: 1}, code: CodeTooLarge,
-			message: fmt.Sprintf("the text has %d bytes; at most %d are read", len(data), limit), hint: "split it"}
+			message: fmt.Sprintf("the input has %d bytes; the limit is %d", len(data), limit), hint: "split it"}
 	}
 	var failure *syntaxError
 	if s.data, failure = readText(data); failure != nil {

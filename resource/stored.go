@@ -32,7 +32,7 @@ func (d *fileDecoder) storedObject(n *node, c *cursor) {
 	c = &cursor{parent: c, seg: shownSegment(f.key), place: &place{at: f.at}}
 	kind, err := ParseKind(f.key)
 	if err != nil {
-		d.report(c, f.at, CodeUnknown, "there is no such kind of resource", "")
+		d.report(c, f.at, CodeUnknown, "unknown resource kind", "")
 		return
 	}
 	r, m := newResource(kind)

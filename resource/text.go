@@ -23,7 +23,7 @@ func readText(data []byte) ([]byte, *syntaxError) {
 	const some = -1 // any byte but zero
 	switch {
 	case first(0, 0, 0xfe, 0xff), first(0xff, 0xfe, 0, 0), first(0, 0, 0, some), first(some, 0, 0, 0):
-		return data, &syntaxError{at: point{line: 1, col: 1}, code: CodeSyntax, message: "the text is UTF-32", hint: saveAsUTF8}
+		return data, &syntaxError{at: point{line: 1, col: 1}, code: CodeSyntax, message: "the file is encoded as UTF-32", hint: saveAsUTF8}
 	case first(0xff, 0xfe), first(some, 0):
 		return fromUTF16(data, func(b []byte) uint16 { return uint16(b[1])<<8 | uint16(b[0]) })
 	case first(0xfe, 0xff), first(0, some):
@@ -32,7 +32,7 @@ func readText(data []byte) ([]byte, *syntaxError) {
 	data = unixLines(bytes.TrimPrefix(data, []byte(byteOrderMark)))
 	if at, wrong, valid := firstInvalid(data); !valid {
 		return data, &syntaxError{at: at, code: CodeSyntax,
-			message: fmt.Sprintf("the text is not UTF-8: the byte 0x%x stands here, as in a text of Windows-1252 or another code page", wrong), hint: saveAsUTF8}
+			message: fmt.Sprintf("the file is not valid UTF-8: found byte 0x%x, which suggests Windows-1252 or another code page", wrong), hint: saveAsUTF8}
 	}
 	return data, noZeros(data)
 }
@@ -52,7 +52,7 @@ func fromUTF16(data []byte, unit func([]byte) uint16) ([]byte, *syntaxError) {
 		if i < 0 {
 			i = len(text)
 		}
-		return text, &syntaxError{at: placeOf(text, i), code: CodeSyntax, message: "the text begins as UTF-16 and does not go on so", hint: saveAsUTF8}
+		return text, &syntaxError{at: placeOf(text, i), code: CodeSyntax, message: "the file begins as UTF-16 but is not valid UTF-16", hint: saveAsUTF8}
 	}
 	return text, noZeros(text)
 }
@@ -64,7 +64,7 @@ func noZeros(text []byte) *syntaxError {
 	if i < 0 {
 		return nil
 	}
-	return &syntaxError{at: placeOf(text, i), code: CodeSyntax, message: "a NUL character stands here: part of the text is UTF-16, or this is no text", hint: saveAsUTF8}
+	return &syntaxError{at: placeOf(text, i), code: CodeSyntax, message: "unexpected NUL character: the file is binary, or partly UTF-16", hint: saveAsUTF8}
 }
 
 // unixLines ends lines with \n, as YAML reads them: \r\n and a single \r are the same.

@@ -135,16 +135,16 @@ func (c *checker) warn(path, message, hint string) {
 func (c *checker) wellFormed(path string, m protoreflect.Message, depth int) bool {
 	switch {
 	case depth > maxDepth:
-		c.add("", CodeTooLarge, fmt.Sprintf("lists and objects nest deeper than %d levels", maxDepth), "")
+		c.add("", CodeTooLarge, fmt.Sprintf("lists and objects are nested more than %d levels deep", maxDepth), "")
 		return false
 	case len(m.GetUnknown()) > 0:
-		c.add(path, CodeUnknown, "the message holds fields that this server does not know", "the client is newer than the server: upgrade the server")
+		c.add(path, CodeUnknown, "the message contains fields that this server does not know", "the client is newer than the server: upgrade the server")
 		return false
 	}
 	if value, ok := m.Interface().(*structpb.Value); ok {
 		number, isNumber := value.GetKind().(*structpb.Value_NumberValue)
 		if isNumber && (math.IsNaN(number.NumberValue) || math.IsInf(number.NumberValue, 0)) {
-			c.add(path, CodeInvalid, "infinity and NaN are not numbers here", "")
+			c.add(path, CodeInvalid, "infinity and NaN are not allowed", "")
 			return false
 		}
 	}
@@ -170,7 +170,7 @@ func (c *checker) wellFormed(path string, m protoreflect.Message, depth int) boo
 			ok = c.wellFormed(at, value.Message(), depth+1)
 		case fd.Kind() == protoreflect.DoubleKind && !fd.IsList():
 			if number := value.Float(); math.IsNaN(number) || math.IsInf(number, 0) {
-				c.add(at, CodeInvalid, "infinity and NaN are not numbers here", "")
+				c.add(at, CodeInvalid, "infinity and NaN are not allowed", "")
 				ok = false
 			}
 		}
@@ -198,17 +198,17 @@ func (c *checker) id(path, id string) {
 	case id == "":
 		c.add(path, CodeRequired, "the object has no id", "")
 	case id == "." || id == ".." || !idPattern.MatchString(id):
-		c.add(path, CodeInvalid, fmt.Sprintf("%s is not an id", quote(id)), "an id is 1 to 256 letters, digits, `-`, `_` and `.`")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s is not a valid id", quote(id)), "an id is 1 to 256 letters, digits, `-`, `_` and `.`")
 	}
 }
 
 // text checks a name or description.
 func (c *checker) text(path, value string) {
 	if len(value) > maxName {
-		c.add(path, CodeTooLarge, fmt.Sprintf("the text has %d bytes; at most %d are allowed", len(value), maxName), "")
+		c.add(path, CodeTooLarge, fmt.Sprintf("the string has %d bytes; at most %d are allowed", len(value), maxName), "")
 	}
 	if strings.ContainsFunc(value, IsUnprintable) {
-		c.add(path, CodeInvalid, "the text holds a control character", "texts are shown on terminals, which would obey it")
+		c.add(path, CodeInvalid, "the string contains a control character", "remove it: terminals that display the string would interpret it")
 	}
 }
 
@@ -216,7 +216,7 @@ func (c *checker) text(path, value string) {
 func (c *checker) name(path, value string) {
 	c.text(path, value)
 	if strings.ContainsFunc(value, IsBidiControl) {
-		c.add(path, CodeInvalid, "the name holds a character that changes the direction of text", "it would read as another name: write it without")
+		c.add(path, CodeInvalid, "the name contains a bidirectional control character", "remove it: it can make the name look like a different one")
 	}
 }
 
@@ -234,7 +234,7 @@ func (c *checker) labels(labels map[string]string) {
 	for _, key := range sortedKeys(labels) {
 		path := FieldPath("labels", key)
 		if key == "" || len(key) > 256 || strings.ContainsFunc(key, func(r rune) bool { return unicode.IsControl(r) || IsBidiControl(r) }) {
-			c.add(path, CodeInvalid, "a label's name must have 1 to 256 bytes, without control characters", "")
+			c.add(path, CodeInvalid, "a label key must be 1 to 256 bytes, without control characters", "")
 		}
 		c.name(path, labels[key])
 	}
@@ -252,7 +252,7 @@ func (c *checker) oneOf(path, value string, allowed ...string) {
 // within checks that a number is in a range, inclusively.
 func (c *checker) within(path string, value, low, high float64) {
 	if value < low || value > high {
-		c.add(path, CodeInvalid, fmt.Sprintf("%s is not in %s to %s", formatNumber(value), formatNumber(low), formatNumber(high)), "")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s is not in the range %s to %s", formatNumber(value), formatNumber(low), formatNumber(high)), "")
 	}
 }
 
@@ -275,7 +275,7 @@ func (c *checker) plugin(path, name string, where Where, config *structpb.Struct
 		return
 	}
 	if !isName(name) {
-		c.add(path, CodeUnknown, "there is no plugin of such a name", "")
+		c.add(path, CodeUnknown, "invalid plugin name", "")
 		return
 	}
 	problems := c.validator.Plugins.Check(name, where, config)

@@ -24,16 +24,16 @@ func (c *checker) service(s *musterv1.Service) {
 	c.oneOf("type", s.GetType(), "http", "stream")
 	c.hosts("hosts", s.GetHosts())
 	stream := s.GetType() == "stream"
-	c.conflict("hosts", stream && len(s.GetHosts()) > 0, "a service of type stream has no hosts")
-	c.conflict("path_prefix", stream && s.GetPathPrefix() != "", "a service of type stream has no path_prefix")
+	c.conflict("hosts", stream && len(s.GetHosts()) > 0, "a service of type stream cannot have hosts")
+	c.conflict("path_prefix", stream && s.GetPathPrefix() != "", "a service of type stream cannot have path_prefix")
 	c.pathPrefix("path_prefix", s.GetPathPrefix())
 	if s.GetUpstream() != nil {
 		c.upstream("upstream", s.GetUpstream(), stream)
 	}
 	c.upstreamID(s.GetUpstreamId(), s.GetUpstream())
-	c.conflict("upstream_id", stream && s.GetUpstreamId() != "", "a service of type stream has its upstream in `upstream`")
+	c.conflict("upstream_id", stream && s.GetUpstreamId() != "", "a service of type stream must set its upstream in `upstream`")
 	c.ids("listener_ids", s.GetListenerIds())
-	c.conflict("listener_ids", stream && len(s.GetListenerIds()) > 0, "the stream routes of a service each have a `listener_id`")
+	c.conflict("listener_ids", stream && len(s.GetListenerIds()) > 0, "set `listener_id` on each of the service's stream routes")
 	seen := map[string]string{}
 	for i, upstream := range s.GetUpstreams() {
 		path := joinPath("upstreams", indexSegment(i))
@@ -45,7 +45,7 @@ func (c *checker) service(s *musterv1.Service) {
 		}
 		for _, name := range slices.Compact([]string{upstream.GetId(), upstream.GetName()}) {
 			if before, taken := seen[name]; taken && name != "" && before != path {
-				c.add(path, CodeDuplicate, fmt.Sprintf("%s names %s already", quote(name), before), "give it another id and name")
+				c.add(path, CodeDuplicate, fmt.Sprintf("%s already refers to %s", quote(name), before), "give it another id and name")
 			}
 			seen[name] = path
 		}
@@ -62,7 +62,7 @@ func (c *checker) service(s *musterv1.Service) {
 func (c *checker) upstreamID(id string, own *musterv1.Upstream) {
 	if id != "" {
 		c.id("upstream_id", id)
-		c.conflict("upstream_id", own != nil, "upstream and upstream_id exclude each other")
+		c.conflict("upstream_id", own != nil, "upstream and upstream_id are mutually exclusive")
 	}
 }
 
@@ -141,7 +141,7 @@ func (c *checker) streamRoute(r *musterv1.StreamRoute) {
 	}
 	if r.GetListenerId() != "" {
 		c.id("listener_id", r.GetListenerId())
-		c.conflict("server_port", r.GetServerPort() != 0, "listener_id and server_port exclude each other")
+		c.conflict("server_port", r.GetServerPort() != 0, "listener_id and server_port are mutually exclusive")
 	}
 	if r.GetServerPort() != 0 {
 		c.within("server_port", float64(r.GetServerPort()), 1, 65535)
@@ -163,7 +163,7 @@ func (c *checker) ids(path string, ids []string) {
 	for i, id := range ids {
 		c.id(joinPath(path, indexSegment(i)), id)
 		if slices.Contains(ids[:i], id) {
-			c.add(joinPath(path, indexSegment(i)), CodeDuplicate, quote(id)+" is in the list already", "remove it")
+			c.add(joinPath(path, indexSegment(i)), CodeDuplicate, quote(id)+" is already in the list", "remove it")
 		}
 	}
 }
@@ -182,7 +182,7 @@ func (c *checker) listener(l *musterv1.Listener) {
 		c.within("port", float64(l.GetPort()), 1, 65535)
 	}
 	if l.GetProtocol() == "udp" {
-		c.add("protocol", CodeUnsupported, "data planes of muster forward no datagrams", "one of http, https, tcp, tls")
+		c.add("protocol", CodeUnsupported, "muster's data planes do not proxy UDP", "one of http, https, tcp, tls")
 	} else {
 		c.oneOf("protocol", l.GetProtocol(), "http", "https", "tcp", "tls")
 	}
@@ -190,7 +190,7 @@ func (c *checker) listener(l *musterv1.Listener) {
 		c.conflict("protocol", cmp.Or(l.GetProtocol(), "http") != id, "the listener "+id+" has the protocol "+id)
 	}
 	c.ids("ssl_ids", l.GetSslIds())
-	c.conflict("ssl_ids", len(l.GetSslIds()) > 0 && l.GetProtocol() != "https" && l.GetProtocol() != "tls", "only listeners with protocol https or tls offer certificates")
+	c.conflict("ssl_ids", len(l.GetSslIds()) > 0 && l.GetProtocol() != "https" && l.GetProtocol() != "tls", "only listeners with protocol https or tls serve certificates")
 }
 
 // authPlugins are the plugins of which a credential holds one.
@@ -199,9 +199,9 @@ var authPlugins = []string{"key-auth", "basic-auth", "jwt-auth", "hmac-auth"}
 func (c *checker) username(path, username string) {
 	switch {
 	case username == "":
-		c.add(path, CodeRequired, "there is no username", "")
+		c.add(path, CodeRequired, "the username is missing", "")
 	case !usernamePattern.MatchString(username):
-		c.add(path, CodeInvalid, fmt.Sprintf("%s is not a username", quote(username)), "a username is 1 to 256 letters, digits, `-` and `_`")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s is not a valid username", quote(username)), "a username is 1 to 256 letters, digits, `-` and `_`")
 	}
 }
 
@@ -222,7 +222,7 @@ func (c *checker) credential(credential *musterv1.Credential) {
 	c.text("desc", credential.GetDesc())
 	c.labels(credential.GetLabels())
 	if len(credential.GetPlugins()) != 1 {
-		c.add("plugins", CodeRequired, fmt.Sprintf("a credential has exactly one auth plugin, not %d", len(credential.GetPlugins())), "one of "+strings.Join(authPlugins, ", "))
+		c.add("plugins", CodeRequired, fmt.Sprintf("a credential must have exactly one auth plugin, not %d", len(credential.GetPlugins())), "one of "+strings.Join(authPlugins, ", "))
 	}
 	for _, name := range sortedKeys(credential.GetPlugins()) {
 		path := FieldPath("plugins", name)
@@ -238,7 +238,7 @@ func (c *checker) globalRule(rule *musterv1.GlobalRule) {
 	c.id("id", rule.GetId())
 	c.labels(rule.GetLabels())
 	if len(rule.GetPlugins()) == 0 {
-		c.add("plugins", CodeRequired, "a global rule needs a plugin", "delete the rule to be without")
+		c.add("plugins", CodeRequired, "a global rule needs a plugin", "add a plugin, or delete the rule")
 	}
 	c.plugins(rule.GetPlugins(), WhereGlobalRule)
 }
@@ -257,11 +257,11 @@ func (c *checker) xdsResource(raw *musterv1.XdsResource) {
 	case raw.GetResource() == nil || url == "":
 		c.add("resource", CodeRequired, "an xds_resource needs a message", "set resource, with the type URL in `@type`")
 	case !strings.HasPrefix(url, "type.googleapis.com/") || len(url) == len("type.googleapis.com/"):
-		c.add("resource", CodeInvalid, fmt.Sprintf("%s is not a type URL of xDS", quote(url)), "type URLs begin with type.googleapis.com/")
+		c.add("resource", CodeInvalid, fmt.Sprintf("%s is not an xDS type URL", quote(url)), "type URLs begin with type.googleapis.com/")
 	case strings.HasPrefix(url, "type.googleapis.com/muster."):
 		c.add("resource", CodeUnsupported, "muster's own messages cannot be sent as xDS", "")
 	case packedTooDeep(raw.GetResource(), 0):
-		c.add("resource", CodeTooLarge, fmt.Sprintf("messages are packed in each other more than %d levels deep", maxPacked), "")
+		c.add("resource", CodeTooLarge, fmt.Sprintf("messages are nested more than %d levels deep", maxPacked), "")
 	case !decodes(raw.GetResource()):
 		// A data plane would refuse it, and with it the response that it comes in.
 		c.add("resource", CodeInvalid, "the value is not a message of the type "+quote(strings.TrimPrefix(url, "type.googleapis.com/")), "")

@@ -37,39 +37,39 @@ func hostFault(host string, wildcard bool) (reason, hint string) {
 		if addr, err := netip.ParseAddr(literal); closed && err == nil && addr.Is6() {
 			return "", ""
 		}
-		return "is not a host", "an IPv6 address stands in brackets, without a port"
+		return "is not a valid host", "write an IPv6 address in brackets, without a port"
 	}
 	switch {
 	case host == "":
-		return "is not a host", "remove the empty entry"
+		return "is not a valid host", "remove the empty entry"
 	case host == "*" && wildcard:
-		return "is not a host", "leave hosts out to match every host"
+		return "is not a valid host", "omit hosts to match every host"
 	case strings.HasPrefix(host, "*.") && wildcard:
 		name = host[2:]
 	case strings.Contains(host, "*"):
 		if !wildcard {
-			return "is not a host", "a wildcard cannot stand here"
+			return "is not a valid host", "a wildcard is not allowed here"
 		}
-		return "is not a host", "a wildcard is `*.` at the beginning, for one whole label or more"
+		return "is not a valid host", "a wildcard must be a leading `*.`, which matches one or more whole labels"
 	case unreplaced(host) != "":
-		return "is not a host", unreplaced(host)
+		return "is not a valid host", unreplaced(host)
 	case strings.Contains(host, "://"):
-		return "is not a host", "write the name only, without scheme and path"
+		return "is not a valid host", "write the name only, without scheme and path"
 	case strings.Contains(host, "/"):
-		return "is not a host", "write the name only, without a path"
+		return "is not a valid host", "write the name only, without a path"
 	case strings.Contains(host, ":"):
-		return "is not a host", "write it without a port"
+		return "is not a valid host", "write it without a port"
 	}
 	if len(name) > 253 {
-		return "is not a host", "a host has at most 253 characters"
+		return "is not a valid host", "a host has at most 253 characters"
 	}
 	for _, label := range strings.Split(strings.TrimSuffix(name, "."), ".") {
 		if len(label) == 0 || len(label) > 63 {
-			return "is not a host", "between dots stand 1 to 63 characters"
+			return "is not a valid host", "each label must have 1 to 63 characters"
 		}
 		for _, r := range label {
 			if !(r == '-' || r == '_' || r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z') {
-				return "is not a host", "a host has letters, digits, `-` and `_` between dots; write others in their xn-- form"
+				return "is not a valid host", "a label may contain letters, digits, `-` and `_`; write other names in Punycode (xn--)"
 			}
 		}
 	}
@@ -96,11 +96,11 @@ func (c *checker) uri(path, uri string) {
 	case !strings.HasPrefix(uri, "/"):
 		c.add(path, CodeInvalid, fmt.Sprintf("%s does not begin with /", quote(uri)), "")
 	case hasStrayStar(uri):
-		c.add(path, CodeInvalid, fmt.Sprintf("%s has a * that neither ends it nor begins a segment", quote(uri)), "for other patterns use vars: [[\"uri\", \"~~\", \"...\"]]")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s has a * that is neither at the end nor at the start of a segment", quote(uri)), "for other patterns use vars: [[\"uri\", \"~~\", \"...\"]]")
 	case plain != uri:
 		c.add(path, CodeUnsupported, quote(uri)+" has a parameter in braces, which would be taken literally", "write "+plain)
 	case !isNormal(strings.TrimSuffix(uri, "*"), strings.HasSuffix(uri, "*")):
-		c.add(path, CodeInvalid, quote(uri)+" matches no request: data planes take `//`, `/./` and `/../` out of paths first", "write the path without them")
+		c.add(path, CodeInvalid, quote(uri)+" matches no request: data planes normalize `//`, `/./` and `/../` before matching", "write the path without them")
 	default:
 		c.pathText(path, uri)
 	}
@@ -146,9 +146,9 @@ func (c *checker) pathPrefix(path, prefix string) {
 	case !strings.HasPrefix(prefix, "/"):
 		c.add(path, CodeInvalid, fmt.Sprintf("%s does not begin with /", quote(prefix)), "")
 	case strings.Contains(prefix, "*"):
-		c.add(path, CodeInvalid, fmt.Sprintf("%s holds a *", quote(prefix)), "write the prefix alone; what follows it is up to the routes")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s contains a *", quote(prefix)), "write only the prefix; the routes match the rest")
 	case !isNormal(prefix, false):
-		c.add(path, CodeInvalid, quote(prefix)+" matches no request: data planes take `//`, `/./` and `/../` out of paths first", "write the path without them")
+		c.add(path, CodeInvalid, quote(prefix)+" matches no request: data planes normalize `//`, `/./` and `/../` before matching", "write the path without them")
 	default:
 		c.pathText(path, prefix)
 	}
@@ -160,11 +160,11 @@ func (c *checker) pathText(path, text string) {
 	case len(text) > maxPath:
 		c.add(path, CodeTooLarge, fmt.Sprintf("the path has %d bytes; at most %d are allowed", len(text), maxPath), "")
 	case strings.ContainsAny(text, "?#"):
-		c.add(path, CodeInvalid, fmt.Sprintf("%s holds a ? or #", quote(text)), "match the query with vars: [[\"arg_name\", \"==\", \"...\"]]")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s contains a ? or #", quote(text)), "match the query with vars: [[\"arg_name\", \"==\", \"...\"]]")
 	case strings.ContainsFunc(text, isBlankOrControl):
-		c.add(path, CodeInvalid, fmt.Sprintf("%s holds a blank or control character", quote(text)), "")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s contains a space or control character", quote(text)), "")
 	case brokenEscape.MatchString(text):
-		c.add(path, CodeInvalid, fmt.Sprintf("%s has a %% that begins no escape: no request has such a path", quote(text)), "write % itself as %25")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s has a %% that is not a valid percent-encoding: no request has such a path", quote(text)), "write % itself as %25")
 	}
 }
 
@@ -182,9 +182,9 @@ const maxHeader = 16 << 10
 func HeaderFault(value string) string {
 	switch {
 	case strings.ContainsFunc(value, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }):
-		return "holds a line break or another control character, which no header can"
+		return "contains a line break or another control character, which is not allowed in a header"
 	case len(value) > maxHeader:
-		return fmt.Sprintf("comes to %d bytes; data planes take %d at most", len(value), maxHeader)
+		return fmt.Sprintf("is %d bytes; data planes accept at most %d", len(value), maxHeader)
 	}
 	return ""
 }
@@ -219,7 +219,7 @@ func (c *checker) duplicates(path string, values []string) {
 	seen := make(map[string]int, len(values))
 	for i, value := range values {
 		if first, taken := seen[value]; taken {
-			c.add(joinPath(path, indexSegment(i)), CodeDuplicate, fmt.Sprintf("%s is in the list already, at %s", quote(value), indexSegment(first)), "remove one")
+			c.add(joinPath(path, indexSegment(i)), CodeDuplicate, fmt.Sprintf("%s is already in the list, at %s", quote(value), indexSegment(first)), "remove one")
 			continue
 		}
 		seen[value] = i
@@ -231,9 +231,9 @@ func regexFault(expression string) string {
 	if _, err := syntax.Parse(expression, syntax.Perl); err != nil {
 		fault, _ := err.(*syntax.Error)
 		if fault == nil {
-			return "is not a regular expression"
+			return "is not a valid regular expression"
 		}
-		return "is not a regular expression: " + string(fault.Code)
+		return "is not a valid regular expression: " + string(fault.Code)
 	}
 	if _, err := syntax.Parse("(?:"+expression+")", syntax.Perl); err != nil {
 		return `has a \Q without its \E, which data planes refuse`

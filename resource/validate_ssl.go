@@ -29,7 +29,7 @@ func (c *checker) ssl(ssl *musterv1.Ssl) {
 	c.oneOf("type", ssl.GetType(), "server", "client", "listener")
 	client := ssl.GetType() == "client"
 	if !client && ssl.GetType() != "listener" && len(ssl.GetSnis()) == 0 {
-		c.add("snis", CodeRequired, "a server certificate needs the names that it is served for", "for example api.example.com or *.example.com")
+		c.add("snis", CodeRequired, "a server certificate needs the server names (SNIs) that it is served for", "for example api.example.com or *.example.com")
 	}
 	c.hosts("snis", ssl.GetSnis())
 	pair := func(certPath, cert, keyPath, key string) {
@@ -39,7 +39,7 @@ func (c *checker) ssl(ssl *musterv1.Ssl) {
 	}
 	pair("cert", ssl.GetCert(), "key", ssl.GetKey())
 	if len(ssl.GetCerts()) != len(ssl.GetKeys()) {
-		c.add("keys", CodeInvalid, fmt.Sprintf("there are %d further certificates and %d further keys", len(ssl.GetCerts()), len(ssl.GetKeys())), "give each certificate its key, in the same order")
+		c.add("keys", CodeInvalid, fmt.Sprintf("there are %d additional certificates and %d additional keys", len(ssl.GetCerts()), len(ssl.GetKeys())), "give each certificate its key, in the same order")
 	} else {
 		for i, cert := range ssl.GetCerts() {
 			pair(joinPath("certs", indexSegment(i)), cert, joinPath("keys", indexSegment(i)), ssl.GetKeys()[i])
@@ -66,7 +66,7 @@ func (c *checker) ssl(ssl *musterv1.Ssl) {
 // sslClient checks the demand for client certificates.
 func (c *checker) sslClient(client *musterv1.SslClient, isClient bool) {
 	if isClient {
-		c.add("client", CodeConflict, "an ssl of type client demands no client certificates", "remove the field, or use type server")
+		c.add("client", CodeConflict, "an ssl of type client cannot require client certificates", "remove the field, or use type server")
 		return
 	}
 	if client.GetCa() == "" {
@@ -78,7 +78,7 @@ func (c *checker) sslClient(client *musterv1.SslClient, isClient bool) {
 		c.within("client.depth", float64(client.GetDepth()), 0, 100)
 	}
 	c.unsupported("client.skip_mtls_uri_regex", len(client.GetSkipMtlsUriRegex()) > 0,
-		"skip_mtls_uri_regex is not supported: the client certificate is demanded before the URI is known", "serve these URIs under a name of their own")
+		"skip_mtls_uri_regex is not supported: the client certificate is requested before the URI is known", "serve these URIs under a separate host name")
 }
 
 // pemFault says what is wrong with a PEM text, without its content.
@@ -96,10 +96,10 @@ func (c *checker) served(path string, cert *x509.Certificate) {
 		return slices.ContainsFunc(cert.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(id) })
 	}
 	if cert.Subject.CommonName == "" && !has(subjectAltName) {
-		c.add(path, CodeUnsupported, "the certificate has neither a common name nor alternative names, and data planes refuse it", "issue it with the names that it is served for")
+		c.add(path, CodeUnsupported, "the certificate has neither a common name nor subject alternative names, and data planes refuse it", "issue it with the names that it is served for")
 	}
 	if has(tlsFeature) {
-		c.add(path, CodeUnsupported, "the certificate demands OCSP stapling (must-staple), which data planes do not do", "issue it without")
+		c.add(path, CodeUnsupported, "the certificate requires OCSP stapling (must-staple), which data planes do not support", "reissue it without must-staple")
 	}
 }
 
@@ -112,16 +112,16 @@ func (c *checker) pair(certPath, cert, keyPath, key string) []*x509.Certificate 
 	var chain []*x509.Certificate
 	var private crypto.Signer
 	if cert == "" {
-		c.add(certPath, CodeRequired, "there is no certificate", "set it to a certificate in PEM")
+		c.add(certPath, CodeRequired, "the certificate is missing", "set it to a certificate in PEM")
 	} else if parsed, fault := c.certificates(certPath, cert); fault != nil {
 		c.add(certPath, CodeInvalid, fault.reason, fault.hint)
 	} else {
 		chain = parsed
 	}
 	if key == "" {
-		c.add(keyPath, CodeRequired, "there is no private key", "set it to the certificate's key in PEM")
+		c.add(keyPath, CodeRequired, "the private key is missing", "set it to the certificate's key in PEM")
 	} else if IsReference(key) {
-		c.add(keyPath, CodeUnsupported, "variables are not replaced here", "the flag --env replaces ${NAME} by an environment variable")
+		c.add(keyPath, CodeUnsupported, "variables are not expanded here", "the flag --env replaces ${NAME} with an environment variable")
 	} else if parsed, fault := privateKey(key); fault != nil {
 		c.add(keyPath, CodeInvalid, fault.reason, fault.hint)
 	} else {
@@ -132,7 +132,7 @@ func (c *checker) pair(certPath, cert, keyPath, key string) []*x509.Certificate 
 	}
 	public, ok := chain[0].PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !public.Equal(private.Public()) {
-		c.add(keyPath, CodeConflict, "the private key is not that of the certificate", "the first certificate of the chain must be the key's own")
+		c.add(keyPath, CodeConflict, "the private key does not match the certificate", "the first certificate of the chain must be the one for this key")
 	}
 	return chain
 }
@@ -141,9 +141,9 @@ func (c *checker) pair(certPath, cert, keyPath, key string) []*x509.Certificate 
 func (c *checker) certificates(path, text string) ([]*x509.Certificate, *pemFault) {
 	switch {
 	case len(text) > maxPEM:
-		return nil, &pemFault{fmt.Sprintf("the text has %d bytes; at most %d are allowed", len(text), maxPEM), ""}
+		return nil, &pemFault{fmt.Sprintf("the string has %d bytes; at most %d are allowed", len(text), maxPEM), ""}
 	case IsReference(text):
-		return nil, &pemFault{"variables are not replaced here", "the flag --env replaces ${NAME} by an environment variable"}
+		return nil, &pemFault{"variables are not expanded here", "the flag --env replaces ${NAME} with an environment variable"}
 	}
 	var chain []*x509.Certificate
 	rest := []byte(text)
@@ -153,10 +153,10 @@ func (c *checker) certificates(path, text string) ([]*x509.Certificate, *pemFaul
 			break
 		}
 		if strings.HasSuffix(block.Type, "PRIVATE KEY") {
-			return nil, &pemFault{"the text holds a private key beside certificates", "the key has a field of its own"}
+			return nil, &pemFault{"the value contains a private key as well as certificates", "put the key in its own field"}
 		}
 		if block.Type != "CERTIFICATE" {
-			return nil, &pemFault{fmt.Sprintf("the text holds a PEM block of type %s", quote(block.Type)), "only blocks of type CERTIFICATE belong here"}
+			return nil, &pemFault{fmt.Sprintf("the value contains a PEM block of type %s", quote(block.Type)), "only blocks of type CERTIFICATE belong here"}
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
@@ -165,10 +165,10 @@ func (c *checker) certificates(path, text string) ([]*x509.Certificate, *pemFaul
 		chain = append(chain, cert)
 	}
 	if len(chain) == 0 {
-		return nil, &pemFault{"this is not a certificate in PEM", "write the content of the file, from -----BEGIN CERTIFICATE-----; a file's name is not read"}
+		return nil, &pemFault{"this is not a PEM certificate", "paste the file's content, starting at -----BEGIN CERTIFICATE-----; file names are not supported"}
 	}
 	if strings.TrimSpace(string(rest)) != "" && strings.Contains(string(rest), "-----BEGIN") {
-		return nil, &pemFault{fmt.Sprintf("the text after certificate %d cannot be read as PEM", len(chain)), "look for a cut or changed line"}
+		return nil, &pemFault{fmt.Sprintf("the data after certificate %d is not valid PEM", len(chain)), "look for a truncated or modified line"}
 	}
 	for i, cert := range chain {
 		c.validNow(path, i, cert)
@@ -200,12 +200,12 @@ func (c *checker) validNow(path string, i int, cert *x509.Certificate) {
 // privateKey parses a key, and refuses those that data planes refuse.
 func privateKey(text string) (crypto.Signer, *pemFault) {
 	if len(text) > maxPEM {
-		return nil, &pemFault{fmt.Sprintf("the text has %d bytes; at most %d are allowed", len(text), maxPEM), ""}
+		return nil, &pemFault{fmt.Sprintf("the string has %d bytes; at most %d are allowed", len(text), maxPEM), ""}
 	}
 	var block *pem.Block
 	for rest := []byte(text); ; {
 		if block, rest = pem.Decode(rest); block == nil {
-			return nil, &pemFault{"this is not a private key in PEM", "write the content of the file, from -----BEGIN PRIVATE KEY-----; a file's name is not read"}
+			return nil, &pemFault{"this is not a PEM private key", "paste the file's content, starting at -----BEGIN PRIVATE KEY-----; file names are not supported"}
 		}
 		// OpenSSL writes the curve's parameters before a key.
 		if block.Type != "EC PARAMETERS" {
@@ -220,7 +220,7 @@ func privateKey(text string) (crypto.Signer, *pemFault) {
 	}
 	key, err := parsePrivateKey(block.Bytes)
 	if err != nil {
-		return nil, &pemFault{"the private key cannot be parsed", "PKCS #8, PKCS #1 and SEC 1 keys are read"}
+		return nil, &pemFault{"the private key cannot be parsed", "PKCS #8, PKCS #1 and SEC 1 keys are supported"}
 	}
 	switch key := key.(type) {
 	case *rsa.PrivateKey:

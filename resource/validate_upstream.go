@@ -51,7 +51,7 @@ func (c *checker) upstream(path string, u *musterv1.Upstream, stream bool) {
 	if u.RetryTimeout != nil {
 		c.within(at("retry_timeout"), u.GetRetryTimeout(), 0, maxSeconds)
 		if u.GetRetryTimeout() > 0 {
-			c.warn(at("retry_timeout"), "has no effect: data planes do not limit for how long retries may start", "limit retries or the timeouts")
+			c.warn(at("retry_timeout"), "has no effect: data planes have no time limit for retries", "limit retries or the timeouts")
 		}
 	}
 	c.timeout(at("timeout"), u.GetTimeout())
@@ -113,13 +113,13 @@ func (c *checker) nodes(path string, nodes []*musterv1.Node) {
 		priorities[node.GetPriority()] = true
 		key := address{strings.ToLower(strings.Trim(host, "[]")), node.GetPort()}
 		if first, taken := seen[key]; taken {
-			c.add(at, CodeDuplicate, fmt.Sprintf("the node is in the list already, at %s", indexSegment(first)), "remove one, and add their weights")
+			c.add(at, CodeDuplicate, fmt.Sprintf("the node is already in the list, at %s", indexSegment(first)), "remove one, and add their weights")
 			continue
 		}
 		seen[key] = i
 	}
 	if len(priorities) > maxPriorities {
-		c.add(path, CodeUnsupported, fmt.Sprintf("the nodes have %d priorities; data planes take %d at most", len(priorities), maxPriorities), "let nodes share them")
+		c.add(path, CodeUnsupported, fmt.Sprintf("the nodes have %d priorities; data planes accept at most %d", len(priorities), maxPriorities), "use fewer distinct priorities")
 	}
 }
 
@@ -141,7 +141,7 @@ func (c *checker) hashing(path string, u *musterv1.Upstream) {
 		}
 	case on == "vars_combinations":
 		if !strings.Contains(key, "$") {
-			c.add(at, CodeInvalid, fmt.Sprintf("%s holds no variable", quote(key)), "for example $remote_addr$uri")
+			c.add(at, CodeInvalid, fmt.Sprintf("%s contains no variable", quote(key)), "for example $remote_addr$uri")
 		}
 	case on == "header" || on == "cookie":
 		if !tokenPattern.MatchString(key) {
@@ -174,7 +174,7 @@ func (c *checker) keepalive(path string, pool *musterv1.KeepalivePool) {
 	if pool.Size != nil {
 		c.within(joinPath(path, "size"), float64(pool.GetSize()), 1, 1<<31-1)
 		if pool.GetSize() > 0 && pool.GetSize() != defaultPool {
-			c.warn(joinPath(path, "size"), "has no effect: data planes do not bound the number of idle connections", "idle_timeout and requests are honoured")
+			c.warn(joinPath(path, "size"), "has no effect: data planes do not limit the number of idle connections", "idle_timeout and requests are supported")
 		}
 	}
 	if pool.IdleTimeout != nil {
@@ -206,7 +206,7 @@ func (c *checker) upstreamTLS(path string, tls *musterv1.UpstreamTls) {
 	if id := tls.GetClientCertId(); id != "" {
 		c.id(at("client_cert_id"), id)
 		if tls.GetClientCert() != "" || tls.GetClientKey() != "" {
-			c.add(at("client_cert_id"), CodeConflict, "client_cert_id excludes client_cert and client_key", "keep either the id or the pair")
+			c.add(at("client_cert_id"), CodeConflict, "client_cert_id cannot be combined with client_cert and client_key", "keep either the id or the pair")
 		}
 		return
 	}
@@ -219,7 +219,7 @@ func (c *checker) upstreamTLS(path string, tls *musterv1.UpstreamTls) {
 func (c *checker) checks(path string, checks *musterv1.Checks) {
 	active, passive := checks.GetActive(), checks.GetPassive()
 	if passive != nil && active == nil {
-		c.add(joinPath(path, "passive"), CodeRequired, "passive checks need active checks, which bring a node back", "add checks.active")
+		c.add(joinPath(path, "passive"), CodeRequired, "passive checks need active checks, which mark a node healthy again", "add checks.active")
 	}
 	if active != nil {
 		c.activeCheck(joinPath(path, "active"), active)
@@ -255,7 +255,7 @@ func (c *checker) activeCheck(path string, active *musterv1.ActiveCheck) {
 	if probe := active.GetHttpPath(); probe != "" && !strings.HasPrefix(probe, "/") {
 		c.add(at("http_path"), CodeInvalid, fmt.Sprintf("%s does not begin with /", quote(probe)), "")
 	} else if strings.ContainsFunc(probe, isBlankOrControl) {
-		c.add(at("http_path"), CodeInvalid, "the path holds a blank, a line break or another control character", "write a blank as %20")
+		c.add(at("http_path"), CodeInvalid, "the path contains a space, a line break or another control character", "write a space as %20")
 	}
 	for i, header := range active.GetReqHeaders() {
 		// A header may hold a token: the message must not repeat it.
@@ -264,9 +264,9 @@ func (c *checker) activeCheck(path string, active *musterv1.ActiveCheck) {
 		name = strings.TrimSpace(name)
 		switch fault := HeaderFault(strings.ReplaceAll(strings.TrimSpace(value), "%", "%%")); {
 		case !found || !tokenPattern.MatchString(name):
-			c.add(path, CodeInvalid, "this is not a header", "write `Name: value`")
+			c.add(path, CodeInvalid, "this is not a valid header", "write `Name: value`")
 		case strings.EqualFold(name, "host"):
-			c.add(path, CodeUnsupported, "the Host of a check cannot stand among its headers", "write it into the check's `host`")
+			c.add(path, CodeUnsupported, "the Host header cannot be set among a check's headers", "set it in the check's `host`")
 		case fault != "":
 			c.add(path, CodeInvalid, "the header's value "+fault, "")
 		}
@@ -298,7 +298,7 @@ func (c *checker) otherCounts(path, main string, count int32, others ...otherCou
 // seconds checks a duration that cannot be nothing.
 func (c *checker) seconds(path string, seconds float64) {
 	if seconds <= 0 || seconds > maxSeconds {
-		c.add(path, CodeInvalid, fmt.Sprintf("%s is not a number of seconds above 0", formatNumber(seconds)), "")
+		c.add(path, CodeInvalid, fmt.Sprintf("%s is not a positive number of seconds", formatNumber(seconds)), "")
 	}
 }
 
@@ -347,7 +347,7 @@ func (c *checker) statuses(path string, statuses []int32) {
 		at := joinPath(path, indexSegment(i))
 		c.within(at, float64(status), 100, 599)
 		if seen[status] {
-			c.add(at, CodeDuplicate, fmt.Sprintf("%d is in the list already", status), "remove one")
+			c.add(at, CodeDuplicate, fmt.Sprintf("%d is already in the list", status), "remove one")
 		}
 		seen[status] = true
 	}

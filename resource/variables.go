@@ -17,7 +17,7 @@ func unreplaced(text string) string {
 	if !placeholder.MatchString(text) {
 		return ""
 	}
-	return "--env puts environment variables in place of ${NAME} and ${{NAME}}"
+	return "--env substitutes environment variables for ${NAME} and ${{NAME}}"
 }
 
 // replaceVariables puts the values of environment variables into keys and texts. A text

@@ -85,7 +85,7 @@ func (p *varsParser) conditions(path string, items []*structpb.Value, offset int
 
 func (p *varsParser) logic(path, word string, items []*structpb.Value) Condition {
 	if len(items) == 0 {
-		p.add(path, CodeRequired, word+" joins no conditions", varsExample)
+		p.add(path, CodeRequired, word+" has no conditions", varsExample)
 	}
 	return Condition{Path: path, Logic: word, All: p.conditions(path, items, 1)}
 }
@@ -127,7 +127,7 @@ func (p *varsParser) condition(path string, value *structpb.Value) Condition {
 		if meant := operatorHints[c.Op]; meant != "" {
 			hint = fmt.Sprintf("did you mean %q?", meant)
 		}
-		p.add(path+indexSegment(at), CodeInvalid, "there is no such operator", hint)
+		p.add(path+indexSegment(at), CodeInvalid, "unknown operator", hint)
 		return c
 	}
 	c.Value = items[at+1]
@@ -149,7 +149,7 @@ func (p *varsParser) operand(path string, c Condition) {
 		if !isString {
 			p.add(path, CodeType, fmt.Sprintf("`%s` matches a regular expression, which is a string", c.Op), "")
 		} else if fault := regexFault(text); fault != "" {
-			p.add(path, CodeInvalid, quote(text)+" "+fault, "the syntax is that of RE2, without look-around and back-references")
+			p.add(path, CodeInvalid, quote(text)+" "+fault, "the syntax is RE2, without lookaround and backreferences")
 		}
 	case "in":
 		if !isList || len(list.ListValue.GetValues()) == 0 {

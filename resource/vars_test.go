@@ -61,7 +61,7 @@ func TestVarsAreRead(t *testing.T) {
 func TestWhatIsWrongWithVars(t *testing.T) {
 	for text, want := range map[string]string{
 		`["arg_name","==","json"]`:           " invalid: vars is a list of conditions, each a list itself",
-		`["AND"]`:                            " required: AND joins no conditions",
+		`["AND"]`:                            " required: AND has no conditions",
 		`["and",["a","==",1]]`:               " invalid: vars is a list of conditions, each a list itself",
 		`[5]`:                                "[0] type: a condition must be a list",
 		`[[]]`:                               "[0] required: the condition is empty",
@@ -70,11 +70,11 @@ func TestWhatIsWrongWithVars(t *testing.T) {
 		`[["a"]]`:                            "[0] invalid: a condition has three parts, or four with `!`; this has 1",
 		`[["a","!","=="]]`:                   "[0] invalid: a condition has three parts, or four with `!`; this has 3",
 		`[["a","==",1,2]]`:                   "[0] invalid: a condition has three parts, or four with `!`; this has 4",
-		`[["a","!=",1]]`:                     "[0][1] invalid: there is no such operator",
-		`[["a","!","like",1]]`:               "[0][2] invalid: there is no such operator",
+		`[["a","!=",1]]`:                     "[0][1] invalid: unknown operator",
+		`[["a","!","like",1]]`:               "[0][2] invalid: unknown operator",
 		`[["a","==",null]]`:                  "[0][2] type: `==` compares with a string, number or boolean",
 		`[["a",">","x"]]`:                    "[0][2] type: `>` compares with a number",
-		`[["a","~~","(?<x>a"]]`:              `[0][2] invalid: "(?<x>a" is not a regular expression: missing closing )`,
+		`[["a","~~","(?<x>a"]]`:              `[0][2] invalid: "(?<x>a" is not a valid regular expression: missing closing )`,
 		`[["a","~~","\\Qa.b"]]`:              `[0][2] invalid: "\\Qa.b" has a \Q without its \E, which data planes refuse`,
 		`[["a","~~",5]]`:                     "[0][2] type: `~~` matches a regular expression, which is a string",
 		`[["a","in","x"]]`:                   "[0][2] type: `in` needs a list of values",

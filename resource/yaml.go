@@ -25,7 +25,7 @@ func parseYAML(data []byte) (*node, *syntaxError) {
 		return &node{kind: nullNode, at: point{line: 1, col: 1}}, nil
 	case len(documents) > 1:
 		return nil, &syntaxError{at: documents[1].at, code: CodeSyntax,
-			message: "the text holds more than one YAML document", hint: "put each into a file of its own, or join them and remove the `---`"}
+			message: "the file contains more than one YAML document", hint: "put each in its own file, or merge them and remove the `---`"}
 	}
 	return documents[0].root, nil
 }
@@ -44,14 +44,14 @@ func parseDocuments(data []byte) (documents []document, failure *syntaxError) {
 	// panic is a text that it cannot read.
 	defer func() {
 		if recover() != nil {
-			documents, failure = nil, &syntaxError{at: point{line: 1, col: 1}, code: CodeSyntax, message: "this is not YAML that can be read"}
+			documents, failure = nil, &syntaxError{at: point{line: 1, col: 1}, code: CodeSyntax, message: "the YAML cannot be parsed"}
 		}
 	}()
 	if mayHoldTooMany(data) {
 		return nil, tooManyNodes(point{line: 1, col: 1})
 	}
 	if at := bytes.IndexAny(data, foreignBreaks); at >= 0 {
-		return nil, &syntaxError{at: placeOf(data, at), code: CodeSyntax, message: "a Unicode line separator stands here, which only some readers of YAML take for the end of a line",
+		return nil, &syntaxError{at: placeOf(data, at), code: CodeSyntax, message: "found a Unicode line separator, which YAML parsers treat inconsistently",
 			hint: `remove it, or write it as an escape in double quotes: "\u2028"`}
 	}
 	data, slashes := readable(data)
@@ -212,12 +212,12 @@ func (c *yamlConverter) convert(n *yaml.Node, depth int) *node {
 
 const (
 	foreignTag     = "this YAML tag is not supported"
-	foreignTagHint = "remove it; of tags only those of the core schema that fit the value are read"
+	foreignTagHint = "remove it; only core schema tags that match the value are supported"
 )
 
 const (
-	templateFound = "a template's expression stands here, which nothing replaces"
-	templateHint  = "let the template's own tool write the file first"
+	templateFound = "found an unexpanded template expression"
+	templateHint  = "render the template first"
 )
 
 // mapping reads the fields, the merged ones after those that are written out.
@@ -259,7 +259,7 @@ func (c *yamlConverter) merge(m, from *node) {
 			return
 		}
 		if object.kind != mapNode {
-			c.failure = &syntaxError{at: object.at, code: CodeSyntax, message: "`<<` merges objects only", hint: "refer to an anchor that holds an object"}
+			c.failure = &syntaxError{at: object.at, code: CodeSyntax, message: "`<<` merges objects only", hint: "refer to an anchor whose value is an object"}
 			return
 		}
 		if c.repeated += len(object.fields); c.repeated > maxRepeated {
@@ -300,7 +300,7 @@ func (c *yamlConverter) key(n *yaml.Node) string {
 func (c *yamlConverter) alias(n *yaml.Node, depth int) *node {
 	target, complete := c.anchors[n.Alias]
 	if !complete {
-		return c.fail(n, CodeSyntax, "the alias is inside the value that it names", "")
+		return c.fail(n, CodeSyntax, "the alias is inside the value that it refers to", "")
 	}
 	if !c.count(target, depth) {
 		return &node{kind: nullNode}
@@ -382,7 +382,7 @@ func (c *yamlConverter) number(n *yaml.Node) *node {
 		}
 		value, err := strconv.ParseFloat(digits, 64)
 		if err != nil || math.IsInf(value, 0) || math.IsNaN(value) {
-			return c.fail(n, CodeInvalid, "infinity and NaN are not numbers here", "")
+			return c.fail(n, CodeInvalid, "infinity and NaN are not allowed", "")
 		}
 		made.text = formatNumber(value)
 	}

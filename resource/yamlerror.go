@@ -17,7 +17,7 @@ func yamlFailure(data []byte, err error) *syntaxError {
 	problem := parserProblem(err)
 	if name, unknown := strings.CutPrefix(problem, "unknown anchor '"); unknown {
 		name, _, _ = strings.Cut(name, "'")
-		return &syntaxError{at: aliasPlace(data, name), code: CodeSyntax, message: "the alias names no anchor before it", hint: "write `&name` before the value that `*name` repeats"}
+		return &syntaxError{at: aliasPlace(data, name), code: CodeSyntax, message: "the alias refers to an undefined anchor", hint: "write `&name` before the value that `*name` refers to"}
 	}
 	number, problem := failingLine(data, problem)
 	line := lineOf(data, number)
@@ -28,7 +28,7 @@ func yamlFailure(data []byte, err error) *syntaxError {
 	for back := range min(number, 3) {
 		// A field without a blank behind its colon is no field; it shows in the next line.
 		if odd := oddBlank(lineOf(data, number-back)); odd > 0 {
-			return &syntaxError{at: point{line: at.line - int32(back), col: int32(odd)}, code: CodeSyntax, message: "a no-break space stands here, which is no blank to YAML", hint: oddBlankHint}
+			return &syntaxError{at: point{line: at.line - int32(back), col: int32(odd)}, code: CodeSyntax, message: "found a no-break space, which YAML does not treat as whitespace", hint: oddBlankHint}
 		}
 	}
 	for _, known := range yamlProblems {
@@ -42,9 +42,9 @@ func yamlFailure(data []byte, err error) *syntaxError {
 			}
 			at.col = placeOf(line, found[2]).col
 		}
-		return &syntaxError{at: at, code: CodeSyntax, message: "this is not YAML: " + known.message, hint: known.hint}
+		return &syntaxError{at: at, code: CodeSyntax, message: "invalid YAML: " + known.message, hint: known.hint}
 	}
-	return &syntaxError{at: at, code: CodeSyntax, message: "this is not YAML: " + problem}
+	return &syntaxError{at: at, code: CodeSyntax, message: "invalid YAML: " + problem}
 }
 
 // yamlProblems tell the parser's problems in words that name the cause. One with an
@@ -53,23 +53,23 @@ var yamlProblems = []struct {
 	problem, message, hint string
 	at                     *regexp.Regexp
 }{
-	{"", "this line marks code in Markdown", "remove it, and the one at the end", regexp.MustCompile("^\\s*(```)")},
+	{"", "this line is a Markdown code fence", "remove it, and the one at the end", regexp.MustCompile("^\\s*(```)")},
 	{"", templateFound, templateHint, regexp.MustCompile(`(\{\{|\{%)`)},
-	{"", "a tab stands where only blanks may", "indent with blanks", regexp.MustCompile(`^ *(?:- *)*(\t)`)},
+	{"", "tabs are not allowed for indentation", "use spaces", regexp.MustCompile(`^ *(?:- *)*(\t)`)},
 	{"cannot start any token", "a value cannot begin with this character", "put the value in quotes", regexp.MustCompile("(?:^|[\\s,\\[{])([@`%|>])")},
-	{"alphabetic or numeric character", "a value that begins with * or & names an anchor", "put the value in quotes", regexp.MustCompile(`(?:^|[\s,\[{])([*&])`)},
-	{"mapping values are not allowed", "this colon begins a value where none can stand", "put a text that holds `: ` in quotes, or mend the indentation", regexp.MustCompile(`:\s.*?(:)(?:\s|$)`)},
-	{"mapping values are not allowed", "a field cannot stand here", "check the indentation, and the line before", nil},
-	{"did not find expected key", "this line does not continue what stands before it", "check the indentation, and the quotes and brackets before", nil},
+	{"alphabetic or numeric character", "a value that begins with * or & is an alias or an anchor", "put the value in quotes", regexp.MustCompile(`(?:^|[\s,\[{])([*&])`)},
+	{"mapping values are not allowed", "a mapping value is not allowed here", "quote a string that contains `: `, or fix the indentation", regexp.MustCompile(`:\s.*?(:)(?:\s|$)`)},
+	{"mapping values are not allowed", "a field is not allowed here", "check the indentation, and the line before", nil},
+	{"did not find expected key", "this line does not continue the preceding mapping", "check the indentation, and the quotes and brackets before", nil},
 	{"did not find expected '-' indicator", "this line does not continue the list before it", "check the indentation", nil},
-	{"block sequence entries are not allowed", "a list cannot begin here", "begin it on a line of its own", nil},
+	{"block sequence entries are not allowed", "a list cannot begin here", "start it on its own line", nil},
 	{"unexpected end of stream", "the quotes that open here are not closed", "close them", regexp.MustCompile(`(?:^|[\s,\[{])(["'])`)},
 	{"did not find expected node content", "a value between brackets cannot begin with a colon", "put the value in quotes", regexp.MustCompile(`[\[{,]\s*(:)`)},
 	{"did not find expected node content", "a value is missing, or a bracket is not closed", "", nil},
-	{"expected ',' or", "a comma or a closing bracket is missing", "put a comma between values, close each bracket, and put a value that holds any of ?:,[]{} in quotes", nil},
-	{"escape character", "a backslash in double quotes begins an escape, and this is none", `write \\ for a backslash, or use single quotes`, regexp.MustCompile(`(\\)`)},
-	{"could not find expected ':'", "a field needs a colon and a blank behind its name", "write `name: value`", nil},
-	{"control characters", "a control character stands in this line", "remove it, or write it as an escape in double quotes", regexp.MustCompile(`([\x00-\x08\x0b-\x1f\x7f\x{80}-\x{9f}])`)},
+	{"expected ',' or", "a comma or a closing bracket is missing", "put a comma between values, close each bracket, and quote values that contain any of ?:,[]{}", nil},
+	{"escape character", "invalid escape sequence in a double-quoted string", `write \\ for a backslash, or use single quotes`, regexp.MustCompile(`(\\)`)},
+	{"could not find expected ':'", "a field name must be followed by a colon and a space", "write `name: value`", nil},
+	{"control characters", "this line contains a control character", "remove it, or write it as an escape in double quotes", regexp.MustCompile(`([\x00-\x08\x0b-\x1f\x7f\x{80}-\x{9f}])`)},
 }
 
 // parserProblem returns the parser's words without the place.
@@ -159,7 +159,7 @@ func aliasPlace(data []byte, name string) point {
 	return placeOf(data, found[2])
 }
 
-const oddBlankHint = "replace the no-break space by an ordinary blank"
+const oddBlankHint = "replace the no-break space with an ordinary space"
 
 // oddBlanks matches, where YAML needs a blank, the other spaces that texts copied
 // from web pages and word processors hold.

@@ -52,7 +52,7 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 	}}}
 	write("net", "10.0.0.0/8")
 	req := &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{put(serviceOf("pay", 8080)), put(route)}}
-	if _, err := n.admin.Commit(n.ctx(), req); err == nil || !strings.Contains(err.Error(), "no such file") {
+	if _, err := n.admin.Commit(n.ctx(), req); err == nil || !strings.Contains(err.Error(), "file does not exist") {
 		t.Fatalf("without the file: %v", err)
 	}
 	write("token", "canary-blue\n")

@@ -185,7 +185,7 @@ func TestTheLeaderOfDevIsKilledWritesGoOnAndItComesBack(t *testing.T) {
 	if code := d.gateway(); code != http.StatusOK {
 		t.Fatalf("the gateway answers %d", code)
 	}
-	d.out.await(t, 1, `(?m)^`+name+` \| died \(signal: killed\); it starts again in 2s$`)
+	d.out.await(t, 1, `(?m)^`+name+` \| died \(signal: killed\); restarting in 2s$`)
 	d.pid(name, 2)
 	if away := time.Since(began); away < 2*time.Second {
 		t.Errorf("it came back after %s", away)

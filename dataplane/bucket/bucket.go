@@ -166,7 +166,7 @@ type boundedBody struct {
 
 func (b *boundedBody) Read(p []byte) (int, error) {
 	if b.left <= 0 {
-		return 0, fmt.Errorf("the answer is larger than %d bytes", maxPage)
+		return 0, fmt.Errorf("the response is larger than %d bytes", maxPage)
 	}
 	n, err := b.ReadCloser.Read(p[:min(len(p), b.left)])
 	b.left -= n
@@ -237,7 +237,7 @@ func (b *Bucket) List(ctx context.Context, prefix string) ([]dataplane.Object, e
 			return nil, b.explain(o.Err)
 		}
 		if len(out) == b.most {
-			return nil, b.explain(fmt.Errorf("there are more than %d objects below %s", b.most, b.prefix+prefix))
+			return nil, b.explain(fmt.Errorf("there are more than %d objects under %s", b.most, b.prefix+prefix))
 		}
 		out = append(out, dataplane.Object{Name: strings.TrimPrefix(o.Key, b.prefix), Size: o.Size, Modified: o.LastModified})
 	}

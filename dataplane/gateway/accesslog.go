@@ -117,7 +117,7 @@ func newLineFormat(format *structpb.Struct) (lineFormat, error) {
 	for _, name := range slices.Sorted(maps.Keys(format.GetFields())) {
 		text, ok := format.GetFields()[name].GetKind().(*structpb.Value_StringValue)
 		if !ok {
-			return nil, fmt.Errorf("%q is no text", name)
+			return nil, fmt.Errorf("%q is not a string", name)
 		}
 		value, err := newLogValue(text.StringValue)
 		if err != nil {

@@ -51,14 +51,14 @@ func TestApply_UnsupportedFieldsAreRefusedByName(t *testing.T) {
 			settings(`{"circuitBreakers":{"thresholds":[{"maxConnections":5}]}}`)(c, nil)
 		}),
 		`enforcing_success_rate is supported as 0 only`: edited("c", func(c *clusterv3.Cluster) { settings(`{"outlierDetection":{}}`)(c, nil) }),
-		`address "a.test" is no IP address`: res("e", &endpointv3.ClusterLoadAssignment{Endpoints: []*endpointv3.LocalityLbEndpoints{{
+		`address "a.test" is not an IP address`: res("e", &endpointv3.ClusterLoadAssignment{Endpoints: []*endpointv3.LocalityLbEndpoints{{
 			LbEndpoints: []*endpointv3.LbEndpoint{named4("a.test", 80)}}}}),
 		`endpoints[0].lb_endpoints[0].endpoint.address.pipe: is not supported`: res("e", &endpointv3.ClusterLoadAssignment{Endpoints: []*endpointv3.LocalityLbEndpoints{{
 			LbEndpoints: []*endpointv3.LbEndpoint{{HostIdentifier: &endpointv3.LbEndpoint_Endpoint{Endpoint: &endpointv3.Endpoint{
 				Address: &corev3.Address{Address: &corev3.Address_Pipe{Pipe: &corev3.Pipe{Path: "/x"}}}}}}}}}}),
 		`Listener "other": a listener of this name is not supported`: listener(func(m *listenerv3.Listener) { m.Name = "other" }),
 		`use_original_dst: is not supported`:                         listener(func(m *listenerv3.Listener) { m.UseOriginalDst = fromBool(true) }),
-		`listener "http" mixes up plaintext and TLS`:                 listener(func(m *listenerv3.Listener) { m.FilterChains = append(m.FilterChains, chain("s", "", "x.test")) }),
+		`listener "http" mixes plaintext and TLS`:                    listener(func(m *listenerv3.Listener) { m.FilterChains = append(m.FilterChains, chain("s", "", "x.test")) }),
 		`it has no HTTP connection manager`:                          listener(func(m *listenerv3.Listener) { m.FilterChains[0].Filters = m.FilterChains[0].Filters[:1] }),
 		`envoy.extensions.filters.http.tap.v3.Tap is not supported`: catchAll(
 			`{"match":{"prefix":"/"},"directResponse":{"status":200},"typedPerFilterConfig":{"tap":{"@type":"type.googleapis.com/envoy.extensions.filters.http.tap.v3.Tap"}}}`),
@@ -119,7 +119,7 @@ func TestApply_DomainMovesBetweenVirtualHosts(t *testing.T) {
 	if who("one.test") != "a" || who("two.test") != "b2" || who("b.test") != "b2" {
 		t.Errorf("after the move: %s %s %s", who("one.test"), who("two.test"), who("b.test"))
 	}
-	if why := l.refuses(vhost("c", []string{"c.test/*", "one.test/*"}, tag("c", `{"prefix":"/"}`))); !strings.Contains(why, `domain "one.test/*" stands in virtual host "muster/a" too`) {
+	if why := l.refuses(vhost("c", []string{"c.test/*", "one.test/*"}, tag("c", `{"prefix":"/"}`))); !strings.Contains(why, `domain "one.test/*" is also in virtual host "muster/a" too`) {
 		t.Errorf("twice: %s", why)
 	}
 	if who("one.test") != "a" || who("c.test") != "" {
@@ -149,7 +149,7 @@ func TestApply_InlineAndVHDSVirtualHosts(t *testing.T) {
 	}
 	clash := routeConfiguration()
 	clash.VirtualHosts = []*routev3.VirtualHost{vhost("in", []string{"v.test/*"}, tag("in", `{"prefix":"/"}`)).msg.(*routev3.VirtualHost)}
-	if why := l.refuses(res("muster", clash)); !strings.Contains(why, "stands in virtual host") {
+	if why := l.refuses(res("muster", clash)); !strings.Contains(why, "is also in virtual host") {
 		t.Error(why)
 	}
 	l.apply(gone("muster", routeConfiguration()))

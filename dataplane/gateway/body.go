@@ -12,7 +12,7 @@ const (
 	keepForRetry     = 1 << 20  // the route retries; Envoy's default too
 )
 
-var errNotReplayable = errors.New("the body is too long to be sent again")
+var errNotReplayable = errors.New("the body is too large to be retried")
 
 // replay is a request body that can be read again from its beginning until more than
 // limit bytes were read. It is safe for concurrent use.

@@ -41,6 +41,6 @@ func (t *table) callOut(ctx context.Context, name string, r *http.Request, limit
 }
 
 var (
-	errNoServer = errors.New("no server can be asked")
-	errTooLong  = errors.New("the answer is too long")
+	errNoServer = errors.New("no server is available")
+	errTooLong  = errors.New("the response is too large")
 )

@@ -288,7 +288,7 @@ func newEndpoint(lb *endpointv3.LbEndpoint, names bool) (endpoint, error) {
 	}
 	if net.ParseIP(sa.GetAddress()) == nil {
 		if !names {
-			return e, fmt.Errorf("address %q is no IP address", sa.GetAddress())
+			return e, fmt.Errorf("address %q is not an IP address", sa.GetAddress())
 		}
 		e.resolvable = sa.GetAddress()
 		if e.hostname == "" {

@@ -81,7 +81,7 @@ func (d *direct) roundTrip(ctx context.Context, req *http.Request) (*http.Respon
 func newDirectConn(conn net.Conn, address string) (*directConn, error) {
 	sc, ok := conn.(syscall.Conn)
 	if !ok {
-		return nil, errors.Join(fmt.Errorf("%T is no socket", conn), conn.Close())
+		return nil, errors.Join(fmt.Errorf("%T is not a socket", conn), conn.Close())
 	}
 	raw, err := sc.SyscallConn()
 	if err != nil {

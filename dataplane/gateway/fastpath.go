@@ -118,7 +118,7 @@ func (f *fastPath) serveUsual(c *bufferedConn) bool {
 func (f *fastPath) answer(w *fastResponse, r *http.Request) bool {
 	defer func() {
 		if p := recover(); p != nil && p != http.ErrAbortHandler {
-			f.on.gw.log.Error("a request ended in a panic", "panic", p, "stack", string(debug.Stack()))
+			f.on.gw.log.Error("panic while handling a request", "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
 	f.on.ServeHTTP(w, r)

@@ -82,7 +82,7 @@ type router struct {
 	suppressEnvoyHeaders bool
 }
 
-var errUnknownFilter = errors.New("is no HTTP filter that the gateway has")
+var errUnknownFilter = errors.New("is not an HTTP filter that the gateway supports")
 
 // newFilter compiles the filter-level configuration of a filter. Its fields were checked
 // with the resource that holds it. previous is the filter of the same name before the
@@ -127,7 +127,7 @@ func (g *Gateway) newHTTPFilters(list []*hcmv3.HttpFilter, previous *filterChain
 		}
 		out = append(out, chainFilter{name: hf.GetName(), disabled: hf.GetDisabled(), filter: f})
 	}
-	return nil, nil, errors.New("the chain of filters has no router")
+	return nil, nil, errors.New("the filter chain has no router")
 }
 
 // newPerFilters compiles a typed_per_filter_config.

@@ -302,7 +302,7 @@ func (r *remoteKeys) get(x *exchange) *jose.JSONWebKeySet {
 	}
 	keys, err := r.fetch(x)
 	if err != nil {
-		x.gw.log.Warn("cannot fetch the keys of tokens", "url", r.url.Redacted(), "error", err)
+		x.gw.log.Warn("cannot fetch the JWKS", "url", r.url.Redacted(), "error", err)
 		r.next = x.gw.now().Add(keysRetry)
 		return r.keys
 	}

@@ -124,7 +124,7 @@ func (f *rateLimitFilter) addDescriptor(d *ratelimitv3.LocalRateLimitDescriptor,
 	}
 	key := descriptorKey(entries)
 	if _, ok := f.fixed[key]; ok || f.wildcard[key] != nil {
-		return errors.New("it stands twice")
+		return errors.New("it is listed twice")
 	}
 	if shape == 0 {
 		b, err := carryOver(old.fixed[key], d.GetTokenBucket(), now)

@@ -96,7 +96,7 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 	if suffix != "" {
 		n, err := strconv.Atoi(strings.TrimPrefix(suffix, ":"))
 		if err != nil || n < 0 {
-			return nil, fmt.Errorf("operator %%%s%%: the length is no number", text)
+			return nil, fmt.Errorf("operator %%%s%%: the length is not a number", text)
 		}
 		limit = n
 	}

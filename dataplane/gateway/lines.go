@@ -68,12 +68,12 @@ func (l *lineWriter) flush() {
 	if len(lines) > 0 {
 		_, err := l.out.Write(lines)
 		if err != nil && !l.failing {
-			l.log.Warn("logs or traces cannot be written, and are lost", "error", err)
+			l.log.Warn("logs or traces cannot be written, and are dropped", "error", err)
 		}
 		l.failing = err != nil
 	}
 	if dropped > 0 {
-		l.log.Warn("logs or traces were dropped, as they are read too slowly", "lines", dropped)
+		l.log.Warn("logs or traces were dropped because their reader is too slow", "lines", dropped)
 	}
 	l.mu.Lock()
 	l.spare = lines

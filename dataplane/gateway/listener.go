@@ -147,7 +147,7 @@ func (g *Gateway) decodeListener(body *anypb.Any, previous *listenerConfig) (*li
 func (l *listenerConfig) validate() error {
 	for _, c := range l.chains() {
 		if (c.tls != nil) != l.encrypted {
-			return fmt.Errorf("listener %q mixes up plaintext and TLS", l.name)
+			return fmt.Errorf("listener %q mixes plaintext and TLS", l.name)
 		}
 	}
 	return nil
@@ -223,7 +223,7 @@ func (l *chainSet) add(names []string, chain *filterChain) error {
 			return fmt.Errorf("server name %q is invalid", name)
 		}
 		if where[key] != nil {
-			return fmt.Errorf("server name %q stands in another filter chain too", name)
+			return fmt.Errorf("server name %q is also in another filter chain", name)
 		}
 		where[key] = chain
 	}

@@ -43,7 +43,7 @@ func (m *metrics) get(name string, labels []string, histogram bool) (*metric, er
 	defer m.mu.Unlock()
 	if had := m.metrics[name]; had != nil {
 		if !slices.Equal(had.labels, labels) || histogram != (had.histogram != nil) {
-			return nil, fmt.Errorf("metric %s: it was there with other labels, which a restart forgets", name)
+			return nil, fmt.Errorf("metric %s: it already exists with other labels; restart to reset it", name)
 		}
 		return had, nil
 	}

@@ -102,7 +102,7 @@ func (g *Gateway) post(to collector, header http.Header, body []byte) error {
 		return fmt.Errorf("send to %s: %w", to.url, err)
 	}
 	if resp.StatusCode >= 300 {
-		return fmt.Errorf("%s answered %s", to.url, resp.Status)
+		return fmt.Errorf("%s responded with %s", to.url, resp.Status)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ func newResponseChange(settings *structpb.Struct) (*responseChange, error) {
 		case "status":
 			status, err := strconv.Atoi(text)
 			if err != nil || status < 200 || status > 599 {
-				return nil, fmt.Errorf("%q is no status of a response", text)
+				return nil, fmt.Errorf("%q is not a response status code", text)
 			}
 			c.status = status
 		case "body":

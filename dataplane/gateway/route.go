@@ -264,7 +264,7 @@ func newForward(m *routev3.RouteAction) (*forward, error) {
 		return nil, fmt.Errorf("weighted_clusters: %w", err)
 	}
 	if f.cluster == "" && f.weighted == nil {
-		return nil, errors.New("it names no cluster")
+		return nil, errors.New("it specifies no cluster")
 	}
 	if f.retry, err = newRetryPolicy(m.GetRetryPolicy()); err != nil {
 		return nil, fmt.Errorf("retry_policy: %w", err)

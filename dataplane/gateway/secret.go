@@ -50,7 +50,7 @@ func (g *Gateway) decodeSecret(body *anypb.Any) (*secret, error) {
 	case *tlsv3.Secret_GenericSecret:
 		s.generic = dataOf(t.GenericSecret.GetSecret())
 	default:
-		err = errors.New("it holds neither a certificate, a validation context nor a generic secret")
+		err = errors.New("it contains neither a certificate, a validation context nor a generic secret")
 	}
 	return s, err
 }
@@ -84,7 +84,7 @@ func newValidation(m *tlsv3.CertificateValidationContext) (*validation, error) {
 	case m.GetTrustedCa() != nil:
 		v.roots = x509.NewCertPool()
 		if !v.roots.AppendCertsFromPEM([]byte(dataOf(m.GetTrustedCa()))) {
-			return nil, errors.New("trusted_ca holds no certificate")
+			return nil, errors.New("trusted_ca contains no certificate")
 		}
 	}
 	for _, s := range m.GetMatchTypedSubjectAltNames() {

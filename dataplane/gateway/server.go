@@ -149,7 +149,7 @@ func (g *Gateway) drain(s *listenerServer) {
 		ctx, cancel := context.WithTimeout(context.Background(), g.cfg.DrainTimeout)
 		defer cancel()
 		if err := s.http.Shutdown(ctx); err != nil && !errors.Is(err, net.ErrClosed) {
-			g.log.Warn("requests were cut off", "listener", s.name, "error", err)
+			g.log.Warn("in-flight requests were aborted", "listener", s.name, "error", err)
 			_ = s.http.Close() // after Shutdown it only closes what is left
 		}
 		select {

@@ -157,7 +157,7 @@ func (t *domainsTxn) remove(v *virtualHost) {
 func (t *domainsTxn) add(v *virtualHost) error {
 	for _, d := range v.domains {
 		if other := t.get(d); other != nil && other != v {
-			return fmt.Errorf("domain %q stands in virtual host %q too", d, other.name)
+			return fmt.Errorf("domain %q is also in virtual host %q", d, other.name)
 		}
 	}
 	for _, d := range v.domains {

@@ -30,7 +30,7 @@ type limits struct {
 // Plugins returns the limits, in API7's order.
 func Plugins(h *extension.Host) []extension.Plugin {
 	all := &limits{host: h, leases: newLeases(h), ends: make(background, maxBackground), requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_limit_requests_total", Help: "Requests that shared limits saw, by result: passed, refused, or failed for want of Redis.",
+		Name: "muster_limit_requests_total", Help: "Requests checked by shared limits, by result: passed, refused, or failed because Redis was unavailable.",
 	}, []string{"plugin", "policy", "result"})}
 	all.running.of = map[[16]byte]int64{}
 	h.Metrics.MustRegister(all.requests)

@@ -79,7 +79,7 @@ func verdictOf(cmd *redis.Cmd) (verdict, error) {
 		return verdict{}, err
 	}
 	if len(n) != 3 {
-		return verdict{}, fmt.Errorf("the answer has %d numbers, not 3", len(n))
+		return verdict{}, fmt.Errorf("the response has %d numbers, not 3", len(n))
 	}
 	return verdict{passed: n[0] == 1, remaining: n[1], wait: milliseconds(n[2])}, nil
 }

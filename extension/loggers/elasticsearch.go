@@ -57,7 +57,7 @@ func checkBulk(answer []byte, batch []entry) error {
 		}
 	}
 	if json.Unmarshal(answer, &bulk) != nil || bulk.Errors && len(bulk.Items) != len(batch) {
-		return errors.New("the answer is not that of the bulk API")
+		return errors.New("the response is not a bulk API response")
 	}
 	if !bulk.Errors {
 		return nil

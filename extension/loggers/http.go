@@ -92,7 +92,7 @@ func (p *poster) postTo(ctx context.Context, to string, body []byte) ([]byte, er
 	defer resp.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if resp.StatusCode >= 300 {
-		return nil, fmt.Errorf("%s answered %d", req.URL.Host, resp.StatusCode)
+		return nil, fmt.Errorf("%s responded with %d", req.URL.Host, resp.StatusCode)
 	}
 	return answer, err
 }

@@ -82,9 +82,9 @@ func newSet(env extension.Env) *set {
 	labels := []string{"plugin", "name"}
 	s := &set{
 		from: origin{hostname, env.NodeID}, log: env.Logger, loggers: map[string]*logger{},
-		sent:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_sent_total", Help: "Entries that a log store took."}, labels),
-		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_dropped_total", Help: "Entries that a logger gave up."}, append(labels, "reason")),
-		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "muster_logger_pending", Help: "Entries that wait or are being sent."}, labels),
+		sent:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_sent_total", Help: "Entries that a log store accepted."}, labels),
+		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_dropped_total", Help: "Entries that a logger dropped."}, append(labels, "reason")),
+		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "muster_logger_pending", Help: "Entries that are queued or being sent."}, labels),
 	}
 	env.Metrics.MustRegister(s.sent, s.dropped, s.waiting)
 	return s

@@ -266,7 +266,7 @@ func (q *queue) warn(err error) {
 	}
 	q.mu.Unlock()
 	if due && err != nil {
-		q.log.Warn("the log store did not take a batch", "err", err)
+		q.log.Warn("the log store did not accept a batch", "err", err)
 	}
 	if due && full {
 		q.log.Warn("the logger's buffer was full: entries were dropped")

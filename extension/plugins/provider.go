@@ -41,7 +41,7 @@ func (p *provider) endpoint(ctx context.Context, given, name string) (string, er
 	}
 	found, _ := document[name].(string)
 	if found == "" {
-		return "", fmt.Errorf("the discovery document names no %s", name)
+		return "", fmt.Errorf("the discovery document has no %s", name)
 	}
 	p.answers.put(key, found, len(found), p.DiscoveryTTL)
 	return found, nil

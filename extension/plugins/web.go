@@ -41,7 +41,7 @@ func (w *web) run(ctx context.Context) {
 // warn logs the failure of a service, at most once a second.
 func (w *web) warn(plugin string, err error) {
 	if now := time.Now().Unix(); w.warned.Swap(now) != now {
-		w.log.Warn("a plugin's service fails", "plugin", plugin, "error", err)
+		w.log.Warn("a plugin's external service is failing", "plugin", plugin, "error", err)
 	}
 }
 

@@ -115,7 +115,7 @@ func (g *group) claim(ctx context.Context, meta *musterv1.Group) error {
 	case meta.GetType() != state.TypeIngressController:
 		return fmt.Errorf("the group %s is of type %s: create one with --type %s", g.id, meta.GetType(), state.TypeIngressController)
 	case by != "":
-		return fmt.Errorf("the group %s is managed by %s; `muster group update %[1]s --managed-by ''` gives it to this controller", g.id, by)
+		return fmt.Errorf("the group %s is managed by %s; `muster group update %[1]s --managed-by ''` hands it over to this controller", g.id, by)
 	}
 	_, err := g.admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{
 		Group: &musterv1.Group{Id: meta.GetId(), ManagedBy: &g.manager}, UpdateMask: []string{state.FieldManagedBy}, RequestId: rand.Text(),

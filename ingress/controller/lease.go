@@ -47,8 +47,8 @@ func (l *lease) run(ctx context.Context, lead func(context.Context)) {
 }
 
 func (l *lease) hold(ctx context.Context, lead func(context.Context)) {
-	l.log.Info("this replica leads", "lease", l.name)
-	defer l.log.Info("this replica no longer leads", "lease", l.name)
+	l.log.Info("this replica is the leader", "lease", l.name)
+	defer l.log.Info("this replica is no longer the leader", "lease", l.name)
 	var leading sync.WaitGroup
 	defer leading.Wait()
 	ctx, stop := context.WithCancel(ctx)

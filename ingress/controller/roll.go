@@ -52,7 +52,7 @@ func (c *Controller) setTag(ctx context.Context, workload, tag string) error {
 			}
 			patch, _ := json.Marshal(object{"spec": object{"template": object{"spec": object{list: []object{{"name": "envoy", "image": image}}}}}})
 			if _, err = client.Patch(ctx, name, types.StrategicMergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager}); err == nil {
-				c.cfg.Logger.Info("rolling the data planes", "workload", workload, "image", image)
+				c.cfg.Logger.Info("rolling out the data planes", "workload", workload, "image", image)
 			}
 			return err
 		}
@@ -66,7 +66,7 @@ var validTag = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
 // withTag returns an image with a tag. A digest stays only if the tag does.
 func withTag(image, tag string) (string, error) {
 	if !validTag.MatchString(tag) {
-		return "", fmt.Errorf("the group's image tag %q is no tag such as v1.40.0", tag)
+		return "", fmt.Errorf("the group's image tag %q is not a valid tag, such as v1.40.0", tag)
 	}
 	name, _, _ := strings.Cut(image, "@")
 	if strings.HasSuffix(name, ":"+tag) {

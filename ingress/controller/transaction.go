@@ -40,9 +40,9 @@ func newTransaction(plan *translate.Plan, digests map[resource.Key]string, keys 
 			continue
 		}
 		if len(resource.SecretRefs(item.Resource)) > 0 { // a namespace could have them sent to itself
-			tx.refuse(key, "objects of Kubernetes cannot refer to the secrets of muster's servers")
+			tx.refuse(key, "Kubernetes objects cannot refer to the secrets of muster's servers")
 		} else if _, err := proto.Marshal(item.Resource); err != nil {
-			tx.refuse(key, "a Secret holds what is no text")
+			tx.refuse(key, "a Secret contains data that is not valid UTF-8")
 		}
 	}
 	tx.closeGuarded(sortedKeys(tx.refusals))

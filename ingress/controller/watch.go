@@ -51,7 +51,7 @@ func (w *watcher) follow(ctx context.Context, kind translate.Kind) {
 			w.listed(kind, served)
 			pause = 10 * time.Second
 		case ctx.Err() == nil:
-			w.log.Warn("cannot list objects of Kubernetes", "kind", kind.Name, "error", err)
+			w.log.Warn("cannot list Kubernetes objects", "kind", kind.Name, "error", err)
 			pause = 3 * time.Second
 		}
 	}
@@ -109,7 +109,7 @@ func (w *watcher) decode(kind translate.Kind, o any) any {
 		if err == nil {
 			return decoded
 		}
-		w.log.Error("an object of Kubernetes is ignored", "error", err)
+		w.log.Error("a Kubernetes object is ignored", "error", err)
 	}
 	return o
 }

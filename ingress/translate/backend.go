@@ -56,7 +56,7 @@ func (t *translator) backend(service Key, port string) (backend, *fault) {
 		return b, faultf("BackendNotFound", "%s has no TCP port %s", service, port)
 	}
 	if b.external != "" && (b.port == envoyAdminPort || local(b.external)) {
-		return b, faultf("RefNotPermitted", "the external name of %s may lead to the data plane itself", service)
+		return b, faultf("RefNotPermitted", "the external name of %s may resolve to the data plane itself", service)
 	}
 	return b, nil
 }
@@ -71,7 +71,7 @@ func local(host string) bool {
 func (t *translator) backendRef(from Key, ref gatewayv1.BackendRef) (backend, *fault) {
 	to := Key{text(ref.Kind, "Service"), text(ref.Namespace, from.Namespace), string(ref.Name)}
 	if text(ref.Group, "") != "" || to.Kind != "Service" {
-		return backend{}, faultf("InvalidKind", "%s is no Service of the core group", to)
+		return backend{}, faultf("InvalidKind", "%s is not a Service of the core group", to)
 	}
 	if !t.permitted(from, to) {
 		return backend{}, notPermitted(to)

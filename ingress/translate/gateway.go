@@ -172,7 +172,7 @@ func (l *listener) findKinds() {
 			if text(k.Group, gatewayv1.GroupName) == gatewayv1.GroupName && slices.Contains(routeKinds[l.Protocol], k.Kind) {
 				kinds = append(kinds, k.Kind)
 			} else {
-				l.badKinds = faultf("InvalidRouteKinds", "a listener for %s takes no %s", l.Protocol, k.Kind)
+				l.badKinds = faultf("InvalidRouteKinds", "a listener for %s does not accept %s", l.Protocol, k.Kind)
 			}
 		}
 	}
@@ -197,7 +197,7 @@ func (l *listener) losesTo(others []*listener) bool {
 		switch {
 		case l == other || l.Port != other.Port:
 		case l.Protocol != other.Protocol:
-			l.conflict = faultf("ProtocolConflict", "the listener %s of %s has the same port and another protocol", other.Name, other.parent.Key())
+			l.conflict = faultf("ProtocolConflict", "the listener %s of %s has the same port and a different protocol", other.Name, other.parent.Key())
 		case l.host == other.host:
 			l.conflict = faultf("HostnameConflict", "the listener %s of %s has the same port and hostname", other.Name, other.parent.Key())
 		}
@@ -227,7 +227,7 @@ func (t *translator) putListener(owner Key, l *musterv1.Listener) {
 func (t *translator) gatewayStatus(g *gateway, addresses []Address) {
 	var unreachable *fault
 	if t.get(t.options.Service) == nil {
-		unreachable = faultf("AddressNotAssigned", "%s, which leads to the data planes, does not exist", t.options.Service)
+		unreachable = faultf("AddressNotAssigned", "%s, which exposes the data planes, does not exist", t.options.Service)
 	} else if len(addresses) == 0 {
 		unreachable = faultf("AddressNotAssigned", "the Service %s/%s has no address yet", t.options.Service.Namespace, t.serviceName(g))
 	} else if t.Services[g.Key()] != nil {

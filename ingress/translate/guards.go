@@ -59,7 +59,7 @@ func (t *translator) closeUnverified(d demand, served []certificate) {
 	}
 	for _, item := range t.Items {
 		if d.guards(item) {
-			t.close(item, "the namespace "+d.namespace+" demands certificates from the clients of "+d.sni+", and lacks a Secret for that")
+			t.close(item, "the namespace "+d.namespace+" requires client certificates for "+d.sni+", but has no Secret for that")
 		}
 	}
 }
@@ -109,7 +109,7 @@ func (p *Plan) planned(kind musterv1.Kind, id string) *musterv1.Resource {
 func (t *translator) close(route *Item, why string) {
 	route.Resource = Closed(route.Resource.GetRoute())
 	route.refresh(t.cluster)
-	if r, warning := t.report(t.get(route.Owners[0])), "a route answers 500: "+why; !slices.Contains(r.Warnings, warning) {
+	if r, warning := t.report(t.get(route.Owners[0])), "a route responds with 500: "+why; !slices.Contains(r.Warnings, warning) {
 		r.Warnings = append(r.Warnings, warning)
 	}
 }

@@ -80,7 +80,7 @@ func (t *translator) classedObjects() map[string][]*Object {
 			switch own := t.options.Service.Namespace; {
 			case !classes[cmp.Or(body[classed](o).Spec.IngressClassName, o.Annotations["kubernetes.io/ingress.class"])]:
 			case kind == "ApisixGlobalRule" && o.Namespace != own:
-				f := faultf("InvalidSpec", "a global rule acts on the requests of all namespaces: put it into the namespace %s", own)
+				f := faultf("InvalidSpec", "a global rule applies to the requests of all namespaces: put it in the namespace %s", own)
 				t.report(o).status.Conditions = []metav1.Condition{condition("Accepted", f)}
 			default:
 				objects[o.Namespace] = append(objects[o.Namespace], o)

@@ -151,7 +151,7 @@ func (t *translator) attach(o *Object, l *listener) attachment {
 	}
 	switch {
 	case len(hosts) == 0:
-		return attachment{unserved: faultf("Conflicted", "other listeners than %s take the route's hostnames", l.Name)}
+		return attachment{unserved: faultf("Conflicted", "listeners other than %s match the route's hostnames", l.Name)}
 	case l.Protocol == "TLS" || l.Protocol == "TCP":
 		return attachment{unserved: t.streamRoute(o, l, hosts)}
 	}
@@ -189,7 +189,7 @@ func (t *translator) missingExtension(o *Object, r rule) *fault {
 		}
 		to := Key{string(ref.Kind), o.Namespace, string(ref.Name)}
 		if !slices.Contains([]string{"/ConfigMap", apisixGroup + "/PluginConfig", apisixGroup + "/ApisixPluginConfig"}, string(ref.Group)+"/"+to.Kind) {
-			return faultf("InvalidKind", "%s is no ConfigMap, PluginConfig or ApisixPluginConfig", to)
+			return faultf("InvalidKind", "%s is not a ConfigMap, PluginConfig or ApisixPluginConfig", to)
 		}
 		if t.get(to) == nil {
 			return faultf("BackendNotFound", "%s does not exist", to)
@@ -212,7 +212,7 @@ func (t *translator) streamRoute(o *Object, l *listener, hosts []string) *fault 
 	var lost *fault
 	for _, host := range hosts {
 		if older, taken := l.taken[host]; taken {
-			lost = faultf("Conflicted", "%s is older and takes the same connections", older)
+			lost = faultf("Conflicted", "%s is older and matches the same connections", older)
 			continue
 		}
 		l.taken[host] = o.Key()

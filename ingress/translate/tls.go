@@ -25,7 +25,7 @@ func sslResource(s *musterv1.Ssl) *musterv1.Resource {
 func (t *translator) keyPair(from Key, ref gatewayv1.SecretObjectReference, kind, invalid string) (*musterv1.Ssl, *fault) {
 	to := Key{text(ref.Kind, "Secret"), text(ref.Namespace, from.Namespace), string(ref.Name)}
 	if text(ref.Group, "") != "" || to.Kind != "Secret" {
-		return nil, faultf(invalid, "%s is no Secret of the core group", to)
+		return nil, faultf(invalid, "%s is not a Secret of the core group", to)
 	}
 	if !t.permitted(from, to) {
 		return nil, notPermitted(to)
@@ -78,7 +78,7 @@ func (t *translator) verifyClients(l *listener, config *gatewayv1.FrontendTLSCon
 	if l.ssl.Client.Ca, l.badCert = t.authorities(l.gateway.Key(), v.CACertificateRefs, "InvalidCACertificateKind"); l.badCert != nil {
 		l.refused = &fault{"NoValidCACertificate", l.badCert.message}
 	} else if v.Mode == gatewayv1.AllowInsecureFallback {
-		l.refused = faultf("UnsupportedValue", "clients are asked for a certificate always or never: remove the mode %s", v.Mode)
+		l.refused = faultf("UnsupportedValue", "optional client certificates are not supported: remove the mode %s", v.Mode)
 	}
 }
 
@@ -115,7 +115,7 @@ func (t *translator) authorities(from Key, refs []gatewayv1.ObjectReference, wro
 		}
 		trial := &musterv1.Upstream{Id: "trial", Tls: &musterv1.UpstreamTls{Verify: new(true), Ca: ca}}
 		if ca == "" || len(resource.Validate(upstreamResource(trial))) > 0 {
-			return "", faultf("InvalidCACertificateRef", "%s has no certificates in PEM under %s", to, caKey)
+			return "", faultf("InvalidCACertificateRef", "%s has no PEM certificates under %s", to, caKey)
 		}
 		all = append(all, ca)
 	}
@@ -143,7 +143,7 @@ func (t *translator) readPolicies() {
 		if p.tls.Ca, p.unresolved = t.authorities(o.Key(), refs, "InvalidKind"); p.unresolved != nil {
 			p.refused = &fault{"NoValidCACertificate", p.unresolved.message}
 		} else if text(spec.Validation.WellKnownCACertificates, "System") != "System" {
-			p.refused = faultf(Invalid, "wellKnownCACertificates can be System only")
+			p.refused = faultf(Invalid, "wellKnownCACertificates must be System")
 		}
 		for _, ref := range spec.TargetRefs {
 			if ref.Group == "" {

@@ -61,8 +61,8 @@ func TestApply_APIKeys(t *testing.T) {
 		want   string // what works just afterwards
 	}{
 		{10, create("ci", "a", 0), "", "ci:a"},
-		{11, create("ci", "b", 0), `API key "ci" exists already`, "ci:a"},
-		{11, create("bob", "a", 0), `API key "ci" exists already`, "ci:a"},
+		{11, create("ci", "b", 0), `API key "ci" already exists`, "ci:a"},
+		{11, create("bob", "a", 0), `API key "ci" already exists`, "ci:a"},
 		{12, create("temp", "t", 20), "", "ci:a temp:t"},
 		{13, inFile, "", "ci:a ops:o temp:t"},
 		{14, &musterv1.RotateApiKeyCommand{Name: "ci", Sha256: keyHash("b"), OldExpiresAt: at(30)}, "", "ci:a ci:b ops:o temp:t"},
@@ -72,9 +72,9 @@ func TestApply_APIKeys(t *testing.T) {
 		{31, &musterv1.RotateApiKeyCommand{Name: "ops", Sha256: keyHash("p"), OldExpiresAt: at(32)}, "", "ci:b ops:o ops:p temp:u"},
 		{40, &musterv1.RevokeApiKeysCommand{Name: "ops"}, "", "ci:b temp:u"},
 		{41, &musterv1.RevokeApiKeysCommand{Name: "ops"}, `API key "ops" not found`, "ci:b temp:u"},
-		{42, inFile, `API key "ops" exists already`, "ci:b temp:u"}, // revoked, and copies may be left
+		{42, inFile, `API key "ops" already exists`, "ci:b temp:u"}, // revoked, and copies may be left
 		{43, &musterv1.RevokeApiKeysCommand{Name: "old", InFiles: [][]byte{keyHash("f")}}, "", "ci:b temp:u"},
-		{44, create("new", "f", 0), `API key "old" exists already`, "ci:b temp:u"},
+		{44, create("new", "f", 0), `API key "old" already exists`, "ci:b temp:u"},
 	} {
 		next, result := s.Apply(changeKeys(step.at, step.change))
 		if got := fmt.Sprint(result.Err); got != step.err && (step.err != "" || result.Err != nil) {

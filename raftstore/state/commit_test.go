@@ -117,7 +117,7 @@ func TestCommit_RefusedChangesNothing(t *testing.T) {
 		{"a message that is too long", &musterv1.CommitCommand{Group: "g", Message: strings.Repeat("x", 1025)}, "message"},
 		{"a message that a terminal obeys", &musterv1.CommitCommand{Group: "g", Message: "a\x1b[2J"}, "message"},
 		{"a rollback to the future", &musterv1.CommitCommand{Group: "g", RollbackTo: 2}, "does not exist yet"},
-		{"a rollback with changes", &musterv1.CommitCommand{Group: "g", RollbackTo: 1, Changes: []*musterv1.Change{put(service("n", ""))}}, "excludes"},
+		{"a rollback with changes", &musterv1.CommitCommand{Group: "g", RollbackTo: 1, Changes: []*musterv1.Change{put(service("n", ""))}}, "cannot be combined"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {

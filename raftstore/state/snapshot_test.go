@@ -199,7 +199,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 			}
 			return r
 		},
-		"collides": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
+		"conflicts": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if g := r.GetGroup(); g.GetControlPlaneKeyPrefix() != "" {
 				g.ControlPlaneKeyPrefix = "/same"
 			}
@@ -252,7 +252,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 			}
 			return r
 		},
-		"answer cannot be decoded": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
+		"response cannot be decoded": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetRequest() != nil {
 				r.GetRequest().Result = []byte("c\xff")
 			}

@@ -204,7 +204,7 @@ func (l *Log) take(end bool) []*musterv1.AuditRecord {
 	if l.lost > 0 {
 		records = append(records, &musterv1.AuditRecord{
 			At: timestamppb.New(now), Action: auth.ActionLost, Result: auth.ResultFailed, Times: l.lost, Server: l.cfg.ServerID,
-			Detail: "too many records at a time, or no leader for too long",
+			Detail: "too many records at once, or no leader for too long",
 		})
 	}
 	l.fresh, l.lost = nil, 0
@@ -257,7 +257,7 @@ func (l *Log) write(ctx context.Context, end bool) {
 	}
 	if len(fresh) > 0 {
 		if err := l.appendToFile(fresh); err != nil {
-			l.cfg.Logger.Error("audit records are missing in the audit file", "records", len(fresh), "error", err)
+			l.cfg.Logger.Error("audit records are missing from the audit file", "records", len(fresh), "error", err)
 		}
 	}
 	l.waiting = append(l.waiting, fresh...)
@@ -286,7 +286,7 @@ func (l *Log) write(ctx context.Context, end bool) {
 	if err == nil {
 		l.batch = nil
 	} else if !l.failing && !errors.Is(err, context.Canceled) {
-		l.cfg.Logger.Warn("audit records wait until the cluster takes them", "error", err)
+		l.cfg.Logger.Warn("audit records are queued until the cluster accepts them", "error", err)
 	}
 	l.failing = err != nil
 }

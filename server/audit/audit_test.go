@@ -169,7 +169,7 @@ func TestLog_WaitsForTheClusterAndCountsWhatItLoses(t *testing.T) {
 	h := newHarness(t, "")
 	change := calls("ann", "AdminService/Commit", "g")
 	change.Change = &auth.Change{Group: "g", Revision: 1}
-	h.store.fail = errors.New("the outcome is not known")
+	h.store.fail = errors.New("the outcome is unknown")
 	h.Add(from(t, "10.0.0.1"), change)
 	h.Write(t.Context())
 	for range 3 * maxWaiting {

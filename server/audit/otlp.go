@@ -41,7 +41,7 @@ type exporter struct {
 func newExporter(cfg Config) (*exporter, error) {
 	u, err := url.Parse(cfg.OTLP)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
-		return nil, errors.New("the collector of audit records needs a URL without a password, such as https://collector:4318")
+		return nil, errors.New("the audit collector needs a URL without a password, such as https://collector:4318")
 	}
 	if strings.Trim(u.Path, "/") == "" {
 		u.Path = "/v1/logs"
@@ -75,7 +75,7 @@ func (e *exporter) flush(ctx context.Context) {
 		}
 		err := e.send(ctx)
 		if err != nil && !e.failing && !errors.Is(err, context.Canceled) {
-			e.cfg.Logger.Warn("audit records wait until the collector takes them", "error", err)
+			e.cfg.Logger.Warn("audit records are queued until the collector accepts them", "error", err)
 		}
 		if e.failing = err != nil; e.failing {
 			return
@@ -109,7 +109,7 @@ func (e *exporter) send(ctx context.Context) error {
 	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge: // they would block all later ones
 		e.cfg.Logger.Error("audit records are missing at the collector", "records", len(e.batch), "status", code)
 	case code >= 300:
-		return fmt.Errorf("the collector answered %s", resp.Status)
+		return fmt.Errorf("the collector responded with %s", resp.Status)
 	}
 	return nil
 }

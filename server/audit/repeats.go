@@ -37,7 +37,7 @@ func (s *repeats) first(r *musterv1.AuditRecord) *musterv1.AuditRecord {
 	}
 	if _, known := seen[k]; !known && len(seen) >= maxKinds {
 		k = kind{}
-		r = &musterv1.AuditRecord{At: r.GetAt(), Action: auth.ActionOther, Result: r.GetResult(), Detail: "more than can be told apart; the server's log has each", Server: r.GetServer()}
+		r = &musterv1.AuditRecord{At: r.GetAt(), Action: auth.ActionOther, Result: r.GetResult(), Detail: "too many distinct calls to list; see the server's log for each", Server: r.GetServer()}
 	}
 	last, known := seen[k]
 	if !known {

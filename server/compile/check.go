@@ -42,7 +42,7 @@ func (u *upstream) checks(cluster *clusterv3.Cluster, options *httpv3.HttpProtoc
 		return
 	}
 	if u.GetChecks().GetActive() == nil {
-		u.problem(resource.CodeRequired, "checks.active", "passive checks need an active one, which brings nodes back", "add checks.active")
+		u.problem(resource.CodeRequired, "checks.active", "passive checks need an active check, which marks nodes healthy again", "add checks.active")
 		return
 	}
 	// Like API7, and unlike Envoy by default: nodes that fail are not used while
@@ -82,10 +82,10 @@ func (u *upstream) httpCheck(a *musterv1.ActiveCheck) *corev3.HealthCheck_HttpHe
 	sch, _ := schemeOf(u.Upstream)
 	// http is the default, which API7's tools write out. It matters where another port is asked.
 	if sch.tls && a.GetType() == "http" && a.GetPort() != 0 || !sch.tls && a.GetType() == "https" {
-		u.problem(resource.CodeUnsupported, "checks.active.type", "Envoy probes a node as it speaks to it, with or without TLS by the upstream's scheme", "leave it out, or give the type that the scheme asks for")
+		u.problem(resource.CodeUnsupported, "checks.active.type", "Envoy probes a node with or without TLS according to the upstream's scheme", "remove it, or set the type that matches the scheme")
 	}
 	if sch.tls && a.HttpsVerifyCertificate != nil && !a.GetHttpsVerifyCertificate() && u.GetTls().GetVerify() {
-		u.problem(resource.CodeUnsupported, "checks.active.https_verify_certificate", "Envoy verifies certificates in probes as it does in requests, by tls.verify", "leave it out")
+		u.problem(resource.CodeUnsupported, "checks.active.https_verify_certificate", "Envoy verifies certificates in probes as in requests, according to tls.verify", "remove it")
 	}
 	check := &corev3.HealthCheck_HttpHealthCheck{
 		Host:             u.probeHost(a),
@@ -103,7 +103,7 @@ func (u *upstream) httpCheck(a *musterv1.ActiveCheck) *corev3.HealthCheck_HttpHe
 	for i, h := range a.GetReqHeaders() {
 		name, value, found := strings.Cut(h, ":")
 		if !found || strings.TrimSpace(name) == "" {
-			u.problem(resource.CodeInvalid, fmt.Sprintf("checks.active.req_headers[%d]", i), "not a header", "for example \"User-Agent: probe\"")
+			u.problem(resource.CodeInvalid, fmt.Sprintf("checks.active.req_headers[%d]", i), "not a valid header", "for example \"User-Agent: probe\"")
 			continue
 		}
 		check.RequestHeadersToAdd = append(check.RequestHeadersToAdd, &corev3.HeaderValueOption{

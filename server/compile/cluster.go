@@ -114,7 +114,7 @@ func (u *upstream) compile() []Resource {
 	u.refuse()
 	sch, ok := schemeOf(u.Upstream)
 	if !ok {
-		u.problem(resource.CodeUnsupported, "scheme", fmt.Sprintf("the scheme %q cannot be honoured", u.GetScheme()), "http, https, grpc or grpcs, and tcp or tls for streams")
+		u.problem(resource.CodeUnsupported, "scheme", fmt.Sprintf("the scheme %q is not supported", u.GetScheme()), "http, https, grpc or grpcs, and tcp or tls for streams")
 		return nil
 	}
 	cluster := &clusterv3.Cluster{
@@ -211,7 +211,7 @@ func (u *upstream) balance(cluster *clusterv3.Cluster, options *httpv3.HttpProto
 		cluster.LbPolicy = clusterv3.Cluster_RING_HASH
 		options.HashPolicy = u.hashPolicy()
 	default:
-		u.problem(resource.CodeUnsupported, "type", fmt.Sprintf("the balancer %q cannot be honoured", u.GetType()), "roundrobin, least_conn or chash")
+		u.problem(resource.CodeUnsupported, "type", fmt.Sprintf("the load balancer type %q is not supported", u.GetType()), "roundrobin, least_conn or chash")
 	}
 }
 

@@ -86,7 +86,7 @@ func groupedCharacters(re *syntax.Regexp) (string, error) {
 		n += int(re.Rune[i+1]-re.Rune[i]) + 1
 	}
 	if n > 500 {
-		return "", errors.New("it has a class of many characters beyond ASCII, which some data planes match byte by byte")
+		return "", errors.New("it has a large non-ASCII character class, which some data planes match byte by byte")
 	}
 	return alternativeRunes(re.Rune), nil
 }
@@ -203,7 +203,7 @@ func quantifier(re *syntax.Regexp) string {
 
 // confine keeps characters from matching the separator.
 func confine(re *syntax.Regexp, separator rune) error {
-	wrong := fmt.Errorf("it asks for %q, which ends the value", separator)
+	wrong := fmt.Errorf("it matches %q, which terminates the value", separator)
 	switch re.Op {
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		re.Op = syntax.OpCharClass
@@ -303,7 +303,7 @@ func pathClass(class []rune) (string, error) {
 		}
 	}
 	if len(forms) == 0 {
-		return "", errors.New("it asks for characters that no path has")
+		return "", errors.New("it matches characters that cannot occur in a path")
 	}
 	return "(?:" + strings.Join(forms, "|") + ")", nil
 }

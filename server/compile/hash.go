@@ -68,7 +68,7 @@ func (u *upstream) hashPolicy() []*routev3.RouteAction_HashPolicy {
 	return nil
 }
 
-const hashHint = "supported are remote_addr, uri, request_uri, query_string, host, arg_<query parameter>, http_<header> and cookie_<name>"
+const hashHint = "supported variables are remote_addr, uri, request_uri, query_string, host, arg_<query parameter>, http_<header> and cookie_<name>"
 
 func hashVariable(name string) (*routev3.RouteAction_HashPolicy, bool) {
 	switch name {

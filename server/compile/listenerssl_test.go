@@ -12,7 +12,7 @@ func TestFull_CertificatesOfOneListenerConflict(t *testing.T) {
 	for _, c := range []struct{ a, b, message string }{
 		{`type: listener`, `type: listener`, "the same name"},
 		{`snis: [a.test]`, `type: listener, snis: [A.test]`, "the same name"},
-		{`snis: [a.test]`, `type: listener, snis: [b.test], client: {ca: x}`, "demand of clients"},
+		{`snis: [a.test]`, `type: listener, snis: [b.test], client: {ca: x}`, "client certificate settings"},
 	} {
 		file, _ := resource.DecodeFile("case.yaml", []byte("listeners: [{id: l, port: 5, protocol: https, ssl_ids: [a, b]}]\nssls: [{id: a, "+c.a+"}, {id: b, "+c.b+"}]"))
 		// One for the listener and one for each ssl, whichever of them changes.

@@ -172,7 +172,7 @@ func (c *conditions) addAddresses(path string, addrs []string) resource.Problems
 		if err != nil {
 			problems = append(problems, resource.Problem{
 				Path: fmt.Sprintf("%s[%d]", path, i), Code: resource.CodeInvalid,
-				Message: fmt.Sprintf("%q is neither an IP address nor a range", a), Hint: "an address or a range such as 10.0.0.0/8",
+				Message: fmt.Sprintf("%q is neither an IP address nor a CIDR range", a), Hint: "an address or a range such as 10.0.0.0/8",
 			})
 			continue
 		}

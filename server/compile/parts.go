@@ -97,7 +97,7 @@ func (t *txn) checkUnique() {
 				if bytes.Equal(c.Config, other.config) {
 					return false
 				}
-				p.Message, p.Hint = "the "+name+" has another configuration in "+other.origin.String(), "write the same in both"
+				p.Message, p.Hint = "the "+name+" has a different configuration in "+other.origin.String(), "use the same configuration in both"
 			}
 			t.problem(c.owner, p)
 			return true

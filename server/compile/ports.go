@@ -58,7 +58,7 @@ func listener(l *musterv1.Listener) *listenerv3.Listener {
 
 // besideListeners are the ports that data planes have beside those of their listeners, unless they
 // are started otherwise.
-var besideListeners = map[int32]string{7085: "the status of muster's gateway", 9901: "Envoy's admin interface"}
+var besideListeners = map[int32]string{7085: "the embedded gateway's status endpoint", 9901: "Envoy's admin interface"}
 
 // ports says who listens on each port, by address.
 type ports map[int32]map[string]string
@@ -99,7 +99,7 @@ func (t *txn) listeners() (map[string]*musterv1.Listener, ports) {
 	for e := range t.view.All(musterv1.Kind_KIND_LISTENER) {
 		l := e.Resource.GetListener()
 		if owner := cmp.Or(taken.owner(l), besideListeners[l.GetPort()]); owner != "" {
-			t.problem(e.Key, resource.Problem{Path: "port", Code: resource.CodeConflict, Message: fmt.Sprintf("%s listens on port %d already", owner, l.GetPort()), Hint: "take another port"})
+			t.problem(e.Key, resource.Problem{Path: "port", Code: resource.CodeConflict, Message: fmt.Sprintf("%s already listens on port %d", owner, l.GetPort()), Hint: "use another port"})
 			continue
 		}
 		all[e.Key.ID] = l

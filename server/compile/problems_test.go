@@ -19,16 +19,16 @@ func TestFull_Problems(t *testing.T) {
 		{"stream without a port", stream(`{name: r}`), "stream_route/r", "server_port", "required"},
 		{"stream on the port of HTTP", stream(`{name: r, server_port: 9080}`), "stream_route/r", "server_port", "the listener http, which every group has, listens on port 9080"},
 		{"stream on the port of a listener", `{listeners: [{id: l, port: 5}], ` + stream(`{name: r, server_port: 5}`) + `}`, "stream_route/r", "server_port", "listener/l listens on port 5"},
-		{"stream on a listener for requests", `{listeners: [{id: l, port: 5}], ` + stream(`{name: r, listener_id: l}`) + `}`, "stream_route/r", "listener_id", "takes requests"},
-		{"stream with a name on tcp", `{listeners: [{id: l, port: 5, protocol: tcp}], ` + stream(`{name: r, listener_id: l, sni: a.test}`) + `}`, "stream_route/r", "sni", "knows no names"},
+		{"stream on a listener for requests", `{listeners: [{id: l, port: 5}], ` + stream(`{name: r, listener_id: l}`) + `}`, "stream_route/r", "listener_id", "is for HTTP requests"},
+		{"stream with a name on tcp", `{listeners: [{id: l, port: 5, protocol: tcp}], ` + stream(`{name: r, listener_id: l, sni: a.test}`) + `}`, "stream_route/r", "sni", "has no SNI"},
 		{"stream without a name on tls", `{listeners: [{id: l, port: 5, protocol: tls}], ` + stream(`{name: r, listener_id: l}`) + `}`, "stream_route/r", "sni", "is open"},
 		{"two listeners on a port", `listeners: [{id: a, port: 5, address: 10.0.0.1}, {id: b, port: 5, address: 10.0.0.2}, {id: c, port: 5}]`, "listener/c", "port", "listener/a listens on port 5"},
-		{"a listener on a port of the data plane", `listeners: [{id: a, port: 7085}]`, "listener/a", "port", "the status of muster's gateway"},
+		{"a listener on a port of the data plane", `listeners: [{id: a, port: 7085}]`, "listener/a", "port", "the embedded gateway's status endpoint"},
 		{"a listener on the port of https", `listeners: [{id: a, port: 9443}]`, "listener/a", "port", "the listener https, which every group has,"},
-		{"a route on a listener for connections", `{listeners: [{id: l, port: 5, protocol: tcp}], ` + route(`listener_ids: [l]`) + `}`, "route/r", "listener_ids", "takes connections"},
+		{"a route on a listener for connections", `{listeners: [{id: l, port: 5, protocol: tcp}], ` + route(`listener_ids: [l]`) + `}`, "route/r", "listener_ids", "is for streams"},
 		{"stream without a certificate", stream(`{name: r, server_port: 5, sni: a.test}`), "stream_route/r", "sni", "no ssl"},
 		{"stream with a plugin", stream(`{name: r, server_port: 5, plugins: {cors: {}}}`), "stream_route/r", "plugins.cors", "cannot be used on a stream route"},
-		{"stream with clients counted apart", stream(`{name: r, server_port: 5, plugins: {limit-conn: {conn: 1, burst: 0, default_conn_delay: 1, key: remote_addr}}}`), "stream_route/r", "plugins.limit-conn.key", "cannot be counted apart"},
+		{"stream with clients counted separately", stream(`{name: r, server_port: 5, plugins: {limit-conn: {conn: 1, burst: 0, default_conn_delay: 1, key: remote_addr}}}`), "stream_route/r", "plugins.limit-conn.key", "cannot be counted separately"},
 		{"two streams alike", stream(`{name: q, server_port: 5}, {name: r, server_port: 5}`), "stream_route/r", "", "same connections"},
 		{"stream over udp", `services: [{id: s, name: s, type: stream, upstream: {scheme: udp, nodes: {"10.0.0.1:1": 1}}}]`, "service/s", "upstream.scheme", "udp"},
 		{"no upstream", `services: [{id: s, name: s, routes: [{id: r, name: r, uris: [/a]}]}]`, "route/r", "", "neither the route nor its service has an upstream"},
@@ -41,14 +41,14 @@ func TestFull_Problems(t *testing.T) {
 		{"OR", route(`vars: [[OR, [arg_a, ==, "1"], [arg_b, ==, "1"]]]`), "route/r", "vars[0][0]", "OR cannot"},
 		{"ordering", route(`vars: [[arg_a, ">", 1]]`), "route/r", "vars[0][1]", "operator >"},
 		{"unknown variable", route(`vars: [[server_addr, ==, "1"]]`), "route/r", "vars[0][0]", `"server_addr"`},
-		{"negated regex with &", route(`vars: [[arg_a, "!", "~~", "x&y"]]`), "route/r", "vars[0][3]", "ends the value"},
+		{"negated regex with &", route(`vars: [[arg_a, "!", "~~", "x&y"]]`), "route/r", "vars[0][3]", "terminates the value"},
 		{"negated regex with an inner anchor", route(`vars: [[arg_a, "!", "~~", "x^y"]]`), "route/r", "vars[0][3]", "anchor"},
 		{"class beyond ASCII", route(`vars: [[http_a, "~~", "^\\p{L}+$"]]`), "route/r", "vars[0][2]", "byte by byte"},
-		{"negated range", route(`vars: [[remote_addr, "!", ipmatch, [10.0.0.0/8]]]`), "route/r", "vars[0]", "not negated"},
+		{"negated range", route(`vars: [[remote_addr, "!", ipmatch, [10.0.0.0/8]]]`), "route/r", "vars[0]", "cannot be negated"},
 		{"regex_uri under a stripped prefix", `services: [{id: s, name: s, path_prefix: /p, upstream: {nodes: []}, routes: [{id: r, name: r, uris: [/*], plugins: {proxy-rewrite: {regex_uri: [a, b]}}}]}]`, "route/r", "uris[0]", "cannot both"},
 		{"traffic-split to a missing upstream", route(`plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: 7}]}]}}`), "route/r", "plugins.traffic-split.rules[0].weighted_upstreams[0].upstream_id", "no upstream 7"},
-		{"traffic-split beside limit-conn", route(`plugins: {limit-conn: {conn: 1, burst: 0, default_conn_delay: 1, key: server_addr}, traffic-split: {rules: [{}]}}`), "route/r", "plugins.traffic-split", "watch one upstream"},
-		{"client-control beside WebSockets", route(`enable_websocket: true, plugins: {client-control: {max_body_size: 1}}`), "route/r", "enable_websocket", "waits for the end"},
+		{"traffic-split beside limit-conn", route(`plugins: {limit-conn: {conn: 1, burst: 0, default_conn_delay: 1, key: server_addr}, traffic-split: {rules: [{}]}}`), "route/r", "plugins.traffic-split", "only one upstream"},
+		{"client-control beside WebSockets", route(`enable_websocket: true, plugins: {client-control: {max_body_size: 1}}`), "route/r", "enable_websocket", "buffers the whole request"},
 		{"two texts of limits", route(`plugins: {limit-count: {count: 1, time_window: 1, rejected_msg: a}, limit-req: {rate: 1, burst: 0, key: remote_addr, rejected_msg: b}}`), "route/r", "plugins.limit-req.rejected_msg", "share one"},
 		{"traffic-split with OR", route(`plugins: {traffic-split: {rules: [{match: [{vars: [[OR, [arg_a, ==, "1"]]]}]}]}}`), "route/r", "plugins.traffic-split.rules[0].match[0].vars[0][0]", "OR cannot"},
 		{"traffic-split to what no cluster can be", route(`plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream: {nodes: [], tls: {verify: true}}}]}]}}`), "route/r", "plugins.traffic-split.rules[0].weighted_upstreams[0].upstream.tls", "does not use TLS"},
@@ -57,10 +57,10 @@ func TestFull_Problems(t *testing.T) {
 		{"one key, two consumers", `consumers: [{username: a, plugins: {key-auth: {key: k}}}, {username: b, plugins: {key-auth: {key: k}}}]`, "consumer/b", "plugins.key-auth.key", "belongs to consumer/a"},
 		{"plugin of a consumer", `consumers: [{username: a, plugins: {cors: {}}}]`, "consumer/a", "plugins.cors", "cannot be used on a consumer"},
 		{"plugin of a consumer group", `{consumer_groups: [{id: g, plugins: {key-auth: {key: k}}}]}`, "consumer_group/g", "plugins.key-auth", "cannot be used on a consumer group"},
-		{"a count of two sizes", `services: [{id: s, name: s, upstream: {nodes: []}, plugins: {limit-count: {count: 1, time_window: 1, group: x}}, routes: [{id: r, name: r, uris: [/a], plugins: {limit-count: {count: 2, time_window: 1, group: x}}}]}]`, "route/r", "plugins.limit-count.group", "has another configuration in service/s"},
+		{"a count of two sizes", `services: [{id: s, name: s, upstream: {nodes: []}, plugins: {limit-count: {count: 1, time_window: 1, group: x}}, routes: [{id: r, name: r, uris: [/a], plugins: {limit-count: {count: 2, time_window: 1, group: x}}}]}]`, "route/r", "plugins.limit-count.group", "has a different configuration in service/s"},
 		{"opa's route in a rule", `global_rules: [{id: g, plugins: {opa: {host: "http://opa.test", policy: p, with_route: true}}}]`, "global_rule/g", "plugins.opa.with_route", "does not know the route"},
-		{"plugin in two rules", `global_rules: [{id: one, plugins: {cors: {}}}, {id: two, plugins: {cors: {}}}]`, "global_rule/two", "plugins.cors", "stands in global_rule/one already"},
-		{"metadata", `plugin_metadata: {cors: {allow_origins: {}}}`, "plugin_metadata/cors", "", "no metadata"},
+		{"plugin in two rules", `global_rules: [{id: one, plugins: {cors: {}}}, {id: two, plugins: {cors: {}}}]`, "global_rule/two", "plugins.cors", "already configured in global_rule/one"},
+		{"metadata", `plugin_metadata: {cors: {allow_origins: {}}}`, "plugin_metadata/cors", "", "no supported metadata"},
 		{"a compiled name", `{services: [{id: s, name: s, upstream: {nodes: []}}], xds_resources: [{id: x, resource: {"@type": type.googleapis.com/envoy.config.cluster.v3.Cluster, name: service/s}}]}`, "xds_resource/x", "name", "compiled from other objects"},
 		{"a raw name twice", `xds_resources: [{id: x, name: n, resource: {"@type": type.googleapis.com/envoy.config.cluster.v3.Cluster}}, {id: y, resource: {"@type": type.googleapis.com/envoy.config.cluster.v3.Cluster, name: n}}]`, "xds_resource/y", "name", "name of xds_resource/x already"},
 	} {
@@ -113,7 +113,7 @@ func TestNext_TooLargeResource(t *testing.T) {
 	view, changes := commit(`{services: [{id: small, name: small, upstream: {nodes: []}}], xds_resources: [{id: big, resource: {
 		"@type": type.googleapis.com/envoy.config.cluster.v3.Cluster, name: big, alt_stat_name: ` + strings.Repeat("x", compile.MaxResource) + `}}]}`)
 	compiled, _, problems := compile.Empty().Next(view, changes)
-	if len(problems) != 1 || problems[0].Object.String() != "xds_resource/big" || !strings.Contains(problems[0].Message, "data planes take") {
+	if len(problems) != 1 || problems[0].Object.String() != "xds_resource/big" || !strings.Contains(problems[0].Message, "data planes accept") {
 		t.Fatalf("%v", problems)
 	}
 	// What was so before is no reason to refuse something else.

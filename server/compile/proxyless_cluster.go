@@ -83,19 +83,19 @@ func (u *grpcUpstream) refuse() {
 	switch u.GetScheme() {
 	case "", "http":
 		if u.owner != nil {
-			u.warn("upstream.scheme", "a proxyless gRPC client speaks HTTP/2 to the nodes, gateways HTTP/1.1", "set it to grpc")
+			u.warn("upstream.scheme", "a proxyless gRPC client uses HTTP/2 to the nodes, while gateways use HTTP/1.1", "set it to grpc")
 		}
 	case "https", "grpcs":
-		u.warn("upstream.scheme", "whether a proxyless gRPC client uses TLS, and what it verifies, is up to the credentials of its channel", "")
+		u.warn("upstream.scheme", "a proxyless gRPC client's channel credentials determine whether it uses TLS and what it verifies", "")
 	}
 	if t := u.GetTls(); t.GetClientCert() != "" || t.GetClientCertId() != "" {
-		u.warn("upstream.tls", "a proxyless gRPC client presents the certificate that its channel has", "")
+		u.warn("upstream.tls", "a proxyless gRPC client presents the certificate from its channel credentials", "")
 	}
 	if h := u.GetPassHost(); h == "node" || h == "rewrite" {
 		u.warn("upstream.pass_host", "a proxyless gRPC client sends the authority of its channel", "")
 	}
 	if len(u.GetRetryStatuses()) > 0 {
-		u.warn("upstream.retry_statuses", "gRPC does not retry by the status of HTTP", "")
+		u.warn("upstream.retry_statuses", "gRPC does not retry on HTTP status codes", "")
 	}
 	if u.KeepalivePool != nil {
 		u.warn("upstream.keepalive_pool", "gRPC keeps one connection to each node", "")
@@ -105,7 +105,7 @@ func (u *grpcUpstream) refuse() {
 	}
 	if u.GetType() == "least_conn" {
 		// LEAST_REQUEST is refused by grpc-js and by C-core.
-		u.warn("upstream.type", "gRPC clients have no least_conn in common: they go round", "")
+		u.warn("upstream.type", "gRPC clients have no common least_conn policy: they use round robin", "")
 	}
 }
 
@@ -117,7 +117,7 @@ func (u *grpcUpstream) hashes() []*routev3.RouteAction_HashPolicy {
 	policies := (&upstream{Upstream: u.Upstream}).hashPolicy()
 	for _, p := range policies {
 		if h := p.GetHeader(); u.GetHashOn() == "consumer" || h == nil || strings.HasPrefix(h.GetHeaderName(), ":") || hiddenHeader(h.GetHeaderName()) {
-			u.warn("upstream.key", "gRPC clients can hash request headers only: they go round", "use hash_on header")
+			u.warn("upstream.key", "gRPC clients can hash request headers only: they use round robin", "use hash_on header")
 			return nil
 		}
 	}
@@ -152,7 +152,7 @@ func (u *grpcUpstream) outliers() *clusterv3.OutlierDetection {
 	if failures == 0 {
 		return nil
 	}
-	u.warn("upstream.checks.passive", fmt.Sprintf("gRPC clients leave a node alone for a while when all of its calls, %d at least, failed within 10 s", failures), "")
+	u.warn("upstream.checks.passive", fmt.Sprintf("gRPC clients eject a node temporarily when all of its calls (at least %d) fail within 10 s", failures), "")
 	return &clusterv3.OutlierDetection{
 		Interval:         durationpb.New(10 * time.Second),
 		BaseEjectionTime: durationpb.New(30 * time.Second),
@@ -205,11 +205,11 @@ func (u *grpcUpstream) assignment(hashing bool) (*endpointv3.ClusterLoadAssignme
 			}
 			switch {
 			case taken[at]:
-				u.warn("upstream.nodes", at+" stands twice: gRPC clients take the first only", "")
+				u.warn("upstream.nodes", at+" is listed twice: gRPC clients use only the first", "")
 			case !isIP && i > 0:
-				u.warn("upstream.nodes", at+" is left out: of nodes with DNS names gRPC clients get those of the highest priority only", "use addresses")
+				u.warn("upstream.nodes", at+" is omitted: among nodes with DNS names, gRPC clients get only those of the highest priority", "use IP addresses")
 			case isIP && len(names) > 0 && i > 0:
-				u.warn("upstream.nodes", at+" is left out: beside nodes with DNS names gRPC clients get the highest priority only", "use addresses")
+				u.warn("upstream.nodes", at+" is omitted: when there are nodes with DNS names, gRPC clients get only the highest priority", "use IP addresses")
 			case isIP:
 				nodes = append(nodes, n)
 			default:
@@ -227,7 +227,7 @@ func (u *grpcUpstream) assignment(hashing bool) (*endpointv3.ClusterLoadAssignme
 		out.Endpoints = append(out.Endpoints, localitiesOf(nodes, sch, level, hashing)...)
 	}
 	if len(names) > 0 && hashing {
-		u.warn("upstream.nodes", "gRPC clients do not hash over nodes with DNS names", "use addresses")
+		u.warn("upstream.nodes", "gRPC clients do not hash over nodes with DNS names", "use IP addresses")
 	}
 	return out, names
 }

@@ -39,19 +39,19 @@ type grpcMatch struct {
 func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route, vars []resource.Condition) ([][]*routev3.HeaderMatcher, bool) {
 	m := &grpcMatch{c: c, key: key}
 	if methods := r.GetMethods(); len(methods) > 0 && !slices.Contains(methods, "POST") {
-		m.leaveOut("methods", "gRPC calls are POST, so the route can take none")
+		m.leaveOut("methods", "gRPC calls use POST, so the route matches none")
 	}
 	if len(r.GetRemoteAddrs()) > 0 {
-		m.leaveOut("remote_addrs", "a proxyless gRPC client does not know its own address as others see it: the route is left out")
+		m.leaveOut("remote_addrs", "a proxyless gRPC client does not know its own remote address: the route is omitted")
 	}
 	if len(listenersOf(c.service.Served().GetService(), r)) > 0 {
-		m.leaveOut("listener_ids", "a proxyless gRPC client comes by no listener: the route is left out")
+		m.leaveOut("listener_ids", "a proxyless gRPC client does not connect through a listener: the route is omitted")
 	}
 	for _, v := range vars {
 		m.one(v)
 	}
 	if n := 1 << min(len(m.any), 30); !m.never && n > maxAlternatives {
-		m.leaveOut("vars", fmt.Sprintf("more than %d negated conditions would become too many routes for gRPC clients: the route is left out", 4))
+		m.leaveOut("vars", fmt.Sprintf("more than %d negated conditions would become too many routes for gRPC clients: the route is omitted", 4))
 	}
 	if m.never {
 		return nil, false
@@ -92,25 +92,25 @@ func (m *grpcMatch) one(v resource.Condition) {
 	case "~*":
 		value.regex = "(?i)" + v.Value.GetStringValue()
 	default: // ipmatch: others have no compiled route
-		m.leaveOut(path, "a proxyless gRPC client does not know its own address as others see it: the route is left out")
+		m.leaveOut(path, "a proxyless gRPC client does not know its own remote address: the route is omitted")
 		return
 	}
 	header, isHeader := headerOf(v.Var)
 	switch {
 	case header == ":method":
 		if value.matches("POST") == negated {
-			m.leaveOut(path, "gRPC calls are POST, so the route can take none")
+			m.leaveOut(path, "gRPC calls use POST, so the route matches none")
 		}
 	case strings.HasPrefix(v.Var, "arg_"):
 		// A call has no query, and what is missing is unequal to everything. A query
 		// matcher must not be sent either: with one grpc-js hangs calls.
 		if !negated {
-			m.leaveOut(path, "gRPC calls have no query, so the route can take none")
+			m.leaveOut(path, "gRPC calls have no query string, so the route matches none")
 		}
 	case !isHeader || strings.HasPrefix(header, ":"):
-		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the variable %q: the route is left out", v.Var))
+		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the variable %q: the route is omitted", v.Var))
 	case hiddenHeader(header):
-		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the header %s, which is binary or gRPC's own: the route is left out", header))
+		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the header %s, which is binary or reserved by gRPC: the route is omitted", header))
 	default:
 		m.header(path, header, value, negated)
 	}
@@ -133,7 +133,7 @@ func (m *grpcMatch) header(path, name string, value matcher, negated bool) {
 	} else {
 		regex, ok := value.grpcRegex()
 		if !ok {
-			m.leaveOut(path, "the regular expression is too large for gRPC clients: the route is left out")
+			m.leaveOut(path, "the regular expression is too large for gRPC clients: the route is omitted")
 			return
 		}
 		//lint:ignore SA1019 older clients refuse string_match

@@ -72,7 +72,7 @@ func (c *grpcCompiler) compile() []Resource {
 		host.Routes = append(host.Routes, r.route)
 	}
 	if len(host.Routes) == 0 {
-		c.warn(c.service.Key, "", "no route can take a call: each fails with UNAVAILABLE", "add a route, for example for /*")
+		c.warn(c.service.Key, "", "no route can match a call: all calls fail with UNAVAILABLE", "add a route, for example for /*")
 		host.Routes = []*routev3.Route{{
 			Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{}},
 			Action: &routev3.Route_Route{Route: &routev3.RouteAction{ClusterSpecifier: &routev3.RouteAction_Cluster{Cluster: grpcNone}}},
@@ -99,7 +99,7 @@ func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 		c.refusePlugins(shared.Served().GetPluginConfig().GetPlugins(), shared.Key)
 	}
 	if len(r.GetHosts()) > 0 {
-		c.warn(e.Key, "hosts", "a proxyless gRPC client does not look at hosts: it names the service itself", "")
+		c.warn(e.Key, "hosts", "a proxyless gRPC client ignores hosts: it addresses the service by name", "")
 	}
 	alternatives, ok := c.conditions(e.Key, r, all.vars)
 	if !ok {
@@ -125,7 +125,7 @@ func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 		}
 		p, priority := coveringPattern(prefixed, uri, r.GetPriority())
 		if p.parameters != "" {
-			c.warn(e.Key, "uris", "gRPC clients match no parameters in paths: the URI "+uri+" is left out", "")
+			c.warn(e.Key, "uris", "gRPC clients cannot match path parameters: the URI "+uri+" is omitted", "")
 			continue
 		}
 		order := orderOf(p, priority, all.n, r.GetId())
@@ -147,7 +147,7 @@ func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 // refusePlugins warns of plugins: they run in gateways only.
 func (c *grpcCompiler) refusePlugins(plugins map[string]*structpb.Struct, object resource.Key) {
 	for _, name := range plugin.Enabled(plugins) {
-		c.warn(object, "plugins."+name, "a proxyless gRPC client passes no gateway, so the plugin does nothing for its calls", "")
+		c.warn(object, "plugins."+name, "a proxyless gRPC client bypasses the gateway, so the plugin has no effect on its calls", "")
 	}
 }
 
@@ -201,13 +201,13 @@ func (c *grpcCompiler) timeouts(key resource.Key, action *routev3.RouteAction, r
 // the only one that gRPC has.
 func (u *grpcUpstream) timeout(path string, t *musterv1.Timeout) {
 	if t.GetConnect() > 0 {
-		u.warn(path+".connect", "gRPC has a connect timeout of its own", "")
+		u.warn(path+".connect", "gRPC uses its own connect timeout", "")
 	}
 	if t.GetSend() > 0 {
-		u.warn(path+".send", "gRPC has no timeout for sending", "")
+		u.warn(path+".send", "gRPC has no send timeout", "")
 	}
 	if t.GetRead() > 0 {
-		u.warn(path+".read", "in gRPC it bounds the whole call, streams too", "")
+		u.warn(path+".read", "in gRPC it limits the whole call, including streams", "")
 		u.limit = &routev3.RouteAction_MaxStreamDuration{MaxStreamDuration: durationpb.New(seconds(t.GetRead(), defaultTimeout))}
 	}
 	if t.GetTotal() > 0 {
@@ -225,7 +225,7 @@ func (u *grpcUpstream) retries() *routev3.RetryPolicy {
 		return nil // a policy of 0 retries is refused by some clients, and fails calls in grpc-java
 	}
 	if n > most {
-		u.warn("upstream.retries", fmt.Sprintf("gRPC makes %d retries at most", most), "")
+		u.warn("upstream.retries", fmt.Sprintf("gRPC retries at most %d times", most), "")
 	}
 	return &routev3.RetryPolicy{RetryOn: "unavailable", NumRetries: wrapperspb.UInt32(min(uint32(n), most))}
 }

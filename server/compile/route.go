@@ -189,7 +189,7 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	if c.route.GetEnableWebsocket() || c.route.EnableWebsocket == nil && c.service.GetEnableWebsocket() {
 		action.UpgradeConfigs = []*routev3.RouteAction_UpgradeConfig{{UpgradeType: "websocket"}}
 		if o.PerFilter[plugin.BodyLimit] != nil {
-			c.problem("enable_websocket", resource.CodeConflict, "client-control waits for the end of a request, which a WebSocket has not", "make a route without the plugin for WebSockets")
+			c.problem("enable_websocket", resource.CodeConflict, "client-control buffers the whole request, which is impossible for a WebSocket", "use a separate route without the plugin for WebSockets")
 		}
 	}
 	var tracing *routev3.Tracing
@@ -458,7 +458,7 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 	case rewrite.Path != "":
 		regexRewrite("^(?s:.*)$", strings.ReplaceAll(rewrite.Path, `\`, `\\`))
 	case len(rewrite.Regexes) > 0 && strip != "":
-		return "a path prefix that is stripped and the plugin proxy-rewrite's regex_uri cannot both be honoured"
+		return "a stripped path prefix cannot be combined with proxy-rewrite's regex_uri"
 	case len(rewrite.Regexes) > 0 && p.exact:
 		action.PrefixRewrite = rewrite.Regexes[0].Rewritten(p.literal)
 	case len(rewrite.Regexes) > 0:

@@ -85,7 +85,7 @@ func (t *txn) globalRules() {
 			if other, found := taken[c.Name]; found {
 				t.problem(e.Key, resource.Problem{
 					Path: "plugins." + c.Name, Code: resource.CodeConflict,
-					Message: "the plugin stands in " + other.String() + " already", Hint: "a plugin can be in one global rule only",
+					Message: "the plugin is already configured in " + other.String(), Hint: "a plugin can be in one global rule only",
 				})
 				continue
 			}
@@ -199,7 +199,7 @@ func (t *txn) offers() []offer {
 			if other, found := taken[sni]; found {
 				t.problem(e.Key, resource.Problem{
 					Path: "snis", Code: resource.CodeConflict,
-					Message: strconv.Quote(sni) + " is served by " + other.String() + " already", Hint: "a name can have one certificate object; put further certificates into certs and keys",
+					Message: strconv.Quote(sni) + " is already served by " + other.String(), Hint: "a name can have only one ssl object; put additional certificates in certs and keys",
 				})
 				continue
 			}
@@ -294,7 +294,7 @@ func (t *txn) clashes(next *Compiled, k Key) {
 		case first != nil:
 			t.problem(r.Origins[0], resource.Problem{
 				Path: "name", Code: resource.CodeConflict,
-				Message: strconv.Quote(k.Name) + " is the name of " + first.Origins[0].String() + " already", Hint: "give it another name",
+				Message: strconv.Quote(k.Name) + " is already the name of " + first.Origins[0].String(), Hint: "give it another name",
 			})
 		default:
 			first = r

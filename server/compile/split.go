@@ -52,7 +52,7 @@ func (c *routeCompiler) alternatives(o *plugin.Output) []alternative {
 		return c.template(up, cluster, o)
 	})
 	if len(o.Splits) > 0 && o.Tuning != (plugin.Tuning{}) {
-		c.problem("plugins.traffic-split", resource.CodeConflict, "limit-conn and api-breaker watch one upstream only", "make a route of its own for each upstream")
+		c.problem("plugins.traffic-split", resource.CodeConflict, "limit-conn and api-breaker support only one upstream", "use a separate route for each upstream")
 	}
 	for _, split := range o.Splits {
 		whens := [][]*conditions{nil}
@@ -110,7 +110,7 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 		case up == nil:
 			c.problems = append(c.problems, resource.Problem{
 				Object: split.Origin, Path: to.Path + ".upstream_id", Code: resource.CodeReference,
-				Message: "there is no upstream " + to.ID, Hint: "create it, or name another",
+				Message: "there is no upstream " + to.ID, Hint: "create it, or refer to another",
 			})
 		default:
 			a.route = c.template(up, upstreamCluster(to.ID), o)

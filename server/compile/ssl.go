@@ -86,7 +86,7 @@ func refuseSsl(s *musterv1.Ssl) resource.Problems {
 	if len(s.GetClient().GetSkipMtlsUriRegex()) > 0 {
 		problems = append(problems, resource.Problem{
 			Path: "client.skip_mtls_uri_regex", Code: resource.CodeUnsupported,
-			Message: "Envoy demands a client certificate before it knows the path",
+			Message: "Envoy requests a client certificate before it knows the path",
 			Hint:    "serve those paths under another SNI",
 		})
 	}
@@ -94,7 +94,7 @@ func refuseSsl(s *musterv1.Ssl) resource.Problems {
 		if n == "*" {
 			problems = append(problems, resource.Problem{
 				Path: "snis[" + strconv.Itoa(i) + "]", Code: resource.CodeUnsupported,
-				Message: "a certificate for every name cannot be honoured", Hint: "name a domain, *.example.com",
+				Message: "a certificate for all names is not supported", Hint: "specify a domain, such as *.example.com",
 			})
 		}
 	}

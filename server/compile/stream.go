@@ -49,7 +49,7 @@ func (t *txn) streamListeners(objects map[string]*musterv1.Listener, ports ports
 		match := s.chain.GetFilterChainMatch()
 		what := name + " " + string(marshal(match))
 		if other, found := taken[what]; found {
-			t.problem(s.key, resource.Problem{Code: resource.CodeConflict, Message: other.String() + " takes the same connections", Hint: "give them another port, sni, server_addr or remote_addr"})
+			t.problem(s.key, resource.Problem{Code: resource.CodeConflict, Message: other.String() + " matches the same connections", Hint: "give them another port, sni, server_addr or remote_addr"})
 			continue
 		}
 		taken[what] = s.key
@@ -154,7 +154,7 @@ func (t *txn) listenerOf(r *musterv1.StreamRoute, objects map[string]*musterv1.L
 	if id := r.GetListenerId(); id != "" {
 		l := objects[id]
 		if l != nil && !resource.ForConnections(l) {
-			return l, &resource.Problem{Path: "listener_id", Code: resource.CodeReference, Message: listenerKey(id).String() + " takes requests, not connections", Hint: "refer to one with protocol tcp or tls"}
+			return l, &resource.Problem{Path: "listener_id", Code: resource.CodeReference, Message: listenerKey(id).String() + " is for HTTP requests, not for streams", Hint: "refer to one with protocol tcp or tls"}
 		}
 		return l, nil
 	}
@@ -163,7 +163,7 @@ func (t *txn) listenerOf(r *musterv1.StreamRoute, objects map[string]*musterv1.L
 		return l, &resource.Problem{Path: "server_port", Code: resource.CodeRequired, Message: "is required without listener_id", Hint: "data planes listen on this port"}
 	}
 	if owner := ports.owner(l); owner != "" {
-		return l, &resource.Problem{Path: "server_port", Code: resource.CodeConflict, Message: fmt.Sprintf("%s listens on port %d already", owner, l.GetPort()), Hint: "take another port, or name a listener for connections in listener_id"}
+		return l, &resource.Problem{Path: "server_port", Code: resource.CodeConflict, Message: fmt.Sprintf("%s already listens on port %d", owner, l.GetPort()), Hint: "use another port, or set listener_id to a tcp or tls listener"}
 	}
 	return l, nil
 }
@@ -183,7 +183,7 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 		}
 	}
 	if up.GetType() == "chash" {
-		return nil, nil, unsupported("", "its upstream hashes what requests have, and connections have not", "use an upstream of type roundrobin or least_conn")
+		return nil, nil, unsupported("", "its upstream hashes on a request attribute, which connections do not have", "use an upstream of type roundrobin or least_conn")
 	}
 	idle := streamIdle
 	if timeout := max(up.GetTimeout().GetRead(), up.GetTimeout().GetSend()); timeout > 0 {
@@ -220,11 +220,11 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 func (t *txn) streamSsl(l *musterv1.Listener, sni string) (*musterv1.Ssl, *resource.Problem) {
 	switch {
 	case sni != "" && l.GetProtocol() == "tcp":
-		return nil, &resource.Problem{Path: "sni", Code: resource.CodeConflict, Message: listenerKey(l.GetId()).String() + " has the protocol tcp, which knows no names", Hint: "set its protocol to tls"}
+		return nil, &resource.Problem{Path: "sni", Code: resource.CodeConflict, Message: listenerKey(l.GetId()).String() + " has the protocol tcp, which has no SNI", Hint: "set its protocol to tls"}
 	case sni == "" && l.GetProtocol() != "tls":
 		return nil, nil
 	case sni == "" && len(l.GetSslIds()) != 1:
-		return nil, &resource.Problem{Path: "sni", Code: resource.CodeRequired, Message: "the certificate for the route's connections is open", Hint: "say which name clients ask for, or give " + listenerKey(l.GetId()).String() + " one ssl in ssl_ids"}
+		return nil, &resource.Problem{Path: "sni", Code: resource.CodeRequired, Message: "the certificate for the route's connections is ambiguous", Hint: "set sni, or give " + listenerKey(l.GetId()).String() + " exactly one ssl in ssl_ids"}
 	}
 	_, domain, _ := strings.Cut(sni, ".")
 	var best, fallback *musterv1.Ssl

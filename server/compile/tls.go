@@ -68,7 +68,7 @@ func (u *upstream) tls(cluster *clusterv3.Cluster, options *httpv3.HttpProtocolO
 	t := u.GetTls()
 	if !sch.tls {
 		if t.GetClientCert() != "" || t.GetClientCertId() != "" || t.GetVerify() {
-			u.problem(resource.CodeConflict, "tls", "the scheme does not use TLS", "set scheme to https or grpcs, for streams to tls, or leave tls out")
+			u.problem(resource.CodeConflict, "tls", "the scheme does not use TLS", "set scheme to https or grpcs (tls for streams), or remove tls")
 		}
 		return nil
 	}
@@ -129,7 +129,7 @@ func (u *upstream) serverName(context *tlsv3.UpstreamTlsContext, options *httpv3
 	case standard:
 		context.AutoHostSni = true
 	default:
-		u.problem(resource.CodeUnsupported, "pass_host", "with TLS, several hosts and a port that is not the scheme's own, Envoy would send the port in the SNI", "use pass_host rewrite, or the port 443, or one upstream for each host")
+		u.problem(resource.CodeUnsupported, "pass_host", "with TLS, several hosts and a non-default port, Envoy would send the port in the SNI", "use pass_host rewrite, or the port 443, or one upstream for each host")
 	}
 }
 

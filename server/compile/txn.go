@@ -165,7 +165,7 @@ func (t *txn) object(key resource.Key) {
 		t.listener = true
 		for e := range t.view.Referrers(key) {
 			if e.Key.Kind != musterv1.Kind_KIND_STREAM_ROUTE && resource.ForConnections(r.GetListener()) {
-				t.problem(e.Key, resource.Problem{Path: "listener_ids", Code: resource.CodeReference, Message: key.String() + " takes connections, not requests", Hint: "refer to one with protocol http or https"})
+				t.problem(e.Key, resource.Problem{Path: "listener_ids", Code: resource.CodeReference, Message: key.String() + " is for streams, not for HTTP requests", Hint: "refer to one with protocol http or https"})
 			}
 		}
 	case musterv1.Kind_KIND_XDS_RESOURCE:
@@ -427,11 +427,11 @@ func (t *txn) tooLarge(before, after *Resource) {
 	}
 	hint := "make the object smaller, or spread such objects over several groups"
 	if after.isListener() {
-		hint = "a group has room for about 10,000 ssls: put several certificates into one, or spread them over several groups"
+		hint = "a group can hold about 10,000 ssls: combine several certificates in one, or spread them over several groups"
 	}
 	problem := resource.Problem{
 		Code: resource.CodeInvalid,
-		Message: fmt.Sprintf("with it the xDS resource %s %s comes to %d bytes, and data planes take %d at most",
+		Message: fmt.Sprintf("it makes the xDS resource %s %s grow to %d bytes, and data planes accept at most %d",
 			after.TypeURL[strings.LastIndexByte(after.TypeURL, '.')+1:], after.Name, len(after.Body), after.maxSize()),
 		Hint: hint,
 	}

@@ -40,7 +40,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 		of[i] = at + 1
 	}
 	if len(filters) > maxFilters {
-		c.problem("plugins", resource.CodeUnsupported, "the plugins have more than three different filters", "make routes with vars of their own")
+		c.problem("plugins", resource.CodeUnsupported, "the plugins have more than three different filters", "use separate routes with their own vars")
 		filters = nil
 	}
 	whens := make([][]*conditions, len(filters))
@@ -70,7 +70,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 			}
 		}
 		if len(out)+len(combinations) > maxVariants {
-			c.problem("plugins", resource.CodeUnsupported, "the plugins have too many alternatives in their vars", "make routes with vars of their own")
+			c.problem("plugins", resource.CodeUnsupported, "the plugins have too many alternatives in their vars", "use separate routes with their own vars")
 			return append(out, variant{output: output, list: list})
 		}
 		for _, when := range combinations {

@@ -35,8 +35,8 @@ func (c *conditions) addAll(vars []resource.Condition) resource.Problems {
 			c.n += len(v.All)
 			problems = append(problems, resource.Problem{
 				Path: v.Path + "[0]", Code: resource.CodeUnsupported,
-				Message: v.Logic + " cannot be honoured: Envoy's route matchers must all hold",
-				Hint:    "make a route of each alternative",
+				Message: v.Logic + " is not supported: all of Envoy's route matchers must match",
+				Hint:    "use a separate route for each alternative",
 			})
 		}
 	}
@@ -69,8 +69,8 @@ func (c *conditions) add(v resource.Condition) *resource.Problem {
 	case "ipmatch":
 		return c.addIPMatch(v, valuePath, negated)
 	default:
-		return unsupported(fmt.Sprintf("%s[%d]", v.Path, at-1), fmt.Sprintf("the operator %s cannot be honoured by Envoy's route matchers", v.Op),
-			"supported are == ~= ~~ ~* in and, for remote_addr, ipmatch, each also after !")
+		return unsupported(fmt.Sprintf("%s[%d]", v.Path, at-1), fmt.Sprintf("the operator %s is not supported by Envoy's route matchers", v.Op),
+			"supported operators are == ~= ~~ ~* in and, for remote_addr, ipmatch; all but ipmatch can be negated with !")
 	}
 	var tolerated *resource.Problem
 	if re, err := syntax.Parse(m.regex, syntax.Perl); err == nil && needsCharacters(re) && v.Var != "uri" {
@@ -106,7 +106,7 @@ func (c *conditions) compare(v resource.Condition, m matcher, negated bool, valu
 	header, ok := headerOf(v.Var)
 	if !ok {
 		return unsupported(v.Path+"[0]", fmt.Sprintf("the variable %q cannot be matched by Envoy's routes", v.Var),
-			"supported are http_<header>, arg_<query parameter>, cookie_<name>, uri, request_uri, host, scheme, server_port and request_method, and remote_addr with ipmatch")
+			"supported variables are http_<header>, arg_<query parameter>, cookie_<name>, uri, request_uri, host, scheme, server_port and request_method, and remote_addr with ipmatch")
 	}
 	if header == ":authority" {
 		return c.addHost(m, negated, valuePath)
@@ -134,7 +134,7 @@ func (c *conditions) addIPMatch(v resource.Condition, valuePath string, negated 
 	if v.Var != "remote_addr" || negated {
 		return &resource.Problem{
 			Path: v.Path, Code: resource.CodeUnsupported,
-			Message: "ipmatch can be honoured for remote_addr only, and not negated", Hint: "the plugin ip-restriction has a blacklist",
+			Message: "ipmatch is supported only for remote_addr, and cannot be negated", Hint: "use the blacklist of the plugin ip-restriction",
 		}
 	}
 	values := v.Value.GetListValue().GetValues()
@@ -250,8 +250,8 @@ func (m matcher) inside(in component, valuePath string) (string, *resource.Probl
 	if err != nil {
 		return "", &resource.Problem{
 			Path: valuePath, Code: resource.CodeUnsupported,
-			Message: "the regular expression cannot be honoured here: " + err.Error(),
-			Hint:    "use a plainer one, or == or in",
+			Message: "the regular expression is not supported here: " + err.Error(),
+			Hint:    "use a simpler one, or == or in",
 		}
 	}
 	return value, nil

@@ -91,7 +91,7 @@ func (f *file) prepare() error {
 		}
 	}
 	if f.ca == "" {
-		return fmt.Errorf("ca_file: %s holds no PEM certificate", f.CAFile)
+		return fmt.Errorf("ca_file: %s contains no PEM certificate", f.CAFile)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (f *file) person(claims map[string]any) (auth.Identity, error) {
 		return auth.Identity{}, fmt.Errorf("claim %q of the ID token: %w; see name_claim and scopes in the servers' oidc_file", f.NameClaim, err)
 	}
 	if verified, said := claims["email_verified"]; f.NameClaim == "email" && said && verified != true && verified != "true" {
-		return auth.Identity{}, fmt.Errorf("the identity provider has not verified the address %s", name)
+		return auth.Identity{}, fmt.Errorf("the identity provider has not verified the email address %s", name)
 	}
 	if slices.Contains(f.Blocked, name) || slices.Contains(f.Blocked, namePrefix+name) {
 		return auth.Person(namePrefix + name), nil

@@ -32,7 +32,7 @@ const (
 var (
 	errInvalid = errors.New("the ID token is not valid: its signature, issuer or audience is wrong")
 	errExpired = errors.New("the ID token has expired")
-	errNoKeys  = errors.New("this server cannot get the identity provider's keys; its log says why")
+	errNoKeys  = errors.New("this server cannot fetch the identity provider's keys; see its log")
 )
 
 // Provider is the identity provider of a server. Its methods may be called concurrently.
@@ -153,7 +153,7 @@ func (p *Provider) refresh(ctx context.Context, f *file, age time.Duration) {
 		if set, err := fetchKeys(ctx, f); err == nil {
 			next.set = set
 		} else if ctx.Err() == nil {
-			p.logger.Warn("cannot get the identity provider's keys", "issuer", f.Issuer, "error", err)
+			p.logger.Warn("cannot fetch the identity provider's keys", "issuer", f.Issuer, "error", err)
 		}
 		next.asked = p.now()
 		p.keys.Store(&next)
@@ -182,7 +182,7 @@ func fetchKeys(ctx context.Context, f *file) (*oidc.StaticKeySet, error) {
 	defer resp.Body.Close()
 	var listed struct{ Keys []json.RawMessage }
 	if err := json.NewDecoder(resp.Body).Decode(&listed); err != nil || listed.Keys == nil {
-		return nil, fmt.Errorf("%s answered %s without a key set", at.JWKSURL, resp.Status)
+		return nil, fmt.Errorf("%s responded with %s and no key set", at.JWKSURL, resp.Status)
 	}
 	set := &oidc.StaticKeySet{}
 	for _, text := range listed.Keys {

@@ -92,7 +92,7 @@ func New(cfg Config) *Service {
 func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv1.JoinResponse, error) {
 	kept := s.cfg.Store.State().Authority()
 	if kept == nil {
-		return nil, status.Error(codes.FailedPrecondition, "this cluster has no certificate authority of its own: its certificates come as files")
+		return nil, status.Error(codes.FailedPrecondition, "this cluster has no built-in CA: it uses certificate files")
 	}
 	authority, err := join.LoadAuthority(kept)
 	if err != nil {
@@ -146,7 +146,7 @@ func (s *Service) audit(ctx context.Context, to join.Subject, by string, err err
 			return
 		}
 		if last {
-			detail += "; for up to a day, further ones of its token are in the server's log only"
+			detail += "; for up to a day, further certificates for its token appear only in the server's log"
 		}
 	}
 	s.cfg.Audit(ctx, h.name, h.group, detail, err)
@@ -177,13 +177,13 @@ func (s *Service) renewed(authority *join.Authority, r *musterv1.JoinRenewal, re
 		to, err = authority.SubjectOf(cert, s.cfg.Now())
 	}
 	if err == nil && (to.Role != req.GetRole() || to.ID != req.GetId()) {
-		err = errors.New("the certificate is another's")
+		err = errors.New("the certificate belongs to another identity")
 	}
 	if err == nil && to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
-		err = errors.New("servers of the cluster renew theirs themselves, and others are to have none")
+		err = errors.New("cluster members renew their own certificates, and other servers cannot get one")
 	}
 	if _, found := s.cfg.Store.State().Group(to.Group); err == nil && to.Group != "" && !found {
-		err = fmt.Errorf("group %q is gone", to.Group)
+		err = fmt.Errorf("group %q was deleted", to.Group)
 	}
 	if err == nil {
 		err = CheckRevoked(s.cfg.Store.State(), cert)
@@ -252,13 +252,13 @@ func (s *Service) check(to join.Subject, role musterv1.JoinRole) error {
 		return status.Errorf(codes.InvalidArgument, "id %q %v", to.ID, err)
 	}
 	if to.Role != musterv1.JoinRole_JOIN_ROLE_DATA_PLANE && strings.Contains(to.ID, "/") {
-		return status.Errorf(codes.InvalidArgument, "id %q holds a slash", to.ID)
+		return status.Errorf(codes.InvalidArgument, "id %q contains a slash", to.ID)
 	}
 	if s.cfg.Store.State().Revoked().Covering(to.Role, to.Group, to.ID, to.Admitted) != nil {
 		return status.Errorf(codes.PermissionDenied, "%s was revoked after the join token was created: muster join-token create", to.Name())
 	}
 	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER && s.cfg.Member(to.ID) {
-		return status.Errorf(codes.AlreadyExists, "server %q is in the cluster: take another id, or remove it first with muster cluster remove", to.ID)
+		return status.Errorf(codes.AlreadyExists, "server %q is already a cluster member: choose another id, or remove it first with muster cluster remove", to.ID)
 	}
 	return nil
 }

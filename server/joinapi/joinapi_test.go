@@ -165,10 +165,10 @@ func TestJoin_Refuses(t *testing.T) {
 		{"a token that is used up", used, dataPlane, "y", "unknown, used up or expired"},
 		{"a token that nobody made", join.NewToken(c.authority, []string{c.addr}).String(), dataPlane, "y", "unknown, used up or expired"},
 		{"a server with the token of a data plane", c.token(t, dataPlane, nil), server, "b", "for a data-plane, not for a server"},
-		{"the id of a server that is there", c.token(t, server, nil), server, "a", "is in the cluster"},
+		{"the id of a server that is there", c.token(t, server, nil), server, "a", "is already a cluster member"},
 		{"an id with a line break", c.token(t, dataPlane, nil), dataPlane, "x\ny", "id"},
-		{"a server of another cluster", foreign, dataPlane, "y", "not of the cluster that the join token is for"},
-		{"half a token", used[:40], dataPlane, "y", "copy it whole"},
+		{"a server of another cluster", foreign, dataPlane, "y", "not belong to the cluster that issued the join token"},
+		{"half a token", used[:40], dataPlane, "y", "copy all of it"},
 		{"an API key", "mst-abc", dataPlane, "y", "begins with mjt-"},
 	} {
 		t.Run(r.what, func(t *testing.T) {

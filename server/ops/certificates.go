@@ -10,7 +10,7 @@ import (
 // without one.
 func Certificates(expires map[string]func() time.Time) prometheus.Collector {
 	return certificates{expires, prometheus.NewDesc("muster_certificate_expiry_timestamp_seconds",
-		"When the certificate that a port uses runs out, in seconds since 1970.", []string{"port"}, nil)}
+		"Expiry time of a port's certificate, in seconds since the Unix epoch.", []string{"port"}, nil)}
 }
 
 type certificates struct {

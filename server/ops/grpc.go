@@ -26,7 +26,7 @@ type healthChecks struct {
 func (h healthChecks) Check(_ context.Context, req *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
 	switch {
 	case req.GetService() != "":
-		return nil, status.Error(codes.NotFound, "only the health of the whole port is known: leave the service empty")
+		return nil, status.Error(codes.NotFound, "only the health of the whole port is reported: leave the service name empty")
 	case h.ready() != nil:
 		return &grpc_health_v1.HealthCheckResponse{Status: grpc_health_v1.HealthCheckResponse_NOT_SERVING}, nil
 	}

@@ -14,7 +14,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		seconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "muster_publish_seconds",
-			Help:    "Time to compile a group's revision, make its snapshot and wake its sessions.",
+			Help:    "Time to compile a group's revision, build its snapshot and notify its sessions.",
 			Buckets: []float64{0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.01, 0.05, 0.25, 1, 5},
 		}),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -23,7 +23,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}, []string{"group"}),
 		problems: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_compile_problems_total",
-			Help: "Objects that could not be compiled and were left out.",
+			Help: "Objects that could not be compiled and were skipped.",
 		}, []string{"group"}),
 		faults: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "muster_compile_faults",

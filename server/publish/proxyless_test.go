@@ -63,7 +63,7 @@ func TestSubscribe_ChoosesSnapshotsByNode(t *testing.T) {
 		t.Errorf("listener b is described as %v, %v", keys, rev)
 	}
 	if got := strings.Join(p.pub.Warnings("g", []string{"b", "c", compile.ServerListenerPrefix + "127.0.0.1:1"}), "; "); got !=
-		"service/b: no route can take a call: each fails with UNAVAILABLE (add a route, for example for /*); xds:///c: the group has no service of this id or name" {
+		"service/b: no route can match a call: all calls fail with UNAVAILABLE (add a route, for example for /*); xds:///c: the group has no service of this id or name" {
 		t.Errorf("warnings: %s", got)
 	}
 	if _, ok := p.pub.group("g").proxyless.resource(wire.ListenerType, compile.ServerListenerPrefix+"127.0.0.1:1"); !ok {

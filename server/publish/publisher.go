@@ -284,7 +284,7 @@ func (p *Publisher) removeDeleted(st *state.State) {
 		p.removeProxyless(g)
 		p.cfg.Fleet.Dropped(g.id)
 		p.metrics.remove(g.id)
-		p.cfg.Logger.Info("group deleted, its streams end", "group", g.id)
+		p.cfg.Logger.Info("group deleted, closing its streams", "group", g.id)
 	}
 }
 

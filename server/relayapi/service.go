@@ -186,7 +186,7 @@ func (c *control) run(requests <-chan *musterv1.AttendRequest, ended <-chan erro
 		case <-c.draining.Done():
 			return errStopping
 		case <-c.replaced:
-			c.cfg.Logger.Warn("a relay has connected again, or another with its id", "relay", c.hello.GetRelay())
+			c.cfg.Logger.Warn("a relay reconnected, or another relay connected with its id", "relay", c.hello.GetRelay())
 			return status.Errorf(codes.Aborted, "another relay with the id %q has come: each needs an id of its own", c.hello.GetRelay())
 		case err := <-ended:
 			return err

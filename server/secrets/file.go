@@ -45,7 +45,7 @@ func readFile(name string) ([]manager, error) {
 	for _, m := range file.Managers {
 		err := m.check()
 		if seen[m.Name] {
-			err = errors.New("stands there twice")
+			err = errors.New("is listed twice")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: manager %q: %w", name, m.Name, err)
@@ -71,9 +71,9 @@ func (m manager) check() error {
 	case sources != 1:
 		return errors.New("needs one of vault, directory and variables")
 	case len(m.Groups) == 0:
-		return errors.New("no group may use it: list some in groups")
+		return errors.New("no group may use it: list at least one in groups")
 	case (m.Name == "env") != (m.Variables != nil):
-		return errors.New("variables belong to the manager env, and only to it")
+		return errors.New("variables is required for the manager env, and not allowed for others")
 	case m.Name != "env" && !managerName.MatchString(m.Name):
 		return errors.New("the name must be two words with a slash, such as vault/1")
 	case m.Vault != nil:

@@ -37,7 +37,7 @@ func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[
 		var err error
 		if managers, err = readFile(m.File); err != nil {
 			for _, ref := range refs {
-				failed[ref] = errors.New("the servers' file of secret managers cannot be read")
+				failed[ref] = errors.New("the servers' secret managers file cannot be read")
 			}
 			return found, failed
 		}
@@ -99,7 +99,7 @@ func (m manager) readVariable(name string) (string, error) {
 	}
 	value, found := os.LookupEnv(name)
 	if !found {
-		return "", errors.New("the variable is not set on the leading server")
+		return "", errors.New("the variable is not set on the leader")
 	}
 	return value, nil
 }
@@ -113,11 +113,11 @@ func (m manager) readFile(name string) (_ string, err error) {
 	defer func() { err = errors.Join(err, root.Close()) }()
 	f, err := root.Open(name)
 	if err != nil {
-		return "", errors.New("there is no such file that the server can read")
+		return "", errors.New("the file does not exist, or the server cannot read it")
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return "", errors.New("this is not a file")
+		return "", errors.New("this is not a regular file")
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxSecret+2))
 	if err != nil {

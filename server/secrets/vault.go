@@ -36,7 +36,7 @@ func (v *vault) check() error {
 	case err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http":
 		return errors.New("vault.url must be an https URL")
 	case u.Scheme == "http" && !net.ParseIP(u.Hostname()).IsLoopback():
-		return errors.New("vault.url must be https: http would show the token, and is taken on loopback addresses only")
+		return errors.New("vault.url must be https: http would expose the token, and is allowed only on loopback addresses")
 	case strings.Trim(v.Mount, "/") == "":
 		return errors.New("vault.mount is missing: the path of the key-value engine, such as kv")
 	case v.TokenFile == "":
@@ -81,7 +81,7 @@ func (v *vault) reader(ctx context.Context) (read func(name string) (string, err
 		}
 		secret, isText := r.data[key].(string)
 		if !isText {
-			return "", errors.New("the path has no text under this key")
+			return "", errors.New("the path has no string under this key")
 		}
 		return secret, nil
 	}, client.http.CloseIdleConnections
@@ -134,13 +134,13 @@ func (c *vaultClient) get(ctx context.Context, path string, data any) error {
 	segments := strings.Split(path, "/")
 	for i, s := range segments {
 		if s == "." || s == ".." {
-			return errors.New("the path is not plain")
+			return errors.New("the path must not contain . or .. segments")
 		}
 		segments[i] = url.PathEscape(s)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(c.URL, "/")+"/v1/"+strings.Join(segments, "/"), nil)
 	if err != nil {
-		return errors.New("the path cannot be asked for")
+		return errors.New("the path cannot be requested")
 	}
 	req.Header.Set("X-Vault-Token", c.token)
 	req.Header.Set("X-Vault-Request", "true")
@@ -154,17 +154,17 @@ func (c *vaultClient) get(ctx context.Context, path string, data any) error {
 	defer func() { _ = resp.Body.Close() }()
 	switch {
 	case resp.StatusCode == http.StatusNotFound:
-		return errors.New("the manager has nothing at this path")
+		return errors.New("the manager has no secret at this path")
 	case resp.StatusCode == http.StatusForbidden:
 		return errors.New("the manager refuses the servers' token for this path")
 	case resp.StatusCode != http.StatusOK:
-		return fmt.Errorf("the manager answers %d", resp.StatusCode)
+		return fmt.Errorf("the manager responded with %d", resp.StatusCode)
 	}
 	answer := struct {
 		Data any `json:"data"`
 	}{data}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxVaultReply)).Decode(&answer); err != nil {
-		return errors.New("the manager's answer cannot be read")
+		return errors.New("the manager's response cannot be read")
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func TestLookup_InARealVault(t *testing.T) {
 `, addr, write(t, dir+"/token", "the-token")))}
 	for ref, want := range map[string]string{
 		"$secret://vault/2/ann/key":        "second",
-		"$secret://vault/2/bob/key":        "nothing at this path",
+		"$secret://vault/2/bob/key":        "no secret at this path",
 		"$secret://vault/1/team/ann/key":   "old",
 		"$secret://vault/1/others/bob/key": "refuses the servers' token",
 	} {

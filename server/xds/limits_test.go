@@ -299,7 +299,7 @@ func TestServer_DuplicateNodeIDIsLogged(t *testing.T) {
 		}
 	}
 	text := log.String()
-	if n := strings.Count(text, "two data planes have one node id"); n != 1 {
+	if n := strings.Count(text, "two data planes have the same node id"); n != 1 {
 		t.Errorf("it was logged %d times within a minute:\n%s", n, text)
 	}
 	if !strings.Contains(text, "level=WARN") || strings.Count(text, "=127.0.0.1:") != 2 {

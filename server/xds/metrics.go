@@ -57,32 +57,32 @@ func newMetrics(s *Server) *metrics {
 			Name: "muster_xds_connections", Help: "Open connections on the xDS port.",
 		}),
 		ended: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "muster_xds_connections_ended_total", Help: "Connections on the xDS port that ended, by what ended them.",
+			Name: "muster_xds_connections_ended_total", Help: "Closed connections on the xDS port, by reason.",
 		}, []string{"reason"}),
 		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_xds_limit_refusals_total", Help: "Connections and streams refused, by the limit that refused them.",
 		}, []string{"reason"}),
 		replacement: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "muster_xds_streams_replaced_total", Help: "Streams ended because a newer one of the same node id came.",
+			Name: "muster_xds_streams_replaced_total", Help: "Streams closed because a newer stream with the same node id connected.",
 		}),
 		propagation: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "muster_xds_propagation_seconds", Help: "From the publication of a snapshot to the acknowledgement of a push of it.",
+			Name: "muster_xds_propagation_seconds", Help: "Time from publishing a snapshot until a data plane acknowledges it.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 16),
 		}),
 		roundTrip: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "muster_xds_ack_seconds", Help: "From sending a response to its acknowledgement.",
+			Name: "muster_xds_ack_seconds", Help: "Time from sending a response until it is acknowledged.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 17),
 		}),
 		behind: prometheus.NewDesc("muster_xds_streams_behind",
 			"Streams that have not acknowledged the newest revision of their group.", nil, nil),
 		lagMax: prometheus.NewDesc("muster_xds_lag_revisions_max",
-			"Revisions that the stream furthest behind has yet to acknowledge.", nil, nil),
+			"Number of revisions by which the slowest stream lags.", nil, nil),
 		coldWaiting: prometheus.NewDesc("muster_xds_cold_starts_waiting",
-			"First requests of returning and starting data planes that wait for their turn.", nil, nil),
+			"Queued initial requests of starting and reconnecting data planes.", nil, nil),
 		encoded: prometheus.NewDesc("muster_xds_responses_encoded_total",
 			"Shared responses that were encoded.", nil, nil),
 		encodeHits: prometheus.NewDesc("muster_xds_responses_shared_total",
-			"Responses that were taken from the encode cache.", nil, nil),
+			"Responses served from the encode cache.", nil, nil),
 	}
 	vec := func(name, help string) *prometheus.CounterVec {
 		v := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_xds_" + name, Help: help}, []string{"type"})
@@ -93,7 +93,7 @@ func newMetrics(s *Server) *metrics {
 	bytes := vec("response_bytes_total", "Bytes of responses sent, by type, before compression and framing.")
 	resources := vec("resources_total", "Resources in the responses sent, removals included, by type.")
 	acks := vec("acks_total", "Responses acknowledged, by type.")
-	nacks := vec("nacks_total", "Responses refused, by type. One bad resource is refused several times until it stands alone.")
+	nacks := vec("nacks_total", "Responses refused (NACKed), by type. One bad resource is refused several times until it is isolated.")
 	refused := vec("refused_resources_total", "Resources put in quarantine, by type.")
 	for _, typeURL := range append(session.TypeURLs(), "") {
 		label := cmp.Or(messageName(typeURL), "other")

@@ -196,7 +196,7 @@ func (s *Server) claimNode(st *stream, info *Stream, f session.Family) error {
 	}
 	other, err := s.claimNodeLocked(st, info)
 	if other != "" {
-		s.cfg.Logger.Warn("two data planes have one node id; the one that came later is refused",
+		s.cfg.Logger.Warn("two data planes have the same node id; the later one is refused",
 			"node", info.Node, "group", info.Group, "served", other, "refused", info.Address)
 	}
 	return err

@@ -138,7 +138,7 @@ func (p *Port) Stop(grace context.Context, dataPlanes int) {
 	spread, cancel := context.WithTimeout(grace, xds.GoAwayTime(dataPlanes))
 	defer cancel()
 	if err := p.xds.Shutdown(spread); err != nil {
-		p.cfg.Logger.Debug("the last data planes were cut off at once", "error", err)
+		p.cfg.Logger.Debug("the remaining data planes were disconnected immediately", "error", err)
 	}
 	<-stopped
 }

@@ -134,7 +134,7 @@ func (l *lab) start(n *node) error {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if !n.ended {
-			n.deaths = append(n.deaths, fmt.Sprintf("%s ended by itself (%v): %s", n.id, err, excerpt(n.lastRun())))
+			n.deaths = append(n.deaths, fmt.Sprintf("%s exited unexpectedly (%v): %s", n.id, err, excerpt(n.lastRun())))
 		}
 		n.proc = nil
 		close(exited)

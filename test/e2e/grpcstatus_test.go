@@ -143,8 +143,8 @@ func TestGRPCStatus_UnsupportedSettingsAreWarnings(t *testing.T) {
 	answered(t, run, 0, "a")
 	s.startClient(t, clients[0], mesh, "lost-client", "nothing", nil)
 	for _, want := range []string{
-		"shop-client: route/all: plugins.key-auth: a proxyless gRPC client passes no gateway",
-		`shop-client: route/cookie: vars[0]: gRPC clients cannot match the variable "cookie_x": the route is left out`,
+		"shop-client: route/all: plugins.key-auth: a proxyless gRPC client bypasses the gateway",
+		`shop-client: route/cookie: vars[0]: gRPC clients cannot match the variable "cookie_x": the route is omitted`,
 		"lost-client: xds:///nothing: the group has no service of this id or name",
 	} {
 		if err := eventually(ctx, followTimeout, func() error {

@@ -118,7 +118,7 @@ func (g GRPC) creds() ([]grpcCreds, error) {
 		return []grpcCreds{{Type: "insecure"}}, nil
 	}
 	if (t.CertFile == "") != (t.KeyFile == "") {
-		return nil, errors.New("gRPC bootstrap: a certificate and its key file go together")
+		return nil, errors.New("gRPC bootstrap: a certificate and its key file must be set together")
 	}
 	config := map[string]string{}
 	for name, file := range map[string]string{"ca_certificate_file": t.CAFile, "certificate_file": t.CertFile, "private_key_file": t.KeyFile} {

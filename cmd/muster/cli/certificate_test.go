@@ -78,7 +78,7 @@ func TestCertificateRevoke_ShutsOutAtServersAndRelays(t *testing.T) {
 	m.change(3)
 	m.says(0, "", "snapshot", "save", "before.snap")
 
-	m.says(0, "know no data-plane/naer", "certificate", "revoke", "data-plane/naer")
+	m.says(0, "do not know data-plane/naer", "certificate", "revoke", "data-plane/naer")
 	for id, said := range map[string]*lines{"near": near, "far": far} {
 		began := time.Now()
 		m.says(0, "are revoked", "certificate", "revoke", "data-plane/"+id)

@@ -184,7 +184,7 @@ func TestCluster_JoinTransferRemove(t *testing.T) {
 	next := map[string]string{"a": "b", "b": "c", "c": "a"}[c.leader()]
 	// On a busy machine leadership may be lost again at once.
 	c.eventually(next+" leads", func() bool {
-		return c.muster("cluster", "transfer-leader", next) == "server/"+next+" leads\n" && c.leader() == next
+		return c.muster("cluster", "transfer-leader", next) == "server/"+next+" is the leader\n" && c.leader() == next
 	})
 	if said := c.fails(exitNotFound, "cluster", "transfer-leader", "nobody"); !strings.Contains(said, "nobody") {
 		t.Errorf("transfer to nobody: %s", said)
@@ -373,12 +373,12 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 	}
 	c.members["c"].stop()
 	c.eventually("there is no leader", func() bool {
-		return strings.Contains(c.muster("cluster", "status"), "3 voters, 1 reachable; NO MAJORITY")
+		return strings.Contains(c.muster("cluster", "status"), "3 voters, 1 reachable; NO QUORUM")
 	})
 	for _, args := range [][]string{{"apply", "-f", "one.yaml"}, {"group", "list"}, {"snapshot", "save", "a.snap"}} {
 		began := time.Now()
 		said := c.fails(exitUnavailable, args...)
-		if !strings.Contains(said, "there is no leader: 1 of 3 voters answers") || !strings.Contains(said, "muster cluster peers") {
+		if !strings.Contains(said, "there is no leader: 1 of 3 voters is reachable") || !strings.Contains(said, "muster cluster peers") {
 			t.Errorf("%s:\n%s", args, said)
 		}
 		if took := time.Since(began); took > 20*time.Second {

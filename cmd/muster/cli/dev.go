@@ -21,12 +21,12 @@ func (a *app) devCommand() *cobra.Command {
 	var level string
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a whole muster on this machine: server, gateway, upstream, a first group",
+		Short: "Run a complete muster on this machine: server, gateway, upstream and a first group",
 		Long: `Run a server, embedded gateways, an echo upstream and a group "default" with one service,
 in one process and on loopback only. Changes are kept in --data-dir for the next start.
 
 With --servers it runs a cluster, each server in its own process and all logging to one
-console. A server that ends is restarted after two seconds: kill the leader and watch.`,
+console. A server that exits is restarted after two seconds: kill the leader and watch.`,
 		Example: `  muster dev
   muster dev --gateways 3
   muster dev --servers 3
@@ -39,7 +39,7 @@ console. A server that ends is restarted after two seconds: kill the leader and 
 	fl.IntVar(&servers, "servers", 1, "servers to run; more than one run in separate processes")
 	fl.IntVar(&relays, "relays", 0, "relays to run between the servers and the gateways")
 	fl.IntVar(&gateways, "gateways", 1, "embedded gateways to run; 0 for none")
-	fl.StringVar(&cfg.APIKey, "api-key", "", "key of the admin API (default: created once and kept in the data directory)")
+	fl.StringVar(&cfg.APIKey, "api-key", "", "admin API key (default: created once and stored in the data directory)")
 	fl.IntVar(&offset, "listen-offset", 0, "number added to every port, to run several at the same time")
 	fl.StringVar(&level, "log-level", "warn", "debug, info, warn or error; info by default for several servers")
 	_ = cmd.MarkFlagDirname("data-dir")
@@ -109,7 +109,7 @@ func (a *app) devBanner(i dev.Info) {
 	t.row("  data", i.DataDir)
 	t.row("  API key", i.APIKey)
 	if i.APIKeyFile != "" {
-		t.row("", "kept in "+i.APIKeyFile)
+		t.row("", "stored in "+i.APIKeyFile)
 	}
 	_ = t.flush(w)
 	if i.GroupIsNew {
@@ -119,7 +119,7 @@ func (a *app) devBanner(i dev.Info) {
 		a.say("Not every gateway has caught up yet; see: muster dp status")
 	}
 	if i.EchoService != "" && i.EchoService != i.EchoAddr {
-		a.say("The echo service still leads to %s, as in an earlier run: see muster edit service/echo", i.EchoService)
+		a.say("The echo service still points to %s, as in an earlier run: see muster edit service/echo", i.EchoService)
 	}
 	if len(i.Gateways) > 0 && (i.GroupIsNew || i.EchoService != "") {
 		fmt.Fprintf(w, "\nTry:\n\n  curl http://%s/echo/hello\n", i.Gateways[0].HTTP)

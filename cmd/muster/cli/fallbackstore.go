@@ -288,7 +288,7 @@ func (a *app) fillDrill(t *table, r *drill.Report, signed bool) {
 
 func nothingInStore(group string) error {
 	return &failure{
-		err: fmt.Errorf("the fallback store has no snapshot of group %q", group), code: exitNotFound,
+		err: fmt.Errorf("the fallback store has no snapshot of the group %q", group), code: exitNotFound,
 		try: "muster fallback-store list; is a relay or a backup gateway writing there?",
 	}
 }

@@ -54,7 +54,7 @@ func TestSync_FollowsAFolder(t *testing.T) {
 
 	for _, c := range []struct{ text, says string }{
 		{"", `a.yaml is empty or truncated; nothing was changed`},
-		{second[:31], `(?s)cut off.*cut off`},
+		{second[:31], `(?s)truncated.*truncated`},
 		{"consumers: [{", `Error: 1 problem; nothing was changed`},
 	} {
 		must(os.WriteFile(filepath.Join(folder, "..2", "a.yaml"), []byte(c.text), 0o600))

@@ -87,7 +87,7 @@ roles:
 		t.Helper()
 		_, said, _ := background(t, dir, person, "login", "--device=false")
 		page, _ := url.Parse(said.await(t, `  (http\S+)\n`)[1])
-		if got := browse(t, page.Query().Get("redirect_uri")+"?code=x&state=other", nil); !strings.Contains(got, "not the sign-in") {
+		if got := browse(t, page.Query().Get("redirect_uri")+"?code=x&state=other", nil); !strings.Contains(got, "not the login") {
 			t.Errorf("an answer with another state: %s", got)
 		}
 		if got := browse(t, page.String(), map[string]string{"login": as, "password": "x"}); !strings.Contains(got, "back to the terminal") {

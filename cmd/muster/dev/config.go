@@ -108,7 +108,7 @@ func (c *Config) Addresses(offset, servers, relays, gateways int) error {
 	}
 	at := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port+offset)) }
 	if offset < 0 || httpsPort+offset+gateways >= 65535 {
-		return fmt.Errorf("offset %d takes a port out of range", offset)
+		return fmt.Errorf("offset %d puts a port out of range", offset)
 	}
 	c.AdminAddr, c.XDSAddr, c.EchoAddr = at(adminPort), at(xdsPort), at(echoPort)
 	c.FreeHTTPPort, c.FreeHTTPSPort = httpPort+offset+gateways, httpsPort+offset+gateways

@@ -29,7 +29,7 @@ func apiKey(dir string) (key, file string, err error) {
 	// Written beside and renamed: a crash must not leave half a key behind.
 	tmp, err := os.CreateTemp(dir, ".api-key-*") // mode 0600
 	if err != nil {
-		return "", "", fmt.Errorf("keep the API key: %w", err)
+		return "", "", fmt.Errorf("save the API key: %w", err)
 	}
 	defer os.Remove(tmp.Name())
 	_, err = tmp.WriteString(key + "\n")
@@ -37,7 +37,7 @@ func apiKey(dir string) (key, file string, err error) {
 		err = os.Rename(tmp.Name(), file)
 	}
 	if err != nil {
-		return "", "", fmt.Errorf("keep the API key: %w", err)
+		return "", "", fmt.Errorf("save the API key: %w", err)
 	}
 	return key, file, nil
 }

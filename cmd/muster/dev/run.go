@@ -46,7 +46,7 @@ func (p *process) start(ctx context.Context, name string, run func(context.Conte
 		pt.err = run(ctx)
 		if ctx.Err() == nil {
 			if pt.err == nil {
-				pt.err = errors.New("ended by itself")
+				pt.err = errors.New("exited unexpectedly")
 			}
 			p.fail()
 		}

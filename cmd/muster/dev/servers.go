@@ -56,9 +56,9 @@ func (c *child) run(ctx context.Context) error {
 		select {
 		case <-c.settled:
 		default:
-			return fmt.Errorf("its process ended at once: %s", how)
+			return fmt.Errorf("its process exited immediately: %s", how)
 		}
-		c.console.say(c.name, "died (%s); it starts again in %s", how, restartPause)
+		c.console.say(c.name, "died (%s); restarting in %s", how, restartPause)
 		if sleep(ctx, restartPause) != nil {
 			return nil
 		}
@@ -124,7 +124,7 @@ func (c *child) stopWith(ctx context.Context, cmd *exec.Cmd, ended <-chan struct
 	select {
 	case <-ended:
 	case <-timer.C:
-		c.console.say(c.name, "did not stop within %s; it is killed", stopTimeout)
+		c.console.say(c.name, "did not stop within %s; killing it", stopTimeout)
 		killGroup(cmd)
 	}
 }

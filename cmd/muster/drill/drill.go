@@ -72,10 +72,10 @@ type Serving struct {
 
 // Errors of Run; others are of the fallback store itself, which could not be read.
 var (
-	ErrNothing = errors.New("the fallback store has nothing of the group")
+	ErrNothing = errors.New("the fallback store has no snapshot of the group")
 	ErrRefused = errors.New("the newest snapshot is refused")
-	ErrServes  = errors.New("it does not serve")
-	ErrTimeout = errors.New("it does not serve in time")
+	ErrServes  = errors.New("it is not serving")
+	ErrTimeout = errors.New("it did not start serving in time")
 )
 
 // Run makes a drill. What it reports is true as far as it came when it fails.
@@ -108,7 +108,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 		return r, fmt.Errorf("%w: %s: %w", ErrRefused, newest.Name, err)
 	}
 	if newest.Epoch < cfg.MinEpoch {
-		return r, fmt.Errorf("%w: %s is of an older epoch than %d", ErrRefused, newest.Name, cfg.MinEpoch)
+		return r, fmt.Errorf("%w: %s has an epoch older than %d", ErrRefused, newest.Name, cfg.MinEpoch)
 	}
 	r.Resources = count(state)
 	if cfg.As != AsAgent {
@@ -303,10 +303,10 @@ func speaks(ctx context.Context, addr net.Addr) error {
 	}
 	line, err := bufio.NewReader(conn).ReadString('\n')
 	if err != nil {
-		return fmt.Errorf("%w: the listener does not answer: %w", ErrServes, err)
+		return fmt.Errorf("%w: the listener does not respond: %w", ErrServes, err)
 	}
 	if !strings.HasPrefix(line, "HTTP/1.1 400 ") {
-		return fmt.Errorf("%w: the listener answered %q", ErrServes, line)
+		return fmt.Errorf("%w: the listener responded with %q", ErrServes, line)
 	}
 	return nil
 }
@@ -324,7 +324,7 @@ func ready(ctx context.Context, status net.Addr) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%w: /status/ready answers %s", ErrServes, resp.Status)
+		return fmt.Errorf("%w: /status/ready responds with %s", ErrServes, resp.Status)
 	}
 	return nil
 }

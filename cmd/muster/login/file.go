@@ -90,7 +90,7 @@ func (f File) read() (all []*Session, err error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(text, &all); err != nil {
-		return nil, fmt.Errorf("%s is damaged, remove it: %w", f, err)
+		return nil, fmt.Errorf("%s is corrupt, remove it: %w", f, err)
 	}
 	return all, nil
 }

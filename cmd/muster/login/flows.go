@@ -66,7 +66,7 @@ func (f *Flow) HasDevice() bool { return f.config.Endpoint.DeviceAuthURL != "" }
 // Device shows a page and a code, and waits until the person has entered the code there.
 func (f *Flow) Device(ctx context.Context, show func(page, code string)) (*Session, error) {
 	if !f.HasDevice() {
-		return nil, errors.New("the provider gives no device codes")
+		return nil, errors.New("the provider does not support the device flow")
 	}
 	ctx = f.session.withClient(ctx)
 	options := f.options
@@ -95,7 +95,7 @@ func (f *Flow) Browser(ctx context.Context, port uint16, show func(page string))
 	state, answers := rand.Text(), make(chan url.Values, 1)
 	srv := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("state") != state {
-			http.Error(w, "This is not the sign-in that muster waits for.", http.StatusBadRequest)
+			http.Error(w, "This is not the login that muster is waiting for.", http.StatusBadRequest)
 			return
 		}
 		const page = "Close this page and go back to the terminal.\n"

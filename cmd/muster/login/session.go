@@ -32,7 +32,7 @@ type Session struct {
 	RevocationURL string `json:"revocation_url,omitempty"`
 }
 
-var errExpired = errors.New("it has expired, and the provider gave no refresh token")
+var errExpired = errors.New("it has expired, and the provider issued no refresh token")
 
 // Refused reports whether an error is the provider's decision, which trying again does not change.
 func Refused(err error) bool {
@@ -59,7 +59,7 @@ func (s *Session) take(t *oauth2.Token) error {
 	payload, _, _ := strings.Cut(rest, ".")
 	var claims struct{ Exp float64 }
 	if text, err := base64.RawURLEncoding.DecodeString(payload); err != nil || json.Unmarshal(text, &claims) != nil {
-		return errors.New("the provider's answer holds no ID token")
+		return errors.New("the provider's response contains no ID token")
 	}
 	s.IDToken, s.Expires = token, time.Unix(int64(claims.Exp), 0)
 	return nil
@@ -100,7 +100,7 @@ func (s *Session) Revoke(ctx context.Context) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answered %s", s.RevocationURL, resp.Status)
+		return fmt.Errorf("%s responded with %s", s.RevocationURL, resp.Status)
 	}
 	return nil
 }

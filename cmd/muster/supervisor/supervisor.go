@@ -60,10 +60,10 @@ func Run(ctx context.Context, cfg Config) error {
 		case p := <-s.ended:
 			delete(s.running, p)
 			if p != s.newest {
-				cfg.Logger.Info("the former Envoy has ended", "epoch", p.epoch)
+				cfg.Logger.Info("the previous Envoy has exited", "epoch", p.epoch)
 				continue
 			}
-			cfg.Logger.Error("Envoy ended and is started again", "error", p.err, "pause", pause)
+			cfg.Logger.Error("Envoy exited, restarting it", "error", p.err, "pause", pause)
 			s.stopAll() // an older one would keep the ports
 			if time.Since(p.began) > settledAfter {
 				pause = minPause
@@ -173,7 +173,7 @@ func (s *supervisor) replace() {
 	old, new := s.version("/proc/"+strconv.Itoa(s.newest.cmd.Process.Pid)+"/exe"), s.version(s.cfg.Path)
 	if old != new {
 		s.refused = program
-		s.cfg.Logger.Warn("the new Envoy cannot take over from the running one, and starts when that ends", "running", old, "new", new)
+		s.cfg.Logger.Warn("the new Envoy cannot take over from the running one, and will start when that one exits", "running", old, "new", new)
 		return
 	}
 	if err := s.start(s.newest.epoch + 1); err != nil {

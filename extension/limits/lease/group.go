@@ -98,9 +98,9 @@ func (g *Group) renew(ctx context.Context) {
 	g.mu.Unlock()
 	switch {
 	case cutOff && !g.warned:
-		g.log.Warn("no leases from the leader; limits with policy group are counted by each data plane", "error", err)
+		g.log.Warn("no leases from the leader; limits with policy group are counted separately by each data plane", "error", err)
 	case !cutOff && g.warned:
-		g.log.Info("leases from the leader are back")
+		g.log.Info("leases from the leader are available again")
 	}
 	g.warned = cutOff
 }

@@ -77,7 +77,7 @@ func probes(c *controller.Controller) http.Handler {
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if !c.Ready() {
-			http.Error(w, "the objects of the cluster are not listed yet", http.StatusServiceUnavailable)
+			http.Error(w, "the cluster's objects have not been listed yet", http.StatusServiceUnavailable)
 		}
 	})
 	return mux

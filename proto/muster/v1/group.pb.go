@@ -80,7 +80,8 @@ func (ChangeResult) EnumDescriptor() ([]byte, []int) {
 
 // Group is a gateway group: a set of data planes that share one configuration.
 //
-// It stands in no file. `muster group create` and `muster group update` set its fields.
+// It cannot be defined in files. `muster group create` and `muster group update` set its
+// fields.
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Fixed at creation.
@@ -94,11 +95,11 @@ type Group struct {
 	// Default: the id
 	// Example: edge
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people; at most 4096 bytes.
+	// A free-form description; at most 4096 bytes.
 	//
 	// Example: Shops in Europe
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// Names and values of your own, at most 64. Relays can select groups by them.
+	// User-defined keys and values, at most 64. Relays can select groups by them.
 	//
 	// Example: {env: prod}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -108,26 +109,26 @@ type Group struct {
 	// Values: `api7_gateway`, `api7_ingress_controller`
 	// Example: api7_gateway
 	Type string `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
-	// Where the group's resources lie in the store: a path that is unique, lies in no other group's
-	// and is fixed at creation.
+	// The path of the group's resources in the store. It must be unique, must not be inside
+	// another group's, and is fixed at creation.
 	//
 	// Default: `/gateway_groups/<id>`
 	// Example: /gateway_groups/edge
 	ControlPlaneKeyPrefix string `protobuf:"bytes,6,opt,name=control_plane_key_prefix,json=controlPlaneKeyPrefix,proto3" json:"control_plane_key_prefix,omitempty"`
-	// The version that the group's data planes should run. `muster dp status` names the Envoys that run
-	// another, and `muster ingress` rolls them.
+	// The version that the group's data planes should run. `muster dp status` lists the Envoys
+	// that run another version, and `muster ingress` rolls it out.
 	//
 	// Example: v1.40.0
 	ImageTag string `protobuf:"bytes,7,opt,name=image_tag,json=imageTag,proto3" json:"image_tag,omitempty"`
-	// Set by the server: when the group was made.
+	// Set by the server: when the group was created.
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	// Set by the server: when these fields last changed.
 	UpdatedAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
 	// Set by the server: the group's current revision; 0 before the first transaction.
 	Revision uint64 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Set by the server: the store's epoch, which rises on restore and recovery.
+	// Set by the server: the store's epoch, which increases on restore and recovery.
 	Epoch uint64 `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// How many revisions are kept for history, diff and rollback.
+	// How many revisions are retained for history, diff and rollback.
 	//
 	// Default: 200
 	// Values: 1 to 10000
@@ -135,14 +136,15 @@ type Group struct {
 	HistoryLimit uint32 `protobuf:"varint,12,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
 	// Set by the server: the number of resources.
 	Resources uint64 `protobuf:"varint,13,opt,name=resources,proto3" json:"resources,omitempty"`
-	// Set by the server, where groups are read: when the current revision was made.
+	// Set by the server on reads: when the current revision was created.
 	ChangedAt *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=changed_at,json=changedAt,proto3" json:"changed_at,omitempty"`
-	// Set by the server, where groups are read: how many data planes are connected.
+	// Set by the server on reads: how many data planes are connected.
 	DataPlanes *uint32 `protobuf:"varint,15,opt,name=data_planes,json=dataPlanes,proto3,oneof" json:"data_planes,omitempty"`
-	// What the group may use. Only `muster group quota` sets it.
+	// The group's resource limits. Only `muster group quota` sets it.
 	Quota *Quota `protobuf:"bytes,20,opt,name=quota,proto3" json:"quota,omitempty"`
-	// The controller that has claimed the group, and alone writes its resources. With `manual` people
-	// write them and controllers wait. Only an update that names this field changes it.
+	// The controller that has claimed the group and is the only writer of its resources. With
+	// `manual`, users can write and controllers are paused. It changes only when an update
+	// explicitly includes this field.
 	ManagedBy     *string `protobuf:"bytes,31,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -297,18 +299,18 @@ func (x *Group) GetManagedBy() string {
 	return ""
 }
 
-// Quota bounds what one group takes of the servers. 0 is no limit.
+// Quota limits the server resources that one group can use. 0 is no limit.
 type Quota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many objects the group may hold.
+	// Maximum number of objects in the group.
 	//
 	// Example: 5000
 	Objects *uint64 `protobuf:"varint,1,opt,name=objects,proto3,oneof" json:"objects,omitempty"`
-	// How large its objects may be together, as they are stored, without the history.
+	// Maximum total size of the group's stored objects in bytes, excluding the history.
 	//
 	// Example: 10485760
 	Bytes *uint64 `protobuf:"varint,2,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
-	// How many revisions it may get in a minute.
+	// Maximum number of revisions per minute.
 	//
 	// Example: 60
 	ChangesPerMinute *uint32 `protobuf:"varint,3,opt,name=changes_per_minute,json=changesPerMinute,proto3,oneof" json:"changes_per_minute,omitempty"`

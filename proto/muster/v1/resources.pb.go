@@ -461,71 +461,71 @@ func (*Resource_Listener) isResource_Kind() {}
 //	stream_routes: list of stream_route. The stream routes of a service of type `stream`.
 type Service struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the group. In a file the default is a digest of the name, as with API7's adc.
+	// Unique in the group. In a file the default is a hash of the name, as with API7's adc.
 	//
 	// Also: service_id
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: shop
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What people call the service. gRPC clients without a proxy find it as `xds:///<name>`.
+	// The service's name. Proxyless gRPC clients address it as `xds:///<name>`.
 	//
 	// Example: shop
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: The web shop
 	Desc string `protobuf:"bytes,3,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: checkout}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// What the service receives: `http` for requests, `stream` for connections. Its routes are
-	// `stream_routes` then.
+	// The kind of traffic: `http` for requests, or `stream` for TCP connections, whose routes are
+	// `stream_routes`.
 	//
 	// Default: http
 	// Values: `http`, `stream`
 	// Example: stream
 	Type string `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
-	// The hosts of routes that have none of their own. `*.example.com` stands for one or more
-	// labels before `.example.com`. Without hosts, routes serve every host.
+	// Default hosts of the service's routes. `*.example.com` matches one or more labels before
+	// `.example.com`. Without hosts, routes match every host.
 	//
 	// Example: [api.example.com, "*.example.org"]
 	Hosts []string `protobuf:"bytes,6,rep,name=hosts,proto3" json:"hosts,omitempty"`
-	// Stands before the `uris` of every route of the service.
+	// Prefix added to the `uris` of every route of the service.
 	//
-	// Values: a path from `/` on, without `*`
+	// Values: a path that begins with `/`, without `*`
 	// Example: /shop
 	PathPrefix string `protobuf:"bytes,7,opt,name=path_prefix,json=pathPrefix,proto3" json:"path_prefix,omitempty"`
-	// Whether `path_prefix` is taken off the path that the upstream gets.
+	// Whether `path_prefix` is removed from the path sent to the upstream.
 	//
 	// Default: true
 	// Example: false
 	StripPathPrefix *bool `protobuf:"varint,8,opt,name=strip_path_prefix,json=stripPathPrefix,proto3,oneof" json:"strip_path_prefix,omitempty"`
-	// Where requests go of routes that have no upstream of their own.
+	// Default upstream of the service's routes.
 	Upstream *Upstream `protobuf:"bytes,9,opt,name=upstream,proto3" json:"upstream,omitempty"`
-	// Further upstreams, each with a name. No plugin selects them yet; an `xds_resource` can, as
-	// the cluster `service/<service id>/<upstream id>`.
+	// Additional named upstreams. No plugin selects them yet; an `xds_resource` can, as the
+	// cluster `service/<service id>/<upstream id>`.
 	Upstreams []*Upstream `protobuf:"bytes,10,rep,name=upstreams,proto3" json:"upstreams,omitempty"`
 	// Plugins for all routes of the service: plugin name to configuration. A route's plugin of
 	// the same name replaces the service's.
 	//
 	// Example: {cors: {}}
 	Plugins map[string]*structpb.Struct `protobuf:"bytes,11,rep,name=plugins,proto3" json:"plugins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Whether clients may open WebSockets, on routes that do not say so themselves.
+	// Whether clients may open WebSockets, on routes that do not set this themselves.
 	//
 	// Default: false
 	// Example: true
 	EnableWebsocket *bool `protobuf:"varint,12,opt,name=enable_websocket,json=enableWebsocket,proto3,oneof" json:"enable_websocket,omitempty"`
-	// Set by the server: when the service was made, in Unix seconds.
+	// Set by the server: when the service was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,13,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the service last changed, in Unix seconds.
 	UpdateTime int64 `protobuf:"varint,14,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
-	// The id of one of the group's `upstreams`, in place of `upstream`.
+	// The id of one of the group's `upstreams`, instead of `upstream`.
 	//
 	// Example: orders
 	UpstreamId string `protobuf:"bytes,15,opt,name=upstream_id,json=upstreamId,proto3" json:"upstream_id,omitempty"`
-	// The ids of `listeners` for routes that name none themselves.
+	// Default `listeners` of the service's routes, by id.
 	//
 	// Example: [internal]
 	ListenerIds   []string `protobuf:"bytes,16,rep,name=listener_ids,json=listenerIds,proto3" json:"listener_ids,omitempty"`
@@ -677,8 +677,8 @@ func (x *Service) GetListenerIds() []string {
 
 // Route matches requests and sends them to an upstream.
 //
-// Of several routes that match, the one with the most specific host is taken, then the one with
-// the longest path, then the highest `priority`, then the one with the most conditions.
+// If several routes match, the one with the most specific host takes precedence, then the one
+// with the longest path, then the highest `priority`, then the one with the most conditions.
 //
 // Example:
 //
@@ -695,61 +695,65 @@ func (x *Service) GetListenerIds() []string {
 //	          limit-count: {count: 100, time_window: 60, rejected_code: 429}
 type Route struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the group. In a file the default is a digest of the names of service and route,
-	// as with API7's adc.
+	// Unique in the group. In a file the default is a hash of the names of service and route, as
+	// with API7's adc.
 	//
 	// Also: route_id
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: orders
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What people call the route. In a file, a route with neither id nor name is named by the
-	// requests that it takes, such as `GET api.example.com /orders/*`: it stays the same object
-	// when other routes come and go, and is another when what it takes changes.
+	// The route's name. In a file, a route with neither id nor name is named after the requests
+	// that it matches, such as `GET api.example.com /orders/*`: it keeps its identity when other
+	// routes are added or removed, and becomes a new object when its match conditions change.
 	//
 	// Example: orders
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: What customers ordered
 	Desc string `protobuf:"bytes,3,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: checkout}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The id of the route's service. Required, unless the route has an upstream of its own or
-	// stands in a service's `routes`.
+	// The id of the route's service. Required, unless the route is nested in a service's
+	// `routes`, has its own upstream, or has a plugin that responds without one, such as
+	// `redirect` or `mocking`.
 	//
 	// Example: shop
 	ServiceId string `protobuf:"bytes,5,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	// The paths, at least one: exact, or with `*` at the end everything that begins so. Before the
-	// end, a segment `:name` stands for any one segment, and `*` for any number of them.
+	// The paths to match, at least one: exact, or a prefix with a trailing `*`. Before the end, a
+	// segment `:name` matches any one segment, and `*` any number of segments.
 	//
 	// Also: uri, paths
 	// Example: [/orders, /orders/*, /orders/:id/lines]
 	Uris []string `protobuf:"bytes,6,rep,name=uris,proto3" json:"uris,omitempty"`
-	// The hosts, exact or `*.example.com`.
+	// The hosts to match, exact or `*.example.com`.
 	//
 	// Default: the service's
 	// Also: host
 	// Example: [api.example.com]
 	Hosts []string `protobuf:"bytes,7,rep,name=hosts,proto3" json:"hosts,omitempty"`
-	// The HTTP methods.
+	// The HTTP methods to match.
 	//
 	// Default: all
 	// Values: `GET`, `POST`, `PUT`, `DELETE`, `PATCH`, `HEAD`, `OPTIONS`, `CONNECT`, `TRACE`, `PURGE`
 	// Example: [GET, HEAD]
 	Methods []string `protobuf:"bytes,8,rep,name=methods,proto3" json:"methods,omitempty"`
-	// The clients: IP addresses and CIDR ranges.
+	// The client IP addresses and CIDR ranges to match.
 	//
 	// Default: all
 	// Also: remote_addr
 	// Example: [10.0.0.0/8]
 	RemoteAddrs []string `protobuf:"bytes,9,rep,name=remote_addrs,json=remoteAddrs,proto3" json:"remote_addrs,omitempty"`
-	// Further conditions, all of which must hold: `[variable, operator, value]`, with `"!"` before
-	// the operator to negate it. Variables are `arg_<query parameter>`, `http_<header>`,
-	// `cookie_<name>`, `uri`, `host` and more; operators `==`, `~=` (unequal), `>`, `>=`, `<`, `<=`,
-	// `~~` (regular expression), `~*` (the same without regard to case), `in`, `has`, `ipmatch`.
+	// Additional conditions, all of which must match: `[variable, operator, value]`, with `"!"`
+	// before the operator to negate it. Variables are `arg_<query parameter>`, `http_<header>`,
+	// `cookie_<name>`, `uri`, `request_uri`, `host`, `scheme`, `server_port` and
+	// `request_method`. Operators are `==`, `~=` (not equal), `~~` (regular expression), `~*`
+	// (case-insensitive regular expression) and `in`; `remote_addr` supports only `ipmatch`.
+	// `ipmatch` and `server_port` cannot be negated. API7's `>`, `>=`, `<`, `<=`, `has` and `OR`
+	// are refused.
 	//
 	// Example: [[arg_format, "==", json], [http_x_version, "!", "~~", "^v[0-9]"]]
 	Vars *structpb.ListValue `protobuf:"bytes,10,opt,name=vars,proto3" json:"vars,omitempty"`
@@ -758,18 +762,18 @@ type Route struct {
 	// Default: 0
 	// Example: 10
 	Priority *int32 `protobuf:"varint,11,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
-	// Timeouts of this route; what it leaves out is the upstream's.
+	// Timeouts of this route; unset ones default to the upstream's.
 	Timeout *Timeout `protobuf:"bytes,12,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Plugins for this route: plugin name to configuration. They replace the service's plugins of
 	// the same names.
 	//
 	// Example: {key-auth: {}}
 	Plugins map[string]*structpb.Struct `protobuf:"bytes,13,rep,name=plugins,proto3" json:"plugins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Where this route's requests go, in place of the service's upstream.
+	// The route's own upstream, which overrides the service's.
 	Upstream *Upstream `protobuf:"bytes,14,opt,name=upstream,proto3" json:"upstream,omitempty"`
 	// Whether clients may open WebSockets.
 	//
-	// Default: what the service says
+	// Default: the service's
 	// Example: true
 	EnableWebsocket *bool `protobuf:"varint,15,opt,name=enable_websocket,json=enableWebsocket,proto3,oneof" json:"enable_websocket,omitempty"`
 	// 1 is enabled, 0 disabled: a disabled route matches nothing.
@@ -778,11 +782,11 @@ type Route struct {
 	// Values: `1`, `0`
 	// Example: 0
 	Status *int32 `protobuf:"varint,16,opt,name=status,proto3,oneof" json:"status,omitempty"`
-	// Set by the server: when the route was made, in Unix seconds.
+	// Set by the server: when the route was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,17,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the route last changed, in Unix seconds.
 	UpdateTime int64 `protobuf:"varint,18,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
-	// The id of one of the group's `upstreams`, in place of `upstream`.
+	// The id of one of the group's `upstreams`, instead of `upstream`.
 	//
 	// Example: orders
 	UpstreamId string `protobuf:"bytes,19,opt,name=upstream_id,json=upstreamId,proto3" json:"upstream_id,omitempty"`
@@ -791,7 +795,7 @@ type Route struct {
 	//
 	// Example: public
 	PluginConfigId string `protobuf:"bytes,20,opt,name=plugin_config_id,json=pluginConfigId,proto3" json:"plugin_config_id,omitempty"`
-	// The ids of the `listeners` whose requests the route takes.
+	// The ids of the `listeners` on which the route is served.
 	//
 	// Default: the service's, else all listeners, `http` and `https` included
 	// Example: [internal]
@@ -977,10 +981,11 @@ func (x *Route) GetListenerIds() []string {
 	return nil
 }
 
-// StreamRoute sends TCP connections to an upstream, whose scheme is `tcp`, or `tls` to encrypt them.
-// Data planes listen on `server_port`. Of several routes on a port the one whose `server_addr`, then `sni`, then
-// `remote_addr` match a connection most closely takes it; with none it is closed. A connection
-// ends after ten minutes without data, or the upstream's read or send timeout.
+// StreamRoute sends TCP connections to an upstream, whose scheme is `tcp`, or `tls` to encrypt
+// them. Data planes listen on `server_port`. Among the routes on a port, the most specific
+// match on `server_addr`, then `sni`, then `remote_addr` takes precedence; a connection that
+// matches no route is closed. A connection is closed after ten idle minutes, or after the
+// upstream's read or send timeout.
 //
 // Example:
 //
@@ -992,22 +997,22 @@ func (x *Route) GetListenerIds() []string {
 //	      - {name: mysql, server_port: 3306, remote_addr: 10.0.0.0/8}
 type StreamRoute struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the group. In a file the default is a digest of the names of service and route.
+	// Unique in the group. In a file the default is a hash of the names of service and route.
 	//
 	// Also: stream_route_id
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: mysql
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What people call the route.
+	// The route's name.
 	//
 	// Example: mysql
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: The database
 	Desc string `protobuf:"bytes,3,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: storage}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -1019,18 +1024,18 @@ type StreamRoute struct {
 	//
 	// Example: 10.0.0.1
 	ServerAddr string `protobuf:"bytes,6,opt,name=server_addr,json=serverAddr,proto3" json:"server_addr,omitempty"`
-	// The port on which data planes listen, unless `listener_id` says where. Not 9080 or 9443, which
+	// The port on which data planes listen, unless `listener_id` is set. Not 9080 or 9443, which
 	// are for HTTP.
 	//
 	// Values: 1 to 65535
 	// Example: 3306
 	ServerPort int32 `protobuf:"varint,7,opt,name=server_port,json=serverPort,proto3" json:"server_port,omitempty"`
-	// The clients: an IP address or a CIDR range.
+	// The client IP address or CIDR range to match.
 	//
 	// Example: 10.0.0.0/8
 	RemoteAddr string `protobuf:"bytes,8,opt,name=remote_addr,json=remoteAddr,proto3" json:"remote_addr,omitempty"`
-	// The name that the client asks for in TLS, which ends at the data plane: an `ssl` has to have a
-	// certificate for it.
+	// The TLS server name (SNI) to match. TLS terminates at the data plane, so an `ssl` must have
+	// a certificate for this name.
 	//
 	// Example: db.example.com
 	Sni string `protobuf:"bytes,9,opt,name=sni,proto3" json:"sni,omitempty"`
@@ -1039,19 +1044,20 @@ type StreamRoute struct {
 	//
 	// Example: {ip-restriction: {whitelist: [10.0.0.0/8]}}
 	Plugins map[string]*structpb.Struct `protobuf:"bytes,10,rep,name=plugins,proto3" json:"plugins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Where this route's connections go, in place of the service's upstream.
+	// The route's own upstream, which overrides the service's.
 	Upstream *Upstream `protobuf:"bytes,11,opt,name=upstream,proto3" json:"upstream,omitempty"`
-	// Set by the server: when the route was made, in Unix seconds.
+	// Set by the server: when the route was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,12,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the route last changed, in Unix seconds.
 	UpdateTime int64 `protobuf:"varint,13,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
-	// The id of one of the group's `listeners`, with `protocol` `tcp` or `tls`, in place of
-	// `server_port`. With `tls` every route is encrypted; one without `sni` takes all names, and has the
-	// only certificate in the listener's `ssl_ids`.
+	// The id of one of the group's `listeners`, with `protocol` `tcp` or `tls`, instead of
+	// `server_port`. With `tls` every route is encrypted; a route without `sni` matches all
+	// names, and uses the single certificate in the listener's `ssl_ids`.
 	//
 	// Example: databases
 	ListenerId string `protobuf:"bytes,14,opt,name=listener_id,json=listenerId,proto3" json:"listener_id,omitempty"`
-	// Whether TLS ends at the nodes instead. The data plane only reads `sni`, and needs no certificate.
+	// Whether TLS terminates at the upstream nodes instead. The data plane only reads `sni`, and
+	// needs no certificate.
 	//
 	// Default: false
 	// Example: true
@@ -1196,12 +1202,13 @@ func (x *StreamRoute) GetTlsPassthrough() bool {
 }
 
 // Listener is an address and port on which data planes accept connections. Every group has two
-// without writing them: `http` on port 9080 and `https` on 9443. A listener with one of these ids
-// takes its place.
+// by default: `http` on port 9080 and `https` on 9443. A listener with one of these ids
+// replaces the default.
 //
-// Routes serve all listeners with `protocol` `http` and `https`, or those in their `listener_ids`;
-// stream routes name theirs in `listener_id`. Adding, changing or deleting a listener leaves the
-// connections of the others alone. It cannot be deleted while an object names it.
+// Routes serve all listeners with `protocol` `http` and `https`, or those in their
+// `listener_ids`; stream routes select one with `listener_id`. Adding, changing or deleting a
+// listener does not affect the connections of the others. It cannot be deleted while an object
+// refers to it.
 //
 // Example:
 //
@@ -1213,49 +1220,49 @@ func (x *StreamRoute) GetTlsPassthrough() bool {
 //	    upstream: {nodes: [{host: 10.0.0.1, port: 8080}]}
 type Listener struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the group. In a file the default is a digest of the name.
+	// Unique in the group. In a file the default is a hash of the name.
 	//
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: internal
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What people call the listener.
+	// The listener's name.
 	//
 	// Example: internal
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: For colleagues
 	Desc string `protobuf:"bytes,3,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: platform}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The IP address. Where data planes have one of their own (`muster bootstrap envoy
-	// --listen-address`), it counts for listeners without an address.
+	// The IP address to listen on. A data plane's own listen address
+	// (`muster bootstrap envoy --listen-address`) applies to listeners without one.
 	//
 	// Default: all addresses
 	// Example: 10.0.0.1
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
-	// The port. Required. No two listeners can have the same one at the same address. What data planes
-	// were started with (`--http-port`, `--https-port`) counts before the port of `http` and `https`.
+	// The port. Required, and unique per address. A data plane's `--http-port` and `--https-port`
+	// take precedence over the ports of `http` and `https`.
 	//
 	// Values: 1 to 65535
 	// Example: 8081
 	Port int32 `protobuf:"varint,6,opt,name=port,proto3" json:"port,omitempty"`
-	// What it accepts: requests (`http`, `https`) or connections (`tcp`, `tls`). TLS ends at the data
-	// plane.
+	// The protocol: `http` or `https` for requests, `tcp` or `tls` for streams. TLS terminates at
+	// the data plane.
 	//
 	// Default: http
 	// Values: `http`, `https`, `tcp`, `tls`
 	// Example: https
 	Protocol string `protobuf:"bytes,7,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	// The ids of the `ssls` whose certificates it offers, with `protocol` `https` or `tls`.
+	// The ids of the `ssls` whose certificates it serves, with `protocol` `https` or `tls`.
 	//
 	// Default: all of type `server`
 	// Example: [api]
 	SslIds []string `protobuf:"bytes,8,rep,name=ssl_ids,json=sslIds,proto3" json:"ssl_ids,omitempty"`
-	// Set by the server: when the listener was made, in Unix seconds.
+	// Set by the server: when the listener was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,9,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the listener last changed, in Unix seconds.
 	UpdateTime    int64 `protobuf:"varint,10,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
@@ -1363,9 +1370,9 @@ func (x *Listener) GetUpdateTime() int64 {
 	return 0
 }
 
-// Upstream is a set of nodes, with how to balance over them, reach them and check them. It
-// stands in a service or route, or in the file's `upstreams`: services and routes then name it in
-// `upstream_id`, and it cannot be deleted while one does.
+// Upstream is a set of nodes with their load balancing, connection and health check settings.
+// It is defined inline in a service or route, or in the file's `upstreams`: services and routes
+// then refer to it with `upstream_id`, and it cannot be deleted while one does.
 //
 // Example:
 //
@@ -1381,55 +1388,57 @@ func (x *Listener) GetUpdateTime() int64 {
 //	      timeout: {connect: 2, read: 15}
 type Upstream struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the group, or among a service's `upstreams`. In a file the default is a digest of
-	// the names of service and upstream. An upstream that stands in `upstream` needs none.
+	// Unique in the group, or among a service's `upstreams`. In a file the default is a hash of
+	// the names of service and upstream. An inline `upstream` needs no id.
 	//
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: canary
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What people call the upstream.
+	// The upstream's name.
 	//
 	// Example: canary
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: Version 2
 	Desc string `protobuf:"bytes,3,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {version: v2}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// How requests are shared out: by weight in turn, to the node with the fewest requests, or by
-	// a hash of `key`, so that the same client keeps its node.
+	// The load balancing algorithm: weighted round robin, fewest active requests, or consistent
+	// hashing of `key`, which keeps a client on the same node.
 	//
 	// Default: roundrobin
 	// Values: `roundrobin`, `least_conn`, `chash`
 	// Example: least_conn
 	Type string `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
-	// Required; `[]` is an upstream without nodes, which answers 503. API7's older form is read as
-	// well: an object of `host:port` to weight.
+	// The upstream's endpoints. Required; with `[]`, requests get 503. API7's older form, a map
+	// of `host:port` to weight, is also accepted.
 	Nodes []*Node `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// Where `chash` finds what it hashes. `consumer` is who called; it needs no `key`.
+	// The source of the hash key for `chash`. `consumer` is the authenticated consumer; it needs
+	// no `key`.
 	//
 	// Default: vars
 	// Values: `vars`, `header`, `cookie`, `consumer`, `vars_combinations`
 	// Example: header
 	HashOn string `protobuf:"bytes,7,opt,name=hash_on,json=hashOn,proto3" json:"hash_on,omitempty"`
-	// What `chash` hashes: with `vars` one of `remote_addr`, `uri`, `request_uri`, `query_string`,
-	// `host`, `arg_<query parameter>`, `http_<header>` and `cookie_<name>`; with `vars_combinations`
-	// several, each behind a `$`; else the name of the header or cookie.
+	// The hash key for `chash`: with `vars` one of `remote_addr`, `uri`, `request_uri`,
+	// `query_string`, `host`, `arg_<query parameter>`, `http_<header>` and `cookie_<name>`; with
+	// `vars_combinations` several, each prefixed with `$`; otherwise the name of the header or
+	// cookie.
 	//
 	// Example: remote_addr
 	Key string `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
-	// The protocol towards the nodes; in stream services `tcp` or `tls`.
+	// The protocol for connections to the nodes; in stream services `tcp` or `tls`.
 	//
 	// Default: http
 	// Values: `http`, `https`, `grpc`, `grpcs`
 	// Example: https
 	Scheme string `protobuf:"bytes,9,opt,name=scheme,proto3" json:"scheme,omitempty"`
-	// The Host that the nodes get: the client's, the node's own, or `upstream_host`. With `scheme` `tls`
-	// it is the name that they are asked for in TLS, by default the node's own.
+	// The Host header sent to the nodes: the client's, the node's own, or `upstream_host`. With
+	// `scheme` `tls` it selects the SNI, by default the node's own name.
 	//
 	// Default: pass
 	// Values: `pass`, `node`, `rewrite`
@@ -1439,23 +1448,24 @@ type Upstream struct {
 	//
 	// Example: internal.example.com
 	UpstreamHost string `protobuf:"bytes,11,opt,name=upstream_host,json=upstreamHost,proto3" json:"upstream_host,omitempty"`
-	// On how many other nodes a failed request is tried. POST, PATCH and LOCK are tried again only
-	// when they did not reach a node.
+	// How many times a failed request is retried on other nodes. POST, PATCH and LOCK are retried
+	// only if they did not reach a node.
 	//
 	// Default: 3
 	// Values: 0 to 65535
 	// Example: 1
 	Retries *int32 `protobuf:"varint,12,opt,name=retries,proto3,oneof" json:"retries,omitempty"`
-	// Only 0, no limit, is accepted: data planes cannot limit for how long retries may start.
+	// Has no effect: data planes have no time limit for retries. Values other than 0 are accepted
+	// with a warning.
 	//
 	// Default: 0
 	// Example: 0
 	RetryTimeout *float64 `protobuf:"fixed64,13,opt,name=retry_timeout,json=retryTimeout,proto3,oneof" json:"retry_timeout,omitempty"`
-	// How long the steps of a request may take.
+	// Timeouts for requests to the nodes.
 	Timeout *Timeout `protobuf:"bytes,14,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// How connections to nodes are kept for further requests.
+	// Connection pooling (keep-alive) for the nodes.
 	KeepalivePool *KeepalivePool `protobuf:"bytes,15,opt,name=keepalive_pool,json=keepalivePool,proto3" json:"keepalive_pool,omitempty"`
-	// TLS towards the nodes, with `scheme` `https`, `grpcs` or `tls`.
+	// TLS settings for connections to the nodes, with `scheme` `https`, `grpcs` or `tls`.
 	Tls *UpstreamTls `protobuf:"bytes,16,opt,name=tls,proto3" json:"tls,omitempty"`
 	// Health checks. Without them every node counts as healthy.
 	Checks *Checks `protobuf:"bytes,17,opt,name=checks,proto3" json:"checks,omitempty"`
@@ -1465,11 +1475,13 @@ type Upstream struct {
 	DiscoveryType string `protobuf:"bytes,19,opt,name=discovery_type,json=discoveryType,proto3" json:"discovery_type,omitempty"`
 	// Refused, like `service_name`.
 	DiscoveryArgs *structpb.Struct `protobuf:"bytes,20,opt,name=discovery_args,json=discoveryArgs,proto3" json:"discovery_args,omitempty"`
-	// Set by the server in the file's `upstreams`: when the upstream was made, in Unix seconds.
+	// Set by the server in the file's `upstreams`: when the upstream was created, in Unix
+	// seconds.
 	CreateTime int64 `protobuf:"varint,21,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server in the file's `upstreams`: when the upstream last changed, in Unix seconds.
 	UpdateTime int64 `protobuf:"varint,22,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
-	// Statuses after which a request is tried again, whatever its method, up to `retries` times.
+	// Status codes on which a request is retried, regardless of its method, up to `retries`
+	// times.
 	//
 	// Values: 100 to 599
 	// Example: [502, 503]
@@ -1672,7 +1684,7 @@ func (x *Upstream) GetRetryStatuses() []int32 {
 // Node is one address of an upstream.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// An IP address, or a DNS name, which data planes resolve again and again.
+	// An IP address, or a DNS name, which data planes re-resolve periodically.
 	//
 	// Example: 10.0.0.5
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
@@ -1688,13 +1700,13 @@ type Node struct {
 	// Values: 0 to 1000000
 	// Example: 3
 	Weight *int32 `protobuf:"varint,3,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
-	// Nodes of a lower priority serve only while none of a higher one is healthy. At most 128
-	// different priorities.
+	// Nodes with a lower priority get requests only while no node with a higher one is healthy.
+	// At most 128 different priorities.
 	//
 	// Default: 0
 	// Example: -1
 	Priority *int32 `protobuf:"varint,4,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
-	// Names and values of your own; data planes do not see them.
+	// User-defined keys and values; they are not sent to data planes.
 	//
 	// Example: {zone: a}
 	Metadata      *structpb.Struct `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
@@ -1767,32 +1779,33 @@ func (x *Node) GetMetadata() *structpb.Struct {
 	return nil
 }
 
-// Timeout bounds the steps of a request to a node, in seconds. Data planes have one bound for
-// `send` and `read`, the larger of the two: a request ends when nothing moved for so long.
+// Timeout limits the phases of a request to a node, in seconds. Data planes use one idle
+// timeout for `send` and `read`, the larger of the two: a request is aborted when no data is
+// transferred for that long.
 type Timeout struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long a connection to a node may take.
+	// Timeout for connecting to a node.
 	//
 	// Default: 60
-	// Values: more than 0
+	// Values: greater than 0
 	// Example: 2.5
 	Connect float64 `protobuf:"fixed64,1,opt,name=connect,proto3" json:"connect,omitempty"`
-	// How long sending the request may stand still.
+	// Idle timeout while sending the request.
 	//
 	// Default: 60
-	// Values: more than 0
+	// Values: greater than 0
 	// Example: 10
 	Send float64 `protobuf:"fixed64,2,opt,name=send,proto3" json:"send,omitempty"`
-	// How long receiving the answer may stand still.
+	// Idle timeout while receiving the response.
 	//
 	// Default: 60
-	// Values: more than 0
+	// Values: greater than 0
 	// Example: 10
 	Read float64 `protobuf:"fixed64,3,opt,name=read,proto3" json:"read,omitempty"`
-	// How long the whole answer may take from the end of the request, all tries included.
+	// Timeout for the whole response, from the end of the request and including retries.
 	//
 	// Default: no limit
-	// Values: more than 0
+	// Values: greater than 0
 	// Example: 30
 	Total         float64 `protobuf:"fixed64,4,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1857,20 +1870,21 @@ func (x *Timeout) GetTotal() float64 {
 	return 0
 }
 
-// KeepalivePool says how connections to nodes are kept for further requests.
+// KeepalivePool configures how connections to nodes are reused.
 type KeepalivePool struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only 320, API7's default, is accepted: data planes do not bound idle connections.
+	// Has no effect: data planes do not limit the number of idle connections. Values other than
+	// API7's default are accepted with a warning.
 	//
 	// Default: 320
 	// Example: 320
 	Size *int32 `protobuf:"varint,1,opt,name=size,proto3,oneof" json:"size,omitempty"`
-	// Seconds that an idle connection is kept. Stay below what the nodes themselves keep theirs.
+	// Seconds that an idle connection stays open. Keep it below the nodes' own idle timeout.
 	//
 	// Default: 4; with `scheme` `grpc` or `grpcs` 60
 	// Example: 30
 	IdleTimeout *float64 `protobuf:"fixed64,2,opt,name=idle_timeout,json=idleTimeout,proto3,oneof" json:"idle_timeout,omitempty"`
-	// Requests after which a connection is closed.
+	// Maximum number of requests per connection.
 	//
 	// Default: no limit
 	// Values: 1 to 2147483647
@@ -1931,31 +1945,31 @@ func (x *KeepalivePool) GetRequests() int32 {
 	return 0
 }
 
-// UpstreamTls is TLS towards the nodes of an upstream.
+// UpstreamTls configures TLS for connections to the nodes of an upstream.
 type UpstreamTls struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The certificate that the data plane shows to nodes, and its chain, in PEM.
+	// The client certificate that the data plane presents to nodes (mTLS), and its chain, in PEM.
 	ClientCert string `protobuf:"bytes,1,opt,name=client_cert,json=clientCert,proto3" json:"client_cert,omitempty"`
 	// The private key of `client_cert`, in PEM. Secret.
 	ClientKey string `protobuf:"bytes,2,opt,name=client_key,json=clientKey,proto3" json:"client_key,omitempty"`
-	// The id of an ssl of type `client`, in place of `client_cert` and `client_key`.
+	// The id of an ssl of type `client`, instead of `client_cert` and `client_key`.
 	//
 	// Example: gateway-client
 	ClientCertId string `protobuf:"bytes,3,opt,name=client_cert_id,json=clientCertId,proto3" json:"client_cert_id,omitempty"`
-	// Whether the nodes' certificates are verified, against the certificate authorities that the
-	// data plane's machine trusts. As in API7 they are not by default.
+	// Whether the nodes' certificates are verified against the data plane's system CAs. As in
+	// API7, they are not by default.
 	//
 	// Default: false
 	// Example: true
 	Verify *bool `protobuf:"varint,4,opt,name=verify,proto3,oneof" json:"verify,omitempty"`
-	// The certificate authorities for `verify`, in PEM, in place of the machine's.
+	// The CA certificates for `verify`, in PEM, instead of the system CAs.
 	Ca string `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
-	// The name that nodes are asked for, and that `verify` demands of their certificates.
+	// The server name (SNI) sent to nodes, which `verify` also requires in their certificates.
 	//
-	// Default: the Host that they get
+	// Default: the Host header sent to them
 	// Example: orders.internal
 	Sni string `protobuf:"bytes,6,opt,name=sni,proto3" json:"sni,omitempty"`
-	// DNS names and URIs of which `verify` demands one in a certificate, in place of `sni`.
+	// DNS names and URIs, one of which `verify` requires in a certificate, instead of `sni`.
 	//
 	// Example: [orders.internal, "spiffe://example.com/orders"]
 	SubjectAltNames []string `protobuf:"bytes,7,rep,name=subject_alt_names,json=subjectAltNames,proto3" json:"subject_alt_names,omitempty"`
@@ -2060,9 +2074,10 @@ func (x *UpstreamTls) GetSubjectAltNames() []string {
 //	          unhealthy: {http_statuses: [500, 503], http_failures: 5}
 type Checks struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Probes of every node by every data plane.
+	// Active health checks: every data plane probes every node.
 	Active *ActiveCheck `protobuf:"bytes,1,opt,name=active,proto3" json:"active,omitempty"`
-	// Judges nodes by the answers to ordinary requests. Needs `active`, which brings nodes back.
+	// Passive health checks, based on the responses to ordinary requests. Needs `active`, which
+	// marks nodes healthy again.
 	Passive       *PassiveCheck `protobuf:"bytes,2,opt,name=passive,proto3" json:"passive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2115,25 +2130,26 @@ func (x *Checks) GetPassive() *PassiveCheck {
 // ActiveCheck probes nodes.
 type ActiveCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether a probe is a request or, with `tcp`, only a connection. Probes use TLS as requests do,
-	// by the upstream's `scheme`.
+	// Whether a probe is an HTTP request or, with `tcp`, only a connection. Like requests, probes
+	// use TLS according to the upstream's `scheme`.
 	//
 	// Default: http
 	// Values: `http`, or `https` with a `scheme` that uses TLS; `tcp`
 	// Example: tcp
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// Seconds that a probe may take.
+	// Timeout of a probe, in seconds.
 	//
 	// Default: 1
-	// Values: more than 0
+	// Values: greater than 0
 	// Example: 0.5
 	Timeout *float64 `protobuf:"fixed64,2,opt,name=timeout,proto3,oneof" json:"timeout,omitempty"`
-	// Only 10, API7's default, is accepted: data planes do not bound how many probes run at a time.
+	// Has no effect: data planes do not limit concurrent probes. Values other than API7's default
+	// are accepted with a warning.
 	//
 	// Default: 10
 	// Example: 10
 	Concurrency *int32 `protobuf:"varint,3,opt,name=concurrency,proto3,oneof" json:"concurrency,omitempty"`
-	// The Host of a probe.
+	// The Host header of a probe.
 	//
 	// Default: the node's own, or `upstream_host` with `pass_host: rewrite`
 	// Example: health.example.com
@@ -2144,7 +2160,7 @@ type ActiveCheck struct {
 	// Values: 1 to 65535
 	// Example: 8081
 	Port int32 `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`
-	// The path that a probe asks for.
+	// The path that a probe requests.
 	//
 	// Default: /
 	// Example: /healthz
@@ -2153,7 +2169,7 @@ type ActiveCheck struct {
 	//
 	// Example: false
 	HttpsVerifyCertificate *bool `protobuf:"varint,7,opt,name=https_verify_certificate,json=httpsVerifyCertificate,proto3,oneof" json:"https_verify_certificate,omitempty"`
-	// Further headers of a probe, each `Name: value`.
+	// Additional headers of a probe, each `Name: value`.
 	//
 	// Also: http_request_headers
 	// Example: ["User-Agent: probe"]
@@ -2266,7 +2282,7 @@ func (x *ActiveCheck) GetUnhealthy() *UnhealthyThreshold {
 	return nil
 }
 
-// PassiveCheck judges nodes by the answers to ordinary requests.
+// PassiveCheck determines node health from the responses to ordinary requests.
 type PassiveCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// `tcp` counts failed connections only.
@@ -2275,7 +2291,7 @@ type PassiveCheck struct {
 	// Values: `http`, `https`, `tcp`
 	// Example: http
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// Accepted for API7's sake: only active checks bring a node back.
+	// Accepted for compatibility with API7: only active checks mark a node healthy again.
 	Healthy *HealthyThreshold `protobuf:"bytes,2,opt,name=healthy,proto3" json:"healthy,omitempty"`
 	// When a node counts as unhealthy.
 	Unhealthy     *UnhealthyThreshold `protobuf:"bytes,3,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
@@ -2334,23 +2350,23 @@ func (x *PassiveCheck) GetUnhealthy() *UnhealthyThreshold {
 	return nil
 }
 
-// HealthyThreshold says when a node counts as healthy.
+// HealthyThreshold defines when a node counts as healthy.
 type HealthyThreshold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Seconds between the probes of a healthy node. Active checks only.
 	//
 	// Default: 1
-	// Values: more than 0
+	// Values: greater than 0
 	// Example: 5
 	Interval *float64 `protobuf:"fixed64,1,opt,name=interval,proto3,oneof" json:"interval,omitempty"`
-	// Statuses that speak for a node, and are taken off the `http_statuses` of `unhealthy`. A status
-	// in neither list does not speak against it.
+	// Status codes that count as successes; they are removed from the `http_statuses` of
+	// `unhealthy`. A status in neither list does not count as a failure.
 	//
 	// Default: [200, 302]
 	// Values: 100 to 599
 	// Example: [200, 204]
 	HttpStatuses []int32 `protobuf:"varint,2,rep,packed,name=http_statuses,json=httpStatuses,proto3" json:"http_statuses,omitempty"`
-	// Successes one after the other that make an unhealthy node healthy.
+	// Number of consecutive successes that make an unhealthy node healthy.
 	//
 	// Default: 2
 	// Values: 1 to 254
@@ -2411,39 +2427,40 @@ func (x *HealthyThreshold) GetSuccesses() int32 {
 	return 0
 }
 
-// UnhealthyThreshold says when a node counts as unhealthy: after so many failures one after the
-// other. Active checks have one count for all kinds of failure, `http_failures`, or `tcp_failures`
-// with `type: tcp`; the other counts must be absent, the default or the same.
+// UnhealthyThreshold defines after how many consecutive failures a node counts as unhealthy.
+// Active checks use one threshold for all kinds of failure: `http_failures`, or `tcp_failures`
+// with `type: tcp`. The other thresholds have no effect there, and cause a warning unless they
+// have the default or the same value.
 type UnhealthyThreshold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Seconds between the probes of an unhealthy node. Active checks only.
 	//
 	// Default: 1
-	// Values: more than 0
+	// Values: greater than 0
 	// Example: 1
 	Interval *float64 `protobuf:"fixed64,1,opt,name=interval,proto3,oneof" json:"interval,omitempty"`
-	// Statuses that speak against a node.
+	// Status codes that count as failures.
 	//
 	// Default: 404, 429 and 500 to 505; in passive checks 429, 500 and 503
 	// Values: 100 to 599
 	// Example: [500, 503]
 	HttpStatuses []int32 `protobuf:"varint,2,rep,packed,name=http_statuses,json=httpStatuses,proto3" json:"http_statuses,omitempty"`
-	// Answers with such a status.
+	// Number of responses with such a status.
 	//
 	// Default: 5
 	// Values: 1 to 254
 	// Example: 3
 	HttpFailures *int32 `protobuf:"varint,3,opt,name=http_failures,json=httpFailures,proto3,oneof" json:"http_failures,omitempty"`
-	// Connections that fail.
+	// Number of failed connections.
 	//
 	// Default: 2
-	// Values: 1 to 254, with the limit above
+	// Values: 1 to 254
 	// Example: 2
 	TcpFailures *int32 `protobuf:"varint,4,opt,name=tcp_failures,json=tcpFailures,proto3,oneof" json:"tcp_failures,omitempty"`
-	// Probes or requests that time out.
+	// Number of probes or requests that time out.
 	//
 	// Default: 3; in passive checks 7
-	// Values: 1 to 254, with the limit above
+	// Values: 1 to 254
 	// Example: 3
 	Timeouts      *int32 `protobuf:"varint,5,opt,name=timeouts,proto3,oneof" json:"timeouts,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2534,17 +2551,17 @@ type Consumer struct {
 	// Values: 1 to 256 letters, digits, `-` and `_`
 	// Example: alice
 	Username string `protobuf:"bytes,1,opt,name=username,proto3" json:"username,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: Alice of sales
 	Desc string `protobuf:"bytes,2,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: sales}
 	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Plugin name to configuration: the consumer's key, as in APISIX, and limits of its own.
-	// Credentials can hold keys too, several.
+	// Plugin name to configuration: the consumer's key, as in APISIX, and its own limits. Use
+	// credentials for several keys.
 	//
 	// Example: {key-auth: {key: alice-secret}}
 	Plugins map[string]*structpb.Struct `protobuf:"bytes,4,rep,name=plugins,proto3" json:"plugins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -2553,7 +2570,7 @@ type Consumer struct {
 	//
 	// Example: partners
 	GroupId string `protobuf:"bytes,5,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
-	// Set by the server: when the consumer was made, in Unix seconds.
+	// Set by the server: when the consumer was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,6,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the consumer last changed, in Unix seconds.
 	UpdateTime    int64 `protobuf:"varint,7,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
@@ -2640,7 +2657,7 @@ func (x *Consumer) GetUpdateTime() int64 {
 	return 0
 }
 
-// Credential is one way in which a consumer proves who it is.
+// Credential is one way for a consumer to authenticate.
 //
 // Example:
 //
@@ -2653,38 +2670,38 @@ func (x *Consumer) GetUpdateTime() int64 {
 //
 // In files also:
 //
-//	type: string. The auth plugin, in place of `plugins`, as API7's adc writes it.
+//	type: string. The auth plugin, instead of `plugins`, as API7's adc writes it.
 //	config: object. The configuration of the plugin in `type`.
 type Credential struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique for the consumer. In a file the default is a digest of username and name.
+	// Unique for the consumer. In a file the default is a hash of username and name.
 	//
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: laptop
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The consumer's `username`. Left out where the credential stands in a consumer.
+	// The consumer's `username`. Omitted when the credential is nested in a consumer.
 	//
 	// Example: alice
 	Consumer string `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
-	// What people call the credential.
+	// The credential's name.
 	//
 	// Example: laptop
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: For the old laptop
 	Desc string `protobuf:"bytes,4,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {issued_by: bob}
 	Labels map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Exactly one auth plugin with what the consumer proves itself by. Secret. `key-auth` is the only
-	// one for now.
+	// Exactly one authentication plugin with the consumer's credentials: `key-auth`,
+	// `basic-auth`, `jwt-auth` or `hmac-auth`. Secret.
 	//
 	// Example: {key-auth: {key: alice-secret}}
 	Plugins map[string]*structpb.Struct `protobuf:"bytes,6,rep,name=plugins,proto3" json:"plugins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Set by the server: when the credential was made, in Unix seconds.
+	// Set by the server: when the credential was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,7,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the credential last changed, in Unix seconds.
 	UpdateTime    int64 `protobuf:"varint,8,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
@@ -2778,7 +2795,7 @@ func (x *Credential) GetUpdateTime() int64 {
 	return 0
 }
 
-// Ssl is a certificate with its private key: to serve clients, or to show to upstreams.
+// Ssl is a certificate with its private key, to serve to clients or to present to upstreams.
 //
 // Example:
 //
@@ -2796,22 +2813,22 @@ func (x *Credential) GetUpdateTime() int64 {
 //
 // In files also:
 //
-//	certificates: list of object. Pairs of `certificate` and `key`, in place of `cert`, `key`, `certs` and `keys`.
+//	certificates: list of object. Pairs of `certificate` and `key`, instead of `cert`, `key`, `certs` and `keys`.
 type Ssl struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the group. In a file the default is a digest of the names in `snis`.
+	// Unique in the group. In a file the default is a hash of the names in `snis`.
 	//
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: api
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: platform}
 	Labels map[string]string `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// `server` certificates are served to clients, `client` ones are shown to upstreams whose
-	// `tls.client_cert_id` names them.
-	// `listener` ones are served only by the listeners that have them in `ssl_ids`: other listeners may
-	// have others for the same names, and one without `snis` is for all names that are left.
+	// `server` certificates are served to clients, and `client` ones are presented to upstreams
+	// that refer to them in `tls.client_cert_id`. `listener` ones are served only by the
+	// listeners that have them in `ssl_ids`: other listeners may have different certificates for
+	// the same names, and one without `snis` is the default for all other names.
 	//
 	// Default: server
 	// Values: `server`, `client`, `listener`
@@ -2827,11 +2844,11 @@ type Ssl struct {
 	Cert string `protobuf:"bytes,5,opt,name=cert,proto3" json:"cert,omitempty"`
 	// The private key of `cert`, in PEM, not encrypted. Secret.
 	Key string `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
-	// Further certificates for the same names, such as RSA beside ECDSA, in PEM.
+	// Additional certificates for the same names, such as both RSA and ECDSA, in PEM.
 	Certs []string `protobuf:"bytes,7,rep,name=certs,proto3" json:"certs,omitempty"`
 	// The private keys of `certs`, in the same order. Secret.
 	Keys []string `protobuf:"bytes,8,rep,name=keys,proto3" json:"keys,omitempty"`
-	// Demands certificates of clients.
+	// Requires client certificates (mTLS).
 	Client *SslClient `protobuf:"bytes,9,opt,name=client,proto3" json:"client,omitempty"`
 	// 1 is enabled, 0 disabled.
 	//
@@ -2839,18 +2856,18 @@ type Ssl struct {
 	// Values: `1`, `0`
 	// Example: 0
 	Status *int32 `protobuf:"varint,10,opt,name=status,proto3,oneof" json:"status,omitempty"`
-	// The versions of TLS that clients may use.
+	// The TLS versions that clients may use.
 	//
 	// Default: both
 	// Values: `TLSv1.2`, `TLSv1.3`
 	// Example: [TLSv1.3]
 	SslProtocols []string `protobuf:"bytes,11,rep,name=ssl_protocols,json=sslProtocols,proto3" json:"ssl_protocols,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: Renewed by cert-manager
 	Desc string `protobuf:"bytes,12,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Set by the server: when the ssl was made, in Unix seconds.
+	// Set by the server: when the ssl was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,13,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the ssl last changed, in Unix seconds.
 	UpdateTime    int64 `protobuf:"varint,14,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
@@ -2986,19 +3003,19 @@ func (x *Ssl) GetUpdateTime() int64 {
 	return 0
 }
 
-// SslClient demands certificates of clients and verifies them.
+// SslClient requires and verifies client certificates (mTLS).
 type SslClient struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The certificate authorities that may have issued them, in PEM. Required.
+	// The CA certificates that client certificates must chain to, in PEM. Required.
 	Ca string `protobuf:"bytes,1,opt,name=ca,proto3" json:"ca,omitempty"`
-	// How many intermediate authorities may stand between `ca` and the client's certificate.
+	// Maximum number of intermediate CAs between `ca` and the client's certificate.
 	//
 	// Default: 1
 	// Values: 0 to 100
 	// Example: 2
 	Depth *int32 `protobuf:"varint,2,opt,name=depth,proto3,oneof" json:"depth,omitempty"`
-	// Refused: the certificate is demanded before the path is known. Serve such paths under another
-	// name.
+	// Refused: the certificate is requested before the path is known. Serve such paths under
+	// another host name.
 	SkipMtlsUriRegex []string `protobuf:"bytes,3,rep,name=skip_mtls_uri_regex,json=skipMtlsUriRegex,proto3" json:"skip_mtls_uri_regex,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -3055,7 +3072,7 @@ func (x *SslClient) GetSkipMtlsUriRegex() []string {
 	return nil
 }
 
-// PluginConfig is a set of plugins that several routes share: they name it in
+// PluginConfig is a set of plugins that several routes share: they refer to it with
 // `plugin_config_id`. It cannot be deleted while one does.
 //
 // Example:
@@ -3070,21 +3087,21 @@ func (x *SslClient) GetSkipMtlsUriRegex() []string {
 //	    upstream: {nodes: [{host: 10.0.0.1, port: 8080}]}
 type PluginConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the group. In a file the default is a digest of the name.
+	// Unique in the group. In a file the default is a hash of the name.
 	//
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: public
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What people call the set.
+	// The plugin config's name.
 	//
 	// Example: public
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: For what everybody may read
 	Desc string `protobuf:"bytes,3,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: platform}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -3092,7 +3109,7 @@ type PluginConfig struct {
 	//
 	// Example: {cors: {}}
 	Plugins map[string]*structpb.Struct `protobuf:"bytes,5,rep,name=plugins,proto3" json:"plugins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Set by the server: when the set was made, in Unix seconds.
+	// Set by the server: when the set was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,6,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the set last changed, in Unix seconds.
 	UpdateTime    int64 `protobuf:"varint,7,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
@@ -3179,8 +3196,8 @@ func (x *PluginConfig) GetUpdateTime() int64 {
 	return 0
 }
 
-// ConsumerGroup is a set of plugins that several consumers share: they name it in `group_id`. It
-// cannot be deleted while one does.
+// ConsumerGroup is a set of plugins that several consumers share: they refer to it with
+// `group_id`. It cannot be deleted while one does.
 //
 // Example:
 //
@@ -3193,21 +3210,21 @@ func (x *PluginConfig) GetUpdateTime() int64 {
 //	    group_id: partners
 type ConsumerGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique in the group. In a file the default is a digest of the name.
+	// Unique in the group. In a file the default is a hash of the name.
 	//
 	// Values: 1 to 256 letters, digits, `-`, `_` and `.`
 	// Example: partners
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What people call the consumers.
+	// The consumer group's name.
 	//
 	// Example: partners
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A note for people.
+	// A free-form description.
 	//
 	// Also: description
 	// Example: Companies that resell our products
 	Desc string `protobuf:"bytes,3,opt,name=desc,proto3" json:"desc,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: sales}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -3215,7 +3232,7 @@ type ConsumerGroup struct {
 	//
 	// Example: {limit-count: {count: 1000, time_window: 60}}
 	Plugins map[string]*structpb.Struct `protobuf:"bytes,5,rep,name=plugins,proto3" json:"plugins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Set by the server: when the consumer group was made, in Unix seconds.
+	// Set by the server: when the consumer group was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,6,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the consumer group last changed, in Unix seconds.
 	UpdateTime    int64 `protobuf:"varint,7,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
@@ -3319,11 +3336,11 @@ type GlobalRule struct {
 	//
 	// Example: {cors: {}}
 	Plugins map[string]*structpb.Struct `protobuf:"bytes,2,rep,name=plugins,proto3" json:"plugins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: platform}
 	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Set by the server: when the rule was made, in Unix seconds.
+	// Set by the server: when the rule was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,4,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the rule last changed, in Unix seconds.
 	UpdateTime    int64 `protobuf:"varint,5,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
@@ -3396,7 +3413,7 @@ func (x *GlobalRule) GetUpdateTime() int64 {
 	return 0
 }
 
-// PluginMetadata holds what one plugin needs to know for the whole group.
+// PluginMetadata is the group-wide configuration of one plugin.
 //
 // Example:
 //
@@ -3409,7 +3426,8 @@ type PluginMetadata struct {
 	//
 	// Example: file-logger
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What the plugin defines. In files it stands in place of this object.
+	// The plugin's group-wide settings. In files they are written directly under the plugin's
+	// name.
 	//
 	// Example: {}
 	Metadata      *structpb.Struct `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
@@ -3461,7 +3479,7 @@ func (x *PluginMetadata) GetMetadata() *structpb.Struct {
 	return nil
 }
 
-// XdsResource is an xDS message of your own, which data planes get as it is: for what muster's
+// XdsResource is a custom xDS message, which data planes receive unchanged, for what muster's
 // objects cannot express.
 //
 // Example:
@@ -3489,16 +3507,16 @@ type XdsResource struct {
 	// Default: the name in the message, else the id
 	// Example: auth-server
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The message in Envoy's JSON form. `@type` names its type; a type that muster does not know
+	// The message in Envoy's JSON form. `@type` is its type URL; a type that muster does not know
 	// is written as base64 in `@bytes`.
 	//
 	// Example: {"@type": type.googleapis.com/envoy.config.cluster.v3.Cluster, name: auth-server}
 	Resource *anypb.Any `protobuf:"bytes,3,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Names and values of your own.
+	// User-defined keys and values.
 	//
 	// Example: {team: platform}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Set by the server: when the resource was made, in Unix seconds.
+	// Set by the server: when the resource was created, in Unix seconds.
 	CreateTime int64 `protobuf:"varint,5,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// Set by the server: when the resource last changed, in Unix seconds.
 	UpdateTime    int64 `protobuf:"varint,6,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
@@ -3578,7 +3596,7 @@ func (x *XdsResource) GetUpdateTime() int64 {
 	return 0
 }
 
-// Settings hold for a group as a whole. A group has one object of them, `settings/group`.
+// Settings apply to a whole group. A group has one settings object, `settings/group`.
 //
 // Example:
 //
@@ -3587,17 +3605,16 @@ func (x *XdsResource) GetUpdateTime() int64 {
 //	    addresses: [10.0.0.0/8]
 type Settings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The proxies in front of the gateway, such as load balancers. Without them, clients connect
-	// to it themselves.
+	// The proxies in front of the gateway, such as load balancers. Without them, clients are
+	// assumed to connect directly.
 	TrustedProxies *TrustedProxies `protobuf:"bytes,1,opt,name=trusted_proxies,json=trustedProxies,proto3" json:"trusted_proxies,omitempty"`
-	// Whether each connection begins with a header of the PROXY protocol, version 1 or 2, which says
-	// who the client is. Connections without it are closed.
+	// Whether each connection begins with a PROXY protocol header, version 1 or 2, which carries
+	// the client's address. Connections without it are closed.
 	//
 	// Default: false
 	// Example: true
 	ProxyProtocol *bool `protobuf:"varint,2,opt,name=proxy_protocol,json=proxyProtocol,proto3,oneof" json:"proxy_protocol,omitempty"`
-	// What data planes log of each request. A change drains connections, as every change of the
-	// settings does.
+	// Access log settings. Changing them drains connections, as does any change of the settings.
 	AccessLog     *AccessLog `protobuf:"bytes,3,opt,name=access_log,json=accessLog,proto3" json:"access_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3654,7 +3671,7 @@ func (x *Settings) GetAccessLog() *AccessLog {
 	return nil
 }
 
-// AccessLog says what becomes of the [access log](logs.md).
+// AccessLog configures the [access log](logs.md).
 type AccessLog struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether data planes log requests.
@@ -3662,7 +3679,8 @@ type AccessLog struct {
 	// Default: true
 	// Example: false
 	Enabled *bool `protobuf:"varint,1,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
-	// The URL of an OpenTelemetry collector that gets the log by OTLP over HTTP, instead of stdout.
+	// The URL of an OpenTelemetry collector that receives the log by OTLP over HTTP, instead of
+	// stdout.
 	//
 	// Example: http://collector.internal:4318/v1/logs
 	OtlpEndpoint  string `protobuf:"bytes,2,opt,name=otlp_endpoint,json=otlpEndpoint,proto3" json:"otlp_endpoint,omitempty"`
@@ -3714,21 +3732,21 @@ func (x *AccessLog) GetOtlpEndpoint() string {
 	return ""
 }
 
-// TrustedProxies are the proxies whose word about a client's address counts.
+// TrustedProxies are the proxies trusted to report the client IP address.
 type TrustedProxies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The IP addresses and CIDR ranges from which they connect; at least one.
 	//
 	// Example: [10.0.0.0/8]
 	Addresses []string `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// How many proxies a request passes. The client's address is this far from the end of
-	// `X-Forwarded-For`.
+	// The number of proxies that a request passes through. The client's address is at this
+	// position from the end of `X-Forwarded-For`.
 	//
 	// Default: 1
 	// Values: 1 to 32
 	// Example: 2
 	Hops *int32 `protobuf:"varint,2,opt,name=hops,proto3,oneof" json:"hops,omitempty"`
-	// Another header that holds the client's address and nothing else. Excludes `hops`.
+	// Another header that contains only the client's address. Cannot be combined with `hops`.
 	//
 	// Default: X-Forwarded-For
 	// Example: X-Real-IP

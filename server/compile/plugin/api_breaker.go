@@ -9,11 +9,10 @@ import (
 func apiBreaker() Plugin {
 	return Plugin{
 		Name: "api-breaker",
-		Text: `Keeps requests from nodes that fail. With none left, requests are answered 503.
+		Text: `Acts as a circuit breaker: stops sending requests to failing nodes. When no node is left, requests get 503.
 
-Failures are counted for each node and route, in API7 for each URI. A node gets nothing for two
-seconds, then longer each time that it fails again, up to max_breaker_sec. It takes the place of
-the upstream's passive health checks.`,
+Failures are counted per node and route (in API7, per URI). A node is ejected for two seconds, then longer
+each time it fails again, up to max_breaker_sec. The plugin replaces the upstream's passive health checks.`,
 		Example: `
 services:
   - name: shop
@@ -25,15 +24,15 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"break_response_code": {"type": "integer", "x-only": [503], "x-reason": "Envoy always answers 503", "description": "The status that requests are answered."},
-				"break_response_body": {"x-unsupported": "Envoy answers with a text of its own"},
-				"break_response_headers": {"x-unsupported": "Envoy answers with headers of its own"},
-				"max_breaker_sec": {"type": "integer", "default": 300, "minimum": 3, "maximum": 31536000, "description": "The longest time, in seconds, that a node gets nothing."},
+				"break_response_code": {"type": "integer", "x-only": [503], "x-reason": "Envoy always responds with 503", "description": "Status code for rejected requests."},
+				"break_response_body": {"x-unsupported": "Envoy sends its own response body"},
+				"break_response_headers": {"x-unsupported": "Envoy sends its own response headers"},
+				"max_breaker_sec": {"type": "integer", "default": 300, "minimum": 3, "maximum": 31536000, "description": "Maximum time for which a node is ejected, in seconds."},
 				"unhealthy": {"type": "object", "properties": {
-					"http_statuses": {"type": "array", "minItems": 1, "items": {"type": "integer", "minimum": 500, "maximum": 599}, "description": "The statuses that are failures; 500 without them."},
-					"failures": {"type": "integer", "default": 3, "minimum": 1, "maximum": 1000000, "description": "How many in a row keep requests from a node."}
+					"http_statuses": {"type": "array", "minItems": 1, "items": {"type": "integer", "minimum": 500, "maximum": 599}, "description": "Status codes that count as failures; 500 by default."},
+					"failures": {"type": "integer", "default": 3, "minimum": 1, "maximum": 1000000, "description": "Number of consecutive failures that eject a node."}
 				}},
-				"healthy": {"type": "object", "description": "Has no effect: after its time a node gets all requests again.", "properties": {
+				"healthy": {"type": "object", "description": "Has no effect: a node gets all requests again when its ejection ends.", "properties": {
 					"http_statuses": {"type": "array", "minItems": 1, "items": {"type": "integer", "minimum": 200, "maximum": 499}, "description": "Has no effect."},
 					"successes": {"type": "integer", "default": 3, "minimum": 1, "description": "Has no effect."}
 				}}

@@ -12,10 +12,10 @@ import (
 func basicAuth() Plugin {
 	return Plugin{
 		Name: "basic-auth",
-		Text: `Demands the user and password of a consumer by HTTP's basic authentication. Others are answered 401
-with the text "Client authentication failed."
+		Text: `Requires a consumer's username and password, by HTTP basic authentication. Other requests get 401 with the
+body "Client authentication failed."
 
-The consumer's name, which need not be the user's, goes upstream in X-Consumer-Username.`,
+The consumer's name, which may differ from the username, is sent upstream in X-Consumer-Username.`,
 		Example: `
 services:
   - name: shop
@@ -32,14 +32,14 @@ consumers:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the header Authorization is taken out of the request before it goes upstream."},
-				"realm": {"type": "string", "default": "basic", "pattern": "`+realmPattern+`", "description": "What a browser names when it asks for the password."},
+				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the Authorization header is removed before the request goes upstream."},
+				"realm": {"type": "string", "default": "basic", "pattern": "`+realmPattern+`", "description": "The realm that a browser shows when it prompts for the password."},
 				"anonymous_consumer": `+anonymousSchema+`
 			}
 		}`).on(`{
 			"type": "object",
 			"properties": {
-				"username": {"type": "string", "minLength": 1, "pattern": "^[^:]*$", "description": "The user."},
+				"username": {"type": "string", "minLength": 1, "pattern": "^[^:]*$", "description": "The username."},
 				"password": {"type": "string", "minLength": 1, "x-secret": true, "description": "The password."}
 			},
 			"required": ["username", "password"]
@@ -70,8 +70,8 @@ type basicAuthConfig struct {
 
 // What several plugins that authenticate have in common.
 const (
-	anonymousSchema = `{"type": "string", "pattern": "^[A-Za-z0-9_-]+$", "description": "The consumer that a caller without credentials is taken for. One with wrong ones is refused; API7 takes it for this consumer, too."}`
-	realmSchema     = `{"type": "string", "pattern": "` + realmPattern + `", "description": "The realm that WWW-Authenticate names when a caller is refused. Without it there is no such header."}`
+	anonymousSchema = `{"type": "string", "pattern": "^[A-Za-z0-9_-]+$", "description": "The consumer used for callers without credentials. Callers with invalid credentials are rejected; API7 treats them as this consumer too."}`
+	realmSchema     = `{"type": "string", "pattern": "` + realmPattern + `", "description": "The realm in the WWW-Authenticate header of rejections. Without it the header is not sent."}`
 	// realmPattern keeps a realm within its quotes, also those of Envoy's expressions.
 	realmPattern = `^[^'\"%\\\\\\x00-\\x1f\\x7f]*$`
 )
@@ -86,5 +86,5 @@ func challenge(scheme, realm string) string {
 
 // unresolved is the problem with a secret that is a reference.
 func unresolved(field string) resource.Problems {
-	return problemAt(field, resource.CodeUnsupported, "a reference is not resolved, and would be the "+strings.ReplaceAll(field, "_", " ")+" itself", "write it, or ${NAME} for an environment variable and the flag --env")
+	return problemAt(field, resource.CodeUnsupported, "a reference is not resolved here, and would be used literally as the "+strings.ReplaceAll(field, "_", " "), "write the value, or ${NAME} for an environment variable with the flag --env")
 }

@@ -13,11 +13,11 @@ const BodyLimit = "client-control"
 func clientControl() Plugin {
 	return Plugin{
 		Name: BodyLimit,
-		Text: `Refuses requests whose body is longer than max_body_size, with 413.
+		Text: `Rejects requests whose body is larger than max_body_size, with 413.
 
-Envoy holds each body in memory until it is whole, after the other plugins have let the request
-pass, and sends it upstream then. So the limit should be small, and streams of gRPC need a route
-without it. The embedded gateway holds only bodies that come without Content-Length.`,
+Envoy buffers each body in memory, after the other plugins have accepted the request, and then sends it
+upstream. Keep the limit small, and use a route without this plugin for gRPC streams. The embedded gateway
+buffers only bodies without Content-Length.`,
 		Example: `
 services:
   - name: shop
@@ -30,7 +30,7 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"max_body_size": {"type": "integer", "minimum": 0, "maximum": 4294967295, "description": "The longest body, in bytes; 0 for any."}
+				"max_body_size": {"type": "integer", "minimum": 0, "maximum": 4294967295, "description": "Maximum body size in bytes; 0 is unlimited."}
 			}
 		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
 		Filters: []Filter{{Name: BodyLimit, Single: true, Config: &bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(1)}}},

@@ -29,7 +29,7 @@ var compressedTypes = strings.Fields(`text/html text/plain text/css text/xml app
 
 func gzip() Plugin {
 	return compression("gzip", `
-				"comp_level": {"type": "integer", "default": 1, "minimum": 1, "maximum": 9, "description": "From 1, the fastest, to 9, the smallest."},
+				"comp_level": {"type": "integer", "default": 1, "minimum": 1, "maximum": 9, "description": "Compression level, from 1 (fastest) to 9 (smallest)."},
 				"buffers": {"type": "object", "properties": {
 					"number": {"type": "integer", "minimum": 1, "default": 32, "description": "Has no effect."},
 					"size": {"type": "integer", "minimum": 1, "default": 4096, "description": "Has no effect."}
@@ -45,10 +45,10 @@ func gzip() Plugin {
 
 func brotli() Plugin {
 	return compression("brotli", `
-				"comp_level": {"type": "integer", "default": 6, "minimum": 0, "maximum": 11, "description": "From 0, the fastest, to 11, the smallest."},
+				"comp_level": {"type": "integer", "default": 6, "minimum": 0, "maximum": 11, "description": "Compression level, from 0 (fastest) to 11 (smallest)."},
 				"mode": {"type": "integer", "default": 0, "minimum": 0, "maximum": 2, "description": "What is compressed: 0 for anything, 1 for text, 2 for fonts."},
-				"lgwin": {"type": "integer", "default": 19, "enum": [0, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24], "description": "The size of the window, as a power of 2; 0 for the compressor's own."},
-				"lgblock": {"type": "integer", "default": 0, "enum": [0, 16, 17, 18, 19, 20, 21, 22, 23, 24], "description": "The size of a block, as a power of 2; 0 for the compressor's own."},`,
+				"lgwin": {"type": "integer", "default": 19, "enum": [0, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24], "description": "Window size as a power of 2; 0 uses the compressor's default."},
+				"lgblock": {"type": "integer", "default": 0, "enum": [0, 16, 17, 18, 19, 20, 21, 22, 23, 24], "description": "Block size as a power of 2; 0 uses the compressor's default."},`,
 		func(config Config) proto.Message {
 			var c struct {
 				Level  uint32 `json:"comp_level"`
@@ -75,10 +75,10 @@ func compression(name, fields string, library func(Config) proto.Message) Plugin
 	}
 	p := Plugin{
 		Name: name,
-		Text: fmt.Sprintf(`Compresses the responses to clients that accept %s, from %d bytes on.
+		Text: fmt.Sprintf(`Compresses responses for clients that accept %s, if they have at least %d bytes.
 
-It compresses these content types, whatever types says: %s.
-With gzip and brotli both, clients that accept brotli get that.`, name, shortestCompressed, strings.Join(compressedTypes, ", ")),
+It compresses these content types, regardless of types: %s. If both gzip and brotli are enabled, brotli takes
+precedence for clients that accept it.`, name, shortestCompressed, strings.Join(compressedTypes, ", ")),
 		Example: fmt.Sprintf(`
 services:
   - name: shop
@@ -91,8 +91,8 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {` + fields + `
-				"types": {"description": "Content types, or \"*\". Those above are compressed."},
-				"min_length": {"type": "integer", "default": 20, "minimum": 1, "description": "The length of a response from which on it is compressed. It is always 20."},
+				"types": {"description": "Content types, or \"*\". The types listed above are always the ones compressed."},
+				"min_length": {"type": "integer", "default": 20, "minimum": 1, "description": "Minimum response size to compress. Always 20."},
 				"http_version": {"type": "number", "default": 1.1, "enum": [1.1, 1.0], "description": "Has no effect: responses to HTTP/1.0 are compressed too."},
 				"vary": {"type": "boolean", "default": false, "description": "Whether responses carry Vary: Accept-Encoding. They always do."}
 			}
@@ -124,15 +124,15 @@ services:
 func warnOfTypes(config Config) resource.Problems {
 	var problems resource.Problems
 	warn := func(path, message string) {
-		problems = append(problems, resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: "leave it out", Warning: true})
+		problems = append(problems, resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: "remove it", Warning: true})
 	}
 	for i, v := range config.GetFields()["types"].GetListValue().GetValues() {
 		if !slices.Contains(compressedTypes, v.GetStringValue()) {
-			warn(fmt.Sprintf("types[%d]", i), v.GetStringValue()+" is not compressed, as the types are the same for all routes")
+			warn(fmt.Sprintf("types[%d]", i), v.GetStringValue()+" is not compressed, because the types are the same for all routes")
 		}
 	}
 	if v := config.GetFields()["min_length"]; v != nil && math.Abs(v.GetNumberValue()-shortestCompressed) > 0 {
-		warn("min_length", fmt.Sprintf("responses are compressed from %d bytes on, the same for all routes", shortestCompressed))
+		warn("min_length", fmt.Sprintf("responses of at least %d bytes are compressed; the minimum is the same for all routes", shortestCompressed))
 	}
 	return problems
 }

@@ -109,9 +109,9 @@ func checkFilter(plugin string, where resource.Where, config *structpb.Struct) r
 	case len(filter.GetValues()) == 0:
 		return nil
 	case where != resource.WhereService && where != resource.WhereRoute:
-		return problemAt("_meta.filter", resource.CodeUnsupported, "Envoy's filters are switched on by route, not by expression", "use the plugin on a service or a route")
+		return problemAt("_meta.filter", resource.CodeUnsupported, "Envoy's filters are enabled per route, not by expression", "use the plugin on a service or a route")
 	case plugin == "limit-conn" || plugin == "api-breaker":
-		return problemAt("_meta.filter", resource.CodeUnsupported, "the plugin watches all requests to the upstream", "make a route with vars and an upstream of its own")
+		return problemAt("_meta.filter", resource.CodeUnsupported, "the plugin applies to all requests to the upstream", "use a separate route with vars and its own upstream")
 	}
 	_, problems := resource.ParseVars(filter)
 	return under("_meta.filter", problems)

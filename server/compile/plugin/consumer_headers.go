@@ -26,7 +26,7 @@ func checkConsumerHeaders(changes []*mutationrulesv3.HeaderMutation) resource.Pr
 	for _, m := range changes {
 		name := cmp.Or(m.GetRemove(), m.GetAppend().GetHeader().GetKey())
 		if name == ConsumerHeader || strings.HasPrefix(name, wire.PrivateHeaderPrefix) {
-			return problemAt("headers", resource.CodeInvalid, "only the gateway writes "+name, "take another name")
+			return problemAt("headers", resource.CodeInvalid, "only the gateway may set "+name, "use another name")
 		}
 	}
 	return nil

@@ -35,8 +35,8 @@ func groupIs(match *matcherv3.StringMatcher) *rbacconfigv3.Permission {
 func consumerRestriction() Plugin {
 	return Plugin{
 		Name: "consumer-restriction",
-		Text: `Lets consumers in by name or consumer group, behind a plugin that finds out who calls, such as key-auth.
-Others are answered rejected_code, and callers without a name, or a group, 401.`,
+		Text: `Allows or denies consumers by name or consumer group, after an authentication plugin such as key-auth.
+Rejected consumers get rejected_code; callers without a consumer name, or group, get 401.`,
 		Example: `
 services:
   - name: shop
@@ -54,15 +54,15 @@ consumers:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"type": {"type": "string", "default": "consumer_name", "x-only": ["consumer_name", "consumer_group_id"], "x-reason": "only the consumer's name and group are known here", "description": "What the lists hold. Groups only on services and routes."},
-				"whitelist": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Only these consumers get in."},
-				"blacklist": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "These consumers do not get in."},
+				"type": {"type": "string", "default": "consumer_name", "x-only": ["consumer_name", "consumer_group_id"], "x-reason": "only the consumer's name and group are known here", "description": "What the lists contain. Groups are supported only on services and routes."},
+				"whitelist": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Consumers to allow; all others are denied."},
+				"blacklist": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Consumers to deny."},
 				"allowed_by_methods": {"type": "array", "items": {"type": "object", "properties": {
 					"user": {"type": "string"},
 					"methods": {"type": "array", "minItems": 1, "items": {"type": "string", "enum": ["GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS", "CONNECT", "TRACE", "PURGE"]}}
-				}, "required": ["user", "methods"]}, "description": "The methods of some consumers, each as user and methods. Those in whitelist may use all."},
-				"rejected_code": {"type": "integer", "default": 403, ` + refusedStatuses + `, "description": "The status that others are answered."},
-				"rejected_msg": {"type": "string", "description": "The text that others are answered."}
+				}, "required": ["user", "methods"]}, "description": "Allowed methods per consumer, each as user and methods. Consumers in whitelist may use all methods."},
+				"rejected_code": {"type": "integer", "default": 403, ` + refusedStatuses + `, "description": "Status code for rejected requests."},
+				"rejected_msg": {"type": "string", "description": "Response body for rejected requests."}
 			}
 		}`),
 		Check: func(config Config) resource.Problems {

@@ -15,11 +15,12 @@ import (
 func cors() Plugin {
 	return Plugin{
 		Name: "cors",
-		Text: `Lets pages of other sites read responses, and answers the preflight requests of browsers.
+		Text: `Enables cross-origin resource sharing (CORS): lets pages from other origins read responses, and responds to
+preflight requests.
 
-Where API7 writes "*", responses name the origin, methods or headers that the browser asked
-about, and carry "Vary: Origin". Only OPTIONS requests that are preflights, with Origin and
-Access-Control-Request-Method, are answered by the gateway; API7 answers every OPTIONS request.`,
+Where API7 sends "*", responses echo the origin, methods or headers that the browser requested, and carry
+"Vary: Origin". The gateway responds only to OPTIONS requests that are preflights, with Origin and
+Access-Control-Request-Method; API7 responds to every OPTIONS request.`,
 		Example: `
 services:
   - name: shop
@@ -37,13 +38,13 @@ services:
 			"type": "object",
 			"properties": {
 				"allow_origins": {"type": "string", "default": "*",
-					"description": "The origins whose pages may read responses, separated by commas. * is any, ** is any also with allow_credential."},
+					"description": "Allowed origins, separated by commas. * allows any; ** allows any even with allow_credential."},
 				"allow_origins_by_regex": {"type": "array", "minItems": 1, "items": {"type": "string", "minLength": 1, "maxLength": 4096},
 					"description": "Regular expressions, one of which must match a part of the origin. They replace allow_origins."},
-				"allow_methods": {"type": "string", "default": "*", "description": "Methods, separated by commas; * and ** are any."},
-				"allow_headers": {"type": "string", "default": "*", "description": "Request headers that a page may set, separated by commas; * and ** are any."},
+				"allow_methods": {"type": "string", "default": "*", "description": "Allowed methods, separated by commas; * and ** allow any."},
+				"allow_headers": {"type": "string", "default": "*", "description": "Request headers that a page may set, separated by commas; * and ** allow any."},
 				"expose_headers": {"type": "string", "description": "Response headers that a page may read, separated by commas."},
-				"max_age": {"type": "integer", "default": 5, "minimum": -1, "maximum": 31536000, "description": "For how many seconds a browser may cache the answer to a preflight; -1 forbids it."},
+				"max_age": {"type": "integer", "default": 5, "minimum": -1, "maximum": 31536000, "description": "How long a browser may cache a preflight response, in seconds; -1 disables caching."},
 				"allow_credential": {"type": "boolean", "default": false, "description": "Whether pages may send cookies."},
 				"allow_credentials": {"x-ignored": "the field is allow_credential"},
 				"allow_origins_by_metadata": {"x-unsupported": "origins in plugin metadata are not supported"},

@@ -52,7 +52,7 @@ type credentials struct {
 // authenticate demands credentials.
 func (o *Output) authenticate(c credentials) {
 	if o.PerFilter[o.filter("key-auth")] != nil {
-		o.conflict = problemAt("", resource.CodeConflict, "another plugin demands credentials of the same requests, and API7 demands both", "leave one out")
+		o.conflict = problemAt("", resource.CodeConflict, "another plugin authenticates the same requests, and API7 would require both credentials", "remove one")
 		return
 	}
 	o.Guards = true

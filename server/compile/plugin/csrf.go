@@ -26,13 +26,13 @@ const csrfKeyFilter = "csrf-key"
 func csrf() Plugin {
 	return Plugin{
 		Name: "csrf",
-		Text: `Refuses requests that another site has made a browser send. Each response sets a cookie with a signed token;
-POST, PUT, DELETE and all other methods but GET, HEAD and OPTIONS must repeat it in a header of the same name, which
-only pages of this site can do. Others are answered 401.
+		Text: `Protects against cross-site request forgery (CSRF). Each response sets a cookie with a signed token; requests
+with any method except GET, HEAD and OPTIONS must repeat it in a header of the same name, which only pages of
+this site can do. Other requests get 401.
 
-So pages read the cookie, which cannot be HttpOnly. A request that an earlier plugin refuses, such as key-auth,
-gets no token. While a route of the group has this plugin, Envoy runs a Lua script for each request, which costs it
-some µs.`,
+Pages must read the cookie, so it cannot be HttpOnly. A request that an earlier plugin rejects, such as
+key-auth, gets no token. While any route of the group has this plugin, Envoy runs a Lua script for each
+request, which costs a few µs.`,
 		Example: `
 services:
   - name: shop
@@ -45,15 +45,15 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"key": {"type": "string", "minLength": 1, "x-secret": true, "description": "What tokens are signed with."},
-				"expires": {"type": "integer", "default": 7200, "minimum": 0, "maximum": 31536000, "description": "For how many seconds a token is good; 0 for as long as the browser is open."},
-				"name": {"type": "string", "default": "apisix-csrf-token", "pattern": "^[A-Za-z0-9_-]+$", "description": "The name of cookie and header."}
+				"key": {"type": "string", "minLength": 1, "x-secret": true, "description": "The key that signs tokens."},
+				"expires": {"type": "integer", "default": 7200, "minimum": 0, "maximum": 31536000, "description": "Token lifetime in seconds; 0 lasts until the browser closes."},
+				"name": {"type": "string", "default": "apisix-csrf-token", "pattern": "^[A-Za-z0-9_-]+$", "description": "The name of the cookie and the header."}
 			},
 			"required": ["key"]
 		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
 		Check: func(config Config) resource.Problems {
 			if name := config.GetFields()["name"].GetStringValue(); reservedName.MatchString(name) {
-				return problemAt("name", resource.CodeInvalid, "this header cannot hold the token", "it is not Host and does not begin with x-muster-")
+				return problemAt("name", resource.CodeInvalid, "this header cannot be used for the token", "it must not be Host or begin with x-muster-")
 			}
 			return nil
 		},

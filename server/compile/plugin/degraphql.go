@@ -7,8 +7,8 @@ func degraphql() Plugin {
 		Name: "degraphql",
 		Text: `Turns plain requests into a fixed GraphQL query.
 
-Its variables come from the JSON body of a POST or the query of a GET. Other methods are answered 405.
-Unlike API7, muster does not parse the query: the upstream reports its faults.` + needsAgent,
+Its variables come from the JSON body of a POST or the query string of a GET. Other methods get 405. Unlike
+API7, muster does not parse the query: the upstream reports its errors.` + needsAgent,
 		Example: `
 services:
   - name: shop
@@ -23,7 +23,7 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"query": {"type": "string", "minLength": 1, "description": "What the upstream is asked."},
+				"query": {"type": "string", "minLength": 1, "description": "The GraphQL query sent upstream."},
 				"variables": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "The variables that clients may set."},
 				"operation_name": {"type": "string", "minLength": 1, "maxLength": 1024, "description": "The operation, if the query has several."},
 				"max_req_body_size": `+maxBodySchema+`

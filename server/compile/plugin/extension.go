@@ -15,10 +15,10 @@ import (
 )
 
 // needsAgent ends the text of a plugin that calls with failClosed.
-const needsAgent = "\n\nEnvoy needs [an agent](extensions.md) for this plugin; without one it answers 503."
+const needsAgent = "\n\nEnvoy needs [an agent](extensions.md) for this plugin; without one it responds with 503."
 
 // maxBodySchema is the field max_req_body_size.
-const maxBodySchema = `{"type": "integer", "minimum": 1, "description": "Longer bodies are answered 413, in bytes. Those above 1 MiB always are."}`
+const maxBodySchema = `{"type": "integer", "minimum": 1, "description": "Maximum body size in bytes. Larger bodies get 413, as do all bodies above 1 MiB."}`
 
 // extensionFilter makes the one call for all plugins that package extension runs. Envoy merges what the
 // route configuration and a route say to it, so global rules need no twin.
@@ -66,7 +66,7 @@ func guardCall(plugin, readsBody string) func(*Output, Config) {
 		fields := config.withDefaults()
 		if v := fields[readsBody]; v != nil && v != false {
 			if out.global() {
-				out.conflict = problemAt(readsBody, resource.CodeUnsupported, "a global rule cannot read bodies: only a route can have Envoy hold them", "use the plugin on services")
+				out.conflict = problemAt(readsBody, resource.CodeUnsupported, "a global rule cannot read bodies: Envoy buffers them only per route", "use the plugin on services")
 				return
 			}
 			out.BodyBuffer = wrapperspb.UInt64(wire.MaxBody)
@@ -91,7 +91,7 @@ func checkURLs(config Config, example string, fields ...string) resource.Problem
 	var problems resource.Problems
 	for _, name := range fields {
 		if v := config.GetFields()[name]; v != nil && parseURL(v.GetStringValue()) == nil {
-			problems = append(problems, problemAt(name, resource.CodeInvalid, "is no URL", "for example "+example)...)
+			problems = append(problems, problemAt(name, resource.CodeInvalid, "is not a valid URL", "for example "+example)...)
 		}
 	}
 	return problems

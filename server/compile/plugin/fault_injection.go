@@ -14,16 +14,16 @@ import (
 
 func faultInjection() Plugin {
 	const (
-		percentage = `{"type": "integer", "default": 100, "minimum": 0, "maximum": 100, "description": "How many of 100 requests, chosen at random."}`
-		vars       = `{"type": "array", "minItems": 1, "maxItems": 20, "items": {"type": "array", "items": {}}, "description": "Only requests for which one of these expressions holds, each a list of conditions as in the vars of a route."}`
+		percentage = `{"type": "integer", "default": 100, "minimum": 0, "maximum": 100, "description": "Percentage of requests, chosen at random."}`
+		vars       = `{"type": "array", "minItems": 1, "maxItems": 20, "items": {"type": "array", "items": {}}, "description": "Applies only to requests that match one of these expressions, each a list of conditions as in a route's vars."}`
 	)
 	return Plugin{
 		Name: "fault-injection",
-		Text: `Delays requests, or answers them in place of the upstream, to test how clients bear that.
+		Text: `Delays or aborts requests, to test how clients tolerate faults.
 
-A request is first delayed, then answered. Preflight requests of cors are neither. The plugin comes
-before those that keep requests out, so also callers without credentials are delayed and answered. With
-_meta.filter, that must hold as well as one of vars.`,
+A request is first delayed, then aborted. CORS preflight requests are exempt. The plugin runs before
+authentication and restrictions, so it also affects callers without credentials. With _meta.filter, both the
+filter and one of vars must match.`,
 		Example: `
 services:
   - name: shop
@@ -39,15 +39,15 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"abort": {"type": "object", "required": ["http_status"], "description": "Answers requests.", "properties": {
-					"http_status": {"type": "integer", "minimum": 200, "maximum": 599, "description": "The status."},
-					"body": {"type": "string", "description": "The body, as it is."},
+				"abort": {"type": "object", "required": ["http_status"], "description": "Aborts requests with a fixed response.", "properties": {
+					"http_status": {"type": "integer", "minimum": 200, "maximum": 599, "description": "The status code."},
+					"body": {"type": "string", "description": "The response body, sent literally."},
 					"headers": {"x-unsupported": "Envoy would add them to the upstream's responses too"},
 					"percentage": `+percentage+`,
 					"vars": `+vars+`
 				}},
 				"delay": {"type": "object", "required": ["duration"], "description": "Delays requests.", "properties": {
-					"duration": {"type": "number", "minimum": 0, "maximum": 86400, "description": "For how many seconds."},
+					"duration": {"type": "number", "minimum": 0, "maximum": 86400, "description": "The delay in seconds."},
 					"percentage": `+percentage+`,
 					"vars": `+vars+`
 				}}
@@ -65,7 +65,7 @@ func checkFault(config Config) resource.Problems {
 		return problemAt("", resource.CodeRequired, "needs abort or delay", "")
 	}
 	if body := config.GetFields()["abort"].GetStructValue().GetFields()["body"].GetStringValue(); strings.Contains(body, "$") {
-		return problemAt("abort.body", resource.CodeUnsupported, "a $ begins a variable in API7, and the body is sent as it is", "leave it out")
+		return problemAt("abort.body", resource.CodeUnsupported, "a $ begins a variable in API7, but muster sends the body literally", "remove it")
 	}
 	return nil
 }

@@ -17,18 +17,16 @@ import (
 const FileLogger = "file-logger"
 
 func fileLogger() Plugin {
-	const body = `{"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy writes no bodies to files; http-logger and the other loggers take them", "description": "Whether lines hold the body."}`
+	const body = `{"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy does not write bodies to files; use http-logger or another logger", "description": "Whether log lines include the body."}`
 	const expression = `{"x-unsupported": "Envoy does not log bodies"}`
 	return Plugin{
 		Name:    FileLogger,
 		Watches: true,
-		Text: `Writes a line of JSON for each request to a file, beside the [access log](logs.md).
-
-The file lies in the directory that the data plane has for logs: see [logs.md](logs.md#files). Data
-planes without one write to stdout.
-
-The first use of a path with a ` + "`log_format`" + ` and the end of its last drain the connections of all
-data planes. Further routes with the same drain none.`,
+		Text: "Writes a JSON line for each request to a file, in addition to the [access log](logs.md).\n\n" +
+			"The file is in the data plane's log directory: see [logs.md](logs.md#files). Data planes without one write to\n" +
+			"stdout.\n\n" +
+			"Adding the first use of a path with a `log_format`, or removing the last, drains the connections of all data\n" +
+			"planes. Adding more routes with the same path and format does not.",
 		Example: `
 plugin_metadata:
   file-logger:
@@ -42,14 +40,14 @@ global_rules:
 				"path": `+logPath("The file, as `logs/NAME`, or `/dev/stdout`. The default is that of the plugin's metadata.")+`,
 				"log_format": `+logFormatSchema+`,
 				"match": {"type": "array", "items": {"type": "array", "items": {}},
-					"description": "Lists of expressions, each as the vars of a route. Only requests for which one of them holds are logged. On services and routes."},
+					"description": "Lists of expressions, each like a route's vars. Only requests that match one of them are logged. Supported on services and routes."},
 				"include_req_body": `+body+`, "include_req_body_expr": `+expression+`, "max_req_body_bytes": `+expression+`,
 				"include_resp_body": `+body+`, "include_resp_body_expr": `+expression+`, "max_resp_body_bytes": `+expression+`
 			}
 		}`).on(`{
 			"type": "object",
 			"properties": {
-				"path": `+logPath("The file of plugins that name none.")+`,
+				"path": `+logPath("The file for plugins that set no path.")+`,
 				"log_format": `+logFormatSchema+`
 			}
 		}`, resource.WhereMetadata),
@@ -73,13 +71,13 @@ func checkFileLogger(config Config) resource.Problems {
 	problems := checkLogFormat(config.GetFields()["log_format"].GetStructValue())
 	if path := config.GetFields()["path"]; path != nil && path.GetStringValue() != stdout && !logFile.MatchString(path.GetStringValue()) {
 		problems = append(problems, resource.Problem{
-			Path: "path", Code: resource.CodeUnsupported, Message: strconv.Quote(path.GetStringValue()) + " is no file in the data planes' directory for logs",
+			Path: "path", Code: resource.CodeUnsupported, Message: strconv.Quote(path.GetStringValue()) + " is not a file in the data planes' log directory",
 			Hint: "write logs/NAME, with letters, digits, and . _ - in the name, or " + stdout,
 		})
 	}
 	if match := config.GetFields()["match"].GetListValue().GetValues(); len(match) > 0 {
 		if config.where == resource.WhereGlobalRule {
-			return append(problems, resource.Problem{Path: "match", Code: resource.CodeUnsupported, Message: "global rules see all requests", Hint: "use it on a service or a route"})
+			return append(problems, resource.Problem{Path: "match", Code: resource.CodeUnsupported, Message: "global rules apply to all requests", Hint: "use it on a service or a route"})
 		}
 		for i, vars := range match {
 			_, wrong := resource.ParseVars(vars.GetListValue())

@@ -25,8 +25,8 @@ var forwardAuthScript string // begins with wire.ForwardAuthScript
 func forwardAuth() Plugin {
 	return Plugin{
 		Name: "forward-auth",
-		Text: `Asks a service about each request. If its answer is a 2xx, the request goes upstream, else the
-client gets that answer.
+		Text: `Delegates authorization of each request to an external service. If the service responds with 2xx, the request
+goes upstream; otherwise the client gets the service's response.
 
 The service gets a GET with X-Forwarded-Proto, -Method, -Host, -Uri and -For.`,
 		Example: `
@@ -46,16 +46,16 @@ services:
 			"type": "object",
 			"properties": {
 				"uri": {"type": "string", "description": "The URL of the service."},
-				"request_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the request that the service gets."},
-				"upstream_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of its answer that the upstream gets. The request loses its own of these names."},
-				"client_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of its answer that a refused client gets."},
+				"request_headers": {"type": "array", "items": {"type": "string"}, "description": "Request headers to send to the service."},
+				"upstream_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send upstream. Client headers with these names are removed."},
+				"client_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send to a rejected client."},
 				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether the service's certificate is verified."},
-				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Milliseconds to wait for the answer."},
-				"allow_degradation": {"type": "boolean", "default": false, "description": "Whether requests pass while the service does not answer."},
-				"status_on_error": {"type": "integer", "default": 403, "minimum": 200, "maximum": 599, "description": "What clients are answered while the service does not answer."},
-				"request_method": {"type": "string", "default": "GET", "x-only": ["GET"], "x-reason": "requests are not held back until their bodies are there", "description": "How the service is asked."},
+				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Response timeout in milliseconds."},
+				"allow_degradation": {"type": "boolean", "default": false, "description": "Whether requests are allowed while the service is unavailable (fail open)."},
+				"status_on_error": {"type": "integer", "default": 403, "minimum": 200, "maximum": 599, "description": "Status code for clients while the service is unavailable."},
+				"request_method": {"type": "string", "default": "GET", "x-only": ["GET"], "x-reason": "request bodies are not buffered", "description": "The HTTP method for calling the service."},
 				"extra_headers": {"x-unsupported": "the service gets headers of the request only"},
-				"consumer_header": {"x-unsupported": "the service cannot name a consumer; pass the header on by upstream_headers"},
+				"consumer_header": {"x-unsupported": "the service cannot set the consumer; forward the header with upstream_headers"},
 				` + unused(`keepalive keepalive_pool keepalive_timeout`) + `
 			},
 			"required": ["uri"]
@@ -64,12 +64,12 @@ services:
 			c := forwardAuthOf(config)
 			var problems resource.Problems
 			if parseURL(c.URI) == nil {
-				problems = problemAt("uri", resource.CodeInvalid, "is no URL", "for example https://auth.example.com/verify")
+				problems = problemAt("uri", resource.CodeInvalid, "is not a valid URL", "for example https://auth.example.com/verify")
 			}
 			check := func(field string, names []string) {
 				for i, name := range names {
 					if !plainName.MatchString(name) || reservedName.MatchString(name) || aboutBody[strings.ToLower(name)] {
-						problems = append(problems, problemAt(field+"["+strconv.Itoa(i)+"]", resource.CodeUnsupported, "this header cannot be passed on", "leave out Host, x-muster-..., and what is about a body")...)
+						problems = append(problems, problemAt(field+"["+strconv.Itoa(i)+"]", resource.CodeUnsupported, "this header cannot be forwarded", "remove Host, x-muster-..., and headers that describe the body")...)
 					}
 				}
 			}

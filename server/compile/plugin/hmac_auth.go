@@ -11,14 +11,15 @@ import (
 func hmacAuth() Plugin {
 	return Plugin{
 		Name: "hmac-auth",
-		Text: `Demands a consumer's signature of the request. Others are answered 401.
+		Text: `Requires a consumer's HMAC signature of the request. Other requests get 401.
 
-The client sends Date, and Authorization: Signature keyId="...",algorithm="hmac-sha256",headers="@request-target date",signature="...".
-It signs the key's id, then "GET /path?query" or "name: value" for each word in headers, each with a newline at its end.
-The path is the normalised one, without double slashes and needless escapes.
+The client sends Date, and Authorization: Signature
+keyId="...",algorithm="hmac-sha256",headers="@request-target date",signature="...". It signs the key's id,
+then "GET /path?query" or "name: value" for each word in headers, each followed by a newline. The path is the
+normalised one, without double slashes and unnecessary escapes.
 
-The consumer's name goes upstream in X-Consumer-Username. Restrictions and local limits of global rules come
-earlier and do not know it.` + needsAgent,
+The consumer's name is sent upstream in X-Consumer-Username. Restrictions and local limits of global rules run
+earlier and cannot use it.` + needsAgent,
 		Example: `
 services:
   - name: shop
@@ -36,18 +37,18 @@ consumers:
 			"type": "object",
 			"properties": {
 				"allowed_algorithms": {"type": "array", "minItems": 1, "default": ["hmac-sha1", "hmac-sha256", "hmac-sha512"], "items": {"type": "string", "enum": ["hmac-sha1", "hmac-sha256", "hmac-sha512"]}, "description": "The algorithms that clients may use."},
-				"clock_skew": {"type": "integer", "default": 300, "minimum": 1, "description": "Seconds by which Date may be off."},
-				"signed_headers": {"type": "array", "default": ["date"], "items": {"type": "string", "minLength": 1, "maxLength": 50}, "description": "What a signature must cover."},
+				"clock_skew": {"type": "integer", "default": 300, "minimum": 1, "description": "Allowed clock skew of the Date header, in seconds."},
+				"signed_headers": {"type": "array", "default": ["date"], "items": {"type": "string", "minLength": 1, "maxLength": 50}, "description": "Headers that a signature must cover."},
 				"validate_request_body": {"type": "boolean", "default": false, "description": "Whether Digest must be SHA-256= and the body's hash in base64. That protects the body only if digest is signed."},
 				"max_req_body_size": `+maxBodySchema+`,
-				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the header Authorization is taken out of the request before it goes upstream."},
-				"realm": {"type": "string", "default": "hmac", "pattern": "`+realmPattern+`", "description": "The realm that WWW-Authenticate names."},
+				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the Authorization header is removed before the request goes upstream."},
+				"realm": {"type": "string", "default": "hmac", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header."},
 				"anonymous_consumer": `+anonymousSchema+`
 			}
 		}`).on(`{
 			"type": "object",
 			"properties": {
-				"key_id": {"type": "string", "minLength": 1, "maxLength": 256, "x-secret": true, "description": "The name of the key, unique in the group."},
+				"key_id": {"type": "string", "minLength": 1, "maxLength": 256, "x-secret": true, "description": "The key id, unique in the group."},
 				"secret_key": {"type": "string", "minLength": 1, "maxLength": 256, "x-secret": true, "description": "The key."}
 			},
 			"required": ["key_id", "secret_key"]

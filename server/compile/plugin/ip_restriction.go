@@ -16,11 +16,11 @@ import (
 func ipRestriction() Plugin {
 	return Plugin{
 		Name: "ip-restriction",
-		Text: `Lets clients in by their address. Others are answered response_code with message;
-the connections of a stream route are closed.
+		Text: `Allows or denies clients by IP address. Rejected requests get response_code with message; on a stream route
+the connection is closed.
 
-The address is that of the connection, unless the group's settings name trusted proxies or
-the plugin real-ip says otherwise.`,
+The address is the connection's peer address, unless the group's settings list trusted proxies or the real-ip
+plugin overrides it.`,
 		Example: `
 services:
   - name: admin
@@ -34,12 +34,12 @@ services:
 			"type": "object",
 			"properties": {
 				"whitelist": {"type": "array", "minItems": 1, "items": {"type": "string"},
-					"description": "Only these addresses and ranges get in."},
+					"description": "IP addresses and CIDR ranges to allow; all others are denied."},
 				"blacklist": {"type": "array", "minItems": 1, "items": {"type": "string"},
-					"description": "These addresses and ranges do not get in."},
-				"message": {"type": "string", "default": "Your IP address is not allowed", "minLength": 1, "maxLength": 1024, "description": "The text that others are answered."},
+					"description": "IP addresses and CIDR ranges to deny."},
+				"message": {"type": "string", "default": "Your IP address is not allowed", "minLength": 1, "maxLength": 1024, "description": "Response body for rejected requests."},
 				"rejected_code": {"x-ignored": "the field is response_code"},
-				"response_code": {"type": "integer", "default": 403, "enum": [403, 404], "description": "The status that others are answered."}
+				"response_code": {"type": "integer", "default": 403, "enum": [403, 404], "description": "Status code for rejected requests."}
 			},
 			"oneOf": [{"required": ["whitelist"]}, {"required": ["blacklist"]}]
 		}`).on(`{
@@ -70,7 +70,7 @@ func checkIPRestriction(config Config) resource.Problems {
 	for _, name := range []string{"whitelist", "blacklist"} {
 		for i, v := range config.GetFields()[name].GetListValue().GetValues() {
 			if _, err := ParseRange(v.GetStringValue()); err != nil {
-				problems = append(problems, problemAt(name+"["+strconv.Itoa(i)+"]", resource.CodeInvalid, "neither an IP address nor a range", "for example 10.0.0.0/8")...)
+				problems = append(problems, problemAt(name+"["+strconv.Itoa(i)+"]", resource.CodeInvalid, "neither an IP address nor a CIDR range", "for example 10.0.0.0/8")...)
 			}
 		}
 	}
@@ -87,7 +87,7 @@ func ParseRange(s string) (netip.Prefix, error) {
 			return netip.Prefix{}, err
 		}
 		if a.Zone() != "" {
-			return netip.Prefix{}, fmt.Errorf("%q has a zone", s)
+			return netip.Prefix{}, fmt.Errorf("%q has an IPv6 zone", s)
 		}
 		p = netip.PrefixFrom(a, a.BitLen())
 	}

@@ -34,11 +34,11 @@ const jwtPrefix = " jwt/"
 func jwtAuth() Plugin {
 	return Plugin{
 		Name: "jwt-auth",
-		Text: `Demands a token that a consumer has signed. It stands in the header, behind "Bearer " or alone, in
-the query parameter or in the cookie, and names the consumer's key in a claim. Others are answered
-401 with the text "Client authentication failed."
+		Text: `Requires a JSON Web Token (JWT) signed by a consumer. The token is read from the header (with or without the
+"Bearer " prefix), the query parameter or the cookie, and identifies the consumer's key in a claim. Other
+requests get 401 with the body "Client authentication failed."
 
-The consumer's name goes upstream in X-Consumer-Username. Envoy verifies tokens by Lua scripts.`,
+The consumer's name is sent upstream in X-Consumer-Username. Envoy verifies tokens with Lua scripts.`,
 		Example: `
 services:
   - name: shop
@@ -55,25 +55,25 @@ consumers:
 		Schemas: Schemas{}.on(`{
 			"type": "object",
 			"properties": {
-				"header": {"type": "string", "default": "authorization", "minLength": 1, "description": "The header that holds the token."},
-				"query": {"type": "string", "default": "jwt", "minLength": 1, "description": "The query parameter that holds it if the header is missing."},
-				"cookie": {"type": "string", "default": "jwt", "minLength": 1, "description": "The cookie that holds it if both are missing."},
-				"key_claim_name": {"type": "string", "default": "key", "minLength": 1, "description": "The claim that names the consumer's key."},
-				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether header and query parameter are taken out of the request before it goes upstream. A cookie stays."},
-				"realm": {"type": "string", "default": "jwt", "pattern": "`+realmPattern+`", "description": "The realm that WWW-Authenticate names when a caller is refused."},
+				"header": {"type": "string", "default": "authorization", "minLength": 1, "description": "The header that contains the token."},
+				"query": {"type": "string", "default": "jwt", "minLength": 1, "description": "The query parameter to use if the header is missing."},
+				"cookie": {"type": "string", "default": "jwt", "minLength": 1, "description": "The cookie to use if both are missing."},
+				"key_claim_name": {"type": "string", "default": "key", "minLength": 1, "description": "The claim that contains the consumer's key."},
+				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the header and query parameter are removed before the request goes upstream. A cookie is not removed."},
+				"realm": {"type": "string", "default": "jwt", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header of rejections."},
 				"anonymous_consumer": `+anonymousSchema+`,
-				"claims_to_verify": {"type": "array", "items": {"type": "string", "enum": ["exp", "nbf"]}, "description": "Has no effect: both count if a token has them."},
+				"claims_to_verify": {"type": "array", "items": {"type": "string", "enum": ["exp", "nbf"]}, "description": "Has no effect: both claims are verified if a token has them."},
 				"store_in_ctx": {"x-unused": true}
 			}
 		}`, resource.WhereService, resource.WhereRoute).on(`{"x-unsupported": "put it on services"}`, resource.WhereGlobalRule).on(`{
 			"type": "object",
 			"properties": {
-				"key": {"type": "string", "x-secret": true, "pattern": "^[^\"\\\\\\x00-\\x1f\\x7f]+$", "description": "What the tokens' claim says. No other consumer of the group may have the same."},
-				"algorithm": {"type": "string", "x-secret": true, "default": "HS256", "x-only": ["HS256", "RS256"], "x-reason": "Envoy verifies no other signatures by consumer", "description": "How the tokens are signed."},
-				"secret": {"type": "string", "minLength": 1, "x-secret": true, "description": "What they are signed with, for HS256."},
+				"key": {"type": "string", "x-secret": true, "pattern": "^[^\"\\\\\\x00-\\x1f\\x7f]+$", "description": "The value of the key claim in tokens. Must be unique among the group's consumers."},
+				"algorithm": {"type": "string", "x-secret": true, "default": "HS256", "x-only": ["HS256", "RS256"], "x-reason": "Envoy cannot verify other algorithms per consumer", "description": "The signing algorithm."},
+				"secret": {"type": "string", "minLength": 1, "x-secret": true, "description": "The signing secret, for HS256."},
 				"base64_secret": {"type": "boolean", "default": false, "description": "Whether secret is encoded in base64."},
 				"public_key": {"type": "string", "x-secret": true, "description": "The public key in PEM, for RS256."},
-				"lifetime_grace_period": {"type": "integer", "default": 0, "minimum": 0, "maximum": 86400, "description": "For how many seconds a token is good before and after its time."},
+				"lifetime_grace_period": {"type": "integer", "default": 0, "minimum": 0, "maximum": 86400, "description": "Allowed clock skew for exp and nbf, in seconds."},
 				"private_key": {"x-unused": true},
 				"exp": {"x-unused": true}
 			},
@@ -126,7 +126,7 @@ func checkTokenPlaces(config Config) resource.Problems {
 	var c jwtAuthConfig
 	config.decode(&c)
 	if !plainName.MatchString(c.Header) || reservedName.MatchString(c.Header) {
-		return problemAt("header", resource.CodeInvalid, "this header cannot hold the token", "a name has letters, digits, - and _, is not Host and does not begin with x-muster-")
+		return problemAt("header", resource.CodeInvalid, "this header cannot be used for the token", "a name may contain letters, digits, - and _, and must not be Host or begin with x-muster-")
 	}
 	return nil
 }
@@ -153,15 +153,15 @@ func (c *jwtConsumer) verifier() ([]byte, resource.Problems) {
 		if c.Base64 {
 			var err error
 			if secret, err = base64.StdEncoding.DecodeString(c.Secret); err != nil {
-				return nil, problemAt("secret", resource.CodeInvalid, "is not encoded in base64", "leave base64_secret out if it is plain text")
+				return nil, problemAt("secret", resource.CodeInvalid, "is not valid base64", "remove base64_secret if it is plain text")
 			}
 		}
 		if len(secret) == 0 {
-			return nil, problemAt("secret", resource.CodeRequired, "is required for HS256", "API7 would make one up")
+			return nil, problemAt("secret", resource.CodeRequired, "is required for HS256", "set it: unlike API7, muster does not generate one")
 		}
 		return secret, nil
 	}
-	wrong := problemAt("public_key", resource.CodeInvalid, "is no RSA public key in PEM", "it begins with -----BEGIN PUBLIC KEY-----")
+	wrong := problemAt("public_key", resource.CodeInvalid, "is not a PEM RSA public key", "it must begin with -----BEGIN PUBLIC KEY-----")
 	block, _ := pem.Decode([]byte(strings.TrimSpace(c.PublicKey)))
 	if block == nil {
 		return nil, wrong

@@ -25,9 +25,9 @@ func keyAuth() Plugin {
 	schemas := onRequests(`{
 		"type": "object",
 		"properties": {
-			"header": {"type": "string", "default": "apikey", "minLength": 1, "description": "The header that holds the key."},
-			"query": {"type": "string", "default": "apikey", "minLength": 1, "description": "The query parameter that holds the key if the header is missing."},
-			"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the key is taken out of the request before it goes upstream."},
+			"header": {"type": "string", "default": "apikey", "minLength": 1, "description": "The header that contains the key."},
+			"query": {"type": "string", "default": "apikey", "minLength": 1, "description": "The query parameter to use if the header is missing."},
+			"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the key is removed before the request goes upstream."},
 			"header_name": {"x-ignored": "the field is header"},
 			"anonymous_consumer": `+anonymousSchema+`,
 			"realm": `+realmSchema+`
@@ -35,7 +35,7 @@ func keyAuth() Plugin {
 	}`).on(`{
 		"type": "object",
 		"properties": {
-			"key": {"type": "string", "minLength": 1, "x-secret": true, "description": "The API key. No other consumer of the group may have the same."}
+			"key": {"type": "string", "minLength": 1, "x-secret": true, "description": "The API key. Must be unique among the group's consumers."}
 		},
 		"required": ["key"]
 	}`, resource.WhereConsumer, resource.WhereCredential)
@@ -43,10 +43,10 @@ func keyAuth() Plugin {
 	Config{&structpb.Struct{}, schemas[resource.WhereRoute], resource.WhereRoute}.decode(&usual)
 	return Plugin{
 		Name: "key-auth",
-		Text: `Demands the API key of a consumer. A request whose key is missing or wrong is answered 401 with
-the text "Client authentication failed."
+		Text: `Requires a consumer's API key. A request with a missing or invalid key gets 401 with the body "Client
+authentication failed."
 
-The consumer's name goes upstream in X-Consumer-Username. The header is read before the query
+The consumer's name is sent upstream in X-Consumer-Username. The header takes precedence over the query
 parameter, and its whole value is the key.`,
 		Example: `
 services:
@@ -101,12 +101,12 @@ func checkKeyNames(config Config) resource.Problems {
 	switch name := fields["header"].GetStringValue(); {
 	case name == "":
 	case !headerName.MatchString(name):
-		problems = append(problems, problemAt("header", resource.CodeInvalid, "not a header's name", "")...)
+		problems = append(problems, problemAt("header", resource.CodeInvalid, "not a valid header name", "")...)
 	case strings.ContainsAny(name, "%"), strings.HasPrefix(strings.ToLower(name), wire.PrivateHeaderPrefix), strings.EqualFold(name, "host"):
-		problems = append(problems, problemAt("header", resource.CodeUnsupported, "a key in this header cannot be honoured", "no %, no name of muster's own (x-muster-...), and not Host")...)
+		problems = append(problems, problemAt("header", resource.CodeUnsupported, "a key in this header is not supported", "the name must not contain %, begin with x-muster- or be Host")...)
 	}
 	if name := fields["query"].GetStringValue(); strings.ContainsAny(name, "%)\x00\r\n") {
-		problems = append(problems, problemAt("query", resource.CodeUnsupported, "a key in this query parameter cannot be honoured", "its name must hold no %, no ) and no line break")...)
+		problems = append(problems, problemAt("query", resource.CodeUnsupported, "a key in this query parameter is not supported", "the name must not contain %, ) or a line break")...)
 	}
 	return problems
 }
@@ -116,7 +116,7 @@ func checkKey(config Config) resource.Problems {
 	key := config.GetFields()["key"].GetStringValue()
 	switch fault := resource.HeaderFault(key); {
 	case strings.TrimSpace(key) != key:
-		return problemAt("key", resource.CodeInvalid, "begins or ends with a blank or line break, which no client can send", "write it without; in YAML in quotes, or behind `|-`")
+		return problemAt("key", resource.CodeInvalid, "begins or ends with a space or line break, which no client can send", "remove it; in YAML, quote the value or use `|-`")
 	case fault != "":
 		return problemAt("key", resource.CodeInvalid, fault, "")
 	case resource.IsReference(key):

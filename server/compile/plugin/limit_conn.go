@@ -16,14 +16,14 @@ import (
 func limitConn() Plugin {
 	return Plugin{
 		Name: "limit-conn",
-		Text: `Limits how many requests to the upstream run at once, for each route. Others are answered 503. On a
-stream route it limits connections, and closes others.
+		Text: `Limits the number of concurrent requests to the upstream, per route. Excess requests get 503. On a stream
+route it limits connections, and closes excess ones.
 
-With policy local each data plane counts for itself, with another all count together. Up to burst requests
-above conn pass at once; API7 delays them.
+With policy local each data plane counts separately; with other policies they share the count. Up to burst
+requests above conn pass immediately; API7 delays them.
 
-Envoy by itself counts all callers of a route together. For other keys, policies, statuses or texts, and for a global
-rule, it needs [an agent](extensions.md), and the routes of a service have one counter.`,
+Envoy alone counts all callers of a route together. For other keys, policies, status codes or messages, and
+for a global rule, it needs [an agent](extensions.md), and the routes of a service then share one counter.`,
 		Example: `
 services:
   - name: shop
@@ -35,27 +35,27 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"conn": {"type": "integer", "minimum": 1, "maximum": 1000000, "description": "How many requests run at once."},
-				"burst": {"type": "integer", "minimum": 0, "maximum": 1000000, "description": "How many requests above conn pass."},
+				"conn": {"type": "integer", "minimum": 1, "maximum": 1000000, "description": "Maximum number of concurrent requests."},
+				"burst": {"type": "integer", "minimum": 0, "maximum": 1000000, "description": "Number of additional requests allowed above conn."},
 				"default_conn_delay": {"type": "number", "exclusiveMinimum": 0, "description": "Has no effect: no request is delayed."},
 				"only_use_default_delay": {"type": "boolean", "default": false, "description": "Has no effect: no request is delayed."},
-				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "What key is: a variable, or a combination such as \"$server_addr $route_id\"."},
-				"key": {"type": "string", "minLength": 1, "description": "What is counted apart: server_addr, route_id, route_name, service_id, service_name, or a key of limit-count."},
+				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "The type of key: a variable, or a combination such as \"$server_addr $route_id\"."},
+				"key": {"type": "string", "minLength": 1, "description": "The key to count by: server_addr, route_id, route_name, service_id, service_name, or a key of limit-count."},
 				`+policyFields+`,
-				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as in limit-count."},
-				"key_ttl": {"type": "integer", "default": 3600, "minimum": 1, "maximum": 31536000, "description": "After how many seconds Redis takes a request for ended, such as one of a data plane that died."},
+				"rejected_msg": {"type": "string", "minLength": 1, "description": "Response message for rejected requests, as in limit-count."},
+				"key_ttl": {"type": "integer", "default": 3600, "minimum": 1, "maximum": 31536000, "description": "Seconds after which Redis treats a request as finished, for example if its data plane crashed."},
 				"rules": {"x-unsupported": "limit-conn has one limit"}
 			},
 			"required": ["conn", "burst", "default_conn_delay", "key"]
 		}`).on(`{
 			"type": "object",
 			"properties": {
-				"conn": {"type": "integer", "minimum": 1, "maximum": 1000000, "description": "How many connections are open at once."},
-				"burst": {"type": "integer", "minimum": 0, "maximum": 1000000, "description": "How many connections above conn pass."},
+				"conn": {"type": "integer", "minimum": 1, "maximum": 1000000, "description": "Maximum number of concurrent connections."},
+				"burst": {"type": "integer", "minimum": 0, "maximum": 1000000, "description": "Number of additional connections allowed above conn."},
 				"default_conn_delay": {"type": "number", "exclusiveMinimum": 0, "description": "Has no effect: no connection is delayed."},
 				"only_use_default_delay": {"type": "boolean", "default": false, "description": "Has no effect: no connection is delayed."},
-				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "What key is: a variable, or a combination such as \"$server_addr $server_port\"."},
-				"key": {"type": "string", "minLength": 1, "description": "What is counted apart: server_addr or server_port."}
+				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "The type of key: a variable, or a combination such as \"$server_addr $server_port\"."},
+				"key": {"type": "string", "minLength": 1, "description": "The key to count by: server_addr or server_port."}
 			},
 			"required": ["conn", "burst", "default_conn_delay", "key"]
 		}`, resource.WhereStreamRoute),
@@ -66,7 +66,7 @@ services:
 			case byEnvoyAlone(config):
 				return nil
 			case config.where == resource.WhereStreamRoute:
-				return problemAt("key", resource.CodeUnsupported, "clients cannot be counted apart, as Envoy counts the connections of a route", "write key: server_addr to count all together")
+				return problemAt("key", resource.CodeUnsupported, "clients cannot be counted separately, because Envoy counts connections per route", "write key: server_addr to count all together")
 			}
 			_, problems := sharedCounters(config, "")
 			return problems

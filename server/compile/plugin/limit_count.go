@@ -26,20 +26,21 @@ import (
 func limitCount() Plugin {
 	return Plugin{
 		Name: "limit-count",
-		Text: `Limits how many requests each caller makes in a time window. Others are answered rejected_code
-with rejected_msg, or the text "local_rate_limited".
+		Text: `Rate-limits each caller to a number of requests per time window. Excess requests get rejected_code with
+rejected_msg, or the body "local_rate_limited".
 
-With policy group or one of Redis, all data planes count together, in windows that begin with a
-caller's first request; Envoy needs an agent for such [shared limits](limits.md).
+With policy group or a Redis policy, all data planes share the count, in windows that begin with a caller's
+first request; Envoy needs an agent for such [shared limits](limits.md).
 
-With policy local each data plane counts for itself. Each route counts for itself, too; on a service its routes
-count together. On a consumer or a consumer group the limit is for their requests to all routes,
-in place of the routes' own limits; global rules count apart. The counter is full at first and fills evenly, count in time_window; API7's
-jumps back at the end of a window. Responses carry X-RateLimit-Limit, -Remaining and -Reset.
+With policy local each data plane counts separately. Each route also has its own counter; on a service, its
+routes share one. On a consumer or a consumer group the limit applies to their requests to all routes, and
+replaces the routes' own limits; global rules count separately. The counter is a token bucket that starts full
+and refills evenly, by count per time_window; API7's resets at the end of a window. Responses carry
+X-RateLimit-Limit, -Remaining and -Reset.
 
-Envoy counts plaintext, the hosts of each certificate, and connections from trusted proxies
-apart, and starts again when any limit of the group changes. The embedded gateway has one
-counter for all, and keeps those whose limits did not change.`,
+Envoy keeps separate counters for plaintext, for the hosts of each certificate and for connections from
+trusted proxies, and resets them when any limit of the group changes. The embedded gateway uses one counter
+for all of these, and keeps the counters of unchanged limits.`,
 		Example: `
 services:
   - name: shop
@@ -53,28 +54,28 @@ services:
 		Schemas: Schemas{}.on(`{
 			"type": "object",
 			"properties": {
-				"count": {"type": "integer", "exclusiveMinimum": 0, "maximum": 4294967295, "description": "How many requests a caller may make."},
-				"time_window": {"type": "integer", "exclusiveMinimum": 0, "maximum": 31536000, "description": "In how many seconds."},
+				"count": {"type": "integer", "exclusiveMinimum": 0, "maximum": 4294967295, "description": "Maximum number of requests per caller and time window."},
+				"time_window": {"type": "integer", "exclusiveMinimum": 0, "maximum": 31536000, "description": "The time window in seconds."},
 				"key_type": {"type": "string", "enum": ["var", "var_combination", "constant"], "default": "var",
-					"description": "What key is: a variable, a combination such as \"$remote_addr $http_x_tenant\", or any text, for one counter for all."},
+					"description": "The type of key: a variable, a combination such as \"$remote_addr $http_x_tenant\", or a constant string for a single shared counter."},
 				"key": {"type": "string", "default": "remote_addr",
-					"description": "What tells callers apart: remote_addr, consumer_name, http_<header>, host, request_method or request_uri. A request without the header is counted by its address."},
+					"description": "The key that identifies callers: remote_addr, consumer_name, http_<header>, host, request_method or request_uri. A request without the header is counted by its address."},
 				`+policyFields+`,
-				"window_type": {"type": "string", "default": "fixed", "enum": ["fixed", "sliding"], "description": "The kind of window. A sliding one, only in Redis, also counts a part of the window before it."},
-				"show_limit_quota_header": {"type": "boolean", "default": true, "description": "Whether responses tell the limit. False removes an upstream's headers of these names, too, except on a consumer or consumer group."},
-				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as error_msg in a JSON object. All limits of a route have one, and those of global rules with the same rejected_code."},
-				"group": {"type": "string", "minLength": 1, "description": "A name. Equal limits with the same name have one counter. With policy local unequal ones are refused; with other policies they are accepted, and may count apart."},
+				"window_type": {"type": "string", "default": "fixed", "enum": ["fixed", "sliding"], "description": "The window type. A sliding window, which needs Redis, also counts part of the previous window."},
+				"show_limit_quota_header": {"type": "boolean", "default": true, "description": "Whether responses carry the X-RateLimit headers. False also removes an upstream's headers with these names, except on a consumer or consumer group."},
+				"rejected_msg": {"type": "string", "minLength": 1, "description": "Response message for rejected requests, sent as error_msg in a JSON object. All limits of a route share one message, as do limits of global rules with the same rejected_code."},
+				"group": {"type": "string", "minLength": 1, "description": "A counter name. Identical limits with the same name share one counter. With policy local, differing limits are refused; with other policies they are accepted, and may count separately."},
 				"rules": {
-					"type": "array", "minItems": 1, "description": "Several limits, in place of count, time_window and key. Each counts every request; one with none of the variables of its key by its address.",
+					"type": "array", "minItems": 1, "description": "Several limits, instead of count, time_window and key. Each counts every request; a request with none of the key's variables is counted by its address.",
 					"items": {"type": "object", "required": ["count", "time_window", "key"], "properties": {
-						"count": {"type": "integer", "exclusiveMinimum": 0, "maximum": 4294967295, "description": "How many requests a caller may make."},
-						"time_window": {"type": "integer", "exclusiveMinimum": 0, "maximum": 31536000, "description": "In how many seconds."},
-						"key": {"type": "string", "minLength": 1, "description": "What tells callers apart, with variables as in key_type: var_combination."},
+						"count": {"type": "integer", "exclusiveMinimum": 0, "maximum": 4294967295, "description": "Maximum number of requests per caller and time window."},
+						"time_window": {"type": "integer", "exclusiveMinimum": 0, "maximum": 31536000, "description": "The time window in seconds."},
+						"key": {"type": "string", "minLength": 1, "description": "The key that identifies callers, with variables as in key_type: var_combination."},
 						"header_prefix": {"x-unsupported": "responses carry one set of headers, of the lowest limit"}
 					}}
 				},
 				"nodelay": {"x-unsupported": "it is a field of limit-req"},
-				"sync_interval": {"type": "number", "default": -1, "description": "With Redis: a data plane counts for itself, and adds to Redis after so many seconds. -1 asks Redis for each request."}
+				"sync_interval": {"type": "number", "default": -1, "description": "With Redis: a data plane counts locally and syncs with Redis at this interval, in seconds. -1 queries Redis for each request."}
 			}
 		}`, resource.WhereService, resource.WhereRoute, resource.WhereGlobalRule, resource.WhereConsumer, resource.WhereConsumerGroup),
 		Check: func(config Config) resource.Problems {
@@ -102,11 +103,11 @@ func checkLimitCount(config Config) resource.Problems {
 		return problemAt("key", resource.CodeUnsupported, "the requests of a "+config.where.String()+" are counted together, by address or by name", "write remote_addr or consumer_name, or key_type: constant")
 	}
 	if ofConsumer && !c.Shown {
-		return problemAt("show_limit_quota_header", resource.CodeUnsupported, "cannot be honoured on a "+config.where.String(), "write it on the routes")
+		return problemAt("show_limit_quota_header", resource.CodeUnsupported, "is not supported on a "+config.where.String(), "set it on the routes")
 	}
 	for _, name := range []string{"group", "rules"} {
 		if ofConsumer && config.GetFields()[name] != nil {
-			return problemAt(name, resource.CodeUnsupported, "a "+config.where.String()+" has one limit of its own", "write count and time_window only")
+			return problemAt(name, resource.CodeUnsupported, "a "+config.where.String()+" can have only one limit", "write count and time_window only")
 		}
 	}
 	if c.Rules == nil {
@@ -119,7 +120,7 @@ func checkLimitCount(config Config) resource.Problems {
 		return problems
 	}
 	if c.Count+uint32(c.TimeWindow) > 0 {
-		return problemAt("rules", resource.CodeConflict, "stands in place of count and time_window", "write one or the other")
+		return problemAt("rules", resource.CodeConflict, "cannot be combined with count and time_window", "write one or the other")
 	}
 	var problems resource.Problems
 	for i, rule := range c.all() {
@@ -136,7 +137,7 @@ func checkRejectedText(config Config) resource.Problems {
 	if config.GetFields()["rejected_msg"] == nil || isShared(config) || config.where != resource.WhereConsumer && config.where != resource.WhereConsumerGroup {
 		return nil
 	}
-	return problemAt("rejected_msg", resource.CodeUnsupported, "the limits of all consumers share a filter, and it has one text", "leave it out")
+	return problemAt("rejected_msg", resource.CodeUnsupported, "the limits of all consumers share one filter, which has a single message", "remove it")
 }
 
 type limitCountConfig struct {
@@ -219,7 +220,7 @@ func (c limitCountConfig) parts() ([]string, resource.Problems) {
 	return parts, nil
 }
 
-const limitHint = "supported are remote_addr, consumer_name, http_<header>, host, request_method and request_uri"
+const limitHint = "supported variables are remote_addr, consumer_name, http_<header>, host, request_method and request_uri"
 
 // limitPart is the header that holds a variable, "" for the client's address.
 func limitPart(variable string) (string, bool) {
@@ -247,7 +248,7 @@ func (o *Output) rejected(text string) {
 	const details = "local_rate_limited"
 	body := said("error_msg", text)
 	if other := o.Metadata.GetFilterMetadata()[wire.RefusalTexts].GetFields()[details]; other != nil && other.GetStringValue() != body {
-		o.conflict = problemAt("rejected_msg", resource.CodeConflict, "another limit of the same requests has another text, and they share one", "write the same in both")
+		o.conflict = problemAt("rejected_msg", resource.CodeConflict, "another limit on the same requests has a different message, and they must share one", "use the same message in both")
 	}
 	o.say(details, body)
 }

@@ -19,11 +19,11 @@ var limitTextScript string // begins with wire.LimitTextScript
 func limitReq() Plugin {
 	return Plugin{
 		Name: "limit-req",
-		Text: `Limits how many requests a second each caller makes. Others are answered rejected_code with
-rejected_msg, or the text "local_rate_limited".
+		Text: `Rate-limits each caller to a number of requests per second. Excess requests get rejected_code with
+rejected_msg, or the body "local_rate_limited".
 
-Up to burst requests above the rate pass at once; with Redis they are delayed, as in API7, unless
-nodelay is true. Data planes count as for limit-count, each for itself or together.`,
+Up to burst requests above the rate pass immediately; with Redis they are delayed, as in API7, unless nodelay
+is true. Data planes count separately or together, as for limit-count.`,
 		Example: `
 services:
   - name: shop
@@ -36,13 +36,13 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"rate": {"type": "number", "minimum": 0.0001, "maximum": 1000000, "description": "How many requests a second a caller may make."},
-				"burst": {"type": "number", "minimum": 0, "maximum": 1000000, "description": "How many requests above the rate pass."},
-				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "What key is: a variable, or a combination such as \"$remote_addr $http_x_tenant\"."},
-				"key": {"type": "string", "minLength": 1, "description": "What tells callers apart, as in limit-count."},
-				"nodelay": {"type": "boolean", "default": false, "description": "Whether requests above the rate pass at once. Without Redis they always do."},
+				"rate": {"type": "number", "minimum": 0.0001, "maximum": 1000000, "description": "Maximum requests per second for each caller."},
+				"burst": {"type": "number", "minimum": 0, "maximum": 1000000, "description": "Number of additional requests allowed above the rate."},
+				"key_type": {"type": "string", "enum": ["var", "var_combination"], "default": "var", "description": "The type of key: a variable, or a combination such as \"$remote_addr $http_x_tenant\"."},
+				"key": {"type": "string", "minLength": 1, "description": "The key that identifies callers, as in limit-count."},
+				"nodelay": {"type": "boolean", "default": false, "description": "Whether requests above the rate pass without delay. Without Redis they always do."},
 				` + policyFields + `,
-				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered, as in limit-count."}
+				"rejected_msg": {"type": "string", "minLength": 1, "description": "Response message for rejected requests, as in limit-count."}
 			},
 			"required": ["rate", "burst", "key"]
 		}`),

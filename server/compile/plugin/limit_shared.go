@@ -17,37 +17,37 @@ import (
 // policyFields are the fields of all limits that say where they are counted.
 const policyFields = `
 	"policy": {"type": "string", "default": "local", "enum": ["local", "group", "redis", "redis-cluster", "redis-sentinel"],
-		"description": "Who counts: each data plane for itself, all of the group together without a store, or Redis."},
+		"description": "Where requests are counted: locally on each data plane, across the group without an external store, or in Redis."},
 	"allow_degradation": {"type": "boolean", "default": false,
-		"description": "Whether requests pass while Redis or an Envoy's agent fails. With policy group, a data plane that is cut off may then use the whole limit."},
-	"rejected_code": {"type": "integer", "default": 503, "minimum": 200, "maximum": 599, "description": "The status that others are answered. With policy local only 503 or 429, except in limit-conn."},
-	"redis_host": {"type": "string", "minLength": 1, "description": "The server, for policy redis."},
-	"redis_port": {"type": "integer", "default": 6379, "minimum": 1, "maximum": 65535, "description": "Its port."},
-	"redis_username": {"type": "string", "description": "The user of Redis's ACL."},
+		"description": "Whether requests are allowed while Redis or an Envoy's agent is unavailable (fail open). With policy group, a disconnected data plane may then use the whole limit."},
+	"rejected_code": {"type": "integer", "default": 503, "minimum": 200, "maximum": 599, "description": "Status code for rejected requests. With policy local only 503 or 429, except in limit-conn."},
+	"redis_host": {"type": "string", "minLength": 1, "description": "The Redis host, for policy redis."},
+	"redis_port": {"type": "integer", "default": 6379, "minimum": 1, "maximum": 65535, "description": "The port."},
+	"redis_username": {"type": "string", "description": "The Redis ACL username."},
 	"redis_password": {"type": "string", "x-secret": true, "description": "The password."},
 	"redis_database": {"type": "integer", "default": 0, "minimum": 0, "maximum": 1000000, "description": "The database. A cluster has only one."},
-	"redis_timeout": {"type": "integer", "default": 1000, "minimum": 1, "maximum": 30000, "description": "How many milliseconds a request waits for Redis."},
-	"redis_connect_timeout": {"type": "integer", "minimum": 1, "maximum": 30000, "description": "In place of redis_timeout, for connecting."},
-	"redis_read_timeout": {"type": "integer", "minimum": 1, "maximum": 30000, "description": "In place of redis_timeout, for an answer."},
-	"redis_keepalive_timeout": {"type": "integer", "default": 60000, "minimum": 1, "maximum": 86400000, "description": "After how many milliseconds an idle connection is not used again."},
-	"redis_keepalive_pool": {"type": "integer", "default": 100, "minimum": 1, "maximum": 10000, "description": "How many connections a data plane has to each server, at most."},
+	"redis_timeout": {"type": "integer", "default": 1000, "minimum": 1, "maximum": 30000, "description": "Redis timeout in milliseconds."},
+	"redis_connect_timeout": {"type": "integer", "minimum": 1, "maximum": 30000, "description": "Connect timeout; overrides redis_timeout."},
+	"redis_read_timeout": {"type": "integer", "minimum": 1, "maximum": 30000, "description": "Read timeout; overrides redis_timeout."},
+	"redis_keepalive_timeout": {"type": "integer", "default": 60000, "minimum": 1, "maximum": 86400000, "description": "Idle timeout of connections, in milliseconds."},
+	"redis_keepalive_pool": {"type": "integer", "default": 100, "minimum": 1, "maximum": 10000, "description": "Maximum number of connections from a data plane to each server."},
 	"redis_ssl": {"type": "boolean", "default": false, "description": "Whether connections use TLS."},
-	"redis_ssl_verify": {"type": "boolean", "default": false, "description": "Whether the certificate is verified, by the authorities of the data plane's machine."},
-	"redis_cluster_nodes": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Some nodes as host:port, for policy redis-cluster."},
+	"redis_ssl_verify": {"type": "boolean", "default": false, "description": "Whether the certificate is verified against the data plane's system CAs."},
+	"redis_cluster_nodes": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Seed nodes as host:port, for policy redis-cluster."},
 	"redis_cluster_name": {"type": "string", "description": "Has no effect: the nodes identify the cluster."},
 	"redis_cluster_ssl": {"type": "boolean", "default": false, "description": "As redis_ssl, for a cluster."},
 	"redis_cluster_ssl_verify": {"type": "boolean", "default": false, "description": "As redis_ssl_verify, for a cluster."},
 	"redis_sentinels": {"type": "array", "minItems": 1, "description": "The sentinels, for policy redis-sentinel.",
 		"items": {"type": "object", "required": ["host", "port"], "properties": {
 			"host": {"type": "string", "minLength": 1, "description": "A sentinel's host."},
-			"port": {"type": "integer", "minimum": 1, "maximum": 65535, "description": "Its port."}
+			"port": {"type": "integer", "minimum": 1, "maximum": 65535, "description": "The port."}
 		}}},
-	"redis_master_name": {"type": "string", "minLength": 1, "description": "The name by which the sentinels know the master."},
+	"redis_master_name": {"type": "string", "minLength": 1, "description": "The master name configured in the sentinels."},
 	"redis_role": {"type": "string", "default": "master", "x-only": ["master"], "x-reason": "a replica cannot count", "description": "Which server is used."},
-	"sentinel_username": {"type": "string", "description": "The user at the sentinels."},
-	"sentinel_password": {"type": "string", "x-secret": true, "description": "The password at the sentinels."}`
+	"sentinel_username": {"type": "string", "description": "The username for the sentinels."},
+	"sentinel_password": {"type": "string", "x-secret": true, "description": "The password for the sentinels."}`
 
-const sharedHint = "write policy: group, or one of Redis"
+const sharedHint = "use policy: group, or a Redis policy"
 
 func policyOf(config Config) string {
 	return cmp.Or(config.GetFields()["policy"].GetStringValue(), wire.PolicyLocal)
@@ -62,10 +62,10 @@ func checkPolicy(config Config, statuses ...any) (problems resource.Problems) {
 	var l wire.Limit
 	config.decode(&l)
 	if !isShared(config) && config.GetFields()["rejected_code"] != nil && !slices.Contains(statuses, any(l.RejectedCode)) {
-		problems = problemAt("rejected_code", resource.CodeUnsupported, "cannot be honoured: with policy local only "+list(statuses)+" can", sharedHint)
+		problems = problemAt("rejected_code", resource.CodeUnsupported, "is not supported: policy local allows only "+list(statuses), sharedHint)
 	}
 	if l.WindowType == "sliding" && !inRedis(config) {
-		problems = append(problems, problemAt("window_type", resource.CodeUnsupported, "cannot be honoured: only windows in Redis slide", "leave it out")...)
+		problems = append(problems, problemAt("window_type", resource.CodeUnsupported, "is not supported: sliding windows need Redis", "remove it")...)
 	}
 	for _, name := range map[string][]string{
 		wire.PolicyRedis: {"redis_host"}, wire.PolicyCluster: {"redis_cluster_nodes"}, wire.PolicySentinel: {"redis_sentinels", "redis_master_name"},

@@ -13,7 +13,7 @@ import (
 
 // logFormatSchema is that of `log_format`, which all of API7's loggers share.
 const logFormatSchema = `{"type": "object", "additionalProperties": {"type": "string", "maxLength": 1024},
-	"description": "The fields of a line. A value is a text, or a $ and [a variable](logs.md#variables). The default are the fields of the access log."}`
+	"description": "The fields of a log line. A value is a string, or a $ and [a variable](logs.md#variables). The default is the fields of the access log."}`
 
 // logVariables are the variables of a log format, as Envoy's formats. Those that end in an
 // underscore are followed by a name, which stands in place of the *.
@@ -79,9 +79,9 @@ func checkLogFormat(format *structpb.Struct) resource.Problems {
 }
 
 func unknownVariable(path, variable string) resource.Problem {
-	p := resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: "there is no variable " + variable, Hint: "known are " + strings.Join(knownVariables(), ", ")}
+	p := resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: "there is no variable " + variable, Hint: "known variables are " + strings.Join(knownVariables(), ", ")}
 	if variable == "request_body" || variable == "resp_body" {
-		p.Message, p.Hint = "Envoy does not log bodies", "leave it out"
+		p.Message, p.Hint = "Envoy does not log bodies", "remove it"
 	}
 	return p
 }

@@ -24,30 +24,30 @@ var loggersScript string // begins with wire.LoggersScript
 const firstLogger = "http-logger"
 
 const entryFields = `
-	"log_format": {"type": "object", "additionalProperties": {}, "description": "The fields of an entry, in place of the default ones: constants, objects, or a $ and [a variable](logs.md#variables)."},
-	"log_format_extra": {"type": "object", "additionalProperties": {}, "description": "Fields beside the default ones."}`
+	"log_format": {"type": "object", "additionalProperties": {}, "description": "The fields of an entry, instead of the default ones: constants, objects, or a $ and [a variable](logs.md#variables)."},
+	"log_format_extra": {"type": "object", "additionalProperties": {}, "description": "Fields to add to the default ones."}`
 
 const loggerFields = entryFields + `,
-	"match": {"type": "array", "items": {"type": "array", "items": {}}, "description": "Lists of expressions on variables, each as the vars of a route. Only requests for which one of them holds are logged."},
-	"include_req_body": {"type": "boolean", "default": false, "description": "Whether entries hold the request's body."},
-	"include_req_body_expr": {"type": "array", "items": {}, "description": "Expressions that must hold for that."},
-	"max_req_body_bytes": {"type": "integer", "minimum": 1, "maximum": 1048576, "default": 524288, "description": "Where that body is cut."},
-	"include_resp_body": {"type": "boolean", "default": false, "description": "Whether entries hold the response's body."},
-	"include_resp_body_expr": {"type": "array", "items": {}, "description": "Expressions that must hold for that."},
-	"max_resp_body_bytes": {"type": "integer", "minimum": 1, "maximum": 1048576, "default": 524288, "description": "Where that body is cut."},
-	"name": {"type": "string", "maxLength": 100, "description": "Names the logger in metrics and warnings."},
-	"batch_max_size": {"type": "integer", "minimum": 1, "maximum": 1000000, "default": 1000, "description": "A batch leaves when it has so many entries."},
-	"inactive_timeout": {"type": "integer", "minimum": 1, "maximum": 86400, "default": 5, "description": "A batch leaves when its newest entry is so many seconds old."},
-	"buffer_duration": {"type": "integer", "minimum": 1, "maximum": 86400, "default": 60, "description": "A batch leaves when its oldest entry is so many seconds old."},
-	"max_retry_count": {"type": "integer", "minimum": 0, "maximum": 1000000, "default": 0, "description": "How often a batch is sent again before it is dropped."},
-	"retry_delay": {"type": "integer", "minimum": 0, "maximum": 86400, "default": 1, "description": "Seconds between the tries."}`
+	"match": {"type": "array", "items": {"type": "array", "items": {}}, "description": "Lists of expressions, each like a route's vars. Only requests that match one of them are logged."},
+	"include_req_body": {"type": "boolean", "default": false, "description": "Whether entries include the request body."},
+	"include_req_body_expr": {"type": "array", "items": {}, "description": "Expressions that must match for the body to be included."},
+	"max_req_body_bytes": {"type": "integer", "minimum": 1, "maximum": 1048576, "default": 524288, "description": "Size in bytes at which the logged body is truncated."},
+	"include_resp_body": {"type": "boolean", "default": false, "description": "Whether entries include the response body."},
+	"include_resp_body_expr": {"type": "array", "items": {}, "description": "Expressions that must match for the body to be included."},
+	"max_resp_body_bytes": {"type": "integer", "minimum": 1, "maximum": 1048576, "default": 524288, "description": "Size in bytes at which the logged body is truncated."},
+	"name": {"type": "string", "maxLength": 100, "description": "The logger's name in metrics and warnings."},
+	"batch_max_size": {"type": "integer", "minimum": 1, "maximum": 1000000, "default": 1000, "description": "A batch is sent when it has this many entries."},
+	"inactive_timeout": {"type": "integer", "minimum": 1, "maximum": 86400, "default": 5, "description": "A batch is sent when its newest entry is this many seconds old."},
+	"buffer_duration": {"type": "integer", "minimum": 1, "maximum": 86400, "default": 60, "description": "A batch is sent when its oldest entry is this many seconds old."},
+	"max_retry_count": {"type": "integer", "minimum": 0, "maximum": 1000000, "default": 0, "description": "Number of retries before a batch is dropped."},
+	"retry_delay": {"type": "integer", "minimum": 0, "maximum": 86400, "default": 1, "description": "Seconds between retries."}`
 
 // storeLogger completes a plugin of which name, texts and own checks are given. schema has its own fields.
 func storeLogger(p Plugin, schema string) Plugin {
 	p.Watches, p.Phase = true, Outermost
 	p.Text += "\n\n[logs.md](logs.md#log-stores) describes entries, batches and losses. Envoy needs [an agent](extensions.md) for this plugin; without one requests pass unlogged."
 	p.Schemas = onRequests(schema).on(`{"type": "object", "properties": {`+entryFields+`,
-		"max_pending_entries": {"type": "integer", "minimum": 1, "maximum": 10000000, "default": 8192, "description": "How many entries a logger holds for its store. It drops further ones."}
+		"max_pending_entries": {"type": "integer", "minimum": 1, "maximum": 10000000, "default": 8192, "description": "Maximum number of entries that a logger buffers for its store. Further entries are dropped."}
 	}}`, resource.WhereMetadata)
 	own, common := p.Schemas[resource.WhereRoute], mustSchema(`{"properties": {`+loggerFields+`}}`)
 	maps.Copy(own.Properties, common.Properties)
@@ -196,7 +196,7 @@ func (v *variableCheck) variable(path, name string) {
 		if v.where == resource.WhereMetadata || v.GetFields()[field].GetBoolValue() {
 			return
 		}
-		p.Message, p.Hint = "the body is not kept", "set "+field
+		p.Message, p.Hint = "the body is not captured", "set "+field
 	}
 	p.Message, p.Warning = "has no value: "+p.Message, true
 	v.problems = append(v.problems, p)

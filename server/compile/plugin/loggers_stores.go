@@ -15,19 +15,19 @@ import (
 // Fields that several loggers have.
 const (
 	storeAddress = `
-		"host": {"type": "string", "description": "A name or an IP address."},
-		"port": {"type": "integer", "minimum": 1, "maximum": 65535, "description": "The port there."}`
+		"host": {"type": "string", "description": "A host name or an IP address."},
+		"port": {"type": "integer", "minimum": 1, "maximum": 65535, "description": "The port."}`
 	storeHeaders = `"headers": {"type": "object", "additionalProperties": {"type": "string"}, "x-secret": true, "description": "Headers of the requests to the store."}`
 	storeURLs    = `"endpoint_addrs": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "URLs of the store. When one fails, the next is used."}`
-	storeTLS     = `"tls": {"type": "boolean", "default": false, "description": "Whether the connection has TLS."}`
+	storeTLS     = `"tls": {"type": "boolean", "default": false, "description": "Whether the connection uses TLS."}`
 )
 
 func storeTimeout(unit string, usual int) string {
-	return fmt.Sprintf(`"timeout": {"type": "integer", "minimum": 1, "maximum": 3600000, "default": %d, "description": "%s that a try may take."}`, usual, unit)
+	return fmt.Sprintf(`"timeout": {"type": "integer", "minimum": 1, "maximum": 3600000, "default": %d, "description": "%s to wait for each attempt."}`, usual, unit)
 }
 
 func storeVerify(usual bool) string {
-	return fmt.Sprintf(`"ssl_verify": {"type": "boolean", "default": %t, "description": "Whether the store's certificate is verified, by the authorities of the data plane's machine."}`, usual)
+	return fmt.Sprintf(`"ssl_verify": {"type": "boolean", "default": %t, "description": "Whether the store's certificate is verified against the data plane's system CAs."}`, usual)
 }
 
 // tunings are fields with which APISIX tunes its Lua libraries.
@@ -38,24 +38,24 @@ func tunings(names string) string {
 func httpLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: firstLogger,
-		Text: "Posts an entry for each request to a URL, in batches.",
+		Text: "Sends a log entry for each request to a URL by HTTP POST, in batches.",
 		Example: `
 global_rules:
   http-logger: {uri: "http://logs.internal:8080/gateway", max_retry_count: 10}`,
 		Check: checkHTTPStore,
 	}, `{"type": "object", "required": ["uri"], "properties": {
-		"uri": {"type": "string", "description": "Where batches go. It may hold a user and a password."},
-		"auth_header": {"type": "string", "x-secret": true, "pattern": "^[^\\x00-\\x1f]*$", "description": "The header Authorization."},
-		"concat_method": {"type": "string", "enum": ["json", "new_line"], "default": "json", "description": "A batch is an array of JSON, or has an entry on each line."},
+		"uri": {"type": "string", "description": "URL to which batches are sent. It may contain a username and password."},
+		"auth_header": {"type": "string", "x-secret": true, "pattern": "^[^\\x00-\\x1f]*$", "description": "The value of the Authorization header."},
+		"concat_method": {"type": "string", "enum": ["json", "new_line"], "default": "json", "description": "Whether a batch is a JSON array, or has one entry per line."},
 		`+storeHeaders+`, `+storeTimeout("Seconds", 3)+`, `+storeVerify(false)+`}}`)
 }
 
 func tcpLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: "tcp-logger",
-		Text: `Sends an entry for each request over TCP, in batches.
+		Text: `Sends a log entry for each request over TCP, in batches.
 
-A batch is an array of JSON. Unlike APISIX, muster ends it with a newline and keeps the connection.`,
+A batch is a JSON array. Unlike APISIX, muster terminates it with a newline and keeps the connection open.`,
 		Example: `
 global_rules:
   tcp-logger: {host: logstash.internal, port: 5044}`,
@@ -68,9 +68,9 @@ global_rules:
 func udpLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: "udp-logger",
-		Text: `Sends an entry for each request over UDP, in batches.
+		Text: `Sends a log entry for each request over UDP, in batches.
 
-A datagram is an array of JSON. A batch leaves before it outgrows one.`,
+Each datagram is a JSON array. A batch is sent before it exceeds the size of a datagram.`,
 		Example: `
 global_rules:
   udp-logger: {host: logstash.internal, port: 5044, batch_max_size: 1}`,
@@ -81,7 +81,7 @@ global_rules:
 func syslog() Plugin {
 	return storeLogger(Plugin{
 		Name: "syslog",
-		Text: `Sends an entry for each request to a syslog server.
+		Text: `Sends a log entry for each request to a syslog server.
 
 Messages follow RFC 5424, with APISIX's values: facility syslog, severity info, the request's host, and the
 application apisix. flush_limit, drop_limit and pool_size have no effect.`,
@@ -90,17 +90,17 @@ global_rules:
   syslog: {host: syslog.internal, port: 514}`,
 		Check: checkSocketStore,
 	}, `{"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`, `+storeTLS+`,
-		"sock_type": {"type": "string", "enum": ["tcp", "udp"], "default": "tcp", "description": "A message is a line, or a datagram."},
+		"sock_type": {"type": "string", "enum": ["tcp", "udp"], "default": "tcp", "description": "The transport: a message is a line over TCP, or a UDP datagram."},
 		`+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+tunings("flush_limit drop_limit pool_size")+`}}`)
 }
 
 func kafkaLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: "kafka-logger",
-		Text: `Writes an entry for each request to a topic of Apache Kafka.
+		Text: `Writes a log entry for each request to an Apache Kafka topic.
 
-As in APISIX, a message is a whole batch, as an array of JSON. cluster_name, api_version, meta_refresh_interval and the
-fields that begin with producer_ have no effect.`,
+As in APISIX, a message is a whole batch, as a JSON array. cluster_name, api_version, meta_refresh_interval
+and the fields that begin with producer_ have no effect.`,
 		Example: `
 global_rules:
   kafka-logger:
@@ -108,17 +108,17 @@ global_rules:
     kafka_topic: requests`,
 		Check: checkKafka,
 	}, `{"type": "object", "required": ["kafka_topic"], "oneOf": [{"required": ["brokers"]}, {"required": ["broker_list"]}], "properties": {
-		"brokers": {"type": "array", "minItems": 1, "description": "Some brokers of the cluster.", "items": {"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`,
-			"sasl_config": {"type": "object", "required": ["user", "password"], "description": "The login. The first one counts for all brokers.", "properties": {
-				"mechanism": {"type": "string", "enum": ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"], "default": "PLAIN", "description": "That of SASL."},
-				"user": {"type": "string", "description": "Who logs in."},
+		"brokers": {"type": "array", "minItems": 1, "description": "Seed brokers of the cluster.", "items": {"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`,
+			"sasl_config": {"type": "object", "required": ["user", "password"], "description": "SASL credentials. The first ones apply to all brokers.", "properties": {
+				"mechanism": {"type": "string", "enum": ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"], "default": "PLAIN", "description": "The SASL mechanism."},
+				"user": {"type": "string", "description": "The username."},
 				"password": {"type": "string", "x-secret": true, "description": "The user's password."}}}}}},
 		"broker_list": {"type": "object", "additionalProperties": {"type": "integer", "minimum": 1, "maximum": 65535}, "description": "The older form of brokers: ports by host."},
 		"kafka_topic": {"type": "string", "minLength": 1, "description": "The topic."},
 		"key": {"type": "string", "description": "The key of all messages. Without one they are spread over the partitions."},
-		"required_acks": {"type": "integer", "enum": [1, -1], "default": 1, "description": "Whether the leader must have a message, or all replicas in sync."},
-		"meta_format": {"type": "string", "enum": ["default", "origin"], "default": "default", "description": "With origin, an entry is the request as HTTP writes it."},
-		"tls": {"type": "object", "description": "If given, connections have TLS.", "properties": {
+		"required_acks": {"type": "integer", "enum": [1, -1], "default": 1, "description": "Whether only the leader (1) or all in-sync replicas (-1) must acknowledge a message."},
+		"meta_format": {"type": "string", "enum": ["default", "origin"], "default": "default", "description": "With origin, an entry is the raw HTTP request."},
+		"tls": {"type": "object", "description": "If set, connections use TLS.", "properties": {
 			"verify": {"type": "boolean", "default": false, "description": "Whether the brokers' certificates are verified."}}},
 		`+storeTimeout("Seconds", 3)+`, `+tunings(`cluster_name api_version meta_refresh_interval
 			producer_type producer_batch_num producer_batch_size producer_max_buffering producer_time_linger`)+`}}`)
@@ -127,9 +127,9 @@ global_rules:
 func lokiLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: "loki-logger",
-		Text: `Pushes an entry for each request to Grafana Loki.
+		Text: `Pushes a log entry for each request to Grafana Loki.
 
-Connections are kept: the fields that begin with keepalive have no effect.`,
+Connections are always kept alive: the fields that begin with keepalive have no effect.`,
 		Example: `
 global_rules:
   loki-logger:
@@ -139,26 +139,27 @@ global_rules:
 			problems := checkHTTPStore(c)
 			for _, name := range sortedKeys(c.GetFields()["log_labels"].GetStructValue().GetFields()) {
 				if !lokiLabel.MatchString(name) {
-					problems = append(problems, problemAt(below("log_labels", name), resource.CodeInvalid, "is no name of a label", "use letters, digits and _")...)
+					problems = append(problems, problemAt(below("log_labels", name), resource.CodeInvalid, "is not a valid label name", "use letters, digits and _")...)
 				}
 			}
 			return problems
 		},
 	}, `{"type": "object", "required": ["endpoint_addrs"], "properties": {`+storeURLs+`,
-		"endpoint_uri": {"type": "string", "pattern": "^/", "default": "/loki/api/v1/push", "description": "The path there."},
-		"tenant_id": {"type": "string", "default": "fake", "description": "The header X-Scope-OrgID. VictoriaLogs takes only digits there."},
-		"log_labels": {"type": "object", "additionalProperties": {"type": "string"}, "default": {"job": "apisix"}, "description": "The labels. Values may hold variables; each set of values is a stream in Loki."},
+		"endpoint_uri": {"type": "string", "pattern": "^/", "default": "/loki/api/v1/push", "description": "The path of the push API."},
+		"tenant_id": {"type": "string", "default": "fake", "description": "The value of the X-Scope-OrgID header. VictoriaLogs accepts only digits."},
+		"log_labels": {"type": "object", "additionalProperties": {"type": "string"}, "default": {"job": "apisix"}, "description": "The labels. Values may contain variables; each set of values is a stream in Loki."},
 		`+storeHeaders+`, `+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+tunings("keepalive keepalive_timeout keepalive_pool")+`}}`)
 }
 
 func elasticsearchLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: "elasticsearch-logger",
-		Text: `Indexes an entry for each request in Elasticsearch 7 or later, or in OpenSearch.
+		Text: `Indexes a log entry for each request in Elasticsearch 7 or later, or in OpenSearch.
 
-Of a batch, only those entries are sent again that the store was too busy for. Those that it refuses count as dropped.
-In the default entry, clients choose the names below request.headers and request.querystring, and may choose some that the
-index refuses. Map those two as flattened (flat_object in OpenSearch), or give a log_format.`,
+Only the entries of a batch that the store was too busy to accept are retried. Entries that it rejects count
+as dropped. In the default entry, clients control the field names under request.headers and
+request.querystring, and may send names that the index rejects. Map those two as flattened (flat_object in
+OpenSearch), or set a log_format.`,
 		Example: `
 global_rules:
   elasticsearch-logger:
@@ -167,10 +168,10 @@ global_rules:
 		Check: checkHTTPStore,
 	}, `{"type": "object", "required": ["field"], "oneOf": [{"required": ["endpoint_addrs"]}, {"required": ["endpoint_addr"]}], "properties": {`+storeURLs+`,
 		"endpoint_addr": {"type": "string", "description": "The older form of endpoint_addrs: one URL."},
-		"field": {"type": "object", "required": ["index"], "description": "Where entries go.", "properties": {`+tunings("type")+`,
-			"index": {"type": "string", "pattern": "^([^%]|%[YymdHj])+$", "description": "The index. It may hold variables, and in braces the request's date in UTC, by %Y %y %m %d %H %j."}}},
+		"field": {"type": "object", "required": ["index"], "description": "Where entries are indexed.", "properties": {`+tunings("type")+`,
+			"index": {"type": "string", "pattern": "^([^%]|%[YymdHj])+$", "description": "The index. It may contain variables and, in braces, the request's UTC date with %Y %y %m %d %H %j."}}},
 		"auth": {"type": "object", "required": ["username", "password"], "description": "For basic authentication.", "properties": {
-			"username": {"type": "string", "description": "Who logs in."},
+			"username": {"type": "string", "description": "The username."},
 			"password": {"type": "string", "x-secret": true, "description": "The user's password."}}},
 		`+storeHeaders+`, `+storeTimeout("Seconds", 10)+`, `+storeVerify(true)+`}}`)
 }
@@ -178,7 +179,7 @@ global_rules:
 func otlpLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: "otlp-logger",
-		Text: `Sends an entry for each request to an OpenTelemetry collector, by OTLP over HTTP.
+		Text: `Sends a log entry for each request to an OpenTelemetry collector, by OTLP over HTTP.
 
 The entry is the body of a log record, as a map. APISIX has no such plugin.`,
 		Example: `
@@ -187,7 +188,7 @@ global_rules:
 		Check: checkHTTPStore,
 	}, `{"type": "object", "required": ["uri"], "properties": {
 		"uri": {"type": "string", "description": "The collector's URL, with its path."},
-		"resource": {"type": "object", "additionalProperties": {"type": "string"}, "description": "Attributes of the resource. service.name is muster unless given; service.instance.id and host.name name the data plane."},
+		"resource": {"type": "object", "additionalProperties": {"type": "string"}, "description": "Resource attributes. service.name defaults to muster; service.instance.id and host.name identify the data plane."},
 		`+storeHeaders+`, `+storeTimeout("Seconds", 10)+`, `+storeVerify(true)+`}}`)
 }
 
@@ -212,13 +213,13 @@ func checkHTTPStore(c Config) resource.Problems {
 			text = u.String()
 		}
 		if parseURL(text) == nil {
-			problems = append(problems, problemAt(path, resource.CodeInvalid, "is no URL of a log store", "for example https://logs.internal:8443")...)
+			problems = append(problems, problemAt(path, resource.CodeInvalid, "is not a valid log store URL", "for example https://logs.internal:8443")...)
 		}
 	}
 	headers := c.GetFields()["headers"].GetStructValue().GetFields()
 	for _, name := range sortedKeys(headers) {
 		if !storeName.MatchString(name) || strings.ContainsAny(headers[name].GetStringValue(), "\x00\r\n") {
-			problems = append(problems, problemAt(below("headers", name), resource.CodeInvalid, "is no header", "a name has letters, digits and dashes, and a value is one line")...)
+			problems = append(problems, problemAt(below("headers", name), resource.CodeInvalid, "is not a valid header", "a name may contain letters, digits and hyphens, and a value must be one line")...)
 		}
 	}
 	return problems
@@ -228,12 +229,12 @@ func checkStoreHost(path, host string) resource.Problems {
 	if _, err := netip.ParseAddr(host); err == nil || storeName.MatchString(host) || resource.IsSecretRef(host) {
 		return nil
 	}
-	return problemAt(path, resource.CodeInvalid, "is neither a name nor an IP address", "write it without scheme, port and brackets")
+	return problemAt(path, resource.CodeInvalid, "is neither a host name nor an IP address", "write it without scheme, port and brackets")
 }
 
 func checkSocketStore(c Config) resource.Problems {
 	if c.GetFields()["tls"].GetBoolValue() && c.GetFields()["sock_type"].GetStringValue() == "udp" {
-		return problemAt("tls", resource.CodeConflict, "there is no TLS over UDP", "set sock_type to tcp")
+		return problemAt("tls", resource.CodeConflict, "TLS is not supported over UDP", "set sock_type to tcp")
 	}
 	return checkStoreHost("host", c.GetFields()["host"].GetStringValue())
 }
@@ -245,7 +246,7 @@ func checkKafka(c Config) resource.Problems {
 	}
 	list := c.GetFields()["broker_list"].GetStructValue()
 	if list != nil && len(list.GetFields()) == 0 {
-		return problemAt("broker_list", resource.CodeRequired, "names no broker", "")
+		return problemAt("broker_list", resource.CodeRequired, "lists no broker", "")
 	}
 	for _, host := range sortedKeys(list.GetFields()) {
 		problems = append(problems, checkStoreHost(below("broker_list", host), host)...)

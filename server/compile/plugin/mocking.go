@@ -16,9 +16,9 @@ import (
 func mocking() Plugin {
 	return Plugin{
 		Name: "mocking",
-		Text: `Answers requests with a fixed response, in place of an upstream, which the route need not have.
+		Text: `Returns a fixed response instead of proxying; the route needs no upstream.
 
-The route's other plugins act first, but for limits, which do not count these requests.`,
+The route's other plugins run first, except for rate limits, which do not count these requests.`,
 		Example: `
 services:
   - name: shop
@@ -30,13 +30,13 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"response_example": {"type": "string", "description": "The body, as it is."},
-				"response_status": {"type": "integer", "default": 200, "minimum": 200, "maximum": 599, "description": "The status."},
-				"content_type": {"type": "string", "default": "application/json;charset=utf8", "minLength": 1, "description": "The header Content-Type."},
-				"response_headers": {"type": "object", "additionalProperties": {}, "description": "Further headers by name. Values may hold the variables of proxy-rewrite."},
+				"response_example": {"type": "string", "description": "The response body, sent literally."},
+				"response_status": {"type": "integer", "default": 200, "minimum": 200, "maximum": 599, "description": "The status code."},
+				"content_type": {"type": "string", "default": "application/json;charset=utf8", "minLength": 1, "description": "The value of the Content-Type header."},
+				"response_headers": {"type": "object", "additionalProperties": {}, "description": "Additional headers by name. Values may contain the variables of proxy-rewrite."},
 				"with_mock_header": {"type": "boolean", "default": true, "description": "Whether the response has the header X-Mock-By."},
 				"delay": {"type": "integer", "default": 0, "minimum": 0, "maximum": 86400, "description": "Seconds before the response."},
-				"response_schema": {"type": "object", "additionalProperties": {}, "description": "A JSON schema. Without response_example the body is an example of it, made of the example of each property."}
+				"response_schema": {"type": "object", "additionalProperties": {}, "description": "A JSON schema. Without response_example, the body is generated from the example of each property."}
 			}
 		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
 		Check: func(config Config) resource.Problems {
@@ -97,12 +97,12 @@ func mockedAnswer(config Config) (Answer, resource.Problems) {
 	default:
 		body, err := json.Marshal(exampleOf(schema.GetStructValue().AsMap()))
 		if err != nil {
-			return Answer{}, problemAt("response_schema", resource.CodeInvalid, "has an example that JSON cannot hold", "")
+			return Answer{}, problemAt("response_schema", resource.CodeInvalid, "has an example that cannot be encoded as JSON", "")
 		}
 		c.Body = string(body)
 	}
 	if len(c.Body) > maxDirectBody {
-		problems = problemAt("response_example", resource.CodeInvalid, fmt.Sprintf("is longer than %d bytes", maxDirectBody), "let an upstream answer")
+		problems = problemAt("response_example", resource.CodeInvalid, fmt.Sprintf("is longer than %d bytes", maxDirectBody), "serve it from an upstream")
 	}
 	// Envoy adds a Location to responses with status 201 or 3xx.
 	headers := map[string]string{"location": ""}

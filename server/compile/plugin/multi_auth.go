@@ -18,9 +18,9 @@ func multiAuth() Plugin {
 	}
 	return Plugin{
 		Name: "multi-auth",
-		Text: `Lets callers choose how they say who they are: by an API key, user and password or a token.
+		Text: `Accepts any of several authentication methods: an API key, a username and password, or a JWT.
 
-Of a caller who has several, the first counts, in this order. API7 tries the next if one is wrong.`,
+If a caller sends several, only the first in this order is checked. API7 tries the next if one is invalid.`,
 		Example: `
 services:
   - name: shop
@@ -48,10 +48,10 @@ services:
 				p, known := one[a.name]
 				switch {
 				case !known:
-					problems = append(problems, problemAt(a.path, resource.CodeUnsupported, "cannot stand beside others", "only key-auth, basic-auth and jwt-auth can")...)
+					problems = append(problems, problemAt(a.path, resource.CodeUnsupported, "cannot be combined with other plugins", "only key-auth, basic-auth and jwt-auth are supported")...)
 					continue
 				case seen[a.name]:
-					problems = append(problems, problemAt(a.path, resource.CodeConflict, "stands here twice", "leave one out")...)
+					problems = append(problems, problemAt(a.path, resource.CodeConflict, "is listed twice", "remove one")...)
 				}
 				seen[a.name] = true
 				schema := p.Schemas[resource.WhereRoute]
@@ -63,7 +63,7 @@ services:
 					}
 				}
 				if a.name == "key-auth" && strings.EqualFold(a.config.GetStructValue().GetFields()["header"].GetStringValue(), "authorization") {
-					found = append(found, problemAt(a.path+".header", resource.CodeUnsupported, "is where the others have their credentials", "take another header for the key")...)
+					found = append(found, problemAt(a.path+".header", resource.CodeUnsupported, "is the header that the other plugins read credentials from", "use another header for the key")...)
 				}
 				problems = append(problems, found...)
 			}

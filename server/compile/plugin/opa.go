@@ -5,13 +5,14 @@ import "github.com/musterhq/muster/resource"
 func opa() Plugin {
 	return Plugin{
 		Name: "opa",
-		Text: `Asks an Open Policy Agent about each request. It passes if the policy's result has allow; otherwise the client
-gets the result's status_code (403), headers and reason.
+		Text: `Authorizes each request with Open Policy Agent (OPA). The request passes if the policy's result has allow;
+otherwise the client gets the result's status_code (403), headers and reason.
 
 The input has request (scheme, method, host, port, path, headers, query) and var (remote_addr, server_port,
-timestamp). While OPA does not answer, clients get 403; without a result, 503.
+timestamp). While OPA is unavailable, clients get 403; without a result, 503.
 
-API7 sends whole routes and services. Here they lack plugins and upstreams, which may hold secrets, and empty fields.` + needsAgent,
+API7 sends whole routes and services. Muster omits empty fields, and plugins and upstreams, which may contain
+secrets.` + needsAgent,
 		Example: `
 services:
   - name: shop
@@ -25,13 +26,13 @@ services:
 			"type": "object",
 			"properties": {
 				"host": {"type": "string", "description": "The URL of OPA."},
-				"policy": {"type": "string", "minLength": 1, "description": "The path of the policy below /v1/data/."},
-				"send_headers_upstream": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Headers of the result that the upstream gets. The request loses its own of these names."},
+				"policy": {"type": "string", "minLength": 1, "description": "The path of the policy under /v1/data/."},
+				"send_headers_upstream": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Headers of the result to send upstream. Client headers with these names are removed."},
 				"with_consumer": {"type": "boolean", "default": false, "description": "Whether the input has consumer.username. API7 sends the whole consumer."},
 				"with_route": {"type": "boolean", "default": false, "description": "Whether the input has route, with its own id, name, uris, hosts, methods and labels. Not in a global rule."},
 				"with_service": {"type": "boolean", "default": false, "description": "Whether the input has service, with id, name, hosts and labels. Not in a global rule."},
 				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether OPA's certificate is verified."},
-				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Milliseconds to wait for the answer."},
+				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Response timeout in milliseconds."},
 				` + unused(`keepalive keepalive_pool keepalive_timeout`) + `
 			},
 			"required": ["host", "policy"]

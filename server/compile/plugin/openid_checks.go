@@ -20,11 +20,11 @@ func (c openIDChecks) needed() bool { return c.Introspect || len(c.Scopes) > 0 |
 
 func (c openIDConfig) checkChecks(config Config) resource.Problems {
 	if _, err := settings.CompileSchema(c.Schema); err != nil {
-		return problemAt("claim_schema", resource.CodeInvalid, "is no JSON Schema: "+err.Error(), "")
+		return problemAt("claim_schema", resource.CodeInvalid, "is not a valid JSON Schema: "+err.Error(), "")
 	}
 	switch {
 	case c.needed() && !c.BearerOnly && c.Unauthorized == "pass":
-		return problemAt("unauth_action", resource.CodeConflict, "lets in whoever drops a session that fails the checks", "write auth or deny")
+		return problemAt("unauth_action", resource.CodeConflict, "lets a client bypass the checks by dropping its session", "write auth or deny")
 	case len(c.Scopes) > 0 && !c.BearerOnly && !c.Introspect:
 		return problemAt("required_scopes", resource.CodeUnsupported, "only the provider knows the scopes of a session", "set introspect: true")
 	case !c.Introspect:
@@ -32,7 +32,7 @@ func (c openIDConfig) checkChecks(config Config) resource.Problems {
 	case c.ClientID == "" || c.Secret == "" || c.Endpoint == "" && parseURL(c.Discovery) == nil:
 		return problemAt("introspect", resource.CodeRequired, "needs client_id, client_secret, and discovery or introspection_endpoint", "")
 	case c.Method != "client_secret_basic" && c.Method != "client_secret_post":
-		return problemAt("introspection_endpoint_auth_method", resource.CodeUnsupported, "data planes show their secret to the provider", "write client_secret_basic or client_secret_post")
+		return problemAt("introspection_endpoint_auth_method", resource.CodeUnsupported, "data planes authenticate to the provider with the client secret", "write client_secret_basic or client_secret_post")
 	}
 	return checkURLs(config, "https://id.example.com/introspect", "introspection_endpoint")
 }

@@ -21,23 +21,22 @@ import (
 func openIDConnect() Plugin {
 	return Plugin{
 		Name: "openid-connect",
-		Text: `Has browsers log in at an OpenID provider or, with bearer_only, demands a token of the provider in the
-header Authorization, behind "Bearer ".
-
-Data planes verify tokens by the provider's public keys, which they fetch themselves. Without introspect they do not
-ask the provider about a token, so one that was revoked is good until it expires. Where keys and endpoints are follows
-from ` + "`discovery`" + `; a warning says so where that is only a guess.
-
-With bearer_only, a request without a valid token is answered 401, and one with a token for another audience 403.
-
-For a login, browsers are sent to the provider and come back to redirect_uri, whose path must be one of the
-route's. The login needs HTTPS: browsers keep its cookies from plain HTTP. They are HttpOnly, Secure and
-SameSite=Lax, hold the tokens encrypted, and are good on every data plane of the group. The session lasts as long as
-the provider renews its tokens. The upstream gets the access token and the ID token, whose claims are those of
-X-Userinfo, as cookies, too. Tokens of more than 3 KB do not fit into a cookie. A token in the header Authorization is
-no login: make another route for such requests, with ` + "`vars: [[http_authorization, \"~~\", \"^Bearer \"]]`" + ` and bearer_only.
-
-For introspect, required_scopes and claim_schema, Envoy needs [an agent](extensions.md); without one it answers 503.`,
+		Text: "Logs browsers in with an OpenID Connect provider or, with bearer_only, requires a bearer token from the\n" +
+			"provider in the Authorization header.\n\n" +
+			"Data planes verify tokens with the provider's public keys, which they fetch themselves. Without introspect\n" +
+			"they do not query the provider about a token, so a revoked token is accepted until it expires. The URLs of\n" +
+			"keys and endpoints are derived from `discovery`; a warning is shown when they are only a guess.\n\n" +
+			"With bearer_only, a request without a valid token gets 401, and one with a token for another audience gets\n" +
+			"403.\n\n" +
+			"For a login, browsers are redirected to the provider and return to redirect_uri, whose path must match the\n" +
+			"route. The login needs HTTPS: browsers do not send its cookies over plain HTTP. The cookies are HttpOnly,\n" +
+			"Secure and SameSite=Lax, contain the encrypted tokens, and are valid on every data plane of the group. The\n" +
+			"session lasts as long as the provider refreshes its tokens. The upstream also gets the access token and the ID\n" +
+			"token, whose claims are those of X-Userinfo, as cookies. Tokens larger than 3 KB do not fit in a cookie. A\n" +
+			"token in the Authorization header does not count as a login: use a separate route for such requests, with\n" +
+			"`vars: [[http_authorization, \"~~\", \"^Bearer \"]]` and bearer_only.\n\n" +
+			"For introspect, required_scopes and claim_schema, Envoy needs [an agent](extensions.md); without one it\n" +
+			"responds with 503.",
 		Example: `
 services:
   - name: shop
@@ -62,53 +61,53 @@ services:
 			"type": "object",
 			"properties": {
 				"discovery": {"type": "string", "description": "The URL of the provider's discovery document."},
-				"jwks_uri": {"type": "string", "description": "The URL of the provider's keys, as the discovery document names it. Muster's own field."},
+				"jwks_uri": {"type": "string", "description": "The URL of the provider's keys (JWKS), from the discovery document. Specific to muster."},
 				"public_key": {"type": "string", "description": "The provider's public key or certificate, in PEM, instead of keys that are fetched."},
 				"token_signing_alg_values_expected": {"type": "string", "description": "The algorithm of public_key, such as RS256."},
 				"bearer_only": {"type": "boolean", "default": false, "description": "Whether requests must have a token. Otherwise browsers log in."},
-				"client_id": {"type": "string", "description": "What the provider knows the gateway by, for a login. An audience of the token, with match_with_client_id."},
+				"client_id": {"type": "string", "description": "The gateway's client id at the provider, for a login. With match_with_client_id, a required audience of the token."},
 				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login."},
-				"redirect_uri": {"type": "string", "description": "Where the provider sends browsers back: a URL or a path of the route. By default it is the requested path with /.apisix/redirect behind it, as in API7: the route needs a * then, and the provider must allow all such URLs."},
-				"scope": {"type": "string", "default": "openid", "description": "What is asked of the provider, with blanks between."},
-				"authorization_endpoint": {"type": "string", "description": "The URL at which browsers log in, as the discovery document names it. Muster's own field."},
-				"token_endpoint": {"type": "string", "description": "The URL that gives tokens, as the discovery document names it. Muster's own field."},
-				"end_session_endpoint": {"type": "string", "description": "The URL at which browsers log out, as the discovery document names it. Muster's own field."},
-				"authorization_params": {"type": "object", "additionalProperties": {}, "description": "Further parameters for the URL at which browsers log in."},
-				"token_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How the provider gets client_secret: client_secret_basic or client_secret_post."},
-				"unauth_action": {"type": "string", "default": "auth", "description": "What happens to requests without a session: auth sends them to the provider, deny answers 401, pass lets them through. A session that the provider does not renew is sent to it."},
-				"logout_path": {"type": "string", "default": "/logout", "description": "The path that ends the session, here and, where the provider can, there."},
-				"post_logout_redirect_uri": {"type": "string", "description": "Where a logout leads in the end. By default it is / of the host."},
+				"redirect_uri": {"type": "string", "description": "Where the provider redirects browsers after a login: a URL or a path of the route. The default is the requested path followed by /.apisix/redirect, as in API7: the route then needs a *, and the provider must allow all such URLs."},
+				"scope": {"type": "string", "default": "openid", "description": "The scopes to request, separated by spaces."},
+				"authorization_endpoint": {"type": "string", "description": "The URL at which browsers log in, from the discovery document. Specific to muster."},
+				"token_endpoint": {"type": "string", "description": "The URL that issues tokens, from the discovery document. Specific to muster."},
+				"end_session_endpoint": {"type": "string", "description": "The URL at which browsers log out, from the discovery document. Specific to muster."},
+				"authorization_params": {"type": "object", "additionalProperties": {}, "description": "Additional query parameters for the authorization endpoint."},
+				"token_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How client_secret is sent to the provider: client_secret_basic or client_secret_post."},
+				"unauth_action": {"type": "string", "default": "auth", "description": "What happens to requests without a session: auth redirects them to the provider, deny responds with 401, pass lets them through. A session that the provider does not refresh is redirected to it."},
+				"logout_path": {"type": "string", "default": "/logout", "description": "The path that ends the session at the gateway and, if supported, at the provider."},
+				"post_logout_redirect_uri": {"type": "string", "description": "Where browsers are redirected after a logout. The default is / on the same host."},
 				"session": {"type": "object", "additionalProperties": {}, "properties": {
-					"secret": {"type": "string", "x-secret": true, "description": "What cookies are encrypted and signed with. By default it follows from client_secret."}
+					"secret": {"type": "string", "x-secret": true, "description": "The secret that encrypts and signs cookies. By default it is derived from client_secret."}
 				}},
-				"set_id_token_header": {"type": "boolean", "default": true, "description": "Whether X-ID-Token tells the upstream the claims, too, after a login with set_userinfo_header."},
+				"set_id_token_header": {"type": "boolean", "default": true, "description": "Whether the claims are also sent upstream in X-ID-Token, after a login with set_userinfo_header."},
 				"set_refresh_token_header": {"type": "boolean", "default": false, "description": "Must be false for a login."},
-				"access_token_expires_in": {"type": "integer", "default": 3600, "description": "For how many seconds an access token is good if the provider does not say it."},
-				"renew_access_token_on_expiry": {"type": "boolean", "default": true, "description": "Whether a session goes on with a new access token when the last one has expired."},
+				"access_token_expires_in": {"type": "integer", "default": 3600, "description": "Lifetime of an access token in seconds, unless the provider specifies one."},
+				"renew_access_token_on_expiry": {"type": "boolean", "default": true, "description": "Whether an expired access token is refreshed to continue the session."},
 				"claim_validator": {"type": "object", "properties": {
 					"issuer": {"type": "object", "properties": {
 						"valid_issuers": {"type": "array", "minItems": 1, "maxItems": 10, "items": {"type": "string", "minLength": 1},
-							"description": "The issuers whose tokens are valid. By default it is the one that follows from discovery. Keycloak's depends on the host that a client asks and is not compared, nor is that of tokens for public_key."}
+							"description": "The issuers whose tokens are accepted. By default the issuer is derived from discovery. Keycloak's issuer depends on the host that a client uses and is not checked, nor is the issuer of tokens verified with public_key."}
 					}},
 					"audience": {"type": "object", "properties": {
 						"match_with_client_id": {"type": "boolean", "default": false, "description": "Whether client_id must be among the token's audiences."},
 						"claim": {"type": "string", "default": "aud", "x-only": ["aud"], "x-reason": "Envoy reads the audiences from aud", "description": "The claim with the audiences."},
-						"required": {"type": "boolean", "default": false, "description": "Whether a token must name an audience. With match_with_client_id it must."}
+						"required": {"type": "boolean", "default": false, "description": "Whether a token must have an audience. With match_with_client_id it must."}
 					}}
 				}},
-				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether X-Userinfo tells the upstream the token's claims, in base64url."},
-				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether X-Access-Token holds the token for the upstream."},
-				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether only Authorization holds it."},
-				"ssl_verify": {"type": "boolean", "default": false, "description": "Whether the certificate of the server with the keys is verified."},
+				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64url."},
+				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether the token is sent upstream in X-Access-Token."},
+				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
+				"ssl_verify": {"type": "boolean", "default": false, "description": "Whether the certificate of the JWKS server is verified."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},
-				"required_scopes": {"type": "array", "items": {"type": "string"}, "description": "Scopes without which a token is answered 403."},
-				"claim_schema": {"description": "A JSON Schema of the claims; others are answered 401. After a login it is that of an object with user and id_token, both the ID token's claims."},
-				"introspect": {"type": "boolean", "default": false, "description": "Whether the provider is asked about the access token of a request or session, which need be no JWT. One that it does not confirm is answered 401. Muster's own field."},
-				"introspection_endpoint": {"type": "string", "description": "The URL that is asked, in place of the discovery document's."},
-				"introspection_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How it gets client_secret: client_secret_basic or client_secret_post."},
-				"introspection_interval": {"type": "number", "default": 0, "description": "Seconds after which it is asked again; with 0, not before the token expires."},
-				"introspection_addon_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the request that it gets."},
-				"realm": {"type": "string", "default": "apisix", "description": "The realm in WWW-Authenticate, where introspect or claim_schema refuses."},
+				"required_scopes": {"type": "array", "items": {"type": "string"}, "description": "Required scopes; a token without them gets 403."},
+				"claim_schema": {"description": "A JSON Schema for the claims; requests that do not match get 401. After a login it applies to an object with user and id_token, both containing the ID token's claims."},
+				"introspect": {"type": "boolean", "default": false, "description": "Whether the access token of a request or session, which need not be a JWT, is checked by token introspection. A token that the provider does not confirm gets 401. Specific to muster."},
+				"introspection_endpoint": {"type": "string", "description": "URL of the introspection endpoint; overrides the discovery document."},
+				"introspection_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How client_secret is sent to that endpoint: client_secret_basic or client_secret_post."},
+				"introspection_interval": {"type": "number", "default": 0, "description": "Seconds after which a token is introspected again; with 0, not before it expires."},
+				"introspection_addon_headers": {"type": "array", "items": {"type": "string"}, "description": "Request headers to send to the introspection endpoint."},
+				"realm": {"type": "string", "default": "apisix", "description": "The realm in WWW-Authenticate when introspect or claim_schema rejects a request."},
 				` + unused(`access_token_expires_leeway accept_none_alg accept_unsupported_alg
 					cache_segment client_jwt_assertion_expires_in client_rsa_private_key client_rsa_private_key_id
 					force_reauthorize iat_slack introspection_expiry_claim jwk_expires_in jwt_verification_cache_ignore
@@ -185,19 +184,19 @@ func checkOpenID(config Config) resource.Problems {
 	case c.Introspect && c.BearerOnly:
 	case c.PublicKey != "":
 		if _, err := publicKeys(c.PublicKey, c.Algorithm); err != nil {
-			add("public_key", resource.CodeInvalid, err.Error(), "write an RSA, EC or Ed25519 public key or a certificate in PEM, and an algorithm that suits it")
+			add("public_key", resource.CodeInvalid, err.Error(), "provide a PEM RSA, EC or Ed25519 public key or certificate, and a matching algorithm")
 		}
 	case c.Discovery == "":
 		add("discovery", resource.CodeRequired, "is required", "or set public_key")
 	case !ok:
-		add("discovery", resource.CodeInvalid, "is no URL", "for example https://id.example.com/realms/shop/.well-known/openid-configuration")
+		add("discovery", resource.CodeInvalid, "is not a valid URL", "for example https://id.example.com/realms/shop/.well-known/openid-configuration")
 	case c.JWKS != "" && parseURL(c.JWKS) == nil:
-		add("jwks_uri", resource.CodeInvalid, "is no URL", "the discovery document names it as jwks_uri")
+		add("jwks_uri", resource.CodeInvalid, "is not a valid URL", "use jwks_uri from the discovery document")
 	case provider.shared && len(c.Claims.Issuer.Valid) == 0:
-		add("claim_validator.issuer.valid_issuers", resource.CodeRequired, "is required: tokens of all tenants have the same keys, and this URL does not name the issuer", "write the issuer, as a token's iss has it")
+		add("claim_validator.issuer.valid_issuers", resource.CodeRequired, "is required: all tenants share the same keys, and this URL does not identify the issuer", "set the issuer as it appears in a token's iss claim")
 	}
 	if c.Claims.Audience.Required && !c.Claims.Audience.Match {
-		add("claim_validator.audience.required", resource.CodeUnsupported, "Envoy finds out which audience a token has, not whether it has one", "set match_with_client_id, too")
+		add("claim_validator.audience.required", resource.CodeUnsupported, "Envoy can check for a specific audience, but not for the presence of any", "set match_with_client_id, too")
 	}
 	if c.Claims.Audience.Match && c.ClientID == "" {
 		add("client_id", resource.CodeRequired, "is required with match_with_client_id", "")
@@ -213,7 +212,7 @@ func checkNewOpenID(config Config) resource.Problems {
 	if c.Endpoint != "" && !c.Introspect {
 		problems = append(problems, resource.Problem{
 			Path: "introspection_endpoint", Code: resource.CodeUnsupported, Warning: true,
-			Message: "has no effect: tokens are verified by the provider's keys", Hint: "set introspect: true to ask the provider",
+			Message: "has no effect: tokens are verified with the provider's keys", Hint: "set introspect: true to query the provider",
 		})
 	}
 	if c.PublicKey != "" || c.JWKS != "" || !provider.guessed || c.Introspect && c.BearerOnly {
@@ -221,8 +220,8 @@ func checkNewOpenID(config Config) resource.Problems {
 	}
 	return append(problems, resource.Problem{
 		Path: "discovery", Code: resource.CodeUnsupported, Warning: true,
-		Message: "the document is not read: keys are expected at " + provider.keys + ", and the issuer " + provider.issuer,
-		Hint:    "if the document says otherwise, write its jwks_uri into the field of that name and its issuer into claim_validator.issuer.valid_issuers",
+		Message: "the discovery document is not fetched: keys are expected at " + provider.keys + ", and the issuer " + provider.issuer,
+		Hint:    "if the document differs, copy its jwks_uri to the field of that name and its issuer to claim_validator.issuer.valid_issuers",
 	})
 }
 

@@ -73,12 +73,12 @@ func checkLogin(c openIDConfig, provider openIDProvider, where resource.Where) r
 		problems = append(problems, problemAt(path, code, message, hint)...)
 	}
 	if where == resource.WhereGlobalRule {
-		add("bearer_only", resource.CodeUnsupported, "a login needs a route, to which the provider sends browsers back", "use the plugin on a service; or set bearer_only: true")
+		add("bearer_only", resource.CodeUnsupported, "a login needs a route to which the provider can redirect browsers", "use the plugin on a service; or set bearer_only: true")
 		return problems
 	}
 	for _, field := range [][2]string{{"client_id", c.ClientID}, {"client_secret", c.Secret}} {
 		if field[1] == "" {
-			add(field[0], resource.CodeRequired, "is required for a login", "the provider has given it to you; or set bearer_only: true to demand a token in the header Authorization")
+			add(field[0], resource.CodeRequired, "is required for a login", "get it from the provider; or set bearer_only: true to require a token in the Authorization header")
 		}
 	}
 	back := loginPath(c.RedirectURI)
@@ -87,15 +87,15 @@ func checkLogin(c openIDConfig, provider openIDProvider, where resource.Where) r
 	case back == "":
 		add("redirect_uri", resource.CodeInvalid, "is neither a path nor a URL without a query", "for example https://shop.example.com/orders/callback")
 	case back == c.LogoutPath:
-		add("logout_path", resource.CodeConflict, "is the path of redirect_uri", "take another")
+		add("logout_path", resource.CodeConflict, "is the path of redirect_uri", "use another path")
 	}
 	if !strings.HasPrefix(c.LogoutPath, "/") || loginPath(c.LogoutPath) == "" {
-		add("logout_path", resource.CodeInvalid, "is no path", "for example /logout")
+		add("logout_path", resource.CodeInvalid, "is not a path", "for example /logout")
 	}
 	if c.AfterLogout != "" && (parseURL(c.AfterLogout) == nil || !plainURI.MatchString(c.AfterLogout)) {
-		add("post_logout_redirect_uri", resource.CodeInvalid, "is no plain URL with a path", "for example https://shop.example.com/bye; at most one parameter, and no %")
+		add("post_logout_redirect_uri", resource.CodeInvalid, "is not a plain URL with a path", "for example https://shop.example.com/bye; at most one parameter, and no %")
 	}
-	const named = "write it as the discovery document names it"
+	const named = "copy it from the discovery document"
 	if c.Authorize == "" && provider.authorize == "" || c.Authorize != "" && parseURL(c.Authorize) == nil {
 		add("authorization_endpoint", resource.CodeRequired, "is required for this provider, as a URL", named)
 	}
@@ -103,24 +103,24 @@ func checkLogin(c openIDConfig, provider openIDProvider, where resource.Where) r
 		add("token_endpoint", resource.CodeRequired, "is required for this provider, as a URL", named)
 	}
 	if c.EndSession != "" && parseURL(c.EndSession) == nil {
-		add("end_session_endpoint", resource.CodeInvalid, "is no URL", named)
+		add("end_session_endpoint", resource.CodeInvalid, "is not a valid URL", named)
 	}
 	if !slices.Contains(strings.Fields(c.Scope), "openid") {
 		add("scope", resource.CodeInvalid, "lacks openid, without which there is no ID token to verify", "write openid profile email")
 	}
 	if n := len(c.Session.Secret); n > 0 && n < 16 {
-		add("session.secret", resource.CodeInvalid, "must have at least 16 characters", "or leave it out: it follows from client_secret then")
+		add("session.secret", resource.CodeInvalid, "must have at least 16 characters", "or omit it to derive it from client_secret")
 	}
 	one := func(path, value, reason string, allowed ...string) {
 		if !slices.Contains(allowed, value) {
 			add(path, resource.CodeUnsupported, reason, "write one of "+strings.Join(allowed[len(allowed)-min(len(allowed), 3):], ", "))
 		}
 	}
-	one("unauth_action", c.Unauthorized, "is no action", "auth", "deny", "pass")
-	one("token_endpoint_auth_method", c.ClientAuth, "Envoy shows its secret to the provider, or nothing", "client_secret_basic", "client_secret_post")
-	one("session.storage", c.Session.Storage, "sessions stand in the browser's cookies", "", "cookie")
+	one("unauth_action", c.Unauthorized, "is not a valid action", "auth", "deny", "pass")
+	one("token_endpoint_auth_method", c.ClientAuth, "Envoy supports only the client secret, or no client authentication", "client_secret_basic", "client_secret_post")
+	one("session.storage", c.Session.Storage, "sessions are stored in the browser's cookies", "", "cookie")
 	if c.RefreshToken {
-		add("set_refresh_token_header", resource.CodeUnsupported, "Envoy keeps the refresh token to itself", "leave it out")
+		add("set_refresh_token_header", resource.CodeUnsupported, "Envoy does not forward the refresh token", "remove it")
 	}
 	return problems
 }

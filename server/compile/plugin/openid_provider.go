@@ -102,7 +102,7 @@ func (o *Output) tokenProvider(plugin string, provider *jwtv3.JwtProvider) strin
 func publicKeys(text, algorithm string) (string, error) {
 	block, _ := pem.Decode([]byte(strings.TrimSpace(text)))
 	if block == nil {
-		return "", errors.New("is not in PEM")
+		return "", errors.New("is not PEM-encoded")
 	}
 	var key any
 	var err error
@@ -118,10 +118,10 @@ func publicKeys(text, algorithm string) (string, error) {
 		key, err = x509.ParsePKIXPublicKey(block.Bytes)
 	}
 	if err != nil {
-		return "", errors.New("is no public key")
+		return "", errors.New("is not a public key")
 	}
 	if !suits(key, algorithm) {
-		return "", fmt.Errorf("does not suit the algorithm %q", algorithm)
+		return "", fmt.Errorf("does not match the algorithm %q", algorithm)
 	}
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key, Algorithm: algorithm}}})
 	return string(set), err

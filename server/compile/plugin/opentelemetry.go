@@ -21,17 +21,15 @@ import (
 const OpenTelemetry = "opentelemetry"
 
 func openTelemetry() Plugin {
-	const fraction = `"fraction": {"type": "number", "default": 0, "description": "The share of requests, from 0 to 1, for trace_id_ratio."}`
+	const fraction = `"fraction": {"type": "number", "default": 0, "description": "The fraction of requests to sample, from 0 to 1, for trace_id_ratio."}`
 	return Plugin{
 		Name:    OpenTelemetry,
 		Watches: true,
-		Text: `Sends a span for each request, or for some, to an OpenTelemetry collector.
-
-` + "`plugin_metadata`" + ` names the collector: without it nothing is traced. [logs.md](logs.md#traces) has
-the spans.
-
-The first use in a group and the end of the last drain the connections of all data planes, and so do
-changes of the metadata and of the plugin in a global rule. Further routes drain none.`,
+		Text: "Sends a span for all or a sample of requests to an OpenTelemetry collector.\n\n" +
+			"`plugin_metadata` configures the collector: without it nothing is traced. [logs.md](logs.md#traces) describes\n" +
+			"the spans.\n\n" +
+			"Adding the first use in a group or removing the last drains the connections of all data planes, and so does\n" +
+			"changing the metadata or the plugin in a global rule. Adding more routes does not.",
 		Example: `
 plugin_metadata:
   opentelemetry:
@@ -45,7 +43,7 @@ global_rules:
 			"properties": {
 				"sampler": {"type": "object", "description": "Which requests are traced.", "properties": {
 					"name": {"type": "string", "enum": ["always_on", "always_off", "trace_id_ratio", "parent_base"], "default": "always_off",
-						"description": "With parent_base the client decides, by the header traceparent, and root where it has none."},
+						"description": "With parent_base the client's traceparent header decides, or root if there is none."},
 					"options": {"type": "object", "properties": {
 						`+fraction+`,
 						"root": {"type": "object", "properties": {
@@ -54,18 +52,18 @@ global_rules:
 						}}
 					}}
 				}},
-				"additional_attributes": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "[Variables](logs.md#variables), without a $, that spans have as attributes."},
-				"additional_header_prefix_attributes": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Headers that spans have as attributes, each by its whole name."}
+				"additional_attributes": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "[Variables](logs.md#variables), without a $, to add as span attributes."},
+				"additional_header_prefix_attributes": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Headers to add as span attributes, each by its full name."}
 			}
 		}`).on(`{
 			"type": "object",
 			"properties": {
 				"collector": {"type": "object", "properties": {
-					"address": {"type": "string", "default": "`+defaultCollector+`", "description": "Where it takes OTLP over HTTP: HOST:PORT, or with https:// before it."},
-					"request_timeout": {"type": "integer", "minimum": 1, "default": 3, "description": "Seconds."},
+					"address": {"type": "string", "default": "`+defaultCollector+`", "description": "The collector's OTLP/HTTP address: HOST:PORT, optionally prefixed with https://."},
+					"request_timeout": {"type": "integer", "minimum": 1, "default": 3, "description": "Timeout in seconds."},
 					"request_headers": {"type": "object", "additionalProperties": {"type": "string"}, "x-secret": true, "description": "Headers for the collector, such as Authorization."}
 				}},
-				"resource": {"type": "object", "additionalProperties": {}, "description": "Attributes of all spans. `+"`service.name`"+` is APISIX if it is not here."},
+				"resource": {"type": "object", "additionalProperties": {}, "description": "Attributes of all spans. `+"`service.name`"+` defaults to APISIX."},
 				"trace_id_source": {"type": "string", "enum": ["random", "x-request-id"], "default": "random", "description": "Has no effect: ids are random."},
 				"batch_span_processor": {"type": "object", "additionalProperties": {}, "description": "Has no effect."},
 				"set_ngx_var": {"type": "boolean", "default": false, "description": "Has no effect."}
@@ -149,8 +147,8 @@ func checkOpenTelemetry(config Config) resource.Problems {
 	for _, name := range sortedKeys(c.Headers) {
 		if !plainName.MatchString(name) || strings.ContainsAny(c.Headers[name], "%\r\n") {
 			problems = append(problems, resource.Problem{
-				Path: below("collector.request_headers", name), Code: resource.CodeUnsupported, Message: "Envoys cannot send this header alike",
-				Hint: "a name has letters, digits, - and _, and a value no % and no line break",
+				Path: below("collector.request_headers", name), Code: resource.CodeUnsupported, Message: "Envoy cannot send this header reliably",
+				Hint: "a name may contain letters, digits, - and _, and a value must not contain % or a line break",
 			})
 		}
 	}
@@ -166,10 +164,10 @@ func warnOpenTelemetry(config Config) resource.Problems {
 	}
 	if config.where == resource.WhereMetadata {
 		if config.GetFields()["trace_id_source"].GetStringValue() == "x-request-id" {
-			warn("trace_id_source", "has no effect: ids of traces are random", "spans have the header X-Request-Id as guid:x-request-id")
+			warn("trace_id_source", "has no effect: trace ids are random", "spans have the header X-Request-Id as guid:x-request-id")
 		}
 		if config.GetFields()["set_ngx_var"].GetBoolValue() {
-			warn("set_ngx_var", "has no effect: logs have no variables for traces", "leave it out")
+			warn("set_ngx_var", "has no effect: logs have no trace variables", "remove it")
 		}
 		return problems
 	}
@@ -183,7 +181,7 @@ func warnOpenTelemetry(config Config) resource.Problems {
 	}
 	for i, header := range c.Headers {
 		if !plainName.MatchString(header) {
-			warn("additional_header_prefix_attributes["+strconv.Itoa(i)+"]", "has no effect: Envoy takes headers by their whole names", "list the headers one by one")
+			warn("additional_header_prefix_attributes["+strconv.Itoa(i)+"]", "has no effect: Envoy matches headers by their full names", "list each header")
 		}
 	}
 	return problems

@@ -10,9 +10,9 @@ import (
 func prometheus() Plugin {
 	return Plugin{
 		Name: "prometheus",
-		Text: `Counts requests, bytes and times by route, service, consumer and node, for Prometheus.
+		Text: `Exports Prometheus metrics for requests, bytes and latency by route, service, consumer and node.
 
-[logs.md](logs.md#metrics) has the metrics and where to scrape them.`,
+[logs.md](logs.md#metrics) lists the metrics and where to scrape them.`,
 		Example: `
 global_rules:
   prometheus: {}`,
@@ -20,7 +20,7 @@ global_rules:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"prefer_name": {"type": "boolean", "default": false, "description": "Has no effect: labels hold the names of routes and services, and ids of those without."}
+				"prefer_name": {"type": "boolean", "default": false, "description": "Has no effect: labels contain the names of routes and services, or the ids of unnamed ones."}
 			}
 		}`),
 		// It marks the requests that the listener's loggers count.

@@ -5,7 +5,7 @@ package plugin
 func proxyBuffering() Plugin {
 	return Plugin{
 		Name: "proxy-buffering",
-		Text: `Has no effect: answers are always passed on as they come.`,
+		Text: `Has no effect: responses are always streamed.`,
 		Example: `
 services:
   - name: shop
@@ -15,7 +15,7 @@ services:
     routes:
       - {name: events, uris: [/events]}`,
 		Schemas: onRequests(`{"type": "object", "properties": {
-			"disable_proxy_buffering": {"type": "boolean", "default": false, "description": "Whether answers are passed on as they come. They always are."}
+			"disable_proxy_buffering": {"type": "boolean", "default": false, "description": "Whether responses are streamed without buffering. They always are."}
 		}}`),
 		Compile: func(*Output, Config) {},
 	}
@@ -24,7 +24,7 @@ services:
 func proxyControl() Plugin {
 	return Plugin{
 		Name: "proxy-control",
-		Text: `Has no effect: requests are always passed on as they come.`,
+		Text: `Has no effect: requests are always streamed.`,
 		Example: `
 services:
   - name: shop
@@ -34,7 +34,7 @@ services:
     routes:
       - {name: uploads, uris: [/uploads/*]}`,
 		Schemas: onRequests(`{"type": "object", "properties": {
-			"request_buffering": {"type": "boolean", "default": true, "description": "Whether a request is read whole before it is passed on. None is."}
+			"request_buffering": {"type": "boolean", "default": true, "description": "Whether requests are buffered before they are proxied. They never are."}
 		}}`),
 		Compile: func(*Output, Config) {},
 	}

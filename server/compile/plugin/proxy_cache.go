@@ -14,17 +14,19 @@ import (
 func proxyCache() Plugin {
 	return Plugin{
 		Name: "proxy-cache",
-		Text: `Answers requests with responses that the upstream gave before.
+		Text: `Caches upstream responses.
 
-Apisix-Cache-Status says HIT, MISS or BYPASS, and the method PURGE removes a response. Each data plane keeps 64 MiB in memory,
-of responses up to 1 MiB, apart for each route and in one variant (Vary) for each key. It keeps none that is private, no-store or
-no-cache. Local limits do not count hits.
+Apisix-Cache-Status reports HIT, MISS or BYPASS, and the method PURGE removes a cached response. Each data
+plane caches 64 MiB in memory, of responses up to 1 MiB, separately for each route and with one variant (Vary)
+per key. Responses marked private, no-store or no-cache are not cached. Local rate limits do not count hits.
 
-With consumer_isolation the key also has forward-auth's request_headers and upstream_headers, and behind opa
-Cookie and send_headers_upstream. If a policy or the upstream knows callers by something else, add that to cache_key.
+With consumer_isolation the key also includes forward-auth's request_headers and upstream_headers and, with
+opa, Cookie and send_headers_upstream. If a policy or the upstream identifies callers by something else, add
+that to cache_key.
 
-A hit would come before a route's restrictions and csrf, so such a route is not cached: it says BYPASS. Restrictions in
-global rules come first and are fine. In a global rule the plugin has no effect.
+A hit would be served before a route's restrictions and csrf, so such a route is not cached and reports
+BYPASS. Restrictions in global rules run first and do not prevent caching. In a global rule the plugin has no
+effect.
 
 Envoy needs [an agent](extensions.md) for this plugin; without one every request goes upstream.`,
 		Example: `
@@ -40,17 +42,17 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"cache_strategy": {"type": "string", "default": "disk", "enum": ["disk", "memory"], "description": "With disk, a response's Cache-Control or Expires goes before cache_ttl. Both keep responses in memory."},
-				"cache_ttl": {"type": "integer", "minimum": 1, "description": "Seconds for which a response is kept: by default 300 with memory, 10 with disk."},
-				"cache_key": {"type": "array", "minItems": 1, "default": ["$host", "$request_uri"], "items": {"type": "string"}, "description": "Texts and variables that tell requests apart. The body is no part of the key."},
+				"cache_strategy": {"type": "string", "default": "disk", "enum": ["disk", "memory"], "description": "With disk, a response's Cache-Control or Expires takes precedence over cache_ttl. Both cache in memory."},
+				"cache_ttl": {"type": "integer", "minimum": 1, "description": "How long a response is cached, in seconds: by default 300 with memory, 10 with disk."},
+				"cache_key": {"type": "array", "minItems": 1, "default": ["$host", "$request_uri"], "items": {"type": "string"}, "description": "Strings and variables that form the cache key. The body is not part of the key."},
 				"cache_method": {"type": "array", "minItems": 1, "default": ["GET", "HEAD"], "items": {"type": "string", "enum": ["GET", "HEAD", "POST"]}, "description": "The methods that are cached."},
-				"cache_http_status": {"type": "array", "minItems": 1, "default": [200, 301, 404], "items": {"type": "integer", "minimum": 200, "maximum": 599}, "description": "The statuses that are kept."},
+				"cache_http_status": {"type": "array", "minItems": 1, "default": [200, 301, 404], "items": {"type": "integer", "minimum": 200, "maximum": 599}, "description": "The status codes that are cached."},
 				"cache_bypass": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Variables. If one is neither empty nor 0, the request goes upstream."},
-				"no_cache": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Variables. If one is neither empty nor 0, the response is not kept."},
-				"cache_control": {"type": "boolean", "default": false, "description": "Whether only the response says how long it is kept, and the request's Cache-Control counts."},
-				"cache_set_cookie": {"type": "boolean", "default": false, "description": "Whether responses that set cookies are kept."},
-				"consumer_isolation": {"type": "boolean", "default": true, "description": "Whether consumers, logins and values of Authorization have responses of their own."},
-				"hide_cache_headers": {"type": "boolean", "default": false, "description": "Whether clients get neither Cache-Control nor Expires."},
+				"no_cache": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Variables. If one is neither empty nor 0, the response is not cached."},
+				"cache_control": {"type": "boolean", "default": false, "description": "Whether only the response's headers determine how long it is cached, and the request's Cache-Control is respected."},
+				"cache_set_cookie": {"type": "boolean", "default": false, "description": "Whether responses that set cookies are cached."},
+				"consumer_isolation": {"type": "boolean", "default": true, "description": "Whether responses are cached separately per consumer, login and Authorization value."},
+				"hide_cache_headers": {"type": "boolean", "default": false, "description": "Whether Cache-Control and Expires are removed from responses."},
 				` + unused(`cache_zone max_resp_body_size`) + `
 			}
 		}`),
@@ -60,7 +62,7 @@ services:
 			if config.where != resource.WhereGlobalRule {
 				return nil
 			}
-			return resource.Problems{{Code: resource.CodeUnsupported, Warning: true, Message: "has no effect: hits would come before the restrictions of routes", Hint: "use the plugin on services"}}
+			return resource.Problems{{Code: resource.CodeUnsupported, Warning: true, Message: "has no effect: hits would be served before the routes' restrictions", Hint: "use the plugin on services"}}
 		},
 		Compile: func(out *Output, config Config) {
 			if out.object.Kind != musterv1.Kind_KIND_ROUTE {
@@ -86,8 +88,8 @@ func checkCacheVariables(config Config) resource.Problems {
 	for _, field := range []string{"cache_key", "cache_bypass", "no_cache"} {
 		for i, v := range config.GetFields()[field].GetListValue().GetValues() {
 			if text := v.GetStringValue(); strings.HasPrefix(text, "$") && !cacheVariable.MatchString(text) {
-				problems = append(problems, problemAt(field+"["+strconv.Itoa(i)+"]", resource.CodeUnsupported, "data planes do not have this variable",
-					"there are $host, $uri, $request_uri, $args, $scheme, $remote_addr, $consumer_name, $http_..., $arg_... and $cookie_...")...)
+				problems = append(problems, problemAt(field+"["+strconv.Itoa(i)+"]", resource.CodeUnsupported, "data planes do not support this variable",
+					"supported variables are $host, $uri, $request_uri, $args, $scheme, $remote_addr, $consumer_name, $http_..., $arg_... and $cookie_...")...)
 			}
 		}
 	}

@@ -17,13 +17,13 @@ import (
 
 func proxyMirror() Plugin {
 	const server = `"host": {"type": "string", "pattern": "^(http|grpc)s?://([0-9a-zA-Z.-]+|\\[[0-9a-fA-F:]+\\])(:[0-9]{1,5})?$", "description": "Scheme and address of the server: http, https, grpc or grpcs."},
-		"sample_ratio": {"type": "number", "default": 1, "minimum": 0.00001, "maximum": 1, "description": "The share of the requests that is copied."}`
+		"sample_ratio": {"type": "number", "default": 1, "minimum": 0.00001, "maximum": 1, "description": "The fraction of requests to mirror."}`
 	return Plugin{
 		Name: "proxy-mirror",
-		Text: `Sends a copy of each request, or of a share of them, to another server, whose answers are dropped.
+		Text: `Mirrors all or a sample of requests to another server, whose responses are discarded.
 
-A copy has the Host and the path of the request that goes upstream. It has a minute, and of 1,000
-copies that wait for an answer no more are sent.`,
+A mirrored request has the Host and the path of the upstream request. It times out after a minute, and no more
+are sent while 1,000 are waiting for a response.`,
 		Example: `
 services:
   - name: shop
@@ -36,8 +36,8 @@ services:
 			"type": "object",
 			"properties": {
 				`+server+`,
-				"others": {"type": "array", "maxItems": 15, "description": "Further servers that get copies.", "items": {"type": "object", "required": ["host"], "properties": {`+server+`}}},
-				"path": {"x-unsupported": "Envoy sends copies to the path of the request"},
+				"others": {"type": "array", "maxItems": 15, "description": "Additional servers to mirror to.", "items": {"type": "object", "required": ["host"], "properties": {`+server+`}}},
+				"path": {"x-unsupported": "Envoy mirrors to the path of the request"},
 				"path_concat_mode": {"type": "string", "enum": ["replace", "prefix"], "default": "replace", "description": "Has no effect without path."}
 			},
 			"required": ["host"]

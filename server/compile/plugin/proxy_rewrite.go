@@ -22,11 +22,11 @@ import (
 // header_mutation filter for headers.
 func proxyRewrite() Plugin {
 	const headers = `"headers": {
-		"type": "object", "description": "Headers by name. Those that stand beside add, set and remove are set.",
+		"type": "object", "description": "Header changes. Keys other than add, set and remove are headers to set.",
 		"properties": {
 			"add":    {"type": "object", "additionalProperties": {}, "description": "Headers that are added to what the client sent."},
 			"set":    {"type": "object", "additionalProperties": {}, "description": "Headers that replace what the client sent."},
-			"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers that are taken out."}
+			"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers to remove."}
 		},
 		"additionalProperties": {}
 	},
@@ -63,8 +63,8 @@ global_rules:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"uri": {"type": "string", "minLength": 1, "maxLength": 4096, "pattern": "^/", "description": "The path that is sent upstream. The query stays."},
-				"regex_uri": {"type": "array", "minItems": 2, "items": {"type": "string"}, "description": "A regular expression, and what replaces its first match in the path; $1 is its first group. Of several such pairs the first that matches counts."},
+				"uri": {"type": "string", "minLength": 1, "maxLength": 4096, "pattern": "^/", "description": "The path that is sent upstream. The query string is preserved."},
+				"regex_uri": {"type": "array", "minItems": 2, "items": {"type": "string"}, "description": "A regular expression and the replacement for its first match in the path; $1 is its first group. With several pairs, the first that matches applies."},
 				"host": {"type": "string", "pattern": "^[0-9a-zA-Z-._]+(:[0-9]{1,5})?$", "description": "The Host that is sent upstream."},
 				`+method+headers+`
 			}
@@ -109,11 +109,11 @@ func checkProxyRewrite(config Config) resource.Problems {
 	}
 	uri := fields["uri"].GetStringValue()
 	if problems = append(problems, checkPath("uri", uri)...); strings.Contains(uri, "$") {
-		problems = append(problems, problemAt("uri", resource.CodeUnsupported, "cannot be honoured: variables in the new path", "for parts of the old path there is regex_uri")...)
+		problems = append(problems, problemAt("uri", resource.CodeUnsupported, "variables in the new path are not supported", "use regex_uri to reuse parts of the old path")...)
 	}
 	if pair := fields["regex_uri"].GetListValue().GetValues(); pair != nil {
 		if fields["uri"] != nil {
-			problems = append(problems, problemAt("regex_uri", resource.CodeConflict, "has no effect beside uri", "leave one of them out")...)
+			problems = append(problems, problemAt("regex_uri", resource.CodeConflict, "has no effect when uri is set", "remove one of them")...)
 		}
 		if len(pair)%2 != 0 {
 			return append(problems, problemAt("regex_uri", resource.CodeInvalid, "the last regular expression has no replacement", "")...)
@@ -151,7 +151,7 @@ func hostHeaders(config Config) resource.Problems {
 		for name := range fields.GetFields() {
 			if isHost(name) {
 				problems = append(problems, resource.Problem{
-					Path: below(path, name), Code: resource.CodeUnsupported, Message: "has no effect, as in API7", Hint: "the field host says what is sent", Warning: true,
+					Path: below(path, name), Code: resource.CodeUnsupported, Message: "has no effect, as in API7", Hint: "use the field host to set the Host header", Warning: true,
 				})
 			}
 		}
@@ -165,10 +165,10 @@ func isHost(header string) bool { return strings.EqualFold(header, "host") }
 func checkPath(field, path string) resource.Problems {
 	for _, r := range path {
 		if r <= ' ' || r >= 0x7f || r == '#' {
-			return problemAt(field, resource.CodeInvalid, fmt.Sprintf("%q cannot stand in a path as it is", r), "escape it, for example a blank as %20")
+			return problemAt(field, resource.CodeInvalid, fmt.Sprintf("%q is not allowed unescaped in a path", r), "escape it, for example a space as %20")
 		}
 		if r == '?' {
-			return problemAt(field, resource.CodeUnsupported, "cannot be honoured: a query in the new path", "write the path alone; the request's query is kept")
+			return problemAt(field, resource.CodeUnsupported, "a query string in the new path is not supported", "write the path alone; the request's query is kept")
 		}
 	}
 	return nil
@@ -182,16 +182,16 @@ func (r Regex) check(field string, at int) resource.Problems {
 	pattern, replacement := fmt.Sprintf("%s[%d]", field, at), fmt.Sprintf("%s[%d]", field, at+1)
 	re, err := regexp.Compile("(?:" + r.Pattern + ")") // that also finds a \Q without \E
 	if err != nil {
-		return problemAt(pattern, resource.CodeInvalid, "not a regular expression of RE2, which Envoy uses", `RE2 has no lookaround and no backreferences, and \Q needs its \E`)
+		return problemAt(pattern, resource.CodeInvalid, "not a valid RE2 regular expression, which Envoy requires", `RE2 has no lookaround and no backreferences, and \Q needs its \E`)
 	}
 	if re.NumSubexp() > maxGroups {
-		return problemAt(pattern, resource.CodeUnsupported, "more than 6 groups cannot be honoured", "use (?:...) for groups that the replacement does not name")
+		return problemAt(pattern, resource.CodeUnsupported, "more than 6 capture groups are not supported", "use (?:...) for groups that the replacement does not use")
 	}
 	if problems := checkPath(replacement, r.Substitution); problems != nil {
 		return problems
 	}
 	if _, err := substitution(r.Substitution, re.NumSubexp(), 0); err != "" {
-		return problemAt(replacement, resource.CodeUnsupported, err, "$1 to $6, or ${1}, name the groups; $0 is the whole match")
+		return problemAt(replacement, resource.CodeUnsupported, err, "$1 to $6, or ${1}, refer to the groups; $0 is the whole match")
 	}
 	return nil
 }
@@ -216,10 +216,10 @@ func substitution(template string, groups, shift int) (string, string) {
 			group, err := strconv.Atoi(digits[:n])
 			braced := digits != rest
 			if err != nil || braced && (n == len(digits) || digits[n] != '}') {
-				return "", "variables in the replacement cannot be honoured"
+				return "", "variables in the replacement are not supported"
 			}
 			if group > groups {
-				return "", "the replacement names a group that the regular expression does not have"
+				return "", "the replacement refers to a group that the regular expression does not have"
 			}
 			i += n
 			if braced {
@@ -357,7 +357,7 @@ var headerName = regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z]+$")
 func badHeader(name string) string {
 	switch {
 	case !headerName.MatchString(name):
-		return "not a header's name"
+		return "not a valid header name"
 	case strings.EqualFold(name, "host"):
 		return "Envoy does not let a filter change Host; use host"
 	}
@@ -375,7 +375,7 @@ func headerValue(v *structpb.Value) (value, why string) {
 		return "", "must be a string or a number"
 	}
 	if strings.ContainsAny(value, "\x00\r\n") {
-		return "", "must not hold line breaks"
+		return "", "must not contain line breaks"
 	}
 	value = strings.ReplaceAll(value, "%", "%%")
 	value = combinedVariable.ReplaceAllStringFunc(value, func(variable string) string {
@@ -398,7 +398,7 @@ func headerValue(v *structpb.Value) (value, why string) {
 		case strings.HasPrefix(name, "http_") && len(name) > len("http_"):
 			return "%REQ(" + strings.ToUpper(strings.ReplaceAll(name[len("http_"):], "_", "-")) + ")%"
 		}
-		why = "the variable " + variable + " cannot be honoured"
+		why = "the variable " + variable + " is not supported"
 		return variable
 	})
 	return value, why

@@ -31,14 +31,15 @@ const ProxiesPart = "trusted-proxies"
 func realIP() Plugin {
 	return Plugin{
 		Name: RealIP,
-		Text: `Takes the client's address from a header, for routes behind a proxy of their own.
+		Text: `Takes the client IP address from a header, for routes behind their own proxy.
 
-It counts for ip-restriction, for limits by remote_addr and for X-Real-IP. The access log, vars, hashing, global
-rules and limits of consumers have the address of the connection. For proxies in front of all routes name them in the
-group's settings, under trusted_proxies: then all have the client's.
+The address applies to ip-restriction, to limits by remote_addr and to X-Real-IP. The access log, vars,
+hashing, global rules and consumers' limits still use the connection's address. For proxies in front of all
+routes, list them in the group's settings under trusted_proxies: then all of these use the client's address.
 
-In a global rule the plugin is another way to write that setting, which goes before it. The proxies are believed about
-X-Forwarded-Proto, -Host and -Port, too. Like the setting, a change of the rule drains connections.`,
+In a global rule the plugin is equivalent to that setting, and the setting takes precedence. The proxies are
+also trusted for X-Forwarded-Proto, -Host and -Port. As with the setting, changing the rule drains
+connections.`,
 		Example: `
 services:
   - name: shop
@@ -52,20 +53,20 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"source": {"type": "string", "minLength": 1, "description": "The header with the address, as http_<header>. Of http_x_forwarded_for it is the last address that the proxy has sent."},
-				"trusted_addresses": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "The addresses and ranges of proxies whose header counts. By default it is everybody's."},
-				"recursive": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy's expressions cannot skip trusted addresses; write hops into the group's trusted_proxies", "description": "Whether trusted addresses in X-Forwarded-For are skipped."}
+				"source": {"type": "string", "minLength": 1, "description": "The header that contains the address, as http_<header>. For http_x_forwarded_for, the last address that the proxy sent is used."},
+				"trusted_addresses": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "IP addresses and CIDR ranges of the proxies trusted to send the header. By default all are trusted."},
+				"recursive": {"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy's expressions cannot skip trusted addresses; set hops in the group's trusted_proxies", "description": "Whether trusted addresses in X-Forwarded-For are skipped."}
 			},
 			"required": ["source"]
 		}`),
 		Check: func(config Config) resource.Problems {
 			var problems resource.Problems
 			if name, ok := sourceHeader(config); !ok || !plainName.MatchString(name) || reservedName.MatchString(name) {
-				problems = problemAt("source", resource.CodeUnsupported, "the address can stand in a header only", "write http_x_real_ip for X-Real-IP")
+				problems = problemAt("source", resource.CodeUnsupported, "the address can only be read from a header", "write http_x_real_ip for X-Real-IP")
 			}
 			for i, v := range config.GetFields()["trusted_addresses"].GetListValue().GetValues() {
 				if _, err := ParseRange(v.GetStringValue()); err != nil {
-					problems = append(problems, problemAt(fmt.Sprintf("trusted_addresses[%d]", i), resource.CodeInvalid, "neither an IP address nor a range", "for example 10.0.0.0/8")...)
+					problems = append(problems, problemAt(fmt.Sprintf("trusted_addresses[%d]", i), resource.CodeInvalid, "neither an IP address nor a CIDR range", "for example 10.0.0.0/8")...)
 				}
 			}
 			return problems
@@ -76,7 +77,7 @@ services:
 			}
 			return resource.Problems{{
 				Path: "trusted_addresses", Code: resource.CodeRequired, Warning: true,
-				Message: "is missing, so every client can name its own address", Hint: "list the addresses of your proxies",
+				Message: "is missing, so any client can spoof its address", Hint: "list the addresses of your proxies",
 			}}
 		},
 		// While a route has the plugin, the filter is on for all: see Output.need.

@@ -16,12 +16,12 @@ import (
 func redirect() Plugin {
 	return Plugin{
 		Name: "redirect",
-		Text: `Answers requests with another address: the same one with HTTPS, or a given one. That of regex_uri is
-always whole, with scheme and host; $host there is the request's, with its port unless another follows.
+		Text: `Redirects requests to HTTPS or to a given URL. A redirect by regex_uri is always absolute, with scheme and
+host; $host there is the request's host, with its port unless another follows.
 
-With http_to_https, GET and HEAD are answered 301 and other methods 308; the new address has the
-usual port, 443. Requests that already came by HTTPS, also to a trusted proxy, go on. The
-route's other plugins act first, and a route with uri needs no upstream.`,
+With http_to_https, GET and HEAD get 301 and other methods 308; the new URL uses the default port, 443.
+Requests that already arrived over HTTPS, including at a trusted proxy, are not redirected. The route's other
+plugins run first, and a route with uri needs no upstream.`,
 		Example: `
 services:
   - name: shop
@@ -33,13 +33,13 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"http_to_https": {"type": "boolean", "default": false, "description": "Whether requests without TLS are sent to the same address with HTTPS."},
-				"uri": {"type": "string", "minLength": 2, "pattern": "^[!-~]+$", "description": "The new address, which may hold the variables of proxy-rewrite."},
-				"ret_code": {"type": "integer", "default": 302, "minimum": 300, "maximum": 399, "description": "The status with uri and regex_uri."},
-				"encode_uri": {"type": "boolean", "default": false, "description": "Has no effect: variables are escaped already."},
-				"append_query_string": {"type": "boolean", "default": false, "description": "Whether the request's query is added to the new address."},
+				"http_to_https": {"type": "boolean", "default": false, "description": "Whether plain HTTP requests are redirected to the same URL with HTTPS."},
+				"uri": {"type": "string", "minLength": 2, "pattern": "^[!-~]+$", "description": "The redirect target, which may contain the variables of proxy-rewrite."},
+				"ret_code": {"type": "integer", "default": 302, "minimum": 300, "maximum": 399, "description": "The status code for uri and regex_uri."},
+				"encode_uri": {"type": "boolean", "default": false, "description": "Has no effect: variables are already escaped."},
+				"append_query_string": {"type": "boolean", "default": false, "description": "Whether the request's query string is appended to the redirect target."},
 				"regex_uri": {"type": "array", "minItems": 2, "maxItems": 2, "items": {"type": "string"},
-					"description": "A regular expression, and what replaces its first match in the path; $1 is its first group. Other paths go upstream."}
+					"description": "A regular expression and the replacement for its first match in the path; $1 is its first group. Other paths go upstream."}
 			},
 			"oneOf": [{"required": ["http_to_https"]}, {"required": ["uri"]}, {"required": ["regex_uri"]}]
 		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
@@ -76,13 +76,13 @@ func regexRedirect(config Config) (Answer, resource.Problems) {
 	pair := regexes(config.GetFields()["regex_uri"])[0]
 	parts := newAddress.FindStringSubmatch(pair.Substitution)
 	if parts == nil {
-		return Answer{}, problemAt("regex_uri[1]", resource.CodeUnsupported, "cannot be honoured: no path, and no address with http:// or https:// and a fixed host", "for example https://new.example.com/$1")
+		return Answer{}, problemAt("regex_uri[1]", resource.CodeUnsupported, "is not supported: it must be a path, or a URL with http:// or https:// and a fixed host", "for example https://new.example.com/$1")
 	}
 	pair.Substitution = cmp.Or(parts[4], "/")
 	problems := pair.check("regex_uri", 0)
 	status, known := redirectStatuses[c.Status]
 	if !known {
-		problems = append(problems, problemAt("ret_code", resource.CodeUnsupported, "cannot be honoured with regex_uri", "301, 302, 303, 307 and 308 can")...)
+		problems = append(problems, problemAt("ret_code", resource.CodeUnsupported, "is not supported with regex_uri", "301, 302, 303, 307 and 308 can")...)
 	}
 	if len(problems) > 0 {
 		return Answer{}, problems

@@ -12,7 +12,7 @@ func refererRestriction() Plugin {
 	const host = `"pattern": "^\\*?[0-9a-zA-Z-._\\[\\]:]+$"`
 	return Plugin{
 		Name: "referer-restriction",
-		Text: `Lets requests in by the host of their Referer. Others are answered 403 with message.`,
+		Text: `Allows or denies requests by the host in their Referer header. Rejected requests get 403 with message.`,
 		Example: `
 services:
   - name: shop
@@ -24,10 +24,10 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"whitelist": {"type": "array", "minItems": 1, "items": {"type": "string", ` + host + `}, "description": "Only these hosts get in. A * at the beginning stands for any text."},
-				"blacklist": {"type": "array", "minItems": 1, "items": {"type": "string", ` + host + `}, "description": "These hosts do not get in."},
-				"bypass_missing": {"type": "boolean", "default": false, "description": "Whether requests without the header, or with one that is no URL, pass."},
-				"message": {"type": "string", "default": "Your referer host is not allowed", "minLength": 1, "maxLength": 1024, "description": "The text that others are answered."}
+				"whitelist": {"type": "array", "minItems": 1, "items": {"type": "string", ` + host + `}, "description": "Hosts to allow; all others are denied. A leading * matches any string."},
+				"blacklist": {"type": "array", "minItems": 1, "items": {"type": "string", ` + host + `}, "description": "Hosts to deny."},
+				"bypass_missing": {"type": "boolean", "default": false, "description": "Whether requests with a missing or malformed Referer header are allowed."},
+				"message": {"type": "string", "default": "Your referer host is not allowed", "minLength": 1, "maxLength": 1024, "description": "Response body for rejected requests."}
 			},
 			"oneOf": [{"required": ["whitelist"]}, {"required": ["blacklist"]}]
 		}`),

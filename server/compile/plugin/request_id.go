@@ -16,10 +16,10 @@ const requestIDFilter = "request-id"
 func requestID() Plugin {
 	return Plugin{
 		Name: "request-id",
-		Text: `Gives each request an id, unless it has one, and its response the same.
+		Text: `Adds an id to each request that has none, and returns it in the response.
 
-The id is a random UUID. Responses of other plugins, such as a 403, carry it, too; only those of
-global rules do not, when the plugin is on a service or a route and the client sent no id.`,
+The id is a random UUID. Responses from other plugins, such as a 403, also carry it, except responses from
+global rules when the plugin is on a service or a route and the client sent no id.`,
 		Example: `
 global_rules:
   request-id: {header_name: X-Correlation-Id}`,
@@ -27,10 +27,10 @@ global_rules:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"header_name": {"type": "string", "default": "X-Request-Id", "description": "The header that holds the id."},
-				"include_in_response": {"type": "boolean", "default": true, "description": "Whether the response holds the id."},
+				"header_name": {"type": "string", "default": "X-Request-Id", "description": "The header that contains the id."},
+				"include_in_response": {"type": "boolean", "default": true, "description": "Whether the response includes the id."},
 				"algorithm": {"type": "string", "default": "uuid", "enum": ["uuid", "nanoid", "range_id", "ksuid"], "description": "Has no effect: ids are UUIDs."},
-				"range_id": {"x-unused": true, "description": "Has no effect, as algorithm."}
+				"range_id": {"x-unused": true, "description": "Has no effect, like algorithm."}
 			}
 		}`),
 		Check: checkRequestID,
@@ -59,7 +59,7 @@ func checkRequestID(config Config) resource.Problems {
 	var c requestIDConfig
 	config.decode(&c)
 	if !plainName.MatchString(c.Header) || reservedName.MatchString(c.Header) {
-		return problemAt("header_name", resource.CodeInvalid, "this header cannot hold the id", "a name has letters, digits, - and _, is not Host and does not begin with x-muster-")
+		return problemAt("header_name", resource.CodeInvalid, "this header cannot be used for the id", "a name may contain letters, digits, - and _, and must not be Host or begin with x-muster-")
 	}
 	return nil
 }

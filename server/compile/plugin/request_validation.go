@@ -8,12 +8,12 @@ import (
 func requestValidation() Plugin {
 	return Plugin{
 		Name: "request-validation",
-		Text: `Checks the headers and the body of requests against JSON Schemas.
+		Text: `Validates request headers and bodies against JSON Schemas.
 
-A body is JSON, or a form if its Content-Type says so. It goes upstream as it came; JSON with a name twice in one
-object is refused, and so is a form that looks like JSON.
-Schemas are of draft 7 unless $schema names another, and can refer to their own parts only.
-Patterns have the syntax of RE2. The texts that say what is wrong differ from API7's.` + needsAgent,
+A body is parsed as JSON, or as a form according to its Content-Type. It is sent upstream unchanged; JSON with
+a duplicate key in one object is rejected, and so is a form that looks like JSON. Schemas use draft 7 unless
+$schema specifies another, and can only refer to their own definitions. Patterns use RE2 syntax. Validation
+error messages differ from API7's.` + needsAgent,
 		Example: `
 services:
   - name: shop
@@ -33,11 +33,11 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"header_schema": {"description": "The schema of an object with the headers. Names match in any case; a repeated header is a list."},
+				"header_schema": {"description": "The schema of an object with the headers. Names are case-insensitive; a repeated header is a list."},
 				"body_schema": {"description": "The schema of the body."},
 				"max_req_body_size": ` + maxBodySchema + `,
-				"rejected_code": {"type": "integer", "default": 400, "minimum": 200, "maximum": 599, "description": "The status that other requests are answered."},
-				"rejected_msg": {"type": "string", "minLength": 1, "maxLength": 256, "description": "The text that they are answered, in place of what is wrong."}
+				"rejected_code": {"type": "integer", "default": 400, "minimum": 200, "maximum": 599, "description": "Status code for rejected requests."},
+				"rejected_msg": {"type": "string", "minLength": 1, "maxLength": 256, "description": "Response body for rejected requests, instead of the validation error."}
 			}
 		}`),
 		Check: func(config Config) resource.Problems {
@@ -48,7 +48,7 @@ services:
 			var problems resource.Problems
 			for _, name := range []string{"header_schema", "body_schema"} {
 				if _, err := settings.CompileSchema(fields[name].AsInterface()); err != nil {
-					problems = append(problems, problemAt(name, resource.CodeInvalid, "is no JSON Schema: "+err.Error(), "")...)
+					problems = append(problems, problemAt(name, resource.CodeInvalid, "is not a valid JSON Schema: "+err.Error(), "")...)
 				}
 			}
 			return problems

@@ -14,16 +14,15 @@ import (
 func responseRewrite() Plugin {
 	return Plugin{
 		Name: "response-rewrite",
-		Text: `Changes the status, headers and body of responses, also of those that other plugins give, such as
-a 403.
+		Text: `Changes the status, headers and body of responses, including those from other plugins, such as a 403.
 
-Values of headers may hold the variables of proxy-rewrite. While a route of the group changes
-status or body, Envoy runs a Lua script for each response, which costs it some µs.
+Header values may contain the variables of proxy-rewrite. While any route of the group changes status or body,
+Envoy runs a Lua script for each response, which costs a few µs.
 
-filters hold a body back until it is whole, and break off one of more than 8 MiB. The upstream is asked for
-the whole body without compression; if it compresses anyway, the client gets 502. gRPC passes unchanged, and so do
-empty bodies and the refusals of authentication and of other plugins in the agent.
-For filters, Envoy needs [an agent](extensions.md); without one it answers 503.`,
+filters buffer the whole body, and abort a response larger than 8 MiB. The upstream is asked for the whole
+body without compression; if it compresses anyway, the client gets 502. gRPC responses, empty bodies, and
+rejections by authentication and by other plugins in the agent pass unchanged. For filters, Envoy needs [an
+agent](extensions.md); without one it responds with 503.`,
 		Example: `
 services:
   - name: shop
@@ -48,26 +47,26 @@ services:
 				"body": {"type": "string", "description": "The new body."},
 				"body_base64": {"type": "boolean", "default": false, "description": "Whether body is encoded in base64."},
 				"headers": {
-					"type": "object", "description": "Headers by name. Those that stand beside add, set and remove are set.",
+					"type": "object", "description": "Header changes. Keys other than add, set and remove are headers to set.",
 					"properties": {
 						"add":    {"type": "array", "items": {"type": "string", "pattern": "^[^:]+:", "x-secret": true}, "description": "Headers that are added to those of the response, each as \"name: value\"."},
 						"set":    {"type": "object", "additionalProperties": {}, "description": "Headers that replace those of the response."},
-						"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers that are taken out."}
+						"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers to remove."}
 					},
 					"additionalProperties": {}
 				},
 				"filters": {"type": "array", "minItems": 1, "description": "Replacements in the body, in order.", "items": {
 					"type": "object",
 					"properties": {
-						"regex":   {"type": "string", "minLength": 1, "description": "What is replaced, in the syntax of RE2."},
-						"replace": {"type": "string", "description": "What takes its place; $1 or ${1} is a group, $$ a dollar sign."},
+						"regex":   {"type": "string", "minLength": 1, "description": "The regular expression to replace, in RE2 syntax."},
+						"replace": {"type": "string", "description": "The replacement; $1 or ${1} is a group, $$ a dollar sign."},
 						"scope":   {"type": "string", "default": "once", "enum": ["once", "global"], "description": "Whether the first match is replaced, or all."},
 						"options": {"type": "string", "default": "jo", "pattern": "^[imsjou]*$", "description": "The flags i, m and s; j, o and u change nothing."}
 					},
 					"required": ["regex", "replace"]
 				}},
 				` + unused(`max_resp_body_size`) + `,
-				"vars": {"x-unsupported": "Envoy's filters are switched on by route; make a route with vars of its own"}
+				"vars": {"x-unsupported": "Envoy's filters are enabled per route; use a separate route with vars"}
 			}
 		}`),
 		Check:    checkResponseRewrite,
@@ -109,7 +108,7 @@ func newBody(config Config) (body string, given bool, err error) {
 func checkResponseRewrite(config Config) resource.Problems {
 	_, problems := mutations(config.GetFields()["headers"].GetStructValue())
 	if _, _, err := newBody(config); err != nil {
-		problems = append(problems, problemAt("body", resource.CodeInvalid, "is not encoded in base64", "leave body_base64 out if it is plain text")...)
+		problems = append(problems, problemAt("body", resource.CodeInvalid, "is not valid base64", "remove body_base64 if it is plain text")...)
 	}
 	var c struct{ Filters []settings.Filter }
 	config.decode(&c)
@@ -119,7 +118,7 @@ func checkResponseRewrite(config Config) resource.Problems {
 		}
 	}
 	if c.Filters != nil && config.GetFields()["body"] != nil {
-		problems = append(problems, problemAt("filters", resource.CodeConflict, "body replaces what filters would search", "leave one out")...)
+		problems = append(problems, problemAt("filters", resource.CodeConflict, "body replaces what filters would search", "remove one")...)
 	}
 	return problems
 }

@@ -23,7 +23,7 @@ import (
 const restrictions = "ip-restriction"
 
 // refusedStatuses are those for which the listener has a mapper: see wire.RefusalText.
-const refusedStatuses = `"x-only": [401, 403, 404], "x-reason": "the statuses of refusals stand in the listener"`
+const refusedStatuses = `"x-only": [401, 403, 404], "x-reason": "the status codes of rejections are fixed in the listener"`
 
 // refuse has requests that meet any of the conditions answered with a status and a body, "" or
 // a JSON object.
@@ -117,7 +117,7 @@ func checkRegexes(field string, regexes []string) resource.Problems {
 	for i, r := range regexes {
 		if _, err := regexp.Compile("(?:" + r + ")"); err != nil { // that also finds a \Q without \E
 			problems = append(problems, problemAt(fmt.Sprintf("%s[%d]", field, i), resource.CodeInvalid,
-				"not a regular expression of RE2, which Envoy uses", `RE2 has no lookaround and no backreferences, and \Q needs its \E`)...)
+				"not a valid RE2 regular expression, which Envoy requires", `RE2 has no lookaround and no backreferences, and \Q needs its \E`)...)
 		}
 	}
 	return problems

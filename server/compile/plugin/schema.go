@@ -124,7 +124,7 @@ func (s *Schema) check(path string, v *structpb.Value) resource.Problems {
 		return resource.Problems{{Path: path, Code: code, Message: message, Hint: hint}}
 	}
 	if s.Unsupported != "" {
-		return problem(resource.CodeUnsupported, "cannot be honoured: "+s.Unsupported, "leave it out")
+		return problem(resource.CodeUnsupported, "is not supported: "+s.Unsupported, "remove it")
 	}
 	if s.Ignored != "" || s.Unused {
 		return nil
@@ -133,7 +133,7 @@ func (s *Schema) check(path string, v *structpb.Value) resource.Problems {
 		return problem(resource.CodeType, "must be "+article(s.Type), "")
 	}
 	if len(s.Only) > 0 && !contains(s.Only, v) {
-		return problem(resource.CodeUnsupported, "cannot be honoured: "+s.Reason, "only "+list(s.Only)+" can")
+		return problem(resource.CodeUnsupported, "is not supported: "+s.Reason, "use "+list(s.Only))
 	}
 	if len(s.Enum) > 0 && !contains(s.Enum, v) {
 		return problem(resource.CodeInvalid, "must be one of "+list(s.Enum), "")
@@ -158,7 +158,7 @@ func (s *Schema) checkNumber(n float64, problem problemFunc) resource.Problems {
 	case s.Minimum != nil && n < *s.Minimum:
 		return problem(resource.CodeInvalid, "must be at least "+number(*s.Minimum), "")
 	case s.ExclusiveMinimum != nil && n <= *s.ExclusiveMinimum:
-		return problem(resource.CodeInvalid, "must be more than "+number(*s.ExclusiveMinimum), "")
+		return problem(resource.CodeInvalid, "must be greater than "+number(*s.ExclusiveMinimum), "")
 	case s.Maximum != nil && n > *s.Maximum:
 		return problem(resource.CodeInvalid, "must be at most "+number(*s.Maximum), "")
 	}
@@ -231,7 +231,7 @@ func (s *Schema) unused(path string, v *structpb.Value) resource.Problems {
 		case s.Values != nil || s.Type == "": // anything
 			continue
 		default:
-			hint = "known are " + strings.Join(s.known(), ", ")
+			hint = "known fields are " + strings.Join(s.known(), ", ")
 			if typo = resource.Nearest(name, s.known()); typo != "" {
 				message, hint = "unknown field", fmt.Sprintf("did you mean %q?", typo)
 			}
@@ -299,7 +299,7 @@ func (s *Schema) typed(v *structpb.Value) bool {
 func article(kind string) string {
 	switch kind {
 	case "":
-		return "a finite number, a text, a list or an object"
+		return "a finite number, a string, a list or an object"
 	case "integer", "array", "object":
 		return "an " + kind
 	}

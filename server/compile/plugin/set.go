@@ -60,10 +60,10 @@ func metaSchema() *Schema {
 	return mustSchema(`{
 	"type": "object",
 	"properties": {
-		"disable":        {"type": "boolean", "description": "Switches the plugin off here."},
-		"error_response": {"x-unsupported": "Envoy's filters answer with texts of their own"},
+		"disable":        {"type": "boolean", "description": "Disables the plugin here."},
+		"error_response": {"x-unsupported": "Envoy's filters send their own response bodies"},
 		"priority":       {"type": "integer", "description": "Has no effect: the order of plugins is fixed."},
-		"filter":         {"type": "array", "items": {}, "description": "Expressions as in the vars of a route. Only requests for which they hold see the plugin. On services and routes."},
+		"filter":         {"type": "array", "items": {}, "description": "Expressions as in a route's vars. The plugin applies only to requests that match them. Supported on services and routes."},
 		"pre_function":   {"x-unsupported": "no scripts run in the data plane"}
 	}
 }`)
@@ -77,13 +77,13 @@ func (s *Plugins) Check(plugin string, where resource.Where, config *structpb.St
 		return faults
 	}
 	if why := s.withoutEffect(plugin); why != "" {
-		return resource.Problems{{Code: resource.CodeUnsupported, Message: "has no effect: muster does not have the plugin " + plugin, Hint: why, Warning: true}}
+		return resource.Problems{{Code: resource.CodeUnsupported, Message: "has no effect: muster does not support the plugin " + plugin, Hint: why, Warning: true}}
 	}
 	c := s.config(plugin, where, config)
 	problems := append(faults, c.schema.unused("", structpb.NewStructValue(c.Struct))...)
 	if config.GetFields()["_meta"].GetStructValue().GetFields()["priority"] != nil {
 		problems = append(problems, resource.Problem{
-			Path: "_meta.priority", Code: resource.CodeUnsupported, Message: "has no effect: Envoy's chain of filters has a fixed order", Hint: "leave it out", Warning: true,
+			Path: "_meta.priority", Code: resource.CodeUnsupported, Message: "has no effect: Envoy's filter chain has a fixed order", Hint: "remove it", Warning: true,
 		})
 	}
 	if check := s.byName[plugin].CheckNew; check != nil {
@@ -125,7 +125,7 @@ func (s *Plugins) Faults(plugin string, where resource.Where, config *structpb.S
 // notHere is the problem with a plugin at a place where it cannot be used.
 func (p *Plugin) notHere(where resource.Where) resource.Problem {
 	if where == resource.WhereMetadata {
-		return resource.Problem{Code: resource.CodeUnsupported, Message: p.Name + " has no metadata that could be honoured", Hint: "leave it out"}
+		return resource.Problem{Code: resource.CodeUnsupported, Message: p.Name + " has no supported metadata", Hint: "remove it"}
 	}
 	hint := "use it on " + p.places()
 	if s := p.Schemas[where]; s != nil {

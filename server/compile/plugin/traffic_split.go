@@ -12,10 +12,10 @@ import (
 func trafficSplit() Plugin {
 	return Plugin{
 		Name: "traffic-split",
-		Text: `Sends requests to other upstreams than the route's: a share of them, or those that meet conditions.
+		Text: `Splits traffic between upstreams, by weight or by conditions, for example for canary releases.
 
-The first rule that matches decides. Its conditions see the request as it came, before
-proxy-rewrite. A connect timeout of the route holds for the route's own upstream only.`,
+The first matching rule applies. Its conditions see the original request, before proxy-rewrite. The route's
+connect timeout applies only to the route's own upstream.`,
 		Example: `
 upstreams:
   - {id: new, nodes: [{host: 10.0.0.6, port: 8080}]}
@@ -35,18 +35,18 @@ services:
 			"type": "object",
 			"properties": {
 				"rules": {"type": "array", "description": "The rules, in order.", "items": {"type": "object", "properties": {
-					"match": {"type": "array", "description": "Conditions, of which one must hold; without them the rule takes every request.", "items": {"type": "object", "properties": {
-						"vars": {"type": "array", "items": {}, "description": "Expressions that must all hold, as in the vars of a route."}
+					"match": {"type": "array", "description": "Conditions, one of which must match; without them the rule matches every request.", "items": {"type": "object", "properties": {
+						"vars": {"type": "array", "items": {}, "description": "Expressions that must all match, as in a route's vars."}
 					}}},
-					"weighted_upstreams": {"type": "array", "minItems": 1, "maxItems": 20, "description": "Where the rule's requests go; without upstream and upstream_id to the route's own upstream.", "items": {"type": "object", "properties": {
+					"weighted_upstreams": {"type": "array", "minItems": 1, "maxItems": 20, "description": "The upstreams for the rule's requests; an entry without upstream and upstream_id is the route's own upstream.", "items": {"type": "object", "properties": {
 						"upstream_id": {"description": "The id of one of the group's upstreams."},
-						"upstream": {"type": "object", "additionalProperties": {}, "description": "An upstream, as a route has it."},
-						"headers": {"type": "object", "description": "Changes the headers of the requests that go there, after proxy-rewrite.", "properties": {
+						"upstream": {"type": "object", "additionalProperties": {}, "description": "An inline upstream, as on a route."},
+						"headers": {"type": "object", "description": "Header changes for requests to this upstream, applied after proxy-rewrite.", "properties": {
 							"add": {"type": "object", "additionalProperties": {}, "description": "Headers that are added."},
 							"set": {"type": "object", "additionalProperties": {}, "description": "Headers that are replaced."},
-							"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers that are taken out first."}
+							"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers to remove first."}
 						}},
-						"weight": {"type": "integer", "default": 1, "minimum": 0, "maximum": 1000000, "description": "Its share of the requests."}
+						"weight": {"type": "integer", "default": 1, "minimum": 0, "maximum": 1000000, "description": "The relative weight of this upstream."}
 					}}}
 				}}}
 			}
@@ -81,7 +81,7 @@ func eachSplit(out *Output, config Config) resource.Problems {
 		case len(split.To) == 0:
 			split.To = []Share{{Weight: 1}}
 		case total == 0:
-			problems = append(problems, problemAt(at+".weighted_upstreams", resource.CodeInvalid, "no upstream has a weight", "give one of them a weight above 0")...)
+			problems = append(problems, problemAt(at+".weighted_upstreams", resource.CodeInvalid, "no upstream has a weight", "give one of them a weight greater than 0")...)
 		}
 		out.Splits = append(out.Splits, split)
 	}
@@ -110,7 +110,7 @@ func shareOf(out *Output, at string, to *structpb.Struct) (Share, resource.Probl
 		return share, nil
 	}
 	if share.ID != "" {
-		return share, problemAt(at+".upstream", resource.CodeConflict, "upstream and upstream_id exclude each other", "keep one of them")
+		return share, problemAt(at+".upstream", resource.CodeConflict, "upstream and upstream_id are mutually exclusive", "keep one of them")
 	}
 	u, problems := inlineUpstream(inline)
 	share.Upstream = out.upstream("traffic-split", at+".upstream", u, Tuning{})
@@ -121,7 +121,7 @@ func shareOf(out *Output, at string, to *structpb.Struct) (Share, resource.Probl
 func inlineUpstream(config *structpb.Struct) (*musterv1.Upstream, resource.Problems) {
 	text, err := config.MarshalJSON()
 	if err != nil {
-		return nil, problemAt("", resource.CodeInvalid, "cannot be written as JSON", "")
+		return nil, problemAt("", resource.CodeInvalid, "cannot be encoded as JSON", "")
 	}
 	r, _, problems := resource.DecodeObject(musterv1.Kind_KIND_UPSTREAM, text)
 	u := r.GetUpstream()
@@ -130,7 +130,7 @@ func inlineUpstream(config *structpb.Struct) (*musterv1.Upstream, resource.Probl
 		problems = resource.Validate(r)
 	}
 	if u.GetTls().GetClientCertId() != "" {
-		problems = append(problems, problemAt("tls.client_cert_id", resource.CodeUnsupported, "cannot be honoured here", "make it one of the group's upstreams, and name that in upstream_id")...)
+		problems = append(problems, problemAt("tls.client_cert_id", resource.CodeUnsupported, "is not supported here", "define it in the group's upstreams, and refer to it with upstream_id")...)
 	}
 	return u, problems
 }

@@ -9,7 +9,7 @@ import (
 func uaRestriction() Plugin {
 	return Plugin{
 		Name: "ua-restriction",
-		Text: `Lets clients in by their User-Agent. Others are answered 403 with message.`,
+		Text: `Allows or denies clients by their User-Agent header. Rejected requests get 403 with message.`,
 		Example: `
 services:
   - name: shop
@@ -24,7 +24,7 @@ services:
 				"allowlist": {"type": "array", "minItems": 1, "items": {"type": "string", "minLength": 1}, "description": "Regular expressions, one of which must match a part of the header."},
 				"denylist": {"type": "array", "minItems": 1, "items": {"type": "string", "minLength": 1}, "description": "Regular expressions, none of which may match a part of the header."},
 				"bypass_missing": {"type": "boolean", "default": false, "description": "Whether requests without the header pass."},
-				"message": {"type": "string", "default": "Not allowed", "minLength": 1, "maxLength": 1024, "description": "The text that others are answered."}
+				"message": {"type": "string", "default": "Not allowed", "minLength": 1, "maxLength": 1024, "description": "Response body for rejected requests."}
 			},
 			"oneOf": [{"required": ["allowlist"]}, {"required": ["denylist"]}]
 		}`),

@@ -5,10 +5,10 @@ import "github.com/musterhq/muster/resource"
 func uriBlocker() Plugin {
 	return Plugin{
 		Name: "uri-blocker",
-		Text: `Refuses requests by their path and query.
+		Text: `Blocks requests by their path and query string.
 
-They are looked at as they go upstream, without dot segments and repeated slashes, and after
-authentication: a blocked request without a key is answered 401.`,
+Rules match the normalized URI, without dot segments and repeated slashes, and run after authentication: a
+blocked request without a key gets 401.`,
 		Example: `
 services:
   - name: shop
@@ -21,9 +21,9 @@ services:
 			"type": "object",
 			"properties": {
 				"block_rules": {"type": "array", "items": {"type": "string", "minLength": 1, "maxLength": 4096}, "description": "Regular expressions, none of which may match a part of path and query."},
-				"case_insensitive": {"type": "boolean", "default": false, "description": "Whether they match upper and lower case alike."},
-				"rejected_code": {"type": "integer", "default": 403, ` + refusedStatuses + `, "description": "The status that others are answered."},
-				"rejected_msg": {"type": "string", "minLength": 1, "description": "The text that others are answered."}
+				"case_insensitive": {"type": "boolean", "default": false, "description": "Whether matching is case-insensitive."},
+				"rejected_code": {"type": "integer", "default": 403, ` + refusedStatuses + `, "description": "Status code for rejected requests."},
+				"rejected_msg": {"type": "string", "minLength": 1, "description": "Response body for rejected requests."}
 			},
 			"required": ["block_rules"]
 		}`),

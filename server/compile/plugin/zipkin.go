@@ -13,10 +13,11 @@ func zipkin() Plugin {
 	return Plugin{
 		Name:    "zipkin",
 		Watches: true,
-		Text: `Sends spans of all requests, or of some, to Zipkin or a collector with its API.
+		Text: `Sends spans for all or a sample of requests to Zipkin or a collector with a Zipkin-compatible API.
 
 A request continues the trace in its B3 headers, and the upstream gets X-B3 headers. It has the spans
-apisix.request and apisix.proxy, without the query, unless authentication or another plugin of the agent refuses it.
+apisix.request and apisix.proxy, without the query, unless authentication or another plugin of the agent
+rejects it.
 
 Envoy needs [an agent](extensions.md) for this plugin; without one requests pass untraced.`,
 		Example: `
@@ -26,8 +27,8 @@ global_rules:
 			"type": "object",
 			"required": ["endpoint", "sample_ratio"],
 			"properties": {
-				"endpoint": {"type": "string", "description": "The URL that takes spans."},
-				"sample_ratio": {"type": "number", "minimum": 0.00001, "maximum": 1, "description": "The share that is traced of the requests whose headers do not decide."},
+				"endpoint": {"type": "string", "description": "The URL to which spans are sent."},
+				"sample_ratio": {"type": "number", "minimum": 0.00001, "maximum": 1, "description": "The fraction of requests to trace, among those whose headers carry no sampling decision."},
 				"service_name": {"type": "string", "default": "APISIX", "description": "The gateway's name in spans."},
 				"server_addr": {"type": "string", "description": "The gateway's IPv4 address in spans."},
 				"span_version": {"type": "integer", "minimum": 1, "maximum": 2, "default": 2, "description": "Has no effect: there are no spans for nginx's phases."}
@@ -37,7 +38,7 @@ global_rules:
 			problems := checkURLs(config, "http://127.0.0.1:9411/api/v2/spans", "endpoint")
 			if given := config.GetFields()["server_addr"]; given != nil {
 				if addr, _ := netip.ParseAddr(given.GetStringValue()); !addr.Is4() {
-					problems = append(problems, problemAt("server_addr", resource.CodeInvalid, "is no IPv4 address", "for example 192.0.2.1")...)
+					problems = append(problems, problemAt("server_addr", resource.CodeInvalid, "is not an IPv4 address", "for example 192.0.2.1")...)
 				}
 			}
 			return problems

@@ -141,7 +141,7 @@ func (r *Run) Next(ctx context.Context, mark int, enough func([]Result) bool) ([
 		select {
 		case <-grown:
 		case <-r.ended:
-			return since, fmt.Errorf("the client ended by itself: %w", r.Err())
+			return since, fmt.Errorf("the client exited unexpectedly: %w", r.Err())
 		case <-ctx.Done():
 			return since, fmt.Errorf("%w after %d calls; the last: %s", ctx.Err(), len(since), last(since))
 		}
