@@ -156,7 +156,7 @@ func TestLog_StrangersCannotFillIt(t *testing.T) {
 	}
 	all := strings.Join(records, "\n")
 	for _, want := range []string{
-		"10.0.0.1 sign-in refused 999 the", "other-calls refused 901 more", "vi 10.0.0.9 delete-group g0 refused 0 may not",
+		"10.0.0.1 sign-in refused 999 the", "other-calls refused 901 too many", "vi 10.0.0.9 delete-group g0 refused 0 may not",
 		"vi 10.0.0.9 delete-group g0 refused 1 may not", "vi 10.0.0.9 delete-group g1 refused 0 may not",
 	} {
 		if !strings.Contains(all, want) {

@@ -87,7 +87,7 @@ func TestLookup(t *testing.T) {
 		{"shop", "$secret://files/tls/tls.key", "PEM", ""},
 		{"shop", "$secret://files/tls/escape", "", "file does not exist"},
 		{"shop", "$secret://files/tls/../outside", "", "file does not exist"},
-		{"shop", "$secret://files/tls/..data", "", "not a file"},
+		{"shop", "$secret://files/tls/..data", "", "not a regular file"},
 		{"shop", "$env://SHOP_KEY", "from-env", ""},
 		{"shop", "$ENV://SHOP_KEY", "from-env", ""},
 		{"shop", "$env://SHOP_NONE", "", "not set"},
