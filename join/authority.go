@@ -178,7 +178,12 @@ func (a *Authority) SubjectOf(cert *x509.Certificate, now time.Time) (Subject, e
 	if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
 		return Subject{}, err
 	}
-	return subjectOf(cert)
+	s, err := subjectOf(cert)
+	// An imported CA may also sign for other trust domains.
+	if err == nil && cert.URIs[0].Host != a.TrustDomain() {
+		return Subject{}, fmt.Errorf("%s is not in trust domain %s", cert.URIs[0], a.TrustDomain())
+	}
+	return s, err
 }
 
 // subjectOf reads whom a certificate names, without verifying it.
@@ -187,7 +192,7 @@ func subjectOf(cert *x509.Certificate) (Subject, error) {
 		return Subject{}, errors.New("the certificate must have exactly one URI SAN")
 	}
 	s := subjectAt(cert.URIs[0].Path)
-	if s.ID == "" {
+	if s.ID == "" || cert.URIs[0].Scheme != "spiffe" {
 		return s, fmt.Errorf("the certificate's URI %q is not a muster identity", cert.URIs[0])
 	}
 	s.Admitted, _ = admission(cert)

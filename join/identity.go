@@ -76,21 +76,23 @@ func (a *Authority) Provide(dir string, to Subject, now time.Time, lifetime time
 	return keep(dir, &musterv1.JoinResponse{Certificate: cert, Authorities: a.PEM()}, key)
 }
 
-// keep writes a certificate and its key, and reads them again.
+// keep writes a certificate and its key.
 func keep(dir string, resp *musterv1.JoinResponse, key *ecdsa.PrivateKey) (*Identity, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return nil, err
 	}
 	identity := append(resp.GetCertificate(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
-	if _, err := tls.X509KeyPair(identity, identity); err != nil {
-		return nil, fmt.Errorf("the new certificate is unusable: %w", err)
-	}
 	return write(dir, identity, resp.GetAuthorities())
 }
 
+// write validates before it writes, so that an invalid certificate never replaces a working one.
 func write(dir string, identity, authorities []byte) (*Identity, error) {
-	err := os.MkdirAll(dir, 0o700)
+	id, err := parse(identity, authorities)
+	if err != nil {
+		return nil, fmt.Errorf("invalid new certificate: %w", err)
+	}
+	err = os.MkdirAll(dir, 0o700)
 	if err == nil { // the authorities first: a new certificate may need them
 		err = replace(filepath.Join(dir, authorityFile), authorities)
 	}
@@ -100,7 +102,7 @@ func write(dir string, identity, authorities []byte) (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("save a certificate: %w", err)
 	}
-	return Read(dir)
+	return id, nil
 }
 
 // replace writes a file of mode 0600 atomically.
@@ -122,21 +124,33 @@ func replace(file string, content []byte) error {
 
 // Read reads the certificate in a directory. It may have expired.
 func Read(dir string) (*Identity, error) {
-	file, authorities := Files(dir)
-	cert, err := tls.LoadX509KeyPair(file, file)
+	identity, err := os.ReadFile(filepath.Join(dir, identityFile))
 	if err != nil {
 		return nil, fmt.Errorf("read a certificate of the cluster: %w", err)
+	}
+	authorities, err := os.ReadFile(filepath.Join(dir, authorityFile))
+	if err != nil {
+		return nil, fmt.Errorf("read a certificate of the cluster: %w", err)
+	}
+	id, err := parse(identity, authorities)
+	if err != nil {
+		return nil, fmt.Errorf("read a certificate of the cluster from %s: %w", dir, err)
+	}
+	return id, nil
+}
+
+// parse reads the PEM content of the two files of a directory.
+func parse(identity, authorities []byte) (*Identity, error) {
+	cert, err := tls.X509KeyPair(identity, identity)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", identityFile, err)
 	}
 	id := &Identity{cert: cert, roots: x509.NewCertPool()}
 	if id.subject, err = subjectOf(cert.Leaf); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+		return nil, fmt.Errorf("%s: %w", identityFile, err)
 	}
-	pem, err := os.ReadFile(authorities)
-	if err != nil {
-		return nil, fmt.Errorf("read a certificate of the cluster: %w", err)
-	}
-	if !id.roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s contains no certificate", authorities)
+	if !id.roots.AppendCertsFromPEM(authorities) {
+		return nil, fmt.Errorf("%s contains no certificate", authorityFile)
 	}
 	return id, nil
 }
