@@ -153,6 +153,9 @@ func (a *Authenticator) identify(ctx context.Context, secret string) (Identity, 
 
 // authenticate returns the identity of an API key.
 func (a *Authenticator) authenticate(secret string) (Identity, bool) {
+	if secret == "" { // a script that hashed an unset variable must not open the API to everybody
+		return Identity{}, false
+	}
 	if a.cfg.Store != nil {
 		// What the state says of a key goes before the copies in files.
 		if k, known := a.cfg.Store.State().APIKey(sha256.Sum256([]byte(secret))); known {

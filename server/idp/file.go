@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 
@@ -57,12 +58,24 @@ func readFile(name string) (*file, error) {
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
 	if err = decoder.Decode(f); err == nil {
-		err = f.prepare()
+		err = errors.Join(f.prepare(), checkEnd(decoder))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return f, nil
+}
+
+// checkEnd rejects further YAML documents with content, such as a blocked list that would be ignored.
+func checkEnd(decoder *yaml.Decoder) error {
+	for {
+		var more any
+		if err := decoder.Decode(&more); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil || more != nil {
+			return errors.New("only one YAML document is allowed (remove the --- separator)")
+		}
+	}
 }
 
 func (f *file) prepare() error {
