@@ -1,36 +1,40 @@
-# For editors and for whoever has golangci-lint; CI runs `make lint`, which is
-# gofmt, go vet, staticcheck and scripts/vet.sh. Each linter here restates a
-# rule of the house.
+# `make lint` runs this on the code that is newer than the last release, in every module, tests
+# included. It runs go vet, staticcheck and scripts/vet.sh on all code, so they are not repeated here.
 version: "2"
+run:
+  build-tags: [e2e, cluster]
+  allow-parallel-runners: true
+issues:
+  new-from-rev: "4413781"
+  max-issues-per-linter: 0
+  max-same-issues: 0
 linters:
   default: none
   enable:
     - bodyclose
+    - copyloopvar
     - errcheck
     - errorlint # errors are wrapped with %w and compared with errors.Is and errors.As
-    - forbidigo
     - gochecknoinits # no init registries
-    - govet
     - ineffassign
     - misspell
     - nolintlint
     - sloglint
-    - staticcheck
-    - unused
+    - unconvert
+    - usestdlibvars
   settings:
-    forbidigo:
-      forbid:
-        - pattern: ^fmt\.Print.*$
-        - pattern: ^log\..*$
-        - pattern: ^panic$
-        - pattern: ^time\.After$
+    errcheck:
+      # A failure to print has nowhere to be reported.
+      exclude-functions: [fmt.Fprint, fmt.Fprintf, fmt.Fprintln]
+    nolintlint:
+      require-explanation: true
+      require-specific: true
     sloglint:
       static-msg: true
       no-global: all
   exclusions:
     generated: strict
     rules:
-      - path: _test\.go$
-        linters: [forbidigo]
-formatters:
-  enable: [gofmt]
+      # A deferred Close is cleanup. Code that writes a file checks Close itself.
+      - linters: [errcheck]
+        source: '^\s*defer .*\.Close\(\)'

@@ -1,9 +1,12 @@
 # docker build -t muster .
-FROM golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
+# The build runs on the builder's platform and cross-compiles.
+ARG TARGETARCH
+ENV GOARCH=$TARGETARCH
 RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /muster ./cmd/muster && mkdir /data
 RUN CGO_ENABLED=0 go -C ingress build -trimpath -ldflags '-s -w' -o /muster-ingress ./cmd/muster-ingress
 

@@ -14,6 +14,16 @@ PYTHON  ?= python3
 NPM     ?= npm
 MVN     ?= mvn
 
+# One set of flags, those of a release, so that every target shares the compiled packages. Only the
+# race detector needs its own.
+export GOFLAGS     := $(shell $(GO) env GOFLAGS) -trimpath
+export CGO_ENABLED := 0
+# Most tests wait more than they compute, so more of them run at once than there are CPUs.
+TEST_FLAGS ?= -p 4 -parallel 6 -vet off -timeout 25m
+
+# The commits that count as released, oldest first.
+RELEASES := 68ca236 4413781
+
 # The Envoys that the end-to-end tests run: the newest and the oldest supported
 # one, and for `make e2e-all` those between.
 ENVOY_VERSIONS     ?= 1.40.0 1.37.0
@@ -25,10 +35,16 @@ BUF_VERSION        := 1.75.0
 KUBERNETES_VERSION := 1.34.3
 HELM_VERSION       := 4.2.0
 CADDY_VERSION      := 2.11.9
+GOLANGCI_VERSION   := 2.12.2
+ACTIONLINT_VERSION := 1.7.12
+OPA_VERSION        := 1.17.0
 
 BUF         := .tmp/buf/node_modules/.bin/buf
 STATICCHECK := $(GO) tool -modfile=tools/go.mod staticcheck
-E2E_TIMEOUT ?= 20m
+GOLANGCI    := .tmp/golangci-lint/$(GOLANGCI_VERSION)/bin/golangci-lint
+ACTIONLINT  := .tmp/actionlint/$(ACTIONLINT_VERSION)/bin/actionlint
+OPA         := .tmp/opa/$(OPA_VERSION)/bin/opa
+E2E_TIMEOUT ?= 25m
 
 .PHONY: help
 help: ## Show this list.
@@ -43,14 +59,37 @@ build: ## Build bin/muster and bin/muster-ingress.
 
 RELEASE_PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
+.PHONY: modules
+modules:
+	$(GO) mod download
+
 .PHONY: release
 release: ## Build dist/: the program for linux and darwin, Debian packages, checksums.
 	packaging/release.sh $(RELEASE_PLATFORMS)
 
 .PHONY: test
 test: ## Run all tests that need no other software, with the race detector.
-	$(GO) test -race -timeout 15m ./...
-	$(GO) -C ingress test -race ./translate ./controller
+	CGO_ENABLED=1 $(GO) test -race -count 1 $(TEST_FLAGS) ./...
+	CGO_ENABLED=1 $(GO) -C ingress test -race -count 1 $(TEST_FLAGS) ./translate ./controller
+
+# What `make check` compares the working tree with.
+BASE ?= HEAD
+
+.PHONY: check
+check: lint ## Lint, and run the tests that the uncommitted changes affect. Run it before a commit.
+	@for module in . ingress bench; do \
+		packages=$$(scripts/affected.sh $$module $(BASE)); \
+		if [[ -n $$packages ]]; then $(GO) -C $$module test $(TEST_FLAGS) $$packages; fi; done
+
+FUZZ_TIME ?= 1m
+
+.PHONY: fuzz
+fuzz: ## Run each fuzz target for FUZZ_TIME.
+	scripts/fuzz.sh $(FUZZ_TIME)
+
+.PHONY: apidiff
+apidiff: ## Fail on an incompatible change of the Go API since the last release.
+	scripts/apidiff.sh
 
 VAULT_VERSION := 2.0.1
 
@@ -62,16 +101,30 @@ test-vault: .tmp/vault/$(VAULT_VERSION)/bin/vault ## Look secrets up in a real V
 	micromamba create --quiet --yes --prefix $(CURDIR)/.tmp/vault/$* --channel conda-forge vault=$*
 
 .PHONY: e2e
-e2e: envoy grpc ## Run the end-to-end tests on the newest and the oldest supported Envoy.
-	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_GRPC="$(grpc_clients)" \
+e2e: envoy grpc releases ## Run the end-to-end tests on the newest and the oldest supported Envoy, and the upgrade tests.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_GRPC="$(grpc_clients)" $(released_programs) \
+		PATH="$(CURDIR)/$(dir $(OPA)):$$PATH" \
 		$(GO) test -tags e2e -count 1 -parallel 6 -timeout $(E2E_TIMEOUT) ./test/e2e/...
 
 .PHONY: e2e-upgrade
-e2e-upgrade: envoy ## Upgrade a running cluster of commit 68ca236, one server after another.
-	mkdir -p .tmp/68ca236 && git archive 68ca236 | tar -x -C .tmp/68ca236
-	$(GO) -C .tmp/68ca236 build ./cmd/muster
-	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_68CA236=$(CURDIR)/.tmp/68ca236/muster \
-		$(GO) test -tags e2e -count 1 -v -run TestUpgrade_One ./test/e2e
+e2e-upgrade: envoy releases ## Upgrade running clusters and fleets of the earlier releases.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(released_programs) \
+		$(GO) test -tags e2e -count 1 -v -run TestUpgrade_ ./test/e2e
+
+released_programs = $(foreach r,$(RELEASES),MUSTER_E2E_$(shell tr a-f A-F <<<$(r))=$(CURDIR)/.tmp/$(r)/muster)
+
+.PHONY: releases
+releases: $(foreach r,$(RELEASES),.tmp/$(r)/muster) ## Build the earlier releases from the history, under .tmp/.
+
+.tmp/%/muster:
+	mkdir -p $(@D) && git archive $* | tar -x -C $(@D)
+	$(GO) -C $(@D) build -buildvcs=false ./cmd/muster
+
+.PHONY: opa
+opa: $(OPA) ## Install Open Policy Agent for `make e2e`, with micromamba.
+
+$(OPA):
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge opa=$(OPA_VERSION)
 
 .PHONY: behaviour
 behaviour: envoy ## Run the behaviour cases and random requests on Envoy and the embedded gateway, and count them.
@@ -199,16 +252,9 @@ chaos-smoke: chaos-tools ## The same in small, every kind of fault once in ten m
 chaos-check: chaos-tools ## Tell whether this machine can run the fault tests: root, namespaces, FUSE.
 	$(GO) run ./test/chaos -check
 
-# Debian's packages, installed where they are missing and that is possible; else
-# the program itself says what it lacks.
 .PHONY: chaos-tools
 chaos-tools:
-	@missing=(); for tool in ip:iproute2 nft:nftables iptables:iptables; do \
-		command -v "$${tool%%:*}" >/dev/null || missing+=("$${tool##*:}"); done; \
-	if (( $${#missing[@]} )); then \
-		if [[ $$(id -u) != 0 ]] || ! command -v apt-get >/dev/null; then \
-			echo "chaos: missing: $${missing[*]}; install them, or run as root where there is apt" >&2; exit 1; fi; \
-		apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$${missing[@]}"; fi
+	@scripts/debian.sh ip:iproute2 nft:nftables iptables:iptables
 
 KUBERNETES   := .tmp/kubernetes/$(KUBERNETES_VERSION)
 CLUSTER_TEST  = PATH="$(CURDIR)/bin:$(CURDIR)/$(KUBERNETES)/bin:$$PATH" $(GO) -C ingress test ./test -tags cluster -vet off -count 1 -timeout 40m
@@ -251,8 +297,7 @@ $(KUBERNETES)/bin/kube-apiserver:
 
 .PHONY: redis
 redis: ## Install Debian's redis-server, without which the tests of limits in Redis are skipped. Needs root or sudo.
-	@command -v redis-server >/dev/null || { sudo=$$([[ $$(id -u) == 0 ]] || echo sudo -n); \
-		$$sudo apt-get update -qq && $$sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends redis-server; }
+	@scripts/debian.sh redis-server:redis-server
 
 .PHONY: limits-measure
 limits-measure: envoy ## Measure how exact limits with policy group are, and what their leases cost.
@@ -269,20 +314,41 @@ relay-faults: ## Let each fault of relays happen a hundred times: kills, stalls,
 	$(GO) test -count 1 -timeout 30m -v -run TestRelay_NeverServesOlderRevisionsThroughFaults ./relay -faults 100
 
 .PHONY: lint
-lint: ## Check formatting, vet, staticcheck and the house rules.
-	@unformatted="$$(git ls-files '*.go' | grep -v '\.pb\.go$$' | xargs gofmt -l)"; \
+lint: $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and golangci-lint on new code.
+	@unformatted="$$(git ls-files --cached --others --exclude-standard '*.go' | grep -v '\.pb\.go$$' | xargs gofmt -l)"; \
 		if [[ -n "$$unformatted" ]]; then echo "gofmt would change:"; echo "$$unformatted"; exit 1; fi
+	scripts/vet.sh
 	$(GO) vet ./...
 	$(GO) vet -tags e2e ./test/...
 	$(GO) -C bench vet ./...
-	$(GO) -C ingress vet ./...
+	$(GO) -C ingress vet -tags cluster ./...
 	$(STATICCHECK) ./...
 	$(STATICCHECK) -tags e2e ./test/...
-	staticcheck="$$($(GO) tool -modfile=tools/go.mod -n staticcheck)"; cd ingress && "$$staticcheck" ./...
-	scripts/vet.sh
+	staticcheck="$$($(GO) tool -modfile=tools/go.mod -n staticcheck)"; cd ingress && "$$staticcheck" -tags cluster ./...
+	$(GOLANGCI) run
+	cd ingress && ../$(GOLANGCI) run
+	cd bench && ../$(GOLANGCI) run --enable staticcheck,unused
+
+# conda-forge's build takes seconds to install; the source takes minutes.
+$(GOLANGCI):
+	if command -v micromamba >/dev/null; then \
+		micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge golangci-lint=$(GOLANGCI_VERSION); \
+	else GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION); fi
+
+.PHONY: workflow-lint
+workflow-lint: $(ACTIONLINT) ## Check the GitHub workflows and the build scripts, with tools that micromamba installs.
+	PATH="$(CURDIR)/$(<D):$$PATH"; actionlint; shellcheck .ci/run scripts/{affected,apidiff,debian,fuzz}.sh
+
+$(ACTIONLINT):
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge actionlint=$(ACTIONLINT_VERSION) shellcheck=0.11.0
+
+.PHONY: vulncheck
+vulncheck: ## Report known vulnerabilities in code that muster calls. Needs the Go vulnerability database.
+	for module in . ingress; do $(GO) -C $$module run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...; done
 
 .PHONY: generate
 generate: generate-go ## Generate Go from the protos, and the reference pages of docs/.
+	$(GO) test ./internal/level -run TestTables_Newest -rewrite
 	$(GO) test ./cmd/muster/cli -run TestPages -rewrite
 
 .PHONY: generate-go

@@ -2,22 +2,119 @@ name: ci
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 5 * * 1" # vulnerabilities appear without a commit
 permissions:
   contents: read
 jobs:
-  ci:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
+  suite:
+    name: ${{ matrix.suite }}
+    runs-on: ubuntu-24.04
+    # A suite alone takes less than half of this with cold caches.
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [static, test, e2e, cluster, chaos, bench]
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the earlier releases are built from the history
+          persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: "1.26"
+          cache: false
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/go/pkg/mod
+            ~/.cache/go-build
+          key: go-${{ matrix.suite }}-${{ hashFiles('**/go.sum') }}
+          restore-keys: go-${{ matrix.suite }}-
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
       - uses: actions/setup-node@v4
         with:
           node-version: "20"
-      - run: bash .ci/run
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+          init-shell: none
+      # As root, for namespaces and FUSE. With CI=true a step that lacks a tool fails.
+      - name: Run the suite
+        env:
+          SUITE: ${{ matrix.suite }}
+        run: |
+          trap 'sudo chown -R "$(id -u)" "$HOME/go" "$HOME/.cache" "$GITHUB_WORKSPACE"' EXIT
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" CI=true bash .ci/run "$SUITE"
+
+  vulnerabilities:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          check-latest: true
+      - run: make vulncheck
+
+  image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: docker build -t muster .
+      - run: docker run --rm muster version
+
+  publish:
+    if: startsWith(github.ref, 'refs/tags/v')
+    needs: [suite, vulnerabilities, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - uses: docker/setup-buildx-action@v3
+      - name: Build archives and Debian packages
+        run: make release
+      - name: Publish the image and the chart
+        env:
+          REGISTRY: ${{ vars.REGISTRY }}
+        run: |
+          : "${REGISTRY:?set the repository variable REGISTRY to the host of the GitHub container registry}"
+          image=$REGISTRY/${GITHUB_REPOSITORY,,}
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          docker buildx build --platform linux/amd64,linux/arm64 --tag "$image:$GITHUB_REF_NAME" --push .
+          cp -r deploy/helm/muster "$RUNNER_TEMP/muster"
+          sed -i "s|^image: \"\"|image: $image:$GITHUB_REF_NAME|" "$RUNNER_TEMP/muster/values.yaml"
+          helm package "$RUNNER_TEMP/muster" --version "${GITHUB_REF_NAME#v}" --app-version "$GITHUB_REF_NAME" --destination dist
+          helm push dist/muster-*.tgz "oci://$image/charts"
+          (cd dist && sha256sum muster-*.tgz >>SHA256SUMS)
+      - name: Publish the release
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md." dist/*

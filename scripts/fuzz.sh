@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Runs every fuzz target for a duration. An input that fails is written to the package's testdata/fuzz.
+#
+#   scripts/fuzz.sh 1m
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+duration=$1
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+corpus=$(go env GOCACHE)/fuzz/muster
+
+passed=0
+for dir in $(git grep -l '^func Fuzz' -- '*_test.go' | xargs -n 1 dirname | sort -u); do
+  # One instrumented binary for all targets of the package: `go test -fuzz` links one for each.
+  go -C "$dir" test -c -vet off -fuzz . -o "$work/test"
+  for target in $(cd "$dir" && "$work/test" -test.list '^Fuzz' | grep '^Fuzz'); do
+    echo "$dir $target"
+    # The workers stop after a number of seconds; minimizing is bounded so that they do.
+    (cd "$dir" && "$work/test" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "$duration" \
+      -test.fuzzminimizetime 20x -test.fuzzcachedir "$corpus/$dir" >"$work/log" 2>&1) || { cat "$work/log"; exit 1; }
+    passed=$((passed + 1))
+  done
+done
+echo "fuzz: $passed passed, 0 failed"
