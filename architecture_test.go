@@ -76,12 +76,14 @@ func packages(t *testing.T) []listedPackage {
 }
 
 // mayImport says, for the rooms of the map, which other rooms each may import.
-// The longest matching room decides; a room is always free to import itself.
+// The longest matching room decides; a room is always free to import itself, and
+// internal/level if it may import resource.
 var mayImport = map[string][]string{
 	"":                   nil,
 	"proto":              nil,
 	"wire":               nil,
 	"resource":           {"wire", "proto"},
+	"internal/level":     {"resource", "proto"},
 	"convert":            {"resource", "wire", "proto"},
 	"raftstore":          {"join/revoked", "resource", "wire", "proto"},
 	"extension":          {"resource", "wire", "proto"},
@@ -130,7 +132,7 @@ func TestImportsPointOneWay(t *testing.T) {
 				continue
 			}
 			target := strings.TrimPrefix(strings.TrimPrefix(imp, module), "/")
-			if !in(target, rule) && !in(target, allowed...) {
+			if !in(target, rule) && !in(target, allowed...) && !(target == "internal/level" && in("resource", allowed...)) {
 				t.Errorf("%s imports %s; %s may import only %v", room, target, rule, allowed)
 			}
 		}
@@ -152,7 +154,7 @@ func TestTestsDoNotImportAgainstTheDirection(t *testing.T) {
 }
 
 // pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+var pureRooms = []string{"wire", "internal/level", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
 func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -126,6 +127,7 @@ func nodeOf(cfg *Config) (*corev3.Node, error) {
 	if cfg.Manifest != ManifestOff {
 		node.ClientFeatures = []string{wire.WholeRevisions}
 	}
+	node.ClientFeatures = append(node.ClientFeatures, level.Newest.Feature())
 	return node, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -48,7 +49,7 @@ func (s *Store) SaveSnapshot(ctx context.Context, w io.Writer) (SnapshotInfo, er
 	st := s.State()
 	counted := &countingWriter{w: w}
 	buffered := bufio.NewWriterSize(counted, 64<<10)
-	if err := writeSnapshot(buffered, st); err != nil {
+	if err := writeSnapshotFor(level.Reader(ctx), buffered, st); err != nil {
 		return SnapshotInfo{}, err
 	}
 	if err := buffered.Flush(); err != nil {
@@ -120,6 +121,9 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) (SnapshotInfo,
 	st, err := readSnapshot(r)
 	if err != nil {
 		return SnapshotInfo{}, err
+	}
+	if has, needs := level.Reader(ctx), st.Level(); has < needs {
+		return SnapshotInfo{}, fmt.Errorf("%w: the snapshot needs level %s on every server", ErrRefused, needs)
 	}
 	var info SnapshotInfo
 	err = s.askLeader(ctx, func(ctx context.Context) error {

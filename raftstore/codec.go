@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 )
 
 // MaxCommand bounds an encoded command, in bytes, before compression: 50,000 services
@@ -50,18 +50,11 @@ const (
 	typeCommit      = 13
 	typeRaiseEpoch  = 14
 	typeChangeGroup = 15
-	// A commit of settings: older servers must stop at it.
-	typeCommitSettings = 16
-	// A commit larger than largeCommit: older servers cannot inflate it.
-	typeLargeCommit = 17
-	// A commit of shared upstreams or plugins, or of references to them, of any size: older
-	// servers must stop at it.
-	typeCommitShared = 18
-	// A commit of consumer groups or their members, of any size: older servers must stop at it.
-	typeCommitConsumerGroups = 19
-	// A commit with secrets, of any size: older servers must stop at it.
-	typeCommitSecrets = 20
-	// A commit of listeners, or of references to them, of any size: older servers must stop at it.
+	// A commit that needs level 2, at which servers of level 1 must stop: one with anything that
+	// they lack, or too large for them to inflate.
+	typeCommitLevel2 = 17
+	// Servers of level 2 also write commits as 16 to 21, and as 32.
+	typeCommitSettings  = 16
 	typeCommitListeners = 21
 	// A change of API keys: older servers must stop at it.
 	typeChangeAPIKeys = 22
@@ -74,41 +67,31 @@ const (
 	// A revocation of certificates: older servers must stop at it.
 	typeRevokeCertificates = 28
 	// A change of a group's managed_by: older servers must stop at it.
-	typeClaimGroup = 31
-	// A commit of the fields in changesGatewayFields, of any size: older servers must stop at it.
+	typeClaimGroup          = 31
 	typeCommitGatewayFields = 32
+	// A new group of level 3, or a commit that sets a level: servers below level 3 must stop at it.
+	// Objects of level 3 need no type of their own, because they come only after such an entry.
+	typeLevel3 = 33
 )
 
-// NewestEntry is the newest type of log entry that this version reads, of those at which older ones
-// stop. Servers tell each other.
+// NewestEntry is the newest type of log entry of level 2. Servers report it, because those of level 2
+// recognize each other by it.
 const NewestEntry = typeCommitGatewayFields
 
 func commandType(cmd *musterv1.Command) uint16 {
 	switch cmd.GetCommand().(type) {
 	case *musterv1.Command_CreateGroup:
+		if cmd.GetCreateGroup().GetLevel() > uint32(level.Oldest) {
+			return typeLevel3
+		}
 		return typeCreateGroup
 	case *musterv1.Command_UpdateGroup:
 		return typeUpdateGroup
 	case *musterv1.Command_DeleteGroup:
 		return typeDeleteGroup
 	case *musterv1.Command_Commit:
-		if slices.ContainsFunc(cmd.GetCommit().GetChanges(), changesGatewayFields) {
-			return typeCommitGatewayFields
-		}
-		if slices.ContainsFunc(cmd.GetCommit().GetChanges(), changesListeners) {
-			return typeCommitListeners
-		}
-		if len(cmd.GetCommit().GetSecrets()) > 0 {
-			return typeCommitSecrets
-		}
-		if slices.ContainsFunc(cmd.GetCommit().GetChanges(), changesConsumerGroups) {
-			return typeCommitConsumerGroups
-		}
-		if slices.ContainsFunc(cmd.GetCommit().GetChanges(), changesShared) {
-			return typeCommitShared
-		}
-		if slices.ContainsFunc(cmd.GetCommit().GetChanges(), changesSettings) {
-			return typeCommitSettings
+		if cmd.GetCommit().GetLevel() != 0 {
+			return typeLevel3
 		}
 		return typeCommit
 	case *musterv1.Command_RaiseEpoch:
@@ -132,40 +115,16 @@ func commandType(cmd *musterv1.Command) uint16 {
 	return 0
 }
 
-func changesSettings(c *musterv1.Change) bool {
-	return c.GetPut().GetSettings() != nil || c.GetDelete().GetKind() == musterv1.Kind_KIND_SETTINGS
+// isCommit reports whether a type is one of those for a commit that keeps the level.
+func isCommit(typ uint16) bool {
+	return typ == typeCommit || typ >= typeCommitSettings && typ <= typeCommitListeners || typ == typeCommitGatewayFields
 }
 
-// changesGatewayFields reports whether an object has one of the fields that the Gateway API of
-// Kubernetes needs. An older server would serve the object without it.
-func changesGatewayFields(c *musterv1.Change) bool {
-	put := c.GetPut()
-	upstreams := []*musterv1.Upstream{put.GetUpstream(), put.GetService().GetUpstream(), put.GetRoute().GetUpstream(), put.GetStreamRoute().GetUpstream()}
-	return put.GetSsl().GetType() == "listener" || put.GetStreamRoute().GetTlsPassthrough() || put.GetRoute().GetTimeout().GetTotal() > 0 ||
-		slices.ContainsFunc(append(upstreams, put.GetService().GetUpstreams()...), func(u *musterv1.Upstream) bool {
-			tls := u.GetTls()
-			return len(u.GetRetryStatuses())+len(tls.GetCa())+len(tls.GetSni())+len(tls.GetSubjectAltNames()) > 0 || u.GetTimeout().GetTotal() > 0
-		})
-}
-
-func changesListeners(c *musterv1.Change) bool {
-	put := c.GetPut()
-	return put.GetListener() != nil || c.GetDelete().GetKind() == musterv1.Kind_KIND_LISTENER ||
-		len(put.GetService().GetListenerIds())+len(put.GetRoute().GetListenerIds()) > 0 || put.GetStreamRoute().GetListenerId() != ""
-}
-
-func changesConsumerGroups(c *musterv1.Change) bool {
-	return c.GetPut().GetConsumerGroup() != nil || c.GetPut().GetConsumer().GetGroupId() != "" ||
-		c.GetDelete().GetKind() == musterv1.Kind_KIND_CONSUMER_GROUP
-}
-
-func changesShared(c *musterv1.Change) bool {
-	kind, put := resource.KeyOf(c.GetPut()).Kind, c.GetPut()
-	if c.GetDelete() != nil {
-		kind = c.GetDelete().GetKind()
-	}
-	return kind == musterv1.Kind_KIND_UPSTREAM || kind == musterv1.Kind_KIND_PLUGIN_CONFIG ||
-		put.GetService().GetUpstreamId()+put.GetRoute().GetUpstreamId()+put.GetRoute().GetPluginConfigId() != ""
+// needsLevel2 reports whether a server of level 1 would misread a commit.
+func needsLevel2(commit *musterv1.CommitCommand) bool {
+	return len(commit.GetSecrets()) > 0 || slices.ContainsFunc(commit.GetChanges(), func(c *musterv1.Change) bool {
+		return level.First.Lacks(c.GetPut()) != "" || c.GetDelete().GetKind() >= musterv1.Kind_KIND_SETTINGS
+	})
 }
 
 var (
@@ -190,8 +149,8 @@ func encodeCommand(cmd *musterv1.Command) ([]byte, error) {
 	if len(body) > MaxCommand {
 		return nil, fmt.Errorf("%d bytes, the limit is %d: %w", len(body), MaxCommand, ErrTooLarge)
 	}
-	if len(body) > largeCommit && cmd.GetCommit() != nil && typ < typeLargeCommit {
-		typ = typeLargeCommit
+	if typ == typeCommit && (len(body) > largeCommit || needsLevel2(cmd.GetCommit())) {
+		typ = typeCommitLevel2
 	}
 	flags := byte(flagRequired)
 	if typ == typeAddAudit {
@@ -238,7 +197,7 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 		return nil, err
 	}
 	version, flags, typ := entry[2], entry[3], binary.BigEndian.Uint16(entry[4:])
-	known := typ >= typeCreateGroup && typ <= typeSetQuota || typ == typeRevokeCertificates || typ == typeClaimGroup || typ == typeCommitGatewayFields
+	known := typ >= typeCreateGroup && typ <= typeSetQuota || typ == typeRevokeCertificates || typ >= typeClaimGroup && typ <= typeLevel3
 	if version != codecVersion || flags&^flagsKnown != 0 || !known {
 		if flags&flagRequired == 0 {
 			return nil, errSkip
@@ -256,7 +215,7 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 	if err := proto.Unmarshal(body, cmd); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrPoison, err)
 	}
-	if commandType(cmd) != typ && (typ != typeLargeCommit || cmd.GetCommit() == nil) {
+	if is := commandType(cmd); is != typ && (is != typeCommit || !isCommit(typ)) {
 		return nil, fmt.Errorf("%w: the entry has type %d, but its command has type %d", ErrPoison, typ, commandType(cmd))
 	}
 	return cmd, nil

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -70,6 +71,13 @@ func examples() map[string]*musterv1.Command {
 		"claim_group": {Author: "bob", Time: at, Command: &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{
 			Group: &musterv1.Group{Id: "g", ManagedBy: new("kubernetes")}, Fields: []string{"managed_by"},
 		}}},
+		"create_group_level3": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 3}}},
+		"set_level":           {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 3}}},
+		"commit_plugin": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
+			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Route{
+				Route: &musterv1.Route{Id: "r", ServiceId: "s", Plugins: map[string]*structpb.Struct{"jwt-auth": {}}},
+			}}}}},
+		}}},
 		"rollback":     {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", RollbackTo: 3}}},
 		"change_group": {Author: "alice", Time: at, Command: &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{Group: group, Fields: []string{"labels", "name"}}}},
 		"create_api_key": {Author: "ann", Time: at, Command: &musterv1.Command_ChangeApiKeys{ChangeApiKeys: &musterv1.ChangeApiKeysCommand{
@@ -103,7 +111,7 @@ func TestDecodeCommand_ReadsAllStoredEntries(t *testing.T) {
 	for name, want := range examples() {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join("testdata", "entries", "v1", name+".hex")
-			if *rewrite {
+			if _, err := os.Stat(path); err != nil && *rewrite {
 				entry, err := encodeCommand(want)
 				if err != nil {
 					t.Fatal(err)
@@ -128,6 +136,25 @@ func TestDecodeCommand_ReadsAllStoredEntries(t *testing.T) {
 				t.Errorf("read %v, want %v", got, want)
 			}
 		})
+	}
+}
+
+// Level 1 reads the types 10 to 15. Level 2 also reads 17 as any commit, and stops at 33.
+func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
+	all := examples()
+	for name, want := range map[string]uint16{
+		"create_group": 10, "commit": 13, "commit_large": 13, "rollback": 13,
+		"commit_plugin": 17, "commit_settings": 17, "commit_shared": 17, "commit_consumer_groups": 17,
+		"commit_secrets": 17, "commit_listeners": 17, "commit_gateway_fields": 17,
+		"create_group_level3": 33, "set_level": 33,
+	} {
+		entry, err := encodeCommand(all[name])
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := uint16(entry[4])<<8 | uint16(entry[5]); got != want {
+			t.Errorf("%s has type %d, want %d", name, got, want)
+		}
 	}
 }
 
@@ -287,7 +314,7 @@ func TestEncodeCommand_LargeCommitHasOwnType(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if typ := uint16(entry[4])<<8 | uint16(entry[5]); typ != typeLargeCommit {
+	if typ := uint16(entry[4])<<8 | uint16(entry[5]); typ != typeCommitLevel2 {
 		t.Errorf("the entry is of type %d", typ)
 	}
 	if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) {

@@ -165,6 +165,9 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return f.halted
 	}
 	s, err := readSnapshot(r)
+	if errors.Is(err, state.ErrNewer) {
+		f.stop(err) // the leader would send it again and again, while this server serves an old state
+	}
 	if err != nil {
 		return err
 	}

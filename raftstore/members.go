@@ -319,3 +319,16 @@ func (s *Store) askLeaderOnce(ctx context.Context, here func(context.Context) er
 func (s *Store) Member(id string) bool {
 	return slices.ContainsFunc(s.servers(), func(server raft.Server) bool { return string(server.ID) == id })
 }
+
+// Members returns the ids of the servers in this server's configuration, without contacting them.
+// It is empty until the store has started.
+func (s *Store) Members() []string {
+	if s.up() != nil {
+		return nil
+	}
+	var ids []string
+	for _, server := range s.servers() {
+		ids = append(ids, string(server.ID))
+	}
+	return ids
+}

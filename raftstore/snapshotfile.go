@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -22,12 +23,15 @@ const snapshotMagic = "muster-snapshot-1\n"
 const maxRecord = math.MaxInt32
 
 // writeSnapshot writes the state as a snapshot file.
-func writeSnapshot(w io.Writer, s *state.State) error {
+func writeSnapshot(w io.Writer, s *state.State) error { return writeSnapshotFor(level.Newest, w, s) }
+
+// writeSnapshotFor is writeSnapshot for a reader of some level.
+func writeSnapshotFor(reader level.Level, w io.Writer, s *state.State) error {
 	if _, err := io.WriteString(w, snapshotMagic); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	var length [binary.MaxVarintLen64]byte
-	for record, err := range s.Encoded() {
+	for record, err := range s.EncodedFor(reader) {
 		if err != nil {
 			return fmt.Errorf("encode snapshot: %w", err)
 		}

@@ -190,6 +190,9 @@ func (s *Store) checkData() error {
 		if errors.As(err, &locked) {
 			return err
 		}
+		if errors.Is(err, state.ErrNewer) {
+			return fmt.Errorf("%s: %w", filepath.Join(s.cfg.DataDir, "snapshots", metas[0].ID), err)
+		}
 		if err != nil {
 			return &CorruptError{filepath.Join(s.cfg.DataDir, "snapshots", metas[0].ID), err.Error()}
 		}

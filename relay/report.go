@@ -3,6 +3,7 @@ package relay
 import (
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
 )
@@ -77,7 +78,7 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 
 // relays returns this relay and those below it.
 func (r *reporter) relays() []*musterv1.RelayState {
-	out := []*musterv1.RelayState{{Id: r.id, Connected: true, Version: r.version, Groups: r.groups.versions()}}
+	out := []*musterv1.RelayState{{Id: r.id, Connected: true, Version: r.version, Level: uint32(level.Newest), Groups: r.groups.versions()}}
 	for _, s := range r.fleet.RelayStates() {
 		if s.GetId() == r.id {
 			continue // from a relay that was above or below this one

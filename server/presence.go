@@ -4,18 +4,22 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
 )
 
@@ -40,7 +44,8 @@ const (
 // peerStore connects a server to the others.
 type peerStore interface {
 	ServerID() string
-	Peers(ctx context.Context) ([]raftstore.Peer, error)
+	Members() []string
+	State() *state.State
 	Call(ctx context.Context, id string, message []byte) ([]byte, error)
 }
 
@@ -71,8 +76,8 @@ type peerPresence struct {
 
 	mu             sync.Mutex
 	version, admin string
-	newestEntry    uint32    // the newest type of log entry that it reads
-	heard          time.Time // when it last answered, or was added
+	level          level.Level // 0 until it responds
+	heard          time.Time   // when it last answered, or was added
 	failing        bool
 	lost           bool
 }
@@ -94,7 +99,7 @@ func (p *presence) answer(req *musterv1.PresenceRequest) *musterv1.PresenceRespo
 	planes, until, more := p.fleet.Presence(since)
 	return &musterv1.PresenceResponse{
 		Instance: p.instance, Until: until, More: more, DataPlanes: planes, Version: p.version, AdminAddress: p.admin,
-		Relays: p.fleet.RelayStates(), TurnedAway: p.fleet.TurnedAwayHere(), NewestEntry: raftstore.NewestEntry,
+		Relays: p.fleet.RelayStates(), TurnedAway: p.fleet.TurnedAwayHere(), NewestEntry: raftstore.NewestEntry, Level: uint32(level.Newest),
 	}
 }
 
@@ -102,7 +107,7 @@ func (p *presence) answer(req *musterv1.PresenceRequest) *musterv1.PresenceRespo
 // be published by then.
 func (p *presence) run(ctx context.Context) error {
 	p.load()
-	p.updatePeers(ctx)
+	p.updatePeers()
 	tick := time.NewTicker(presenceUrgent)
 	defer tick.Stop()
 	var members, exchanged, remembered time.Time
@@ -111,7 +116,7 @@ func (p *presence) run(ctx context.Context) error {
 		now := p.now()
 		if now.Sub(members) >= membersInterval {
 			members = now
-			p.updatePeers(ctx)
+			p.updatePeers()
 		}
 		if now.Sub(exchanged) >= presenceInterval || p.fleet.Waiting() {
 			exchanged = now
@@ -131,21 +136,21 @@ func (p *presence) run(ctx context.Context) error {
 }
 
 // updatePeers updates the list of the other servers.
-func (p *presence) updatePeers(ctx context.Context) {
-	members, err := p.store.Peers(ctx)
-	if err != nil {
+func (p *presence) updatePeers() {
+	members := p.store.Members()
+	if len(members) == 0 {
 		return // the store is starting or stopping
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	there := map[string]bool{}
-	for _, m := range members {
-		if m.Self {
+	for _, id := range members {
+		if id == p.store.ServerID() {
 			continue
 		}
-		there[m.ID] = true
-		if p.peers[m.ID] == nil {
-			p.peers[m.ID] = &peerPresence{id: m.ID, heard: p.now()}
+		there[id] = true
+		if p.peers[id] == nil {
+			p.peers[id] = &peerPresence{id: id, heard: p.now()}
 		}
 	}
 	for id := range p.peers {
@@ -162,19 +167,20 @@ func (p *presence) Refresh(ctx context.Context) { p.exchange(ctx, false) }
 // exchange requests the changes of all servers at once. Callers who wait for the result leave
 // out failing servers.
 func (p *presence) exchange(ctx context.Context, everyone bool) {
-	p.mu.Lock()
-	peers := make([]*peerPresence, 0, len(p.peers))
-	for _, peer := range p.peers {
+	var wg sync.WaitGroup
+	for _, peer := range p.list() {
 		if everyone || !peer.isFailing() {
-			peers = append(peers, peer)
+			wg.Go(func() { p.exchangeWith(ctx, peer) })
 		}
 	}
-	p.mu.Unlock()
-	var wg sync.WaitGroup
-	for _, peer := range peers {
-		wg.Go(func() { p.exchangeWith(ctx, peer) })
-	}
 	wg.Wait()
+}
+
+// list returns the other servers by id.
+func (p *presence) list() []*peerPresence {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.SortedFunc(maps.Values(p.peers), func(a, b *peerPresence) int { return strings.Compare(a.id, b.id) })
 }
 
 func (p *presence) exchangeWith(caller context.Context, peer *peerPresence) {
@@ -241,7 +247,7 @@ func (peer *peerPresence) answered(resp *musterv1.PresenceResponse, now time.Tim
 	peer.mu.Lock()
 	defer peer.mu.Unlock()
 	peer.heard, peer.failing, peer.lost = now, false, false
-	peer.version, peer.admin, peer.newestEntry = resp.GetVersion(), resp.GetAdminAddress(), resp.GetNewestEntry()
+	peer.version, peer.admin, peer.level = resp.GetVersion(), resp.GetAdminAddress(), levelOfServer(resp)
 }
 
 // failed records that the server did not answer. It returns true once, when the server has been
@@ -271,28 +277,6 @@ func (p *presence) peerInfo(id string) (version, adminAddress string) {
 	peer.mu.Lock()
 	defer peer.mu.Unlock()
 	return peer.version, peer.admin
-}
-
-// outdated returns an error while another server may not read all log entries of this version: it
-// would stop at the first that it does not know.
-func (p *presence) outdated(ctx context.Context) error {
-	p.updatePeers(ctx)
-	p.exchange(ctx, true) // one that failed lately has restarted, maybe as another version
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for id, peer := range p.peers {
-		peer.mu.Lock()
-		version, newest := peer.version, peer.newestEntry
-		peer.mu.Unlock()
-		if newest >= raftstore.NewestEntry {
-			continue
-		}
-		if version == "" {
-			version = "not known yet"
-		}
-		return fmt.Errorf("%w: server %q (version %s) may be too old for this kind of log entry and would stop on it. Upgrade it first; a key in a key file needs no upgrade", raftstore.ErrRefused, id, version)
-	}
-	return nil
 }
 
 // load imports the saved data planes. A file that cannot be read is ignored: the data planes

@@ -1,10 +1,12 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
-	"strings"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -12,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/wire"
@@ -24,6 +26,7 @@ type peerNet struct {
 	at    map[string]*presence
 	down  map[string]bool
 	calls map[string]int
+	state *state.State
 }
 
 // peerOf is one server's store in a peerNet.
@@ -34,15 +37,13 @@ type peerOf struct {
 
 func (p peerOf) ServerID() string { return p.id }
 
-func (p peerOf) Peers(context.Context) ([]raftstore.Peer, error) {
+func (p peerOf) Members() []string {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
-	var peers []raftstore.Peer
-	for id := range p.net.at {
-		peers = append(peers, raftstore.Peer{ID: id, Self: id == p.id})
-	}
-	return peers, nil
+	return slices.Collect(maps.Keys(p.net.at))
 }
+
+func (p peerOf) State() *state.State { return cmp.Or(p.net.state, state.New()) }
 
 func (p peerOf) Call(ctx context.Context, id string, message []byte) ([]byte, error) {
 	p.net.mu.Lock()
@@ -76,7 +77,7 @@ func newPeers(t *testing.T, ids ...string) (*peerNet, *turned) {
 		n.at[id] = p
 	}
 	for _, p := range n.at {
-		p.updatePeers(t.Context())
+		p.updatePeers()
 	}
 	return n, c
 }
@@ -149,7 +150,7 @@ func TestPresence_RemovedServerIsOffline(t *testing.T) {
 	n.mu.Lock()
 	delete(n.at, "b")
 	n.mu.Unlock()
-	a.updatePeers(t.Context())
+	a.updatePeers()
 	if got := a.fleet.Live("g"); got != 0 {
 		t.Fatalf("Live = %d, want 0", got)
 	}
@@ -219,18 +220,5 @@ func TestPresence_CanceledCallerDoesNotFailPeer(t *testing.T) {
 	a.Refresh(ctx)
 	if a.peers["b"].isFailing() {
 		t.Fatal("b counts as out of reach")
-	}
-}
-
-func TestPresence_Outdated(t *testing.T) {
-	n, _ := newPeers(t, "a", "b", "c")
-	a := n.at["a"]
-	if err := a.outdated(t.Context()); err != nil {
-		t.Errorf("all servers are new: %v", err)
-	}
-	a.peers["c"].answered(&musterv1.PresenceResponse{Version: "v-old"}, time.Unix(1000, 0))
-	n.down["c"] = true
-	if err := a.outdated(t.Context()); !errors.Is(err, raftstore.ErrRefused) || !strings.Contains(err.Error(), `"c" (version v-old)`) {
-		t.Errorf("c was old when it was last heard of: %v", err)
 	}
 }

@@ -138,13 +138,14 @@ func New(cfg Config) (_ *Server, err error) {
 		Keys:     cfg.Keys,
 		Provider: provider,
 		Audit:    s.audit,
-		Outdated: s.present.outdated,
 		ServerID: cfg.ServerID,
 		Version:  cfg.Version,
 		XDS: &musterv1.XDSPort{
 			Address: s.xdsLn.Addr().String(), Tls: s.xdsTLS != nil, ClientCertificates: cfg.XDSTLS.ClientCAFile != "",
 		},
 		OwnAuthority: own != nil,
+		OldestServer: s.present.oldest,
+		PeerLevel:    s.present.levelOf,
 	})
 	guard.Store = s.store
 	s.auth = auth.New(guard)

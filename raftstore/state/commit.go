@@ -92,6 +92,12 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 		stamp:   stamp{g.Revision() + 1, author, at.GetSeconds()},
 		touched: map[resource.Key]bool{},
 	}
+	if l := cmd.GetLevel(); l != 0 {
+		if err := checkLevel(l); err != nil {
+			return nil, err
+		}
+		tx.edit.level = storedLevel(l)
+	}
 	tx.learn(cmd.GetSecrets())
 	for i, c := range changes {
 		if err := tx.apply(g.ID(), i, c); err != nil {
@@ -323,7 +329,7 @@ func (t *transaction) answer(bodies bool) []*musterv1.ResourceChange {
 
 // commit returns the group with the transaction as its next revision, or g if nothing changed.
 func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) *Group {
-	if len(t.differ) == 0 {
+	if len(t.differ) == 0 && t.view.level == g.view.level {
 		return g
 	}
 	info := &musterv1.Revision{
@@ -334,11 +340,14 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 		CommittedAt: at,
 		RollbackTo:  cmd.GetRollbackTo(),
 	}
+	if t.view.level != g.view.level {
+		info.Level = cmd.GetLevel()
+	}
 	for _, c := range t.differ {
 		info.Changes = append(info.Changes, c.committed(true))
 	}
 	next := &Group{meta: proto.CloneOf(g.meta), view: t.view}
-	next.meta.Revision = t.stamp.revision
+	next.meta.Revision, next.meta.Level = t.stamp.revision, t.view.level
 	next.meta.Resources = uint64(t.view.Len())
 	next.bytes = g.bytesAfter(t.differ)
 	next.history = g.history.with(newRecord(info, t.view, cmd.GetMark()), g.meta.GetHistoryLimit())

@@ -20,6 +20,8 @@ var (
 	ErrTrimmed = errors.New("the revision is no longer retained")
 	// ErrSnapshot is wrapped by every *SnapshotError.
 	ErrSnapshot = errors.New("snapshot is invalid")
+	// ErrNewer matches a *SnapshotError about a snapshot that is intact, but of a newer version.
+	ErrNewer = errors.New("written by a newer version of muster")
 )
 
 // NotFoundError says that a group, a resource or an API key is not there.
@@ -107,9 +109,17 @@ type SnapshotError struct {
 	// Record counts from 0.
 	Record uint64
 	Reason string
+	// Newer is set when the snapshot is not damaged, but was written by a newer version.
+	Newer bool
 }
 
+// Is reports whether target is ErrNewer and the snapshot is of a newer version.
+func (e *SnapshotError) Is(target error) bool { return e.Newer && target == ErrNewer }
+
 func (e *SnapshotError) Error() string {
+	if e.Newer {
+		return fmt.Sprintf("the snapshot was %s (record %d %s); use that version or a later one", ErrNewer, e.Record, e.Reason)
+	}
 	return fmt.Sprintf("snapshot record %d: %s", e.Record, e.Reason)
 }
 

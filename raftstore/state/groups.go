@@ -53,6 +53,7 @@ func NormalizeGroup(g *musterv1.Group) {
 func (s *State) createGroup(in *musterv1.Group, at *timestamppb.Timestamp) (*State, Result) {
 	meta := proto.CloneOf(in)
 	NormalizeGroup(meta)
+	meta.Level = storedLevel(meta.GetLevel())
 	if err := checkGroup(meta); err != nil {
 		return s, Result{Err: err}
 	}
@@ -68,7 +69,7 @@ func (s *State) createGroup(in *musterv1.Group, at *timestamppb.Timestamp) (*Sta
 		meta.Revision = last + 1
 		next.graves, _, _ = s.graves.Delete([]byte(meta.GetId()))
 	}
-	g := &Group{meta: meta, history: history{baseRev: meta.GetRevision()}}
+	g := &Group{meta: meta, view: View{level: meta.GetLevel()}, history: history{baseRev: meta.GetRevision()}}
 	next.groups, _, _ = s.groups.Insert([]byte(meta.GetId()), g)
 	next.names, _, _ = s.names.Insert([]byte(meta.GetName()), meta.GetId())
 	next.prefixes, _, _ = s.prefixes.Insert(prefixKey(meta), meta.GetId())
@@ -236,7 +237,7 @@ func checkGroup(meta *musterv1.Group) error {
 			return &InvalidError{"labels", "contain a control character"}
 		}
 	}
-	return nil
+	return checkLevel(meta.GetLevel())
 }
 
 func validPrefix(p string) bool {

@@ -49,6 +49,7 @@ func withoutBodies(rev *musterv1.Revision) *musterv1.Revision {
 		Message:     rev.GetMessage(),
 		CommittedAt: rev.GetCommittedAt(),
 		RollbackTo:  rev.GetRollbackTo(),
+		Level:       rev.GetLevel(),
 		Changes:     make([]*musterv1.ResourceChange, len(rev.GetChanges())),
 	}
 	for i, c := range rev.GetChanges() {

@@ -34,18 +34,48 @@ func Restore(records iter.Seq2[*musterv1.SnapshotRecord, error]) (*State, error)
 // reference to the yielded slices.
 func RestoreEncoded(records iter.Seq2[[]byte, error]) (*State, error) {
 	b := &builder{state: New(), sum: newChecksum()}
+	var refused *SnapshotError
 	for data, err := range records {
 		if err != nil {
 			return nil, err
 		}
-		if err := b.add(data); err != nil {
-			return nil, &SnapshotError{Record: b.sum.records, Reason: err.Error()}
+		if refused != nil {
+			if b.skip(data) {
+				refused.Newer = true
+				break
+			}
+		} else if err := b.add(data); err != nil {
+			refused = &SnapshotError{Record: b.sum.records, Reason: err.Error(), Newer: errors.As(err, new(newerFormat))}
+			if refused.Newer || !hasUnknownFields(data) {
+				break
+			}
+			// A newer version or damage: the checksum decides.
+			b.sum.add(data)
 		}
+	}
+	if refused != nil {
+		return nil, refused
 	}
 	if !b.done {
 		return nil, &SnapshotError{Record: b.sum.records, Reason: "the trailer is missing: the snapshot is truncated"}
 	}
 	return b.state, nil
+}
+
+// hasUnknownFields reports whether a record decodes and holds fields that this version lacks.
+func hasUnknownFields(data []byte) bool {
+	var r musterv1.SnapshotRecord
+	return proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, &r) == nil && proto.Size(&r) < len(data)
+}
+
+// skip adds a record to the checksum only. It reports whether the record is a trailer that matches.
+func (b *builder) skip(data []byte) bool {
+	var r musterv1.SnapshotRecord
+	if proto.Unmarshal(data, &r) == nil && proto.Equal(&r, b.sum.trailer()) {
+		return true
+	}
+	b.sum.add(data)
+	return false
 }
 
 // builder builds a state from records.
@@ -114,8 +144,10 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 	switch {
 	case b.header:
 		return errors.New("is a second header")
-	case h.GetFormat() == 0 || h.GetFormat() > SnapshotFormat:
-		return fmt.Errorf("has format %d; this version reads up to %d", h.GetFormat(), SnapshotFormat)
+	case h.GetFormat() == 0:
+		return errors.New("has format 0")
+	case h.GetFormat() > formatLevel3:
+		return newerFormat(h.GetFormat())
 	case h.GetEpoch() == 0 || h.GetEpoch() > maxVersion:
 		return fmt.Errorf("has epoch %d", h.GetEpoch())
 	}
@@ -125,6 +157,13 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 		b.state.audit = b.state.audit.with(batch)
 	}
 	return nil
+}
+
+// newerFormat is the number of a format that this version does not read.
+type newerFormat uint32
+
+func (f newerFormat) Error() string {
+	return fmt.Sprintf("has format %d; this version reads up to %d", uint32(f), formatLevel3)
 }
 
 func (b *builder) beginGroup(meta *musterv1.Group) error {
@@ -147,7 +186,7 @@ func (b *builder) beginGroup(meta *musterv1.Group) error {
 		return fmt.Errorf("group %q is of epoch %d, the header of %d", meta.GetId(), meta.GetEpoch(), b.state.epoch)
 	}
 	b.group = &Group{meta: meta, history: history{baseRev: meta.GetRevision()}}
-	b.edit, b.from, b.newest = View{}.txn(), 0, 0
+	b.edit, b.from, b.newest = View{level: meta.GetLevel()}.txn(), 0, 0
 	return nil
 }
 

@@ -7,12 +7,16 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// SnapshotFormat is the format that Snapshot writes and the newest that
-// Restore reads.
+// SnapshotFormat is the format of a state that servers of level 2 understand.
 const SnapshotFormat = 1
+
+// formatLevel3 is the format of a state that needs level 3, and the newest that Restore reads. It has
+// the same records: its number makes older servers refuse what they would misread.
+const formatLevel3 = 2
 
 // Snapshot yields the state as records: the header, with the audit records; for each group by id its
 // description, the resources at the revision before its oldest kept one, and
@@ -22,7 +26,7 @@ const SnapshotFormat = 1
 func (s *State) Snapshot() iter.Seq2[*musterv1.SnapshotRecord, error] {
 	return func(yield func(*musterv1.SnapshotRecord, error) bool) {
 		sum := newChecksum()
-		for r := range s.records() {
+		for r := range s.records(s.Level()) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -39,10 +43,21 @@ func (s *State) Snapshot() iter.Seq2[*musterv1.SnapshotRecord, error] {
 
 // Encoded yields the same records encoded; the checksum in the trailer is over
 // exactly these bytes.
-func (s *State) Encoded() iter.Seq2[[]byte, error] {
+func (s *State) Encoded() iter.Seq2[[]byte, error] { return s.EncodedFor(level.Newest) }
+
+// EncodedFor is Encoded for a backup that a command line of some level saves. Those of levels 1 and 2
+// parse it and keep nothing that is marked as newer, so they get the mark only if a server of level 2
+// would misread an object. The records are complete either way.
+func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
+		var needs level.Level
+		if reader >= level.Newest {
+			needs = s.Level()
+		} else if needs = s.contentLevel(level.Oldest); needs == level.Oldest {
+			needs = level.First
+		}
 		sum := newChecksum()
-		for r := range s.records() {
+		for r := range s.records(needs) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -63,7 +78,7 @@ func (s *State) Checksum() ([sha256.Size]byte, error) {
 	sum := newChecksum()
 	bare := s.At(0, 0)
 	bare.audit = newAuditLog()
-	for r := range bare.records() {
+	for r := range bare.records(level.First) {
 		data, err := marshal.Marshal(r)
 		if err != nil {
 			return [sha256.Size]byte{}, err
@@ -100,10 +115,13 @@ func (c *checksum) trailer() *musterv1.SnapshotRecord {
 	}}
 }
 
-// records yields everything but the trailer.
-func (s *State) records() iter.Seq[*musterv1.SnapshotRecord] {
+// records yields everything but the trailer, marked so that servers below a level refuse it.
+func (s *State) records(needs level.Level) iter.Seq[*musterv1.SnapshotRecord] {
 	return func(yield func(*musterv1.SnapshotRecord) bool) {
 		header := &musterv1.SnapshotHeader{Format: SnapshotFormat, Epoch: s.epoch, Index: s.index, Term: s.term, Audit: s.audit.all()}
+		if needs > level.Oldest {
+			header.Format = formatLevel3
+		}
 		if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Header{Header: header}}) {
 			return
 		}
@@ -130,6 +148,11 @@ func (s *State) records() iter.Seq[*musterv1.SnapshotRecord] {
 			if !yield(r) {
 				return
 			}
+		}
+		// Levels 1 and 2 share a format number. Level 1 refuses this record, which adds nothing.
+		fence := &musterv1.SnapshotRecord_Revocations{Revocations: &musterv1.Revocations{}}
+		if needs == level.Oldest && !yield(&musterv1.SnapshotRecord{Record: fence}) {
+			return
 		}
 		s.requests.bySeq.Root().Walk(func(_ []byte, m *remembered) bool {
 			return !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Request{Request: m.record()}})

@@ -46,6 +46,8 @@ type View struct {
 	members *iradix.Tree[*Entry]
 	// secrets holds what references to secrets stand for.
 	secrets *iradix.Tree[string]
+	// level is the group's, as storedLevel returns it.
+	level uint32
 }
 
 // Get returns the resource under a key.
@@ -215,13 +217,14 @@ const maxID = 1024
 type viewTxn struct {
 	entries, members *iradix.Txn[*Entry]
 	secrets          *iradix.Txn[string]
+	level            uint32
 }
 
 func (v View) txn() viewTxn {
 	if v.entries == nil {
-		v = View{iradix.New[*Entry](), iradix.New[*Entry](), iradix.New[string]()}
+		v = View{iradix.New[*Entry](), iradix.New[*Entry](), iradix.New[string](), v.level}
 	}
-	return viewTxn{v.entries.Txn(), v.members.Txn(), v.secrets.Txn()}
+	return viewTxn{v.entries.Txn(), v.members.Txn(), v.secrets.Txn(), v.level}
 }
 
 func (t viewTxn) get(key resource.Key) *Entry {
@@ -276,5 +279,5 @@ func (t viewTxn) children(key resource.Key) []resource.Key {
 }
 
 func (t viewTxn) commit() View {
-	return View{t.entries.CommitOnly(), t.members.CommitOnly(), t.secrets.CommitOnly()}
+	return View{t.entries.CommitOnly(), t.members.CommitOnly(), t.secrets.CommitOnly(), t.level}
 }

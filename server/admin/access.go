@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -101,10 +102,8 @@ func (s *Service) changeKeys(ctx context.Context, requestID string, change *must
 	for range s.cfg.Store.State().APIKeys() {
 		return s.commitKeys(ctx, requestID, change) // the log has such entries already
 	}
-	if s.cfg.Outdated != nil {
-		if err := s.cfg.Outdated(ctx); err != nil {
-			return err
-		}
+	if err := s.requireServers(ctx, level.Oldest, "an API key outside the key file"); err != nil {
+		return err
 	}
 	return s.commitKeys(ctx, requestID, change)
 }

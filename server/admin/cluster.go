@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/resource"
@@ -74,6 +75,9 @@ func (s *Service) ListPeers(ctx context.Context, _ *musterv1.ListPeersRequest) (
 			m.LastContact = durationpb.New(p.LastContact)
 		}
 		m.Version, m.AdminAddress = s.cfg.PeerInfo(p.ID)
+		if s.cfg.PeerLevel != nil {
+			m.Level = uint32(s.cfg.PeerLevel(p.ID))
+		}
 		resp.Peers = append(resp.Peers, m)
 	}
 	slices.SortFunc(resp.Peers, func(a, b *musterv1.Peer) int { return strings.Compare(a.GetId(), b.GetId()) })
@@ -170,7 +174,7 @@ func (s *Service) SaveSnapshot(_ *musterv1.SaveSnapshotRequest, stream grpc.Serv
 	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
 		return len(p), stream.Send(&musterv1.SaveSnapshotResponse{Part: &musterv1.SaveSnapshotResponse_Chunk{Chunk: p}})
 	}), snapshotChunk)
-	info, err := s.cfg.Cluster.SaveSnapshot(ctx, w)
+	info, err := s.cfg.Cluster.SaveSnapshot(level.WithReader(ctx, s.clientLevel(ctx)), w)
 	if err == nil {
 		err = w.Flush()
 	}
@@ -200,10 +204,14 @@ func (s *Service) RestoreSnapshot(stream grpc.ClientStreamingServer[musterv1.Res
 	ctx, cancel := withDeadline(stream.Context(), transferTimeout)
 	defer cancel()
 	auth.Note(ctx, "action", "restore a snapshot")
-	info, err := s.cfg.Cluster.RestoreSnapshot(ctx, &chunkReader{next: func() ([]byte, error) {
+	has, who := s.oldestServer(ctx, level.Newest)
+	info, err := s.cfg.Cluster.RestoreSnapshot(level.WithReader(ctx, has), &chunkReader{next: func() ([]byte, error) {
 		m, err := stream.Recv()
 		return m.GetChunk(), err
 	}})
+	if errors.Is(err, raftstore.ErrRefused) && who != "" {
+		err = fmt.Errorf("%w; %s", err, who)
+	}
 	if err != nil {
 		return toStatus(err)
 	}

@@ -34,6 +34,7 @@ const (
 	ReasonGroupNotEmpty      = "GROUP_NOT_EMPTY"
 	ReasonGroupManaged       = "GROUP_MANAGED"
 	ReasonDataPlanesLive     = "DATA_PLANES_CONNECTED"
+	ReasonDataPlanesOlder    = "DATA_PLANES_OLDER"
 	ReasonNoLeader           = "NO_LEADER"
 	ReasonNotLeader          = "NOT_LEADER"
 	ReasonOutcomeUnknown     = "OUTCOME_UNKNOWN"
@@ -137,6 +138,7 @@ func classify(err error) mapped {
 		conflict *state.RevisionConflict
 		trimmed  *state.TrimmedError
 		live     *dataPlanesError
+		older    *olderPlanesError
 		quota    *quotaError
 		reached  *fleet.NotReachedError
 	)
@@ -183,6 +185,8 @@ func classify(err error) mapped {
 	case errors.As(err, &live):
 		return mapped{codes.FailedPrecondition, ReasonDataPlanesLive, msg,
 			map[string]string{"group": live.group, "connected": strconv.Itoa(live.n)}, nil}
+	case errors.As(err, &older):
+		return mapped{codes.FailedPrecondition, ReasonDataPlanesOlder, msg, map[string]string{"group": older.group}, nil}
 	case errors.As(err, &quota):
 		m := mapped{codes.ResourceExhausted, ReasonQuotaExceeded, msg, map[string]string{"group": quota.group}, nil}
 		if quota.wait > 0 {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
@@ -37,7 +38,9 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		s.cfg.Refresh(ctx)
 		resp := &musterv1.ListDataPlanesResponse{TurnedAway: s.turnedAway(ctx, nil)}
 		for g := range visible(ctx, st) {
-			resp.DataPlanes = append(resp.DataPlanes, markVersions(g.Meta(), s.cfg.Fleet.List(g.ID(), opts))...)
+			planes := s.planesOf(g, opts)
+			resp.DataPlanes = append(resp.DataPlanes, planes...)
+			resp.Upgrades = append(resp.Upgrades, upgradesOf(g, planes, s.relaysOf(g))...)
 		}
 		return resp, nil
 	}
@@ -46,10 +49,12 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		return nil, toStatus(err)
 	}
 	s.cfg.Refresh(ctx)
+	planes, relays := s.planesOf(g, opts), s.relaysOf(g)
 	return &musterv1.ListDataPlanesResponse{
-		DataPlanes:    markVersions(g.Meta(), s.cfg.Fleet.List(g.ID(), opts)),
+		DataPlanes:    planes,
+		Upgrades:      upgradesOf(g, planes, relays),
 		GroupRevision: g.Revision(),
-		Relays:        s.cfg.Fleet.Relays(g.ID()),
+		Relays:        relays,
 		Withheld:      s.cfg.Compiler.Withheld(g.ID()),
 		TurnedAway:    s.turnedAway(ctx, g),
 	}, nil
@@ -137,5 +142,6 @@ func (s *Service) GetServerInfo(context.Context, *musterv1.GetServerInfoRequest)
 		LeaderAddress: addr,
 		Epoch:         s.cfg.Store.State().Epoch(),
 		Xds:           s.cfg.XDS,
+		Level:         uint32(level.Newest),
 	}, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -28,6 +29,13 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 	if err := s.checkKeysOfEarlier(ctx, g.GetId()); err != nil {
 		return nil, toStatus(err)
 	}
+	l, err := s.levelOfNewGroup(ctx, g.GetLevel())
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	if g.Level = 0; l > level.Oldest { // older servers would store a 2
+		g.Level = uint32(l)
+	}
 	cmd := s.command(ctx, req.GetRequestId())
 	cmd.Command = &musterv1.Command_CreateGroup{CreateGroup: g}
 	res, err := s.apply(ctx, cmd)
@@ -35,7 +43,7 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 	if err != nil {
 		return nil, toStatus(underGroup(err))
 	}
-	return &musterv1.CreateGroupResponse{Group: res.Group}, nil
+	return &musterv1.CreateGroupResponse{Group: withLevel(res.Group)}, nil
 }
 
 // GetGroup implements AdminService.
@@ -63,7 +71,7 @@ func (s *Service) ListGroups(ctx context.Context, req *musterv1.ListGroupsReques
 // described returns a group's metadata, with the number of its data planes and the time of
 // its last change.
 func (s *Service) described(g *state.Group) *musterv1.Group {
-	meta := proto.CloneOf(g.Meta())
+	meta := withLevel(g.Meta())
 	meta.DataPlanes = proto.Uint32(uint32(s.cfg.Fleet.Live(g.ID())))
 	if info, ok := g.RevisionInfo(g.Revision()); ok {
 		meta.ChangedAt = info.GetCommittedAt()
@@ -80,8 +88,16 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	if err == nil && slices.Contains(fields, "name") {
 		err = checkGroupName(req.GetGroup())
 	}
-	if err == nil && slices.Contains(fields, state.FieldManagedBy) && s.cfg.Outdated != nil {
-		err = s.cfg.Outdated(ctx)
+	if err == nil && slices.Contains(fields, state.FieldManagedBy) {
+		err = s.requireServers(ctx, level.Oldest, "group.managed_by")
+	}
+	if err == nil && slices.Contains(fields, fieldLevel) {
+		err = s.setLevel(ctx, req)
+		fields = slices.DeleteFunc(slices.Clone(fields), func(name string) bool { return name == fieldLevel })
+		if err == nil && len(fields) == 0 {
+			got, err := s.GetGroup(ctx, &musterv1.GetGroupRequest{Group: req.GetGroup().GetId()})
+			return &musterv1.UpdateGroupResponse{Group: got.GetGroup()}, err
+		}
 	}
 	if err != nil {
 		return nil, toStatus(err)
@@ -101,7 +117,7 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	if err != nil {
 		return nil, toStatus(underGroup(err))
 	}
-	return &musterv1.UpdateGroupResponse{Group: res.Group}, nil
+	return &musterv1.UpdateGroupResponse{Group: withLevel(res.Group)}, nil
 }
 
 // checkGroupName refuses names that look like others. The state machine accepts them, as
@@ -122,7 +138,7 @@ func changedFields(mask []string) ([]string, error) {
 	if len(mask) == 0 {
 		return names, nil
 	}
-	names = append(names, state.FieldManagedBy)
+	names = append(names, state.FieldManagedBy, fieldLevel)
 	var vs []violation
 	for i, name := range mask {
 		if !slices.Contains(names, name) {

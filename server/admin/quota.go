@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
@@ -24,8 +25,8 @@ func (s *Service) GetQuota(ctx context.Context, req *musterv1.GetQuotaRequest) (
 // SetQuota implements AccessService.
 func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (*musterv1.SetQuotaResponse, error) {
 	g, err := s.readGroup(ctx, req.GetGroup(), false)
-	if err == nil && g.Meta().GetQuota() == nil && s.cfg.Outdated != nil { // else the log has such entries already
-		err = s.cfg.Outdated(ctx)
+	if err == nil && g.Meta().GetQuota() == nil { // else the log has such entries already
+		err = s.requireServers(ctx, level.Oldest, "a quota")
 	}
 	if err != nil {
 		return nil, toStatus(err)

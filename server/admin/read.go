@@ -82,6 +82,10 @@ func (s *Service) getResource(ctx context.Context, req *musterv1.GetResourceRequ
 	if !ok {
 		return nil, &state.NotFoundError{Group: g.ID(), Key: key}
 	}
+	s.noteLevel2(ctx)
+	if err := checkReader(s.clientLevel(ctx), e.Resource); err != nil {
+		return nil, err
+	}
 	return &musterv1.GetResourceResponse{Resource: stored(e, req.GetRevealSecrets()), Revision: revision}, nil
 }
 
@@ -117,6 +121,10 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 	if err != nil {
 		return nil, err
 	}
+	if req.GetSettings() {
+		s.noteLevel2(ctx)
+	}
+	client := s.clientLevel(ctx)
 	resp := &musterv1.ListResourcesResponse{Revision: revision}
 	caller, _ := auth.FromContext(ctx)
 	var last resource.Key
@@ -137,6 +145,9 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 				resp.Resources = append(resp.Resources, digested(e, secrets))
 			} else {
 				resp.Resources = append(resp.Resources, stored(e, req.GetRevealSecrets()))
+			}
+			if err := checkReader(client, resp.Resources[len(resp.Resources)-1].GetResource()); err != nil {
+				return nil, err
 			}
 			last = e.Key
 		}

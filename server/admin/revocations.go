@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -18,8 +19,8 @@ func (s *Service) RevokeCertificates(ctx context.Context, req *musterv1.RevokeCe
 		return nil, toStatus(err)
 	}
 	auth.Note(ctx, "action", "revoke certificates", "of", join.Subject{Role: r.GetRole(), ID: r.GetId()}.Name())
-	if s.cfg.Store.State().Revoked() == nil && s.cfg.Outdated != nil {
-		if err := s.cfg.Outdated(ctx); err != nil {
+	if s.cfg.Store.State().Revoked() == nil {
+		if err := s.requireServers(ctx, level.Oldest, "a revocation"); err != nil {
 			return nil, toStatus(err)
 		}
 	}

@@ -3,11 +3,14 @@ package admin
 import (
 	"context"
 	"iter"
+	"net"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -91,8 +94,14 @@ type Config struct {
 	Audit func(context.Context, auth.Record)
 	// Provider returns where people sign in. Nil means nowhere.
 	Provider func() *musterv1.GetIdentityProviderResponse
-	// Outdated returns an error while a server of the cluster could not read all log entries of
-	// this version. Nil means never.
+	// OldestServer returns the lowest feature level of the cluster's servers, and a phrase that names
+	// the server. It may answer from memory if that is at least need. Nil means that all are current.
+	OldestServer func(ctx context.Context, need level.Level) (has level.Level, who string)
+	// PeerLevel returns the feature level of a server, 0 while it is unknown. It may be nil.
+	PeerLevel func(id string) level.Level
+	// Outdated returns an error while a server of the cluster is below level 2. Nil means never.
+	//
+	// Deprecated: set OldestServer.
 	Outdated func(context.Context) error
 }
 
@@ -107,6 +116,8 @@ type Service struct {
 	cfg       Config
 	pipelines pipelines
 	rates     changeRates
+	// level2 holds the connections that noteLevel2 recorded.
+	level2 *lru.Cache[net.Addr, struct{}]
 
 	draining context.Context // ends with Drain
 	drain    context.CancelFunc
@@ -122,6 +133,7 @@ var (
 // New returns the services.
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg}
+	s.level2, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
 }

@@ -45,6 +45,10 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 	if tx.group == "" {
 		return nil, requiredField("group")
 	}
+	// Here as well as at the leader, which may be too old to check.
+	if err := s.checkServers(ctx, tx.forward.GetCommit().GetChanges()); err != nil {
+		return nil, err
+	}
 	if tx.dryRun {
 		return s.dryRun(ctx, tx)
 	}
@@ -144,7 +148,7 @@ func (s *Service) propose(ctx context.Context, tx *transaction) (*proposal, erro
 	if p.invalid != nil {
 		return p, nil
 	}
-	if len(p.outcome.Changes) == 0 {
+	if p.outcome.Group == p.group {
 		for _, c := range p.outcome.Answer.GetChanges() {
 			c.Before, c.After = nil, nil
 		}
@@ -217,7 +221,13 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 	if err != nil && !errors.As(err, &problems) {
 		return nil, err
 	}
-	if err == nil && len(e.outcome.Changes) > 0 {
+	if err == nil {
+		problems = checkGroupLevel(g.View().Level(), e.outcome.Group.View().Level(), e.outcome)
+	}
+	if commit.GetLevel() != 0 {
+		e.compiled = nil // the publisher compiles the whole group again
+	}
+	if len(problems) == 0 && len(e.outcome.Changes) > 0 {
 		if err := s.checkRoom(g, e.outcome.Group); err != nil {
 			return nil, err
 		}
@@ -270,7 +280,11 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 	var err error
 	switch w := req.GetWrite().(type) {
 	case *musterv1.WriteRequest_Commit:
-		tx, err = s.commitOf(w.Commit)
+		if tx, err = s.commitOf(w.Commit); err == nil {
+			err = s.checkServers(ctx, w.Commit.GetChanges())
+		}
+	case *musterv1.WriteRequest_SetLevel:
+		tx = levelTransaction(w.SetLevel)
 	case *musterv1.WriteRequest_Rollback:
 		tx, err = s.rollbackOf(w.Rollback)
 	default:

@@ -54,7 +54,9 @@ type Compiled struct {
 	fixed *fixed
 	// started is false only of Empty.
 	started bool
-	tree    tree
+	// level is that of the view that it was compiled from.
+	level uint32
+	tree  tree
 	// routes holds the placements of each route, by id.
 	routes *iradix.Tree[[]*placement]
 	// owned lists the xDS resources that an object has to itself, by key.
@@ -113,6 +115,9 @@ func Guards(r *musterv1.Resource) bool {
 // are those that the changes cause; Report has all. An object with a problem is closed or
 // left out, and everything else is compiled.
 func (c *Compiled) Next(v state.View, changes []state.Change) (*Compiled, Delta, resource.Problems) {
+	if c.started && c.level != uint32(v.Level()) {
+		return c.recompile(v)
+	}
 	t := c.txn(v)
 	if !c.started {
 		t.begin()

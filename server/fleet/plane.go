@@ -270,6 +270,7 @@ func (p *plane) message(g *group, now time.Time, types bool) *musterv1.DataPlane
 		// Tells groups apart that had the same id one after the other.
 		GroupCreatedAt: stamp(g.created),
 		UserAgent:      p.info.UserAgent,
+		Level:          p.info.Level,
 		Protocol:       p.info.Protocol,
 		Address:        p.info.Address,
 		ConnectedAt:    stamp(p.connected),

@@ -203,6 +203,7 @@ func planeOf(m *musterv1.DataPlane, away bool) *plane {
 		hops:     hopsOf(m),
 		info: &xds.Stream{
 			Group: m.GetGroup(), Node: m.GetId(), UserAgent: xds.Printable(m.GetUserAgent(), 100), Protocol: m.GetProtocol(), Address: m.GetAddress(),
+			Level: m.GetLevel(),
 		},
 		acked:     Version{Epoch: m.GetEpoch(), Revision: m.GetRevision()},
 		connected: m.GetConnectedAt().AsTime(),

@@ -200,7 +200,7 @@ func (r *Registry) mergeRelays(id string, number uint64, reported []*musterv1.Re
 			}
 		}
 		if s.GetId() == id {
-			self.state.Groups = s.GetGroups()
+			self.state.Groups, self.state.Level = s.GetGroups(), s.GetLevel()
 			continue
 		}
 		r.relays.below[s.GetId()] = &relay{state: s, reporter: id}
@@ -235,7 +235,7 @@ func (r *Registry) RelayStates() []*musterv1.RelayState {
 	for _, x := range r.relays.below {
 		out = append(out, &musterv1.RelayState{
 			Id: x.state.GetId(), Relay: x.state.GetRelay(), Connected: x.state.GetConnected() && x.disconnectedAt.IsZero(),
-			Version: x.state.GetVersion(), Address: x.state.GetAddress(),
+			Version: x.state.GetVersion(), Level: x.state.GetLevel(), Address: x.state.GetAddress(),
 			ConnectedAt: x.state.GetConnectedAt(), LastSeen: x.state.GetLastSeen(), Groups: x.state.GetGroups(),
 		})
 	}
@@ -280,7 +280,7 @@ func (r *Registry) Relays(groupID string) []*musterv1.Relay {
 			return
 		}
 		byID[s.GetId()] = &musterv1.Relay{
-			Id: s.GetId(), Server: server, Relay: s.GetRelay(), Connected: s.GetConnected(), Version: s.GetVersion(),
+			Id: s.GetId(), Server: server, Relay: s.GetRelay(), Connected: s.GetConnected(), Version: s.GetVersion(), Level: s.GetLevel(),
 			Address: s.GetAddress(), ConnectedAt: s.GetConnectedAt(), LastSeen: s.GetLastSeen(),
 			ServedEpoch: v.GetEpoch(), ServedRevision: v.GetRevision(),
 		}

@@ -206,7 +206,15 @@ func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 // had no commit yet. It is not served: the data planes of the deleted group keep their
 // configuration until there is a new one.
 func Uncommitted(g *state.Group) bool {
-	return g.Revision() > 0 && g.View().Len() == 0 && g.Oldest() == g.Revision()
+	if g.Revision() == 0 || g.View().Len() > 0 {
+		return false
+	}
+	for r := range g.Revisions() {
+		if r.GetLevel() == 0 || r.GetRevision() == 1 {
+			return false
+		}
+	}
+	return true // at most its level was changed
 }
 
 // compile returns the publication of next that follows last, which may be nil, and its report.

@@ -36,6 +36,8 @@ type Stream struct {
 	Group, Node string
 	// UserAgent is name/version, for example `envoy/1.40.0`; may be empty.
 	UserAgent string
+	// Level is the feature level that the client states; 0 for none.
+	Level uint32
 	// Protocol is `delta` or `sotw`.
 	Protocol string
 	// TypeURL is the type of a per-type stream; empty for ADS.

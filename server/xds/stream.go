@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/server/xds/session"
 	"github.com/musterhq/muster/wire"
 )
@@ -193,7 +194,7 @@ func (st *stream) begin(b []byte) error {
 	}
 	st.srv.platforms.adapt(&c.View, group, node.GetId())
 	info := &Stream{
-		ID: st.srv.ids.Add(1), Group: group, Node: node.GetId(), UserAgent: c.Agent,
+		ID: st.srv.ids.Add(1), Group: group, Node: node.GetId(), UserAgent: c.Agent, Level: uint32(level.OfFeatures(node.GetClientFeatures())),
 		Protocol: "sotw", TypeURL: st.only, Relay: c.View.Relay, Proxyless: c.Family == session.GRPC, Address: st.conn, ConnectedAt: time.Now(),
 	}
 	if st.delta {

@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"filippo.io/age"
@@ -46,14 +47,22 @@ type Release struct {
 type Group struct {
 	Ingress  bool
 	ImageTag string
+	// Level is the group's feature level; 0 leaves it as it is.
+	Level uint32
 }
 
 // Setup tries until it has succeeded or ctx ends: the servers start only after its first part.
 func (r Release) Setup(ctx context.Context, secrets *Secrets, logger *slog.Logger) error {
 	pause := time.NewTicker(attemptPause)
 	defer pause.Stop()
+	// Levels wait for data planes, which need the join tokens first. The tokens are made only once.
+	steps := []step{r.group, r.controllerKey, r.joinToken}
 	for {
-		err := r.attempt(ctx, secrets)
+		err := r.attempt(ctx, secrets, steps)
+		if err == nil {
+			steps = nil
+			err = r.attempt(ctx, secrets, []step{r.level})
+		}
 		if err == nil {
 			logger.Info("the release is set up", "groups", len(r.Groups))
 			return nil
@@ -67,7 +76,10 @@ func (r Release) Setup(ctx context.Context, secrets *Secrets, logger *slog.Logge
 	}
 }
 
-func (r Release) attempt(ctx context.Context, secrets *Secrets) error {
+// step sets up one thing for a group, and returns what to add to the group's Secret.
+type step func(ctx context.Context, conn *grpc.ClientConn, id string, has data) (data, error)
+
+func (r Release) attempt(ctx context.Context, secrets *Secrets, steps []step) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	authority, err := secrets.add(ctx, r.Name+"-authority", r.authority)
@@ -85,7 +97,7 @@ func (r Release) attempt(ctx context.Context, secrets *Secrets) error {
 	defer conn.Close()
 	ctx = metadata.AppendToOutgoingContext(ctx, "x-api-key", string(keys["api-key"]))
 	// The tokens come last, so that attempts that fail at one group do not pile up those of others.
-	for _, step := range []func(context.Context, *grpc.ClientConn, string, data) (data, error){r.group, r.controllerKey, r.joinToken} {
+	for _, step := range steps {
 		for id := range r.Groups {
 			if _, err := secrets.add(ctx, r.Name+"-group-"+id, func(has data) (data, error) { return step(ctx, conn, id, has) }); err != nil {
 				return fmt.Errorf("group %s: %w", id, err)
@@ -125,7 +137,7 @@ func serverKeys(has data) (data, error) {
 // group creates a group. It sets the image tag only when the chart's has changed, so that one of
 // `muster group update` stays.
 func (r Release) group(ctx context.Context, conn *grpc.ClientConn, id string, has data) (data, error) {
-	admin, want := musterv1.NewAdminServiceClient(conn), &musterv1.Group{Id: id, Type: state.TypeGateway, ImageTag: r.Groups[id].ImageTag}
+	admin, want := musterv1.NewAdminServiceClient(conn), &musterv1.Group{Id: id, Type: state.TypeGateway, ImageTag: r.Groups[id].ImageTag, Level: r.Groups[id].Level}
 	added := data{"image-tag": []byte(want.GetImageTag())}
 	if r.Groups[id].Ingress {
 		want.Type = state.TypeIngressController
@@ -140,6 +152,27 @@ func (r Release) group(ctx context.Context, conn *grpc.ClientConn, id string, ha
 		_, err = admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{Group: want, UpdateMask: []string{"image_tag"}}) // refuses another type
 	}
 	return added, err
+}
+
+// level sets a group's feature level once no older data plane is connected. Those that are offline do
+// not count, unlike on the command line: they are pods that a rollout has replaced.
+func (r Release) level(ctx context.Context, conn *grpc.ClientConn, id string, _ data) (data, error) {
+	want := r.Groups[id].Level
+	if want == 0 {
+		return nil, nil
+	}
+	fleet, err := musterv1.NewFleetServiceClient(conn).ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: id})
+	if err != nil {
+		return nil, err
+	}
+	older := slices.ContainsFunc(fleet.GetRelays(), func(r *musterv1.Relay) bool { return r.GetConnected() && r.GetLevel() < want }) ||
+		slices.ContainsFunc(fleet.GetDataPlanes(), func(dp *musterv1.DataPlane) bool {
+			return dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE && dp.GetLevel() != 0 && dp.GetLevel() < want
+		})
+	_, err = musterv1.NewAdminServiceClient(conn).UpdateGroup(ctx, &musterv1.UpdateGroupRequest{
+		Group: &musterv1.Group{Id: id, Level: want}, UpdateMask: []string{"level"}, Force: !older,
+	})
+	return nil, err
 }
 
 // controllerKey makes the cluster accept the key of a group's controller, once: a revoked one stays so.

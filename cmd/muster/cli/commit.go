@@ -34,6 +34,9 @@ func (c *client) commit(ctx context.Context, req *musterv1.CommitRequest, src *s
 	if err := checkSize(len(req.GetChanges()), size); err != nil {
 		return nil, err
 	}
+	if err := c.checkServerLevel(ctx, req.GetChanges()); err != nil {
+		return nil, err
+	}
 	send := c.Commit
 	if size > admin.MaxRequest {
 		send = c.commitInParts

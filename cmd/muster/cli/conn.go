@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/admin"
 	"github.com/spf13/cobra"
@@ -307,7 +308,9 @@ func (t target) String() string {
 	return strings.Join(names, ", ")
 }
 
+// withKey adds the API key, and the level of this command, to the calls of ctx.
 func withKey(ctx context.Context, key string) context.Context {
+	ctx = metadata.AppendToOutgoingContext(ctx, level.Header, level.Newest.String())
 	if key == "" {
 		return ctx
 	}

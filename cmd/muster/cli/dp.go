@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/spf13/cobra"
@@ -95,6 +96,9 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 		req.Group, where, flag = "", "any group", "-A"
 	}
 	resp, err := c.fleet.ListDataPlanes(ctx, req)
+	if s.all {
+		err = c.orOlderServer(ctx, err, level.Oldest, "--all-groups")
+	}
 	if err != nil {
 		return c.noGroup(err)
 	}
@@ -133,6 +137,9 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 			t.text("\n%s", summary)
 		}
 	})
+	for _, line := range resp.GetUpgrades() {
+		a.say("%s", line)
+	}
 	if len(s.ids) == 0 {
 		a.sayTurnedAway(resp.GetTurnedAway())
 	}
@@ -300,6 +307,9 @@ func (a *app) remarks(t *table, dps []*musterv1.DataPlane, called names) {
 		by[remark] = append(by[remark], id)
 	}
 	for _, dp := range dps {
+		if dp.GetLevel() != 0 && dp.GetLevel() < dp.GetGroupLevel() {
+			continue // it is too old, which explains all that it refuses
+		}
 		for _, r := range dp.GetRefusals() {
 			remark := " refused " + refusalLine(r, called)
 			if r.GetServingVersion() != "" {

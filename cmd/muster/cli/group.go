@@ -10,11 +10,14 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/admin"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -34,7 +37,7 @@ func (a *app) groupCommand() *cobra.Command {
 type groupFields struct {
 	name, description, imageTag string
 	labels                      []string
-	historyLimit                uint32
+	historyLimit, level         uint32
 }
 
 func (f *groupFields) add(cmd *cobra.Command) {
@@ -44,6 +47,7 @@ func (f *groupFields) add(cmd *cobra.Command) {
 	fl.StringSliceVarP(&f.labels, "label", "l", nil, "label key=value; may be repeated")
 	fl.StringVar(&f.imageTag, "image-tag", "", "data-plane version that the group should run")
 	fl.Uint32Var(&f.historyLimit, "history-limit", 0, "number of revisions retained for diff and rollback (default 200)")
+	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see docs/upgrade.md)")
 }
 
 func parseLabels(pairs []string) (map[string]string, error) {
@@ -87,10 +91,15 @@ func (a *app) groupCreateCommand() *cobra.Command {
 			return err
 		}
 		defer c.close()
+		if f.level != 0 { // an older server would store the field without acting on it
+			if err := c.requireServer(cmd.Context(), level.Newest, "--level"); err != nil {
+				return err
+			}
+		}
 		resp, err := c.CreateGroup(cmd.Context(), &musterv1.CreateGroupRequest{
 			Group: &musterv1.Group{
 				Id: args[0], Name: f.name, Description: f.description, Labels: labels, Type: typ,
-				ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit,
+				ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, Level: f.level,
 			},
 			RequestId: requestID(),
 		})
@@ -139,6 +148,7 @@ func (a *app) groupGetCommand() *cobra.Command {
 			if g.GetManagedBy() != "" {
 				t.row("managed by", g.GetManagedBy())
 			}
+			t.row("level", level.OrOldest(g.GetLevel()).String())
 			t.row("revision", rev(g.GetRevision()))
 			t.row("resources", strconv.FormatUint(g.GetResources(), 10))
 			t.row("history", fmt.Sprintf("%d revisions", g.GetHistoryLimit()))
@@ -190,11 +200,13 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		Use:   "update GROUP",
 		Short: "Change a group's description, labels or limits; other fields are unchanged",
 		Example: `  muster group update edge --description "Edge, all regions"
-  muster group update edge --image-tag 1.40.0 --label env=prod`,
+  muster group update edge --image-tag 1.40.0 --label env=prod
+  muster group update edge --level 3`,
 		Args:              exactArgs("GROUP"),
 		ValidArgsFunction: a.completeGroups,
 	}
 	f.add(cmd)
+	force := cmd.Flags().Bool("force", false, "raise the level even if the group has older gateways, agents or relays")
 	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and allows manual changes; "" lets a controller claim the group`)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -205,14 +217,14 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		var mask []string
 		for _, m := range []struct{ flag, field string }{
 			{"name", "name"}, {"description", "description"}, {"label", "labels"}, {"image-tag", "image_tag"}, {"history-limit", "history_limit"},
-			{"managed-by", "managed_by"},
+			{"managed-by", "managed_by"}, {"level", "level"},
 		} {
 			if cmd.Flags().Changed(m.flag) {
 				mask = append(mask, m.field)
 			}
 		}
 		if len(mask) == 0 {
-			return &usageError{err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit"), try: cmd.CommandPath() + " --help"}
+			return &usageError{err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level"), try: cmd.CommandPath() + " --help"}
 		}
 		c, err := a.connect()
 		if err != nil {
@@ -227,11 +239,21 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		resp, err := c.UpdateGroup(cmd.Context(), &musterv1.UpdateGroupRequest{
 			Group: &musterv1.Group{
 				Id: got.GetGroup().GetId(), Name: f.name, Description: f.description, Labels: labels,
-				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy,
+				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy, Level: f.level,
 			},
 			UpdateMask: mask,
 			RequestId:  requestID(),
+			Force:      *force,
 		})
+		if info, _ := detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonDataPlanesOlder {
+			return &failure{err: err, code: exitConflict, try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
+		}
+		if cmd.Flags().Changed("level") {
+			err = c.orOlderServer(cmd.Context(), err, level.Newest, "--level")
+		}
+		if cmd.Flags().Changed("managed-by") {
+			err = c.orOlderServer(cmd.Context(), err, level.Oldest, "--managed-by")
+		}
 		if err != nil {
 			return fieldProblems(noGroup(err))
 		}

@@ -105,6 +105,7 @@ const answerTimeout = 3 * time.Second
 func (s *servers) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
 	ctx, cancel := context.WithTimeout(ctx, s.app.requestTimeout)
 	defer cancel()
+	anonymous := ctx
 	ctx, err := s.withCaller(ctx)
 	if err != nil {
 		return err
@@ -128,7 +129,7 @@ func (s *servers) Invoke(ctx context.Context, method string, req, reply any, opt
 	if status.Code(err) == codes.DeadlineExceeded && !serverAnswered(err) {
 		return silent(s.target, s.app.requestTimeout)
 	}
-	return err
+	return s.explainUnimplemented(anonymous, method, err)
 }
 
 // silent returns the error for no answer within --request-timeout.

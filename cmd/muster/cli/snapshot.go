@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -15,6 +17,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/spf13/cobra"
 )
 
@@ -118,6 +121,7 @@ func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (
 	}()
 	var info *musterv1.SnapshotInfo
 	var back *atrest.Keys
+	var received []byte
 	err = c.saveFrom(ctx, func(s *snapshotStream) error {
 		if err := tmp.Truncate(0); err != nil {
 			return fmt.Errorf("save snapshot: %w", err)
@@ -127,6 +131,7 @@ func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (
 		}
 		var err error
 		info, back, err = s.encryptTo(tmp, keys)
+		received = s.sum.Sum(nil)
 		return err
 	})
 	if err != nil {
@@ -139,12 +144,8 @@ func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (
 		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
 	// Check the file on disk, not the data in memory.
-	kept, err := inspect("the written file", tmp, back)
-	if err != nil {
+	if err := verifySaved(tmp, back, received); err != nil {
 		return nil, err
-	}
-	if !sameSnapshot(kept, info) {
-		return nil, errors.New("the written file differs from the data that the server sent")
 	}
 	if err := os.Rename(tmp.Name(), path); err != nil {
 		return nil, fmt.Errorf("save snapshot: %w", err)
@@ -153,6 +154,27 @@ func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (
 		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
 	return info, nil
+}
+
+// verifySaved checks that a file holds the bytes with the SHA-256 received, and that they are not
+// damaged. A snapshot of a newer version passes: a backup must not depend on this command's age.
+func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) error {
+	plain, _, err := decrypted("the written file", file, keys)
+	if err != nil {
+		return err
+	}
+	sum := sha256.New()
+	plain = io.TeeReader(plain, sum)
+	if _, err := raftstore.InspectSnapshot(plain); err != nil && !errors.Is(err, state.ErrNewer) {
+		return &failure{err: fmt.Errorf("the written file: %w", err), code: exitInvalid}
+	}
+	if _, err := io.Copy(io.Discard, plain); err != nil {
+		return fmt.Errorf("read the written file: %w", err)
+	}
+	if !bytes.Equal(sum.Sum(nil), received) {
+		return errors.New("the written file differs from the data that the server sent")
+	}
+	return nil
 }
 
 func syncDirectory(dir string) error {
@@ -369,10 +391,6 @@ func snapshotInfo(i raftstore.SnapshotInfo) *musterv1.SnapshotInfo {
 		Epoch: i.Epoch, Index: i.Index, Term: i.Term, Groups: uint64(i.Groups), Resources: uint64(i.Resources),
 		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:],
 	}
-}
-
-func sameSnapshot(kept raftstore.SnapshotInfo, sent *musterv1.SnapshotInfo) bool {
-	return uint64(kept.Bytes) == sent.GetBytes() && string(kept.Checksum[:]) == string(sent.GetChecksum())
 }
 
 func describeSnapshot(i *musterv1.SnapshotInfo) string {

@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"time"
 
@@ -15,6 +17,8 @@ import (
 type snapshotStream struct {
 	next  func() (*musterv1.SaveSnapshotResponse, error)
 	first *musterv1.SaveSnapshotResponse
+	// sum is the SHA-256 of what copyTo has written.
+	sum hash.Hash
 }
 
 // saveFrom calls read with a snapshot from a server, and again with the next server if one does not
@@ -55,7 +59,7 @@ func (c *client) beginSnapshot(ctx context.Context, cancel context.CancelFunc, l
 		}
 		return err
 	}
-	s := &snapshotStream{}
+	s := &snapshotStream{sum: sha256.New()}
 	err := within(limit, func() error {
 		stream, err := c.cluster.SaveSnapshot(ctx, &musterv1.SaveSnapshotRequest{})
 		if err != nil {
@@ -79,7 +83,7 @@ func (s *snapshotStream) copyTo(w io.Writer) (*musterv1.SnapshotInfo, error) {
 	var bytes uint64
 	var info *musterv1.SnapshotInfo
 	for resp := s.first; ; {
-		n, err := w.Write(resp.GetChunk())
+		n, err := io.MultiWriter(w, s.sum).Write(resp.GetChunk())
 		if err != nil {
 			return nil, fmt.Errorf("save snapshot: %w", err)
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/spf13/cobra"
@@ -24,6 +25,9 @@ func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) 
 	for {
 		resp, err := c.ListResources(ctx, req)
 		if err != nil {
+			if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
+				err = c.orOlderServer(ctx, err, level.Oldest, "the kind "+resource.KindName(req.GetKinds()[i]))
+			}
 			return nil, 0, c.noRevision(err)
 		}
 		all = append(all, resp.GetResources()...)

@@ -38,6 +38,9 @@ groupDefaults:
   replicas: 2
   image: envoyproxy/envoy
   imageTag: v1.40.0
+  # The group's feature level (docs/upgrade.md). Raise it in a second `helm upgrade`, after all pods run
+  # the new image. With 0, an existing group keeps its level and a new one gets the default.
+  level: 0
   # Envoy's worker threads.
   concurrency: 2
   resources:

@@ -310,8 +310,10 @@ type UpdateGroupRequest struct {
 	// id selects the group.
 	Group *Group `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Field names of Group; empty replaces name, description, labels, image_tag and history_limit.
-	UpdateMask    []string `protobuf:"bytes,2,rep,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
-	RequestId     string   `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	UpdateMask []string `protobuf:"bytes,2,rep,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
+	RequestId  string   `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Raise the level even if the group has older gateways, agents or relays.
+	Force         bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +367,13 @@ func (x *UpdateGroupRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *UpdateGroupRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 type UpdateGroupResponse struct {
@@ -1563,7 +1572,9 @@ type GetServerInfoResponse struct {
 	LeaderAddress string `protobuf:"bytes,4,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
 	Epoch         uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The xDS port of this server, for data planes. Absent at servers older than this field.
-	Xds           *XDSPort `protobuf:"bytes,6,opt,name=xds,proto3" json:"xds,omitempty"`
+	Xds *XDSPort `protobuf:"bytes,6,opt,name=xds,proto3" json:"xds,omitempty"`
+	// The newest feature level of this server. 0 at servers of levels 1 and 2.
+	Level         uint32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1638,6 +1649,13 @@ func (x *GetServerInfoResponse) GetXds() *XDSPort {
 		return x.Xds
 	}
 	return nil
+}
+
+func (x *GetServerInfoResponse) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 // XDSPort is what a data plane needs to connect to a server's xDS port.
@@ -1723,13 +1741,14 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x11ListGroupsRequest\x12\x14\n" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\">\n" +
 	"\x12ListGroupsResponse\x12(\n" +
-	"\x06groups\x18\x01 \x03(\v2\x10.muster.v1.GroupR\x06groups\"|\n" +
+	"\x06groups\x18\x01 \x03(\v2\x10.muster.v1.GroupR\x06groups\"\x92\x01\n" +
 	"\x12UpdateGroupRequest\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x1f\n" +
 	"\vupdate_mask\x18\x02 \x03(\tR\n" +
 	"updateMask\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"=\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x14\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\"=\n" +
 	"\x13UpdateGroupResponse\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\"_\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
@@ -1813,14 +1832,15 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\"\x16\n" +
-	"\x14GetServerInfoRequest\"\xc9\x01\n" +
+	"\x14GetServerInfoRequest\"\xdf\x01\n" +
 	"\x15GetServerInfoResponse\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\bR\x06leader\x12%\n" +
 	"\x0eleader_address\x18\x04 \x01(\tR\rleaderAddress\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12$\n" +
-	"\x03xds\x18\x06 \x01(\v2\x12.muster.v1.XDSPortR\x03xds\"f\n" +
+	"\x03xds\x18\x06 \x01(\v2\x12.muster.v1.XDSPortR\x03xds\x12\x14\n" +
+	"\x05level\x18\a \x01(\rR\x05level\"f\n" +
 	"\aXDSPort\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x10\n" +
 	"\x03tls\x18\x02 \x01(\bR\x03tls\x12/\n" +

@@ -47,8 +47,10 @@ type Peer struct {
 	LastContact *durationpb.Duration `protobuf:"bytes,11,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
 	// muster's version, and the address of its admin port. Known a few seconds
 	// after the server was first reached.
-	Version       string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
-	AdminAddress  string `protobuf:"bytes,13,opt,name=admin_address,json=adminAddress,proto3" json:"admin_address,omitempty"`
+	Version      string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
+	AdminAddress string `protobuf:"bytes,13,opt,name=admin_address,json=adminAddress,proto3" json:"admin_address,omitempty"`
+	// Its newest feature level; 0 until it was first reached.
+	Level         uint32 `protobuf:"varint,14,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,6 +174,13 @@ func (x *Peer) GetAdminAddress() string {
 		return x.AdminAddress
 	}
 	return ""
+}
+
+func (x *Peer) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 type ListPeersRequest struct {
@@ -1331,6 +1340,7 @@ type WriteRequest struct {
 	//
 	//	*WriteRequest_Commit
 	//	*WriteRequest_Rollback
+	//	*WriteRequest_SetLevel
 	Write         isWriteRequest_Write `protobuf_oneof:"write"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1398,6 +1408,15 @@ func (x *WriteRequest) GetRollback() *RollbackRequest {
 	return nil
 }
 
+func (x *WriteRequest) GetSetLevel() *UpdateGroupRequest {
+	if x != nil {
+		if x, ok := x.Write.(*WriteRequest_SetLevel); ok {
+			return x.SetLevel
+		}
+	}
+	return nil
+}
+
 type isWriteRequest_Write interface {
 	isWriteRequest_Write()
 }
@@ -1410,9 +1429,16 @@ type WriteRequest_Rollback struct {
 	Rollback *RollbackRequest `protobuf:"bytes,3,opt,name=rollback,proto3,oneof"`
 }
 
+type WriteRequest_SetLevel struct {
+	// Only changes the group's level.
+	SetLevel *UpdateGroupRequest `protobuf:"bytes,4,opt,name=set_level,json=setLevel,proto3,oneof"`
+}
+
 func (*WriteRequest_Commit) isWriteRequest_Write() {}
 
 func (*WriteRequest_Rollback) isWriteRequest_Write() {}
+
+func (*WriteRequest_SetLevel) isWriteRequest_Write() {}
 
 // WriteResponse is the leader's answer to the caller.
 type WriteResponse struct {
@@ -1579,7 +1605,9 @@ type PresenceResponse struct {
 	// The clients that the server refused.
 	TurnedAway []*TurnedAway `protobuf:"bytes,8,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
 	// The newest type of log entry that the server reads; 0 at servers older than this field.
-	NewestEntry   uint32 `protobuf:"varint,9,opt,name=newest_entry,json=newestEntry,proto3" json:"newest_entry,omitempty"`
+	NewestEntry uint32 `protobuf:"varint,9,opt,name=newest_entry,json=newestEntry,proto3" json:"newest_entry,omitempty"`
+	// The newest feature level of the server; 0 at servers of levels 1 and 2.
+	Level         uint32 `protobuf:"varint,10,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1677,6 +1705,13 @@ func (x *PresenceResponse) GetNewestEntry() uint32 {
 	return 0
 }
 
+func (x *PresenceResponse) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
 // RememberedFleet is what a server keeps on disk of its data planes.
 type RememberedFleet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1734,7 +1769,7 @@ var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x15muster/v1/relay.proto\"\xfb\x02\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x15muster/v1/relay.proto\"\x91\x03\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -1750,7 +1785,8 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	" \x01(\x04R\fappliedIndex\x12<\n" +
 	"\flast_contact\x18\v \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x18\n" +
 	"\aversion\x18\f \x01(\tR\aversion\x12#\n" +
-	"\radmin_address\x18\r \x01(\tR\fadminAddress\"\x12\n" +
+	"\radmin_address\x18\r \x01(\tR\fadminAddress\x12\x14\n" +
+	"\x05level\x18\x0e \x01(\rR\x05level\"\x12\n" +
 	"\x10ListPeersRequest\"T\n" +
 	"\x11ListPeersResponse\x12%\n" +
 	"\x05peers\x18\x01 \x03(\v2\x0f.muster.v1.PeerR\x05peers\x12\x18\n" +
@@ -1822,11 +1858,12 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x0ewrite_response\x18\x04 \x01(\v2\x18.muster.v1.WriteResponseH\x00R\rwriteResponse\x12>\n" +
 	"\rlease_request\x18\v \x01(\v2\x17.muster.v1.LeaseRequestH\x00R\fleaseRequest\x12A\n" +
 	"\x0elease_response\x18\f \x01(\v2\x18.muster.v1.LeaseResponseH\x00R\rleaseResponseB\t\n" +
-	"\amessage\"\x9d\x01\n" +
+	"\amessage\"\xdb\x01\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x122\n" +
 	"\x06commit\x18\x02 \x01(\v2\x18.muster.v1.CommitRequestH\x00R\x06commit\x128\n" +
-	"\brollback\x18\x03 \x01(\v2\x1a.muster.v1.RollbackRequestH\x00R\brollbackB\a\n" +
+	"\brollback\x18\x03 \x01(\v2\x1a.muster.v1.RollbackRequestH\x00R\brollback\x12<\n" +
+	"\tset_level\x18\x04 \x01(\v2\x1d.muster.v1.UpdateGroupRequestH\x00R\bsetLevelB\a\n" +
 	"\x05write\"i\n" +
 	"\rWriteResponse\x123\n" +
 	"\x06commit\x18\x01 \x01(\v2\x19.muster.v1.CommitResponseH\x00R\x06commit\x12\x18\n" +
@@ -1835,7 +1872,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x0fPresenceRequest\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x122\n" +
-	"\tforgotten\x18\x03 \x03(\v2\x14.muster.v1.DataPlaneR\tforgotten\"\xd8\x02\n" +
+	"\tforgotten\x18\x03 \x03(\v2\x14.muster.v1.DataPlaneR\tforgotten\"\xee\x02\n" +
 	"\x10PresenceResponse\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x125\n" +
@@ -1847,7 +1884,9 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x06relays\x18\a \x03(\v2\x15.muster.v1.RelayStateR\x06relays\x126\n" +
 	"\vturned_away\x18\b \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
 	"turnedAway\x12!\n" +
-	"\fnewest_entry\x18\t \x01(\rR\vnewestEntry\"t\n" +
+	"\fnewest_entry\x18\t \x01(\rR\vnewestEntry\x12\x14\n" +
+	"\x05level\x18\n" +
+	" \x01(\rR\x05level\"t\n" +
 	"\x0fRememberedFleet\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x125\n" +
 	"\vdata_planes\x18\x02 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
@@ -1907,11 +1946,12 @@ var file_muster_v1_cluster_proto_goTypes = []any{
 	(*LeaseResponse)(nil),            // 27: muster.v1.LeaseResponse
 	(*CommitRequest)(nil),            // 28: muster.v1.CommitRequest
 	(*RollbackRequest)(nil),          // 29: muster.v1.RollbackRequest
-	(*CommitResponse)(nil),           // 30: muster.v1.CommitResponse
-	(*DataPlane)(nil),                // 31: muster.v1.DataPlane
-	(*RelayState)(nil),               // 32: muster.v1.RelayState
-	(*TurnedAway)(nil),               // 33: muster.v1.TurnedAway
-	(*timestamppb.Timestamp)(nil),    // 34: google.protobuf.Timestamp
+	(*UpdateGroupRequest)(nil),       // 30: muster.v1.UpdateGroupRequest
+	(*CommitResponse)(nil),           // 31: muster.v1.CommitResponse
+	(*DataPlane)(nil),                // 32: muster.v1.DataPlane
+	(*RelayState)(nil),               // 33: muster.v1.RelayState
+	(*TurnedAway)(nil),               // 34: muster.v1.TurnedAway
+	(*timestamppb.Timestamp)(nil),    // 35: google.protobuf.Timestamp
 }
 var file_muster_v1_cluster_proto_depIdxs = []int32{
 	24, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
@@ -1929,34 +1969,35 @@ var file_muster_v1_cluster_proto_depIdxs = []int32{
 	27, // 12: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
 	28, // 13: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
 	29, // 14: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
-	30, // 15: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
-	31, // 16: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
-	31, // 17: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
-	32, // 18: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
-	33, // 19: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
-	34, // 20: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
-	31, // 21: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
-	1,  // 22: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
-	3,  // 23: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
-	5,  // 24: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
-	7,  // 25: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
-	9,  // 26: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
-	12, // 27: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
-	14, // 28: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
-	16, // 29: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
-	2,  // 30: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
-	4,  // 31: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
-	6,  // 32: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
-	8,  // 33: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
-	10, // 34: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
-	13, // 35: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
-	15, // 36: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
-	17, // 37: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
-	30, // [30:38] is the sub-list for method output_type
-	22, // [22:30] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	30, // 15: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
+	31, // 16: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
+	32, // 17: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
+	32, // 18: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
+	33, // 19: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
+	34, // 20: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
+	35, // 21: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
+	32, // 22: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
+	1,  // 23: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
+	3,  // 24: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
+	5,  // 25: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
+	7,  // 26: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
+	9,  // 27: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
+	12, // 28: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
+	14, // 29: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
+	16, // 30: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
+	2,  // 31: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
+	4,  // 32: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
+	6,  // 33: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
+	8,  // 34: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
+	10, // 35: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
+	13, // 36: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
+	15, // 37: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
+	17, // 38: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
+	31, // [31:39] is the sub-list for method output_type
+	23, // [23:31] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_cluster_proto_init() }
@@ -1984,6 +2025,7 @@ func file_muster_v1_cluster_proto_init() {
 	file_muster_v1_cluster_proto_msgTypes[19].OneofWrappers = []any{
 		(*WriteRequest_Commit)(nil),
 		(*WriteRequest_Rollback)(nil),
+		(*WriteRequest_SetLevel)(nil),
 	}
 	file_muster_v1_cluster_proto_msgTypes[20].OneofWrappers = []any{
 		(*WriteResponse_Commit)(nil),

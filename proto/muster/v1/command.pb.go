@@ -865,7 +865,9 @@ type CommitCommand struct {
 	JudgedOn *uint64 `protobuf:"fixed64,7,opt,name=judged_on,json=judgedOn,proto3,oneof" json:"judged_on,omitempty"`
 	// What references to secrets stand for, by reference: those that are new, and those that changed.
 	// They stand in no revision.
-	Secrets       map[string]string `protobuf:"bytes,8,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Secrets map[string]string `protobuf:"bytes,8,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The group's new feature level; 0 keeps it.
+	Level         uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -954,6 +956,13 @@ func (x *CommitCommand) GetSecrets() map[string]string {
 		return x.Secrets
 	}
 	return nil
+}
+
+func (x *CommitCommand) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 type RaiseEpochCommand struct {
@@ -1652,7 +1661,7 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\":\n" +
 	"\x12DeleteGroupCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"\x96\x03\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\xac\x03\n" +
 	"\rCommitCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -1662,7 +1671,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"rollbackTo\x12\x12\n" +
 	"\x04mark\x18\x06 \x01(\x06R\x04mark\x12 \n" +
 	"\tjudged_on\x18\a \x01(\x06H\x01R\bjudgedOn\x88\x01\x01\x12?\n" +
-	"\asecrets\x18\b \x03(\v2%.muster.v1.CommitCommand.SecretsEntryR\asecrets\x1a:\n" +
+	"\asecrets\x18\b \x03(\v2%.muster.v1.CommitCommand.SecretsEntryR\asecrets\x12\x14\n" +
+	"\x05level\x18\t \x01(\rR\x05level\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +

@@ -119,8 +119,12 @@ type DataPlane struct {
 	// When the group was created, which distinguishes it from an earlier group of the same id. Absent
 	// if not known.
 	GroupCreatedAt *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=group_created_at,json=groupCreatedAt,proto3" json:"group_created_at,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The newest feature level of an embedded gateway. 0 for other data planes, which have none.
+	Level uint32 `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
+	// The group's feature level. A gateway below it must be upgraded.
+	GroupLevel    uint32 `protobuf:"varint,21,opt,name=group_level,json=groupLevel,proto3" json:"group_level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DataPlane) Reset() {
@@ -284,6 +288,20 @@ func (x *DataPlane) GetGroupCreatedAt() *timestamppb.Timestamp {
 		return x.GroupCreatedAt
 	}
 	return nil
+}
+
+func (x *DataPlane) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *DataPlane) GetGroupLevel() uint32 {
+	if x != nil {
+		return x.GroupLevel
+	}
+	return 0
 }
 
 // RelayHop is one relay on the way to a data plane.
@@ -644,8 +662,10 @@ type ListDataPlanesResponse struct {
 	TurnedAway []*TurnedAway `protobuf:"bytes,5,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
 	// The listed groups that have objects which this server cannot compile.
 	CompileReports []*CompileReport `protobuf:"bytes,6,rep,name=compile_reports,json=compileReports,proto3" json:"compile_reports,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What must be upgraded, one line for each reason.
+	Upgrades      []string `protobuf:"bytes,7,rep,name=upgrades,proto3" json:"upgrades,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListDataPlanesResponse) Reset() {
@@ -716,6 +736,13 @@ func (x *ListDataPlanesResponse) GetTurnedAway() []*TurnedAway {
 func (x *ListDataPlanesResponse) GetCompileReports() []*CompileReport {
 	if x != nil {
 		return x.CompileReports
+	}
+	return nil
+}
+
+func (x *ListDataPlanesResponse) GetUpgrades() []string {
+	if x != nil {
+		return x.Upgrades
 	}
 	return nil
 }
@@ -941,7 +968,9 @@ type Relay struct {
 	// How long the oldest revision that it does not serve yet has been waiting.
 	Lag *durationpb.Duration `protobuf:"bytes,11,opt,name=lag,proto3" json:"lag,omitempty"`
 	// The data planes that are connected to it, without those of relays below.
-	DataPlanes    uint32 `protobuf:"varint,12,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	DataPlanes uint32 `protobuf:"varint,12,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	// Its newest feature level.
+	Level         uint32 `protobuf:"varint,13,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1056,6 +1085,13 @@ func (x *Relay) GetLag() *durationpb.Duration {
 func (x *Relay) GetDataPlanes() uint32 {
 	if x != nil {
 		return x.DataPlanes
+	}
+	return 0
+}
+
+func (x *Relay) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
 	}
 	return 0
 }
@@ -1384,7 +1420,7 @@ var File_muster_v1_fleet_proto protoreflect.FileDescriptor
 
 const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/fleet.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/compile.proto\x1a\x19muster/v1/resources.proto\"\xcb\x05\n" +
+	"\x15muster/v1/fleet.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/compile.proto\x1a\x19muster/v1/resources.proto\"\x82\x06\n" +
 	"\tDataPlane\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12/\n" +
@@ -1406,7 +1442,10 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\brefusals\x18\x10 \x03(\v2\x12.muster.v1.RefusalR\brefusals\x12\x1a\n" +
 	"\bwarnings\x18\x11 \x03(\tR\bwarnings\x12'\n" +
 	"\x04hops\x18\x12 \x03(\v2\x13.muster.v1.RelayHopR\x04hops\x12D\n" +
-	"\x10group_created_at\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\x0egroupCreatedAt\"\x7f\n" +
+	"\x10group_created_at\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\x0egroupCreatedAt\x12\x14\n" +
+	"\x05level\x18\x14 \x01(\rR\x05level\x12\x1f\n" +
+	"\vgroup_level\x18\x15 \x01(\rR\n" +
+	"groupLevel\"\x7f\n" +
 	"\bRelayHop\x12\x14\n" +
 	"\x05relay\x18\x01 \x01(\tR\x05relay\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
@@ -1435,7 +1474,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x05types\x18\x02 \x01(\bR\x05types\x12\x10\n" +
 	"\x03ids\x18\x03 \x03(\tR\x03ids\x12\x1d\n" +
 	"\n" +
-	"all_groups\x18\x04 \x01(\bR\tallGroups\"\xb7\x02\n" +
+	"all_groups\x18\x04 \x01(\bR\tallGroups\"\xd3\x02\n" +
 	"\x16ListDataPlanesResponse\x125\n" +
 	"\vdata_planes\x18\x01 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
 	"dataPlanes\x12%\n" +
@@ -1444,7 +1483,8 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\bwithheld\x18\x04 \x01(\tR\bwithheld\x126\n" +
 	"\vturned_away\x18\x05 \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
 	"turnedAway\x12A\n" +
-	"\x0fcompile_reports\x18\x06 \x03(\v2\x18.muster.v1.CompileReportR\x0ecompileReports\"\x9d\x02\n" +
+	"\x0fcompile_reports\x18\x06 \x03(\v2\x18.muster.v1.CompileReportR\x0ecompileReports\x12\x1a\n" +
+	"\bupgrades\x18\a \x03(\tR\bupgrades\"\x9d\x02\n" +
 	"\n" +
 	"TurnedAway\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1460,7 +1500,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x16ForgetDataPlaneRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x19\n" +
-	"\x17ForgetDataPlaneResponse\"\xa9\x03\n" +
+	"\x17ForgetDataPlaneResponse\"\xbf\x03\n" +
 	"\x05Relay\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x14\n" +
@@ -1475,7 +1515,8 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	" \x01(\x04R\x0eservedRevision\x12+\n" +
 	"\x03lag\x18\v \x01(\v2\x19.google.protobuf.DurationR\x03lag\x12\x1f\n" +
 	"\vdata_planes\x18\f \x01(\rR\n" +
-	"dataPlanes\"\xda\x01\n" +
+	"dataPlanes\x12\x14\n" +
+	"\x05level\x18\r \x01(\rR\x05level\"\xda\x01\n" +
 	"\vWaitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12#\n" +

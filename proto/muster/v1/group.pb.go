@@ -145,7 +145,15 @@ type Group struct {
 	// The controller that has claimed the group and is the only writer of its resources. With
 	// `manual`, users can write and controllers are paused. It changes only when an update
 	// explicitly includes this field.
-	ManagedBy     *string `protobuf:"bytes,31,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
+	ManagedBy *string `protobuf:"bytes,31,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
+	// The [feature level](upgrade.md#feature-levels): what the group's objects may use, and what its
+	// gateways, agents and relays must understand. Only an update that names this field changes it, and
+	// that makes a revision.
+	//
+	// Default: the lowest level of the existing groups, else the newest that all servers have
+	// Values: 2 to 3
+	// Example: 3
+	Level         uint32 `protobuf:"varint,32,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -297,6 +305,13 @@ func (x *Group) GetManagedBy() string {
 		return *x.ManagedBy
 	}
 	return ""
+}
+
+func (x *Group) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 // Quota limits the server resources that one group can use. 0 is no limit.
@@ -537,7 +552,9 @@ type Revision struct {
 	// Keys and results, in key order, without bodies.
 	Changes []*ResourceChange `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Set when the revision is a rollback: the revision whose content it restored.
-	RollbackTo    uint64 `protobuf:"varint,7,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
+	RollbackTo uint64 `protobuf:"varint,7,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
+	// Set when the revision changed the group's feature level: the new level.
+	Level         uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -617,6 +634,13 @@ func (x *Revision) GetChanges() []*ResourceChange {
 func (x *Revision) GetRollbackTo() uint64 {
 	if x != nil {
 		return x.RollbackTo
+	}
+	return 0
+}
+
+func (x *Revision) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
 	}
 	return 0
 }
@@ -717,7 +741,7 @@ var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xdf\x05\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xf5\x05\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -741,7 +765,8 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"dataPlanes\x88\x01\x01\x12&\n" +
 	"\x05quota\x18\x14 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12\"\n" +
 	"\n" +
-	"managed_by\x18\x1f \x01(\tH\x01R\tmanagedBy\x88\x01\x01\x1a9\n" +
+	"managed_by\x18\x1f \x01(\tH\x01R\tmanagedBy\x88\x01\x01\x12\x14\n" +
+	"\x05level\x18  \x01(\rR\x05level\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
@@ -763,7 +788,7 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12/\n" +
 	"\x06result\x18\x02 \x01(\x0e2\x17.muster.v1.ChangeResultR\x06result\x12+\n" +
 	"\x06before\x18\x03 \x01(\v2\x13.muster.v1.ResourceR\x06before\x12)\n" +
-	"\x05after\x18\x04 \x01(\v2\x13.muster.v1.ResourceR\x05after\"\x83\x02\n" +
+	"\x05after\x18\x04 \x01(\v2\x13.muster.v1.ResourceR\x05after\"\x99\x02\n" +
 	"\bRevision\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -772,7 +797,8 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\fcommitted_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vcommittedAt\x123\n" +
 	"\achanges\x18\x06 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12\x1f\n" +
 	"\vrollback_to\x18\a \x01(\x04R\n" +
-	"rollbackTo\"\x84\x02\n" +
+	"rollbackTo\x12\x14\n" +
+	"\x05level\x18\b \x01(\rR\x05level\"\x84\x02\n" +
 	"\x0eStoredResource\x12/\n" +
 	"\bresource\x18\x01 \x01(\v2\x13.muster.v1.ResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +

@@ -256,13 +256,15 @@ type RelayState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The relay to which it is connected; empty for the sender.
-	Relay         string                 `protobuf:"bytes,2,opt,name=relay,proto3" json:"relay,omitempty"`
-	Connected     bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
-	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	Address       string                 `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
-	ConnectedAt   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=connected_at,json=connectedAt,proto3" json:"connected_at,omitempty"`
-	LastSeen      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
-	Groups        []*RelayedVersion      `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`
+	Relay       string                 `protobuf:"bytes,2,opt,name=relay,proto3" json:"relay,omitempty"`
+	Connected   bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	Version     string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	Address     string                 `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
+	ConnectedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=connected_at,json=connectedAt,proto3" json:"connected_at,omitempty"`
+	LastSeen    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
+	Groups      []*RelayedVersion      `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Its newest feature level; 0 from relays of levels 1 and 2, and through them.
+	Level         uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +353,13 @@ func (x *RelayState) GetGroups() []*RelayedVersion {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *RelayState) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 // RelayedVersion is the version of a group that a relay serves.
@@ -690,7 +699,7 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"dataPlanes\x12-\n" +
 	"\x06relays\x18\x03 \x03(\v2\x15.muster.v1.RelayStateR\x06relays\x126\n" +
 	"\vturned_away\x18\x04 \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
-	"turnedAway\"\xaf\x02\n" +
+	"turnedAway\"\xc5\x02\n" +
 	"\n" +
 	"RelayState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -700,7 +709,8 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\x12=\n" +
 	"\fconnected_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vconnectedAt\x127\n" +
 	"\tlast_seen\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\blastSeen\x121\n" +
-	"\x06groups\x18\b \x03(\v2\x19.muster.v1.RelayedVersionR\x06groups\"X\n" +
+	"\x06groups\x18\b \x03(\v2\x19.muster.v1.RelayedVersionR\x06groups\x12\x14\n" +
+	"\x05level\x18\t \x01(\rR\x05level\"X\n" +
 	"\x0eRelayedVersion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +

@@ -1,7 +1,7 @@
 {{- define "muster.setup" }}
 {{- $groups := dict }}
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
-{{- $_ := set $groups $id (dict "ingress" (not (empty $g.ingressClass)) "imageTag" $g.imageTag) }}
+{{- $_ := set $groups $id (dict "ingress" (not (empty $g.ingressClass)) "imageTag" $g.imageTag "level" (int $g.level)) }}
 {{- end }}
 {{- $admin := printf "%s-admin.%s:7443" .Release.Name (include "muster.domain" .) }}
 {{- $xds := include "muster.servers" (list . 7943) | splitList "," -}}

@@ -1,0 +1,80 @@
+package state
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// Level returns the feature level that the view is compiled for.
+func (v View) Level() level.Level { return level.OrOldest(v.level) }
+
+// storedLevel returns a level as Group.level stores it. Level 2 is stored as 0, so that such groups
+// are the same bytes on servers that have no levels.
+func storedLevel(l uint32) uint32 {
+	if level.Level(l) == level.Oldest {
+		return 0
+	}
+	return l
+}
+
+func checkLevel(l uint32) error {
+	if l := level.OrOldest(l); l < level.Oldest || l > level.Newest {
+		return &InvalidError{"level", fmt.Sprintf("must be %s to %s", level.Oldest, level.Newest)}
+	}
+	return nil
+}
+
+// Level returns the lowest feature level at which a server understands the whole state. It may
+// visit every kept object.
+func (s *State) Level() level.Level {
+	l := level.First
+	for g := range s.Groups() {
+		l = max(l, level.Level(g.view.level))
+	}
+	return s.contentLevel(l)
+}
+
+// contentLevel is Level without the levels of the groups themselves, and at least l.
+func (s *State) contentLevel(l level.Level) level.Level {
+	if s.apiKeys.Len() > 0 || s.joining.authority != nil || s.joining.revoked != nil || s.joining.tokens.Len() > 0 {
+		l = max(l, level.Oldest)
+	}
+	for g := range s.Groups() {
+		if g.meta.GetQuota() != nil || g.meta.GetManagedBy() != "" {
+			l = max(l, level.Oldest)
+		}
+		most := g.view.Level()
+		if slices.ContainsFunc(g.history.records, func(r *record) bool { return r.info.GetLevel() != 0 }) {
+			most = level.Newest // the history may be from before the level was lowered
+		}
+		for r := range g.keptObjects() {
+			if l >= most {
+				break
+			}
+			l = min(most, level.Of(r, l))
+		}
+	}
+	return l
+}
+
+// keptObjects yields the objects of all kept revisions.
+func (g *Group) keptObjects() iter.Seq[*musterv1.Resource] {
+	return func(yield func(*musterv1.Resource) bool) {
+		for e := range g.history.base.Entries() {
+			if !yield(e.Resource) {
+				return
+			}
+		}
+		for _, r := range g.history.records {
+			for _, c := range r.open().GetChanges() {
+				if c.GetAfter() != nil && !yield(c.GetAfter()) {
+					return
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,166 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/auth"
+)
+
+// fieldLevel names Group.level in an update mask.
+const fieldLevel = "level"
+
+// withLevel returns a copy of a stored group with its level, which is not stored while it is 2.
+func withLevel(g *musterv1.Group) *musterv1.Group {
+	g = proto.CloneOf(g)
+	g.Level = uint32(level.OrOldest(g.GetLevel()))
+	return g
+}
+
+// oldestServer is Config.OldestServer, which may be nil.
+func (s *Service) oldestServer(ctx context.Context, need level.Level) (level.Level, string) {
+	if s.cfg.OldestServer == nil {
+		return level.Newest, ""
+	}
+	return s.cfg.OldestServer(ctx, need)
+}
+
+// requireServers refuses what needs a level that a server of the cluster may lack.
+func (s *Service) requireServers(ctx context.Context, need level.Level, what string) error {
+	if s.cfg.Outdated != nil {
+		return s.cfg.Outdated(ctx)
+	}
+	if has, who := s.oldestServer(ctx, need); has < need {
+		return fmt.Errorf("%w: %s needs level %s, but %s; upgrade or remove that server first", raftstore.ErrRefused, what, need, who)
+	}
+	return nil
+}
+
+// checkServers refuses objects that a server of the cluster would not understand. It would stop at
+// them, or serve them without a guard.
+func (s *Service) checkServers(ctx context.Context, changes []*musterv1.Change) error {
+	has, _ := s.oldestServer(ctx, level.First)
+	for _, c := range changes {
+		put := c.GetPut()
+		need := level.Of(put, has)
+		if need == has {
+			continue
+		}
+		if err := s.requireServers(ctx, need, fmt.Sprintf("%s: %s", resource.KeyOf(put), (need-1).Lacks(put))); err != nil {
+			return err
+		}
+		has = need
+	}
+	return nil
+}
+
+// checkGroupLevel refuses objects above the group's level: the changed ones, or all when the level
+// is lowered.
+func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resource.Problems) {
+	check := func(e *state.Entry, hint string) {
+		if path := l.Lacks(e.Resource); path != "" {
+			problems = append(problems, resource.Problem{
+				Object: e.Key, Path: withoutKind(path), Code: resource.CodeUnsupported, Hint: hint,
+				Message: fmt.Sprintf("needs level %s, and group %q has level %s", level.Of(e.Resource, l), after.Group.ID(), l),
+			})
+		}
+	}
+	if l < before {
+		for e := range after.Group.View().Entries() {
+			check(e, "remove it before you lower the level")
+		}
+	}
+	for _, c := range after.Changes {
+		if c.After != nil {
+			check(c.After, fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), level.Newest))
+		}
+	}
+	return problems
+}
+
+// levelOfNewGroup returns the level that a group is created with: the requested one, else the lowest
+// of the existing groups, else the newest that all servers have. Older groups are a sign of older
+// data planes.
+func (s *Service) levelOfNewGroup(ctx context.Context, requested uint32) (level.Level, error) {
+	if requested != 0 {
+		return level.Level(requested), s.checkRequestedLevel(ctx, level.Level(requested))
+	}
+	st, err := s.read(ctx, false)
+	if err != nil {
+		return 0, err
+	}
+	l := level.Newest
+	for g := range st.Groups() {
+		l = min(l, g.View().Level())
+	}
+	if l > level.Oldest {
+		servers, _ := s.oldestServer(ctx, l)
+		l = max(level.Oldest, min(l, servers))
+	}
+	return l, nil
+}
+
+func (s *Service) checkRequestedLevel(ctx context.Context, l level.Level) error {
+	switch {
+	case l < level.Oldest || l > level.Newest:
+		return underGroup(&state.InvalidError{Field: fieldLevel, Reason: fmt.Sprintf("must be %s to %s", level.Oldest, level.Newest)})
+	case l == level.Oldest:
+		return nil // stored as in groups without a level
+	}
+	return s.requireServers(ctx, l, "group.level")
+}
+
+// setLevel changes the level of a group, as a revision.
+func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest) error {
+	g, err := s.readGroup(ctx, req.GetGroup().GetId(), false)
+	if err != nil {
+		return err
+	}
+	l := level.Level(req.GetGroup().GetLevel())
+	if l == g.View().Level() {
+		return nil
+	}
+	if err := s.checkRequestedLevel(ctx, l); err != nil {
+		return err
+	}
+	if l > g.View().Level() && !req.GetForce() {
+		s.cfg.Refresh(ctx)
+		if older := olderThan(l, s.planesOf(g, listAll), s.relaysOf(g)); older != "" {
+			return &olderPlanesError{group: g.ID(), level: l, older: older}
+		}
+	}
+	tx := levelTransaction(req)
+	resp, err := s.write(ctx, tx)
+	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Revision: resp.GetRevision(), Objects: "level " + l.String()})
+	return err
+}
+
+// levelTransaction needs no request id: setting a level twice changes nothing.
+func levelTransaction(req *musterv1.UpdateGroupRequest) *transaction {
+	l := req.GetGroup().GetLevel()
+	return &transaction{
+		group:   req.GetGroup().GetId(),
+		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_SetLevel{SetLevel: req}},
+		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+			return &musterv1.CommitCommand{Level: l, Message: fmt.Sprintf("set level %d", l)}, nil, nil
+		},
+	}
+}
+
+// olderPlanesError refuses to raise a level, without force, above that of known data planes.
+type olderPlanesError struct {
+	group string
+	level level.Level
+	older string
+}
+
+func (e *olderPlanesError) Error() string {
+	return fmt.Sprintf("level %s of group %q is too new for %s; upgrade them first", e.level, e.group, e.older)
+}
