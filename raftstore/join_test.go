@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // founders prepares servers that all have the configuration `bootstrap: true` and a
@@ -16,7 +18,7 @@ func founders(t *testing.T, n, unlisted int) (*cluster, []func() *member) {
 	listeners := make([]net.Listener, n)
 	addresses := make([]string, n)
 	for i := range listeners {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		ln, err := net.Listen("tcp", ports.Addr(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -46,6 +48,7 @@ func founders(t *testing.T, n, unlisted int) (*cluster, []func() *member) {
 }
 
 func TestJoin_SameConfigurationMakesOneCluster(t *testing.T) {
+	t.Parallel()
 	c, starts := founders(t, 3, 0)
 	for _, start := range starts {
 		if c.leaderNow() != nil {
@@ -60,6 +63,7 @@ func TestJoin_SameConfigurationMakesOneCluster(t *testing.T) {
 
 // The address of the server with the least id is on nobody's list, not even its own.
 func TestJoin_UnlistedFounderMakesNoSecondCluster(t *testing.T) {
+	t.Parallel()
 	c, starts := founders(t, 4, 1)
 	for _, i := range []int{1, 2, 0, 3} {
 		starts[i]()
@@ -76,6 +80,7 @@ func TestOpen_RefusesJoinThatNamesOnlyItself(t *testing.T) {
 }
 
 func TestJoin_FounderWaitsForAllAnswers(t *testing.T) {
+	t.Parallel()
 	c, starts := founders(t, 2, 0)
 	first := starts[0]()
 	time.Sleep(300 * time.Millisecond)
@@ -88,6 +93,7 @@ func TestJoin_FounderWaitsForAllAnswers(t *testing.T) {
 
 // A server whose machine was replaced comes with its old configuration and an empty disk.
 func TestJoin_FounderWithEmptyDiskMakesNoSecondCluster(t *testing.T) {
+	t.Parallel()
 	c, starts := founders(t, 3, 0)
 	for _, start := range starts {
 		start()

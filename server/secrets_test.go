@@ -19,6 +19,7 @@ import (
 // A secret that stands in a file reaches data planes, follows the file, and is found in no
 // revision, answer or file of the server.
 func TestServer_LooksUpSecrets(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		t.Helper()

@@ -69,6 +69,7 @@ func rawListener(name, service string, known bool) *musterv1.Change {
 // TestGRPCStatus_RefusalHoldsBackNothingElse gives each client a Listener that it refuses. It
 // keeps the previous one and applies all other changes.
 func TestGRPCStatus_RefusalHoldsBackNothingElse(t *testing.T) {
+	t.Parallel()
 	eachClient(t, func(t *testing.T, s *site, c grpcclient.Client) {
 		ctx := t.Context()
 		a, b := startHealth(t, "a"), startHealth(t, "b")
@@ -131,6 +132,7 @@ func TestGRPCStatus_RefusalHoldsBackNothingElse(t *testing.T) {
 // TestGRPCStatus_UnsupportedSettingsAreWarnings starts a Go client for a service with a plugin
 // and a condition on a cookie, and one for a missing service.
 func TestGRPCStatus_UnsupportedSettingsAreWarnings(t *testing.T) {
+	t.Parallel()
 	s := newMesh(t)
 	ctx := t.Context()
 	a := startHealth(t, "a")
@@ -161,6 +163,7 @@ func TestGRPCStatus_UnsupportedSettingsAreWarnings(t *testing.T) {
 
 // TestGRPCStatus_CSDS asks muster's CSDS for each client.
 func TestGRPCStatus_CSDS(t *testing.T) {
+	t.Parallel()
 	eachClient(t, func(t *testing.T, s *site, c grpcclient.Client) {
 		a := startHealth(t, "a")
 		if _, err := s.commit(t.Context(), mesh, grpcService("shop", a), routeOf("shop", "/*")); err != nil {
@@ -212,6 +215,7 @@ func TestGRPCStatus_CSDS(t *testing.T) {
 // TestGRPCServer_ServesOnceConfigured runs grpc-go's xDS-enabled server and calls it with a
 // proxyless client.
 func TestGRPCServer_ServesOnceConfigured(t *testing.T) {
+	t.Parallel()
 	s := newMesh(t)
 	port, err := ports.Free()
 	if err != nil {

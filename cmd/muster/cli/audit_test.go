@@ -6,6 +6,7 @@ import (
 )
 
 func TestAudit_FollowsNewRecords(t *testing.T) {
+	t.Parallel()
 	srv, err := startFakeServer()
 	if err != nil {
 		t.Fatal(err)

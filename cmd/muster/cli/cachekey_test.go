@@ -8,6 +8,7 @@ import (
 )
 
 func TestCacheKey_FromEnvironmentOrFile(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	const key, secret = "canary key of the cache", "ann-secret-in-the-cache"
 	for name, text := range map[string]string{

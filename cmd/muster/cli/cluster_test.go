@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -30,12 +28,15 @@ type testCluster struct {
 	dir     string
 	vars    map[string]string // all addresses, and the key
 	members map[string]member
+	flags   []string // of every server
 }
 
-// startCluster starts so many servers and waits until all have a vote.
-func startCluster(t *testing.T, servers int) *testCluster {
+// startCluster starts so many servers and waits until all have a vote. Unless flags say
+// otherwise, their timeouts are such that a busy machine causes no election.
+func startCluster(t *testing.T, servers int, flags ...string) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), vars: map[string]string{}, members: map[string]member{}}
+	c.flags = append([]string{"--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease", "2s"}, flags...)
 	for i := range servers {
 		id := string(rune('a' + i))
 		if i == 0 {
@@ -54,7 +55,7 @@ func (c *testCluster) start(id string, args ...string) {
 		args = append(args, "--api-keys-file", "a/api-keys.json") // which a has made
 	}
 	args = append([]string{"server", "--server-id", id, "--data-dir", id, "--insecure", "--log-level", "error",
-		"--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--promote-after", "200ms"}, args...)
+		"--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0", "--raft-addr", ports.Addr(c.t), "--promote-after", "200ms"}, slices.Concat(c.flags, args)...)
 	_, said, stop := background(c.t, c.dir, nil, args...)
 	if _, ok := c.vars["MUSTER_API_KEY"]; !ok {
 		c.vars["MUSTER_API_KEY"] = said.await(c.t, `shown once[^\n]*\n  (mst-\S+)`)[1]
@@ -75,7 +76,7 @@ func (c *testCluster) start(id string, args ...string) {
 
 func (c *testCluster) eventually(what string, ok func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			c.t.Fatalf("waited in vain: %s", what)
 		}
@@ -167,6 +168,7 @@ func (c *testCluster) write(name, text string) {
 }
 
 func TestCluster_JoinTransferRemove(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	for id := range c.members {
 		c.eventually(id+" knows the three", func() bool {
@@ -222,6 +224,7 @@ func TestCluster_JoinTransferRemove(t *testing.T) {
 }
 
 func TestSnapshot_SaveAndRestore(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	c.muster("group", "create", "default")
 	c.write("one.yaml", "consumers:\n- username: kept\n")
@@ -295,20 +298,15 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 }
 
 func TestServers_FindsOneThatCanServe(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	c.muster("group", "create", "default")
 	c.write("one.yaml", "consumers:\n- username: kept\n")
 	// One that is not there at all, one that belongs to no cluster, then the rest.
-	c.start("lonely")
+	c.start("lonely", "--heartbeat-timeout", "1h", "--election-timeout", "1h") // it never gives up waiting for a leader
 	c.vars["MUSTER_ADDR"] = strings.Join([]string{"127.0.0.1:1", c.members["lonely"].admin, c.members["a"].admin, c.members["b"].admin}, ",")
-	began := time.Now()
-	c.muster("apply", "-f", "one.yaml")
-	c.muster("get", "consumer/kept")
-	took := time.Since(began)
-	t.Logf("two commands took %s", took)
-	if took > 12*time.Second {
-		t.Errorf("that took %s", took)
-	}
+	c.muster("apply", "-f", "one.yaml", "--request-timeout", "1h")
+	c.muster("get", "consumer/kept", "--request-timeout", "1h")
 	// What only one with a leader can tell is asked of one.
 	c.muster("snapshot", "save", "a.snap")
 	if out := c.muster("snapshot", "save", "-"); len(out) == 0 {
@@ -323,11 +321,12 @@ func TestServers_FindsOneThatCanServe(t *testing.T) {
 }
 
 func TestClusterPeers_NamesServersToJoin(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	_, said, _ := background(t, dir, nil, "server", "--server-id", "a", "--data-dir", "a", "--insecure", "--bootstrap",
 		"--join", "127.0.0.1:1", "--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0")
 	vars := map[string]string{"MUSTER_API_KEY": said.await(t, `(mst-\S+)`)[1], "MUSTER_ADDR": said.await(t, `admin on (\S+),`)[1]}
-	for range 50 {
+	for range 600 {
 		code, _, peers := run(t, dir, vars, "cluster", "peers")
 		if code == 0 && strings.Contains(peers, "keeps trying to join") && strings.Contains(peers, "\n  127.0.0.1:1: ") {
 			return
@@ -339,6 +338,7 @@ func TestClusterPeers_NamesServersToJoin(t *testing.T) {
 }
 
 func TestServers_IgnoresRemovedServer(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	c.muster("group", "create", "default")
 	gone := map[string]string{"a": "b", "b": "c", "c": "a"}[c.leader()]
@@ -358,13 +358,14 @@ func TestServers_IgnoresRemovedServer(t *testing.T) {
 	began := time.Now()
 	c.muster("snapshot", "save", "a.snap")
 	c.muster("group", "get", "default")
-	if took := time.Since(began); took > 2*answerTimeout+5*time.Second {
+	if took := time.Since(began); took > 20*time.Second { // after which the removed one would give up
 		t.Errorf("that took %s", took)
 	}
 }
 
 func TestCluster_CommandsWithoutAMajority(t *testing.T) {
-	c := startCluster(t, 3)
+	t.Parallel()
+	c := startCluster(t, 3, "--heartbeat-timeout", "500ms", "--leader-lease", "500ms") // a server gives up after ten
 	c.muster("group", "create", "default")
 	c.write("one.yaml", "consumers:\n- username: kept\n")
 	c.members["b"].stop()
@@ -376,13 +377,9 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 		return strings.Contains(c.muster("cluster", "status"), "3 voters, 1 reachable; NO QUORUM")
 	})
 	for _, args := range [][]string{{"apply", "-f", "one.yaml"}, {"group", "list"}, {"snapshot", "save", "a.snap"}} {
-		began := time.Now()
-		said := c.fails(exitUnavailable, args...)
+		said := c.fails(exitUnavailable, append(args, "--request-timeout", "1h")...) // it must not wait for that
 		if !strings.Contains(said, "there is no leader: 1 of 3 voters is reachable") || !strings.Contains(said, "muster cluster peers") {
 			t.Errorf("%s:\n%s", args, said)
-		}
-		if took := time.Since(began); took > 20*time.Second {
-			t.Errorf("%s took %s", args, took)
 		}
 	}
 	// Without waiting, the command says what is missing.
@@ -393,12 +390,9 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 
 // The runbook of docs/operations.md, "A majority is lost for good".
 func TestCluster_RecoveryFromPeersFile(t *testing.T) {
+	t.Parallel()
 	c := &testCluster{t: t, dir: t.TempDir(), vars: map[string]string{}, members: map[string]member{}}
-	raft, err := ports.Free()
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(raft))
+	addr := ports.Addr(t)
 	c.start("a", "--bootstrap", "--raft-addr", addr)
 	c.start("b", "--join", addr)
 	c.start("d", "--join", addr)

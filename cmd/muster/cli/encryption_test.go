@@ -133,6 +133,7 @@ func TestServer_EncryptsByDefault(t *testing.T) {
 }
 
 func TestServer_LeavesPlaintextUntilAsked(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	old, err := raftstore.Open(raftstore.Config{DataDir: filepath.Join(m.dir, "a", "raft"), ServerID: "a", Bootstrap: true})
 	m.must(err)
@@ -153,6 +154,7 @@ func TestServer_LeavesPlaintextUntilAsked(t *testing.T) {
 }
 
 func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
+	t.Parallel()
 	key, err := age.GenerateX25519Identity()
 	m := newMachine(t)
 	m.must(err)

@@ -106,6 +106,7 @@ func signingKey(t *testing.T, dir string) {
 }
 
 func TestFallbackStore_StartsASite(t *testing.T) {
+	t.Parallel()
 	s3, err := fakeS3()
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 // A folder is followed as Kubernetes mounts a ConfigMap: its files are links through
 // `..data`, which is replaced as a whole.
 func TestSync_FollowsAFolder(t *testing.T) {
+	t.Parallel()
 	srv, err := startFakeServer()
 	if err != nil {
 		t.Fatal(err)

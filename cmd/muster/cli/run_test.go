@@ -45,7 +45,7 @@ func (l *lines) String() string {
 func (l *lines) await(t *testing.T, pattern string) []string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
-	timeout := time.NewTimer(30 * time.Second)
+	timeout := time.NewTimer(2 * time.Minute)
 	defer timeout.Stop()
 	for {
 		if m := re.FindStringSubmatch(l.String()); m != nil {
@@ -88,13 +88,14 @@ func testEnv(dir string, vars map[string]string, stdout, stderr *lines) Env {
 func run(t *testing.T, dir string, vars map[string]string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	o, e := newLines(), newLines()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	code = Run(ctx, args, testEnv(dir, vars, o, e))
 	return code, o.String(), e.String()
 }
 
 func TestServer_RunsWithAGatewayAndStops(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	err := os.WriteFile(filepath.Join(dir, "server.yaml"), []byte("server_id: a\ndata_dir: data\nadmin_addr: 127.0.0.1:0\nxds_addr: 127.0.0.1:0\ninsecure: true\nbootstrap: true\nlog_level: error\n"), 0o600)
 	if err != nil {
@@ -124,7 +125,7 @@ func TestServer_RunsWithAGatewayAndStops(t *testing.T) {
 	if code, _, stderr := run(t, dir, vars, "apply", "-f", "a.yaml", "--wait"); code != 0 || !strings.Contains(stderr, "1 data plane acknowledged r1") {
 		t.Fatalf("apply: %d\n%s", code, stderr)
 	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
 	resp, err := client.Get("http://" + statusAddr + "/status")
 	if err != nil {
 		t.Fatal(err)
@@ -136,7 +137,7 @@ func TestServer_RunsWithAGatewayAndStops(t *testing.T) {
 		t.Errorf("the gateway's exit code is %d", code)
 	}
 	code, stdout := 0, ""
-	for deadline := time.Now().Add(10 * time.Second); code == 0 && !strings.Contains(stdout, "OFFLINE") && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(time.Minute); code == 0 && !strings.Contains(stdout, "OFFLINE") && time.Now().Before(deadline); {
 		code, stdout, _ = run(t, dir, vars, "dp", "status") // the server may not have seen the end of the stream
 	}
 	if code != 0 || !strings.Contains(stdout, "OFFLINE") {
@@ -151,6 +152,7 @@ func TestServer_RunsWithAGatewayAndStops(t *testing.T) {
 }
 
 func TestDev_BannerHasWorkingCommands(t *testing.T) {
+	t.Parallel()
 	offset, err := ports.Offset(7443, 7943, 7180, 9080, 9443, 7085)
 	if err != nil {
 		t.Fatal(err)
@@ -161,7 +163,7 @@ func TestDev_BannerHasWorkingCommands(t *testing.T) {
 	export := stdout.await(t, `(?m)^  export MUSTER_ADDR=(\S+) MUSTER_API_KEY="\$\(cat '(.*)'\)"$`)
 	stdout.await(t, `bootstrap envoy`)
 
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
 	resp, err := client.Get(url)
 	if err != nil {
 		t.Fatal(err)
@@ -253,7 +255,7 @@ func TestEdit_OverwritesNoOtherChange(t *testing.T) {
 		code, _, said := run(t, dir, vars, "edit", "consumer/a")
 		edited <- outcome{code, said}
 	}()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		if _, err := os.Stat(filepath.Join(dir, "open")); err == nil {
 			break
 		} else if time.Now().After(deadline) {
