@@ -16,7 +16,8 @@ import (
 
 // Config describes an Envoy. All fields but Args are required.
 type Config struct {
-	// Path is the program. A new file there takes over from the running one.
+	// Path is the program; a name without a slash is looked up in PATH. A new file there takes over
+	// from the running one.
 	Path string
 	// Bootstrap returns the configuration of an Envoy that starts. It is written to Dir, which must
 	// exist.
@@ -45,6 +46,10 @@ const (
 
 // Run runs the Envoy until ctx ends. It returns an error only if the first one cannot be started.
 func Run(ctx context.Context, cfg Config) error {
+	var err error
+	if cfg.Path, err = exec.LookPath(cfg.Path); err != nil {
+		return fmt.Errorf("start Envoy: %w", err)
+	}
 	s := &supervisor{cfg: cfg, ended: make(chan *process)}
 	defer s.stopAll()
 	if err := s.start(0); err != nil {
