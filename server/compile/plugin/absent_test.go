@@ -1,0 +1,22 @@
+package plugin
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestUnavailablePlugins_AreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/plugins.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), "\n## Unavailable plugins\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, name := range slices.Concat(absent, loggers, watchers) {
+		if !strings.Contains(section, "`"+name+"`") {
+			t.Errorf("docs/plugins.md lacks %s: add it to unavailablePlugins in cmd/muster/cli", name)
+		}
+	}
+}
