@@ -54,13 +54,13 @@ func (r *runner) bulk(ctx context.Context) error {
 		floor, lint = append(floor, plain), append(lint, linted)
 		apply, start, memory = append(apply, got.client+got.server), append(start, got.start), append(memory, got.memory)
 	}
-	what := fmt.Sprintf("a file of %d services with 2 routes each, CPU", services)
-	r.report.row("B17", "lint of "+what, "s", lint, floor, nil)
-	r.report.row("B17", "apply of "+what+" of client and server", "s", apply, floor, nil)
-	r.report.row("B17", "memory of the client meanwhile", "MB", memory, nil, nil)
-	r.report.row("B17", "start of a server that holds them, CPU", "s", start, nil, nil)
-	r.report.gate("B17 lint", median(lint)/median(floor), 2)
-	r.report.gate("B17 apply", median(apply)/median(floor), 2.5)
+	what := fmt.Sprintf("%d services with 2 routes each", services)
+	r.report.row("B17", "CPU to lint "+what, "s", lint, floor, nil)
+	r.report.row("B17", "CPU to apply them, client and server", "s", apply, floor, nil)
+	r.report.row("B17", "Client memory during the apply", "MB", memory, nil, nil)
+	r.report.row("B17", "CPU to start a server that stores them", "s", start, nil, nil)
+	r.report.gate("B17", "lint / baseline", median(lint)/median(floor), 2)
+	r.report.gate("B17", "apply / baseline", median(apply)/median(floor), 2.5)
 	return nil
 }
 

@@ -150,25 +150,25 @@ func changeKinds(services, consumers, certs int, c *certificates) []changeKind {
 		return one(change)
 	}
 	return []changeKind{
-		{"a node of a service", func(i int) []*musterv1.Change { return serviceChanges(i, 9090, true)[:1] }},
-		{"a route gets a plugin", func(i int) []*musterv1.Change {
+		{"Change an upstream node", func(i int) []*musterv1.Change { return serviceChanges(i, 9090, true)[:1] }},
+		{"Add a plugin to a route", func(i int) []*musterv1.Change {
 			return route(i, "response-rewrite", map[string]any{"headers": map[string]any{"set": map[string]any{"x-a": "1"}}})
 		}},
-		{"a route gets a limit", func(i int) []*musterv1.Change {
+		{"Add a rate limit to a route", func(i int) []*musterv1.Change {
 			return route(i, "limit-count", map[string]any{"count": 1000, "time_window": 60})
 		}},
-		{"the limit changes", func(i int) []*musterv1.Change {
+		{"Change a rate limit", func(i int) []*musterv1.Change {
 			return route(i, "limit-count", map[string]any{"count": 2000, "time_window": 60})
 		}},
-		{"a service and its route come", func(i int) []*musterv1.Change { return serviceChanges(services+i, 8080, true) }},
-		{"they go", func(i int) []*musterv1.Change {
+		{"Add a service and its route", func(i int) []*musterv1.Change { return serviceChanges(services+i, 8080, true) }},
+		{"Delete a service and its route", func(i int) []*musterv1.Change {
 			return []*musterv1.Change{remove(musterv1.Kind_KIND_ROUTE, serviceID(services+i)), remove(musterv1.Kind_KIND_SERVICE, serviceID(services+i))}
 		}},
-		{"a consumer comes", func(i int) []*musterv1.Change { return one(keyed(consumers+i, fmt.Sprint("key-", consumers+i))) }},
-		{"a consumer's key", func(i int) []*musterv1.Change { return one(keyed(i, fmt.Sprint("other-key-", i))) }},
-		{"a certificate is renewed", cert},
-		{"a certificate comes", func(i int) []*musterv1.Change { return cert(certs + i) }},
-		{"a global rule", func(i int) []*musterv1.Change {
+		{"Add a consumer", func(i int) []*musterv1.Change { return one(keyed(consumers+i, fmt.Sprint("key-", consumers+i))) }},
+		{"Change a consumer's key", func(i int) []*musterv1.Change { return one(keyed(i, fmt.Sprint("other-key-", i))) }},
+		{"Renew a certificate", cert},
+		{"Add a certificate", func(i int) []*musterv1.Change { return cert(certs + i) }},
+		{"Change a global rule", func(i int) []*musterv1.Change {
 			return one(put(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: "r", Plugins: map[string]*structpb.Struct{
 				"response-rewrite": config(map[string]any{"headers": map[string]any{"set": map[string]any{"x-b": fmt.Sprint(i)}}}),
 			}}}}))
@@ -232,7 +232,6 @@ func (r *runner) changes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	what := fmt.Sprintf("of %d services, %d consumers, %d certificates, ", services, consumers, certs)
 	for _, kind := range changeKinds(services, consumers, certs, source) {
 		before, err := cpuOf(gw.cmd.Process.Pid)
 		if err != nil {
@@ -255,9 +254,8 @@ func (r *runner) changes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.report.row("B18", what+kind.name+": bytes to an Envoy", "B", bytes, nil, nil)
-		r.report.row("B18", kind.name+": Envoy's CPU", "ms", []float64{(after - before) / repeats * 1e3}, nil, nil)
-		what = ""
+		r.report.set("B18", kind.name, "Bytes sent", "B", bytes)
+		r.report.set("B18", kind.name, "Envoy CPU", "ms", []float64{(after - before) / repeats * 1e3})
 	}
 	return nil
 }

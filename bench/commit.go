@@ -97,20 +97,20 @@ func (r *runner) commits(ctx context.Context) error {
 		return err
 	}
 	for _, m := range measured {
-		what := fmt.Sprintf("3 nodes, 1 KiB, %d writers", m.writers)
+		what := fmt.Sprintf("Concurrency %d", m.writers)
 		store, api := m.of("muster store"), m.of("muster API")
 		if m.writers > 1 {
 			api = m.of("muster API one group")
 		}
 		bare, etcd := m.of("bare raft"), m.of("etcd")
-		r.report.row("B8", what+", commits to the store (floor: bare hashicorp/raft; go-control-plane: etcd)", "/s", rates(store), rates(bare), rates(etcd))
-		r.report.row("B8", what+", p50", "ms", scale(p50s(store), 1e3), scale(p50s(bare), 1e3), scale(p50s(etcd), 1e3))
-		r.report.row("B8", what+", p50 through the API, one group", "ms", scale(p50s(api), 1e3), scale(p50s(bare), 1e3), scale(p50s(etcd), 1e3))
-		r.report.row("B8", what+", commits through the API, one group", "/s", rates(api), rates(bare), rates(etcd))
+		r.report.row("B8", what+", throughput", "/s", rates(store), rates(bare), rates(etcd))
+		r.report.row("B8", what+", p50 latency", "ms", scale(p50s(store), 1e3), scale(p50s(bare), 1e3), scale(p50s(etcd), 1e3))
+		r.report.row("B8", what+", p50 latency through the API", "ms", scale(p50s(api), 1e3), nil, nil)
+		r.report.row("B8", what+", throughput through the API", "/s", rates(api), nil, nil)
 		if m.writers == 1 {
-			r.report.gate("B8 p50 of one writer", median(ratios(p50s(store), p50s(bare))), 1.3)
+			r.report.gate("B8", "latency of one writer / bare Raft", median(ratios(p50s(store), p50s(bare))), 1.3)
 		} else {
-			r.report.gateMin("B8 commits of many writers", median(ratios(rates(store), rates(bare))), 0.8)
+			r.report.gateMin("B8", "throughput of many writers / bare Raft", median(ratios(rates(store), rates(bare))), 0.8)
 		}
 	}
 	return nil

@@ -57,14 +57,14 @@ func (r *runner) endToEnd(ctx context.Context) error {
 	if end.Backwards > 0 {
 		return fmt.Errorf("data planes went backwards %d times", end.Backwards)
 	}
-	what := fmt.Sprintf("%d writes, each server in turn, %d streams on 3 servers, %d resources", writes, streams, resources)
-	r.report.row("B9", "API write to last ACK, "+what+" (floor: the fan-out alone, by one server)", "ms", scale(last, 1e3), scale(bare, 1e3), nil)
-	r.report.row("B9", "API write to last ACK, p99", "ms", []float64{1e3 * quantile(last, 0.99)}, []float64{1e3 * quantile(bare, 0.99)}, nil)
-	r.report.row("B9", "API write to the ACK of half of the streams", "ms", scale(half, 1e3), nil, nil)
-	r.report.row("B9", "API write to its answer", "ms", scale(api, 1e3), nil, nil)
+	what := fmt.Sprintf("%d writes, %d streams, %d resources", writes, streams, resources)
+	r.report.row("B9", "Last ACK, "+what, "ms", scale(last, 1e3), scale(bare, 1e3), nil)
+	r.report.row("B9", "Last ACK, p99", "ms", []float64{1e3 * quantile(last, 0.99)}, []float64{1e3 * quantile(bare, 0.99)}, nil)
+	r.report.row("B9", "ACK from half of the streams", "ms", scale(half, 1e3), nil, nil)
+	r.report.row("B9", "API response", "ms", scale(api, 1e3), nil, nil)
 	if !r.smoke { // milliseconds of a smoke run are those of the machine's other work
-		r.report.gate("B9 p50 ms", 1e3*median(last), 100)
-		r.report.gate("B9 p99 ms", 1e3*quantile(last, 0.99), 300)
+		r.report.gate("B9", "p50 in ms", 1e3*median(last), 100)
+		r.report.gate("B9", "p99 in ms", 1e3*quantile(last, 0.99), 300)
 	}
 	return nil
 }

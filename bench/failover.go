@@ -129,14 +129,14 @@ func (r *runner) failover(ctx context.Context) error {
 	// Each write is one revision: none was lost, none was carried out twice.
 	lost := int64(writes) - int64(after-before)
 	timeout := raftstore.Defaults().ElectionTimeout.Seconds()
-	what := fmt.Sprintf("leader killed %d times under %d changes/s to %d streams, %d resources", kills, churnRate, streams, resources)
-	r.report.row("B15", "longest time without an acknowledged write, "+what+" (floor: the election timeout)", "ms", scale(gaps, 1e3), []float64{1e3 * timeout}, nil)
-	r.report.row("B15", fmt.Sprintf("of %d acknowledged writes, lost or made twice", writes), "", []float64{float64(max(lost, -lost))}, nil, nil)
-	r.report.row("B15", fmt.Sprintf("times that a data plane moved backwards, in %d reconnects", end.Reconnects), "", []float64{float64(end.Backwards)}, nil, nil)
-	r.report.gate("B15 lost", float64(max(lost, -lost)), 0)
-	r.report.gate("B15 backwards", float64(end.Backwards), 0)
+	what := fmt.Sprintf("%d kills, %d writes/s, %d streams, %d resources", kills, churnRate, streams, resources)
+	r.report.row("B15", "Write pause, "+what, "ms", scale(gaps, 1e3), nil, nil)
+	r.report.row("B15", fmt.Sprintf("Lost or duplicated writes, of %d", writes), "", []float64{float64(max(lost, -lost))}, nil, nil)
+	r.report.row("B15", fmt.Sprintf("Returns to an older revision, in %d reconnects", end.Reconnects), "", []float64{float64(end.Backwards)}, nil, nil)
+	r.report.gate("B15", "lost writes", float64(max(lost, -lost)), 0)
+	r.report.gate("B15", "returns to an older revision", float64(end.Backwards), 0)
 	if !r.smoke { // milliseconds of a smoke run are those of the machine's other work
-		r.report.gate("B15 gap in election timeouts", median(gaps)/timeout, 2)
+		r.report.gate("B15", "pause / election timeout", median(gaps)/timeout, 2)
 	}
 	return nil
 }

@@ -70,9 +70,9 @@ func (r *runner) logs(ctx context.Context) error {
 // What a sample compares.
 const (
 	storeUp    = "the store is up"
-	storeDies  = "the store dies and comes back"
-	storeHangs = "the store hangs and comes back"
-	noLogger   = "a route without a logger"
+	storeDies  = "the store is down, then recovers"
+	storeHangs = "the store hangs, then recovers"
+	noLogger   = "no logger"
 )
 
 var logPhases = []struct {
@@ -110,11 +110,12 @@ func (r *runner) logRows(ctx context.Context, p dataPlane, store *logStore) erro
 			p99[of] = append(p99[of], quantile(times, 0.99))
 		}
 	}
-	for _, of := range []string{storeDies, storeHangs} {
-		r.report.row("logs", p.name+", p99: "+of, "ms", p99[of], p99[storeUp], nil)
-		r.report.gate(p.name+", "+of, median(p99[of])/median(p99[storeUp]), 1.1)
+	for _, of := range []string{noLogger, storeUp, storeDies, storeHangs} {
+		r.report.set("logs", "p99 latency: "+of, p.name, "ms", p99[of])
 	}
-	r.report.row("logs", p.name+", p99: "+storeUp+" (floor: "+noLogger+")", "ms", p99[storeUp], p99[noLogger], nil)
+	for _, of := range []string{storeDies, storeHangs} {
+		r.report.gate("logs", p.name+", "+of+" / "+storeUp, median(p99[of])/median(p99[storeUp]), 1.1)
+	}
 	return r.countEntries(ctx, p, store, logged)
 }
 
@@ -131,7 +132,7 @@ func (r *runner) countEntries(ctx context.Context, p dataPlane, store *logStore,
 	if len(store.seen)+int(dropped[0]) != logged {
 		return fmt.Errorf("%s: of %d requests %d are in the store and %.0f counted as dropped", p.name, logged, len(store.seen), dropped[0])
 	}
-	r.report.row("logs", fmt.Sprintf("%s: of %d entries, counted as dropped; all others are in the store", p.name, logged), "", dropped, nil, nil)
+	r.report.set("logs", fmt.Sprintf("Entries dropped, of %d", logged), p.name, "", dropped)
 	return nil
 }
 

@@ -60,8 +60,8 @@ func runCommand(ctx context.Context, args []string) error {
 	only := fs.String("only", "", "run these scenarios only, for example B1,B4")
 	smoke := fs.Bool("smoke", false, "small sizes; exit 1 when a ratio is off by more than the slack")
 	samples := fs.Int("samples", 9, "samples of each measurement")
-	out := fs.String("out", "", "page in which the tables replace a section whole")
-	section := fs.String("section", "", "heading of that section")
+	out := fs.String("out", "", "page in which to replace the measured tables")
+	fs.String("section", "", "ignored: each table has its own place in the page")
 	envoy := fs.String("envoy", "", "an Envoy 1.40 binary, for B16 and proxies; without it they are left out")
 	nginx := fs.String("nginx", "", "an nginx binary, for proxies; without it nginx is left out")
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")
@@ -70,9 +70,6 @@ func runCommand(ctx context.Context, args []string) error {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	if *out != "" && *section == "" {
-		return errors.New("-out needs the -section that the run replaces")
-	}
 	var names []string
 	if *only != "" {
 		names = strings.Split(*only, ",")
@@ -80,35 +77,32 @@ func runCommand(ctx context.Context, args []string) error {
 	if err := setTestCertificate(); err != nil {
 		return err
 	}
-	var text strings.Builder
 	var all error
-	for i, mode := range []string{"plain", "mtls"} {
-		if *tlsModes != "both" && *tlsModes != mode {
-			continue
-		}
-		r := &runner{smoke: *smoke, tls: mode == "mtls", samples: *samples, envoy: *envoy, muster: *muster, nginx: *nginx, caddy: *caddy, report: &report{}}
-		all = errors.Join(all, r.run(ctx, names))
-		r.report.write(&text, fmt.Sprintf("%s, %d samples", modeNames[i], *samples))
-		text.WriteString("\n")
-		if *smoke {
-			for _, g := range r.report.failed(1.5) {
-				all = errors.Join(all, fmt.Errorf("%s is %s, limit %s (with a slack of 1.5)", g.what, number(g.got), number(g.limit)))
-			}
+	rep := &report{}
+	for _, mode := range []struct{ name, suffix string }{{"plain", ""}, {"mtls", " (mutual TLS)"}} {
+		if *tlsModes == "both" || *tlsModes == mode.name {
+			rep.suffix = mode.suffix
+			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, nginx: *nginx, caddy: *caddy, report: rep}
+			all = errors.Join(all, r.run(ctx, names))
 		}
 	}
-	fmt.Print(text.String())
-	if *out != "" {
-		page, err := os.ReadFile(*out)
-		if err != nil {
-			return errors.Join(all, err)
+	for _, t := range rep.tables {
+		text := rep.markdown(t, conditions(*samples))
+		fmt.Printf("%s\n\n%s\n", t.id, text)
+		if *out != "" {
+			all = errors.Join(all, writeTable(*out, t.id, text))
 		}
-		all = errors.Join(all, os.WriteFile(*out, []byte(replaceSection(string(page), *section, text.String())), 0o644))
+	}
+	for _, g := range rep.gates {
+		fmt.Printf("%s target: %s; measured %s\n", g.id, g.target(), number(g.got))
+	}
+	if *smoke {
+		for _, g := range rep.failed(1.5) {
+			all = errors.Join(all, fmt.Errorf("%s: measured %s, but the target is %s (with a slack of 1.5)", g.id, number(g.got), g.target()))
+		}
 	}
 	return all
 }
-
-// modeNames are how connections are measured.
-var modeNames = []string{"plaintext loopback", "mutual TLS 1.3 on loopback"}
 
 func processCommand(ctx context.Context, what string, args []string) error {
 	fs := flag.NewFlagSet(what, flag.ContinueOnError)

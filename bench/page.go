@@ -1,15 +1,30 @@
 package main
 
-import "strings"
+import (
+	"fmt"
+	"os"
+	"strings"
+)
 
-// replaceSection puts text in the place of what stands under a heading of the page. A page
-// without that heading gets it at its end.
-func replaceSection(page, heading, text string) string {
-	section := "\n## " + heading + "\n"
-	before, rest, _ := strings.Cut(page, section)
-	_, after, more := strings.Cut(rest, "\n## ")
-	if more {
-		after = "\n## " + after
+// replaceTable replaces the text between the marks of a table. The rest of the page is written by hand.
+func replaceTable(page, id, text string) (string, error) {
+	begin, end := "<!-- table "+id+" -->\n", "<!-- end -->\n"
+	before, rest, _ := strings.Cut(page, begin)
+	_, after, found := strings.Cut(rest, end)
+	if !found {
+		return "", fmt.Errorf("the page has no place for table %s: add the lines %q and %q", id, begin, end)
 	}
-	return before + section + "\n" + strings.TrimSpace(text) + "\n" + after
+	return before + begin + text + end + after, nil
+}
+
+func writeTable(file, id, text string) error {
+	old, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	page, err := replaceTable(string(old), id, text)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, []byte(page), 0o644)
 }

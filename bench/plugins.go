@@ -24,9 +24,9 @@ var pluginRoutes = []struct{ name, plugins, body string }{
 	{name: "request-validation, POST of 1 KB", plugins: "request-validation: {body_schema: {required: [a]}}", body: `{"a": "` + strings.Repeat("x", 1000) + `"}`},
 	{name: "response-rewrite with a filter", plugins: "response-rewrite: {filters: [{regex: allow, replace: ALLOW}]}"},
 	{name: "proxy-cache, a hit", plugins: "proxy-cache: {cache_ttl: 3600}"},
-	{name: "limit-count of the group", plugins: limited},
+	{name: "limit-count with policy group", plugins: limited},
 	{name: "http-logger", plugins: logged},
-	{name: "hmac-auth, that limit and that logger", plugins: signed + ", " + limited + ", " + logged},
+	{name: "hmac-auth, limit-count and http-logger", plugins: signed + ", " + limited + ", " + logged},
 }
 
 const (
@@ -86,8 +86,8 @@ func (r *runner) pluginRows(p dataPlane) error {
 			cpu[i] = append(cpu[i], (after-before)*1e6/float64(each*len(p.conns)))
 		}
 	}
-	for i, route := range pluginRoutes[1:] {
-		r.report.row("plugins", p.name+": "+route.name, "µs", cpu[i+1][1:], cpu[0][1:], nil) // the first sample warms up
+	for i, route := range pluginRoutes {
+		r.report.set("plugins", route.name, p.name, "µs", cpu[i][1:]) // the first sample warms up
 	}
 	return nil
 }

@@ -110,17 +110,19 @@ func (r *runner) proxiesThat(ctx context.Context, logs bool) error {
 			}
 		}
 	}
-	how := map[bool]string{true: "with an access log in JSON", false: "without an access log"}[logs]
-	r.report.row("proxies", "embedded gateway, CPU per request, "+how+" (floor: nginx; go-control-plane: Caddy)", "µs", cpu["gateway"], cpu["nginx"], cpu["Caddy"])
+	how := map[bool]string{true: "With JSON access log", false: "Without access log"}[logs]
+	for _, arm := range [][2]string{{"gateway", "Embedded gateway"}, {"nginx", "nginx"}, {"Caddy", "Caddy"}, {"Envoy", "Envoy with muster"}, {"minimal Envoy", "Envoy with a minimal configuration"}} {
+		r.report.set("proxies", arm[1], how, "µs", cpu[arm[0]])
+	}
+	how = strings.ToLower(how[:1]) + how[1:]
 	if cpu["nginx"] != nil {
-		r.report.gate("nginx, "+how, median(cpu["gateway"])/median(cpu["nginx"]), 2.5)
+		r.report.gate("proxies", "gateway / nginx "+how, median(cpu["gateway"])/median(cpu["nginx"]), 2.5)
 	}
 	if cpu["Caddy"] != nil {
-		r.report.gateMin("Caddy, "+how, median(cpu["Caddy"])/median(cpu["gateway"]), 2)
+		r.report.gateMin("proxies", "Caddy / gateway "+how, median(cpu["Caddy"])/median(cpu["gateway"]), 2)
 	}
 	if cpu["Envoy"] != nil {
-		r.report.row("proxies", "Envoy, CPU per request, "+how+" (floor: Envoy with a minimal configuration)", "µs", cpu["Envoy"], cpu["minimal Envoy"], nil)
-		r.report.gate("Envoy, "+how, median(cpu["Envoy"])/median(cpu["minimal Envoy"]), 1.15)
+		r.report.gate("proxies", "Envoy / minimal Envoy "+how, median(cpu["Envoy"])/median(cpu["minimal Envoy"]), 1.15)
 	}
 	return nil
 }

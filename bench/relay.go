@@ -242,24 +242,23 @@ func (r *runner) hop(ctx context.Context, resources, edges, processes int) error
 	if err := oracle(slices.Concat(direct.pairs("direct"), relayed.pairs("relayed"))); err != nil {
 		return err
 	}
-	what := fmt.Sprintf("%d edges in %d process(es) below %d relays (floor: on the server itself), %d resources, 1 changed",
-		edges, processes, relayCount, resources)
+	what := fmt.Sprintf("%d data planes in %d client process(es)", edges, processes)
 	warm := func(v []float64, by float64) []float64 { return scale(v[2:], by) }
-	r.report.row("B12", "median edge has the change, "+what, "ms", warm(relayed.half, 1e3), warm(direct.half, 1e3), nil)
+	r.report.row("B12", "Median delivery, "+what, "ms", warm(relayed.half, 1e3), warm(direct.half, 1e3), nil)
 	added := (median(relayed.half[2:]) - median(direct.half[2:])) * 1e3
 	if processes > 1 {
-		r.report.row("B12", "last edge has the change", "ms", warm(relayed.last, 1e3), warm(direct.last, 1e3), nil)
-		r.report.row("B12", "CPU of the server for a change, status included", "ms", warm(relayed.core, 1e3), warm(direct.core, 1e3), nil)
-		r.report.row("B12", fmt.Sprintf("CPU of all %d relays for a change", relayCount), "ms", warm(relayed.below, 1e3), nil, nil)
-		r.report.row("B12", "CPU of the edges for a change", "ms", warm(relayed.client, 1e3), warm(direct.client, 1e3), nil)
-		r.report.row("B12", fmt.Sprintf("bytes from the server to %d relays for a change, status included (floor: %d data planes of muster's own)", relayCount, relayCount),
+		r.report.row("B12", "Last delivery, "+what, "ms", warm(relayed.last, 1e3), warm(direct.last, 1e3), nil)
+		r.report.row("B12", "Server CPU per change", "ms", warm(relayed.core, 1e3), warm(direct.core, 1e3), nil)
+		r.report.row("B12", fmt.Sprintf("CPU of all %d relays per change", relayCount), "ms", warm(relayed.below, 1e3), nil, nil)
+		r.report.row("B12", "CPU of all data planes per change", "ms", warm(relayed.client, 1e3), warm(direct.client, 1e3), nil)
+		r.report.row("B12", fmt.Sprintf("Server egress per change, to %d relays or data planes", relayCount),
 			"B", egress, message, nil)
-		r.report.gate("B12 egress", median(egress)/median(message), 1.05)
+		r.report.gate("B12", "egress to a relay / to a data plane", median(egress)/median(message), 1.05)
 	}
 	// Milliseconds of a smoke run are those of the machine's other work, and those of
 	// many edges in one process those of its share of the CPUs.
 	if !r.smoke && (processes > 1 || edges == relayCount) {
-		r.report.gate(fmt.Sprintf("B12 ms added by the hop, %d edges", edges), added, 10)
+		r.report.gate("B12", fmt.Sprintf("ms added by a relay, %d data planes", edges), added, 10)
 	}
 	return nil
 }
@@ -279,11 +278,11 @@ func (r *runner) relayResume(ctx context.Context) error {
 		resume, sent = append(resume, got.resume), append(sent, got.sent)
 		deltas, full = append(deltas, got.deltas), append(full, got.full)
 	}
-	what := fmt.Sprintf("%d resources, %d changed while a relay was killed for %v", resources, missed, away)
-	r.report.row("B13", "bytes from the server when the relay is back, connection included, "+what+" (floor: what the changes took another relay; go-control-plane: the full state)",
+	what := fmt.Sprintf("%d resources, %d changed in %v", resources, missed, away)
+	r.report.row("B13", "Bytes from the server, "+what,
 		"B", resume, deltas, full)
-	r.report.row("B13", "bytes to the server meanwhile", "B", sent, nil, nil)
-	r.report.gate("B13 resume", median(resume)/median(deltas), 1.2)
+	r.report.row("B13", "Bytes to the server", "B", sent, nil, nil)
+	r.report.gate("B13", "bytes to resume / bytes of the changes", median(resume)/median(deltas), 1.2)
 	return nil
 }
 

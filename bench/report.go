@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"runtime"
 	"slices"
@@ -10,36 +9,86 @@ import (
 	"time"
 )
 
-// report collects rows and gates and prints them as one table.
+// report collects the figures of a run, in one table for each question, and their targets.
 type report struct {
-	rows  []row
-	gates []gate
+	tables []*table
+	gates  []gate
+	suffix string // appended to what is measured, to tell a run with TLS from one without
 }
 
-type row struct {
-	id, what, unit       string
-	product, floor, peer []float64
+type table struct {
+	id            string // of the scenario, and of the table's place in the page
+	rows, columns []string
+	cells         map[[2]string]string // by row and column
 }
 
 type gate struct {
-	what       string
+	id, what   string
 	got, limit float64
 	atLeast    bool
 }
 
+// columnsOf names what the values passed to row stand for.
+func columnsOf(id string) []string {
+	switch id {
+	case "B2":
+		return []string{"Large group", "Group of 10 resources"}
+	case "B8":
+		return []string{"muster", "Bare hashicorp/raft", "etcd"}
+	case "B9":
+		return []string{"Write and push", "Push alone"}
+	case "B12":
+		return []string{"Through relays", "Direct"}
+	case "B13":
+		return []string{"Restarted relay", "Relay that stayed up", "Full download"}
+	case "B14":
+		return []string{"With stalled streams", "Without"}
+	case "B16":
+		return []string{"Large group", "Group of 10 services"}
+	case "B17":
+		return []string{"muster", "Parsing and encoding alone"}
+	}
+	return []string{"muster", "Bare gRPC", "go-control-plane"}
+}
+
+// row records samples of muster, of the baseline and of another product. The last two may be nil.
 func (r *report) row(id, what, unit string, product, floor, peer []float64) {
-	r.rows = append(r.rows, row{id, what, unit, product, floor, peer})
-	fmt.Fprintf(os.Stderr, "%s %s: %s %s\n", id, what, number(median(product)), unit)
+	for i, samples := range [][]float64{product, floor, peer} {
+		if len(samples) > 0 {
+			r.set(id, what, columnsOf(id)[i], unit, samples)
+		}
+	}
+}
+
+// set records the samples of one cell.
+func (r *report) set(id, what, column, unit string, samples []float64) {
+	if len(samples) == 0 {
+		return
+	}
+	i := slices.IndexFunc(r.tables, func(t *table) bool { return t.id == id })
+	if i < 0 {
+		i, r.tables = len(r.tables), append(r.tables, &table{id: id, cells: map[[2]string]string{}})
+	}
+	t := r.tables[i]
+	what += r.suffix
+	if !slices.Contains(t.rows, what) {
+		t.rows = append(t.rows, what)
+	}
+	if !slices.Contains(t.columns, column) {
+		t.columns = append(t.columns, column)
+	}
+	t.cells[[2]string{what, column}] = cell(samples, unit)
+	fmt.Fprintf(os.Stderr, "%s %s, %s: %s\n", id, what, column, cell(samples, unit))
 }
 
 // gate demands got <= limit.
-func (r *report) gate(what string, got, limit float64) {
-	r.gates = append(r.gates, gate{what: what, got: got, limit: limit})
+func (r *report) gate(id, what string, got, limit float64) {
+	r.gates = append(r.gates, gate{id: id, what: what + r.suffix, got: got, limit: limit})
 }
 
 // gateMin demands got >= limit.
-func (r *report) gateMin(what string, got, limit float64) {
-	r.gates = append(r.gates, gate{what: what, got: got, limit: limit, atLeast: true})
+func (r *report) gateMin(id, what string, got, limit float64) {
+	r.gates = append(r.gates, gate{id: id, what: what + r.suffix, got: got, limit: limit, atLeast: true})
 }
 
 func (g gate) held() bool {
@@ -62,34 +111,40 @@ func (r *report) failed(slack float64) []gate {
 	})
 }
 
-func (r *report) write(w io.Writer, how string) {
-	fmt.Fprintf(w, "Measured %s on %s/%s, %d CPUs, %s; %s%s.\n\n", time.Now().UTC().Format("2006-01-02"),
-		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), cpuModel(), how, loadAverage())
-	fmt.Fprintln(w, "| # | what | muster | floor | go-control-plane | muster/floor | peer/muster |")
-	fmt.Fprintln(w, "| --- | --- | --- | --- | --- | --- | --- |")
-	for _, x := range r.rows {
-		fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s | %s |\n", x.id, x.what, cell(x.product, x.unit), cell(x.floor, x.unit),
-			cell(x.peer, x.unit), ratio(x.product, x.floor), ratio(x.peer, x.product))
-	}
-	for _, held := range []bool{true, false} {
-		var targets []string
-		for _, g := range r.gates {
-			if g.held() == held {
-				targets = append(targets, g.String())
-			}
+// markdown renders a table with the targets that it missed and the conditions of the run.
+func (r *report) markdown(t *table, conditions string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "| | %s |\n| --- |%s\n", strings.Join(t.columns, " | "), strings.Repeat(" --- |", len(t.columns)))
+	for _, what := range t.rows {
+		b.WriteString("| " + what + " |")
+		for _, column := range t.columns {
+			b.WriteString(" " + t.cells[[2]string{what, column}] + " |")
 		}
-		if len(targets) > 0 {
-			fmt.Fprintf(w, "\n%s: %s.\n", map[bool]string{true: "Targets held", false: "**Missed**"}[held], strings.Join(targets, "; "))
+		b.WriteString("\n")
+	}
+	var missed []string
+	for _, g := range r.failed(1) {
+		if g.id == t.id {
+			missed = append(missed, g.target())
 		}
 	}
+	if len(missed) > 0 {
+		fmt.Fprintf(&b, "\n**Missed targets:** %s.\n", strings.Join(missed, "; "))
+	}
+	return b.String() + "\n" + conditions + "\n"
 }
 
-func (g gate) String() string {
+func conditions(samples int) string {
+	return fmt.Sprintf("%s, %s/%s, %d CPUs, %s, %d samples%s.", time.Now().UTC().Format(time.DateOnly),
+		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), cpuModel(), samples, loadAverage())
+}
+
+func (g gate) target() string {
 	sign := "≤"
 	if g.atLeast {
 		sign = "≥"
 	}
-	return fmt.Sprintf("%s %s (%s %s)", g.what, number(g.got), sign, number(g.limit))
+	return fmt.Sprintf("%s %s %s", g.what, sign, number(g.limit))
 }
 
 func cell(v []float64, unit string) string {
@@ -101,13 +156,6 @@ func cell(v []float64, unit string) string {
 	}
 	s := slices.Sorted(slices.Values(v))
 	return fmt.Sprintf("%s %s (%s–%s)", number(median(v)), unit, number(s[0]), number(s[len(s)-1]))
-}
-
-func ratio(a, b []float64) string {
-	if len(a) == 0 || len(b) == 0 || median(b) == 0 {
-		return ""
-	}
-	return number(median(a)/median(b)) + "×"
 }
 
 func number(v float64) string {
@@ -149,7 +197,7 @@ func loadAverage() string {
 		return ""
 	}
 	if f := strings.Fields(string(b)); len(f) >= 3 {
-		return fmt.Sprintf(", load average at the end %s (5 minutes), %s (15 minutes)", f[1], f[2])
+		return ", load average " + f[1]
 	}
 	return ""
 }

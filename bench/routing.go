@@ -131,8 +131,8 @@ func (r *runner) routing(ctx context.Context) error {
 			}
 		}
 	}
-	r.report.row("B16", fmt.Sprintf("Envoy's CPU per request, %d services on one host against 10 (in place of the floor)", many.services), "µs", cpu[many], cpu[few], nil)
-	r.report.gate("B16 flat", median(cpu[many])/median(cpu[few]), 1.5)
+	r.report.row("B16", fmt.Sprintf("Envoy CPU per request, %d services on one host", many.services), "µs", cpu[many], cpu[few], nil)
+	r.report.gate("B16", "large group / small group", median(cpu[many])/median(cpu[few]), 1.5)
 	return nil
 }
 
@@ -148,7 +148,7 @@ func (r *runner) groupMemory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.report.row("memory", fmt.Sprintf("RSS of one group of %d services and routes, %d revisions back", services, revisions), "MB", []float64{float64(got.RSS) / (1 << 20)}, nil, nil)
+	r.report.row("memory", fmt.Sprintf("RSS of a group with %d services and routes and %d revisions", services, revisions), "MB", []float64{float64(got.RSS) / (1 << 20)}, nil, nil)
 	for _, h := range got.Heap {
 		fmt.Fprintf(os.Stderr, "  heap of %s: %s MB\n", h.Package, number(float64(h.Bytes)/(1<<20)))
 	}

@@ -138,16 +138,16 @@ func (r *runner) fanOut(ctx context.Context) error {
 	if err := oracle(pairs); err != nil {
 		return err
 	}
-	what := fmt.Sprintf("%d streams, %d resources, 1 changed", streams, resources)
+	what := fmt.Sprintf("%d streams, %d resources", streams, resources)
 	best := "linear"
 	if median(wall["snapshot"]) < median(wall["linear"]) {
 		best = "snapshot"
 	}
-	r.report.row("B1", "last ACK, "+what, "ms", scale(wall["muster"], 1e3), scale(wall["floor"], 1e3), scale(wall[best], 1e3))
-	r.report.gate("B1 floor", median(wall["muster"])/median(wall["floor"]), 1.5)
-	r.report.gateMin("B1 peer", median(wall[best])/median(wall["muster"]), r.peerFactor())
-	r.report.row("B3", "server CPU per push, "+what, "µs", scale(cpu["muster"], 1e6), scale(cpu["floor"], 1e6), scale(cpu[best], 1e6))
-	r.report.gate("B3 floor", median(cpu["muster"])/median(cpu["floor"]), 1.25)
+	r.report.row("B1", "Last ACK, "+what, "ms", scale(wall["muster"], 1e3), scale(wall["floor"], 1e3), scale(wall[best], 1e3))
+	r.report.gate("B1", "time / bare gRPC", median(wall["muster"])/median(wall["floor"]), 1.5)
+	r.report.gateMin("B1", "go-control-plane / muster", median(wall[best])/median(wall["muster"]), r.peerFactor())
+	r.report.row("B1", "Server CPU per stream", "µs", scale(cpu["muster"], 1e6), scale(cpu["floor"], 1e6), scale(cpu[best], 1e6))
+	r.report.gate("B1", "CPU / bare gRPC", median(cpu["muster"])/median(cpu["floor"]), 1.25)
 	return nil
 }
 
@@ -189,9 +189,9 @@ func (r *runner) flat(ctx context.Context) error {
 		return err
 	}
 	last := len(sizes) - 1
-	r.report.row("B2", fmt.Sprintf("last ACK at %d resources against 10 (in place of the floor)", sizes[last]), "ms",
+	r.report.row("B2", fmt.Sprintf("Last ACK, %d streams, %d resources", streams, sizes[last]), "ms",
 		scale(walls[last], 1e3), scale(walls[0], 1e3), nil)
-	r.report.gate("B2 flat", median(walls[last])/median(walls[0]), 1.15)
+	r.report.gate("B2", "large group / small group", median(walls[last])/median(walls[0]), 1.15)
 	return nil
 }
 
@@ -227,7 +227,7 @@ func (r *runner) memory(ctx context.Context) error {
 	r.report.row("B4", fmt.Sprintf("RSS per idle stream, %d streams, %d resources", streams, resources), "KB",
 		perStream["muster"], perStream["floor"], perStream["linear"])
 	if !r.smoke { // a hundred streams are too few to tell from noise
-		r.report.gate("B4 KB per stream", perStream["muster"][0], 56)
+		r.report.gate("B4", "KB per stream", perStream["muster"][0], 56)
 	}
 	return nil
 }
@@ -255,8 +255,8 @@ func (r *runner) scaleOut(ctx context.Context) error {
 	if err := oracle(pairs); err != nil {
 		return err
 	}
-	r.report.row("B5", fmt.Sprintf("last ACK, %d streams, 1 changed", streams), "ms", scale(wall["muster"], 1e3), scale(wall["floor"], 1e3), nil)
-	r.report.gate("B5 seconds", median(wall["muster"]), 1.5)
+	r.report.row("B5", fmt.Sprintf("Last ACK, %d streams", streams), "ms", scale(wall["muster"], 1e3), scale(wall["floor"], 1e3), nil)
+	r.report.gate("B5", "seconds", median(wall["muster"]), 1.5)
 	return nil
 }
 
@@ -289,10 +289,10 @@ func (r *runner) coldStart(ctx context.Context) error {
 			cpu[arm] = append(cpu[arm], (after.CPU-before.CPU)/float64(streams))
 		}
 	}
-	what := fmt.Sprintf("%d streams connect, %d resources each", streams, resources)
-	r.report.row("B6", what+", wall", "ms", scale(wall["muster"], 1e3), scale(wall["floor"], 1e3), scale(wall["linear"], 1e3))
-	r.report.row("B6", what+", server CPU per stream", "µs", scale(cpu["muster"], 1e6), scale(cpu["floor"], 1e6), scale(cpu["linear"], 1e6))
-	r.report.gate("B6 floor", median(wall["muster"])/median(wall["floor"]), 1.3)
+	what := fmt.Sprintf("%d streams, %d resources each", streams, resources)
+	r.report.row("B6", "Total time, "+what, "ms", scale(wall["muster"], 1e3), scale(wall["floor"], 1e3), scale(wall["linear"], 1e3))
+	r.report.row("B6", "Server CPU per stream", "µs", scale(cpu["muster"], 1e6), scale(cpu["floor"], 1e6), scale(cpu["linear"], 1e6))
+	r.report.gate("B6", "time / bare gRPC", median(wall["muster"])/median(wall["floor"]), 1.3)
 	return nil
 }
 
@@ -335,12 +335,12 @@ func (r *runner) reconnect(ctx context.Context) error {
 	if err := oracle([]*pair{p}); err != nil {
 		return err
 	}
-	what := fmt.Sprintf("%d streams reconnect with %d versions, nothing changed", streams, resources)
-	r.report.row("B7", what+", resource bytes", "B", resourceBytes, nil, nil)
-	r.report.row("B7", what+", server CPU per stream, TLS and HTTP/2 set-up included", "µs", scale(cpu, 1e6), nil, nil)
-	r.report.gate("B7 resource bytes", median(resourceBytes), 0)
+	what := fmt.Sprintf("%d streams, %d resources", streams, resources)
+	r.report.row("B7", "Resource bytes resent, "+what, "B", resourceBytes, nil, nil)
+	r.report.row("B7", "Server CPU per stream", "µs", scale(cpu, 1e6), nil, nil)
+	r.report.gate("B7", "resource bytes", median(resourceBytes), 0)
 	if !r.smoke {
-		r.report.gate("B7 ms per stream", median(cpu)*1e3, 1)
+		r.report.gate("B7", "CPU per stream in ms", median(cpu)*1e3, 1)
 	}
 	return nil
 }
@@ -378,13 +378,13 @@ func (r *runner) churn(ctx context.Context) error {
 		if arm == "muster" && end.Count != got.Count*int64(streams) {
 			return fmt.Errorf("%d changes to %d streams arrived %d times", got.Count, streams, end.Count)
 		}
-		what := fmt.Sprintf("%s: 100 changes/s for %.0f s to %d streams", arm, seconds, streams)
-		r.report.row("B10", what+", staleness p99", "ms", []float64{end.P99 * 1e3}, nil, nil)
-		r.report.row("B10", what+", server cores", "", []float64{got.CPU / got.Wall}, nil, nil)
-		r.report.row("B10", what+", responses per stream per second", "", []float64{float64(got.Pushes) / float64(streams) / got.Wall}, nil, nil)
+		column := map[string]string{"muster": "muster", "linear": "go-control-plane"}[arm]
+		r.report.set("B10", fmt.Sprintf("p99 staleness, %d streams, %.0f s", streams, seconds), column, "ms", []float64{end.P99 * 1e3})
+		r.report.set("B10", "Server cores used", column, "", []float64{got.CPU / got.Wall})
+		r.report.set("B10", "Responses per stream per second", column, "", []float64{float64(got.Pushes) / float64(streams) / got.Wall})
 		if arm == "muster" {
-			r.report.gate("B10 staleness ms", end.P99*1e3, 250)
-			r.report.gate("B10 cores", got.CPU/got.Wall, 1.2)
+			r.report.gate("B10", "staleness in ms", end.P99*1e3, 250)
+			r.report.gate("B10", "cores", got.CPU/got.Wall, 1.2)
 		}
 	}
 	return nil
@@ -452,12 +452,12 @@ func (r *runner) slowReader(ctx context.Context) error {
 		return err
 	}
 	extra := float64((after.RSS-before.RSS)-(control.RSS-baseline.RSS)) / float64(max(1, stalled)) / 1024
-	r.report.row("B14", fmt.Sprintf("p99 of the others, %d of %d streams never read (floor: none stalled)", stalled, streams), "ms",
+	r.report.row("B14", fmt.Sprintf("p99 staleness of the others, %d of %d streams stalled", stalled, streams), "ms",
 		[]float64{bad.P99 * 1e3}, []float64{good.P99 * 1e3}, nil)
-	r.report.row("B14", "RSS that a stalled stream adds", "KB", []float64{extra}, nil, nil)
-	r.report.gate("B14 others", bad.P99/good.P99, 1.1)
+	r.report.row("B14", "Added RSS per stalled stream", "KB", []float64{extra}, nil, nil)
+	r.report.gate("B14", "staleness with / without stalled streams", bad.P99/good.P99, 1.1)
 	if !r.smoke {
-		r.report.gate("B14 KB per stalled stream", extra, 64)
+		r.report.gate("B14", "KB per stalled stream", extra, 64)
 	}
 	return nil
 }

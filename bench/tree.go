@@ -57,19 +57,19 @@ func (r *runner) tree(ctx context.Context) error {
 	if err := oracle(t.pairs("tree")); err != nil {
 		return err
 	}
-	what := fmt.Sprintf("%d data planes below %d relays below a server, %d resources", edges, relays, resources)
+	what := fmt.Sprintf("%d data planes, %d relays, %d resources", edges, relays, resources)
 	row := func(what, unit string, v ...float64) { r.report.row("tree", what, unit, v, nil, nil) }
-	row(what+": all connect and have everything, in "+fmt.Sprint(processes)+" processes one after the other", "s", connected.Seconds())
-	row("1 changed: the median has it", "ms", scale(half, 1e3)...)
-	row("1 changed: the last has it", "ms", scale(last, 1e3)...)
-	row("1 changed: the server knows that the last has acknowledged it", "ms", scale(known, 1e3)...)
-	row("CPU of the server for a change, status included", "ms", scale(core, 1e3)...)
-	row("CPU of all relays for a change, status included", "ms", scale(below, 1e3)...)
+	row("Initial sync, "+what, "s", connected.Seconds())
+	row("Median delivery of a change", "ms", scale(half, 1e3)...)
+	row("Last delivery", "ms", scale(last, 1e3)...)
+	row("Last ACK known to the server", "ms", scale(known, 1e3)...)
+	row("Server CPU per change", "ms", scale(core, 1e3)...)
+	row("CPU of all relays per change", "ms", scale(below, 1e3)...)
 	const mb = 1 << 20
-	row("RSS of the server", "MB", full.core/mb)
-	row("RSS that the data planes add to the server", "MB", (full.core-empty.core)/mb)
-	row("RSS of a relay", "MB", full.relays/float64(relays)/mb)
-	row("RSS that a data plane adds to its relay", "KB", (full.relays-empty.relays)/float64(edges)/1024)
+	row("Server RSS", "MB", full.core/mb)
+	row("Server RSS added by the data planes", "MB", (full.core-empty.core)/mb)
+	row("RSS per relay", "MB", full.relays/float64(relays)/mb)
+	row("Relay RSS per data plane", "KB", (full.relays-empty.relays)/float64(edges)/1024)
 	row("RSS of all simulated data planes", "MB", full.edges/mb)
 	return nil
 }
