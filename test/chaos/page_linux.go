@@ -11,44 +11,37 @@ import (
 	"time"
 )
 
-// published is the table of faults that the project set out to withstand, with
-// the number of runs that it wants published.
-var published = []struct{ row, fault, want string }{
-	{"1", "SIGKILL of the leader, a follower, all, under load", "1,000"},
-	{"2", "SIGSTOP of the leader, resumed", "200"},
-	{"3", "partitions: leader, one way, bridge, flapping", "300"},
-	{"4", "loss, delay, slow links", "100"},
-	{"5", "a disk hangs", "100"},
-	{"6", "single writes fail", "200"},
-	{"7", "one and two disks full", "50"},
-	{"8", "power lost: what was not synced is gone or torn", "500"},
-	{"9", "bits flipped and files cut: log, snapshot, data plane's cache", "200"},
-	{"10", "the process ends at chosen places of the code", "400"},
-	{"11", "a server ends while a snapshot is installed", "100"},
-	{"12", "backup, writes, restore", "50"},
-	{"13", "servers added, removed, replaced, recovered", "100"},
-	{"14", "rolling upgrade between versions", "50"},
-	{"15", "many data planes reconnect, 1% never read", "20"},
-	{"16", "relays dead and stale", "100"},
-	{"17", "clocks, certificates", "20"},
-	{"18", "hostile requests", "-"},
-	{"mix", "two to four of these at once", "-"},
-	{"handover", "leadership handed on, servers stopped in order", "-"},
-	{"dp", "data planes restarted, slow, refusing, cut off", "-"},
-}
-
-var why = map[string]string{
-	"14": "not run: there is no earlier version yet",
-	"16": "not run: there is no relay in these clusters yet",
-	"17": "not run yet",
+// published lists the rows of the page, by the names that -rows takes.
+var published = []struct{ row, fault string }{
+	{"1", "SIGKILL of the leader, a follower or all servers, under load"},
+	{"2", "SIGSTOP and SIGCONT of the leader"},
+	{"3", "Partitions: isolated leader, one-way, bridge, flapping"},
+	{"4", "Packet loss, delay and slow links"},
+	{"5", "Hung disk"},
+	{"6", "Failed disk writes"},
+	{"7", "One or two full disks"},
+	{"8", "Power loss: unsynced data is lost or torn"},
+	{"9", "Bit flips and truncation in the log, a snapshot or a data plane's cache"},
+	{"10", "Crashes at failpoints"},
+	{"11", "Crash during snapshot installation"},
+	{"12", "Backup, more writes, then restore"},
+	{"13", "Servers added, removed, replaced and recovered"},
+	{"14", "Rolling upgrades"},
+	{"15", "Mass reconnect, with 1% of the data planes stalled"},
+	{"16", "Dead and stale relays"},
+	{"17", "Clock and certificate faults"},
+	{"18", "Malicious requests"},
+	{"mix", "Two to four faults at once"},
+	{"handover", "Leadership transfer and graceful shutdown"},
+	{"dp", "Data planes that restart, are slow, reject changes or are cut off"},
 }
 
 // page writes docs/reliability.md.
 func (t *tally) page(out io.Writer) {
 	p := func(format string, args ...any) { fmt.Fprintf(out, format, args...) }
-	p("# Reliability\n\n**%d faults, %d violations.** `make chaos` does to clusters of three servers what goes wrong in the field, and writes\nthis page. %d clusters lived through up to %d faults each; %d calls of the admin API, %d whole configurations and %d single\nresources at data planes were checked.\n\n",
+	p("# Reliability\n\n**%d faults, %d violations.** `make chaos` injects faults into three-server clusters and writes this page. The runs covered\n%d clusters with up to %d faults each, and checked %d admin API calls, %d complete configurations and %d individual\nresources at data planes.\n\n",
 		t.Faults, t.Violations, t.Schedules, perSchedule, t.Calls, t.Snapshots, t.Resources)
-	p("| row | fault | wanted | done | violations | whole again p50 | p99 | max |\n| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: |\n")
+	p("| Row | Fault | Injected | Violations | Recovery p50 | p99 | Max |\n| --- | --- | ---: | ---: | ---: | ---: | ---: |\n")
 	for _, row := range published {
 		count, bad := 0, 0
 		var whole []time.Duration
@@ -61,21 +54,21 @@ func (t *tally) page(out io.Writer) {
 		}
 		switch {
 		case count > 0:
-			p("| %s | %s | %s | %d | %d | %s | %s | %s |\n", row.row, row.fault, row.want, count, bad, ms(quantile(whole, 0.5)), ms(quantile(whole, 0.99)), ms(quantile(whole, 1)))
+			p("| %s | %s | %d | %d | %s | %s | %s |\n", row.row, row.fault, count, bad, ms(quantile(whole, 0.5)), ms(quantile(whole, 0.99)), ms(quantile(whole, 1)))
 		default:
-			p("| %s | %s | %s | 0 | - | %s | | |\n", row.row, row.fault, row.want, cmp.Or(why[row.row], "not run"))
+			p("| %s | %s | not tested | | | | |\n", row.row, row.fault)
 		}
 	}
-	p("\n*Whole again*: from the end of the fault until every server runs, is ready, has a vote and agrees on the leader, the start of\nended processes included. Data planes held the newest revision %s (p50) and %s (p99) after that.\n", ms(quantile(t.Converged, 0.5)), ms(quantile(t.Converged, 0.99)))
+	p("\n*Recovery* is the time from the end of a fault until every server is running, ready, voting and agrees on the leader, including\nprocess restarts. Data planes had the newest revision %s (p50) and %s (p99) after that.\n", ms(quantile(t.Converged, 0.5)), ms(quantile(t.Converged, 0.99)))
 	if len(t.Bad) > 0 {
 		p("\nSeeds with violations: %s.\n", strings.Trim(fmt.Sprint(t.Bad), "[]"))
 	}
 
-	p("\n## How long writes pause\n\nThe longest time without an acknowledged write around the fault, with five clients writing. Other work on the machine adds to it.\n\n")
-	p("| fault | p50 | p99 | max | faults | target |\n| --- | ---: | ---: | ---: | ---: | --- |\n")
+	p("\n## How long writes pause\n\nThe longest time without an acknowledged write around each fault, with five clients writing. Other load on the machine\nincreases it.\n\n")
+	p("| Fault | p50 | p99 | Max | Faults | Target |\n| --- | ---: | ---: | ---: | ---: | --- |\n")
 	targets := map[string]string{
-		gapKill: "p99 < 2 s", gapHandover: "< 100 ms", gapTerm: "< 100 ms", gapRolling: "< 100 ms a step",
-		gapDisk: fmt.Sprintf("< %s (limit of the watchdog) + 2 s", diskTimeout),
+		gapKill: "p99 < 2 s", gapHandover: "< 100 ms", gapTerm: "< 100 ms", gapRolling: "< 100 ms per server",
+		gapDisk: fmt.Sprintf("< %s (disk timeout) + 2 s", diskTimeout),
 	}
 	for _, g := range allGaps() {
 		if list := t.Gaps[g]; len(list) > 0 {
@@ -86,27 +79,29 @@ func (t *tally) page(out io.Writer) {
 }
 
 const howItIsDone = `
-## How it is done
+## Method
 
-- Machine: %s. %s, source %s.
-- Seeds of the schedules: %s. The same seed is the same schedule, but the timing is the machine's:
-  ` + "`go run ./test/chaos -seed 7 -faults 25`" + ` repeats one, ` + "`-list`" + ` prints it, ` + "`-rows`" + ` chooses rows or single faults,
-  ` + "`-keep DIR`" + ` keeps the evidence of a violation.
-- ` + "`muster server`" + ` processes run in network namespaces, with mutual TLS on every port and their data on a FUSE disk that hangs,
-  fills, fails, and forgets what was not synced. The limit of the disk's watchdog is %s, and a snapshot is due after %d entries.
-- Five clients write and read two groups all the time. Four data planes apply whole revisions and keep them on disk; two take
-  single resources, as Envoy does.
-- After each fault the calls are linearizable (porcupine); no acknowledged write is gone and no failed one is there; all servers have
-  one state; every data plane is at the newest revision, and never went back, mixed revisions or got anything of the other group; no
-  server ended without a reason; no secret is in a log, a metric or on a server's disk.
-- ` + "`-prove`" + ` breaks each of these promises on purpose and fails unless the check notices.
+- Machine: %s. Measured on %s, at source %s.
+- Seeds: %s. A seed determines the schedule of faults, but not their exact timing.
+  ` + "`go run ./test/chaos -seed 7 -faults 25`" + ` repeats a schedule, ` + "`-list`" + ` prints it, ` + "`-rows`" + ` selects rows or individual faults, and
+  ` + "`-keep DIR`" + ` saves the evidence of a violation.
+- ` + "`muster server`" + ` processes run in network namespaces, with mutual TLS on every port. Their data is on a FUSE file system that can
+  hang, fill up, fail and lose unsynced writes. The disk timeout is %s, and a snapshot is taken every %d entries.
+- Five clients continuously write and read two groups. Four data planes apply complete revisions and persist them. Two apply
+  individual resources, as Envoy does.
+- After each fault, the test checks that:
+  - the calls are linearizable (with porcupine), no acknowledged write is lost and no failed write is present;
+  - all servers have the same state, and none exited unexpectedly;
+  - every data plane has the newest revision, and never went back, mixed revisions or received the other group's data;
+  - no secret appears in a log, in a metric or on a server's disk.
+- ` + "`-prove`" + ` deliberately violates each of these properties and fails unless the check detects it.
 
-## Limits
+## Limitations
 
-- Packets are not reordered. Names of files survive a power loss, which a real disk may not grant. The disks are memory: no fsync is
-  slow by itself.
-- Row 15 has hundreds of data planes, not thousands. There is no run of 24 hours.
-- Seen once and not explained: bolt's "page already freed" on a server that was killed and started again.
+- Packets are not reordered. File names survive a power loss, which a real disk does not guarantee. The disks are in memory, so fsync
+  is never slow by itself.
+- Row 15 uses hundreds of data planes, not thousands. There is no 24-hour run.
+- One failure is unexplained: bolt reported "page already freed" once, on a server that was killed and restarted.
 `
 
 // seedRanges writes seeds as ranges.

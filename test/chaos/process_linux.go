@@ -28,7 +28,7 @@ func processFaults() []fault {
 // The measures of pauses of writes.
 const (
 	gapKill     = "leader killed"
-	gapHandover = "leadership handed on"
+	gapHandover = "leadership transferred"
 	gapTerm     = "leader stopped by SIGTERM"
 	gapRolling  = "rolling restart, the longest pause"
 	gapDisk     = "leader's disk hung"
