@@ -38,10 +38,7 @@ The last column shows whether Envoy needs [an agent](extensions.md). The embedde
 		fmt.Fprintf(&b, "| [%s](#%[1]s) | %s | %s |\n", p.Name, markdown.Replace(referenceOf(&p).summary()), agentNeed(&p))
 	}
 	b.WriteString("\n## Unavailable plugins\n\nPlugins that only observe requests are ignored with a warning. All others are rejected.\n\n")
-	b.WriteString("| Plugins | In a file | Alternative |\n| --- | --- | --- |\n")
-	for _, u := range unavailablePlugins() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", strings.Join(strings.Fields(u.names), "`, `"), u.outcome, u.alternative)
-	}
+	writeUnavailable(&b)
 	b.WriteString("\n## Common fields\n\nEvery plugin accepts these fields:\n\n")
 	writeFields(&b, plugin.MetaFields())
 	b.WriteString("\n## Common logger fields\n\nEvery plugin that sends entries to a [log store](logs.md#log-stores) accepts these fields in addition to its own.\n")
@@ -101,42 +98,44 @@ func agentNeed(p *plugin.Plugin) string {
 	return "No"
 }
 
-type absentPlugins struct{ names, outcome, alternative string }
+// unavailablePlugins names the APISIX plugins that muster lacks. Package plugin tests that none is missing.
+const unavailablePlugins = `
+	acl ai ai-aliyun-content-moderation ai-aws-content-moderation ai-prompt-decorator ai-prompt-guard
+	ai-prompt-template ai-proxy ai-proxy-multi ai-rag ai-rate-limiting ai-request-rewrite attach-consumer-label
+	authz-casbin authz-casdoor aws-lambda azure-functions batch-requests body-transformer cas-auth chaitin-waf
+	clickhouse-logger datadog dubbo-proxy echo error-log-logger etcd-logger ext-plugin-post-req
+	ext-plugin-post-resp ext-plugin-pre-req google-cloud-logging grpc-transcode grpc-web http-dubbo inspect
+	jwe-decrypt kafka-proxy lago ldap-auth log-rotate loggly mcp-bridge mqtt-proxy node-status ocsp-stapling
+	openfunction openwhisk public-api rocketmq-logger saml-auth server-info serverless-post-function
+	serverless-pre-function skywalking skywalking-logger sls-logger splunk-hec-logging tencent-cloud-cls
+	wolf-rbac workflow`
 
-const ignored, rejected = "Ignored", "Rejected"
-
-func unavailablePlugins() []absentPlugins {
-	return []absentPlugins{
-		{"acl", rejected, "[consumer-restriction](#consumer-restriction) or [opa](#opa)"},
-		{"ai ai-aliyun-content-moderation ai-aws-content-moderation ai-prompt-decorator ai-prompt-guard ai-prompt-template ai-proxy ai-proxy-multi ai-rag ai-rate-limiting ai-request-rewrite mcp-bridge", rejected, "None; route to an upstream that provides the function"},
-		{"attach-consumer-label", rejected, "Upstreams receive `x-consumer-username`"},
-		{"authz-casbin wolf-rbac", rejected, "[opa](#opa) or [forward-auth](#forward-auth)"},
-		{"authz-casdoor cas-auth saml-auth", rejected, "[openid-connect](#openid-connect), if the provider supports it"},
-		{"aws-lambda azure-functions openfunction openwhisk", rejected, "Use the function's HTTP endpoint as the upstream; muster does not sign requests"},
-		{"batch-requests body-transformer dubbo-proxy grpc-transcode grpc-web http-dubbo kafka-proxy", rejected, "None; translate in an upstream service"},
-		{"chaitin-waf jwe-decrypt ldap-auth", rejected, "[forward-auth](#forward-auth) with a service that performs the check"},
-		{"clickhouse-logger error-log-logger google-cloud-logging loggly rocketmq-logger skywalking-logger sls-logger splunk-hec-logging tencent-cloud-cls", ignored, "Collect the [access log](logs.md#access-log), or send [http-logger](#http-logger) or [otlp-logger](#otlp-logger) entries to a collector"},
-		{"datadog inspect log-rotate node-status server-info", ignored, "[prometheus](#prometheus), the access log and `muster dp status`"},
-		{"echo", rejected, "[mocking](#mocking) or [response-rewrite](#response-rewrite)"},
-		{"etcd-logger lago", rejected, "[http-logger](#http-logger) with a service that forwards the entries"},
-		{"ext-plugin-post-req ext-plugin-post-resp ext-plugin-pre-req serverless-post-function serverless-pre-function", rejected, "Data planes do not run user code; use `vars` or [forward-auth](#forward-auth)"},
-		{"mqtt-proxy", rejected, "A stream route forwards MQTT as plain TCP"},
-		{"ocsp-stapling public-api", rejected, "None"},
-		{"skywalking", ignored, "[opentelemetry](#opentelemetry) with a collector that exports to SkyWalking"},
-		{"workflow", rejected, "Separate routes with `vars`, or `_meta.filter` on a plugin"},
+// writeUnavailable writes a row for each alternative that lint suggests.
+func writeUnavailable(b *strings.Builder) {
+	var rows []string
+	names := map[string][]string{}
+	for name := range strings.FieldsSeq(unavailablePlugins) {
+		for _, p := range plugin.Set().Check(name, resource.WhereRoute, nil) {
+			row := "rejected | " + p.Hint
+			if p.Warning {
+				row = "ignored | " + p.Hint
+			}
+			if names[row] == nil {
+				rows = append(rows, row)
+			}
+			names[row] = append(names[row], name)
+		}
+	}
+	b.WriteString("| Plugins | In a file | Alternative |\n| --- | --- | --- |\n")
+	for _, row := range rows {
+		fmt.Fprintf(b, "| `%s` | %s |\n", strings.Join(names[row], "`, `"), row)
 	}
 }
 
 func TestPages_UnavailablePluginsAreUnavailable(t *testing.T) {
-	for _, u := range unavailablePlugins() {
-		for name := range strings.FieldsSeq(u.names) {
-			if slices.Contains(plugin.Set().Names(), name) {
-				t.Errorf("%s is available", name)
-			}
-			problems := plugin.Set().Check(name, resource.WhereRoute, nil)
-			if refused, _ := problems.Warnings(); len(refused) > 0 != (u.outcome == rejected) {
-				t.Errorf("%s is listed as %s, but its problems are: %v", name, u.outcome, problems)
-			}
+	for name := range strings.FieldsSeq(unavailablePlugins) {
+		if slices.Contains(plugin.Set().Names(), name) {
+			t.Errorf("%s is available: remove it from unavailablePlugins", name)
 		}
 	}
 }

@@ -14,7 +14,11 @@ func TestUnavailablePlugins_AreDocumented(t *testing.T) {
 	}
 	_, section, _ := strings.Cut(string(page), "\n## Unavailable plugins\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	for _, name := range slices.Concat(absent, loggers, watchers) {
+	names := slices.Concat(loggers, watchers)
+	for _, a := range absent {
+		names = append(names, strings.Fields(a.names)...)
+	}
+	for _, name := range names {
 		if !strings.Contains(section, "`"+name+"`") {
 			t.Errorf("docs/plugins.md lacks %s: add it to unavailablePlugins in cmd/muster/cli", name)
 		}
