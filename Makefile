@@ -198,24 +198,24 @@ kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Ne
 
 .PHONY: logs-measure
 logs-measure: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,000 requests a second while a log store dies, hangs and comes back, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only logs -samples 41 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section "A log store that fails" -out $(CURDIR)/docs/benchmarks.md
+	$(GO) -C bench run . run -only logs -samples 41 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
 
 .PHONY: bench
 bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write docs/benchmarks.md.
-	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section Figures -out $(CURDIR)/docs/benchmarks.md
+	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
 
 .PHONY: bench-tree
 bench-tree: ## Put 20,000 simulated data planes below ten relays, which takes 4 GB, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only tree -samples 5 -section "A tree of relays" -out $(CURDIR)/docs/benchmarks.md
+	$(GO) -C bench run . run -only tree -samples 5 -out $(CURDIR)/docs/benchmarks.md
 
 .PHONY: bench-plugins
 bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -section "Plugins that need an agent" -out $(CURDIR)/docs/benchmarks.md
+	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
 
 # nginx is the machine's own: `apt-get install nginx-light`.
 .PHONY: bench-proxies
 bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request against nginx, Caddy and a minimal Envoy, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only proxies -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -section Proxies -out $(CURDIR)/docs/benchmarks.md
+	$(GO) -C bench run . run -only proxies -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
 
 .tmp/caddy/%/caddy:
 	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/caddyserver/caddy/v2/cmd/caddy@v$*

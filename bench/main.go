@@ -61,7 +61,6 @@ func runCommand(ctx context.Context, args []string) error {
 	smoke := fs.Bool("smoke", false, "small sizes; exit 1 when a ratio is off by more than the slack")
 	samples := fs.Int("samples", 9, "samples of each measurement")
 	out := fs.String("out", "", "page in which to replace the measured tables")
-	fs.String("section", "", "ignored: each table has its own place in the page")
 	envoy := fs.String("envoy", "", "an Envoy 1.40 binary, for B16 and proxies; without it they are left out")
 	nginx := fs.String("nginx", "", "an nginx binary, for proxies; without it nginx is left out")
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")

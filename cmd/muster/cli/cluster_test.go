@@ -388,7 +388,7 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 	}
 }
 
-// The runbook of docs/operations.md, "A majority is lost for good".
+// The runbook of docs/troubleshooting.md, "Recovering from quorum loss".
 func TestCluster_RecoveryFromPeersFile(t *testing.T) {
 	t.Parallel()
 	c := &testCluster{t: t, dir: t.TempDir(), vars: map[string]string{}, members: map[string]member{}}

@@ -71,7 +71,7 @@ func pages() []page {
 			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
 			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
 		}},
-		{"docs/upgrade.md", withServer, []rule{
+		{"docs/upgrade.md", withOldGroup, []rule{
 			{match: "systemctl", skip: "needs systemd"},
 		}},
 		{"docs/troubleshooting.md", withServer, nil},
@@ -100,6 +100,11 @@ func withServer(s *shell) {
 	s.must("muster dev --api-key manual > dev.log &")
 	s.until("grep -q '" + devReady + "' dev.log")
 	s.must("muster group create shop && muster apply -g shop -f examples/shop.yaml && ! MUSTER_API_KEY=wrong muster get")
+}
+
+func withOldGroup(s *shell) {
+	withServer(s)
+	s.must("muster group update shop --level 2")
 }
 
 func withBackupKey(s *shell) {
