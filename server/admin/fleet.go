@@ -37,6 +37,7 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		}
 		s.cfg.Refresh(ctx)
 		resp := &musterv1.ListDataPlanesResponse{TurnedAway: s.turnedAway(ctx, nil)}
+		resp.CompileReports = s.compileReports(visible(ctx, st))
 		for g := range visible(ctx, st) {
 			planes := s.planesOf(g, opts)
 			resp.DataPlanes = append(resp.DataPlanes, planes...)
@@ -57,6 +58,8 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		Relays:        relays,
 		Withheld:      s.cfg.Compiler.Withheld(g.ID()),
 		TurnedAway:    s.turnedAway(ctx, g),
+
+		CompileReports: s.compileReports(slices.Values([]*state.Group{g})),
 	}, nil
 }
 

@@ -40,7 +40,7 @@ func (s *Service) prepareObjects(g *state.Group, changes []*musterv1.Change) ([]
 		for _, p := range problems {
 			switch {
 			case slices.Contains(missing, p.Path):
-			case p.Warning && p.Code != resource.CodeInvalid, slices.ContainsFunc(old, func(o resource.Problem) bool { return o.Path == p.Path && o.Message == p.Message }):
+			case p.Warning && p.Code != resource.CodeInvalid, hasProblem(old, p):
 				// It is valid, though a part has no effect. Or the stored object has the same problem, for example a certificate that
 				// has expired since.
 				v := violationAt(at, p)
@@ -57,6 +57,10 @@ func (s *Service) prepareObjects(g *state.Group, changes []*musterv1.Change) ([]
 		return nil, nil, &invalidError{bounded(vs)}
 	}
 	return out, warnings, nil
+}
+
+func hasProblem(problems resource.Problems, p resource.Problem) bool {
+	return slices.ContainsFunc(problems, func(o resource.Problem) bool { return o.Path == p.Path && o.Message == p.Message })
 }
 
 // storedObjects finds the stored object that a put replaces or renames.

@@ -54,8 +54,12 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change) (reso
 				unknown.refs, unknown.of[ref] = append(unknown.refs, ref), c.Key
 			}
 		}
+		var old resource.Problems // tolerated, as in prepareObjects
+		if c.Before != nil {
+			old = validator.Resource(c.Before.Served())
+		}
 		for _, p := range validator.Resource(c.After.Served()) {
-			if !p.Warning {
+			if !p.Warning && !hasProblem(old, p) {
 				p.Message = "with its secrets resolved: " + p.Message
 				problems = append(problems, p)
 			}

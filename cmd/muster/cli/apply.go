@@ -61,7 +61,7 @@ reasons. Requests for a skipped route may match a broader one.`,
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		src, err := a.readSource(append(files, args...))
+		src, err := a.readForGroup(cmd.Context(), append(files, args...))
 		if err != nil {
 			return err
 		}

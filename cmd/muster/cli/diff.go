@@ -87,7 +87,7 @@ func (a *app) diffRevisions(cmd *cobra.Command, args []string) error {
 }
 
 func (a *app) diffFiles(cmd *cobra.Command, files []string, del bool) error {
-	src, err := a.readSource(files)
+	src, err := a.readForGroup(cmd.Context(), files)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -60,7 +61,7 @@ the data planes that servers rejected, with the reason.`,
 	fl.BoolVar(&s.types, "types", false, "show each xDS type")
 	fl.BoolVarP(&s.all, "all-groups", "A", false, "show the data planes of every group")
 	fl.StringSliceVar(&s.states, "state", nil, "only data planes in this state: synced, stale, nacked, offline; may be repeated")
-	fl.BoolVar(&s.exitCode, "exit-code", false, "exit with 7 if a listed data plane refuses something")
+	fl.BoolVar(&s.exitCode, "exit-code", false, "exit with 7 if a listed data plane refuses something, or an object cannot be compiled")
 	fl.BoolVarP(&s.watch, "watch", "w", false, "refresh every 2 seconds until interrupted")
 	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions([]string{"synced", "stale", "nacked", "offline"}, cobra.ShellCompDirectiveNoFileComp))
 	a.groupFlag(cmd)
@@ -120,6 +121,7 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 		dps = slices.DeleteFunc(dps, func(dp *musterv1.DataPlane) bool { return !slices.Contains(s.states, short(dp.GetState())) })
 	}
 	called := c.refused(ctx, dps)
+	faults := c.showFaults(ctx, resp.GetCompileReports(), dps)
 	err = a.print(messages(dps), func(t *table) {
 		if len(dps) > 0 {
 			a.dataPlaneTable(t, dps, s.all)
@@ -133,6 +135,9 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 			}
 		}
 		a.remarks(t, dps, called)
+		for _, paragraph := range faults {
+			t.text("\n%s", paragraph)
+		}
 		if len(s.ids) == 0 && summary != "" {
 			t.text("\n%s", summary)
 		}
@@ -145,6 +150,9 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 	}
 	if n := slices.IndexFunc(dps, func(dp *musterv1.DataPlane) bool { return len(dp.GetRefusals()) > 0 }); err == nil && s.exitCode && n >= 0 {
 		return &failure{err: fmt.Errorf("data plane %s refuses something", dps[n].GetId()), code: exitTimeout}
+	}
+	if reports := resp.GetCompileReports(); err == nil && s.exitCode && len(reports) > 0 {
+		return &failure{err: errors.New(faultSummary(reports[0])), code: exitTimeout}
 	}
 	return err
 }

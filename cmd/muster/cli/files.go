@@ -29,6 +29,8 @@ type source struct {
 	blank     []string              // arguments that declare nothing, not even empty lists
 	warnings  resource.Problems
 	texts     map[string][]byte // by the names of the files
+	// stored lists the objects of the group. It is nil for a command that compares with none.
+	stored func() []*musterv1.StoredResource
 
 	// With --skip-invalid: the objects that are wrong, and everything that is not taken.
 	refused map[resource.Key]bool
@@ -37,11 +39,14 @@ type source struct {
 
 // readSource decodes and validates files, directories or stdin ("-"). It reports all problems
 // of all files.
-func (a *app) readSource(args []string) (*source, error) {
+func (a *app) readSource(args []string) (*source, error) { return a.read(args, nil) }
+
+// read is readSource with a list of stored objects, which may be nil.
+func (a *app) read(args []string, stored func() []*musterv1.StoredResource) (*source, error) {
 	if len(args) == 0 {
 		return nil, usagef("no file: -f FILE, -f DIR or -f -")
 	}
-	s := &source{args: args, places: map[resource.Key]resource.Positions{}, refused: map[resource.Key]bool{}, texts: map[string][]byte{}}
+	s := &source{args: args, stored: stored, places: map[resource.Key]resource.Positions{}, refused: map[resource.Key]bool{}, texts: map[string][]byte{}}
 	plugins := plugin.Set()
 	decoder := resource.Decoder{Plugins: plugins, All: a.skipInvalid}
 	if a.useEnv {
@@ -49,7 +54,7 @@ func (a *app) readSource(args []string) (*source, error) {
 		s.options = []string{"--env"}
 	}
 	v := resource.Validator{Plugins: plugins, Now: a.env.Now(), Masked: true}
-	var problems resource.Problems
+	var problems, invalid resource.Problems
 	readWhole := true
 	for _, arg := range args {
 		names, err := a.expand(arg)
@@ -72,7 +77,7 @@ func (a *app) readSource(args []string) (*source, error) {
 			if file != nil {
 				// The server checks references: a file may refer to existing objects of the
 				// group.
-				ps = append(ps, v.File(file)...)
+				invalid = append(invalid, v.File(file)...)
 				s.refuse(ps)
 				ps = append(ps, s.add(file)...)
 			}
@@ -83,7 +88,9 @@ func (a *app) readSource(args []string) (*source, error) {
 			s.blank = append(s.blank, arg)
 		}
 	}
-	problems, s.warnings = inOrder(problems).Warnings()
+	invalid = s.tolerate(invalid)
+	s.refuse(invalid)
+	problems, s.warnings = inOrder(append(problems, invalid...)).Warnings()
 	if a.skipInvalid {
 		s.skipped = problems
 		return s, s.skip()

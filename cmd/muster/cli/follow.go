@@ -83,7 +83,7 @@ func (s *syncing) follow(ctx context.Context) error {
 // syncFolder syncs files that are in a state since some time. before are their texts when
 // they were last synced, and it returns the new ones.
 func (s *syncing) syncFolder(ctx context.Context, before map[string][]byte, state string, still time.Duration) (map[string][]byte, error) {
-	src, err := s.readSource(s.args)
+	src, err := s.readForGroup(ctx, s.args)
 	if src != nil {
 		for name, text := range src.texts {
 			if isCutOff(before[name], text) {

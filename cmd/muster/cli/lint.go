@@ -105,6 +105,7 @@ func (s *source) trial() (resource.Problems, error) {
 		}
 		placed = append(placed, at(p, s.places[p.Object], p.Object))
 	}
+	placed, _ = s.tolerate(placed).Warnings()
 	return inOrder(placed), nil
 }
 

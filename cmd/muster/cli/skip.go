@@ -31,7 +31,7 @@ func (s *source) skip() error {
 		if err := s.leaveOut(); err != nil {
 			return err
 		}
-		trial := &source{places: s.places} // which changes the objects
+		trial := &source{places: s.places, stored: s.stored} // which changes the objects
 		for _, r := range s.resources {
 			trial.resources = append(trial.resources, proto.CloneOf(r))
 		}

@@ -194,6 +194,7 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 		Example: "  muster snapshot inspect muster.snap\n  muster snapshot inspect muster.snap --identity-file backup.key",
 		Args:    exactArgs("FILE"),
 	}
+	compile := cmd.Flags().Bool("compile", false, "compile every group with this version, list the objects that it would not serve, and exit with 7 if there are any")
 	a.outputFlag(cmd)
 	givenKeys := a.snapshotKeyFlags(cmd, false)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -209,6 +210,9 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 		plain, encrypted, err := decrypted(args[0], file, keys)
 		if err != nil {
 			return err
+		}
+		if *compile {
+			return a.compileSnapshot(args[0], plain)
 		}
 		kept, groups, err := raftstore.InspectGroups(plain)
 		if err != nil {

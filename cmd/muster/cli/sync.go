@@ -118,7 +118,7 @@ on a terminal.`,
 		if s.watch {
 			return s.follow(cmd.Context())
 		}
-		src, err := a.readSource(s.args)
+		src, err := a.readForGroup(cmd.Context(), s.args)
 		if err != nil {
 			return err
 		}

@@ -65,7 +65,7 @@ missing ones are listed.`,
 			}))
 			c.sayRefusing(last)
 		}
-		return err
+		return c.checkServed(cmd.Context(), last.GetRevision(), nil, err)
 	}
 	return cmd
 }
@@ -155,6 +155,7 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 	}
 	none := uint32(0)
 	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.group, Revision: resp.GetRevision(), AckedPercent: 100, MinDataPlanes: &none}, w.timeout)
+	err = c.checkServed(ctx, resp.GetRevision(), resp.GetChanges(), err)
 	switch {
 	case err != nil:
 		return err

@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// fewFaults is how many objects are named where the list repeats, or is not the main output.
+const fewFaults = 10
+
+// faultLines describes at most limit of the objects in a report, and counts the others.
+func faultLines(r *musterv1.CompileReport, limit int) []string {
+	var lines []string
+	for _, f := range r.GetFaults()[:min(len(r.GetFaults()), limit)] {
+		lines = append(lines, fmt.Sprintf("%s %s: %s", resource.KeyFromProto(f.GetObject()), f.GetEffect(), f.GetReason()))
+	}
+	if len(lines) == 0 && r.GetWithheld() != "" {
+		return []string{r.GetWithheld()}
+	}
+	if more := int(r.GetTotal()) - len(lines); more > 0 {
+		lines = append(lines, fmt.Sprintf("%d more cannot be compiled", more))
+	}
+	return lines
+}
+
+func faultSummary(r *musterv1.CompileReport) string {
+	return fmt.Sprintf("group %s has %s that cannot be compiled", r.GetGroup(), plural(int(r.GetTotal()), "object"))
+}
+
+// faultText returns a report as a paragraph, with names in place of generated ids.
+func (c *client) faultText(ctx context.Context, r *musterv1.CompileReport, limit int) string {
+	lines := faultLines(r, limit)
+	called := c.refused(ctx, []*musterv1.DataPlane{{Group: r.GetGroup(), Warnings: lines}})
+	return "The " + faultSummary(r) + ":\n  " + called.in(strings.Join(lines, "\n  "))
+}
+
+// showFaults adds the reports to the output of dp status. It returns the paragraphs for the table.
+// JSON and YAML are lists of data planes: there each gets the first objects as warnings, and the
+// whole report goes to stderr.
+func (c *client) showFaults(ctx context.Context, reports []*musterv1.CompileReport, dps []*musterv1.DataPlane) []string {
+	var paragraphs []string
+	for _, r := range reports {
+		text := c.faultText(ctx, r, len(r.GetFaults()))
+		if c.app.output == "table" || c.app.output == "" {
+			paragraphs = append(paragraphs, text)
+			continue
+		}
+		c.app.say("%s", text)
+		lines := faultLines(r, fewFaults)
+		for _, dp := range dps {
+			if dp.GetGroup() == r.GetGroup() {
+				dp.Warnings = append(dp.Warnings, lines...)
+			}
+		}
+	}
+	return paragraphs
+}
+
+// checkServed completes a wait for a revision, which ended with err. It prints the objects that are
+// not served as they are stored, and fails if the revision is withheld or changed one of them.
+func (c *client) checkServed(ctx context.Context, revision uint64, changes []*musterv1.ResourceChange, err error) error {
+	if ctx.Err() != nil || err != nil && !isTimeout(err) {
+		return err
+	}
+	// No data plane has an empty id, so the response lists none.
+	resp, failed := c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: c.group, Ids: []string{""}})
+	if failed != nil || len(resp.GetCompileReports()) == 0 || resp.GetCompileReports()[0].GetRevision() < revision {
+		return err
+	}
+	r := resp.GetCompileReports()[0]
+	c.app.say("%s", c.faultText(ctx, r, fewFaults))
+	affected := slices.ContainsFunc(r.GetFaults(), func(f *musterv1.CompileFault) bool {
+		return slices.ContainsFunc(changes, func(ch *musterv1.ResourceChange) bool {
+			return ch.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED && resource.KeyFromProto(ch.GetKey()) == resource.KeyFromProto(f.GetObject())
+		})
+	})
+	if err == nil && (affected || r.GetWithheld() != "" && r.GetRevision() == revision) {
+		return &failure{err: fmt.Errorf("%s is stored but not fully served", rev(revision)), code: exitTimeout, try: "muster dp status -g " + shellQuote(c.group)}
+	}
+	return err
+}
+
+func isTimeout(err error) bool {
+	var f *failure
+	return errors.As(err, &f) && f.code == exitTimeout
+}

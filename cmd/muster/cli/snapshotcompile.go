@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"strings"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile"
+)
+
+// compileSnapshot compiles every group of a decrypted snapshot and prints a report on each. It fails
+// if a server of this version would not serve an object as it is stored.
+func (a *app) compileSnapshot(name string, plain io.Reader) error {
+	st, err := raftstore.ReadSnapshot(plain)
+	if err != nil {
+		return &failure{err: fmt.Errorf("%s: %w", name, err), code: exitInvalid}
+	}
+	var reports []*musterv1.CompileReport
+	var lines []string
+	total := 0
+	for g := range st.Groups() {
+		r := compileGroup(g)
+		r.Group, r.Revision = g.ID(), g.Revision()
+		reports, total = append(reports, r), total+int(r.GetTotal())
+		lines = append(lines, groupLines(g, r)...)
+	}
+	err = a.print(messages(reports), func(t *table) { t.text("%s", strings.Join(lines, "\n")) })
+	if err == nil && total > 0 {
+		return &failure{err: fmt.Errorf("this version cannot compile %s in %s", plural(total, "object"), name), code: exitTimeout}
+	}
+	return err
+}
+
+// compileGroup returns the report on a group. Like a server, it survives a panic of the compiler.
+func compileGroup(g *state.Group) (report *musterv1.CompileReport) {
+	defer func() {
+		if r := recover(); r != nil {
+			report = &musterv1.CompileReport{Withheld: fmt.Sprintf("the compiler failed: %v", r), Total: 1}
+		}
+	}()
+	compiled, _, _ := compile.Full(g.View())
+	return compiled.Report(math.MaxInt)
+}
+
+// groupLines describes the report on a group, with names in place of generated ids.
+func groupLines(g *state.Group, r *musterv1.CompileReport) []string {
+	head := fmt.Sprintf("group %s at %s: ", g.ID(), rev(g.Revision()))
+	switch {
+	case r.GetTotal() == 0:
+		return []string{head + plural(g.View().Len(), "resource") + ", no problem"}
+	case r.GetWithheld() != "":
+		head += "would not be published"
+	default:
+		head += plural(int(r.GetTotal()), "object") + " cannot be compiled"
+	}
+	called := names{}
+	for _, f := range r.GetFaults() {
+		if e, found := g.View().Get(resource.KeyFromProto(f.GetObject())); found {
+			called.learn(e.Resource)
+		}
+	}
+	lines := []string{head}
+	for _, line := range faultLines(r, math.MaxInt) {
+		lines = append(lines, "  "+called.in(line))
+	}
+	return lines
+}
