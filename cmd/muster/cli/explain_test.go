@@ -106,7 +106,7 @@ func (l *fieldLinter) field(f *explained, opened, closed string) {
 		accepted, refused = m[1:], []string{strconv.Itoa(low - 1), strconv.Itoa(high + 1)}
 	} else if valueList.MatchString(f.Values) {
 		accepted, refused = strings.Split(plainText(f.Values), ", "), []string{"unheard-of"}
-	} else if f.Values == "more than 0" {
+	} else if f.Values == "greater than 0" {
 		refused = []string{"0"}
 	}
 	for i, value := range append(accepted, refused...) {
@@ -115,7 +115,8 @@ func (l *fieldLinter) field(f *explained, opened, closed string) {
 			text = "[" + value + "]"
 		}
 		problem := l.lint(opened, f.name(), text, closed)
-		if i < len(accepted) && problem != "" {
+		// A value that has no effect is accepted with a warning.
+		if i < len(accepted) && problem != "" && !strings.Contains(problem, "has no effect") {
 			l.Errorf("lint refuses %s, a value of %s: %s", value, f.Path, problem)
 		} else if i >= len(accepted) && problem == "" {
 			l.Errorf("lint accepts %s, which %s should not take", value, f.Path)
