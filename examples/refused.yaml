@@ -1,4 +1,4 @@
-# Raw xDS messages are delivered as they are, and every data plane refuses this one: an
+# Raw xDS messages are delivered unchanged, and every data plane refuses this one: an
 # EDS cluster that does not say where its endpoints come from. See who refuses it,
 # and why, with `muster dp status`.
 xds_resources:

@@ -1,5 +1,5 @@
-# A small shop, in the shape of API7's adc. Its upstream is the echo server of
-# `muster dev`, so everything here can be tried at once:
+# A small shop, in API7's adc format. Its upstream is the echo server of
+# `muster dev`, so everything here can be tried immediately:
 #
 #   muster apply -f examples/shop.yaml --wait
 #   curl http://shop.localhost:9080/catalog/shoes

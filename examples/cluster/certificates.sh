@@ -1,9 +1,9 @@
 #!/bin/sh
-# Makes the certificates of a muster cluster with openssl, for trying it out and as a
-# recipe for your own authority. Run it again to renew: servers take new files without
+# Creates the certificates of a muster cluster with openssl, for trying it out and as a
+# recipe for your own CA. Run it again to renew: servers reload new files without
 # a restart.
 #
-#   certificates.sh ca        DIR TRUST_DOMAIN     the authority, in DIR/ca.pem
+#   certificates.sh ca        DIR TRUST_DOMAIN     the CA, in DIR/ca.pem
 #   certificates.sh server    DIR ID HOST...       DIR/server-ID.pem and .key
 #   certificates.sh dataplane DIR GROUP NODE       DIR/dp-GROUP-NODE.pem and .key
 #   certificates.sh relay     DIR ID HOST...       DIR/relay-ID.pem and .key
@@ -12,7 +12,7 @@
 # spiffe://TRUST_DOMAIN/server/ID; data planes and operators check its hosts. A data
 # plane's certificate names its group and node. A relay's names its hosts and
 # spiffe://TRUST_DOMAIN/relay/ID, which is for any group; CARRIES="edge shop" limits it to
-# those groups. Certificates last DAYS days: 30, the authority's 3650.
+# those groups. Certificates are valid for DAYS days: by default 30, and 3650 for the CA.
 set -eu
 umask 077
 

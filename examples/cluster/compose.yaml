@@ -9,9 +9,9 @@
 #   muster --ca-file tls/ca.pem cluster peers
 #   muster --ca-file tls/ca.pem group create default
 #
-# --bootstrap and --join count only while a data directory is new: its server joins the
-# cluster of the others; only if all say that there is none does one server make it.
-# A real installation puts each server on a machine of its own.
+# --bootstrap and --join apply only while a data directory is new: the server joins the
+# existing cluster, or one server creates a new one if all report that there is none.
+# A real installation puts each server on a separate machine.
 
 x-server: &server
   build: ../..

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Makes what compose.yaml mounts: for each container a directory below tls/ with its own
+# Creates what compose.yaml mounts: for each container a directory under tls/ with its own
 # certificate and key, and for the servers the hashed API key. The key itself is in
-# tls/admin.key, the authority in tls/. It needs openssl and muster on the PATH. Run it
+# tls/admin.key, the CA in tls/. It needs openssl and muster on the PATH. Run it
 # again to renew the certificates; nothing needs a restart. The containers run as user 65532.
 set -eu
 umask 077

@@ -1,5 +1,5 @@
-# A single server for this machine alone. `muster config print` lists every setting;
-# /usr/share/doc/muster/examples/cluster-server.yaml is one of a cluster with TLS.
+# A single server that listens on this machine only. `muster config print` lists every setting;
+# /usr/share/doc/muster/examples/cluster-server.yaml configures a cluster member with TLS.
 server_id: muster-1
 data_dir: /var/lib/muster
 bootstrap: true

@@ -28,11 +28,11 @@ metadata:
 {{- range $id, $own := .Values.groups }}
 {{- if not (kindIs "invalid" $own) }}
 {{- if or (not (regexMatch "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$" $id)) (gt (len (print $.Release.Name $id)) 45) }}
-{{- fail (printf "groups.%s: an id has lower-case letters, digits and -, and with the release's name 45 characters at most" $id) }}
+{{- fail (printf "groups.%s: an id may contain lower-case letters, digits and -, and at most 45 characters together with the release name" $id) }}
 {{- end }}
 {{- range $field, $_ := $own }}
 {{- if not (hasKey $.Values.groupDefaults $field) }}
-{{- fail (printf "groups.%s.%s is no field of groupDefaults" $id $field) }}
+{{- fail (printf "groups.%s.%s is not a field of groupDefaults" $id $field) }}
 {{- end }}
 {{- end }}
 {{ quote $id }}: {{ mergeOverwrite (deepCopy $.Values.groupDefaults) $own | toJson }}
@@ -69,7 +69,7 @@ securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true,
 {{- end }}
 
 {{- define "muster.image" -}}
-image: {{ required "set image to muster's: docker build -t IMAGE . && docker push IMAGE" .Values.image | quote }}
+image: {{ required "set image to the muster image: docker build -t IMAGE . && docker push IMAGE" .Values.image | quote }}
 {{- end }}
 
 {{/* Lets a drain take one pod of a component at a time. Takes the root and the component. */}}
