@@ -1,9 +1,9 @@
-# The image of the Dockerfile, in a registry that the cluster can read. Required.
+# The image built from the Dockerfile, in a registry that the cluster can pull from. Required.
 image: ""
 imagePullSecrets: []
 clusterDomain: cluster.local
 
-# Let cert-manager make the cluster's certificate authority, in place of the chart's job. Fixed at
+# Let cert-manager create the cluster's CA instead of the chart's job. Cannot be changed after
 # installation.
 certManager:
   enabled: false
@@ -16,23 +16,23 @@ server:
   storageClassName: ""
   resources:
     requests: {cpu: 250m, memory: 512Mi}
-  # More settings of docs/settings.md, such as {log_level: debug}.
+  # Additional server settings from docs/settings.md, such as {log_level: debug}.
   settings: {}
-  # More names for the servers' certificates.
+  # Additional names (SANs) for the servers' certificates.
   hosts: []
   # The content of oidc_file, for `muster login`.
   oidc: {}
-  # More fields of the pods' spec, such as nodeSelector and tolerations.
+  # Additional pod spec fields, such as nodeSelector and tolerations.
   pod: {}
 
-# Groups by id, each with what differs from groupDefaults. `default: null` removes this one.
+# Groups by id, each with its overrides of groupDefaults. `default: null` removes this one.
 groups:
   default:
     ingressClass: muster
 
 groupDefaults:
   # The name of the group's IngressClass and GatewayClass. Without one the group has no controller,
-  # and you write it with `muster apply`. A group cannot change from one to the other.
+  # and you configure it with `muster apply`. A group cannot switch between the two modes.
   ingressClass: ""
   kind: Deployment # or DaemonSet
   replicas: 2
@@ -49,7 +49,7 @@ groupDefaults:
   service:
     type: LoadBalancer
     annotations: {}
-    externalTrafficPolicy: Local # keeps the clients' addresses
+    externalTrafficPolicy: Local # preserves client IP addresses
 
 controller:
   replicas: 2
