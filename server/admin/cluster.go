@@ -17,7 +17,6 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/server/auth"
 )
 
 const (
@@ -120,7 +119,7 @@ func (s *Service) JoinCluster(ctx context.Context, req *musterv1.JoinClusterRequ
 	}
 	ctx, cancel := withDeadline(ctx, joinTimeout)
 	defer cancel()
-	auth.Note(ctx, "action", "join a cluster", "addresses", req.GetAddresses())
+	s.noteOperation(ctx, "join a cluster", "addresses", req.GetAddresses())
 	if err := s.cfg.Cluster.Join(ctx, req.GetAddresses()); err != nil {
 		return nil, toStatus(err)
 	}
@@ -132,7 +131,7 @@ func (s *Service) RemovePeer(ctx context.Context, req *musterv1.RemovePeerReques
 	if req.GetId() == "" {
 		return nil, toStatus(requiredField("id"))
 	}
-	auth.Note(ctx, "action", "remove a server", "id", req.GetId(), "force", req.GetForce())
+	s.noteOperation(ctx, "remove a server", "id", req.GetId(), "force", req.GetForce())
 	if err := s.cfg.Cluster.Remove(ctx, req.GetId(), req.GetForce()); err != nil {
 		return nil, toStatus(err)
 	}
@@ -141,7 +140,7 @@ func (s *Service) RemovePeer(ctx context.Context, req *musterv1.RemovePeerReques
 
 // TransferLeader implements ClusterService.
 func (s *Service) TransferLeader(ctx context.Context, req *musterv1.TransferLeaderRequest) (*musterv1.TransferLeaderResponse, error) {
-	auth.Note(ctx, "action", "transfer leadership", "id", req.GetId())
+	s.noteOperation(ctx, "transfer leadership", "id", req.GetId())
 	before, _, _ := s.cfg.Cluster.Leader()
 	if err := s.cfg.Cluster.TransferLeader(ctx, req.GetId()); err != nil {
 		return nil, toStatus(err)
@@ -170,7 +169,7 @@ func (s *Service) TransferLeader(ctx context.Context, req *musterv1.TransferLead
 func (s *Service) SaveSnapshot(_ *musterv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[musterv1.SaveSnapshotResponse]) error {
 	ctx, cancel := withDeadline(stream.Context(), transferTimeout)
 	defer cancel()
-	auth.Note(ctx, "action", "save a snapshot")
+	s.noteOperation(ctx, "save a snapshot")
 	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
 		return len(p), stream.Send(&musterv1.SaveSnapshotResponse{Part: &musterv1.SaveSnapshotResponse_Chunk{Chunk: p}})
 	}), snapshotChunk)
@@ -203,7 +202,7 @@ func (s *Service) InspectSnapshot(stream grpc.ClientStreamingServer[musterv1.Ins
 func (s *Service) RestoreSnapshot(stream grpc.ClientStreamingServer[musterv1.RestoreSnapshotRequest, musterv1.RestoreSnapshotResponse]) error {
 	ctx, cancel := withDeadline(stream.Context(), transferTimeout)
 	defer cancel()
-	auth.Note(ctx, "action", "restore a snapshot")
+	s.noteOperation(ctx, "restore a snapshot")
 	has, who := s.oldestServer(ctx, level.Newest)
 	info, err := s.cfg.Cluster.RestoreSnapshot(level.WithReader(ctx, has), &chunkReader{next: func() ([]byte, error) {
 		m, err := stream.Recv()

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"iter"
+	"log/slog"
 	"net"
 	"time"
 
@@ -103,6 +104,13 @@ type Config struct {
 	//
 	// Deprecated: set OldestServer.
 	Outdated func(context.Context) error
+
+	// Deprecated: use Forward.
+	AskLeader func(ctx context.Context, repeatable bool, req *musterv1.WriteRequest) (*musterv1.WriteResponse, error)
+	// Logger, if set, gets a line for each cluster operation.
+	//
+	// Deprecated: use [auth.Config].Audit, which records every call.
+	Logger *slog.Logger
 }
 
 // Service implements the services of admin.proto, fleet.proto, cluster.proto and access.proto.
@@ -132,6 +140,7 @@ var (
 
 // New returns the services.
 func New(cfg Config) *Service {
+	cfg.useOldFields()
 	s := &Service{cfg: cfg}
 	s.level2, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
 	s.draining, s.drain = context.WithCancel(context.Background())

@@ -42,6 +42,13 @@ type Config struct {
 	RememberOffline int
 	// ForgetAfter is how long an offline data plane is remembered. Default seven days.
 	ForgetAfter time.Duration
+
+	// Deprecated: use TraceRefusal.
+	Describe Describe
+	// Deprecated: use Warnings.
+	Warn func(group string, listeners []string) []string
+	// Deprecated: use CommittedAt.
+	Committed func(group string, v Version) (at time.Time, ok bool)
 }
 
 // Registry holds the data planes of every group. Its methods may be called concurrently.
@@ -86,6 +93,7 @@ type group struct {
 
 // New returns an empty Registry.
 func New(cfg Config) *Registry {
+	cfg.useOldFields()
 	if cfg.RememberOffline == 0 {
 		cfg.RememberOffline = 1000
 	}

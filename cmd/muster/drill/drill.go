@@ -2,6 +2,7 @@ package drill
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -44,6 +45,9 @@ type Config struct {
 	// Timeout bounds each start. Default: 30 s.
 	Timeout time.Duration
 	Logger  *slog.Logger
+
+	// Deprecated: use Store.
+	Home *dataplane.FallbackStore
 }
 
 // Report is what a drill found.
@@ -80,6 +84,7 @@ var (
 
 // Run makes a drill. What it reports is true as far as it came when it fails.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
+	cfg.Store = cmp.Or(cfg.Store, cfg.Home)
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = 30 * time.Second
 	}

@@ -79,6 +79,9 @@ type Rewrite struct {
 	// Path replaces the path. Without it the first of Regexes that matches changes it.
 	Path    string
 	Regexes []Regex
+
+	// Deprecated: only [Plugins.Route] sets them. Use Regexes.
+	Pattern, Substitution string
 }
 
 // Regex replaces the first match of a pattern in the path.

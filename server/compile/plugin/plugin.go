@@ -147,6 +147,11 @@ type Filter struct {
 	First bool
 	// Before is the filter that it stands before, if not at its plugin's place.
 	Before string
+
+	// Deprecated: only [Chain] sets it. Use [ChainFilter].Config.
+	TypeURL string
+	// Deprecated: only [Chain] sets it. Use [ChainFilter].Discovered.
+	Discovered bool
 }
 
 // Shared is an ECDS resource that holds what many objects add to it.
