@@ -285,13 +285,13 @@ func (w *writers) read(ctx context.Context, op *oracle.Op, n *node) {
 func (w *writers) readAll(ctx context.Context, group string) (oracle.Op, error) {
 	op := oracle.Op{Client: 99, Group: group, Kind: oracle.ReadAll, Call: w.c.now()}
 	var last error
-	for range 20 {
+	for deadline := time.Now().Add(healLimit); time.Now().Before(deadline); {
 		for _, n := range w.c.members() {
 			conn, err := w.c.conn(n)
 			if err != nil {
 				return op, err
 			}
-			call, cancel := context.WithTimeout(w.c.auth(ctx), 2*time.Second)
+			call, cancel := context.WithTimeout(w.c.auth(ctx), convergeLimit)
 			admin := musterv1.NewAdminServiceClient(conn)
 			resp, err := admin.ListResources(call, &musterv1.ListResourcesRequest{Group: group, Kinds: []musterv1.Kind{musterv1.Kind_KIND_SERVICE}})
 			var g *musterv1.GetGroupResponse

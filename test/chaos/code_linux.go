@@ -236,7 +236,7 @@ func (w *world) affront(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	call, cancel := context.WithTimeout(w.auth(ctx), 10*time.Second)
+	call, cancel := context.WithTimeout(w.auth(ctx), healLimit)
 	defer cancel()
 	put := func(r *musterv1.Resource) *musterv1.Change {
 		return &musterv1.Change{Action: &musterv1.Change_Put{Put: r}}
@@ -270,7 +270,7 @@ func (w *world) affront(ctx context.Context, n *node) error {
 func garbage(ctx context.Context, addr string) error {
 	noise := make([]byte, 64<<10)
 	_, _ = rand.Read(noise)
-	d := net.Dialer{Timeout: time.Second}
+	d := net.Dialer{Timeout: convergeLimit}
 	plain, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return violated("row 18: %s does not accept a connection: %v", addr, err)

@@ -33,12 +33,11 @@ type lab struct {
 
 func newLab(binary string) (*lab, error) {
 	// Outside these namespaces the directory stays empty.
-	dir := filepath.Join(filepath.Dir(binary), "lab")
-	if err := os.Mkdir(dir, 0o700); err != nil {
+	dir, err := os.MkdirTemp(filepath.Dir(binary), "lab")
+	if err != nil {
 		return nil, err
 	}
-	err := netlab.Tmpfs(dir, 4096)
-	if err != nil {
+	if err := netlab.Tmpfs(dir, 4096); err != nil {
 		return nil, err
 	}
 	l := &lab{dir: dir, binary: binary, secret: auth.GenerateKey(), begin: time.Now()}

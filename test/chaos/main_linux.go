@@ -9,10 +9,14 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -23,6 +27,7 @@ type options struct {
 	seed     uint64
 	faults   int
 	each     int
+	parallel int
 	rows     string
 	keep     string
 	race     bool
@@ -54,6 +59,7 @@ func start() (int, error) {
 	flag.Uint64Var(&o.seed, "seed", 1, "seed of the first schedule; the next have the numbers after it")
 	flag.IntVar(&o.faults, "faults", 100, "how many faults, in schedules of 25")
 	flag.IntVar(&o.each, "each", 0, "every kind of fault so many times, instead of -faults")
+	flag.IntVar(&o.parallel, "parallel", 1, "how many schedules run at the same time, each in namespaces of its own")
 	flag.StringVar(&o.rows, "rows", "", "rows of the table, or names of faults, separated by commas (default all)")
 	flag.StringVar(&o.keep, "keep", "", "directory for the evidence of violations")
 	flag.BoolVar(&o.race, "race", false, "build the servers with the race detector")
@@ -73,6 +79,9 @@ func start() (int, error) {
 		return 0, netlab.Check()
 	}
 
+	if o.parallel < 1 || o.parallel > 1 && (o.save != "" || o.page != "") {
+		return 2, errors.New("-parallel must be at least 1, and 1 with -save or -page: schedules that share the CPUs distort the times")
+	}
 	faults, err := ofRows(allFaults(), o.rows)
 	if err != nil {
 		return 2, err
@@ -104,7 +113,7 @@ func start() (int, error) {
 	return inside(ctx, o, faults, plan, os.Stdout)
 }
 
-// outside builds the server and runs this program again in namespaces.
+// outside builds the server and runs this program again in namespaces, o.parallel times.
 func outside(o options) (code int, err error) {
 	if err := netlab.Check(); err != nil {
 		return 1, err
@@ -126,8 +135,22 @@ func outside(o options) (code int, err error) {
 	if err := os.Setenv(binaryEnv, binary); err != nil {
 		return 1, err
 	}
-	_, code, err = netlab.Enter()
-	return code, err
+	codes, errs := make([]int, o.parallel), make([]error, o.parallel)
+	var labs sync.WaitGroup
+	for i := range o.parallel {
+		labs.Go(func() { _, codes[i], errs[i] = netlab.Enter() })
+	}
+	labs.Wait()
+	return slices.Max(codes), errors.Join(errs...)
+}
+
+// claim reports whether this process is the first to ask for a schedule of the plan.
+func claim(schedule int) (bool, error) {
+	err := os.Mkdir(filepath.Join(filepath.Dir(os.Getenv(binaryEnv)), fmt.Sprint("schedule-", schedule)), 0o700)
+	if errors.Is(err, fs.ErrExist) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // sourceEnv tells the process in the namespaces what was built.
@@ -161,7 +184,7 @@ func (t *tally) writePage(path string) error {
 	return os.WriteFile(path, []byte(b.String()), 0o644)
 }
 
-// inside carries out the schedules.
+// inside carries out the schedules that no other process has claimed.
 func inside(ctx context.Context, o options, faults []fault, plan []schedule, out io.Writer) (int, error) {
 	l, err := newLab(os.Getenv(binaryEnv))
 	if err != nil {
@@ -170,11 +193,15 @@ func inside(ctx context.Context, o options, faults []fault, plan []schedule, out
 	t := newTally(faults)
 	t.Commit, t.Date, t.Race = os.Getenv(sourceEnv), time.Now().UTC().Format("2 January 2006"), o.race
 	r := &runner{lab: l, out: out, keep: o.keep, tally: t}
-	for _, s := range plan {
+	for i, s := range plan {
 		if ctx.Err() != nil || (o.limit > 0 && l.now() > o.limit) || (o.failFast && t.Violations > 0) {
 			break
 		}
-		if err = r.run(ctx, s); err != nil {
+		var mine bool
+		if mine, err = claim(i); mine {
+			err = r.run(ctx, s)
+		}
+		if err != nil {
 			break
 		}
 		if o.save != "" {
@@ -183,18 +210,20 @@ func inside(ctx context.Context, o options, faults []fault, plan []schedule, out
 			}
 		}
 	}
-	t.print(out)
+	var summary strings.Builder // written at once, as other processes write, too
+	t.print(&summary)
+	fmt.Fprint(out, summary.String())
 	err = errors.Join(err, l.close())
 	switch {
 	case err != nil:
 		return 1, err
 	case ctx.Err() != nil:
 		return 130, nil
-	case o.prove && t.Violations == len(plan):
+	case o.prove && t.Violations == t.Schedules:
 		fmt.Fprintln(out, "the oracle noticed everything")
 		return 0, nil
 	case o.prove:
-		return 3, fmt.Errorf("the oracle noticed %d of %d lies", t.Violations, len(plan))
+		return 3, fmt.Errorf("the oracle noticed %d of %d lies", t.Violations, t.Schedules)
 	}
 	if o.page != "" {
 		err = t.writePage(o.page)

@@ -207,22 +207,22 @@ func proofs() []fault {
 }
 
 // proveLoss restores a backup without telling the oracle.
-func proveLoss(ctx context.Context, w *world, _ *rand.Rand) error {
+func proveLoss(ctx context.Context, w *world, random *rand.Rand) error {
 	n := w.members()[0]
 	data, _, err := w.backup(ctx, n)
 	if err != nil {
 		return err
 	}
-	sleep(ctx, 500*time.Millisecond)
+	w.writers.burst(ctx, random, 50)
 	return w.restore(ctx, n, data)
 }
 
 // proveBackwards tells the oracle that a data plane is far ahead of its group.
-func proveBackwards(ctx context.Context, w *world, _ *rand.Rand) error {
+func proveBackwards(ctx context.Context, w *world, random *rand.Rand) error {
 	at := w.fleet.saw.At(w.fleet.planes[0].id)
 	at.Revision += 1000
 	w.fleet.saw.Saw(oracle.Snapshot{Plane: w.fleet.planes[0].id, Group: w.fleet.planes[0].group, At: at})
-	sleep(ctx, 300*time.Millisecond)
+	w.writers.burst(ctx, random, 50)
 	return nil
 }
 
@@ -231,8 +231,14 @@ func proveCrash(ctx context.Context, w *world, _ *rand.Rand) error {
 	if err := n.host.arm("apply"); err != nil {
 		return err
 	}
-	sleep(ctx, 500*time.Millisecond)
-	return nil
+	ctx, cancel := context.WithTimeout(ctx, reachLimit)
+	defer cancel()
+	select {
+	case <-n.done():
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("%s did not reach the failpoint: %w", n.id, ctx.Err())
+	}
 }
 
 // proveLeak leaves a secret where a server keeps its data.

@@ -53,8 +53,19 @@ func (w *world) undoing(ctx context.Context, do func() error) error {
 	return nil
 }
 
-// restore puts a backup in place of what the cluster holds, by any server.
+// restore puts a backup in place of what the cluster holds, by any server. It may fail only
+// by an election, which a busy machine causes, and is then repeated as an operator would.
 func (w *world) restore(ctx context.Context, n *node, data []byte) error {
+	for deadline := time.Now().Add(healLimit); ; {
+		before := w.term(ctx)
+		err := w.restoreOnce(ctx, n, data)
+		if err == nil || time.Now().After(deadline) || w.settle(ctx, healLimit) != nil || w.term(ctx) == before {
+			return err
+		}
+	}
+}
+
+func (w *world) restoreOnce(ctx context.Context, n *node, data []byte) error {
 	conn, err := w.conn(n)
 	if err != nil {
 		return err

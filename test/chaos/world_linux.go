@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -96,6 +98,10 @@ func newWorld(ctx context.Context, l *lab, seed uint64) (_ *world, err error) {
 	if w.fleet, err = newFleet(c, caches); err != nil {
 		return nil, err
 	}
+	// Faults take it for granted that the data planes have a configuration.
+	if err := w.inspect(ctx, &recovery{}); err != nil {
+		return nil, err
+	}
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	w.cancel = cancel
 	w.wgw.Go(func() { w.writers.run(work, seed) })
@@ -131,7 +137,7 @@ func (w *world) fill(ctx context.Context) error {
 		if _, err := client.CreateGroup(ctx, &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: group}, RequestId: "make-" + group}); err != nil {
 			return fmt.Errorf("make group %s: %w", group, err)
 		}
-		req := &musterv1.CommitRequest{Group: group}
+		req := &musterv1.CommitRequest{Group: group, RequestId: "fill-" + group}
 		for slot := range oracle.Slots {
 			req.Changes = append(req.Changes, slotChanges(group, slot, w.writers.value(g))...)
 		}
@@ -265,23 +271,29 @@ func (w *world) reseed(ctx context.Context, n *node) error {
 	return errors.Join(n.wipe(), w.start(n))
 }
 
-// remove takes a server out of the configuration, by asking the leader.
+// remove takes a server out of the configuration, by asking the leader. If the leader
+// changes meanwhile, it asks the next one, as an operator would.
 func (w *world) remove(ctx context.Context, n *node) error {
-	leader, err := w.leader(ctx, healLimit)
-	if err != nil {
-		return violated("%v", err)
-	}
-	conn, err := w.conn(leader)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(w.auth(ctx), 30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, healLimit)
 	defer cancel()
-	_, err = musterv1.NewClusterServiceClient(conn).RemovePeer(ctx, &musterv1.RemovePeerRequest{Id: n.id})
-	if err != nil {
-		return violated("%s could not be removed: %v", n.id, err)
+	for again := false; ; again = true {
+		leader, err := w.leader(ctx, healLimit)
+		if err != nil {
+			return violated("%v", err)
+		}
+		conn, err := w.conn(leader)
+		if err != nil {
+			return err
+		}
+		_, err = musterv1.NewClusterServiceClient(conn).RemovePeer(w.auth(ctx), &musterv1.RemovePeerRequest{Id: n.id})
+		code := status.Code(err)
+		if code == codes.OK || again && code == codes.NotFound {
+			return nil
+		}
+		if code != codes.Unavailable && code != codes.Unknown || !sleep(ctx, 100*time.Millisecond) {
+			return violated("%s could not be removed: %v", n.id, err)
+		}
 	}
-	return nil
 }
 
 // inspect checks the promises while nobody writes.

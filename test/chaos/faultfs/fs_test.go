@@ -98,7 +98,7 @@ func TestAHungDiskHoldsWritesUntilItResumes(t *testing.T) {
 	f.Resume()
 	select {
 	case <-done:
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("the write did not end after the disk resumed")
 	}
 }
@@ -131,7 +131,7 @@ func TestABreakpointStopsTheDiskJustBeforeTheOperation(t *testing.T) {
 	go func() { done <- os.Rename(path, filepath.Join(point, "b")) }()
 	select {
 	case <-hit:
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("the breakpoint was not met")
 	}
 	if _, err := os.Stat(filepath.Join(f.backing, "b")); !os.IsNotExist(err) {

@@ -83,7 +83,7 @@ func TestClosingALinkBreaksItsConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Close()
-	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
+	_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := conn.Read(make([]byte, 1)); err == nil || isTimeout(err) {
 		t.Fatalf("the connection is still there: %v", err)
 	}
