@@ -10,6 +10,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/fleet"
 )
 
 // Commit implements AdminService.
@@ -66,6 +67,8 @@ func (s *Service) commitOf(req *musterv1.CommitRequest) (*transaction, error) {
 				return nil, nil, err
 			}
 			changes, warnings, err := s.prepareObjects(g, req.GetChanges())
+			planes := func() []*musterv1.DataPlane { return s.planesOf(g, fleet.ListOptions{}) }
+			warnings = append(warnings, fixWarnings(fixes(), g, changes, planes)...)
 			return &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes}, warnings, err
 		},
 	}, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/fleet"
 )
 
 // fieldLevel names Group.level in an update mask.
@@ -132,7 +133,7 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 	}
 	if l > g.View().Level() && !req.GetForce() {
 		s.cfg.Refresh(ctx)
-		if older := olderThan(l, s.planesOf(g, listAll), s.relaysOf(g)); older != "" {
+		if older := olderThan(l, s.planesOf(g, fleet.ListOptions{}), s.relaysOf(g)); older != "" {
 			return &olderPlanesError{group: g.ID(), level: l, older: older}
 		}
 	}

@@ -14,8 +14,6 @@ import (
 // firstRelease begins the version of programs of level 1, where their build recorded one.
 const firstRelease = "68ca236"
 
-var listAll = fleet.ListOptions{}
-
 // planesOf returns the data planes of a group with their levels and the warnings about versions.
 func (s *Service) planesOf(g *state.Group, opts fleet.ListOptions) []*musterv1.DataPlane {
 	planes := s.cfg.Fleet.List(g.ID(), opts)
@@ -81,12 +79,12 @@ func some(names []string) string {
 }
 
 // upgradesOf returns what must be upgraded in a group, one line for each reason.
-func upgradesOf(g *state.Group, planes []*musterv1.DataPlane, relays []*musterv1.Relay) []string {
+func upgradesOf(g *state.Group, planes []*musterv1.DataPlane, relays []*musterv1.Relay) (lines []string) {
 	l := g.View().Level()
 	if older := olderThan(l, planes, relays); older != "" {
-		return []string{fmt.Sprintf("Too old for group %s (level %s): %s. Upgrade them; see docs/upgrade.md.", g.ID(), l, older)}
+		lines = []string{fmt.Sprintf("Too old for group %s (level %s): %s. Upgrade them; see docs/upgrade.md.", g.ID(), l, older)}
 	}
-	return nil
+	return append(lines, missingFixes(fixes(), g, planes)...)
 }
 
 // withoutKind returns a path of package level relative to its object.

@@ -40,6 +40,7 @@ type fakeServer struct {
 	losses   int    // answers to lose, after the calls were carried out
 	rival    string // what another operator commits before the next write
 	withheld string // why the newest revision is not served
+	level1   bool   // responds like a server of commit 68ca236
 	old      bool   // knows no digests
 	sent     int    // how many changes the last transaction had
 }
@@ -101,6 +102,8 @@ func (s *fakeServer) option(name string) error {
 		s.store.setErr(raftstore.ErrNoLeader)
 	case "lose-answer":
 		s.losses = 1
+	case "level-1":
+		s.level1 = true
 	case "rival":
 		s.rival = "bob"
 	case "withhold":
@@ -113,6 +116,12 @@ func (s *fakeServer) option(name string) error {
 
 func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	s.mu.Lock()
+	if s.level1 {
+		if resp, err := asLevel1(req, info.FullMethod); resp != nil || err != nil {
+			s.mu.Unlock()
+			return resp, err
+		}
+	}
 	fail := s.failures > 0
 	if fail {
 		s.failures--

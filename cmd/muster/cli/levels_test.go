@@ -3,12 +3,36 @@ package cli
 import (
 	"bytes"
 	"crypto/sha256"
+	"slices"
+	"strings"
 	"testing"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
+
+// asLevel1 returns the response of a server of commit 68ca236 where it differs from today's.
+func asLevel1(req any, method string) (any, error) {
+	switch req := req.(type) {
+	case *musterv1.GetServerInfoRequest:
+		return &musterv1.GetServerInfoResponse{ServerId: "s1", Version: "68ca236"}, nil
+	case *musterv1.ListDataPlanesRequest:
+		if req.GetGroup() == "" {
+			return nil, status.Error(codes.InvalidArgument, "group: is required")
+		}
+	case *musterv1.UpdateGroupRequest:
+		if slices.Contains(req.GetUpdateMask(), "level") {
+			return nil, status.Error(codes.InvalidArgument, `update_mask[0]: "level" is not a field that may change`)
+		}
+	}
+	if strings.HasPrefix(method, "/muster.v1.AccessService/") {
+		return nil, status.Error(codes.Unimplemented, "unknown service muster.v1.AccessService")
+	}
+	return nil, nil
+}
 
 func TestVerifySaved(t *testing.T) {
 	header, _ := proto.Marshal(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Header{Header: &musterv1.SnapshotHeader{Format: 99, Epoch: 1}}})

@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+)
+
+// fix is a security fix that the servers alone cannot deliver. Fixes that older gateways accept apply
+// at every level and are not listed.
+type fix struct {
+	// level is the first that has the fix.
+	level level.Level
+	// compiled is set if the fix is in the compiler's output, so that the group needs the level.
+	// Otherwise it is in the embedded gateway, and each gateway needs it.
+	compiled bool
+	// field returns the affected field of an object, or "".
+	field func(*musterv1.Resource) string
+	// fault says what happens without the fix.
+	fault string
+}
+
+func fixes() []fix {
+	return []fix{{
+		level: 3,
+		field: func(r *musterv1.Resource) string {
+			if r.GetSsl().GetClient() == nil {
+				return ""
+			}
+			return "client.ca"
+		},
+		fault: "connections that were opened before this CA was set are served without a client certificate",
+	}}
+}
+
+// missingAt returns who lacks the fix and what to do; both are empty if nobody does.
+func (f fix) missingAt(g *state.Group, planes func() []*musterv1.DataPlane) (who, hint string) {
+	if !f.compiled {
+		if older := olderThan(f.level, planes(), nil); older != "" {
+			return older, "upgrade these gateways"
+		}
+	} else if l := g.View().Level(); l < f.level {
+		return fmt.Sprintf("group %s (level %s)", g.ID(), l), fmt.Sprintf("raise the group to level %s", f.level)
+	}
+	return "", ""
+}
+
+// fixWarnings warns at each field of the changes that a fix does not reach. It calls planes only if
+// a change has such a field.
+func fixWarnings(all []fix, g *state.Group, changes []*musterv1.Change, planes func() []*musterv1.DataPlane) (warnings []*musterv1.Warning) {
+	for _, f := range all {
+		first := slices.IndexFunc(changes, func(c *musterv1.Change) bool { return f.field(c.GetPut()) != "" })
+		if first < 0 {
+			continue
+		}
+		who, hint := f.missingAt(g, planes)
+		for i := first; who != "" && i < len(changes); i++ {
+			if put := changes[i].GetPut(); f.field(put) != "" {
+				warnings = append(warnings, &musterv1.Warning{
+					Field: putPath(i, resource.KeyOf(put)) + "." + f.field(put), Hint: hint,
+					Message: fmt.Sprintf("a security fix does not reach %s: %s", who, f.fault),
+				})
+			}
+		}
+	}
+	return warnings
+}
+
+// missingFixes returns a line for each fix that some of the group's objects need and do not get.
+func missingFixes(all []fix, g *state.Group, planes []*musterv1.DataPlane) (lines []string) {
+	for _, f := range all {
+		who, hint := f.missingAt(g, func() []*musterv1.DataPlane { return planes })
+		if who == "" {
+			continue
+		}
+		var objects []string
+		for e := range g.View().Entries() {
+			if field := f.field(e.Resource); field != "" {
+				objects = append(objects, e.Key.String()+" "+field)
+			}
+		}
+		if len(objects) > 0 {
+			lines = append(lines, fmt.Sprintf("A security fix for %s does not reach %s: %s. To get it, %s.", some(objects), who, f.fault, hint))
+		}
+	}
+	return lines
+}

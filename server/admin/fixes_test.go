@@ -1,0 +1,49 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+)
+
+func TestFixes_NameWhatTheyDoNotReach(t *testing.T) {
+	ssl := func(id string, client *musterv1.SslClient) *musterv1.Change {
+		return put(&musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: id, Client: client}}})
+	}
+	changes := []*musterv1.Change{ssl("open", nil), ssl("mutual", &musterv1.SslClient{Ca: "a CA"})}
+	inGateway := fixes()[0]
+	inCompiler := inGateway
+	inCompiler.compiled = true
+	older, current, envoy := &musterv1.DataPlane{Id: "gw-old", Level: 2}, &musterv1.DataPlane{Id: "gw-new", Level: 3}, &musterv1.DataPlane{Id: "envoy"}
+	for name, c := range map[string]struct {
+		fix    fix
+		level  uint32
+		planes []*musterv1.DataPlane
+		who    string
+	}{
+		"an older gateway":      {inGateway, 2, []*musterv1.DataPlane{older, current, envoy}, "reach gateway gw-old (level 2):"},
+		"only current gateways": {inGateway, 2, []*musterv1.DataPlane{current, envoy}, ""},
+		"a group below the fix": {inCompiler, 2, nil, "reach group g (level 2):"},
+		"a group that has it":   {inCompiler, 3, nil, ""},
+	} {
+		s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: c.level}}})
+		s, _ = s.Apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Changes: changes}}})
+		g, _ := s.Group("g")
+		warnings := fixWarnings([]fix{c.fix}, g, changes, func() []*musterv1.DataPlane { return c.planes })
+		lines := missingFixes([]fix{c.fix}, g, c.planes)
+		if c.who == "" {
+			if len(warnings)+len(lines) > 0 {
+				t.Errorf("%s: %v, %v", name, warnings, lines)
+			}
+			continue
+		}
+		if len(warnings) != 1 || warnings[0].GetField() != "changes[1].put.ssl.client.ca" || !strings.Contains(warnings[0].GetMessage(), c.who) {
+			t.Errorf("%s: warnings %v", name, warnings)
+		}
+		if len(lines) != 1 || !strings.Contains(lines[0], "for ssl/mutual client.ca does not "+c.who) {
+			t.Errorf("%s: status %q", name, lines)
+		}
+	}
+}
