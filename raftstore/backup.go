@@ -222,6 +222,9 @@ func (s *Store) restore(ctx context.Context, st *state.State) (SnapshotInfo, err
 		if errors.Is(err, raft.ErrNotLeader) {
 			return SnapshotInfo{}, &NotLeaderError{}
 		}
+		if errors.Is(err, raft.ErrLeadershipLost) {
+			return SnapshotInfo{}, &unknownError{fmt.Errorf("restore: %w", err)} // the next leader may have it
+		}
 		return SnapshotInfo{}, fmt.Errorf("restore: %w", err)
 	}
 	s.logger.Warn("state restored from a snapshot", "epoch", st.Epoch(), "index", index+1)
