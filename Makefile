@@ -104,7 +104,7 @@ test-vault: .tmp/vault/$(VAULT_VERSION)/bin/vault ## Look secrets up in a real V
 e2e: envoy grpc releases ## Run the end-to-end tests on the newest and the oldest supported Envoy, and the upgrade tests.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" MUSTER_E2E_GRPC="$(grpc_clients)" $(released_programs) \
 		PATH="$(CURDIR)/$(dir $(OPA)):$$PATH" \
-		$(GO) test -tags e2e -count 1 -parallel 6 -timeout $(E2E_TIMEOUT) ./test/e2e/...
+		$(GO) test -tags e2e -count 1 -vet off -parallel 4 -timeout $(E2E_TIMEOUT) ./test/e2e/...
 
 .PHONY: e2e-upgrade
 e2e-upgrade: envoy releases ## Upgrade running clusters and fleets of the earlier releases.
@@ -233,6 +233,12 @@ bench-smoke: ## Measure in small and fail when a ratio is far off; for CI.
 	$(GO) -C bench test ./...
 	$(GO) -C bench run . run -smoke
 
+.PHONY: timed
+timed: envoy ## Run the tests that limit the time of cold starts and rolling restarts. Needs an idle machine.
+	$(GO) test -count 1 -vet off ./dataplane -run TestClient_Starts10000 -timed
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
+		$(GO) test -tags e2e -count 1 -vet off ./test/e2e -run 'TestRelay_ColdStart|TestRollingRestart' -timed
+
 # What chaos runs: schedules of these seeds. CHAOS_SEED=7 CHAOS_FAULTS=25 repeats one.
 CHAOS_SEED   ?= 1
 CHAOS_FAULTS ?= 1000
@@ -245,7 +251,7 @@ chaos: chaos-tools ## Do to clusters what goes wrong in the field, 1,000 times i
 
 .PHONY: chaos-smoke
 chaos-smoke: chaos-tools ## The same in small, every kind of fault once in ten minutes; for CI.
-	$(GO) run ./test/chaos -prove
+	$(GO) run ./test/chaos -prove -parallel 2
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 $(CHAOS_FLAGS)
 
 .PHONY: chaos-check
@@ -279,6 +285,9 @@ chart: $(HELM)/helm ## Lint and render the Helm chart.
 .PHONY: chart-e2e
 chart-e2e: build envoy kubernetes $(HELM)/helm ## Install and upgrade the Helm chart in a cluster. Needs root on Linux.
 	PATH="$(CURDIR)/$(HELM):$$PATH"; $(CLUSTER_TEST) -run TestChart
+
+.PHONY: helm
+helm: $(HELM)/helm
 
 $(HELM)/helm:
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(HELM)) --channel conda-forge kubernetes-helm=$(HELM_VERSION)
