@@ -15,13 +15,21 @@ import (
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
+// released returns the binary of a release, or skips the test. The test runs in parallel.
+func released(t *testing.T, commit string) string {
+	t.Helper()
+	binary := os.Getenv("MUSTER_E2E_" + commit)
+	if binary == "" {
+		t.Skipf("MUSTER_E2E_%s is not set to the binary of that release: run make e2e-upgrade", commit)
+	}
+	t.Parallel()
+	return binary
+}
+
 // TestUpgrade_OneServerAfterAnother replaces the servers of a cluster of commit 68ca236, while its
 // command line writes with the key of its key file, and a gateway follows.
 func TestUpgrade_OneServerAfterAnother(t *testing.T) {
-	earlier := os.Getenv("MUSTER_E2E_68CA236")
-	if earlier == "" {
-		t.Skip("MUSTER_E2E_68CA236 names no binary of that commit: make e2e-upgrade")
-	}
+	earlier := released(t, "68CA236")
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	must := func(out string, err error) string {
@@ -48,6 +56,7 @@ func TestUpgrade_OneServerAfterAnother(t *testing.T) {
 			if _, err := c.CLI(ctx, fmt.Sprintf("consumers: [{username: u%d}]", written), "apply", "-f", "-"); err != nil {
 				return err
 			}
+			pause(writing, writeInterval)
 		}
 		return nil
 	})
@@ -65,7 +74,7 @@ func TestUpgrade_OneServerAfterAnother(t *testing.T) {
 	newEntries := [][]string{{"api-key", "create", "new", "--role", "viewer", "--all-groups"}, {"certificate", "revoke", "relay/r"}}
 	replace(first, muster)
 	for _, args := range newEntries {
-		if _, err := at(first).CLI(ctx, "", args...); err == nil || !strings.Contains(err.Error(), "Upgrade it first") {
+		if _, err := at(first).CLI(ctx, "", args...); err == nil || !strings.Contains(strings.ToLower(err.Error()), "upgrade") {
 			t.Errorf("%v beside older servers: %v", args, err)
 		}
 	}

@@ -26,6 +26,8 @@ type API struct {
 	// Binary is the path of muster; if it is empty, the command line runs in this process.
 	// Key is the API key, Home the directory of the command line's files.
 	Binary, Key, Home string
+	// CAFile verifies AdminAddrs that are https URLs. Only CLI supports those.
+	CAFile string
 	// AdminAddrs and XDSAddrs are host:port of the servers.
 	AdminAddrs, XDSAddrs []string
 
@@ -121,6 +123,7 @@ func (e *CLIError) Error() string {
 func (a *API) CLI(ctx context.Context, stdin string, args ...string) (string, error) {
 	vars := map[string]string{
 		"MUSTER_ADDR": strings.Join(a.AdminAddrs, ","), "MUSTER_API_KEY": a.Key, "NO_COLOR": "1", "XDG_CONFIG_HOME": a.Home,
+		"MUSTER_CA_FILE": a.CAFile,
 	}
 	var stdout, stderr bytes.Buffer
 	if a.Binary == "" {

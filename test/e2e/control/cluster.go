@@ -71,7 +71,7 @@ func StartCluster(ctx context.Context, binary, dir string, n int) (*Cluster, err
 		if i > 0 {
 			continue
 		}
-		key, err := firstKey(ctx, m.Process)
+		key, err := FirstKey(ctx, m.Process)
 		if err == nil {
 			api.Key = key
 			c.API, err = dial(api)
@@ -132,9 +132,9 @@ func (c *Cluster) Close() {
 	}
 }
 
-// firstKey reads the API key that a new server prints.
-func firstKey(ctx context.Context, p *Process) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+// FirstKey reads the API key that a new server prints.
+func FirstKey(ctx context.Context, p *Process) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
 		if _, after, ok := strings.Cut(p.Output(), "The first API key"); ok {

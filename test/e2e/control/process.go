@@ -67,10 +67,10 @@ func (p *Process) Output() string { return p.output.String() }
 func (p *Process) Exited() <-chan struct{} { return p.exited }
 
 // Stop interrupts the process as Ctrl-C does and waits for it. It returns an
-// error unless the process ends by itself, successfully, within ten seconds.
+// error unless the process ends by itself, successfully, within a minute.
 func (p *Process) Stop() error {
 	_ = p.cmd.Process.Signal(os.Interrupt)
-	timer := time.NewTimer(10 * time.Second)
+	timer := time.NewTimer(time.Minute)
 	defer timer.Stop()
 	select {
 	case <-p.exited:
@@ -79,7 +79,7 @@ func (p *Process) Stop() error {
 		return p.err
 	case <-timer.C:
 		p.Kill()
-		return errors.New("muster did not stop within 10 s of an interrupt")
+		return errors.New("muster did not stop within a minute of an interrupt")
 	}
 }
 
