@@ -45,8 +45,9 @@ func TestApply_UnsupportedFieldsAreRefusedByName(t *testing.T) {
 		`Cluster "c": type LOGICAL_DNS is not supported`: edited("c", func(c *clusterv3.Cluster) {
 			c.ClusterDiscoveryType = &clusterv3.Cluster_Type{Type: clusterv3.Cluster_LOGICAL_DNS}
 		}),
-		`lb_policy MAGLEV is not supported`:  edited("c", func(c *clusterv3.Cluster) { c.LbPolicy = clusterv3.Cluster_MAGLEV }),
-		`cleanup_interval: is not supported`: edited("c", func(c *clusterv3.Cluster) { c.CleanupInterval = durationpb.New(time.Second) }),
+		`lb_policy: has a value that this version does not know`: edited("c", func(c *clusterv3.Cluster) { c.LbPolicy = 99 }),
+		`lb_policy MAGLEV is not supported`:                      edited("c", func(c *clusterv3.Cluster) { c.LbPolicy = clusterv3.Cluster_MAGLEV }),
+		`cleanup_interval: is not supported`:                     edited("c", func(c *clusterv3.Cluster) { c.CleanupInterval = durationpb.New(time.Second) }),
 		`max_connections of 5 is not supported`: edited("c", func(c *clusterv3.Cluster) {
 			settings(`{"circuitBreakers":{"thresholds":[{"maxConnections":5}]}}`)(c, nil)
 		}),

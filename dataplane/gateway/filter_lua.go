@@ -1,7 +1,7 @@
 package gateway
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -26,7 +26,7 @@ envoy.extensions.filters.http.lua.v3.LuaPerRoute: source_code filter_context
 }
 
 // luaFilter has no script of its own; routes supply it. The gateway has no Lua interpreter: it
-// recognises the compiler's scripts by their first lines and does the same in Go.
+// recognises the compiler's scripts by their digests and does the same in Go.
 type luaFilter struct{}
 
 func (luaFilter) begin(override any) activeFilter {
@@ -37,41 +37,43 @@ func (luaFilter) begin(override any) activeFilter {
 	return script
 }
 
-var errForeignScript = errors.New("no Lua scripts but the compiler's own are supported")
-
 func newLuaFilter(m *luav3.Lua) (httpFilter, error) {
-	switch source := m.GetDefaultSourceCode(); {
-	case source == nil:
+	if m.GetDefaultSourceCode() == nil {
 		return luaFilter{}, nil
-	case strings.HasPrefix(source.GetInlineString(), wire.LoggersScript):
-		return loggersFilter{}, nil
 	}
-	return nil, fmt.Errorf("default_source_code: %w", errForeignScript)
+	name, err := scriptName(m.GetDefaultSourceCode().GetInlineString())
+	if name != wire.LoggersScript {
+		return nil, fmt.Errorf("default_source_code: %w", cmp.Or(err, errForeignScript))
+	}
+	return loggersFilter{}, nil
 }
 
 func newLuaOverride(m *luav3.LuaPerRoute) (any, error) {
-	switch source := m.GetSourceCode().GetInlineString(); {
-	case m.GetSourceCode() == nil && m.GetFilterContext() != nil:
+	if m.GetSourceCode() == nil && m.GetFilterContext() != nil {
 		return m.GetFilterContext(), nil // for the filter's own script
-	case strings.HasPrefix(source, wire.HideKeysScript):
+	}
+	source := m.GetSourceCode().GetInlineString()
+	name, err := scriptName(source)
+	switch name {
+	case wire.HideKeysScript:
 		return keyHider{}, nil
-	case strings.HasPrefix(source, wire.ResponsesScript):
+	case wire.ResponsesScript:
 		return newResponseChange(m.GetFilterContext())
-	case strings.HasPrefix(source, wire.ForwardAuthScript):
+	case wire.ForwardAuthScript:
 		return authService{m.GetFilterContext()}, nil
-	case strings.HasPrefix(source, wire.CSRFScript):
+	case wire.CSRFScript:
 		return csrfGuard{}, nil
-	case strings.HasPrefix(source, wire.LimitTextScript):
+	case wire.LimitTextScript:
 		return limitText{}, nil
-	case strings.HasPrefix(source, wire.TokenScript):
+	case wire.TokenScript:
 		return tokenFinder{}, nil
-	case strings.HasPrefix(source, wire.SignatureScript):
+	case wire.SignatureScript:
 		return tokenVerifier{}, nil
-	case strings.HasPrefix(source, wire.MethodScript):
+	case wire.MethodScript:
 		method, _, _ := strings.Cut(source[len(wire.MethodScript):], "\n")
 		return newMethod(method), nil
 	}
-	return nil, errForeignScript
+	return nil, cmp.Or(err, errForeignScript)
 }
 
 // limitText gives refusals the text in a private header.

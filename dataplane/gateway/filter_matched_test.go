@@ -132,10 +132,10 @@ func TestLuaFilter_HidesKeys(t *testing.T) {
 	mutate := typed("proxy-rewrite", "header_mutation.v3.HeaderMutationPerRoute",
 		`"mutations":{"requestMutations":[{"append":{"header":{"key":"x-k","value":"[%QUERY_PARAM(k)%]"}}},{"append":{"header":{"key":"x-muster-hide","value":"x-gone/k"}}}]}`)
 	hide := func(script string) string {
-		return typed("key-hide", "lua.v3.LuaPerRoute", `"sourceCode":{"inlineString":"`+script+`"}`)
+		return typed("key-hide", "lua.v3.LuaPerRoute", fmt.Sprintf(`"sourceCode":{"inlineString":%q}`, script))
 	}
-	l := filterLab(t, catchAll(with("/", mutate+","+hide(`-- muster/hide-keys/1\n...`))))
-	if why := l.refuses(catchAll(with("/", hide(`-- muster/hide-keys/10\n...`)))); !strings.Contains(why, "Lua") {
+	l := filterLab(t, catchAll(with("/", mutate+","+hide(compilerScript(t, "key_auth_hide.lua")))))
+	if why := l.refuses(catchAll(with("/", hide("-- muster/hide-keys/10\n...")))); !strings.Contains(why, "Lua") {
 		t.Errorf("an unknown script: %q", why)
 	}
 	for target, want := range map[string]string{

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"sync"
+	"strings"
 	"testing"
 	"time"
 
@@ -192,6 +193,22 @@ func TestStatus_NotReadyWithoutConfiguration(t *testing.T) {
 	}
 	if g.Addr("http") != nil {
 		t.Error("the listener is bound before there is a configuration")
+	}
+}
+
+func TestStatus_NotReadyWithoutListenerOrRoutes(t *testing.T) {
+	listener, routes := httpListener(), routeConfiguration()
+	listener.UseOriginalDst, routes.InternalOnlyHeaders = fromBool(true), []string{"x"}
+	for want, resources := range map[string][]named{
+		"no listener": {res("http", listener), res("muster", routeConfiguration())},
+		"no routes":   {res("http", httpListener()), res("muster", routes)},
+	} {
+		addr, _ := serveADS(t, &plainADS{resources: resources})
+		g, _ := runGateway(t, "", addr)
+		eventually(t, "it reports "+want, func() bool {
+			code, s := statusOf(t, g, "/status/ready")
+			return code == 503 && strings.Contains(s.Error, want)
+		})
 	}
 }
 

@@ -243,7 +243,7 @@ func (s *listenerServer) routeIn(x *exchange) *reply {
 	if !ok {
 		return &reply{status: http.StatusServiceUnavailable, closing: true}
 	}
-	if x.chain = l.from(x.peer.Addr()).find(x.serverName()); x.chain == nil {
+	if x.chain = l.from(x.peer.Addr()).find(x.serverName()); x.chain == nil || !verifiedBy(x.in.Context(), x.chain) {
 		return &reply{status: http.StatusMisdirectedRequest, closing: true}
 	}
 	if x.in.ProtoMajor == 1 && x.in.ProtoMinor != 1 {
@@ -400,6 +400,10 @@ func canonicalNames(names ...string) []string {
 // serve runs the filters and answers.
 func (x *exchange) serve() {
 	defer func() { x.extended.Done() }()
+	if x.lacksScript() {
+		x.answer(&reply{status: http.StatusServiceUnavailable, reason: "script_missing"})
+		return
+	}
 	x.selectFilters()
 	if !x.upgradeAllowed() {
 		x.answer(&reply{status: http.StatusForbidden, closing: true})

@@ -90,6 +90,9 @@ func (g *Gateway) bind(l *listenerConfig) (*listenerServer, error) {
 	}
 	if s.tls {
 		s.http.TLSConfig = &tls.Config{GetConfigForClient: s.tlsConfig, NextProtos: []string{"h2", "http/1.1"}}
+		s.http.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
+			return context.WithValue(ctx, handshakeKey{}, &handshake{})
+		}
 	}
 	return s, nil
 }
@@ -126,6 +129,24 @@ func (s *listenerServer) start() {
 	s.gw.log.Info("listener bound", "listener", s.name, "address", s.socket.Addr().String())
 }
 
+// handshake is what a TLS connection keeps in its context, under handshakeKey.
+type handshake struct {
+	chain    string // the name of its filter chain
+	verified bool   // that chain demanded a client certificate
+}
+
+type handshakeKey struct{}
+
+// verifiedBy reports whether a connection meets a filter chain's demand for client certificates. It
+// does not if the demand is newer than the connection.
+func verifiedBy(ctx context.Context, chain *filterChain) bool {
+	if chain.tls == nil || !chain.tls.require {
+		return true
+	}
+	h, ok := ctx.Value(handshakeKey{}).(*handshake)
+	return ok && h.verified && h.chain == chain.name
+}
+
 // tlsConfig returns the configuration of the filter chain for a client's SNI.
 func (s *listenerServer) tlsConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	t := s.gw.table.Load()
@@ -136,6 +157,9 @@ func (s *listenerServer) tlsConfig(hello *tls.ClientHelloInfo) (*tls.Config, err
 	chain := l.find(hello.ServerName)
 	if chain == nil || chain.tls == nil {
 		return nil, errNoServerName
+	}
+	if h, ok := hello.Context().Value(handshakeKey{}).(*handshake); ok {
+		*h = handshake{chain.name, chain.tls.require}
 	}
 	return chain.tls.configFor(t)
 }

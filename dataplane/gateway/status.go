@@ -4,11 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/musterhq/muster/dataplane"
 )
 
 // statusReport is the body of /status and /status/ready.
@@ -57,13 +62,40 @@ func (g *Gateway) handleStatus(w http.ResponseWriter, _ *http.Request) {
 }
 
 // handleReady answers 200 when a configuration is in service, from a control plane or from
-// disk.
+// disk, and the gateway listens for it.
 func (g *Gateway) handleReady(w http.ResponseWriter, _ *http.Request) {
-	if !g.client.Status().Configured {
-		writeStatus(w, http.StatusServiceUnavailable, statusReport{Status: "error", Error: "no configuration has been received yet"})
+	if problem := g.notReady(); problem != "" {
+		writeStatus(w, http.StatusServiceUnavailable, statusReport{Status: "error", Error: problem})
 		return
 	}
 	writeStatus(w, http.StatusOK, statusReport{Status: "ok"})
+}
+
+// notReady returns why the gateway must not get traffic, "" if it may. A refused update of
+// something that is in service does not count: the previous version serves.
+func (g *Gateway) notReady() string {
+	s := g.client.Status()
+	if !s.Configured {
+		return "no configuration has been received yet"
+	}
+	t := g.table.Load()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.listeners)+len(g.streams) == 0 {
+		return "no listener is serving; see muster dp status"
+	}
+	for _, name := range slices.Sorted(maps.Keys(g.listeners)) {
+		if chain := t.listeners[name].anyChain(); chain != nil && t.routeConfigs[chain.routeConfigName] == nil {
+			return fmt.Sprintf("listener %q has no routes; see muster dp status", name)
+		}
+	}
+	for _, r := range s.Refused {
+		own := r.Name == listenerHTTP && g.cfg.HTTPAddr != "" || r.Name == listenerHTTPS && g.cfg.HTTPSAddr != ""
+		if r.TypeURL == dataplane.ListenerType && own && g.listeners[r.Name] == nil {
+			return fmt.Sprintf("listener %q was refused; see muster dp status", r.Name)
+		}
+	}
+	return ""
 }
 
 func writeStatus(w http.ResponseWriter, code int, report statusReport) {

@@ -243,6 +243,9 @@ func (c *checker) walk(m protoreflect.Message, path string, faults *[]error) {
 			fault(faults, at, "is not supported")
 			continue
 		}
+		if e := fd.Enum(); e != nil && !fd.IsList() && e.Values().ByNumber(v.Enum()) == nil {
+			fault(faults, at, "has a value that this version does not know")
+		}
 		if fd.Message() == nil || fd.IsMap() && fd.MapValue().Message() == nil {
 			continue
 		}

@@ -1,0 +1,58 @@
+package gateway
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/musterhq/muster/wire"
+)
+
+// scriptDigests holds the SHA-256 of each Lua script that the gateway implements in Go, by its first
+// line. An entry never changes: gateways of feature level 2 look at the first line only.
+var scriptDigests = map[string]string{
+	wire.HideKeysScript:    "7fe3e2c338d80cc5d92a421fc3dc9520c1a4ae40ae0ae6ec1f54fb8bf7b7915c",
+	wire.ResponsesScript:   "79fff0ff8d23a7c05821087bd7a370cd07e0ba4f18ffaab0f48385b93ca6eb83",
+	wire.ForwardAuthScript: "934190247b2a8fd998b7b96ea71195c7b48c21dd87637d523167b196d711d6c5",
+	wire.CSRFScript:        "e5e8ecef786e918c2da931f5a52fd65639809e520a8259ec3240735d635b5439",
+	wire.LimitTextScript:   "5ebc46d43f23c304cdf52b6703c6f4991a739c5d01b90f2f472d3c41b4e65d25",
+	wire.TokenScript:       "4e0f906270da91166de2afc0f37672996c6da5376151b6e817bb5b974cf2e3fc",
+	wire.SignatureScript:   "c636c0fb36c2ad617cd82b496543766956b813da39e50b16bb5129bc20e01f59",
+	wire.LoggersScript:     "d9181951707c30ecf55aa0435ebe2a1473b993c5d829e06966e1e45e9592b94a",
+	wire.MethodScript:      "d97fbd770507594e5dabb55d4419d007ec66d8c18d08132c740da1e8161e3560",
+}
+
+var errForeignScript = errors.New("no Lua scripts but the compiler's own are supported")
+
+// scriptName returns the first line of a script that the gateway implements, up to the method for
+// wire.MethodScript.
+func scriptName(source string) (string, error) {
+	name, _, _ := strings.Cut(source, "\n")
+	if method, ok := strings.CutPrefix(name, wire.MethodScript); ok {
+		name = wire.MethodScript
+		source = strings.NewReplacer(name+method+"\n", name+"\n", `"`+method+`"`, `""`).Replace(source)
+	} else {
+		name += "\n"
+	}
+	want, ok := scriptDigests[name]
+	if !ok {
+		return "", errForeignScript
+	}
+	if sum := sha256.Sum256([]byte(source)); hex.EncodeToString(sum[:]) != want {
+		return "", fmt.Errorf("the Lua script %q differs from the one that this release implements; upgrade the gateway", strings.TrimSpace(name))
+	}
+	return name, nil
+}
+
+// lacksScript reports whether the route has a guard whose script is missing, because the gateway has
+// refused the route configuration that brings it.
+func (x *exchange) lacksScript() bool {
+	for _, filter := range [...]string{wire.CSRF, wire.ForwardAuth, wire.JWTToken} {
+		if x.route.metadata[filter] != nil && x.routeConfig.perFilter[filter].override == nil {
+			return true
+		}
+	}
+	return false
+}
