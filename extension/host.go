@@ -98,13 +98,12 @@ func (h *Host) index(plugin string) (int, error) {
 }
 
 // Apply takes an encoded xDS Secret, nil for a removed one. It ignores those that are not for
-// plugins. After an error the last configuration stays.
+// plugins. After an error the last configuration stays only if it decides nothing about requests, as
+// that of a logger. Otherwise there is none, so that requests fail as they do without an agent.
 func (h *Host) Apply(name string, secret []byte) error {
 	name, ours := strings.CutPrefix(name, wire.ExtensionSecrets)
-	if !ours {
-		name, ours = strings.CutPrefix(name, wire.CredentialSecrets)
-	}
-	if !ours {
+	name, credential := strings.CutPrefix(name, wire.CredentialSecrets)
+	if !ours && !credential {
 		return nil
 	}
 	plugin, id, _ := strings.Cut(name, "/")
@@ -113,10 +112,15 @@ func (h *Host) Apply(name string, secret []byte) error {
 		return nil
 	}
 	m := &tlsv3.Secret{}
-	if err := proto.Unmarshal(secret, m); err != nil {
-		return err
+	err := proto.Unmarshal(secret, m)
+	if err == nil {
+		err = h.Configure(plugin, id, []byte(m.GetGenericSecret().GetSecret().GetInlineString()))
 	}
-	return h.Configure(plugin, id, []byte(m.GetGenericSecret().GetSecret().GetInlineString()))
+	if _, step := h.Recent(plugin, id).(Step); err != nil && (step || credential) {
+		key := configKey{plugin, id}
+		h.replace(key, &config{key: key})
+	}
+	return err
 }
 
 // Configure adds or replaces a configuration, which is JSON.

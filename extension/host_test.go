@@ -2,10 +2,15 @@ package extension
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/wire"
 )
@@ -80,4 +85,27 @@ func TestHost_KeepsOldConfigurationsForAMinute(t *testing.T) {
 		stop()
 		closed([3]int32{1, 1, 1})
 	})
+}
+
+func TestHost_RefusedConfigurationEndsThePreviousStep(t *testing.T) {
+	h := New(Env{})
+	h.Add(Plugin{Name: "check", New: func(_ string, text []byte) (any, error) {
+		if string(text) == "newer" {
+			return nil, errors.New("unknown field")
+		}
+		return &marker{}, nil
+	}})
+	for _, text := range []string{"known", "newer", "known"} {
+		secret, err := proto.Marshal(&tlsv3.Secret{Type: &tlsv3.Secret_GenericSecret{GenericSecret: &tlsv3.GenericSecret{
+			Secret: &corev3.DataSource{Specifier: &corev3.DataSource_InlineString{InlineString: text}},
+		}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		refused := h.Apply(wire.ExtensionSecrets+"check/a", secret)
+		_, missing := h.WithStep(nil, wire.RouteStep+"check", "a")
+		if want := text == "newer"; (refused != nil) != want || (missing != nil) != want {
+			t.Errorf("%s: Apply returned %v, WithStep %v", text, refused, missing)
+		}
+	}
 }

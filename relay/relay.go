@@ -70,8 +70,9 @@ func New(cfg Config) (_ *Relay, err error) {
 		return nil, err
 	}
 	r.metrics.registry.MustRegister(ops.Build(cfg.Version), ops.DataPlanes(r.fleet), ops.Certificates(map[string]func() time.Time{"xds": r.certs.Expires}))
+	secrets := newSecretWatch(r.fleet)
 	r.groups = newSubscriptions(&subscriber{
-		cfg: &r.cfg, upstream: upstream, hub: xds.NewHub(), grpcHub: xds.NewHub(), fleet: r.fleet, metrics: r.metrics,
+		cfg: &r.cfg, upstream: upstream, hub: xds.NewHub(), grpcHub: xds.NewHub(), fleet: r.fleet, metrics: r.metrics, secrets: secrets,
 	})
 	r.control = &control{
 		cfg: &r.cfg, upstream: upstream, groups: r.groups, log: cfg.Logger,
@@ -81,7 +82,7 @@ func New(cfg Config) (_ *Relay, err error) {
 	r.leases = lease.NewService(r.leaseUpstream, func() bool { return false }, cfg.Logger)
 	r.xds = xdsport.New(xdsport.Config{
 		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain, Leases: r.leases,
-		Groups: r.groups, Fleet: r.fleet, Route: r.control.Route, Serves: func() error { return nil }, Ready: r.Ready,
+		Groups: r.groups, Fleet: r.fleet, Observer: secrets, Route: r.control.Route, Serves: func() error { return nil }, Ready: r.Ready,
 		Join: r.control.joinService(), Revoked: r.control.revoked.Load, CheckRevoked: r.control.checkRevoked,
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
 	})

@@ -60,7 +60,7 @@ type subscriber struct {
 	run func(func(ctx context.Context) error)
 	// published counts publications: the reporter sees by it that there is news.
 	published atomic.Uint64
-	secrets   secretWatch
+	secrets   *secretWatch
 }
 
 func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, grpc bool) (*subscription, error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -48,7 +49,7 @@ func Plugins(h *extension.Host) []extension.Plugin {
 func (all *limits) reader(plugin string) func(string, []byte) (any, error) {
 	return func(id string, config []byte) (any, error) {
 		l := &limit{all: all, plugin: plugin, id: id}
-		if err := json.Unmarshal(config, &l.Limit); err != nil {
+		if err := pluginconfig.Decode(config, nil, &l.Limit); err != nil {
 			return nil, err
 		}
 		switch l.Policy {

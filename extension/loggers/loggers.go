@@ -3,8 +3,6 @@ package loggers
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"log/slog"
 	"os"
 	"slices"
@@ -16,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -94,21 +93,22 @@ func (s *set) plugin(name string, empty func() storeConfig) extension.Plugin {
 	return extension.Plugin{Name: name, New: func(id string, config []byte) (any, error) {
 		if id == wire.LoggerDefaults {
 			var m metadata
-			err := json.Unmarshal(config, &m)
+			err := pluginconfig.Decode(config, nil, &m)
 			return m, err
 		}
 		return s.open(name, config, empty())
 	}}
 }
 
-func (s *set) open(plugin string, config []byte, to storeConfig) (*logger, error) {
+// open returns the logger for a configuration. elsewhere are the fields that the caller handles.
+func (s *set) open(plugin string, config []byte, to storeConfig, elsewhere ...string) (*logger, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := plugin + string(config)
 	l := s.loggers[key]
 	if l == nil {
 		l = &logger{key: key}
-		if err := errors.Join(json.Unmarshal(config, l), json.Unmarshal(config, to)); err != nil {
+		if err := pluginconfig.Decode(config, elsewhere, l, to); err != nil {
 			return nil, err
 		}
 		l.queue = s.newQueue(plugin, l.batching, to.open(&s.from))

@@ -28,7 +28,7 @@ func (s *set) zipkin() extension.Plugin {
 		z := &zipkin{}
 		err := json.Unmarshal(config, z)
 		if err == nil {
-			z.logger, err = s.open("zipkin", config, &httpLogger{})
+			z.logger, err = s.open("zipkin", config, &httpLogger{}, "sample_ratio", "service_name", "server_addr", "endpoint", "span_version")
 		}
 		return z, err
 	}}

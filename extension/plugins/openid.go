@@ -39,6 +39,9 @@ type openID struct {
 		}
 		Audience struct {
 			Match bool `json:"match_with_client_id"`
+			// The compiler allows only values of these that Match implies.
+			Claim    string
+			Required bool
 		}
 	} `json:"claim_validator"`
 	// Where Envoy leaves the claims that it has verified, and the access token of a session.
@@ -174,3 +177,9 @@ func (p *openID) introspect(ctx context.Context, r *extension.Request, token str
 	}
 	return resp.Body, nil
 }
+
+// openIDElsewhere are the fields of openid-connect that the filters for tokens and logins implement.
+const openIDElsewhere = `
+	jwks_uri public_key token_signing_alg_values_expected redirect_uri scope authorization_endpoint token_endpoint
+	end_session_endpoint authorization_params token_endpoint_auth_method unauth_action logout_path post_logout_redirect_uri
+	set_id_token_header set_refresh_token_header access_token_expires_in renew_access_token_on_expiry`

@@ -1,11 +1,11 @@
 package plugins
 
 import (
-	"encoding/json"
 	"strings"
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -15,10 +15,10 @@ func Checks(h *extension.Host) []extension.Plugin {
 	oauth := provider{service: service{web: web}, DiscoveryTTL: 3600}
 	return []extension.Plugin{
 		{Name: settings.HMACKeys, New: decode(settings.HMACKey{})},
-		{Name: "openid-connect", New: decode(openID{provider: oauth}), Authenticates: true},
+		{Name: "openid-connect", New: decode(openID{provider: oauth}, strings.Fields(openIDElsewhere)...), Authenticates: true},
 		{Name: "hmac-auth", New: decode(hmacAuth{host: h}), Authenticates: true},
 		{Name: "request-validation", New: decode(validation{})},
-		{Name: "opa", New: decode(opa{service: service{web: web}}), Run: web.run},
+		{Name: "opa", New: decode(opa{service: service{web: web}}, "with_route", "with_service"), Run: web.run},
 		{Name: "authz-keycloak", New: decode(keycloak{provider: oauth})},
 	}
 }
@@ -32,11 +32,12 @@ func Content() []extension.Plugin {
 	}
 }
 
-// decode reads each configuration into a copy of base, and calls its method prepare if it has one.
-func decode[T any](base T) func(string, []byte) (any, error) {
+// decode reads each configuration into a copy of base, and calls its method prepare if it has one. ignored
+// are the fields that the compiler has implemented by other means.
+func decode[T any](base T, ignored ...string) func(string, []byte) (any, error) {
 	return func(_ string, text []byte) (any, error) {
 		config := base
-		if err := json.Unmarshal(text, &config); err != nil {
+		if err := pluginconfig.Decode(text, ignored, &config); err != nil {
 			return nil, err
 		}
 		if p, ok := any(&config).(interface{ prepare() error }); ok {

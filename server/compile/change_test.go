@@ -2,6 +2,7 @@ package compile_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,9 +63,9 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		{"an upstream's retries", []*musterv1.Resource{retries}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 400},
 		{"a limit", []*musterv1.Resource{route}, nil, []string{"+TypedExtensionConfig limit-count", "+VirtualHost muster/api.example.com|svc7"}, 750},
 		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limit-count", "+VirtualHost muster/api.example.com|svc7"}, 500},
-		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth"}, 2500},
+		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth", "+TypedExtensionConfig few-keys"}, 3800},
 		{"a rotated certificate", []*musterv1.Resource{certificate("one", "c2")}, nil, []string{"+Secret ssl/one"}, 60},
-		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 24000}, // the chain of filters grows with each plugin
+		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 25000}, // the chain of filters grows with each plugin
 		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 1900},
 		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 2100},
 		{"the first logger", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://a"})}, nil, []string{
@@ -148,7 +149,7 @@ func TestNext_FewAndManyKeys(t *testing.T) {
 		name := fmt.Sprintf("user-%03d", i)
 		many, ids = append(many, consumer(t, name)), append(ids, resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: name})
 	}
-	filters := []string{"+key-auth", "+global.key-auth"}
+	filters := []string{"+key-auth", "+global.key-auth", "+few-keys"}
 	for range 2 {
 		for _, step := range []struct {
 			name   string
@@ -161,7 +162,7 @@ func TestNext_FewAndManyKeys(t *testing.T) {
 			{"the first key", []*musterv1.Resource{consumer(t, "alice")}, nil, 0, "", append(filters, "+muster")},
 			{"a changed one", []*musterv1.Resource{keyed(t, "alice", "another")}, nil, 0, "", filters},
 			{"many", many, nil, allShards, "+key-auth/00", filters},
-			{"one of many changed", []*musterv1.Resource{consumer(t, "alice")}, nil, 2, "+" + min(plugin.KeyShard("another"), plugin.KeyShard("key-of-alice")), nil},
+			{"one of many changed", []*musterv1.Resource{consumer(t, "alice")}, nil, 2, "+" + min(plugin.KeyShard("another"), plugin.KeyShard("key-of-alice")), []string{"+few-keys"}},
 			{"few again", nil, ids, allShards, "-key-auth/00", filters},
 			{"the last key", nil, []resource.Key{alice}, 0, "", append(filters, "+muster")},
 		} {
@@ -230,5 +231,24 @@ func TestResource_OriginsNearestFirst(t *testing.T) {
 	}
 	if len(want) > 0 {
 		t.Errorf("not compiled: %v", want)
+	}
+}
+
+// Draining TLS filter chains go on using few-keys after the group has got many keys.
+func TestNext_FewKeysKeepsTheOldest(t *testing.T) {
+	st := newStore(t)
+	st.commit([]*musterv1.Resource{consumer(t, "zoe")})
+	var many []*musterv1.Resource
+	for i := range plugin.FewBytes {
+		many = append(many, consumer(t, fmt.Sprintf("user-%04d", i)))
+	}
+	view, _ := st.commit(many)
+	_, delta, _ := compile.Full(view)
+	i := slices.IndexFunc(delta.Upsert, func(r compile.Resource) bool { return r.Name == plugin.FewKeys })
+	if i < 0 {
+		t.Fatal("there is no such resource")
+	}
+	if body := string(delta.Upsert[i].Body); !strings.Contains(body, "key-of-zoe") || len(body) > 2*plugin.FewBytes {
+		t.Errorf("it has %d bytes, and must be small and hold the oldest key", len(body))
 	}
 }

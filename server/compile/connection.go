@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
@@ -32,22 +33,27 @@ func networkFilters(l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter, seen 
 		return &listenerv3.Filter{Name: name, ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: config}}
 	}
 	return []*listenerv3.Filter{
-		filter("state", packed(connectionState(l))),
+		filter("state", packed(connectionState(l, httpFilters))),
 		filter("http", packed(connectionManager(httpFilters, seen, proxies))),
 	}
 }
 
 // connectionState keeps the peer's address and the name of the filter chain, which is that of
 // the certificate object, for routes and filters to match, and the listener's port, scheme and id.
-func connectionState(l *musterv1.Listener) *setfilterstatev3.Config {
+// It also says which of the newer filters the chain has: see plugin.FilterKey.
+func connectionState(l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter) *setfilterstatev3.Config {
 	state := &setfilterstatev3.Config{OnNewConnection: []*filterstatev3.FilterStateValue{
 		stateValue(RemoteAddrKey, "envoy.network.ip", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"),
 		stateValue(FilterChainKey, "envoy.string", "%FILTER_CHAIN_NAME%"),
 		stateValue(portKey, "envoy.string", strconv.Itoa(int(l.GetPort()))),
 		stateValue(wire.Scheme, "envoy.string", fmt.Sprintf(wire.SchemeExpression, cmp.Or(l.GetProtocol(), ListenerHTTP))),
+		// A default listener's connections are those of an object that takes its place later.
+		stateValue(ListenerKey, "envoy.string", cmp.Or(l.GetId(), l.GetProtocol())),
 	}}
-	if l.GetId() != "" {
-		state.OnNewConnection = append(state.OnNewConnection, stateValue(ListenerKey, "envoy.string", l.GetId()))
+	for _, f := range httpFilters {
+		if key := plugin.FilterKey(f.GetName()); key != "" && f.GetDisabled() && !strings.HasPrefix(f.GetName(), plugin.GlobalPrefix) {
+			state.OnNewConnection = append(state.OnNewConnection, stateValue(key, "envoy.string", "1"))
+		}
 	}
 	return state
 }

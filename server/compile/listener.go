@@ -1,6 +1,8 @@
 package compile
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"net/netip"
 	"slices"
 
@@ -9,6 +11,7 @@ import (
 	proxyprotocolv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/proxy_protocol/v3"
 	tlsinspectorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/tls_inspector/v3"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -18,7 +21,7 @@ import (
 // httpListener is a listener without TLS.
 func httpListener(object *musterv1.Listener, settings *musterv1.Settings, chain []plugin.ChainFilter, seen telemetry) *listenerv3.Listener {
 	l := listener(object)
-	l.ListenerFilters, l.Metadata = listenerFilters(settings), seen.metadata()
+	l.ListenerFilters, l.Metadata = listenerFilters(settings), listenerMetadata(settings, seen)
 	proxies := settings.GetTrustedProxies()
 	if !isDefault(object) {
 		chain = withoutAnchors(chain)
@@ -53,8 +56,23 @@ func httpsListener(object *musterv1.Listener, settings *musterv1.Settings, plugi
 	}
 	l := listener(object)
 	l.ListenerFilters = append(listenerFilters(settings), listenerFilter("envoy.filters.listener.tls_inspector", &tlsinspectorv3.TlsInspector{}))
-	l.FilterChains, l.Metadata = chains, seen.metadata()
+	l.FilterChains, l.Metadata = chains, listenerMetadata(settings, seen)
 	return l
+}
+
+// listenerMetadata is nil for none. It has a digest of the trusted proxies, so that a change of them
+// makes Envoy drain all filter chains. Otherwise the open connections of a new proxy would stay in the
+// chain for clients.
+func listenerMetadata(settings *musterv1.Settings, seen telemetry) *corev3.Metadata {
+	m := seen.metadata()
+	if proxies := settings.GetTrustedProxies(); proxies != nil {
+		if m == nil {
+			m = &corev3.Metadata{FilterMetadata: map[string]*structpb.Struct{}}
+		}
+		digest := sha256.Sum256(marshal(proxies))
+		m.FilterMetadata["muster.proxies"] = &structpb.Struct{Fields: map[string]*structpb.Value{"digest": structpb.NewStringValue(hex.EncodeToString(digest[:8]))}}
+	}
+	return m
 }
 
 // offered reports whether a listener offers the certificates of an ssl.

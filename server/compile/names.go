@@ -1,6 +1,10 @@
 package compile
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/musterhq/muster/server/compile/plugin"
+)
 
 // Names of the resources that every group has, and of things inside them.
 const (
@@ -23,7 +27,7 @@ const (
 	// ListenerKey is the filter state that holds the id of the listener.
 	ListenerKey = "muster.listener"
 	// portKey is the filter state that holds the port of the listener, as the group has it.
-	portKey = "muster.port"
+	portKey = plugin.PortKey
 	// ClientCertificates is the HTTP filter that keeps hosts whose clients need a
 	// certificate from being reached through the handshake of another host.
 	ClientCertificates = "client-certificates"

@@ -20,6 +20,8 @@ type part struct {
 	// origin is the object, none for what others may add alike: each adds something of its own
 	// beside it.
 	origin resource.Key
+	// created is the revision that created origin, for values that must be unique.
+	created uint64
 }
 
 func (p part) equal(q part) bool { return p.origin == q.origin && bytes.Equal(p.config, q.config) }
@@ -49,8 +51,14 @@ func (t *txn) share(owner resource.Key, parts []plugin.Part) {
 		if p.Unique != "" && p.Field == "" {
 			origin = resource.Key{}
 		}
-		if old, found := t.parts.Get([]byte(at)); !found || string(old.config) != string(p.Config) {
-			t.parts.Insert([]byte(at), part{p.Config, origin})
+		var created uint64
+		if p.Field != "" {
+			if e, found := t.view.Get(owner); found {
+				created = e.Created
+			}
+		}
+		if old, found := t.parts.Get([]byte(at)); !found || string(old.config) != string(p.Config) || old.created != created {
+			t.parts.Insert([]byte(at), part{p.Config, origin, created})
 			t.stale[p.Name] = struct{}{}
 		}
 		if p.Field != "" {
@@ -140,6 +148,7 @@ func (t *txn) compileParts() {
 	}
 	t.callouts()
 	t.filterSecrets()
+	t.fewKeys()
 	parts := t.parts.Root()
 	if t.start {
 		for _, f := range t.plugins.Chain() {
@@ -176,15 +185,20 @@ func use(parts *iradix.Node[part], p *plugin.Plugin) (used bool, few []part) {
 	if !slices.ContainsFunc(p.Shared, func(s plugin.Shared) bool { return s.Few != nil }) {
 		return holds(parts, prefix), nil
 	}
+	if exceedsFew(parts, prefix) {
+		return true, nil
+	}
+	return false, partsAt(parts, prefix)
+}
+
+// exceedsFew reports whether the parts below a prefix are longer than plugin.FewBytes.
+func exceedsFew(parts *iradix.Node[part], prefix string) bool {
 	length := 0
 	parts.WalkPrefix([]byte(prefix), func(_ []byte, p part) bool {
 		length += len(p.config)
 		return length > plugin.FewBytes
 	})
-	if length == 0 || length > plugin.FewBytes {
-		return length > 0, nil
-	}
-	return false, partsAt(parts, prefix)
+	return length > plugin.FewBytes
 }
 
 // partsAt lists the parts below a prefix. Of objects with the same value where it must

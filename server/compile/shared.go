@@ -58,6 +58,7 @@ func (t *txn) compileShared() {
 			t.listener = true
 		}
 	}
+	t.listener = t.listener || t.chainsChanged()
 	if t.listener || t.streams {
 		listeners, taken := t.listeners()
 		if t.listener {
@@ -142,6 +143,8 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 	settings, from := t.settings()
 	settings = t.withProxiesOfRule(settings)
 	offers, seen := t.offers(), t.telemetry(settings)
+	plain, encrypted, logins := t.chains()
+	from = append(from, logins...)
 	var resources []Resource
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		object, origins := all[id], slices.Clone(from)
@@ -153,10 +156,10 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 		case resource.ForConnections(object):
 			continue
 		case object.GetProtocol() != ListenerHTTPS:
-			l = httpListener(object, settings, t.plugins.Chain(), seen)
+			l = httpListener(object, settings, plain, seen)
 		default:
 			offers := t.offersOf(object, offers)
-			if l = httpsListener(object, settings, t.plugins.Chain(), seen, offers); l == nil {
+			if l = httpsListener(object, settings, encrypted, seen, offers); l == nil {
 				continue
 			}
 			var ssls []resource.Key

@@ -398,7 +398,7 @@ const MaxResource = 4<<20 - 128<<10
 
 // maxListener is how large listeners may be, which gRPC clients do not get. Those with TLS
 // have a filter chain of 10 KB for each ssl.
-const maxListener = 56 << 20
+const maxListener = 59 << 20
 
 // isListener reports whether the resource is a listener of data planes other than gRPC clients.
 func (r *Resource) isListener() bool {

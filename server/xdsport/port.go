@@ -49,6 +49,8 @@ type Config struct {
 	TrustDomain string
 	Groups      Groups
 	Fleet       *fleet.Registry
+	// Observer, if set, gets the events of data planes in place of Fleet, and passes them on to it.
+	Observer xds.Observer
 	// Leases, if set, divides the budgets of limits among the data planes.
 	Leases *lease.Service
 	// Route returns the route to a server that receives changes.
@@ -81,9 +83,12 @@ type Port struct {
 
 // New returns a Port. It accepts no connection before Serve.
 func New(cfg Config) *Port {
+	if cfg.Observer == nil {
+		cfg.Observer = cfg.Fleet
+	}
 	p := &Port{cfg: cfg, open: holders{certs: map[net.Conn]*x509.Certificate{}}}
 	p.xds = xds.NewServer(xds.Config{
-		Source: cfg.Groups, Observer: cfg.Fleet, Authorize: p.authorizeDataPlane, TurnedAway: cfg.Fleet.TurnedAway(cfg.Logger),
+		Source: cfg.Groups, Observer: cfg.Observer, Authorize: p.authorizeDataPlane, TurnedAway: cfg.Fleet.TurnedAway(cfg.Logger),
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: cfg.Metrics, Logger: cfg.Logger,
 	})
 	p.relays = relayapi.New(relayapi.Config{

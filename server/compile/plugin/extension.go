@@ -1,7 +1,6 @@
 package plugin
 
 import (
-	"encoding/json"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -10,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -82,8 +82,7 @@ func (o *Output) deliver(plugin, id string, config any) { o.add(Delivered(plugin
 // Delivered is the part of an object that gives a plugin of package extension a configuration. It becomes
 // a secret of its own, for which no Envoy asks.
 func Delivered(plugin, id string, config any) Part {
-	text, _ := json.Marshal(config) // it came from JSON
-	return Part{Name: wire.ExtensionSecrets + plugin + "/" + id, Config: text}
+	return Part{Name: wire.ExtensionSecrets + plugin + "/" + id, Config: pluginconfig.Encode(config)}
 }
 
 // checkURLs returns the problems of fields that must be URLs if they are given.
@@ -95,4 +94,24 @@ func checkURLs(config Config, example string, fields ...string) resource.Problem
 		}
 	}
 	return problems
+}
+
+// prune deletes the fields without effect from a decoded value. Data planes would refuse them.
+func (s *Schema) prune(value any) {
+	switch value := value.(type) {
+	case []any:
+		for i := 0; s.Items != nil && i < len(value); i++ {
+			s.Items.prune(value[i])
+		}
+	case map[string]any:
+		for name, inner := range value {
+			switch field := s.Properties[name]; {
+			case field == nil && (s.Values != nil || s.Type == ""): // users choose the names
+			case field == nil || field.Unused || field.Ignored != "":
+				delete(value, name)
+			default:
+				field.prune(inner)
+			}
+		}
+	}
 }

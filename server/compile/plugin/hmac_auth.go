@@ -1,9 +1,8 @@
 package plugin
 
 import (
-	"encoding/json"
-
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -65,7 +64,7 @@ consumers:
 		Identify: func(out *Output, username string, config Config) {
 			fields := config.GetFields()
 			id := settings.HMACKeyID(fields["key_id"].GetStringValue())
-			key, _ := json.Marshal(settings.HMACKey{Consumer: username, Secret: fields["secret_key"].GetStringValue()}) // strings always encode
+			key := pluginconfig.Encode(settings.HMACKey{Consumer: username, Secret: fields["secret_key"].GetStringValue()})
 			out.add(Part{Name: wire.CredentialSecrets + settings.HMACKeys + "/" + id, Unique: id, Field: "hmac-auth.key_id", Config: key})
 		},
 	}

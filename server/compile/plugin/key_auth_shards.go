@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
@@ -29,6 +30,22 @@ const (
 // KeyShard returns the name of a key's shard. Envoy hashes the key behind `Bearer `.
 func KeyShard(key string) string { return shardName(byte(xxhash.Sum64String(bearer+key) % keyShards)) }
 
+// IsKeyShard reports whether a name is that of a shard.
+func IsKeyShard(name string) bool { return strings.HasPrefix(name, KeyFilter+"/") }
+
+const (
+	// KeyFilter checks API keys.
+	KeyFilter = "key-auth"
+	// FewKeys is the ECDS resource behind WithFewKeys.
+	FewKeys = "few-keys"
+)
+
+// WithFewKeys stands in place of KeyFilter, or of its twin, in filter chains that cannot take the
+// change from few keys to many by ECDS.
+func WithFewKeys(name string) ChainFilter {
+	return ChainFilter{Name: name, Config: packed(choosing(&matcherv3.Matcher{OnNoMatch: execute(discovered(FewKeys, &matchingv3.ExtensionWithMatcher{}))}))}
+}
+
 func shardName(shard byte) string { return fmt.Sprintf("key-auth/%02x", shard) }
 
 // keyShard is a shard's configuration without credentials, which are appended to its
@@ -52,7 +69,7 @@ func keyResources() []Shared {
 		}
 		return keyRefuser()
 	}
-	all := []Shared{{"key-auth", filter, keyHolder}, {GlobalPrefix + "key-auth", filter, keyHolder}}
+	all := []Shared{{"key-auth", filter, HoldingKeys}, {GlobalPrefix + "key-auth", filter, HoldingKeys}}
 	for shard := range byte(keyShards) {
 		all = append(all, Shared{Name: shardName(shard), Config: func(used bool) proto.Message {
 			if used {
@@ -65,22 +82,24 @@ func keyResources() []Shared {
 }
 
 // keyChooser is the key-auth filter of a group with many keys: it hands a request to the shard
-// of its key.
-func keyChooser() proto.Message { return guarding(byHash(0, keyShards, keyBlock)) }
+// of its key. It refuses every key that begins with a space, as at feature level 2, because an
+// Envoy can crash if this resource changes at an upgrade.
+func keyChooser() proto.Message { return guarding(byHash(0, keyShards, keyBlock), " ") }
 
-// keyHolder is the key-auth filter of a group with few keys, which it holds itself.
-func keyHolder(credentials []byte) proto.Message {
+// HoldingKeys is the key-auth filter of a group with few keys, which it holds itself.
+func HoldingKeys(credentials []byte) proto.Message {
 	all := packed(keyShard())
 	all.Value = append(all.Value, credentials...)
-	return guarding(&matcherv3.Matcher{OnNoMatch: inPlace(all)})
+	return guarding(&matcherv3.Matcher{OnNoMatch: inPlace(all)}, reservedPrefixes()...)
 }
 
 // guarding refuses requests with a key that only the gateway may write.
-func guarding(next *matcherv3.Matcher) proto.Message {
-	forged := []*predicate{prefixed(keyHeader, " ")} // as listeners of earlier versions have it
-	for _, prefix := range reservedPrefixes() {
+func guarding(next *matcherv3.Matcher, reserved ...string) proto.Message {
+	var forged []*predicate
+	for _, prefix := range reserved {
 		forged = append(forged, prefixed(plainHeader, prefix))
 	}
+	forged = append(forged, prefixed(keyHeader, " ")) // as listeners of earlier versions have it
 	return choosing(&matcherv3.Matcher{
 		MatcherType: &matcherv3.Matcher_MatcherList_{MatcherList: &matcherv3.Matcher_MatcherList{Matchers: []*matcherv3.Matcher_MatcherList_FieldMatcher{{
 			Predicate: either(forged...),
@@ -202,14 +221,19 @@ func headerInput(name string) *xdscorev3.TypedExtensionConfig {
 }
 
 func shardAction(shard byte) *compositev3.ExecuteFilterAction {
+	return discovered(shardName(shard), &apikeyv3.ApiKeyAuth{})
+}
+
+// discovered hands requests to a filter of some type that comes by ECDS.
+func discovered(name string, kind proto.Message) *compositev3.ExecuteFilterAction {
 	return &compositev3.ExecuteFilterAction{DynamicConfig: &compositev3.DynamicConfig{
-		Name: shardName(shard),
+		Name: name,
 		ConfigDiscovery: &corev3.ExtensionConfigSource{
 			ConfigSource: &corev3.ConfigSource{
 				ConfigSourceSpecifier: &corev3.ConfigSource_Ads{Ads: &corev3.AggregatedConfigSource{}},
 				ResourceApiVersion:    corev3.ApiVersion_V3,
 			},
-			TypeUrls: []string{packed(&apikeyv3.ApiKeyAuth{}).TypeUrl},
+			TypeUrls: []string{packed(kind).TypeUrl},
 		},
 	}}
 }

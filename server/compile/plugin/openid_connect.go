@@ -118,11 +118,11 @@ services:
 		CheckNew: checkNewOpenID,
 		Filters: []Filter{
 			{Name: configNamesFilter, Single: true, Config: &headermutationv3.HeaderMutation{}},
-			{Name: loginFilter, Single: true},
+			{Name: LoginFilter, Single: true},
 			{Name: "openid-connect"},
 		},
 		Shared: []Shared{
-			{Name: loginFilter, Config: func(bool) proto.Message { return keyRefuser() }},
+			{Name: LoginFilter, Config: func(bool) proto.Message { return keyRefuser() }},
 			tokenFilter("openid-connect"), tokenFilter(GlobalPrefix + "openid-connect"),
 		},
 		Compile: compileOpenID,

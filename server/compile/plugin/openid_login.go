@@ -4,18 +4,22 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	matcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	faultv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/fault/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	oauth2v3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/oauth2/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	envoymatcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -23,8 +27,24 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// Browsers log in by Envoy's oauth2 filter. Envoy 1.37 takes none from routes (see chooseConfig).
-const loginFilter = "login"
+// LoginFilter logs browsers in by Envoy's oauth2 filter. Envoy 1.37 takes none from routes (see
+// chooseConfig). Listeners hold it themselves: see Logins. The ECDS resource of this name is only for
+// draining listeners of feature level 2.
+const LoginFilter = "login"
+
+// Logins returns LoginFilter with the parts of all logins. A draining filter chain answers 503 for
+// a login that came after it.
+func Logins(parts []byte) ChainFilter {
+	config := packed(&faultv3.HTTPFault{Abort: &faultv3.FaultAbort{
+		ErrorType:  &faultv3.FaultAbort_HttpStatus{HttpStatus: http.StatusServiceUnavailable},
+		Percentage: &typev3.FractionalPercent{Numerator: 100},
+	}})
+	if len(parts) > 0 {
+		config = packed(choosing(&matcherv3.Matcher{OnNoMatch: inPlace(config)}))
+		config.Value = append(config.Value, parts...)
+	}
+	return ChainFilter{Name: LoginFilter, Config: config}
+}
 
 // returnSuffix ends the path to which browsers come back, unless redirect_uri names one. With its dot,
 // wire.PlainPathExpression gives the same for the first request and for the return, as providers demand.
@@ -201,7 +221,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 			HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: regexMatcher(`(?:.*; *)?` + cookies + `.*`)},
 		}}
 	}
-	out.chooseConfig("openid-connect", loginFilter, wire.LoginHeader, &oauth2v3.OAuth2{Config: config})
+	out.chooseConfig("openid-connect", LoginFilter, wire.LoginHeader, &oauth2v3.OAuth2{Config: config})
 	out.changeNames(c.loginHeaders())
 	c.tellTokens(out, cookies)
 	return cookies + "id"

@@ -76,9 +76,9 @@ services:
 			if found, _ := mutations(config.GetFields()["headers"].GetStructValue()); len(found) > 0 {
 				out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: found}})
 			}
-			if filters := config.GetFields()["filters"]; filters != nil {
+			if filters := config.withDefaults()["filters"]; filters != nil {
 				out.Guards = true // they may be there to hide something
-				out.call("response-rewrite", map[string]any{"filters": filters.AsInterface()}, failClosed)
+				out.call("response-rewrite", map[string]any{"filters": filters}, failClosed)
 			}
 			changes := map[string]*structpb.Value{}
 			if status := config.GetFields()["status_code"]; status != nil {

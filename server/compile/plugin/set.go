@@ -182,6 +182,7 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 		return s.byName[c.Name] != nil && s.byName[c.Name].Phase == Restricting && !disabled(c.Config)
 	})
 	var problems resource.Problems
+	var needed []string // filter state of the chains that can run the guards
 	for _, c := range configs {
 		found, _ := s.Faults(c.Name, c.Where, c.Config).Warnings()
 		if len(found) == 0 && !disabled(c.Config) && s.withoutEffect(c.Name) == "" {
@@ -190,7 +191,8 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 			config := s.config(c.Name, c.Where, c.Config)
 			if found, _ = config.schema.unused("", structpb.NewStructValue(config.Struct)).Warnings(); len(found) == 0 {
 				out.owner, out.conflict = c.Origin, nil
-				one(s.byName[c.Name], out, config)
+				p := s.byName[c.Name]
+				needed = append(needed, out.guardKeysOf(p, func() { one(p, out, config) })...)
 				found = out.conflict
 			}
 		}
@@ -204,6 +206,10 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 			problems = append(problems, found...)
 		}
 	}
+	if out.Guards && out.realIP { // it tells guards who the client is
+		needed = append(needed, guardKeys(s.byName[RealIP], nil)...)
+	}
+	out.requireState(needed)
 	return out, problems
 }
 
@@ -255,9 +261,10 @@ func (s *Plugins) config(plugin string, where resource.Where, config *structpb.S
 	return c
 }
 
-// withDefaults returns the fields, with the schema's defaults.
+// withDefaults returns the fields that have an effect, with the schema's defaults.
 func (c Config) withDefaults() map[string]any {
 	fields := c.AsMap()
+	c.schema.prune(fields)
 	for name, field := range c.schema.Properties {
 		if _, given := fields[name]; !given && field.Default != nil {
 			fields[name] = field.Default

@@ -1,0 +1,75 @@
+// Package pluginconfig encodes and decodes the JSON that configures plugins written in Go.
+//
+// A data plane must not run a plugin with a field that it does not know, since that field may be
+// what keeps requests out. Servers of feature level 2 also passed on whatever else users had
+// written, so only configurations that Encode has marked are decoded strictly.
+package pluginconfig
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// strictField marks a configuration in which every field has an effect. Data planes of feature
+// level 2 ignore it.
+const strictField = "_strict"
+
+// Encode returns a configuration as JSON, marked if it is an object with fields. The value must be
+// one that encoding/json can encode.
+func Encode(config any) []byte {
+	text, _ := json.Marshal(config) // see above
+	if rest, ok := bytes.CutPrefix(text, []byte(`{"`)); ok {
+		return append([]byte(`{"`+strictField+`":true,"`), rest...)
+	}
+	return text
+}
+
+// Decode decodes a JSON object into each of the targets. In a marked one, each field must be known
+// to a target or be listed in ignored.
+func Decode(text []byte, ignored []string, targets ...any) error {
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(text, &fields); err != nil {
+		return err
+	}
+	for _, target := range targets {
+		if err := json.Unmarshal(text, target); err != nil {
+			return err
+		}
+	}
+	if fields[strictField] == nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if name == strictField || slices.Contains(ignored, name) {
+			continue
+		}
+		if err := known(name, fields[name], targets); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// known returns an error unless a target knows a field and all fields below it.
+func known(name string, value json.RawMessage, targets []any) error {
+	one, err := json.Marshal(map[string]json.RawMessage{name: value})
+	if err != nil {
+		return err
+	}
+	path := name
+	for _, target := range targets {
+		d := json.NewDecoder(bytes.NewReader(one))
+		d.DisallowUnknownFields()
+		if err = d.Decode(target); err == nil {
+			return nil
+		}
+		if inner := strings.Trim(strings.TrimPrefix(err.Error(), "json: unknown field "), `"`); inner != name {
+			path = name + "." + inner
+		}
+	}
+	return fmt.Errorf("this release does not know the field %q; upgrade the data plane", path)
+}

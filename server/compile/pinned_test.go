@@ -1,0 +1,120 @@
+package compile
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
+)
+
+func checkPinned(t *testing.T, texts map[string][]byte, pins map[string]string, why string) {
+	t.Helper()
+	for name, text := range texts {
+		sum := sha256.Sum256(text)
+		if got := fmt.Sprintf("%x", sum[:8]); got != pins[name] {
+			t.Errorf("%q: %q, // is pinned as %q\n%s", name, got, pins[name], why)
+		}
+	}
+}
+
+func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
+	texts := map[string][]byte{"the trace sampler": marshal(sampled()), "the filter for untraced routes": marshal(untracingRouter())}
+	files, err := filepath.Glob("plugin/*.lua")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no scripts: %v", err)
+	}
+	for _, file := range files {
+		if texts[filepath.Base(file)], err = os.ReadFile(file); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkPinned(t, texts, map[string]string{
+		"csrf.lua":                       "db0cba4c24d0ff6b",
+		"forward_auth.lua":               "934190247b2a8fd9",
+		"jwt_base64.lua":                 "54d432136802d039",
+		"jwt_signature.lua":              "cfa356cd26b0d0f5",
+		"jwt_token.lua":                  "eb3ccb87d7e03f6e",
+		"key_auth_hide.lua":              "7fe3e2c338d80cc5",
+		"limit_text.lua":                 "5ebc46d43f23c304",
+		"loggers.lua":                    "d9181951707c30ec",
+		"responses.lua":                  "79fff0ff8d23a7c0",
+		"sha256.lua":                     "9fdb8b02ad334bb9",
+		"the filter for untraced routes": "4efe128a58287b6f",
+		"the trace sampler":              "a9fa3280195544fc",
+	}, `The embedded gateway runs no Lua and no CEL. A gateway of feature level 2 recognizes a script by its first
+line, and a sampler or filter by its name. It would acknowledge the changed text and run its own, unchanged copy.
+Keep this text for level 2 (in legacy.go). Give the new one another first line or name, implement it in
+dataplane/gateway, and add it to scriptDigests there. If the change is a security fix, make apply warn at level 2.`)
+}
+
+func TestPinned_Expressions(t *testing.T) {
+	texts := map[string][]byte{}
+	for name, text := range map[string]string{
+		"AddressExpression":          wire.AddressExpression,
+		"AnsweredExpression":         wire.AnsweredExpression,
+		"BasicExpression":            wire.BasicExpression,
+		"ChallengeExpression":        wire.ChallengeExpression,
+		"CookieExpression":           wire.CookieExpression,
+		"FormatNodeStatus":           wire.FormatNodeStatus,
+		"HostExpression":             wire.HostExpression,
+		"IfHeaderExpression":         wire.IfHeaderExpression,
+		"LastForwardedExpression":    wire.LastForwardedExpression,
+		"LoggedExpression":           wire.LoggedExpression,
+		"LogoutAtProviderExpression": wire.LogoutAtProviderExpression,
+		"LogoutExpression":           wire.LogoutExpression,
+		"PathExpression":             wire.PathExpression,
+		"PlainPathExpression":        wire.PlainPathExpression,
+		"PortExpression":             wire.PortExpression,
+		"QueryExpression":            wire.QueryExpression,
+		"QueryMarkExpression":        wire.QueryMarkExpression,
+		"RefusalText":                wire.RefusalText,
+		"SchemeExpression":           wire.SchemeExpression,
+		"TokenExpression":            wire.TokenExpression,
+	} {
+		texts[name] = []byte(text)
+	}
+	checkPinned(t, texts, map[string]string{
+		"AddressExpression":          "0c1f27778a0da8dc",
+		"AnsweredExpression":         "6c446c59f1d7869f",
+		"BasicExpression":            "c8f5f9a5a3ae6db9",
+		"ChallengeExpression":        "be8c257f4f579c59",
+		"CookieExpression":           "63345b389865accf",
+		"FormatNodeStatus":           "1449f21a0b2c653d",
+		"HostExpression":             "0b19f570dfad86e8",
+		"IfHeaderExpression":         "361a84cfce6978fa",
+		"LastForwardedExpression":    "eba25873c03d505a",
+		"LoggedExpression":           "20edc9a83e5dbba3",
+		"LogoutAtProviderExpression": "5dffbc76edf72220",
+		"LogoutExpression":           "33f3cc51b223cce0",
+		"PathExpression":             "da7333414f05c98f",
+		"PlainPathExpression":        "9f8bf9d94368d897",
+		"PortExpression":             "73287021c3231a73",
+		"QueryExpression":            "29f5fc40d079d787",
+		"QueryMarkExpression":        "20c532361944509f",
+		"RefusalText":                "bdcf96b1351cccf8",
+		"SchemeExpression":           "cf93754787056bd0",
+		"TokenExpression":            "20c65e01ead7e7c1",
+	}, `The embedded gateway recognizes this CEL expression by its text and runs its own copy in Go. A gateway of
+feature level 2 would refuse the changed text, and a newer one would acknowledge it and run the unchanged copy.
+Keep this text for level 2 (in legacy.go), and add another constant with its own implementation in dataplane/gateway.`)
+}
+
+func TestPinned_FiltersThatSubscribe(t *testing.T) {
+	texts := map[string][]byte{}
+	for _, p := range plugin.All() {
+		for _, s := range p.Shared {
+			if s.Name == plugin.KeyFilter || s.Name == plugin.LoginFilter {
+				texts[s.Name] = marshal(s.Config(true))
+			}
+		}
+	}
+	checkPinned(t, texts, map[string]string{
+		"key-auth": "5c99f848174ff85b",
+		"login":    "8a561299a7ff3522",
+	}, `A running Envoy can crash when this ECDS resource changes at an upgrade: see updatable.go.
+Publish the new form under another name, for new filter chains.`)
+}

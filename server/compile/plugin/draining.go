@@ -1,0 +1,84 @@
+package plugin
+
+import (
+	"slices"
+	"strings"
+
+	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+)
+
+// A filter chain that Envoy is draining gets new routes, and ignores what they say to filters that
+// it lacks. So a route with a guard also checks that the connection's chain can run the guard, by
+// the filter state that chains write. The check is a policy of the filter restrictions, which the
+// chains of every release have.
+
+// PortKey is the filter state that holds the listener's port. Chains of feature level 1 lack it.
+const PortKey = "muster.port"
+
+// level1Guards are the guards that chains of feature level 1 can run.
+var level1Guards = []string{"key-auth", "ip-restriction"}
+
+// level2Filters are the filters that every chain with PortKey has. Do not add to them.
+var level2Filters = strings.Fields(`
+	brotli client-control config-names consumer-groups consumer-headers consumer-limit-count
+	consumer-limit-count-429 consumer-limits cors csrf csrf-key extension fault-injection forward-auth gzip
+	ip-restriction jwt-signature jwt-token key-auth key-hide key-shards key-source limit-count limit-count-429
+	limit-text login muster.logs openid-connect prometheus proxy-rewrite proxy-rewrite-method real-ip request-id
+	requested-path response-rewrite responses`)
+
+// FilterKey returns the filter state by which a chain says that it has a filter, "" for the filters
+// that need none.
+func FilterKey(filter string) string {
+	if filter = strings.TrimPrefix(filter, GlobalPrefix); slices.Contains(level2Filters, filter) {
+		return ""
+	}
+	return "muster.filter." + filter
+}
+
+// guardKeysOf calls compile, which compiles a plugin. It returns guardKeys if that made a guard.
+func (o *Output) guardKeysOf(p *Plugin, compile func()) []string {
+	guarded, before := o.Guards, sortedKeys(o.PerFilter)
+	o.Guards = false
+	compile()
+	if !o.Guards {
+		o.Guards = guarded
+		return nil
+	}
+	return guardKeys(p, slices.DeleteFunc(sortedKeys(o.PerFilter), func(f string) bool { return slices.Contains(before, f) }))
+}
+
+// guardKeys returns the filter state that a chain must have to run a guard. enabled are the filters
+// that the guard has switched on beside its own.
+func guardKeys(p *Plugin, enabled []string) []string {
+	var keys []string
+	if !slices.Contains(level1Guards, p.Name) {
+		keys = append(keys, PortKey)
+	}
+	for _, f := range p.Filters {
+		enabled = append(enabled, f.Name)
+	}
+	for _, filter := range enabled {
+		if key := FilterKey(filter); key != "" {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// requireState refuses requests on connections that lack any of the keys in their filter state.
+func (o *Output) requireState(keys []string) {
+	if len(keys) == 0 {
+		return
+	}
+	slices.Sort(keys)
+	policy := &rbacconfigv3.Policy{Permissions: []*rbacconfigv3.Permission{{Rule: &rbacconfigv3.Permission_Any{Any: true}}}}
+	for _, key := range slices.Compact(keys) {
+		policy.Principals = append(policy.Principals, &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_NotId{NotId: &rbacconfigv3.Principal{
+			Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
+				Key: key, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: regexMatcher(".+")},
+			}},
+		}}})
+	}
+	o.refusePolicy("draining", 403, "", policy)
+}

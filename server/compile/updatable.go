@@ -1,0 +1,83 @@
+package compile
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// An update by ECDS must not make Envoy subscribe to anything, be it a secret or another filter.
+// Envoy never starts such a subscription, and it crashes if a filter chain with that filter has
+// outlived an update of its listener, as those of TLS listeners do when a certificate is added.
+// Logins and the shards of API keys need subscriptions, so they come with new filter chains.
+
+// Prefixes of the parts of logins and of API keys.
+const (
+	loginParts = "openid-connect\x00" + plugin.LoginFilter + "\x00"
+	keyParts   = plugin.KeyFilter + "\x00"
+)
+
+// chains returns the HTTP filters of listeners without and with TLS, and the objects behind them.
+func (t *txn) chains() (plain, encrypted []plugin.ChainFilter, origins []resource.Key) {
+	logins := partsAt(t.parts.Root(), loginParts)
+	plain = slices.Clone(t.plugins.Chain())
+	for i, f := range plain {
+		if f.Name == plugin.LoginFilter {
+			plain[i] = plugin.Logins(joined(nil, logins))
+		}
+	}
+	encrypted = slices.Clone(plain)
+	if !t.manyKeys() {
+		for i, f := range encrypted {
+			if f.Name == plugin.KeyFilter || f.Name == plugin.GlobalPrefix+plugin.KeyFilter {
+				encrypted[i] = plugin.WithFewKeys(f.Name)
+			}
+		}
+	}
+	return plain, encrypted, originsOf(logins)
+}
+
+// manyKeys reports whether the group's API keys are spread over shards.
+func (t *txn) manyKeys() bool { return exceedsFew(t.parts.Root(), keyParts) }
+
+// chainsChanged reports whether the transaction changes what chains returns.
+func (t *txn) chainsChanged() bool {
+	if _, stale := t.stale[plugin.LoginFilter]; stale && !slices.EqualFunc(partsAt(t.parts.Root(), loginParts), partsAt(t.from.parts.Root(), loginParts), part.equal) {
+		return true
+	}
+	return t.keysChanged() && t.manyKeys() != exceedsFew(t.from.parts.Root(), keyParts)
+}
+
+func (t *txn) keysChanged() bool {
+	for name := range t.stale {
+		if plugin.IsKeyShard(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// fewKeys compiles the keys for TLS filter chains of a group with few keys. Once the group has
+// many, only draining chains use it. It then holds the oldest keys, which those chains knew.
+func (t *txn) fewKeys() {
+	if !t.start && !t.keysChanged() {
+		return
+	}
+	var oldest []part
+	length := 0
+	for _, p := range partsAt(t.parts.Root(), keyParts) {
+		at, _ := slices.BinarySearchFunc(oldest, p.created+1, func(q part, created uint64) int { return cmp.Compare(q.created, created) })
+		if length >= plugin.FewBytes && at == len(oldest) {
+			continue
+		}
+		oldest, length = slices.Insert(oldest, at, p), length+len(p.config)
+		for last := len(oldest) - 1; length-len(oldest[last].config) >= plugin.FewBytes; last-- {
+			oldest, length = oldest[:last], length-len(oldest[last].config)
+		}
+	}
+	r := extension(plugin.FewKeys, plugin.HoldingKeys(joined(nil, oldest)), nil)
+	r.Origins = originsOf(oldest)
+	t.put(r)
+}
