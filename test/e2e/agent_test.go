@@ -22,7 +22,7 @@ type agentHere struct {
 	start, stop       func()
 }
 
-func (s *site) agentHere(t *testing.T, group, nodeID string) *agentHere {
+func (s *site) agentHere(t testing.TB, group, nodeID string) *agentHere {
 	t.Helper()
 	port, err := ports.Free()
 	if err != nil {

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -16,44 +17,108 @@ import (
 	"github.com/musterhq/muster/test/e2e/redisserver"
 )
 
-// TestBehaviour runs every behaviour case on the embedded gateway, and on the Envoys that
-// MUSTER_E2E_ENVOYS names. Each case has a group of its own, which its data planes share.
+// The orders in which a case's configuration and its data planes come together.
+const (
+	// configuredFirst starts new data planes in a group that has the configuration.
+	configuredFirst = "configured-first"
+	// runningFirst applies it to data planes that have served other cases, over open connections.
+	runningFirst = "running-first"
+)
+
+// TestBehaviour runs every behaviour case in both orders, on the embedded gateway and on the
+// Envoys that MUSTER_E2E_ENVOYS names. Subtests are named CASE/ORDER/DATA-PLANE.
 func TestBehaviour(t *testing.T) {
 	cases, err := behaviour.Load("behaviour/testdata")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newSiteHere(t)
+	s := &suite{site: newSiteHere(t), t: t, idle: map[bool][]*testGroup{}, ran: map[string]int{}, right: map[string]int{}}
 	// Not t.Parallel, which runs one case for each processor: most cases wait for something.
-	var group errgroup.Group
-	group.SetLimit(6)
-	right := &tally{counts: map[string]int{}}
+	var running errgroup.Group
+	running.SetLimit(6)
 	for _, c := range cases {
-		group.Go(func() error {
-			t.Run(c.Name, func(t *testing.T) { runCase(t, s, c, right) })
+		running.Go(func() error {
+			t.Run(c.Name, func(t *testing.T) {
+				t.Run(configuredFirst, func(t *testing.T) { s.runConfiguredFirst(t, c) })
+				t.Run(runningFirst, func(t *testing.T) { s.runRunningFirst(t, c) })
+			})
 			return nil
 		})
 	}
-	_ = group.Wait()
-	for _, plane := range slices.Sorted(maps.Keys(right.counts)) {
-		t.Logf("%s: %d of %d cases right", plane, right.counts[plane], len(cases))
+	_ = running.Wait()
+	for _, name := range slices.Sorted(maps.Keys(s.ran)) {
+		t.Logf("%s: %d of %d cases right", name, s.right[name], s.ran[name])
 	}
+	t.Logf("%s: %d requests used a connection that was older than their configuration", runningFirst, s.earlyRequests)
 }
 
-// tally counts the cases that a data plane got right, by its name.
-type tally struct {
-	mu     sync.Mutex
-	counts map[string]int
+// suite is what the cases of TestBehaviour share.
+type suite struct {
+	*site
+	t *testing.T
+
+	mu            sync.Mutex
+	idle          map[bool][]*testGroup // long-lived groups between two cases, by whether they have agents
+	groups        int
+	ran, right    map[string]int // cases, by data plane and order
+	earlyRequests int
 }
 
-func (c *tally) add(plane string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.counts[plane]++
+// testGroup is a group with its data planes. It runs one case at a time.
+type testGroup struct {
+	site   *site
+	id     string
+	planes []*plane
+	config string // what it serves
 }
 
-func runCase(t *testing.T, s *site, c *behaviour.Case, right *tally) {
-	group := strings.ReplaceAll(c.Name, "_", "-")
+// apply replaces the configuration, and returns when all data planes serve it.
+func (g *testGroup) apply(ctx context.Context, config string) error {
+	revision, err := g.site.sync(ctx, g.id, config)
+	if err != nil {
+		return err
+	}
+	g.config = config
+	return g.await(ctx, revision)
+}
+
+func (g *testGroup) await(ctx context.Context, revision uint64) error {
+	if err := g.site.wait(ctx, g.id, revision, len(g.planes)); err != nil {
+		return err
+	}
+	for _, p := range g.planes {
+		if err := p.settled(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// change is apply for a group with open connections. It fails if Envoy changes a listener for a
+// configuration that does not declare that.
+func (g *testGroup) change(ctx context.Context, config string) error {
+	first := g.planes[0].envoy
+	if first == nil || behaviour.Drains(config) {
+		return g.apply(ctx, config)
+	}
+	const changed = `^listener_manager\.listener_(modified|removed)$`
+	before, err := first.Sum(ctx, changed)
+	if err != nil {
+		return err
+	}
+	if err := g.apply(ctx, config); err != nil {
+		return err
+	}
+	after, err := first.Sum(ctx, changed)
+	if err == nil && after != before {
+		return errors.New(`the configuration changes a listener, which drains connections; if it has to, add a line "# drains: REASON" to it`)
+	}
+	return err
+}
+
+// newWorld starts the backends of a case, and returns them with its first configuration.
+func newWorld(t *testing.T, c *behaviour.Case) (*behaviour.World, string) {
+	t.Helper()
 	w, err := behaviour.NewWorld(c, authority)
 	if err != nil {
 		t.Fatal(err)
@@ -66,45 +131,128 @@ func runCase(t *testing.T, s *site, c *behaviour.Case, right *tally) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.group(t, group)
-	revision, err := s.sync(t.Context(), group, first)
+	return w, first
+}
+
+// groupOf names the group of a case. The name decides whether Envoys have agents.
+func groupOf(c *behaviour.Case) string { return strings.ReplaceAll(c.Name, "_", "-") }
+
+func (s *suite) runConfiguredFirst(t *testing.T, c *behaviour.Case) {
+	w, first := newWorld(t, c)
+	g := &testGroup{site: s.site, id: groupOf(c), config: first}
+	s.group(t, g.id)
+	revision, err := s.sync(t.Context(), g.id, first)
 	if err != nil {
 		t.Fatal(err)
 	}
-	planes := s.planes(t, group)
-	if err := s.wait(t.Context(), group, revision, len(planes)); err != nil {
+	g.planes = s.planes(t, g.id)
+	if err := g.await(t.Context(), revision); err != nil {
 		// The steps run nevertheless: they show which data plane is missing.
 		t.Error(err)
 	}
-	current := first
-	for _, p := range planes {
-		if t.Run(p.name, func(t *testing.T) {
+	s.runOnEach(t, c, g, configuredFirst, func(ctx context.Context, p *plane) error {
+		if g.config != first {
+			if err := g.apply(ctx, first); err != nil {
+				return err
+			}
+		}
+		return c.Run(ctx, w, p.gate, g.apply)
+	})
+}
+
+func (s *suite) runRunningFirst(t *testing.T, c *behaviour.Case) {
+	w, first := newWorld(t, c)
+	preceding, err := behaviour.Preceding(first)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g := s.borrow(t, strings.HasPrefix(groupOf(c), withAgents))
+	begin := func(ctx context.Context) error {
+		if err := g.apply(ctx, preceding); err != nil {
+			return err
+		}
+		for _, p := range g.planes {
+			if err := c.Prepare(ctx, w, p.gate); err != nil {
+				return fmt.Errorf("%s: %w", p.name, err)
+			}
+		}
+		return g.change(ctx, first)
+	}
+	begun := false
+	s.runOnEach(t, c, g, runningFirst, func(ctx context.Context, p *plane) error {
+		if !begun {
+			if err := begin(ctx); err != nil {
+				return err
+			}
+			begun = true
+		}
+		return c.Run(ctx, w, p.gate, func(ctx context.Context, config string) error {
+			begun = false // the next data plane begins again
+			return g.change(ctx, config)
+		})
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.earlyRequests += w.EarlyRequests()
+}
+
+// runOnEach runs a subtest for each data plane, and counts the results.
+func (s *suite) runOnEach(t *testing.T, c *behaviour.Case, g *testGroup, order string, run func(context.Context, *plane) error) {
+	for _, p := range g.planes {
+		t.Run(p.name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
-			apply := func(ctx context.Context, config string) error {
-				revision, err := s.sync(ctx, group, config)
-				if err != nil {
-					return err
-				}
-				current = config
-				if err := s.wait(ctx, group, revision, len(planes)); err != nil {
-					return err
-				}
-				return p.settled(ctx)
+			err := run(ctx, p)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.ran[p.name+", "+order]++
+			if err != nil {
+				t.Fatalf("%s\n%v", c.Promise, err)
 			}
-			if current != first {
-				if err := apply(ctx, first); err != nil {
-					t.Fatal(err)
-				}
-			}
-			if err := p.settled(ctx); err != nil {
-				t.Fatal(err)
-			}
-			if err := c.Run(ctx, w, p.gate, apply); err != nil {
-				t.Errorf("%s\n%v", c.Promise, err)
-			}
-		}) {
-			right.add(p.name)
-		}
+			s.right[p.name+", "+order]++
+		})
 	}
 }
+
+// borrow returns a long-lived group for the duration of a test, and starts one if none is idle.
+// A group in which a test failed is not used again.
+func (s *suite) borrow(t *testing.T, agents bool) *testGroup {
+	t.Helper()
+	var g *testGroup
+	s.mu.Lock()
+	if idle := s.idle[agents]; len(idle) > 0 {
+		g, s.idle[agents] = idle[0], idle[1:]
+	} else {
+		s.groups++
+		g = &testGroup{site: s.site, id: fmt.Sprintf("running-%d", s.groups)}
+	}
+	s.mu.Unlock()
+	if g.planes == nil {
+		if agents {
+			g.id = withAgents + g.id
+		}
+		owner := outliving{s.t, t}
+		s.group(owner, g.id)
+		g.planes = s.planes(owner, g.id)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the logs of group %s follow at the end of %s", g.id, s.t.Name())
+			return
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.idle[agents] = append(s.idle[agents], g)
+	})
+	return g
+}
+
+// outliving lets a subtest start things that last as long as its parent. A failure to start them
+// ends the subtest.
+type outliving struct {
+	testing.TB
+	subtest *testing.T
+}
+
+func (o outliving) Fatal(args ...any)                 { o.subtest.Fatal(args...) }
+func (o outliving) Fatalf(format string, args ...any) { o.subtest.Fatalf(format, args...) }

@@ -48,7 +48,7 @@ func newSiteHere(t *testing.T) *site {
 }
 
 // group creates a group that the test deletes at its end.
-func (s *site) group(t *testing.T, id string) {
+func (s *site) group(t testing.TB, id string) {
 	t.Helper()
 	if _, err := s.Admin.CreateGroup(t.Context(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: id}}); err != nil {
 		t.Fatalf("create group %s: %v", id, err)
@@ -118,7 +118,7 @@ type plane struct {
 
 // planes starts the Envoys and an embedded gateway in a group. It leaves out Envoys without
 // ADS: they receive resources in no order, so that changes may fail requests.
-func (s *site) planes(t *testing.T, group string) []*plane {
+func (s *site) planes(t testing.TB, group string) []*plane {
 	t.Helper()
 	var all []*plane
 	for i, binary := range envoys {
@@ -132,7 +132,7 @@ func (s *site) planes(t *testing.T, group string) []*plane {
 
 // startEnvoyAt runs an Envoy with the bootstrap that `muster bootstrap envoy` prints. more are
 // further flags of the command.
-func (s *site) startEnvoyAt(t *testing.T, group string, binary envoy.Binary, address string, more ...string) *plane {
+func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, address string, more ...string) *plane {
 	t.Helper()
 	var port [3]int
 	for i := range port {
@@ -189,17 +189,17 @@ func (s *site) startEnvoyAt(t *testing.T, group string, binary envoy.Binary, add
 		}
 		p.envoy.Stop()
 		if t.Failed() {
-			t.Logf("%s said:\n%s", p.name, p.envoy.LogTail(tail))
+			t.Logf("%s of group %s said:\n%s", p.name, group, p.envoy.LogTail(tail))
 		}
 	})
 	return p
 }
 
 // startGateway runs an embedded gateway in this process.
-func (s *site) startGateway(t *testing.T, group string) *plane { return s.startGatewayIn(t, group, "") }
+func (s *site) startGateway(t testing.TB, group string) *plane { return s.startGatewayIn(t, group, "") }
 
 // startGatewayIn runs one with a directory for logs, or "".
-func (s *site) startGatewayIn(t *testing.T, group, logDir string) *plane {
+func (s *site) startGatewayIn(t testing.TB, group, logDir string) *plane {
 	t.Helper()
 	var port [3]int
 	for i := range port {
@@ -236,7 +236,7 @@ func (s *site) startGatewayIn(t *testing.T, group, logDir string) *plane {
 		}
 		_ = requests.Close()
 		if t.Failed() {
-			t.Logf("the gateway said:\n%s", &log)
+			t.Logf("the gateway of group %s said:\n%s", group, &log)
 		}
 	})
 	return p

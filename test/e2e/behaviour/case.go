@@ -72,6 +72,9 @@ type Step struct {
 	Follow  bool   `yaml:"follow"`
 	// RepeatCookie names a cookie of the browser whose value is sent in a header of this name, too.
 	RepeatCookie string `yaml:"repeat_cookie"`
+	// Draining sends the request over a connection from before a configuration that drains, if
+	// the data plane was running then. That connection may be closed instead of giving a response.
+	Draining bool `yaml:"draining"`
 	// Times repeats the request; 0 means once.
 	Times int `yaml:"times"`
 	// Parallel is how many of the repeated requests run at once; 0 means one.

@@ -11,12 +11,10 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
@@ -69,22 +67,6 @@ type answer struct {
 	err     error // no answer at all
 }
 
-func (w *World) tlsConfig(s Step, t target) (*tls.Config, error) {
-	name := s.SNI
-	if name == "" {
-		name, _, _ = strings.Cut(t.host, ":")
-	}
-	cfg := &tls.Config{ServerName: name, RootCAs: w.authority.Pool(), MinVersion: tls.VersionTLS12}
-	if s.ClientCert != "" {
-		leaf, err := w.authority.Leaf(s.ClientCert)
-		if err != nil {
-			return nil, err
-		}
-		cfg.Certificates = []tls.Certificate{leaf.TLS}
-	}
-	return cfg, nil
-}
-
 // send sends the step's request once; n numbers repeated requests.
 func (w *World) send(ctx context.Context, gate Gate, s Step, n int) answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
@@ -132,64 +114,28 @@ func (w *World) sendTimed(ctx context.Context, gate Gate, s Step, n int) answer 
 			header.Set(name, value)
 		}
 	}
-	addr := gate.HTTP
-	var tlsConfig *tls.Config
-	if t.tls {
-		addr = gate.HTTPS
-		if tlsConfig, err = w.tlsConfig(s, t); err != nil {
-			return answer{err: err}
-		}
-	}
-	if s.Port != "" {
-		host, _, err := net.SplitHostPort(gate.HTTP)
-		if err != nil {
-			return answer{err: err}
-		}
-		addr = net.JoinHostPort(host, strconv.Itoa(w.ports[s.Port]))
-	}
-	switch {
-	case s.GRPC != "":
-		return checkHealth(ctx, addr, t, tlsConfig, header)
-	case s.HTTP2:
-		return sendHTTP2(ctx, addr, t, tlsConfig, header, s)
-	}
-	return sendHTTP1(ctx, addr, t, tlsConfig, header, s)
-}
-
-// dial connects from the step's client address and sends its preface.
-func (s Step) dial(ctx context.Context, addr string) (net.Conn, error) {
-	var dialer net.Dialer
-	if s.Client != "" {
-		dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(s.Client)}
-	}
-	conn, err := dialer.DialContext(ctx, "tcp", addr)
-	if err != nil || s.Preface == "" {
-		return conn, err
-	}
-	if _, err := io.WriteString(conn, s.Preface+"\r\n"); err != nil {
-		return nil, errors.Join(err, conn.Close())
-	}
-	return conn, nil
-}
-
-// sendHTTP1 writes the request itself, so that the path is sent as written.
-func sendHTTP1(ctx context.Context, addr string, t target, tlsConfig *tls.Config, header http.Header, s Step) answer {
-	conn, err := s.dial(ctx, addr)
+	conn, err := w.connect(ctx, endpointOf(gate, s, t), s)
 	if err != nil {
 		return answer{err: err}
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }() // HTTP/2 clients close it too
+	switch {
+	case s.GRPC != "":
+		return checkHealth(ctx, conn, t, header)
+	case s.HTTP2:
+		return sendHTTP2(ctx, conn, t, header, s)
+	}
+	return sendHTTP1(ctx, conn, t, header, s)
+}
+
+// sendHTTP1 writes the request itself, so that the path is sent as written.
+func sendHTTP1(ctx context.Context, conn net.Conn, t target, header http.Header, s Step) answer {
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = conn.SetDeadline(deadline)
 	}
 	cert := ""
-	if tlsConfig != nil {
-		secure := tls.Client(conn, tlsConfig)
-		if err := secure.HandshakeContext(ctx); err != nil {
-			return answer{err: err}
-		}
+	if secure, ok := conn.(*tls.Conn); ok {
 		cert = secure.ConnectionState().PeerCertificates[0].Subject.CommonName
-		conn = secure
 	}
 	var b strings.Builder
 	version := "1.1"
@@ -247,17 +193,12 @@ func exchange(conn net.Conn, reader *bufio.Reader) error {
 	return nil
 }
 
-func sendHTTP2(ctx context.Context, addr string, t target, tlsConfig *tls.Config, header http.Header, s Step) answer {
+func sendHTTP2(ctx context.Context, conn net.Conn, t target, header http.Header, s Step) answer {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
-	transport := &http.Transport{
-		Protocols:       protocols,
-		TLSClientConfig: tlsConfig,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return s.dial(ctx, addr)
-		},
-	}
+	dial := func(context.Context, string, string) (net.Conn, error) { return conn, nil }
+	transport := &http.Transport{Protocols: protocols, DialContext: dial, DialTLSContext: dial}
 	defer transport.CloseIdleConnections()
 	u, err := url.Parse("http://" + t.host + t.path)
 	if err != nil {
@@ -283,13 +224,10 @@ func sendHTTP2(ctx context.Context, addr string, t target, tlsConfig *tls.Config
 	return answer{status: resp.StatusCode, header: resp.Header, body: string(got), err: err}
 }
 
-func checkHealth(ctx context.Context, addr string, t target, tlsConfig *tls.Config, header http.Header) answer {
-	creds := insecure.NewCredentials()
-	if tlsConfig != nil {
-		creds = credentials.NewTLS(tlsConfig)
-	}
-	conn, err := grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(creds), grpc.WithAuthority(t.host), grpc.WithNoProxy())
+func checkHealth(ctx context.Context, open net.Conn, t target, header http.Header) answer {
+	// The connection has TLS already if the step asks for it.
+	conn, err := grpc.NewClient("passthrough:///"+t.host, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithAuthority(t.host),
+		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return open, nil }))
 	if err != nil {
 		return answer{err: err}
 	}

@@ -6,6 +6,11 @@
 // lists requests and the expected responses; other files are configurations that a step
 // applies. In a case whose name begins with agent_, each Envoy has an agent.
 //
+// Each case runs in two orders. In the first, data planes start with config.yaml. In the second,
+// running data planes get it in place of another configuration, and requests use connections that
+// were opened before the latest change. A configuration that changes listeners must say why in a
+// line "# drains: REASON"; the requests after it use new connections.
+//
 // In configurations a dollar sign marks a value that the test supplies:
 //
 //	$a $b $c        the port on 127.0.0.1 of an HTTP backend

@@ -15,8 +15,8 @@ import (
 const metricsDelay = 8 * time.Second
 
 // compareMetrics compares metrics, each written as `name{label="value"}`: the sum of those that
-// have these labels.
-func (e Expect) compareMetrics(ctx context.Context, url string) error {
+// have these labels, less what they were before.
+func (e Expect) compareMetrics(ctx context.Context, url, before string) error {
 	for deadline := time.Now().Add(metricsDelay); len(e.Metrics) > 0; {
 		text, err := get(ctx, url)
 		if err != nil {
@@ -24,7 +24,7 @@ func (e Expect) compareMetrics(ctx context.Context, url string) error {
 		}
 		var problems []error
 		for metric, want := range e.Metrics {
-			if got := sum(text, metric); got != want {
+			if got := sum(text, metric) - sum(before, metric); got != want {
 				problems = append(problems, fmt.Errorf("%s is %v, want %v", metric, got, want))
 			}
 		}

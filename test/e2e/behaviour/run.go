@@ -24,6 +24,10 @@ func (c *Case) Run(ctx context.Context, w *World, gate Gate, apply func(ctx cont
 		return err
 	}
 	for i, s := range c.Steps {
+		if s.Apply != "" && w.early.used(gate) {
+			w.early.close(gate)
+			w.openEarly(ctx, gate, c.Configs[s.Apply], c.Steps[i+1:])
+		}
 		if err := w.step(ctx, c, gate, s, apply); err != nil {
 			return fmt.Errorf("step %d (%s): %w", i+1, s, err)
 		}
@@ -103,6 +107,9 @@ func (w *World) request(ctx context.Context, gate Gate, s Step) error {
 	answers := w.sendAll(ctx, gate, s)
 	from, failed := map[string]int{}, 0
 	for i, a := range answers {
+		if a.err != nil && s.Draining {
+			continue
+		}
 		if a.err != nil && s.Expect.Failed > 0 {
 			failed++
 			continue
@@ -128,7 +135,7 @@ func (w *World) request(ctx context.Context, gate Gate, s Step) error {
 	if failed != s.Expect.Failed {
 		return fmt.Errorf("%d requests had no answer, want %d", failed, s.Expect.Failed)
 	}
-	return errors.Join(s.Expect.compareShares(from, len(answers)), s.Expect.compareTries(before, w.tries()), w.compareNewest(s.Expect.Newest), logged.compare(ctx), w.stores.compare(ctx, s.Expect.Stored), w.collector.compare(ctx, s.Expect.Traced, answers[0].echo.Headers), s.Expect.compareMetrics(ctx, gate.Metrics))
+	return errors.Join(s.Expect.compareShares(from, len(answers)), s.Expect.compareTries(before, w.tries()), w.compareNewest(s.Expect.Newest), logged.compare(ctx), w.stores.compare(ctx, s.Expect.Stored), w.collector.compare(ctx, s.Expect.Traced, answers[0].echo.Headers), s.Expect.compareMetrics(ctx, gate.Metrics, w.metricsBefore[gate]))
 }
 
 func (w *World) sendAll(ctx context.Context, gate Gate, s Step) []answer {

@@ -34,6 +34,9 @@ type World struct {
 	runs      int
 	browsers  map[string]http.CookieJar // by name
 	ports     map[string]int            // of data planes, by name
+
+	early         earlyConnections
+	metricsBefore map[Gate]string // what data planes had counted before the case
 }
 
 // NewWorld starts the backends that the case names.
@@ -42,7 +45,7 @@ func NewWorld(c *Case, authority *pki.Authority) (*World, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &World{authority: authority, idp: provider, stores: newStores(), collector: &collector{spans: map[string]map[string]string{}}, backends: map[string]*upstream.Backend{}, ports: map[string]int{}}
+	w := &World{authority: authority, idp: provider, stores: newStores(), collector: &collector{spans: map[string]map[string]string{}}, backends: map[string]*upstream.Backend{}, ports: map[string]int{}, metricsBefore: map[Gate]string{}}
 	for _, config := range c.Configs {
 		for _, m := range placeholder.FindAllStringSubmatch(config, -1) {
 			name := m[1]
@@ -105,6 +108,7 @@ func (w *World) Backend(name string) *upstream.Backend { return w.backends[name]
 
 // Close stops the backends.
 func (w *World) Close() {
+	w.early.close(w.early.gates...)
 	w.stores.close()
 	if w.redis != nil {
 		w.redis.Close()
