@@ -120,7 +120,7 @@ func TestApply_DomainMovesBetweenVirtualHosts(t *testing.T) {
 	if who("one.test") != "a" || who("two.test") != "b2" || who("b.test") != "b2" {
 		t.Errorf("after the move: %s %s %s", who("one.test"), who("two.test"), who("b.test"))
 	}
-	if why := l.refuses(vhost("c", []string{"c.test/*", "one.test/*"}, tag("c", `{"prefix":"/"}`))); !strings.Contains(why, `domain "one.test/*" is also in virtual host "muster/a" too`) {
+	if why := l.refuses(vhost("c", []string{"c.test/*", "one.test/*"}, tag("c", `{"prefix":"/"}`))); !strings.Contains(why, `domain "one.test/*" is also in virtual host "muster/a"`) {
 		t.Errorf("twice: %s", why)
 	}
 	if who("one.test") != "a" || who("c.test") != "" {
