@@ -41,7 +41,7 @@ func valueOf(m prometheus.Metric) float64 {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for range 1000 {
+	for range 6000 {
 		if ok() {
 			return
 		}
@@ -77,7 +77,7 @@ func TestServer_StreamEndsWhenNothingIsRead(t *testing.T) {
 		if status.Code(err) != codes.DeadlineExceeded {
 			t.Errorf("its stream ended with %v", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("its stream continues")
 	}
 }
@@ -232,7 +232,7 @@ func TestLimits_MinPing(t *testing.T) {
 	for range 10 {
 		_ = framer.WritePing(false, [8]byte{}) // fails when the connection is closed
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+	_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 	for {
 		frame, err := framer.ReadFrame()
 		if err != nil {

@@ -102,7 +102,7 @@ services:
 		check(step.change)
 	}
 	_, err = s.sync(t.Context(), "kept", fmt.Sprintf("listeners: [{id: db, port: %d}, {id: other, port: %[1]d}]", port[0]))
-	if err == nil || !strings.Contains(err.Error(), "listener/db listens on port") {
+	if err == nil || !strings.Contains(err.Error(), "listener/db already listens on port") {
 		t.Errorf("two listeners on one port: %v", err)
 	}
 }

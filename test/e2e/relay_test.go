@@ -141,7 +141,8 @@ func TestRelay_ColdStartWithoutControlPlane(t *testing.T) {
 	a := startBackend(t, "a")
 	s := newSite(t, 0)
 	dir := t.TempDir()
-	if _, err := s.commit(ctx, "default", serviceOn("shop", "shop.example.com", "/shop", a), routeOf("shop", "/*")); err != nil {
+	revision, err := s.commit(ctx, "default", serviceOn("shop", "shop.example.com", "/shop", a), routeOf("shop", "/*"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	agent := startRelay(t, func() (*control.Relay, error) {
@@ -165,6 +166,10 @@ func TestRelay_ColdStartWithoutControlPlane(t *testing.T) {
 			if err := eventually(ctx, 30*time.Second, func() error { return p.answers(ctx, "shop.example.com/shop/x", 200) }); err != nil {
 				t.Fatalf("%s: %v", p.name, err)
 			}
+		}
+		// The gateway serves a revision before it is on disk, and acknowledges it afterwards.
+		if err := s.wait(ctx, "default", revision, 2); err != nil {
+			t.Fatal(err)
 		}
 	})
 	s.Kill()
