@@ -325,6 +325,8 @@ func TestStored_RegularExpressionsMatchAsBefore(t *testing.T) {
 		{`[host, "~~", '^\pL+\.test$']`, []string{"ann.test/"}, []string{"a1.test/"}},
 		{`[uri, "~~", '^/caf[éè]?$']`, []string{"/caf", "/caf?a"}, []string{"/cafe"}},
 		{`[uri, "~~", '^/\Qa.b']`, []string{"/a.b"}, []string{"/axb"}},
+		{`[uri, "~~", '(?:^/a){1}']`, []string{"/ab"}, []string{"/b/a"}},
+		{`[arg_a, "!", "~~", '(?:a$){1}']`, []string{"/p?a=ab"}, []string{"/p?a=ba&b"}},
 		{`[uri, "~~", '^/f/[a-z0-9%]+$']`, []string{"/f/a%20b"}, []string{"/f/a/b"}},
 		{`[uri, "~~", '%[0-9A-F]{2}']`, []string{"/a%20b"}, []string{"/a?%20"}},
 	} {
@@ -367,6 +369,8 @@ func TestStored_EdgeObjects(t *testing.T) {
 		{file: guarded(`plugins: {limit-count: {count: 1, time_window: 1, key_type: constant, key: "$secret://a/b"}}`, ``, ``), holds: "limit-count"},
 		{file: guarded(`plugins: {key-auth: {for_apisix_only: 1}, skywalking: {}}`, ``, ``), holds: "/admin/"},
 		{file: guarded(`status: 0, plugins: {new-auth: {}}`, ``, ``), holds: "service/open", lacks: "/admin/"},
+		{file: guarded(`plugins: {cors: {allow_origins_by_regex: ['\Qa.test', '\Qb\E']}}`, ``, ``), holds: `\Qa.test\E`, lacks: `\E\E`},
+		{file: guarded(`uris: [/a.b], plugins: {proxy-rewrite: {regex_uri: ['\Qa.b', new]}}`, ``, ``), holds: "/new"},
 		{file: key(" leading space"), holds: " leading space"},
 		{file: key("${KEY}"), holds: "${KEY}"},
 		{file: key("$env://KEY"), holds: "other-key", lacks: "$env://KEY", report: "consumer/a is served without a plugin: plugins.key-auth.key"},

@@ -27,6 +27,7 @@ const (
 	closedStream
 	closedSsl
 	closedConsumer
+	oversized
 	closesDependents
 	leftOut
 	withoutPlugin
@@ -39,6 +40,7 @@ func (e effect) String() string {
 		closedStream:     "closes its connections",
 		closedSsl:        "is not served",
 		closedConsumer:   "cannot authenticate",
+		oversized:        "may be refused by data planes",
 		closesDependents: "closes what depends on it",
 		leftOut:          "is left out",
 		withoutPlugin:    "is served without a plugin",
@@ -134,7 +136,7 @@ func (t *txn) effectOn(key resource.Key) effect {
 func (t *txn) settle() ([]fault, resource.Problems) {
 	closed := map[resource.Key]bool{}
 	for _, f := range t.faults {
-		closed[f.object] = closed[f.object] || f.effect < closesDependents
+		closed[f.object] = closed[f.object] || f.effect <= closedConsumer
 	}
 	problems := sortedProblems(t.problems)
 	for _, p := range problems {

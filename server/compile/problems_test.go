@@ -118,8 +118,8 @@ func TestNext_TooLargeResource(t *testing.T) {
 	}
 	// What was so before is no reason to refuse something else.
 	view, changes = commit(`{services: [{id: other, name: other, upstream: {nodes: []}}]}`)
-	if _, _, problems = compiled.Next(view, changes); len(problems) != 0 {
-		t.Errorf("an unrelated change: %v", problems)
+	if compiled, _, problems = compiled.Next(view, changes); len(problems) != 0 || compiled.Report(0).GetTotal() != 1 {
+		t.Errorf("an unrelated change: problems %v, report %v", problems, compiled.Report(1))
 	}
 
 	var consumers strings.Builder

@@ -437,9 +437,8 @@ func (t *txn) tooLarge(before, after *Resource) {
 	}
 	if before == nil || len(after.Body) > len(before.Body) {
 		t.problem(object, problem)
-	} else {
-		t.fail(object, t.effectOn(object), resource.Problems{problem})
 	}
+	t.fail(object, oversized, resource.Problems{problem})
 }
 
 // effective returns the resource that clients get under a key.

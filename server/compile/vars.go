@@ -80,7 +80,13 @@ func (c *conditions) add(v resource.Condition) *resource.Problem {
 			tolerated, problem.Warning = problem, true
 		}
 	}
-	return cmp.Or(c.compare(v, m, negated, valuePath), tolerated)
+	problem := c.compare(v, m, negated, valuePath)
+	if re, err := syntax.Parse(m.regex, syntax.Perl); problem != nil && !problem.Warning && err == nil && m.values == nil {
+		m.regex = re.Simplify().String() // an anchor may stand in a needless group
+		again := c.compare(v, m, negated, valuePath)
+		problem.Warning = again == nil || again.Warning
+	}
+	return cmp.Or(problem, tolerated)
 }
 
 func unsupported(path, message, hint string) *resource.Problem {

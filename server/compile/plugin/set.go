@@ -184,6 +184,7 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 	var problems resource.Problems
 	var needed []string // filter state of the chains that can run the guards
 	for _, c := range configs {
+		c.Config = asStored(c.Name, c.Config)
 		found, _ := s.Faults(c.Name, c.Where, c.Config).Warnings()
 		if len(found) == 0 && !disabled(c.Config) && s.withoutEffect(c.Name) == "" {
 			// An unknown field that Check refuses was stored by a version that knows it. Other
