@@ -79,6 +79,7 @@ func pages() []page {
 		{"docs/secrets.md", nil, nil},
 		{"docs/load-balancer.md", nil, nil},
 		{"docs/capacity.md", nil, nil},
+		{"docs/draining.md", nil, nil},
 	}
 }
 
