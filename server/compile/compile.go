@@ -66,7 +66,12 @@ type Compiled struct {
 	parts   *iradix.Tree[part]
 	partsOf *iradix.Tree[[]string]
 	// out holds what was compiled, raw the xds_resources also by their ids.
-	out, raw *iradix.Tree[*Resource]
+	out, raw  *iradix.Tree[*Resource]
+	*findings // a pointer keeps Compiled comparable
+}
+
+// findings is what is wrong with a compilation.
+type findings struct {
 	// faults are the objects that are not served as they are stored, the most severe first.
 	faults []fault
 	// problems are all that the compilation has, and large the resources above their size limit.
@@ -84,14 +89,15 @@ type fixed struct {
 // group has.
 func Empty() *Compiled {
 	return &Compiled{
-		fixed:   &fixed{plugin.Set(), notFound()},
-		tree:    newTree(),
-		routes:  iradix.New[[]*placement](),
-		owned:   iradix.New[[]Key](),
-		parts:   iradix.New[part](),
-		partsOf: iradix.New[[]string](),
-		out:     iradix.New[*Resource](),
-		raw:     iradix.New[*Resource](),
+		findings: &findings{},
+		fixed:    &fixed{plugin.Set(), notFound()},
+		tree:     newTree(),
+		routes:   iradix.New[[]*placement](),
+		owned:    iradix.New[[]Key](),
+		parts:    iradix.New[part](),
+		partsOf:  iradix.New[[]string](),
+		out:      iradix.New[*Resource](),
+		raw:      iradix.New[*Resource](),
 	}
 }
 

@@ -358,7 +358,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
 		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), tree: t.after, routes: t.routes.CommitOnly(), owned: t.owned.CommitOnly(),
 		parts: t.parts.CommitOnly(), partsOf: t.partsOf.CommitOnly(),
-		out: t.out.CommitOnly(), raw: t.raw.CommitOnly(),
+		out: t.out.CommitOnly(), raw: t.raw.CommitOnly(), findings: &findings{},
 	}
 	for _, key := range t.from.large {
 		if _, touched := t.touched[key]; !touched {
