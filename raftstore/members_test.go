@@ -167,14 +167,15 @@ func flip(data, text []byte) (n int) {
 
 func TestAutopilot_KeepsMinimumQuorum(t *testing.T) {
 	t.Parallel()
+	const deadAfter = 6 * time.Second // more than a live server is silent on a busy machine
 	c := newCluster(t, 4, func(_ int, cfg *Config) {
-		cfg.Autopilot.MinQuorum, cfg.Autopilot.DeadAfter = 3, 500*time.Millisecond
+		cfg.Autopilot.MinQuorum, cfg.Autopilot.DeadAfter = 3, deadAfter
 	})
 	mustApply(t, c.members[0].Store, groupG())
 	c.followers()[0].stop()
 	eventually(t, "the dead server to be removed", func() bool { return c.leader().voters() == 3 })
 	c.followers()[0].stop()
-	time.Sleep(3 * c.leader().cfg.HeartbeatTimeout) // it counts as unhealthy after two
+	time.Sleep(deadAfter + time.Second)
 	if n := c.leader().voters(); n != 3 {
 		t.Errorf("%d voters are left of a minimum of 3", n)
 	}

@@ -46,7 +46,8 @@ func TestSlowLink_FollowerCatchesUp(t *testing.T) {
 		}
 	})
 	leader := c.leader()
-	mustApply(t, leader.Store, groupG())
+	// On a busy machine heartbeats miss that timeout, too, which causes elections.
+	mustApply(t, leader.Store, repeatable(groupG()))
 	behind := c.followers()[0]
 	behind.stop()
 	random := func(size int) string {
@@ -55,7 +56,7 @@ func TestSlowLink_FollowerCatchesUp(t *testing.T) {
 		return base64.StdEncoding.EncodeToString(b)
 	}
 	for _, size := range []int{300 << 10, 300 << 10, 300 << 10, 300 << 10, 300 << 10, 1 << 20} {
-		mustApply(t, leader.Store, putService("g", "a", random(size)))
+		mustApply(t, leader.Store, repeatable(putService("g", "a", random(size))))
 	}
 	c.restart(behind)
 	eventually(t, "the follower to catch up", func() bool { return behind.State().Index() >= leader.State().Index() })

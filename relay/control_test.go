@@ -47,6 +47,7 @@ func TestRelay_CutOffRelaySendsDataPlanesElsewhere(t *testing.T) {
 	l := newLink(t, c.addr())
 	cut := newRelay(t, "cut", []string{l.addr()}, func(cfg *Config) { cfg.RebalanceAfter = 300 * time.Millisecond })
 	other := newRelay(t, "other", []string{c.addr()})
+	eventually(t, "the first relay serves", func() bool { return cut.Ready() == nil && !cut.control.Route().GetCutOff() })
 	mobile := newPlane(t, "mobile", "edge", []string{cut.addr(), other.addr()})
 	bound := newPlane(t, "bound", "edge", []string{cut.addr()})
 	for _, p := range []*plane{mobile, bound} {

@@ -16,10 +16,11 @@ func TestCutOff_SendsDataPlanesElsewhere(t *testing.T) {
 	c := startTrio(t, func(cfg *Config) { cfg.CutOffAfter = 200 * time.Millisecond })
 	c.nodes[0].group("g")
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()
-	n := c.nodes[2]
+	// The leader remains: a follower would lead for a moment after the leader's stop.
+	n := c.nodes[c.leader()]
 	dp := n.dataPlane("dp", "g")
 	n.until("g", "dp", synced, rev)
-	for _, other := range c.nodes[:2] {
+	for _, other := range c.followers() {
 		if err := other.stop(); err != nil {
 			t.Fatal(err)
 		}
