@@ -15,14 +15,21 @@ import (
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
-// released returns the binary of a release, or skips the test. The test runs in parallel.
+// released is releasedBinary, and makes the test run in parallel.
 func released(t *testing.T, commit string) string {
+	t.Helper()
+	binary := releasedBinary(t, commit)
+	t.Parallel()
+	return binary
+}
+
+// releasedBinary returns the binary of a release, or skips the test.
+func releasedBinary(t *testing.T, commit string) string {
 	t.Helper()
 	binary := os.Getenv("MUSTER_E2E_" + commit)
 	if binary == "" {
 		t.Skipf("MUSTER_E2E_%s is not set to the binary of that release: run make e2e-upgrade", commit)
 	}
-	t.Parallel()
 	return binary
 }
 
