@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -28,7 +29,12 @@ var (
 )
 
 // Set returns the plugins that muster knows.
-func Set() *Plugins {
+func Set() *Plugins { return set() }
+
+// set is built once: parsing the schemas takes longer than compiling a small group.
+var set = sync.OnceValue(newSet)
+
+func newSet() *Plugins {
 	s := &Plugins{all: All(), byName: map[string]*Plugin{}, meta: metaSchema()}
 	for i := range s.all {
 		s.byName[s.all[i].Name] = &s.all[i]
