@@ -30,7 +30,7 @@ func logTo(t *testing.T, format map[string]any) []*accesslogv3.AccessLog {
 
 func TestAccessLog_RefusesWhatItCannotWrite(t *testing.T) {
 	for want, format := range map[string]map[string]any{
-		`"a" is not a string`:                   {"a": 1},
+		`"a" is not a string`:              {"a": 1},
 		"operator %NONSENSE% is not":       {"a": "%NONSENSE%"},
 		"operator %METADATA(CLUSTER:a:b)%": {"a": "%METADATA(CLUSTER:a:b)%"},
 	} {

@@ -563,7 +563,7 @@ func TestRetry_RefusedStreamGoesToAnotherHost(t *testing.T) {
 		}
 	}
 	// net/http retries at the same host once immediately, and then after pauses of seconds.
-if n := refused.Load(); n < 1 || n > 2*4 {
+	if n := refused.Load(); n < 1 || n > 2*4 {
 		t.Errorf("%d streams of 4 requests were refused", n)
 	}
 }
