@@ -12,8 +12,9 @@ corpus=$(go env GOCACHE)/fuzz/muster
 
 passed=0
 for dir in $(git grep -l '^func Fuzz' -- '*_test.go' | xargs -n 1 dirname | sort -u); do
-  # One instrumented binary for all targets of the package: `go test -fuzz` links one for each.
-  go -C "$dir" test -c -vet off -fuzz . -o "$work/test"
+  # One binary for all targets of the package, with coverage counters in this module only. `go test
+  # -fuzz` would link one for each target, and compile every dependency again.
+  go -C "$dir" test -c -vet off -gcflags "$(go list -m)/...=-d=libfuzzer" -o "$work/test"
   for target in $(cd "$dir" && "$work/test" -test.list '^Fuzz' | grep '^Fuzz'); do
     echo "$dir $target"
     # The workers stop after a number of seconds; minimizing is bounded so that they do.
