@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 )
 
 // Of returns the lowest level that understands the whole object, and at least atLeast.
@@ -46,17 +45,6 @@ func (l Level) Drops(r *musterv1.Resource) string {
 	}
 	if path := (walk{table: tables()[max(l, First)]}).message(r.ProtoReflect()); path != "" {
 		return path[1:]
-	}
-	return ""
-}
-
-// lacksAtFirst has the rules of level 1 that a table cannot express.
-func lacksAtFirst(r *musterv1.Resource, kind string) string {
-	if route := r.GetRoute(); route != nil && route.GetServiceId() == "" && route.GetUpstream() == nil {
-		return "route.upstream"
-	}
-	if len(resource.SecretRefs(r)) > 0 {
-		return kind
 	}
 	return ""
 }

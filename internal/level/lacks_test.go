@@ -23,7 +23,7 @@ func route(fields string) string { return `{"route": {"id": "r", "service_id": "
 func TestLacks_AtTheFirstLevel(t *testing.T) {
 	for _, c := range []struct{ object, lacks, drops string }{
 		{route(`"uris": ["/a/*"], "vars": [["arg_a", "==", "1"]], "plugins": {"key-auth": {"_meta": {"disable": true}}}`), "", ""},
-		{route(`"plugins": {"limit-count": {"count": 1, "key": "$remote_addr ${http_x}", "rejected_code": 429}}`), "", ""},
+		{route(`"plugins": {"limit-count": {"count": 1, "key_type": "var_combination", "key": "$remote_addr ${http_x}", "rejected_code": 429}}`), "", ""},
 		{route(`"plugins": {"proxy-rewrite": {"headers": {"set": {"A": "$host, 5$", "B": 1}}}}`), "", ""},
 		{`{"consumer": {"username": "a", "plugins": {"key-auth": {"key": "k"}}}}`, "", ""},
 		{`{"service": {"upstream": {"nodes": [{"host": "a", "metadata": {"any": 1}}], "keepalive_pool": {"size": 320}}}}`, "", ""},
@@ -32,6 +32,14 @@ func TestLacks_AtTheFirstLevel(t *testing.T) {
 		{route(`"plugins": {"cors": {"_meta": {"filter": []}}}`), "route.plugins.cors._meta.filter", ""},
 		{route(`"plugins": {"limit-count": {"policy": "redis"}}`), "route.plugins.limit-count.policy", ""},
 		{route(`"plugins": {"proxy-rewrite": {"headers": {"set": {"A": "$arg_a"}}}}`), "route.plugins.proxy-rewrite.headers.set.A", ""},
+		{route(`"plugins": {"limit-count": {"key_type": "constant", "key": "all"}}`), "", ""},
+		{route(`"plugins": {"limit-count": {"key": "arg_a"}}`), "route.plugins.limit-count.key", ""},
+		{route(`"plugins": {"proxy-rewrite": {"headers": {"set": {"Host": "a"}}}}`), "route.plugins.proxy-rewrite.headers", ""},
+		{route(`"plugins": {"proxy-rewrite": {"regex_uri": ["a", "b", "c", "d"]}}`), "route.plugins.proxy-rewrite.regex_uri", ""},
+		{route(`"vars": [["uri", "~~", "^/[^/]+$"], ["http_a", "~~", "(a|$)"]]`), "", ""},
+		{route(`"vars": [["AND", ["uri", "~~", "^/a(/|$)"]]]`), "route.vars[0][1]", ""},
+		{route(`"upstream": {"checks": {"active": {"unhealthy": {"http_failures": 2, "timeouts": 2}}}}`), "", ""},
+		{route(`"upstream": {"checks": {"active": {"unhealthy": {"http_statuses": [500]}}}}`), "route.upstream.checks", ""},
 		{route(`"uris": ["/a", "/a/:id"]`), "route.uris[1]", ""},
 		{route(`"vars": [["server_port", "==", 80]]`), "route.vars[0][0]", ""},
 		{route(`"plugin_config_id": "p"`), "route.plugin_config_id", "route.plugin_config_id"},

@@ -77,7 +77,7 @@ func TestUpgrade_TableOfLevel1IsTrue(t *testing.T) {
 			case lacks == "" || err != nil && status.Code(err) != codes.InvalidArgument:
 				t.Errorf("%s/%s: %v", c.Name, name, err)
 			case err == nil:
-				t.Logf("%s/%s: accepted, and not served as written: %s", c.Name, name, lacks)
+				t.Logf("%s/%s is accepted, although the table lacks %s", c.Name, name, lacks)
 			}
 		}
 		w.Close()
