@@ -27,7 +27,7 @@ const (
 	codecVersion = 1
 	headerSize   = 10
 	compressFrom = 4 << 10
-	largeCommit  = 16 << 20
+	largeCommit  = level.MaxCommitAtFirst
 )
 
 var codecMagic = [2]byte{'m', 'l'}
@@ -214,6 +214,9 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 	cmd := &musterv1.Command{}
 	if err := proto.Unmarshal(body, cmd); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrPoison, err)
+	}
+	if g := cmd.GetCreateGroup(); g != nil && typ == typeCreateGroup {
+		g.Level = 0 // an older server passed the field on without knowing it, and made a group of level 2
 	}
 	if is := commandType(cmd); is != typ && (is != typeCommit || !isCommit(typ)) {
 		return nil, fmt.Errorf("%w: the entry has type %d, but its command has type %d", ErrPoison, typ, commandType(cmd))

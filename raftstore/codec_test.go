@@ -158,6 +158,18 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 	}
 }
 
+// Skipping the entry would leave this server without a group that the older ones have.
+func TestDecodeCommand_GroupThatAnOlderServerCreatedWithALevel(t *testing.T) {
+	body, err := proto.Marshal(examples()["create_group_level3"])
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd, err := decodeCommand(sealEntry(codecVersion, flagRequired, typeCreateGroup, body))
+	if g := cmd.GetCreateGroup(); err != nil || g.GetId() != "g" || g.GetLevel() != 0 {
+		t.Errorf("read %v, %v", cmd, err)
+	}
+}
+
 func wrapHex(data []byte) string {
 	var out strings.Builder
 	for len(data) > 0 {

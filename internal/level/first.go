@@ -12,6 +12,9 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
+// MaxCommitAtFirst is the size of the largest encoded command that level 1 reads, in bytes.
+const MaxCommitAtFirst = 16 << 20
+
 // lacksAtFirst has the rules of level 1 that a table cannot express. A server of that level leaves
 // out a route that breaks one.
 func lacksAtFirst(r *musterv1.Resource, kind string) string {

@@ -85,7 +85,7 @@ func TestSnapshot_IsMarkedWithTheLevelOfItsContent(t *testing.T) {
 		if format, fenced := marks(t, s.Encoded()); s.Level() != c.level || format != c.format || fenced != (c.level == 2) {
 			t.Errorf("%s: level %s, format %d, fenced %t; want level %s, format %d", name, s.Level(), format, fenced, c.level, c.format)
 		}
-		// An older command line can save it, and the marks do not change the content.
+		// An older command line can save it, and the marks change nothing but the levels of groups.
 		if format, fenced := marks(t, s.EncodedFor(level.First)); format != 1 || fenced {
 			t.Errorf("%s: an older command line gets format %d, fenced %t", name, format, fenced)
 		}
@@ -95,8 +95,9 @@ func TestSnapshot_IsMarkedWithTheLevelOfItsContent(t *testing.T) {
 				t.Fatal(err)
 			}
 			want, _ := s.Checksum()
-			if got, _ := restored.Checksum(); got != want || restored.Level() != c.level {
-				t.Errorf("%s: restored for level %s, the state differs", name, reader)
+			got, _ := restored.Checksum()
+			if lowered := reader < c.level && c.level == 3; (got != want) != lowered || (restored.Level() < c.level) != lowered {
+				t.Errorf("%s: saved by level %s, restored at level %s", name, reader, restored.Level())
 			}
 		}
 	}

@@ -83,6 +83,7 @@ type builder struct {
 	state  *State
 	sum    *checksum
 	header bool
+	format uint32
 	done   bool
 
 	// group is the one whose resources and revisions are being read.
@@ -151,7 +152,7 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 	case h.GetEpoch() == 0 || h.GetEpoch() > maxVersion:
 		return fmt.Errorf("has epoch %d", h.GetEpoch())
 	}
-	b.header = true
+	b.header, b.format = true, h.GetFormat()
 	b.state.epoch, b.state.index, b.state.term = h.GetEpoch(), h.GetIndex(), h.GetTerm()
 	for _, batch := range h.GetAudit() {
 		b.state.audit = b.state.audit.with(batch)
@@ -172,6 +173,9 @@ func (b *builder) beginGroup(meta *musterv1.Group) error {
 	}
 	if b.tail {
 		return errors.New("is a group after the last one")
+	}
+	if b.format < formatLevel3 {
+		meta.Level = 0 // older servers and command lines carry the field along without acting on it
 	}
 	if err := checkGroup(meta); err != nil {
 		return fmt.Errorf("group %q: %w", meta.GetId(), err)

@@ -47,7 +47,7 @@ func (s *State) Encoded() iter.Seq2[[]byte, error] { return s.EncodedFor(level.N
 
 // EncodedFor is Encoded for a backup that a command line of some level saves. Those of levels 1 and 2
 // parse it and keep nothing that is marked as newer, so they get the mark only if a server of level 2
-// would misread an object. The records are complete either way.
+// would misread an object. Without the mark, the groups are restored at level 2.
 func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		var needs level.Level

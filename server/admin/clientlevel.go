@@ -30,15 +30,16 @@ func (s *Service) clientLevel(ctx context.Context) level.Level {
 	if len(agent) == 0 || !strings.HasPrefix(agent[0], "muster-cli/") {
 		return level.Newest
 	}
-	if p, ok := peer.FromContext(ctx); ok && s.level2.Contains(p.Addr) {
+	if p, ok := peer.FromContext(ctx); ok && s.level2.Contains(p.Addr) && !strings.Contains(agent[0], firstRelease) {
 		return level.Oldest
 	}
 	return level.First
 }
 
-// noteLevel2 records that the caller's connection is not that of a command line of level 1. Neither
-// released command line states a level. Before it replaces an object, that of level 2 lists resources
-// with `settings` or gets the object, on the same connection; that of level 1 does neither.
+// noteLevel2 records that the caller's connection may be that of a command line of level 2. Neither
+// released command line states a level, and a build may lack its version. Before it replaces an
+// object, that of level 2 lists resources with `settings` or gets the object, on the same connection.
+// That of level 1 never sets `settings`, and gets an object only to print it.
 func (s *Service) noteLevel2(ctx context.Context) {
 	if p, ok := peer.FromContext(ctx); ok && s.clientLevel(ctx) == level.First {
 		s.level2.Add(p.Addr, struct{}{}) // a pointer, which no later connection can have

@@ -92,9 +92,7 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 		err = s.requireServers(ctx, level.Oldest, "group.managed_by")
 	}
 	if err == nil && slices.Contains(fields, fieldLevel) {
-		err = s.setLevel(ctx, req)
-		fields = slices.DeleteFunc(slices.Clone(fields), func(name string) bool { return name == fieldLevel })
-		if err == nil && len(fields) == 0 {
+		if err = s.setLevel(ctx, req); err == nil {
 			got, err := s.GetGroup(ctx, &musterv1.GetGroupRequest{Group: req.GetGroup().GetId()})
 			return &musterv1.UpdateGroupResponse{Group: got.GetGroup()}, err
 		}

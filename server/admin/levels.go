@@ -62,6 +62,15 @@ func (s *Service) checkServers(ctx context.Context, changes []*musterv1.Change) 
 	return nil
 }
 
+// checkSizeForServers refuses a command that a server of level 1 could not read.
+func (s *Service) checkSizeForServers(ctx context.Context, cmd *musterv1.Command) error {
+	const addedLater = 64 // the expected revision and mark
+	if has, _ := s.oldestServer(ctx, level.First); has > level.First || proto.Size(cmd)+addedLater <= level.MaxCommitAtFirst {
+		return nil
+	}
+	return s.requireServers(ctx, level.Oldest, fmt.Sprintf("a transaction of more than %d MiB", level.MaxCommitAtFirst>>20))
+}
+
 // checkGroupLevel refuses objects above the group's level: the changed ones, or all when the level
 // is lowered.
 func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resource.Problems) {
@@ -120,6 +129,9 @@ func (s *Service) checkRequestedLevel(ctx context.Context, l level.Level) error 
 
 // setLevel changes the level of a group, as a revision.
 func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest) error {
+	if len(req.GetUpdateMask()) > 1 { // the two kinds of change cannot be one log entry
+		return underGroup(&state.InvalidError{Field: fieldLevel, Reason: "cannot be changed together with other fields; make two updates"})
+	}
 	g, err := s.readGroup(ctx, req.GetGroup().GetId(), false)
 	if err != nil {
 		return err
@@ -129,6 +141,9 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 		return nil
 	}
 	if err := s.checkRequestedLevel(ctx, l); err != nil {
+		return err
+	}
+	if err := s.requireServers(ctx, level.Newest, "a change of group.level"); err != nil {
 		return err
 	}
 	if l > g.View().Level() && !req.GetForce() {

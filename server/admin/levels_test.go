@@ -92,7 +92,12 @@ func TestCommit_IsRefusedBeforeTheLogWhileAServerIsOlder(t *testing.T) {
 	if h.store.applied != applied || len(h.asked) > 0 {
 		t.Error("a refused write was proposed or forwarded")
 	}
+	large := &musterv1.Command{Author: strings.Repeat("a", level.MaxCommitAtFirst)}
+	wantText(t, h.svc.checkSizeForServers(t.Context(), large), "16 MiB", `server "old"`)
 	h.oldestServerAt(level.Oldest)
+	if err := h.svc.checkSizeForServers(t.Context(), large); err != nil {
+		t.Error(err)
+	}
 	h.commit(req.GetChanges()...)
 }
 
@@ -133,6 +138,11 @@ func TestUpdateGroup_Level(t *testing.T) {
 	wantCode(t, err, codes.FailedPrecondition, ReasonDataPlanesOlder)
 	wantText(t, err, "north", "gw-old")
 	_, err = h.setLevel(4, true)
+	wantCode(t, err, codes.InvalidArgument, ReasonInvalid)
+
+	_, err = h.admin.UpdateGroup(h.as(adminKey), &musterv1.UpdateGroupRequest{
+		Group: &musterv1.Group{Id: "g", Level: 3, HistoryLimit: 99999}, UpdateMask: []string{"level", "history_limit"}, Force: true,
+	})
 	wantCode(t, err, codes.InvalidArgument, ReasonInvalid)
 
 	if g, err := h.setLevel(3, true); err != nil || g.GetLevel() != 3 || g.GetRevision() != 1 {
@@ -207,7 +217,9 @@ func TestOlderCommandLine_CannotDropFields(t *testing.T) {
 		}
 	}
 	// The same address as level2, on another connection.
-	for _, err := range []error{list(connection(cli...), false), replace(connection(cli...), plain)} {
+	_, get := h.svc.GetResource(connection("user-agent", "muster-cli/v0.0.0-20261217000000-68ca23600000"),
+		&musterv1.GetResourceRequest{Group: "g", Key: &musterv1.ResourceKey{Kind: musterv1.Kind_KIND_SERVICE, Id: "s"}})
+	for _, err := range []error{get, list(connection(cli...), false), replace(connection(cli...), plain)} {
 		wantCode(t, err, codes.FailedPrecondition, ReasonRefused)
 		wantText(t, err, "service/s", "upstream.retry_statuses", "upgrade")
 	}

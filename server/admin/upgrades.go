@@ -11,7 +11,7 @@ import (
 	"github.com/musterhq/muster/server/fleet"
 )
 
-// firstRelease begins the version of programs of level 1, where their build recorded one.
+// firstRelease is in the version of programs of level 1, where their build recorded one.
 const firstRelease = "68ca236"
 
 // planesOf returns the data planes of a group with their levels and the warnings about versions.
@@ -27,7 +27,7 @@ func (s *Service) planesOf(g *state.Group, opts fleet.ListOptions) []*musterv1.D
 func (s *Service) relaysOf(g *state.Group) []*musterv1.Relay {
 	relays := s.cfg.Fleet.Relays(g.ID())
 	for _, r := range relays {
-		if r.Level = uint32(level.OrOldest(r.GetLevel())); strings.HasPrefix(r.GetVersion(), firstRelease) {
+		if r.Level = uint32(level.OrOldest(r.GetLevel())); strings.Contains(r.GetVersion(), firstRelease) {
 			r.Level = uint32(level.First)
 		}
 	}
@@ -43,7 +43,7 @@ func levelOfPlane(dp *musterv1.DataPlane) level.Level {
 		return 0
 	case dp.GetLevel() != 0:
 		return level.Level(dp.GetLevel())
-	case strings.HasPrefix(version, firstRelease), slices.ContainsFunc(dp.GetRefusals(), refusesCompression):
+	case strings.Contains(version, firstRelease), slices.ContainsFunc(dp.GetRefusals(), refusesCompression):
 		return level.First
 	}
 	return level.Oldest

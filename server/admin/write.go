@@ -216,6 +216,9 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 	}
 	e := &evaluation{command: s.command(ctx, tx.requestID), warnings: warnings, compiled: compiled}
 	e.command.Command = &musterv1.Command_Commit{Commit: commit}
+	if err := s.checkSizeForServers(ctx, e.command); err != nil {
+		return nil, err
+	}
 	e.outcome, err = state.Preview(g, commit, e.command.GetAuthor(), e.command.GetTime())
 	var problems resource.Problems
 	if err != nil && !errors.As(err, &problems) {
