@@ -79,23 +79,24 @@ func packages(t *testing.T) []listedPackage {
 // The longest matching room decides; a room is always free to import itself, and
 // internal/level if it may import resource.
 var mayImport = map[string][]string{
-	"":                   nil,
-	"proto":              nil,
-	"wire":               nil,
-	"resource":           {"wire", "proto"},
-	"internal/level":     {"resource", "proto"},
-	"convert":            {"resource", "wire", "proto"},
-	"raftstore":          {"join/revoked", "resource", "wire", "proto"},
-	"extension":          {"resource", "wire", "proto"},
-	"server/compile":     {"extension/settings", "raftstore/state", "resource", "wire", "proto"},
-	"server/snapshot":    {"server/compile", "raftstore/state", "resource", "wire", "proto"},
-	"manifest":           {"wire", "proto"},
-	"join":               {"proto"},
-	"dataplane":          {"manifest", "resource", "wire", "proto"},
-	"dataplane/gateway":  {"extension", "dataplane", "resource", "wire", "proto"},
-	"server/ops":         {"server/fleet"},
-	"server/xds/session": {"server/compile", "server/snapshot", "resource", "wire", "proto"},
-	"server":             {"extension/limits/lease", "join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
+	"":                      nil,
+	"proto":                 nil,
+	"wire":                  nil,
+	"resource":              {"wire", "proto"},
+	"internal/level":        {"resource", "proto"},
+	"convert":               {"resource", "wire", "proto"},
+	"raftstore":             {"join/revoked", "resource", "wire", "proto"},
+	"internal/pluginconfig": nil,
+	"extension":             {"internal/pluginconfig", "resource", "wire", "proto"},
+	"server/compile":        {"internal/pluginconfig", "extension/settings", "raftstore/state", "resource", "wire", "proto"},
+	"server/snapshot":       {"server/compile", "raftstore/state", "resource", "wire", "proto"},
+	"manifest":              {"wire", "proto"},
+	"join":                  {"proto"},
+	"dataplane":             {"manifest", "resource", "wire", "proto"},
+	"dataplane/gateway":     {"extension", "dataplane", "resource", "wire", "proto"},
+	"server/ops":            {"server/fleet"},
+	"server/xds/session":    {"server/compile", "server/snapshot", "resource", "wire", "proto"},
+	"server":                {"extension/limits/lease", "join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
 	"relay": {
 		"server/compile", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport",
 		"extension/limits/lease", "join", "dataplane", "manifest", "resource", "wire", "proto",
@@ -154,7 +155,7 @@ func TestTestsDoNotImportAgainstTheDirection(t *testing.T) {
 }
 
 // pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "internal/level", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+var pureRooms = []string{"wire", "internal", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
 func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{

@@ -1,6 +1,7 @@
 package muster_test
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -41,6 +42,9 @@ func TestLinksResolve(t *testing.T) {
 		if ext == ".md" {
 			dir, pattern = filepath.Dir(file), markdownLink
 			text = codeSpan.ReplaceAll(codeBlock.ReplaceAll(text, nil), nil)
+		} else { // the pattern has no literal prefix, so it is slow on all of the source
+			lines := slices.Collect(bytes.Lines(text))
+			text = bytes.Join(slices.DeleteFunc(lines, func(line []byte) bool { return !bytes.Contains(line, []byte("docs/")) }), nil)
 		}
 		for _, m := range pattern.FindAllSubmatch(text, -1) {
 			name, anchor, _ := strings.Cut(string(m[1]), "#")

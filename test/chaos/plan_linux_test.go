@@ -49,7 +49,7 @@ func TestEveryFaultIsPlanned(t *testing.T) {
 		if seen[f.row+f.name] != 2 || f.weight == 0 || f.run == nil {
 			t.Errorf("row %s, %s: planned %d times, weight %d", f.row, f.name, seen[f.row+f.name], f.weight)
 		}
-		if !slices.ContainsFunc(published, func(p struct{ row, fault, want string }) bool { return p.row == f.row }) {
+		if !slices.ContainsFunc(published, func(p struct{ row, fault string }) bool { return p.row == f.row }) {
 			t.Errorf("%s is of row %s, which the page does not have", f.name, f.row)
 		}
 	}

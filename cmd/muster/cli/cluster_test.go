@@ -245,8 +245,11 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out := c.muster("snapshot", "save", "-"); out != string(good) {
-		t.Errorf("stdout holds %d bytes, the file %d", len(out), len(good))
+	// The checksum leaves out the audit records, to which each save adds one.
+	c.write("stdout.snap", c.muster("snapshot", "save", "-"))
+	checksum := regexp.MustCompile(`checksum +\w{64}`)
+	if got, want := c.muster("snapshot", "inspect", "stdout.snap"), c.muster("snapshot", "inspect", "a.snap"); !checksum.MatchString(got) || checksum.FindString(got) != checksum.FindString(want) {
+		t.Errorf("saved to stdout:\n%s\nsaved to a file:\n%s", got, want)
 	}
 	if out := c.muster("snapshot", "inspect", "a.snap"); !strings.Contains(out, "checksum") || !regexp.MustCompile(`(?m)^default +default +r1 +1 +20\d\d-`).MatchString(out) {
 		t.Errorf("inspect: %s", out)

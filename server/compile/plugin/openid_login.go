@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -36,7 +35,7 @@ const LoginFilter = "login"
 // a login that came after it.
 func Logins(parts []byte) ChainFilter {
 	config := packed(&faultv3.HTTPFault{Abort: &faultv3.FaultAbort{
-		ErrorType:  &faultv3.FaultAbort_HttpStatus{HttpStatus: http.StatusServiceUnavailable},
+		ErrorType:  &faultv3.FaultAbort_HttpStatus{HttpStatus: 503},
 		Percentage: &typev3.FractionalPercent{Numerator: 100},
 	}})
 	if len(parts) > 0 {
