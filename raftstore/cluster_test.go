@@ -121,6 +121,7 @@ func setTimeouts(cfg *Config, d time.Duration) {
 }
 
 // shortTimeouts is for tests that wait for many timeouts and tolerate an election at any time.
+// They must not run in parallel: beside the tests with large states, no term would last.
 func shortTimeouts(_ int, cfg *Config) { setTimeouts(cfg, 400*time.Millisecond) }
 
 // noTimeouts is for tests of what must happen without a timeout: if it needs one, it does

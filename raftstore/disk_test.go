@@ -177,7 +177,6 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 }
 
 func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {
-	t.Parallel()
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(i int, cfg *Config) {
 		shortTimeouts(i, cfg)

@@ -6,7 +6,6 @@ import (
 )
 
 func TestNoMajorityError_CountsAnsweringVoters(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, shortTimeouts)
 	mustApply(t, c.members[0].Store, repeatable(groupG()))
 	left := c.members[2]

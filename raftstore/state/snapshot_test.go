@@ -153,7 +153,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 	for name, change := range map[string]func(*musterv1.SnapshotRecord) *musterv1.SnapshotRecord{
 		"format": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetHeader() != nil {
-				r.GetHeader().Format = 2
+				r.GetHeader().Format = formatLevel3 + 1
 			}
 			return r
 		},

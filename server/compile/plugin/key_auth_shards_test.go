@@ -83,14 +83,13 @@ func TestKeyChooser_FindsTheShardOfAKey(t *testing.T) {
 	seen := map[string]bool{}
 	rapid.Check(t, func(t *rapid.T) {
 		for range 20 {
-			prefix := rapid.SampledFrom([]string{"", " ", " basic/", " anonymous/", " jwt/"}).Draw(t, "prefix")
-			key := prefix + rapid.StringN(1, 40, 80).Draw(t, "key")
+			key := rapid.SampledFrom([]string{"", " "}).Draw(t, "blank") + rapid.StringN(1, 40, 80).Draw(t, "key")
 			shard := KeyShard(key)
 			seen[shard] = true
-			for i, headers := range []map[string]string{sourced(key), sourcedBefore(key)} {
+			for _, headers := range []map[string]string{sourced(key), sourcedBefore(key)} {
 				got := chosen(t, m, headers).GetDynamicConfig().GetName()
-				if len(prefix) > 1 || i == 1 && strings.HasPrefix(key, " ") {
-					// Only the gateway may write such a key. On earlier listeners no header begins with a space.
+				if strings.HasPrefix(key, " ") {
+					// Only the gateway may write such a key.
 					if got != "" {
 						t.Fatalf("a client's %q is looked for in %s", key, got)
 					}
