@@ -67,9 +67,10 @@ modules:
 release: ## Build dist/: the program for linux and darwin, Debian packages, checksums.
 	packaging/release.sh $(RELEASE_PLATFORMS)
 
+# With -exec, the programs that tests build share the packages of the other targets.
 .PHONY: test
 test: ## Run all tests that need no other software, with the race detector.
-	CGO_ENABLED=1 $(GO) test -race -count 1 $(TEST_FLAGS) ./...
+	CGO_ENABLED=1 $(GO) test -race -count 1 $(TEST_FLAGS) -exec 'env CGO_ENABLED=0' ./...
 	CGO_ENABLED=1 $(GO) -C ingress test -race -count 1 $(TEST_FLAGS) ./translate ./controller
 
 # What `make check` compares the working tree with.
