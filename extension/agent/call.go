@@ -112,6 +112,12 @@ func (c *call) readBody() ([]byte, error) {
 	// Only this reply can set the mode, and later steps may want the response.
 	mode := withResponse()
 	mode.RequestBodyMode = filterv3.ProcessingMode_BUFFERED
+	unknownLength := c.r.Header.Get("Content-Length") == ""
+	if unknownLength {
+		// If the body fills Envoy's buffer before this reply arrives, Envoy stops reading, and with
+		// BUFFERED it would wait for the rest forever. In this mode it sends what it has.
+		mode.RequestBodyMode = filterv3.ProcessingMode_BUFFERED_PARTIAL
+	}
 	if err := c.stream.Send(&extprocv3.ProcessingResponse{
 		Response: &extprocv3.ProcessingResponse_RequestHeaders{RequestHeaders: &extprocv3.HeadersResponse{}}, ModeOverride: mode,
 	}); err != nil {
@@ -126,7 +132,7 @@ func (c *call) readBody() ([]byte, error) {
 	}
 	c.atBody = true
 	c.startWork()
-	if len(m.GetRequestBody().GetBody()) > wire.MaxBody {
+	if len(m.GetRequestBody().GetBody()) > wire.MaxBody || unknownLength && !m.GetRequestBody().GetEndOfStream() {
 		return nil, extension.ErrTooLarge
 	}
 	return m.GetRequestBody().GetBody(), nil
