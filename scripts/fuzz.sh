@@ -10,6 +10,11 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 corpus=$(go env GOCACHE)/fuzz/muster
 
+# Go sometimes reports the end of the duration as a failure. A real one names its input.
+ended_in_time() {
+  grep -qx ' *context deadline exceeded' "$work/log" && ! grep -q 'Failing input\|seed corpus' "$work/log"
+}
+
 passed=0
 for dir in $(git grep -l '^func Fuzz' -- '*_test.go' | xargs -n 1 dirname | sort -u); do
   # One binary for all targets of the package, with coverage counters in this module only. `go test
@@ -19,7 +24,7 @@ for dir in $(git grep -l '^func Fuzz' -- '*_test.go' | xargs -n 1 dirname | sort
     echo "$dir $target"
     # The workers stop after a number of seconds; minimizing is bounded so that they do.
     (cd "$dir" && "$work/test" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "$duration" \
-      -test.fuzzminimizetime 20x -test.fuzzcachedir "$corpus/$dir" >"$work/log" 2>&1) || { cat "$work/log"; exit 1; }
+      -test.fuzzminimizetime 20x -test.fuzzcachedir "$corpus/$dir" >"$work/log" 2>&1) || ended_in_time || { cat "$work/log"; exit 1; }
     passed=$((passed + 1))
   done
 done
