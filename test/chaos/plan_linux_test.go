@@ -93,7 +93,7 @@ func TestThePageSaysWhatWasDone(t *testing.T) {
 	sum.add(f, 900*time.Millisecond, recovery{}, time.Second)
 	var b strings.Builder
 	sum.page(&b)
-	for _, want := range []string{"**2 faults, 1 violations.**", "| 1,000 | 2 | 1 |", "Seeds with violations: 41.", "41 to 43, 50", "| leader killed | 900 ms |", "| 16 | relays dead and stale | 100 | 0 |"} {
+	for _, want := range []string{"**2 faults, 1 violations.**", "under load | 2 | 1 |", "Seeds with violations: 41.", "41 to 43, 50", "| leader killed | 900 ms |", "| 16 | Dead and stale relays | not tested |"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the page lacks %q", want)
 		}
