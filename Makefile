@@ -19,7 +19,7 @@ MVN     ?= mvn
 export GOFLAGS     := $(shell $(GO) env GOFLAGS) -trimpath
 export CGO_ENABLED := 0
 # Most tests wait more than they compute, so more of them run at once than there are CPUs.
-TEST_FLAGS ?= -p 4 -parallel 6 -vet off -timeout 25m
+TEST_FLAGS ?= -p 3 -parallel 6 -vet off -timeout 25m
 
 # The commits that count as released, oldest first.
 RELEASES := 68ca236 4413781

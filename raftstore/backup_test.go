@@ -13,7 +13,6 @@ import (
 )
 
 func TestRestoreSnapshot_SameCluster(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	for i := range 20 {
@@ -66,7 +65,6 @@ func TestRestoreSnapshot_SameCluster(t *testing.T) {
 }
 
 func TestRestoreSnapshot_NewCluster(t *testing.T) {
-	t.Parallel()
 	source, _ := one(t, t.TempDir())
 	mustApply(t, source, groupG())
 	for i := range 30 {
@@ -98,7 +96,6 @@ func TestRestoreSnapshot_NewCluster(t *testing.T) {
 }
 
 func TestRestoreSnapshot_DamagedFileChangesNothing(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 2, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	mustApply(t, c.members[0].Store, putService("g", "a", ""))
@@ -134,7 +131,6 @@ func TestRestoreSnapshot_DamagedFileChangesNothing(t *testing.T) {
 }
 
 func TestRestoreSnapshot_DuringWrites(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	var file bytes.Buffer
@@ -155,7 +151,6 @@ func TestRestoreSnapshot_DuringWrites(t *testing.T) {
 }
 
 func TestOpen_NamesCorruptSnapshot(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, groupG())

@@ -105,6 +105,9 @@ type cluster struct {
 	made    int
 }
 
+// The tests of this package run one at a time. Under the race detector, those with large states
+// would take so much CPU that the others lose their leaders.
+
 // quick are the settings of a test's server. A leader keeps its term through a pause of two
 // seconds, so that a busy machine causes no election.
 func quick(cfg Config) Config {
@@ -121,7 +124,6 @@ func setTimeouts(cfg *Config, d time.Duration) {
 }
 
 // shortTimeouts is for tests that wait for many timeouts and tolerate an election at any time.
-// They must not run in parallel: beside the tests with large states, no term would last.
 func shortTimeouts(_ int, cfg *Config) { setTimeouts(cfg, 400*time.Millisecond) }
 
 // noTimeouts is for tests of what must happen without a timeout: if it needs one, it does

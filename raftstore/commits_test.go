@@ -7,7 +7,6 @@ import (
 )
 
 func TestSendCommits_WithoutAnotherEntry(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, noTimeouts) // Raft itself would tell them after a heartbeat timeout
 	for i := range 5 {
 		mustApply(t, c.leader().Store, createGroup(string(rune('a'+i))))

@@ -11,7 +11,6 @@ import (
 )
 
 func TestTakeSnapshots_AfterManyBytes(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	s, stop := start(t, Config{DataDir: dir, Bootstrap: true})
 	mustApply(t, s, createGroup("g"))
@@ -32,7 +31,6 @@ func TestTakeSnapshots_AfterManyBytes(t *testing.T) {
 }
 
 func TestTakeSnapshots_AfterManyEntries(t *testing.T) {
-	t.Parallel()
 	s, _ := start(t, Config{DataDir: t.TempDir(), Bootstrap: true, SnapshotThreshold: 5, SnapshotInterval: 10e6})
 	mustApply(t, s, createGroup("g"))
 	for range 5 {
@@ -52,7 +50,6 @@ func TestTakeSnapshots_AfterManyEntries(t *testing.T) {
 }
 
 func TestTrailing_FewLargeEntries(t *testing.T) {
-	t.Parallel()
 	l, err := openLog(t.TempDir(), diskHooks{}, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +72,6 @@ func TestTrailing_FewLargeEntries(t *testing.T) {
 }
 
 func TestLogCache_KeepsNewestEntriesUpToASize(t *testing.T) {
-	t.Parallel()
 	l, err := openLog(t.TempDir(), diskHooks{}, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)

@@ -58,7 +58,6 @@ func (d *brokenDisk) stall() (release func()) {
 // TestWatchdog_LeaderWithHungDiskIsReplaced stands in for the end of the process by
 // cutting the server off the moment it asks for its end.
 func TestWatchdog_LeaderWithHungDiskIsReplaced(t *testing.T) {
-	t.Parallel()
 	disks := map[string]*brokenDisk{}
 	const limit = 3 * time.Second // more than a write takes on a busy machine
 	fatal := make(chan error, 3)
@@ -99,7 +98,6 @@ func TestWatchdog_LeaderWithHungDiskIsReplaced(t *testing.T) {
 }
 
 func TestStore_FollowerRecoversFromFailedWrite(t *testing.T) {
-	t.Parallel()
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -117,7 +115,6 @@ func TestStore_FollowerRecoversFromFailedWrite(t *testing.T) {
 }
 
 func TestStore_LeaderWithFailedWriteIsReplaced(t *testing.T) {
-	t.Parallel()
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -138,7 +135,6 @@ func TestStore_LeaderWithFailedWriteIsReplaced(t *testing.T) {
 }
 
 func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
-	t.Parallel()
 	disks := map[string]*brokenDisk{}
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		disks[cfg.ServerID] = &brokenDisk{}
@@ -211,7 +207,6 @@ func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {
 }
 
 func TestOpen_NamesDamagedLog(t *testing.T) {
-	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, path string){
 		"truncated": func(t *testing.T, path string) {
 			info, _ := os.Stat(path)
@@ -257,7 +252,6 @@ func TestOpen_NamesDamagedLog(t *testing.T) {
 }
 
 func TestOpen_RemovesTemporaryFiles(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, groupG())

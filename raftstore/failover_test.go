@@ -34,7 +34,6 @@ func (w *warnings) String() string {
 // TestAccept_PortProbeIsNoWarning, since servers ask that of a
 // leader whose connection has ended, and load balancers all the time.
 func TestAccept_PortProbeIsNoWarning(t *testing.T) {
-	t.Parallel()
 	for name, secure := range map[string]func(*Config){"plaintext": func(*Config) {}, "TLS": newTestCA(t).secure} {
 		t.Run(name, func(t *testing.T) {
 			var logged warnings
@@ -113,7 +112,6 @@ func termsOfFailover(t *testing.T) uint64 {
 }
 
 func TestHasVoted_WaitsForVoteOnDisk(t *testing.T) {
-	t.Parallel()
 	reached, release := make(chan struct{}, 1), make(chan struct{})
 	var holding atomic.Bool
 	c := newCluster(t, 3, func(_ int, cfg *Config) {

@@ -48,7 +48,6 @@ func founders(t *testing.T, n, unlisted int) (*cluster, []func() *member) {
 }
 
 func TestJoin_SameConfigurationMakesOneCluster(t *testing.T) {
-	t.Parallel()
 	c, starts := founders(t, 3, 0)
 	for _, start := range starts {
 		if c.leaderNow() != nil {
@@ -63,7 +62,6 @@ func TestJoin_SameConfigurationMakesOneCluster(t *testing.T) {
 
 // The address of the server with the least id is on nobody's list, not even its own.
 func TestJoin_UnlistedFounderMakesNoSecondCluster(t *testing.T) {
-	t.Parallel()
 	c, starts := founders(t, 4, 1)
 	for _, i := range []int{1, 2, 0, 3} {
 		starts[i]()
@@ -80,7 +78,6 @@ func TestOpen_RefusesJoinThatNamesOnlyItself(t *testing.T) {
 }
 
 func TestJoin_FounderWaitsForAllAnswers(t *testing.T) {
-	t.Parallel()
 	c, starts := founders(t, 2, 0)
 	first := starts[0]()
 	time.Sleep(300 * time.Millisecond)
@@ -93,7 +90,6 @@ func TestJoin_FounderWaitsForAllAnswers(t *testing.T) {
 
 // A server whose machine was replaced comes with its old configuration and an empty disk.
 func TestJoin_FounderWithEmptyDiskMakesNoSecondCluster(t *testing.T) {
-	t.Parallel()
 	c, starts := founders(t, 3, 0)
 	for _, start := range starts {
 		start()

@@ -12,7 +12,6 @@ import (
 )
 
 func TestRemove_AndReplaceAServer(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	gone := c.followers()[0]
@@ -35,7 +34,6 @@ func TestRemove_AndReplaceAServer(t *testing.T) {
 }
 
 func TestRemove_ServerCannotReturnWithOldData(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	gone := c.followers()[0]
@@ -55,7 +53,6 @@ func TestRemove_ServerCannotReturnWithOldData(t *testing.T) {
 }
 
 func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
-	t.Parallel()
 	for _, from := range []string{"itself", "another server"} {
 		t.Run(from, func(t *testing.T) {
 			c := newCluster(t, 3, nil)
@@ -76,7 +73,6 @@ func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
 }
 
 func TestRemove_RefusesWithoutRemainingMajority(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	dead, live := c.followers()[0], c.followers()[1]
@@ -95,7 +91,6 @@ func TestRemove_RefusesWithoutRemainingMajority(t *testing.T) {
 // TestJoin_RefusesVoterWithoutItsData guards against amnesia: a voter
 // that forgot what it acknowledged would let an entry of a majority vanish.
 func TestJoin_RefusesVoterWithoutItsData(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	m := c.followers()[0]
@@ -116,7 +111,6 @@ func TestJoin_RefusesVoterWithoutItsData(t *testing.T) {
 }
 
 func TestStore_CorruptFollowerIsReplaced(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.SnapshotThreshold, cfg.TrailingLogs = 16, 8 })
 	mustApply(t, c.members[0].Store, groupG())
 	for i := range 40 {
@@ -166,7 +160,6 @@ func flip(data, text []byte) (n int) {
 }
 
 func TestAutopilot_KeepsMinimumQuorum(t *testing.T) {
-	t.Parallel()
 	const deadAfter = 6 * time.Second // more than a live server is silent on a busy machine
 	c := newCluster(t, 4, func(_ int, cfg *Config) {
 		cfg.Autopilot.MinQuorum, cfg.Autopilot.DeadAfter = 3, deadAfter
@@ -182,7 +175,6 @@ func TestAutopilot_KeepsMinimumQuorum(t *testing.T) {
 }
 
 func TestAnnounce_ReportsChangedAddress(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	m := c.followers()[0]
@@ -196,7 +188,6 @@ func TestAnnounce_ReportsChangedAddress(t *testing.T) {
 // TestAutopilot_DoesNotRestoreRemovedServer asks for what autopilot asks for
 // when its view of the cluster is older than a removal.
 func TestAutopilot_DoesNotRestoreRemovedServer(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	leader, gone := c.leader(), c.followers()[0]

@@ -12,7 +12,6 @@ import (
 
 // A server whose files are gone must not pass for a new one, or go on from an old state.
 func TestOpen_MissingFilesAreDamage(t *testing.T) {
-	t.Parallel()
 	used := t.TempDir()
 	s, stop := start(t, Config{DataDir: used, Bootstrap: true, TrailingLogs: 1})
 	mustApply(t, s, createGroup("g"))

@@ -10,7 +10,6 @@ import (
 // TestRecover_OneSurvivor is the runbook for a majority that is
 // lost for good.
 func TestRecover_OneSurvivor(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	mustApply(t, c.members[0].Store, putService("g", "a", ""))
@@ -51,7 +50,6 @@ func TestRecover_OneSurvivor(t *testing.T) {
 }
 
 func TestRecover_SeveralSurvivorsGetOneEpoch(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	mustApply(t, c.members[0].Store, putService("g", "a", ""))
@@ -94,7 +92,6 @@ func TestRecover_SeveralSurvivorsGetOneEpoch(t *testing.T) {
 }
 
 func TestRecover_RefusesBadPeersFile(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, groupG())

@@ -20,7 +20,6 @@ import (
 // meta.json into one that cannot be dialled; the server led with it, and the
 // other was lost to the cluster.
 func TestOpen_NamesDamagedSnapshotMeta(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, createGroup("g"))
@@ -99,7 +98,6 @@ func TestLogStore_ChecksEntriesWhenRead(t *testing.T) {
 }
 
 func TestLogStore_StampsConfigurations(t *testing.T) {
-	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	first, _ := s.log.FirstIndex()

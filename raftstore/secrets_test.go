@@ -70,7 +70,6 @@ func writeNeedles(t testing.TB, s *Store) {
 }
 
 func TestAtRest_NoPlaintextOnDisk(t *testing.T) {
-	t.Parallel()
 	dir, clear := t.TempDir(), t.TempDir()
 	key := atRestKey(t)
 	s, stop := start(t, Config{DataDir: dir, Bootstrap: true, AtRest: atRest(t, key)})
@@ -98,7 +97,6 @@ func TestAtRest_NoPlaintextOnDisk(t *testing.T) {
 }
 
 func TestAtRest_ReadsExistingPlaintext(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, createGroup("g"))
@@ -122,7 +120,6 @@ func TestAtRest_ReadsExistingPlaintext(t *testing.T) {
 }
 
 func TestAtRest_KeyRotation(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	old := atRestKey(t)
 	s, stop := start(t, Config{DataDir: dir, Bootstrap: true, AtRest: atRest(t, old)})
@@ -152,7 +149,6 @@ func TestAtRest_KeyRotation(t *testing.T) {
 }
 
 func TestAtRest_MissingKeyIsNamed(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	key := atRestKey(t)
 	s, stop := start(t, Config{DataDir: dir, Bootstrap: true, AtRest: atRest(t, key)})
@@ -172,7 +168,6 @@ func TestAtRest_MissingKeyIsNamed(t *testing.T) {
 }
 
 func TestAtRest_NamesChangedOrMovedEntry(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	key := atRestKey(t)
 	s, stop := start(t, Config{DataDir: dir, Bootstrap: true, AtRest: atRest(t, key)})
@@ -219,7 +214,6 @@ func TestAtRest_NamesChangedOrMovedEntry(t *testing.T) {
 // Each server has a key of its own, or none: what servers send each other is not
 // what lies on their disks.
 func TestAtRest_ServersWithDifferentKeys(t *testing.T) {
-	t.Parallel()
 	keys := []*atrest.Keys{atRest(t, atRestKey(t)), nil, atRest(t, atRestKey(t))}
 	change := func(i int) func(cfg *Config) {
 		return func(cfg *Config) {

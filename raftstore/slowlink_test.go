@@ -31,7 +31,6 @@ func (c thinConn) Write(b []byte) (sent int, err error) {
 }
 
 func TestSlowLink_FollowerCatchesUp(t *testing.T) {
-	t.Parallel()
 	// Some messages take several times as long as raft allows for one.
 	const rate, timeout = 1 << 20, 300 * time.Millisecond
 	c := newCluster(t, 3, func(i int, cfg *Config) {

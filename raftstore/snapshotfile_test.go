@@ -13,7 +13,6 @@ import (
 // A small command can do much: one that deletes by id, or rolls back, is recorded
 // with the bodies of everything that it changed.
 func TestReadSnapshot_RevisionLargerThanItsCommand(t *testing.T) {
-	t.Parallel()
 	st := state.New()
 	apply := func(cmd *musterv1.Command) {
 		t.Helper()

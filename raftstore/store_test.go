@@ -99,7 +99,6 @@ func serviceKey(id string) resource.Key {
 }
 
 func TestRun_SingleServerElectsItselfAtOnce(t *testing.T) {
-	t.Parallel()
 	cfg := Config{DataDir: t.TempDir(), Bootstrap: true}
 	noTimeouts(0, &cfg)
 	s, _ := start(t, cfg)
@@ -112,7 +111,6 @@ func TestRun_SingleServerElectsItselfAtOnce(t *testing.T) {
 }
 
 func TestApply_SurvivesRestart(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, createGroup("g"))
@@ -136,7 +134,6 @@ func TestApply_SurvivesRestart(t *testing.T) {
 }
 
 func TestOpen_StartsFromSnapshot(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	s, stop := one(t, dir)
 	mustApply(t, s, createGroup("g"))
@@ -168,7 +165,6 @@ func TestOpen_StartsFromSnapshot(t *testing.T) {
 }
 
 func TestReadIndex_ShowsAcknowledgedWrites(t *testing.T) {
-	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	var wg sync.WaitGroup
@@ -192,7 +188,6 @@ func TestReadIndex_ShowsAcknowledgedWrites(t *testing.T) {
 }
 
 func TestWatch_WakesAfterEachState(t *testing.T) {
-	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	ch, cancel := s.Watch()
 	mustApply(t, s, createGroup("g"))
@@ -218,7 +213,6 @@ func TestWatch_WakesAfterEachState(t *testing.T) {
 }
 
 func TestApply_CommandErrorIsInTheResult(t *testing.T) {
-	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	result, err := s.Apply(testCtx(t), putService("nope", "a", ""))
 	if err != nil || !errors.Is(result.Err, state.ErrNotFound) {
@@ -227,7 +221,6 @@ func TestApply_CommandErrorIsInTheResult(t *testing.T) {
 }
 
 func TestApply_RepeatedRequestID(t *testing.T) {
-	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	cmd := putService("g", "a", "")
@@ -244,7 +237,6 @@ func TestApply_RepeatedRequestID(t *testing.T) {
 }
 
 func TestApply_RefusesTooLargeCommand(t *testing.T) {
-	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	before := s.raft.LastIndex()
@@ -258,7 +250,6 @@ func TestApply_RefusesTooLargeCommand(t *testing.T) {
 }
 
 func TestOpen_RefusesDirectoryInUse(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	one(t, dir)
 	if _, err := Open(Config{DataDir: dir, Logger: quiet()}); err == nil {
@@ -285,7 +276,6 @@ func TestOpen_RefusesOtherServerID(t *testing.T) {
 }
 
 func TestStore_RefusesCallsAfterStop(t *testing.T) {
-	t.Parallel()
 	s, stop := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	stop()
@@ -301,7 +291,6 @@ func TestStore_RefusesCallsAfterStop(t *testing.T) {
 }
 
 func TestReady_OnlyAfterCatchingUp(t *testing.T) {
-	t.Parallel()
 	s, _ := one(t, t.TempDir())
 	mustApply(t, s, createGroup("g"))
 	deadline := time.Now().Add(patience)
@@ -322,7 +311,6 @@ func TestReady_OnlyAfterCatchingUp(t *testing.T) {
 // The data directory may have been made by someone else, with the mode that they
 // thought right: what holds secrets in it does not rely on that.
 func TestOpen_FilesAreReadableByOwnerOnly(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -342,7 +330,6 @@ func TestOpen_FilesAreReadableByOwnerOnly(t *testing.T) {
 
 // Raft never answers a question about its leadership that it is asked as it stops.
 func TestRun_ReadsDoNotDelayTheStop(t *testing.T) {
-	t.Parallel()
 	for range 20 {
 		s, stop := one(t, t.TempDir())
 		mustApply(t, s, createGroup("g"))

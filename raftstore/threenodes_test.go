@@ -15,7 +15,6 @@ import (
 )
 
 func TestJoin_ServersArePromoted(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	c.converge()
@@ -41,7 +40,6 @@ func TestJoin_ServersArePromoted(t *testing.T) {
 }
 
 func TestApply_OnAnyServer(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.followers()[0].Store, groupG())
 	for i, m := range c.members {
@@ -84,7 +82,6 @@ func TestApply_OnAnyServer(t *testing.T) {
 }
 
 func TestPartition_KeepsAcknowledgedWrites(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	old := c.leader()
@@ -111,7 +108,6 @@ func TestPartition_KeepsAcknowledgedWrites(t *testing.T) {
 }
 
 func TestReady_AfterRestartOnlyAfterCatchingUp(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	m := c.followers()[0]
@@ -135,7 +131,6 @@ func TestReady_AfterRestartOnlyAfterCatchingUp(t *testing.T) {
 }
 
 func TestTransferLeader_WritesWaitForNoTimeout(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, noTimeouts)
 	mustApply(t, c.members[0].Store, groupG())
 	l := c.load(6, c.members...)
@@ -156,7 +151,6 @@ func TestTransferLeader_WritesWaitForNoTimeout(t *testing.T) {
 }
 
 func TestRun_StopTransfersLeadershipFirst(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, noTimeouts)
 	mustApply(t, c.members[0].Store, groupG())
 	leader := c.leader()
@@ -183,7 +177,6 @@ func TestRun_StopTransfersLeadershipFirst(t *testing.T) {
 }
 
 func TestStore_AllServersRestart(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	mustApply(t, c.members[0].Store, groupG())
 	mustApply(t, c.members[1].Store, putService("g", "a", "x"))
@@ -202,7 +195,6 @@ func TestStore_AllServersRestart(t *testing.T) {
 }
 
 func TestCall_AnswersMessages(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 2, func(_ int, cfg *Config) {
 		id := cfg.ServerID
 		cfg.Handle = func(_ context.Context, _ string, m []byte) ([]byte, error) {
@@ -225,7 +217,6 @@ func TestCall_AnswersMessages(t *testing.T) {
 }
 
 func TestCallLeader_FindsTheLeader(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, func(_ int, cfg *Config) {
 		id := cfg.ServerID
 		cfg.Handle = func(_ context.Context, _ string, m []byte) ([]byte, error) {
@@ -252,7 +243,6 @@ func TestCallLeader_FindsTheLeader(t *testing.T) {
 }
 
 func TestBegin_KeepsTheOrder(t *testing.T) {
-	t.Parallel()
 	c := newCluster(t, 3, nil)
 	leader := c.leader()
 	mustApply(t, leader.Store, groupG())

@@ -122,7 +122,6 @@ func knock(t *testing.T, m *member, files TLSFiles, proto string, wait time.Dura
 }
 
 func TestRaftPort_MembersOnly(t *testing.T) {
-	t.Parallel()
 	ca := newTestCA(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.followers()[0].Store, groupG())
@@ -183,7 +182,6 @@ func TestRaftPort_MembersOnly(t *testing.T) {
 // TestPeerService_NonMembersMayOnlyJoin calls the peer service with the
 // certificate of a server that is not part of the cluster.
 func TestPeerService_NonMembersMayOnlyJoin(t *testing.T) {
-	t.Parallel()
 	ca := newTestCA(t)
 	c := newCluster(t, 1, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.members[0].Store, groupG())
@@ -246,7 +244,6 @@ func TestPeerService_NonMembersMayOnlyJoin(t *testing.T) {
 }
 
 func TestSweep_ClosesConnectionsOfRemovedServers(t *testing.T) {
-	t.Parallel()
 	ca := newTestCA(t)
 	c := newCluster(t, 3, func(_ int, cfg *Config) { ca.secure(cfg) })
 	mustApply(t, c.members[0].Store, groupG())
@@ -274,7 +271,6 @@ func connsOf(m *member, id string) (n int) {
 }
 
 func TestCerts_ReloadAndExpiry(t *testing.T) {
-	t.Parallel()
 	ca := newTestCA(t)
 	const life = 4 * time.Second
 	c := &cluster{t: t, net: newTestNet()}
