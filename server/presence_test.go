@@ -180,6 +180,7 @@ func FuzzPeerMessage(f *testing.F) {
 	for _, m := range []*musterv1.PeerMessage{
 		{}, {Message: &musterv1.PeerMessage_PresenceRequest{PresenceRequest: &musterv1.PresenceRequest{Instance: "x", Since: 7}}},
 		{Message: &musterv1.PeerMessage_PresenceResponse{PresenceResponse: &musterv1.PresenceResponse{More: true}}},
+		{Message: &musterv1.PeerMessage_LeaseRequest{LeaseRequest: &musterv1.LeaseRequest{}}},
 	} {
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -190,13 +191,14 @@ func FuzzPeerMessage(f *testing.F) {
 	p := newPresence(peerOf{&peerNet{}, "a"}, fleet.New(fleet.Config{Now: time.Now}), f.TempDir(), "v", "addr", slog.New(slog.DiscardHandler))
 	refused := &musterv1.WriteResponse{Outcome: &musterv1.WriteResponse_Status{}}
 	messages := peerMessages{presence: p, write: func(context.Context, *musterv1.WriteRequest) (*musterv1.WriteResponse, error) { return refused, nil }}
+	messages.lease = func(*musterv1.LeaseRequest) (*musterv1.LeaseResponse, error) { return &musterv1.LeaseResponse{}, nil }
 	f.Fuzz(func(t *testing.T, message []byte) {
 		answer, err := messages.handle(t.Context(), message)
 		if err != nil {
 			return
 		}
 		m := &musterv1.PeerMessage{}
-		if err := proto.Unmarshal(answer, m); err != nil || m.GetPresenceResponse() == nil && m.GetWriteResponse() == nil {
+		if err := proto.Unmarshal(answer, m); err != nil || m.GetPresenceResponse() == nil && m.GetWriteResponse() == nil && m.GetLeaseResponse() == nil {
 			t.Fatalf("answer %x: %v", answer, err)
 		}
 	})

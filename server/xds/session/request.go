@@ -171,6 +171,9 @@ func entryOf(b []byte) (key, value []byte) {
 			break
 		}
 		b = b[n:]
+		if v == nil { // protobuf treats a field of another wire type as unknown
+			continue
+		}
 		switch num {
 		case 1:
 			key = v
