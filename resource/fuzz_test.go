@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -146,6 +147,9 @@ func FuzzValidate(f *testing.F) {
 		if raw := r.GetXdsResource(); raw != nil {
 			// A packed message has more than one encoding; ours is the deterministic one.
 			return
+		}
+		if m := r.GetPluginMetadata(); m != nil && m.Metadata == nil {
+			m.Metadata = &structpb.Struct{} // its fields are inline, so absent and empty are one text
 		}
 		if !proto.Equal(r, back) {
 			t.Fatalf("%s\n%s", cmp.Diff(r, back, protocmp.Transform()), text)

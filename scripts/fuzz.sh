@@ -9,6 +9,8 @@ duration=$1
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 corpus=$(go env GOCACHE)/fuzz/muster
+# CI starts from the committed seeds, so that its result does not depend on earlier runs.
+[[ ${CI:-} != true ]] || corpus=$work/corpus
 
 # Go sometimes reports the end of the duration as a failure. A real one names its input.
 ended_in_time() {
