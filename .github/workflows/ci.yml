@@ -12,7 +12,6 @@ jobs:
   suite:
     name: ${{ matrix.suite }}
     runs-on: ubuntu-24.04
-    # A suite alone takes less than half of this with cold caches.
     timeout-minutes: 60
     strategy:
       fail-fast: false

@@ -156,7 +156,7 @@ func TestUpdateGroup_Level(t *testing.T) {
 	}
 }
 
-// Level 1 stands in for a group's level here, so that the test does not depend on what level 3 adds.
+// Level 1 is used as the group's level here, so that the test does not depend on what level 3 adds.
 func TestCheckGroupLevel(t *testing.T) {
 	h := newHarness(t)
 	h.group("g")

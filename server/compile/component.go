@@ -35,7 +35,7 @@ func upTo(separator rune, values func([]string) string) component {
 	}
 }
 
-// queryValue is what stands behind a parameter's name. Regexes see its raw text.
+// queryValue is the value of a query parameter. Regexes see its raw text.
 func queryValue() component { return upTo('&', written) }
 
 // hostBeforePath is the Host without its port, as the route key begins with it.

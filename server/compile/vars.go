@@ -82,7 +82,7 @@ func (c *conditions) add(v resource.Condition) *resource.Problem {
 	}
 	problem := c.compare(v, m, negated, valuePath)
 	if re, err := syntax.Parse(m.regex, syntax.Perl); problem != nil && !problem.Warning && err == nil && m.values == nil {
-		m.regex = re.Simplify().String() // an anchor may stand in a needless group
+		m.regex = re.Simplify().String() // an anchor may be inside a redundant group
 		again := c.compare(v, m, negated, valuePath)
 		problem.Warning = again == nil || again.Warning
 	}

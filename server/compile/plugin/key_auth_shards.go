@@ -40,7 +40,7 @@ const (
 	FewKeys = "few-keys"
 )
 
-// WithFewKeys stands in place of KeyFilter, or of its twin, in filter chains that cannot take the
+// WithFewKeys replaces KeyFilter, or its global variant, in filter chains that cannot take the
 // change from few keys to many by ECDS.
 func WithFewKeys(name string) ChainFilter {
 	return ChainFilter{Name: name, Config: packed(choosing(&matcherv3.Matcher{OnNoMatch: execute(discovered(FewKeys, &matchingv3.ExtensionWithMatcher{}))}))}
