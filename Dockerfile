@@ -4,10 +4,12 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
+# Files that .dockerignore omits must not count as changes, or the version would end in +dirty.
+RUN if [ -d .git ]; then git ls-files -z --deleted | git update-index -z --assume-unchanged --stdin; fi
 # The build runs on the builder's platform and cross-compiles.
 ARG TARGETARCH
 ENV GOARCH=$TARGETARCH
-RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /muster ./cmd/muster && mkdir /data
+RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /muster ./cmd/muster && mkdir /data && mkdir -p -m 1777 /rootfs/tmp
 RUN CGO_ENABLED=0 go -C ingress build -trimpath -ldflags '-s -w' -o /muster-ingress ./cmd/muster-ingress
 
 FROM scratch
@@ -15,5 +17,7 @@ FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /muster /muster-ingress /
 COPY --from=build --chown=65532:65532 --chmod=0700 /data /data
+# /tmp holds temporary files of restores and drills. Copying its parent keeps its mode.
+COPY --from=build /rootfs/ /
 USER 65532
 ENTRYPOINT ["/muster"]

@@ -42,8 +42,11 @@ OPA_VERSION        := 1.17.0
 BUF         := .tmp/buf/node_modules/.bin/buf
 STATICCHECK := $(GO) tool -modfile=tools/go.mod staticcheck
 GOLANGCI    := .tmp/golangci-lint/$(GOLANGCI_VERSION)/bin/golangci-lint
+# Cached findings name files by absolute path, so checkouts that share a cache get false ones.
+export GOLANGCI_LINT_CACHE ?= $(HOME)/.cache/golangci-lint-checkouts$(CURDIR)
 ACTIONLINT  := .tmp/actionlint/$(ACTIONLINT_VERSION)/bin/actionlint
 OPA         := .tmp/opa/$(OPA_VERSION)/bin/opa
+PROMTOOL    := $(or $(shell command -v promtool),$(CURDIR)/.tmp/promtool)
 E2E_TIMEOUT ?= 25m
 
 .PHONY: help
@@ -127,15 +130,22 @@ opa: $(OPA) ## Install Open Policy Agent for `make e2e`, with micromamba.
 $(OPA):
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge opa=$(OPA_VERSION)
 
+.PHONY: alerts
+alerts: $(PROMTOOL) ## Test the alert rules and the dashboards' queries with promtool, from PATH or from apt.
+	MUSTER_PROMTOOL=$(PROMTOOL) $(GO) test -count 1 -vet off -run TestPromtool ./test/examples
+
+$(PROMTOOL):
+	scripts/promtool.sh $@
+
 .PHONY: behaviour
 behaviour: envoy ## Run the behaviour cases and random requests on Envoy and the embedded gateway, and count them.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
 		$(GO) test -count 1 -timeout 20m -v -run 'TestBehaviour' ./test/e2e -random.configs 100 | \
-		grep -E 'cases right|disagree|^ *--- FAIL|^(ok|FAIL)'
+		grep -E 'cases right|findings|^ *--- FAIL|^(ok|FAIL)'
 
 .PHONY: e2e-changes
-e2e-changes: envoy ## Change every plugin, consumers, certificates and stream routes 500 times under load.
-	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(GO) test -count 1 -timeout 20m -v -run TestEverything ./test/e2e -rounds 500
+e2e-changes: envoy ## Change every plugin, consumers, certificates and stream routes 500 times under load. CERTIFICATES=N adds N ssls.
+	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" $(GO) test -count 1 -timeout 20m -v -run TestEverything ./test/e2e -rounds 500 -certificates $(or $(CERTIFICATES),0)
 
 .PHONY: e2e-all
 e2e-all: ## Run the end-to-end tests on every supported Envoy, with state of the world, without ADS, and on every gRPC client.
@@ -192,6 +202,48 @@ oidc: .tmp/oidc/installed ## Test `muster login` at a real identity provider, wh
 	$(NPM) install --prefix .tmp/oidc --no-package-lock --ignore-scripts --no-audit --no-fund --loglevel error
 	touch $@
 
+CONSOLE := internal/console/web
+# The browser that the console's tests drive, and where they leave their screenshots.
+CHROMIUM ?= $(shell command -v chromium chromium-browser google-chrome | head -1)
+SCREENSHOTS := $(CURDIR)/.tmp/console/screenshots
+
+.PHONY: console
+console: console-types ## Format the console's TypeScript, and build internal/console/dist.
+	cd $(CONSOLE) && $(NPM) run --silent format && node build.mjs
+
+.PHONY: console-check
+console-check: console-types ## Type-check and lint the console, and fail if the committed bundle is not what the source builds.
+	cd $(CONSOLE) && $(NPM) run --silent check && node build.mjs $(CURDIR)/.tmp/console/dist
+	@diff -rq .tmp/console/dist internal/console/dist || { echo "the console's bundle has drifted: run make console and commit the result"; exit 1; }
+
+.PHONY: console-test
+console-test: console-tools ## Test the console in Chromium.
+	$(GO) build -o .tmp/console/ ./cmd/muster ./test/console/planes
+	cd $(CONSOLE) && $(NPM) run --silent build-tests && CHROMIUM="$(CHROMIUM)" SCREENSHOTS=$(SCREENSHOTS) \
+		MUSTER=$(CURDIR)/.tmp/console/muster PLANES=$(CURDIR)/.tmp/console/planes OIDC_PROVIDER=$(CURDIR)/.tmp/oidc/provider.mjs \
+		$(NPM) run --silent test
+
+.PHONY: console-screenshots
+console-screenshots: console-test ## Replace the screenshots in docs/console with those of a test run.
+	for file in docs/console/*.png; do cp $(SCREENSHOTS)/$${file##*/} $$file; done
+
+.PHONY: console-measure
+console-measure: build console-tools ## Measure the console with 200 groups and 10,000 data planes, and write it into docs/benchmarks.md.
+	cd $(CONSOLE) && $(NPM) run --silent build-tests
+	CHROMIUM="$(CHROMIUM)" MUSTER_BENCH_LOAD_TIME=$(CURDIR)/$(CONSOLE)/.build/loadtime.js \
+		$(GO) -C bench run . run -only console -muster $(CURDIR)/bin/muster -out $(CURDIR)/docs/benchmarks.md
+
+.PHONY: console-tools
+console-tools: $(CONSOLE)/node_modules/.package-lock.json $(BUF) .tmp/oidc/installed
+
+.PHONY: console-types
+console-types: console-tools
+	$(BUF) generate --template $(CONSOLE)/buf.gen.yaml
+
+$(CONSOLE)/node_modules/.package-lock.json: $(CONSOLE)/package-lock.json
+	cd $(CONSOLE) && $(NPM) ci --loglevel error
+	touch $@
+
 .PHONY: kafka
 kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Needs Java 17.
 	$(MVN) --batch-mode --quiet -f extension/loggers/testdata/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/.tmp/kafka
@@ -206,17 +258,33 @@ bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against 
 	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
 
 .PHONY: bench-tree
-bench-tree: ## Put 20,000 simulated data planes below ten relays, which takes 4 GB, and write it into docs/benchmarks.md.
+bench-tree: ## Put 50,000 simulated data planes below ten relays, which takes 8 GB, and write it into docs/benchmarks.md.
 	$(GO) -C bench run . run -only tree -samples 5 -out $(CURDIR)/docs/benchmarks.md
+
+.PHONY: bench-rollouts
+bench-rollouts: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Count the requests that bad changes fail with and without a rollout, and write it into docs/benchmarks.md.
+	$(GO) -C bench run . run -only rollouts -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+
+.PHONY: bench-rollout-cost
+bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside a plain push, and write it into docs/benchmarks.md.
+	$(GO) -C bench run . run -only rolloutcost -samples 3 -out $(CURDIR)/docs/benchmarks.md
+
+.PHONY: bench-certificates
+bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into docs/benchmarks.md.
+	$(GO) -C bench run . run -only certificates -samples 3 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
 
 .PHONY: bench-plugins
 bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into docs/benchmarks.md.
 	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
 
+.PHONY: bench-routes
+bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy's CPU by kind of request and per route change, beside the binary EARLIER, and write it into docs/benchmarks.md.
+	$(GO) -C bench run . run -only routes -muster $(CURDIR)/bin/muster -earlier "$(EARLIER)" -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+
 # nginx is the machine's own: `apt-get install nginx-light`.
 .PHONY: bench-proxies
 bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request against nginx, Caddy and a minimal Envoy, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only proxies -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+	$(GO) -C bench run . run -only proxies,requests -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
 
 .tmp/caddy/%/caddy:
 	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/caddyserver/caddy/v2/cmd/caddy@v$*
@@ -240,18 +308,20 @@ timed: envoy ## Run the tests that limit the time of cold starts and rolling res
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
 		$(GO) test -tags e2e -count 1 -vet off ./test/e2e -run 'TestRelay_ColdStart|TestRollingRestart' -timed
 
-# What chaos runs: schedules of these seeds. CHAOS_SEED=7 CHAOS_FAULTS=25 repeats one.
-CHAOS_SEED   ?= 1
-CHAOS_FAULTS ?= 1000
-CHAOS_FLAGS  ?= -keep .tmp/chaos
+# What chaos runs: every kind of fault CHAOS_EACH times in an order of the seed, then random faults
+# until CHAOS_TIME has passed.
+CHAOS_SEED  ?= 1
+CHAOS_EACH  ?= 5
+CHAOS_TIME  ?= 45m
+CHAOS_FLAGS ?= -keep .tmp/chaos
 
 .PHONY: chaos
-chaos: chaos-tools ## Do to clusters what goes wrong in the field, 1,000 times in an hour, and write docs/reliability.md. Needs root on Linux.
+chaos: chaos-tools envoy releases ## Inject faults into the recommended set-up, and write docs/reliability.md. Needs root on Linux.
 	$(GO) run ./test/chaos -prove
-	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -faults $(CHAOS_FAULTS) $(CHAOS_FLAGS) -page docs/reliability.md
+	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each $(CHAOS_EACH) -at-least $(CHAOS_TIME) $(CHAOS_FLAGS) -page docs/reliability.md
 
 .PHONY: chaos-smoke
-chaos-smoke: chaos-tools ## The same in small, every kind of fault once in ten minutes; for CI.
+chaos-smoke: chaos-tools envoy releases ## The same in small, every kind of fault once in ten minutes; for CI.
 	$(GO) run ./test/chaos -prove -parallel 2
 	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each 1 $(CHAOS_FLAGS)
 
@@ -279,12 +349,11 @@ conformance: build envoy kubernetes ## Run the Gateway API's conformance suite a
 HELM := .tmp/helm/$(HELM_VERSION)/bin
 
 .PHONY: chart
-chart: $(HELM)/helm ## Lint and render the Helm chart.
-	for values in --set=image=muster --values=deploy/helm/muster/ci/other-values.yaml; do \
-		$< lint --strict deploy/helm/muster $$values; $< template deploy/helm/muster $$values >/dev/null; done
+chart: $(HELM)/helm ## Lint the Helm chart, and check what it renders and refuses.
+	PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $(lastword $(RELEASES))
 
 .PHONY: chart-e2e
-chart-e2e: build envoy kubernetes $(HELM)/helm ## Install and upgrade the Helm chart in a cluster. Needs root on Linux.
+chart-e2e: build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
 	PATH="$(CURDIR)/$(HELM):$$PATH"; $(CLUSTER_TEST) -run TestChart
 
 .PHONY: helm
@@ -347,7 +416,7 @@ $(GOLANGCI):
 
 .PHONY: workflow-lint
 workflow-lint: $(ACTIONLINT) ## Check the GitHub workflows and the build scripts, with tools that micromamba installs.
-	PATH="$(CURDIR)/$(<D):$$PATH"; actionlint; shellcheck .ci/run scripts/{affected,apidiff,debian,fuzz}.sh
+	PATH="$(CURDIR)/$(<D):$$PATH"; actionlint; shellcheck .ci/run scripts/{affected,apidiff,chart,debian,fuzz}.sh
 
 $(ACTIONLINT):
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge actionlint=$(ACTIONLINT_VERSION) shellcheck=0.11.0
@@ -360,6 +429,7 @@ vulncheck: ## Report known vulnerabilities in code that muster calls. Needs the 
 generate: generate-go ## Generate Go from the protos, and the reference pages of docs/.
 	$(GO) test ./internal/level -run TestTables_Newest -rewrite
 	$(GO) test ./cmd/muster/cli -run TestPages -rewrite
+	$(GO) test ./convert -run 'Page$$' -rewrite
 
 .PHONY: generate-go
 generate-go: $(BUF)

@@ -76,34 +76,68 @@ func packages(t *testing.T) []listedPackage {
 }
 
 // mayImport says, for the rooms of the map, which other rooms each may import.
-// The longest matching room decides; a room is always free to import itself, and
-// internal/level if it may import resource.
+// The longest matching room decides; a room is always free to import itself and
+// internal/catalog, and internal/closed, internal/level and internal/openid if it may import resource.
 var mayImport = map[string][]string{
 	"":                      nil,
 	"proto":                 nil,
 	"wire":                  nil,
 	"resource":              {"wire", "proto"},
+	"internal/catalog":      {"wire"},
+	"internal/closed":       {"resource", "proto"},
+	"internal/expr":         {"resource"},
 	"internal/level":        {"resource", "proto"},
+	"internal/nodehealth":   {"proto"},
+	"internal/nodelabel":    {},
+	"internal/routing":      {"proto"},
+	"internal/overlap":      {"resource", "proto"},
+	"internal/openid":       {"proto"},
+	"internal/discovery":    {"internal/openid"},
+	"internal/listing":      {"resource", "proto"},
+	"internal/protodoc":     {"proto"},
+	"internal/apisixapi":    {"internal/httpapi", "server/compile/plugin", "resource", "proto"},
+	"internal/httpapi":      {"internal/protodoc", "resource", "proto"},
+	"internal/signin":       {"proto"},
+	"internal/console":      {"internal/httpapi", "internal/signin", "server/idp", "proto"},
+	"internal/rotation":     {"proto"},
 	"convert":               {"resource", "wire", "proto"},
-	"raftstore":             {"join/revoked", "resource", "wire", "proto"},
+	"raftstore":             {"internal/atomicfile", "internal/rotation", "join/revoked", "resource", "wire", "proto"},
 	"internal/pluginconfig": nil,
-	"extension":             {"internal/pluginconfig", "resource", "wire", "proto"},
-	"server/compile":        {"internal/pluginconfig", "extension/settings", "raftstore/state", "resource", "wire", "proto"},
+	"internal/jwtauth":      nil,
+	"internal/endpoints":    nil,
+	"internal/failover":     {"internal/endpoints", "resource", "proto"},
+	"internal/plan":         {"resource", "proto"},
+	"internal/profile":      {"internal/failover", "internal/atomicfile"},
+	"internal/ingressflags": {"proto"},
+	"client":                {"internal/failover", "internal/plan", "resource", "proto"},
+	"internal/push":         nil,
+	"internal/otlp":         {"internal/push"},
+	"internal/ttlguard":     nil,
+	"internal/atomicfile":   nil,
+	"internal/dependency":   {"proto"},
+	"extension":             {"internal/jwtauth", "internal/otlp", "internal/push", "internal/expr", "internal/ttlguard", "internal/dependency", "internal/pluginconfig", "resource", "wire", "proto"},
+	"server/compile":        {"internal/routing", "internal/expr", "internal/pluginconfig", "extension/settings", "raftstore/state", "resource", "wire", "proto"},
 	"server/snapshot":       {"server/compile", "raftstore/state", "resource", "wire", "proto"},
+	"internal/expiry":       {"proto"},
+	"internal/backup":       {"internal/atomicfile", "dataplane", "raftstore/atrest", "proto"},
+	"internal/traffic":      {"wire", "proto"},
+	"internal/rollout":      {"resource", "proto"},
+	"internal/promote":      {"resource", "proto"},
+	"internal/doctor":       {"resource", "proto"},
 	"manifest":              {"wire", "proto"},
-	"join":                  {"proto"},
-	"dataplane":             {"manifest", "resource", "wire", "proto"},
-	"dataplane/gateway":     {"extension", "dataplane", "resource", "wire", "proto"},
-	"server/ops":            {"server/fleet"},
+	"join":                  {"internal/atomicfile", "internal/rotation", "internal/endpoints", "proto"},
+	"dataplane":             {"internal/atomicfile", "internal/endpoints", "internal/expiry", "join", "manifest", "resource", "wire", "proto"},
+	"dataplane/gateway":     {"internal/traffic", "internal/nodehealth", "internal/routing", "internal/jwtauth", "internal/otlp", "internal/push", "internal/ttlguard", "internal/expiry", "extension", "dataplane", "resource", "wire", "proto"},
+	"server/ops":            {"server/fleet", "proto"},
 	"server/xds/session":    {"server/compile", "server/snapshot", "resource", "wire", "proto"},
-	"server":                {"extension/limits/lease", "join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
+	"server":                {"internal/traffic", "internal/nodehealth", "internal/nodelabel", "internal/routing", "internal/apisixapi", "internal/console", "internal/httpapi", "internal/listing", "internal/overlap", "internal/backup", "internal/doctor", "internal/rollout", "internal/otlp", "internal/push", "internal/discovery", "internal/dependency", "internal/atomicfile", "internal/expiry", "internal/rotation", "extension/limits/lease", "join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
 	"relay": {
-		"server/compile", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport",
-		"extension/limits/lease", "join", "dataplane", "manifest", "resource", "wire", "proto",
+		"server/compile", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport", "internal/traffic",
+		"internal/atomicfile", "internal/endpoints", "internal/expiry", "internal/ttlguard", "extension/limits/lease", "join", "dataplane", "manifest", "resource", "wire", "proto",
 	},
-	"examples": {"dataplane", "proto"},
-	"cmd":      {"extension", "join", "convert", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
-	"test":     {"cmd", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
+	"examples": {"client", "dataplane", "proto"},
+	"cmd":      {"internal/promote", "internal/signin", "client", "internal/failover", "internal/plan", "internal/profile", "internal/ingressflags", "internal/nodehealth", "internal/nodelabel", "internal/routing", "internal/protodoc", "internal/overlap", "internal/ttlguard", "internal/atomicfile", "internal/rotation", "internal/endpoints", "extension", "join", "convert", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
+	"test":     {"cmd", "join", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
 }
 
 func ruleFor(room string) (string, []string, bool) {
@@ -133,7 +167,10 @@ func TestImportsPointOneWay(t *testing.T) {
 				continue
 			}
 			target := strings.TrimPrefix(strings.TrimPrefix(imp, module), "/")
-			if !in(target, rule) && !in(target, allowed...) && !(target == "internal/level" && in("resource", allowed...)) {
+			if room == "test/e2e/internal/model" {
+				t.Errorf("%s imports %s; it must be independent of what it judges", room, target)
+			}
+			if !in(target, rule, "internal/catalog") && !in(target, allowed...) && !(in(target, "internal/closed", "internal/level", "internal/openid") && in("resource", allowed...)) {
 				t.Errorf("%s imports %s; %s may import only %v", room, target, rule, allowed)
 			}
 		}
@@ -154,8 +191,35 @@ func TestTestsDoNotImportAgainstTheDirection(t *testing.T) {
 	}
 }
 
+// The controller's module is not in `go list ./...`, so its files are parsed.
+func TestIngressImportsNeitherTheCommandLineNorTheAdminServer(t *testing.T) {
+	files, err := filepath.Glob("ingress/*/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	program, err := filepath.Glob("ingress/cmd/*/*.go")
+	if err != nil || len(program) == 0 {
+		t.Fatalf("no files of muster-ingress: %v", err)
+	}
+	for _, name := range append(files, program...) {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, imp := range file.Imports {
+			target := strings.TrimPrefix(strings.Trim(imp.Path.Value, `"`), module+"/")
+			if target == "server" || in(target, "server/admin", "cmd") && target != "cmd/muster/login" {
+				t.Errorf("%s imports %s; the controller uses package client", name, target)
+			}
+		}
+	}
+}
+
 // pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "internal", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+var pureRooms = []string{"wire", "internal/nodehealth", "internal/nodelabel", "internal/routing", "internal/catalog", "internal/closed", "internal/doctor", "internal/promote", "internal/rollout", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "internal/listing", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/plan", "internal/pluginconfig", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
 func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{

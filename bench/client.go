@@ -14,6 +14,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -83,6 +84,8 @@ func (f *fleet) connect(ctx context.Context) error {
 func (f *fleet) open(ctx context.Context, i int) error {
 	cs := f.streams[i]
 	conn, err := grpc.NewClient("passthrough:///"+f.addrs[i%len(f.addrs)], grpc.WithTransportCredentials(f.creds),
+		// Among tens of thousands of connections on a busy machine, some take longer than the default.
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 3 * time.Minute}),
 		// Windows as Envoy has them, which do not grow: grpc-go's measure the link by a
 		// ping for each burst of data.
 		grpc.WithStaticStreamWindowSize(16<<20), grpc.WithStaticConnWindowSize(24<<20),

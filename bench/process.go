@@ -32,6 +32,7 @@ type request struct {
 	Known   bool    `json:"known,omitempty"`
 	Stalled int     `json:"stalled,omitempty"`
 	Writers int     `json:"writers,omitempty"`
+	Hash    uint64  `json:"hash,omitempty"`
 }
 
 type reply struct {
@@ -245,6 +246,8 @@ func loadProcess(ctx context.Context, id, agent, addr string, streams, resources
 			f.stale.reset()
 			f.bytes.Store(0)
 			return reply{}, nil
+		case "holders":
+			return reply{Streams: f.holders(r.Indices[0], r.Hash), Bytes: f.bytes.Load()}, nil
 		case "arrive":
 			// Each stream gets one changed resource: how old it was then.
 			for deadline := time.Now().Add(time.Minute); f.stale.count() < r.Acks; time.Sleep(time.Millisecond) {

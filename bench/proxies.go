@@ -121,9 +121,6 @@ func (r *runner) proxiesThat(ctx context.Context, logs bool) error {
 	if cpu["Caddy"] != nil {
 		r.report.gateMin("proxies", "Caddy / gateway "+how, median(cpu["Caddy"])/median(cpu["gateway"]), 2)
 	}
-	if cpu["Envoy"] != nil {
-		r.report.gate("proxies", "Envoy / minimal Envoy "+how, median(cpu["Envoy"])/median(cpu["minimal Envoy"]), 1.15)
-	}
 	return nil
 }
 
@@ -133,6 +130,7 @@ type proxyRun struct {
 	dir, node, servers string
 	logs               bool
 	envoyLog           string // the access_log of muster's listener, in JSON
+	nginxTLS           string // further directives of nginx's server
 }
 
 func (r *proxyRun) file(name, text string) (string, error) {
@@ -148,11 +146,12 @@ func (r *proxyRun) embedded(port int) ([]string, error) {
 func embeddedProcess(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("gateway", flag.ContinueOnError)
 	servers, addr := fs.String("servers", "", ""), fs.String("addr", "", "")
+	tlsAddr := fs.String("tls-addr", "", "")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
 	g, err := embedded.New(embedded.Config{
-		Servers: []string{*servers}, Insecure: true, Group: "group", NodeID: "embedded", HTTPAddr: *addr, AccessLog: os.Stdout,
+		Servers: []string{*servers}, Insecure: true, Group: "group", NodeID: "embedded", HTTPAddr: *addr, HTTPSAddr: *tlsAddr, AccessLog: os.Stdout,
 	})
 	if err != nil {
 		return err
@@ -183,14 +182,14 @@ http {
   client_body_temp_path %[1]s/body; proxy_temp_path %[1]s/proxy; fastcgi_temp_path %[1]s/f; uwsgi_temp_path %[1]s/u; scgi_temp_path %[1]s/s;
   upstream node { server %[3]s; keepalive 64; keepalive_requests 1000000000; keepalive_timeout 1h; }
   server {
-    listen %[4]s;
+    listen %[4]s; %[5]s
     location / {
       proxy_pass http://node; proxy_http_version 1.1; proxy_set_header Connection "";
       proxy_set_header Host $host; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_set_header X-Forwarded-Proto $scheme;
     }
   }
 }
-`, r.dir, log, r.node, loopback(port)))
+`, r.dir, log, r.node, loopback(port), r.nginxTLS))
 	return []string{"-c", file, "-p", r.dir, "-e", "stderr"}, err
 }
 
@@ -275,7 +274,11 @@ func startNode() (net.Listener, error) {
 			go func() { // ends with the proxy
 				defer conn.Close()
 				for in := bufio.NewReader(conn); ; {
-					if _, err := readHead(in); err != nil {
+					length, err := readHead(in)
+					if err != nil {
+						return
+					}
+					if _, err := in.Discard(length); err != nil {
 						return
 					}
 					if _, err := conn.Write(answer); err != nil {

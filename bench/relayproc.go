@@ -63,7 +63,7 @@ func startCore(ctx context.Context, dir string, resources int) (*core, error) {
 			indices[i] = i
 		}
 		c.want = make([]uint64, resources)
-		err = c.change(time.Time{}, indices...)
+		err = c.change("", time.Time{}, indices...)
 	}
 	if err != nil {
 		c.close()
@@ -72,9 +72,9 @@ func startCore(ctx context.Context, dir string, resources int) (*core, error) {
 	return c, nil
 }
 
-// change commits newly stamped virtual hosts as one transaction.
-func (c *core) change(stamp time.Time, indices ...int) error {
-	req := &musterv1.CommitRequest{Group: "group"}
+// change commits newly stamped virtual hosts as one transaction, with a rollout plan unless it is empty.
+func (c *core) change(plan string, stamp time.Time, indices ...int) error {
+	req := &musterv1.CommitRequest{Group: "group", Rollout: plan}
 	for _, i := range indices {
 		body := virtualHostBytes(i, stamp)
 		req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: &musterv1.Resource{
@@ -142,15 +142,25 @@ func coreProcess(ctx context.Context, resources int) error {
 			return reply{Digest: digestOf(c.want)}, nil
 		case "push":
 			cpu, start := cpuSeconds(), time.Now()
-			err := c.change(start, r.Indices...)
+			err := c.change("", start, r.Indices...)
 			return reply{Wall: time.Since(start).Seconds(), CPU: cpuSeconds() - cpu}, err
-		case "synced":
+		case "hash":
+			return reply{Digest: c.want[r.Indices[0]]}, nil
+		case "synced", "stage", "approve":
 			// From before a commit until every data plane is known to have it.
 			start := time.Now()
-			if err := c.change(start, r.Indices...); err != nil {
-				return reply{}, err
+			var err error
+			switch r.Do {
+			case "stage":
+				err = c.change("5%:approve,50%:approve,100%", start, r.Indices...)
+			case "approve":
+				err = c.approve(ctx)
+			default:
+				err = c.change("", start, r.Indices...)
 			}
-			err := c.wait(ctx, uint32(r.Acks))
+			if err == nil {
+				err = c.wait(ctx, uint32(r.Acks))
+			}
 			return reply{Wall: time.Since(start).Seconds()}, err
 		}
 		return processState(r)

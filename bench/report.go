@@ -62,9 +62,13 @@ func (r *report) row(id, what, unit string, product, floor, peer []float64) {
 
 // set records the samples of one cell.
 func (r *report) set(id, what, column, unit string, samples []float64) {
-	if len(samples) == 0 {
-		return
+	if len(samples) > 0 {
+		r.text(id, what, column, cell(samples, unit))
 	}
+}
+
+// text records one cell.
+func (r *report) text(id, what, column, text string) {
 	i := slices.IndexFunc(r.tables, func(t *table) bool { return t.id == id })
 	if i < 0 {
 		i, r.tables = len(r.tables), append(r.tables, &table{id: id, cells: map[[2]string]string{}})
@@ -77,8 +81,8 @@ func (r *report) set(id, what, column, unit string, samples []float64) {
 	if !slices.Contains(t.columns, column) {
 		t.columns = append(t.columns, column)
 	}
-	t.cells[[2]string{what, column}] = cell(samples, unit)
-	fmt.Fprintf(os.Stderr, "%s %s, %s: %s\n", id, what, column, cell(samples, unit))
+	t.cells[[2]string{what, column}] = text
+	fmt.Fprintf(os.Stderr, "%s %s, %s: %s\n", id, what, column, text)
 }
 
 // gate demands got <= limit.
@@ -155,7 +159,7 @@ func cell(v []float64, unit string) string {
 		return strings.TrimSpace(number(v[0]) + " " + unit)
 	}
 	s := slices.Sorted(slices.Values(v))
-	return fmt.Sprintf("%s %s (%s–%s)", number(median(v)), unit, number(s[0]), number(s[len(s)-1]))
+	return fmt.Sprintf("%s (%s–%s)", cell([]float64{median(v)}, unit), number(s[0]), number(s[len(s)-1]))
 }
 
 func number(v float64) string {

@@ -17,6 +17,7 @@ type runner struct {
 	samples int
 	envoy   string // a binary, for B16
 	muster  string // a binary, for B17
+	earlier string // that of an earlier release, for routes
 	nginx   string // binaries, for proxies
 	caddy   string
 	report  *report
@@ -455,18 +456,20 @@ func (r *runner) slowReader(ctx context.Context) error {
 	r.report.row("B14", fmt.Sprintf("p99 staleness of the others, %d of %d streams stalled", stalled, streams), "ms",
 		[]float64{bad.P99 * 1e3}, []float64{good.P99 * 1e3}, nil)
 	r.report.row("B14", "Added RSS per stalled stream", "KB", []float64{extra}, nil, nil)
-	r.report.gate("B14", "staleness with / without stalled streams", bad.P99/good.P99, 1.1)
-	if !r.smoke {
+	if r.smoke { // the p99 of so few pushes is the slowest one
+		r.report.gate("B14", "median staleness with / without stalled streams", bad.P50/good.P50, 1.1)
+	} else {
+		r.report.gate("B14", "staleness with / without stalled streams", bad.P99/good.P99, 1.1)
 		r.report.gate("B14", "KB per stalled stream", extra, 64)
 	}
 	return nil
 }
 
 // plainOnly are scenarios that are the same with TLS, or are not measured with it.
-var plainOnly = []string{"B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "plugins", "logs", "memory", "tree"}
+var plainOnly = []string{"console", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "plugins", "routes", "logs", "memory", "groups", "certificates", "tree", "rollouts", "rolloutcost"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
-var namedOnly = []string{"tree", "proxies", "plugins", "logs"}
+var namedOnly = []string{"console", "certificates", "tree", "proxies", "requests", "plugins", "routes", "logs", "rollouts", "rolloutcost"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -486,15 +489,22 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"B12"}, r.relays},
 		{[]string{"B13"}, r.relayResume},
 		{[]string{"tree"}, r.tree},
+		{[]string{"rollouts"}, r.rollouts},
+		{[]string{"rolloutcost"}, r.rolloutCost},
 		{[]string{"B14"}, r.slowReader},
 		{[]string{"B15"}, r.failover},
 		{[]string{"B16"}, r.routing},
 		{[]string{"B17"}, r.bulk},
+		{[]string{"certificates"}, r.certificates},
 		{[]string{"B18"}, r.changes},
 		{[]string{"proxies"}, r.proxies},
+		{[]string{"requests"}, r.requests},
 		{[]string{"plugins"}, r.plugins},
+		{[]string{"routes"}, r.routes},
 		{[]string{"logs"}, r.logs},
 		{[]string{"memory"}, r.groupMemory},
+		{[]string{"groups"}, r.manyGroups},
+		{[]string{"console"}, r.console},
 	} {
 		if r.tls && slices.Contains(plainOnly, s.names[0]) {
 			continue

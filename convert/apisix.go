@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -24,6 +25,11 @@ func (k *kubernetes) apisixRoute(m *manifest) {
 		k.apisixRule(s, m, rule)
 	}
 	m.get("spec").ignore("ingressClassName")
+	if stream := m.get("spec", "stream"); stream != nil {
+		k.left(stream, "was not converted", "")
+		stream.plain()
+	}
+	k.refuse(s.GetPlugins(), resource.WhereService, unknownFields(m.get("spec")))
 }
 
 func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
@@ -51,8 +57,8 @@ func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
 	k.apisixPlugins(r.GetPlugins(), resource.WhereRoute, m, rule)
 	k.apisixAuthentication(r.GetPlugins(), rule.get("authentication"))
 	// A rule that lacks something stays: a wider one might take its requests, and have no guard.
-	if r.Upstream = k.apisixBackends(m, rule); r.Upstream == nil {
-		r.Upstream, r.Plugins["mocking"] = &musterv1.Upstream{}, closed("it has no backend")
+	if r.Upstream = k.apisixBackends(r, m, rule); r.Upstream == nil {
+		r.Upstream, r.Plugins["mocking"] = &musterv1.Upstream{}, closed.Config("it has no backend")
 	}
 	if name := rule.get("plugin_config_name"); name != nil {
 		if config := k.find("ApisixPluginConfig", cmp.Or(rule.get("plugin_config_namespace").text(), m.namespace), name.text()); config != nil {
@@ -61,6 +67,8 @@ func (k *kubernetes) apisixRule(s *kubeService, m *manifest, rule *value) {
 			k.close(r.GetPlugins(), resource.WhereRoute, "plugin_config_name", "the ApisixPluginConfig "+name.text()+" is not in the files", name)
 		}
 	}
+	rule.ignore("plugin_config_namespace")
+	k.refuse(r.GetPlugins(), resource.WhereRoute, unknownFields(rule))
 	s.routes = append(s.routes, r)
 }
 
@@ -91,7 +99,7 @@ func (k *kubernetes) apisixCondition(e *value) []any {
 }
 
 // apisixBackends returns the nodes of a rule's Services and external ApisixUpstreams.
-func (k *kubernetes) apisixBackends(m *manifest, rule *value) *musterv1.Upstream {
+func (k *kubernetes) apisixBackends(r *kubeRoute, m *manifest, rule *value) *musterv1.Upstream {
 	var nodes []*musterv1.Node
 	var weights []*value
 	var options *manifest
@@ -104,9 +112,10 @@ func (k *kubernetes) apisixBackends(m *manifest, rule *value) *musterv1.Upstream
 		namespace, name := cmp.Or(b.get("namespace").text(), m.namespace), b.get("serviceName").text()
 		nodes, weights = append(nodes, k.node(namespace, name, b.get("servicePort"), b)), append(weights, b.get("weight"))
 		options = cmp.Or(options, k.find("ApisixUpstream", namespace, name))
+		k.refuse(r.GetPlugins(), resource.WhereRoute, k.serviceRefusals(namespace, name, b))
 	}
 	for _, u := range rule.get("upstreams").items() {
-		external := k.find("ApisixUpstream", m.namespace, u.get("name").text())
+		external, weight := k.find("ApisixUpstream", m.namespace, u.get("name").text()), u.get("weight")
 		if external == nil {
 			k.left(rule, "responds with 503: its ApisixUpstream "+u.get("name").text()+" is not in the files", "pass all manifests to muster convert at once")
 			return nil
@@ -117,7 +126,7 @@ func (k *kubernetes) apisixBackends(m *manifest, rule *value) *musterv1.Upstream
 			if n.get("type").text() == "Service" {
 				node = k.node(m.namespace, n.get("name").text(), n.get("port"), n)
 			}
-			nodes, weights = append(nodes, node), append(weights, cmp.Or(n.get("weight"), u.get("weight")))
+			nodes, weights = append(nodes, node), append(weights, cmp.Or(n.get("weight"), weight))
 		}
 	}
 	if len(nodes) == 0 {
@@ -212,7 +221,7 @@ func (k *kubernetes) apisixPlugin(to plugins, where resource.Where, m *manifest,
 		return
 	}
 	name := p.get("name").text()
-	if config, whole := k.apisixConfig(m, p); whole || !IsGuard(name) || where == resource.WhereConsumer { // which cannot be closed
+	if config, whole := k.apisixConfig(m, p); whole || !IsGuard(name) {
 		k.add(to, where, name, config, p)
 	} else {
 		k.close(to, where, name, "its Secret is missing", p)
@@ -252,8 +261,8 @@ var apisixAuth = map[string]string{
 // apisixAuthentication adds the plugin that finds out who calls.
 func (k *kubernetes) apisixAuthentication(to plugins, v *value) {
 	kind := v.get("type").text()
-	if !v.get("enable").is(false) {
-		v.plain()
+	v.ignore(slices.Collect(maps.Keys(apisixAuth))...) // only that of the type applies
+	if enable := v.get("enable"); !enable.is(false) && !enable.invalid() {
 		return
 	}
 	k.add(to, resource.WhereRoute, cmp.Or(apisixAuth[kind], kind), apisixObject(v.get(kind)), v)
@@ -269,9 +278,16 @@ func (k *kubernetes) pluginConfigID(m *manifest) string {
 
 func (k *kubernetes) apisixPluginConfig(m *manifest) {
 	config := &musterv1.PluginConfig{Id: k.pluginConfigID(m), Name: m.name, Plugins: plugins{}}
-	m.get("spec").ignore("ingressClassName")
-	k.apisixPlugins(config.GetPlugins(), resource.WhereRoute, m, m.get("spec"))
+	k.pluginsOfConfig(config.GetPlugins(), m)
 	k.emit(&musterv1.Resource{Kind: &musterv1.Resource_PluginConfig{PluginConfig: config}}, m.value)
+}
+
+// pluginsOfConfig adds the plugins of an ApisixPluginConfig or PluginConfig to those of a route.
+func (k *kubernetes) pluginsOfConfig(to plugins, m *manifest) {
+	m.get("spec").ignore("ingressClassName")
+	k.apisixPlugins(to, resource.WhereRoute, m, m.get("spec"))
+	m.refusals = append(m.refusals, unknownFields(m.get("spec"))...) // which finds each only once
+	k.refuse(to, resource.WhereRoute, m.refusals)
 }
 
 // apisixGlobalRule makes a global rule of each plugin. What a rule cannot have, every
@@ -295,6 +311,14 @@ func (k *kubernetes) apisixGlobalRule(m *manifest) {
 		k.apisixPlugin(one, resource.WhereGlobalRule, m, p)
 		if one[name] != nil {
 			k.emit(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: name, Plugins: one}}}, p)
+		}
+	}
+	for _, r := range append(m.refusals, unknownFields(m.get("spec"))...) {
+		one := plugins{}
+		if k.close(one, resource.WhereService, r.name, r.reason, r.from); k.live != nil {
+			k.guards = append(k.guards, Guard{File: m.file, Plugin: r.name})
+		} else {
+			k.everywhere = append(k.everywhere, sharedPlugins{one, r.from})
 		}
 	}
 }
@@ -327,6 +351,14 @@ func (k *kubernetes) apisixTLS(m *manifest) {
 		if depth := client.get("depth"); depth != nil {
 			c.depth = proto.Int32(int32(depth.number(1)))
 		}
+		if exempt := client.get("skip_mtls_uri_regex"); exempt != nil {
+			k.left(exempt, "is skipped: all paths require a client certificate", "")
+			exempt.plain()
+		}
+	}
+	for _, r := range append(m.refusals, unknownFields(spec)...) {
+		k.left(r.from, "closes the routes of its hosts: "+r.reason, "")
+		c.ca = "/" // no Secret has this name, so clients cannot be verified
 	}
 	k.serve(c)
 }
@@ -336,7 +368,20 @@ func (k *kubernetes) apisixConsumer(m *manifest) {
 	spec := m.get("spec")
 	spec.ignore("ingressClassName", "gatewayRef")
 	consumer := &musterv1.Consumer{Username: notInUsernames.ReplaceAllString(m.namespace+"_"+m.name, "_"), Plugins: plugins{}}
-	if k.apisixPlugins(consumer.GetPlugins(), resource.WhereConsumer, m, spec); len(consumer.GetPlugins()) == 0 {
+	if !k.keepsGuards(func() {
+		k.apisixPlugins(consumer.GetPlugins(), resource.WhereConsumer, m, spec)
+		for _, field := range spec.fields() {
+			if field.name != "authParameter" && field.name != "credentials" {
+				k.refuse(consumer.GetPlugins(), resource.WhereConsumer, unknownFields(field.value))
+			}
+		}
+		k.refuse(consumer.GetPlugins(), resource.WhereConsumer, m.refusals)
+	}) {
+		spec.ignore("authParameter", "credentials")
+		k.omit(musterv1.Kind_KIND_CONSUMER, consumer.GetUsername(), m.value)
+		return
+	}
+	if len(consumer.GetPlugins()) == 0 {
 		consumer.Plugins = nil
 	}
 	k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: consumer}}, m.value)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -25,33 +26,56 @@ func covers(name, other string) bool {
 }
 
 // unverified returns the server names that demand certificates of clients and lack a Secret for it.
-func (k *kubernetes) unverified() []string {
-	var verified []string
-	names := slices.Clone(k.unserved)
+func (k *kubernetes) unverified() (names []string) {
+	verified := map[string]bool{}
 	for _, c := range k.certificates {
-		if c.ca != "" && k.missing(*c) != "" {
+		if c.ca == "" {
+			continue
+		}
+		if _, missing := k.sslOf(c); missing != "" {
 			names = append(names, c.hosts...)
-		} else if c.ca != "" {
-			verified = append(verified, c.hosts...)
+			continue
+		}
+		for _, host := range c.hosts {
+			verified[host] = true
 		}
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(verified, name) })
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return verified[name] })
 }
 
 // closeUnverified closes the routes of those names: plain HTTP, or another certificate, would let
 // everybody in.
 func (k *kubernetes) closeUnverified() {
+	// named finds a server name by itself, below by each wildcard that covers it.
+	named, below := map[string]string{}, map[string]string{}
 	for _, sni := range k.unverified() {
-		for _, s := range k.services {
-			for _, r := range s.routes {
-				if s.Plugins["mocking"] != nil || !NeedsClientCertificate(r.Route, sni, true) {
-					continue
+		named[strings.ToLower(sni)], below[""] = sni, sni
+		for _, wildcard := range wildcardsOver(sni) {
+			below[wildcard] = sni
+		}
+	}
+	for _, s := range k.services {
+		for _, r := range s.routes {
+			candidates := []string{below[""]}
+			for _, host := range r.Hosts {
+				candidates = append(candidates, named[strings.ToLower(host)], below[strings.ToLower(host)])
+				for _, wildcard := range wildcardsOver(host) {
+					candidates = append(candidates, named[wildcard])
 				}
-				if r.Plugins == nil {
-					r.Plugins = plugins{}
-				}
-				k.close(r.Plugins, resource.WhereRoute, "mTLS", "the certificates for "+sni+" are not in the files", r.from)
+			}
+			at := slices.IndexFunc(candidates, func(sni string) bool { return sni != "" && NeedsClientCertificate(r.Route, sni, true) })
+			if at >= 0 && !closed.Is(s.GetPlugins()) && !closed.Is(r.GetPlugins()) {
+				k.close(r.Plugins, resource.WhereRoute, "mTLS", "the certificates for "+candidates[at]+" are not in the files", r.from)
 			}
 		}
 	}
+}
+
+// wildcardsOver returns the wildcards that cover a name.
+func wildcardsOver(name string) (wildcards []string) {
+	for _, rest, found := strings.Cut(strings.ToLower(name), "."); found; _, rest, found = strings.Cut(rest, ".") {
+		wildcards = append(wildcards, "*."+rest)
+	}
+	return wildcards
 }

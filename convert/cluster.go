@@ -2,6 +2,8 @@ package convert
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -21,6 +23,34 @@ type Cluster struct {
 	// Node returns what stands for a port of a Service, by number or name. With nil the backend or
 	// mirror is left out; an error is reported as a problem.
 	Node func(namespace, name, port string) (*musterv1.Node, error)
+	// Host returns the settings of a host: what [Cluster.Hosts] returns for its Ingresses, merged. With it,
+	// Ingresses can be converted one at a time. If it is nil, those of the converted Ingresses apply.
+	Host func(name string) Host
+	// DefaultCertificate, if not nil, has the Cert and Key for hosts of Ingresses that need a certificate
+	// and have none.
+	DefaultCertificate *musterv1.Ssl
+}
+
+// Hosts returns what an Ingress asks of the hosts of its rules; "" is that of a rule without a host. It
+// reads no other object, and returns nil for canaries and other kinds.
+func (c Cluster) Hosts(file File) map[string]Host {
+	k := newKubernetes(newConverter(c.Plugins), &c)
+	if k.gather(k.parse(file), "", ""); len(k.manifests) == 0 || k.manifests[0].kind != "Ingress" {
+		return nil
+	}
+	return k.newIngress(k.manifests[0]).claims()
+}
+
+// Annotations reports those of an object of a kind other than Ingress that are meant for a gateway, and
+// whether one of them may restrict access. The routes that use the object must then be closed.
+func (c Cluster) Annotations(kind string, annotations map[string]string) (closes bool, problems resource.Problems) {
+	for _, name := range slices.Sorted(maps.Keys(annotations)) {
+		if t, reason := treatmentOf(kind, name, annotations[name]); t >= reported {
+			closes = closes || t >= closing
+			problems = append(problems, resource.Problem{Path: below("metadata.annotations", name), Code: resource.CodeUnsupported, Message: "is skipped: " + reason})
+		}
+	}
+	return closes, problems
 }
 
 // Guard is a plugin that keeps callers out of all routes, and that a global rule cannot have.
@@ -30,7 +60,8 @@ type Guard struct {
 	Config *structpb.Struct
 }
 
-// Objects converts Ingresses and APISIX's kinds. Each file is one object, and names its service.
+// Objects converts Ingresses and APISIX's kinds. Each file is one object, and names its service. A canary
+// must come with its main Ingress. Routes with a negative priority take what no path of their host matches.
 func (c Cluster) Objects(files []File) *Result {
 	k := newKubernetes(newConverter(c.Plugins), &c)
 	var documents []*value

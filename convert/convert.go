@@ -28,6 +28,9 @@ type Result struct {
 	Guards []Guard
 	// Unverified are server names whose clients cannot be verified. That caller closes their routes.
 	Unverified []string
+
+	// outcomes has the objects that are not exact, those that were left out included.
+	outcomes map[resource.Key]*Outcome
 }
 
 // format is a kind of configuration that this package reads.
@@ -75,6 +78,7 @@ func Files(files []File, o Options) (*Result, error) {
 	}
 	c := newConverter(o.Plugins)
 	documents := make([][]*value, len(all))
+	var unknown []*value
 	for _, file := range files {
 		read, problems := resource.Decoder{Env: o.Env}.Documents(file.Name, file.Data)
 		c.problems = append(c.problems, problems...)
@@ -85,10 +89,17 @@ func Files(files []File, o Options) (*Result, error) {
 				at = slices.IndexFunc(all, func(f format) bool { return f.is(document) })
 			}
 			if at < 0 {
-				c.left(document, "this is not in any of the formats "+strings.Join(Formats(), ", "), unknownHint(document))
+				unknown = append(unknown, document)
 				continue
 			}
 			documents[at] = append(documents[at], document)
+		}
+	}
+	for _, document := range unknown {
+		if at := slices.Index(Formats(), "kong"); len(documents[at]) > 0 && continuesKong(document) {
+			documents[at] = append(documents[at], document)
+		} else {
+			c.left(document, "this is not in any of the formats "+strings.Join(Formats(), ", "), unknownHint(document))
 		}
 	}
 	for i, f := range all {

@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -18,29 +20,83 @@ type converter struct {
 	problems  resource.Problems
 	resources []*musterv1.Resource
 	places    map[resource.Key]resource.Problem
+	// lostGuards counts the guards of consumers and consumer groups that were not converted.
+	lostGuards int
+	// noted has the value of each problem that left has reported.
+	noted map[resource.Problem]*value
+	// made lists the objects that were made of a value, users the values of the objects that use it.
+	made  map[*value][]resource.Key
+	users map[*value][]*value
+	// repeated counts the numbers that free has added to a name.
+	repeated map[resource.Key]int
+	// omitted are the objects that were left out.
+	omitted []Outcome
 }
 
 func newConverter(plugins resource.PluginSet) *converter {
-	return &converter{plugins: plugins, places: map[resource.Key]resource.Problem{}}
+	return &converter{
+		plugins: plugins, places: map[resource.Key]resource.Problem{}, repeated: map[resource.Key]int{},
+		noted: map[resource.Problem]*value{}, made: map[*value][]resource.Key{}, users: map[*value][]*value{},
+	}
 }
 
 func (c *converter) result() *Result {
+	c.seal()
 	c.problems.Sort()
-	c.problems = slices.Compact(c.problems) // a plugin for all services is read for each
-	return &Result{Resources: c.resources, Problems: c.problems, Places: c.places}
+	return &Result{Resources: c.resources, Problems: c.problems, Places: c.places, outcomes: c.outcomes()}
+}
+
+// seal closes the routes of closed services that would otherwise replace the service's response.
+func (c *converter) seal() {
+	services := map[string]*structpb.Struct{}
+	for _, r := range c.resources {
+		if s := r.GetService(); closed.Is(s.GetPlugins()) {
+			services[s.GetId()] = s.GetPlugins()[closed.Plugin]
+		}
+	}
+	for _, r := range c.resources {
+		route := r.GetRoute()
+		response := services[route.GetServiceId()]
+		if response == nil || closed.Is(route.GetPlugins()) || route.GetPlugins()[closed.Plugin] == nil && route.GetPluginConfigId() == "" {
+			continue
+		}
+		if route.Plugins == nil {
+			route.Plugins = plugins{}
+		}
+		route.Plugins[closed.Plugin] = response
+	}
 }
 
 // left reports what was not carried over, or not as it was.
 func (c *converter) left(v *value, message, hint string) {
-	c.problems = append(c.problems, resource.Problem{
-		File: v.file, Line: v.line, Column: v.column, Path: v.path, Code: resource.CodeUnsupported, Message: message, Hint: hint,
-	})
+	p := v.place()
+	p.Code, p.Message, p.Hint = resource.CodeUnsupported, message, hint
+	if c.noted[p] == nil { // what many objects share is read for each
+		c.noted[p], c.problems = v, append(c.problems, p)
+	}
 }
 
-// reportUnread reports what no reader asked for.
+// place returns a problem without a message.
+func (v *value) place() resource.Problem {
+	return resource.Problem{File: v.file, Line: v.line, Column: v.column, Path: v.path}
+}
+
+// reportUnread reports what no reader asked for or could read, unless it has a note already.
 func (c *converter) reportUnread(documents []*value) {
+	explained := make(map[*value]bool, len(c.noted))
+	for _, v := range c.noted {
+		explained[v] = true
+	}
 	for _, document := range documents {
-		document.unread(func(v *value) { c.left(v, "was not converted", "") })
+		document.unread(func(v *value) {
+			switch {
+			case explained[v]:
+			case v.invalid():
+				c.left(v, "was not converted: it must be "+v.expected, "")
+			default:
+				c.left(v, "was not converted", "")
+			}
+		})
 	}
 }
 
@@ -52,7 +108,7 @@ func (c *converter) emit(r *musterv1.Resource, from *value) {
 		c.left(from, "is skipped: "+first.File+":"+strconv.Itoa(first.Line)+" has an object of the same name", "")
 		return
 	}
-	c.places[key] = resource.Problem{File: from.file, Line: from.line, Column: from.column, Path: from.path}
+	c.places[key], c.made[from] = from.place(), append(c.made[from], key)
 	c.resources = append(c.resources, r)
 }
 
@@ -73,36 +129,40 @@ func (c *converter) route(service *musterv1.Service, r *musterv1.Route, from *va
 // free returns an id that no object has yet, and the name of which a file makes it.
 func (c *converter) free(kind musterv1.Kind, wanted string, parents ...string) (id, name string) {
 	name = wanted
-	for n := 2; ; n++ {
-		id = resource.GeneratedID(append(parents, name)...)
+	first := resource.Key{Kind: kind, ID: resource.GeneratedID(append(parents, name)...)}
+	for id = first.ID; ; id = resource.GeneratedID(append(parents, name)...) {
 		if _, taken := c.places[resource.Key{Kind: kind, ID: id}]; !taken {
 			return id, name
 		}
-		name = wanted + "-" + strconv.Itoa(n)
+		c.repeated[first]++
+		name = wanted + "-" + strconv.Itoa(c.repeated[first]+1)
 	}
 }
 
 // plugins are those of one object.
 type plugins map[string]*structpb.Struct
 
-// guards are the plugins that keep callers out. Where one is lost, everybody gets in.
-var guards = strings.Fields(`authz-casbin authz-casdoor authz-keycloak basic-auth cas-auth consumer-restriction csrf forward-auth
-	hmac-auth ip-restriction jwe-decrypt jwt-auth key-auth ldap-auth multi-auth opa openid-connect
-	referer-restriction saml-auth ua-restriction uri-blocker wolf-rbac`)
-
-// IsGuard says whether a plugin of APISIX keeps callers out.
-func IsGuard(plugin string) bool { return slices.Contains(guards, plugin) }
+// IsGuard reports whether losing a plugin of APISIX could defeat access control. It is true for
+// unknown plugins.
+func IsGuard(plugin string) bool { return catalog.IsGuard(plugin) }
 
 // cosmetic are the fields of guards that change only what those hear who are kept out.
 var cosmetic = []string{"message", "realm", "rejected_code", "rejected_msg"}
 
+// restricting are the fields of other plugins whose defaults allow more.
+var restricting = []string{"allow_origins", "allow_origins_by_regex"}
+
 // add gives an object a plugin as far as the plugin set takes it. Fields that it
 // refuses are left out, of guards only the cosmetic ones.
 func (c *converter) add(to plugins, where resource.Where, name string, config map[string]any, from *value) {
+	if name == closed.Plugin && closed.Is(to) {
+		c.left(from, "is skipped while its "+where.String()+" is closed", "")
+		return
+	}
 	guard := IsGuard(name)
 	s, err := structpb.NewStruct(listsOf(config).(map[string]any))
 	if err != nil {
-		c.left(from, "the plugin "+name+" is skipped: "+err.Error(), "")
+		c.lose(to, where, name, resource.Problem{Message: err.Error()}, from)
 		return
 	}
 	for {
@@ -113,39 +173,95 @@ func (c *converter) add(to plugins, where resource.Where, name string, config ma
 		}
 		p := refused[0]
 		field, _, _ := strings.Cut(strings.ReplaceAll(p.Path, "[", "."), ".")
-		if _, given := s.GetFields()[field]; !given || guard && !slices.Contains(cosmetic, field) {
+		if _, given := s.GetFields()[field]; !given || guard && !slices.Contains(cosmetic, field) || slices.Contains(restricting, field) {
 			if p.Path != "" {
 				p.Message = p.Path + " " + p.Message
 			}
-			if guard {
-				c.close(to, where, name, p.Message, from)
-				return
-			}
-			c.left(from, "the plugin "+name+" is skipped: "+p.Message, p.Hint)
+			c.lose(to, where, name, p, from)
 			return
 		}
 		c.left(from, name+" is converted without "+p.Path+": "+p.Message, p.Hint)
-		delete(s.Fields, field)
+		if field != "headers" || !dropHeader(s.GetFields()[field].GetStructValue(), p.Path, name == "proxy-rewrite") {
+			delete(s.Fields, field)
+		}
 	}
 }
 
-// close keeps callers out where a guard is missing.
-func (c *converter) close(to plugins, where resource.Where, guard, reason string, from *value) {
-	const hint = "add another access control plugin, then remove `mocking`"
-	if where != resource.WhereService && where != resource.WhereRoute {
-		c.left(from, "the access control "+guard+" is skipped: "+reason, "")
+// dropHeader takes the change at a path out of the headers of proxy-rewrite or response-rewrite, and
+// reports whether it found one. The path "headers" means all changes but removals. A request header that
+// cannot be set is removed instead, since the upstream may trust it.
+func dropHeader(headers *structpb.Struct, path string, request bool) (found bool) {
+	for _, action := range slices.Sorted(maps.Keys(headers.GetFields())) {
+		at, changes := below("headers", action), headers.GetFields()[action]
+		whole, list, byName := path == at || path == "headers" && action != "remove", changes.GetListValue(), changes.GetStructValue().GetFields()
+		size := len(list.GetValues()) + len(byName)
+		for i := range list.GetValues() {
+			if path == at+"["+strconv.Itoa(i)+"]" {
+				list.Values = slices.Delete(list.Values, i, i+1)
+			}
+		}
+		for _, name := range slices.Sorted(maps.Keys(byName)) {
+			if !whole && path != below(at, name) {
+				continue
+			}
+			if delete(byName, name); request && strings.HasPrefix(action, "set") {
+				removed := append(headers.GetFields()["remove"].GetListValue().GetValues(), structpb.NewStringValue(name))
+				headers.Fields["remove"] = structpb.NewListValue(&structpb.ListValue{Values: removed})
+			}
+		}
+		left := len(list.GetValues()) + len(byName)
+		if whole || left == 0 && size > 0 {
+			delete(headers.Fields, action)
+		}
+		found = found || whole || left < size
+	}
+	return found
+}
+
+// lose reports a plugin that was not converted, and closes the object if that is a guard.
+func (c *converter) lose(to plugins, where resource.Where, name string, why resource.Problem, from *value) {
+	if IsGuard(name) {
+		c.close(to, where, name, why.Message, from)
 		return
 	}
-	to["mocking"] = closed("its guard " + guard + " was not converted")
-	c.left(from, "the access control "+guard+" is skipped, and its "+where.String()+" responds with 503: "+reason, hint)
+	c.left(from, "the plugin "+name+" is skipped: "+why.Message, why.Hint)
 }
 
-// closed is the configuration of mocking that answers 503.
-func closed(why string) *structpb.Struct {
-	s, _ := structpb.NewStruct(map[string]any{
-		"response_status": 503, "response_example": "closed: " + why + "\n", "content_type": "text/plain", "with_mock_header": false,
-	})
-	return s
+// close keeps callers out where a guard is missing. For a consumer or consumer group it only counts
+// the guard: see keepsGuards.
+func (c *converter) close(to plugins, where resource.Where, guard, reason string, from *value) {
+	skipped := "the access control " + guard + " is skipped"
+	switch where {
+	case resource.WhereService, resource.WhereRoute:
+		to[closed.Plugin] = closed.Config("its guard " + guard + " was not converted")
+		c.left(from, skipped+", and its "+where.String()+" responds with 503: "+reason, "add another access control plugin, then remove `mocking`")
+	case resource.WhereConsumer:
+		c.lostGuards++
+		c.left(from, skipped+", and so is its consumer: "+reason, "remove or replace the plugin")
+	case resource.WhereConsumerGroup:
+		c.lostGuards++
+		c.left(from, skipped+", and so are its consumer group and the members: "+reason, "remove or replace the plugin")
+	default:
+		c.left(from, skipped+": "+reason, "")
+	}
+}
+
+// closeRoute makes a route that cannot be converted respond with 503. The caller emits it, with a match
+// that covers all its requests, so that no wider route takes them.
+func (c *converter) closeRoute(r *musterv1.Route, reason string, from *value) {
+	if r.Plugins == nil {
+		r.Plugins = plugins{}
+	}
+	r.Plugins[closed.Plugin] = closed.Config("the route was not converted")
+	c.left(from, "its route responds with 503: "+reason, "rewrite the route, then remove `mocking`")
+}
+
+// keepsGuards calls convert, which converts the plugins of a consumer or consumer group, and reports
+// whether no guard was lost. Otherwise the consumers must be left out, so that their credentials fail.
+func (c *converter) keepsGuards(convert func()) bool {
+	before := c.lostGuards
+	convert()
+	return c.lostGuards == before
 }
 
 // listsOf makes a configuration one that structpb takes.

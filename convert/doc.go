@@ -4,8 +4,9 @@
 // Files reads texts, recognises their formats and returns the objects, in canonical
 // form, with a problem for each thing that could not be carried over. A format is a
 // file of this package. What a reader does not ask for is reported by itself: see
-// value. Plugins go into objects only as far as the PluginSet takes them; a route that
-// would lose its guard answers 503 until it has another.
+// value. Plugins go into objects only as far as the PluginSet takes them. A route that
+// cannot be converted, or would lose a guard, stays and responds with 503.
+// [Result.Outcomes] says which objects are exact, changed or closed.
 //
 // Cluster does the same for the controller of a running Kubernetes cluster.
 //

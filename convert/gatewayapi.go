@@ -21,90 +21,19 @@ func isRoute(v *value) bool {
 	return v.get("kind").text() == "HTTPRoute" || v.get("kind").text() == "GRPCRoute"
 }
 
-// gateway has the certificates of a Gateway's listeners served.
-func (k *kubernetes) gateway(m *manifest) {
-	spec := m.get("spec")
-	spec.ignore("gatewayClassName", "infrastructure")
-	for _, l := range spec.get("listeners").items() {
-		l.ignore("name", "port", "allowedRoutes")
-		if protocol := l.get("protocol"); protocol.text() != "HTTP" && protocol.text() != "HTTPS" {
-			k.left(l, "is skipped: listeners for "+protocol.text()+" are not converted", "")
-			l.plain()
-			continue
-		}
-		hosts := l.get("hostname").texts()
-		if len(hosts) == 0 {
-			hosts = k.hostsOf(m, l)
-		}
-		l.get("tls", "mode")
-		for _, ref := range l.get("tls", "certificateRefs").items() {
-			ref.ignore("kind", "group")
-			secret := cmp.Or(ref.get("namespace").text(), m.namespace) + "/" + ref.get("name").text()
-			if len(hosts) == 0 {
-				k.left(ref, "is skipped: neither the listener nor a route has a host", "add the certificate to `ssls`")
-				continue
-			}
-			k.serve(kubeCertificate{secret: secret, hosts: hosts, from: ref})
-		}
-	}
-}
-
-// hostsOf returns the hosts of the routes at a listener.
-func (k *kubernetes) hostsOf(gateway *manifest, listener *value) []string {
-	var hosts []string
-	for _, m := range k.manifests {
-		for _, parent := range m.get("spec", "parentRefs").items() {
-			if isRoute(m.value) && m.isAt(parent, gateway, listener) {
-				hosts = append(hosts, m.get("spec", "hostnames").texts()...)
-			}
-		}
-	}
-	slices.Sort(hosts)
-	return slices.Compact(hosts)
-}
-
-// isAt says whether a route's reference to its parent means a listener.
-func (m *manifest) isAt(parent *value, gateway *manifest, listener *value) bool {
-	section, port := parent.get("sectionName").text(), parent.get("port").text()
-	return parent.get("name").text() == gateway.name && cmp.Or(parent.get("namespace").text(), m.namespace) == gateway.namespace &&
-		(section == "" || section == listener.get("name").text()) && (port == "" || port == listener.get("port").text())
-}
-
-// routeHosts returns the hosts of an HTTPRoute: its own, else those of its listeners.
-func (k *kubernetes) routeHosts(m *manifest) []string {
-	hosts := m.get("spec", "hostnames").texts()
-	m.get("spec", "parentRefs").plain()
-	if len(hosts) > 0 {
-		return hosts
-	}
-	for _, gateway := range k.manifests {
-		for _, l := range gateway.get("spec", "listeners").items() {
-			if gateway.kind != "Gateway" || !slices.ContainsFunc(m.get("spec", "parentRefs").items(), func(parent *value) bool { return m.isAt(parent, gateway, l) }) {
-				continue
-			}
-			name := l.get("hostname").text()
-			if name == "" {
-				return nil
-			}
-			hosts = append(hosts, name)
-		}
-	}
-	slices.Sort(hosts)
-	return slices.Compact(hosts)
-}
-
 func (k *kubernetes) httpRoute(m *manifest) {
-	hosts := k.routeHosts(m)
+	at := k.attach(m)
 	s := k.begin(m)
 	s.EnableWebsocket = proto.Bool(true)
 	for _, rule := range m.get("spec").get("rules").items() {
 		if toHTTPSOnly(rule) {
-			k.plain = append(k.plain, plainHosts{service: s, rule: rule, hosts: hosts})
-			rule.plain()
+			k.plain = append(k.plain, plainHosts{service: s, rule: rule, hosts: at.hosts})
 			continue
 		}
-		k.rule(s, m, rule, hosts)
+		k.rule(s, m, rule, at.hosts)
 	}
+	at.splitByScheme(s)
+	k.refuse(s.GetPlugins(), resource.WhereService, append(at.refusals, unknownFields(m.get("spec"))...))
 }
 
 // plainHosts are hosts whose requests without TLS a rule redirects; none are all.
@@ -114,32 +43,52 @@ type plainHosts struct {
 	hosts   []string
 }
 
-// redirectToHTTPS gives the routes that serve these hosts the plugin that redirects.
+// redirectToHTTPS gives the routes that serve these hosts the plugin that redirects. Other routes of
+// HTTPS listeners do not match plain requests.
 func (k *kubernetes) redirectToHTTPS() {
-	for _, p := range k.plain {
-		found := false
-		for _, s := range k.services {
-			for _, r := range s.routes {
-				if isRoute(s.from) && r.Upstream != nil && serves(p.hosts, r.Hosts) {
-					k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"http_to_https": true}, p.rule)
-					found = true
-				}
+	var routes []*kubeRoute
+	byHost := map[string][]*kubeRoute{} // also by the wildcard that covers it
+	for _, s := range k.services {
+		for _, r := range s.routes {
+			if !isRoute(s.from) {
+				continue
+			}
+			routes = append(routes, r)
+			for _, host := range r.Hosts {
+				_, parent, _ := strings.Cut(host, ".")
+				byHost[host], byHost["*."+parent] = append(byHost[host], r), append(byHost["*."+parent], r)
 			}
 		}
-		if !found { // whatever serves HTTPS is not in the files
+	}
+	byHost[""] = routes
+	found := map[string]bool{}
+	for _, p := range k.plain {
+		hosts, served := p.hosts, false
+		if len(hosts) == 0 {
+			hosts = []string{""}
+		}
+		for _, host := range hosts {
+			for _, r := range byHost[host] {
+				if r.Upstream != nil && r.Plugins["redirect"] == nil {
+					k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"http_to_https": true}, p.rule)
+					r.httpsOnly = false
+				}
+				found[host] = found[host] || r.Upstream != nil
+			}
+			delete(byHost, host)
+			served = served || found[host]
+		}
+		if !served { // whatever serves HTTPS is not in the files
 			r := &kubeRoute{from: p.rule, Route: &musterv1.Route{Name: "https", Hosts: p.hosts, Uris: []string{"/*"}, Plugins: plugins{}}}
 			k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"uri": "https://$host$request_uri", "ret_code": 301.0}, p.rule)
 			p.service.routes = append(p.service.routes, r)
 		}
 	}
-}
-
-// serves says whether one of the hosts is among others, which may be wildcards; none are all.
-func serves(wanted, hosts []string) bool {
-	return len(wanted) == 0 || slices.ContainsFunc(hosts, func(host string) bool {
-		_, parent, _ := strings.Cut(host, ".")
-		return slices.Contains(wanted, host) || slices.Contains(wanted, "*."+parent)
-	})
+	for _, r := range routes {
+		if r.httpsOnly {
+			r.require("scheme", "==", "https")
+		}
+	}
 }
 
 // toHTTPSOnly says whether a rule redirects all requests to the same address with HTTPS.
@@ -149,13 +98,20 @@ func toHTTPSOnly(rule *value) bool {
 	if len(filters) != 1 || len(rule.get("backendRefs").items()) > 0 {
 		return false
 	}
-	to := filters[0].get("requestRedirect")
+	to := filters[0].peek("requestRedirect")
+	if to.get("scheme").text() != "https" || to.has("hostname") || to.has("path") {
+		return false
+	}
 	for _, match := range rule.get("matches").items() {
-		if path := match.get("path", "value"); path != nil && path.text() != "/" {
+		if path := match.get("path", "value"); path != nil && path.text() != "/" || len(match.fields()) > 1 {
 			return false
 		}
+		match.get("path", "type")
 	}
-	return to.get("scheme").text() == "https" && to.get("hostname") == nil && to.get("path") == nil
+	rule.ignore("name")
+	filters[0].ignore("type")
+	to.ignore("statusCode", "port")
+	return true
 }
 
 // rule makes a route for the matches of a rule that differ in their paths only.
@@ -166,7 +122,13 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 		shared.Timeout = &musterv1.Timeout{Send: seconds, Read: seconds}
 		k.left(timeout, "becomes the idle timeout of the response", "")
 	}
-	rule.get("timeouts").plain()
+	for _, name := range []string{"retry", "sessionPersistence"} {
+		if v := rule.get(name); v != nil {
+			k.left(v, "was not converted", "")
+			v.plain()
+		}
+	}
+	var refusals []refusal
 	var nodes []*musterv1.Node
 	var weights []*value
 	for _, ref := range rule.get("backendRefs").items() {
@@ -176,7 +138,8 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 			ref.plain()
 			continue
 		}
-		nodes = append(nodes, k.node(cmp.Or(ref.get("namespace").text(), m.namespace), ref.get("name").text(), ref.get("port"), ref))
+		namespace, name := cmp.Or(ref.get("namespace").text(), m.namespace), ref.get("name").text()
+		nodes, refusals = append(nodes, k.node(namespace, name, ref.get("port"), ref)), append(refusals, k.serviceRefusals(namespace, name, ref)...)
 		weights = append(weights, ref.get("weight"))
 	}
 	if shared.Upstream = weighted(nodes, weights, 1); shared.Upstream != nil && m.kind == "GRPCRoute" {
@@ -186,15 +149,22 @@ func (k *kubernetes) rule(s *kubeService, m *manifest, rule *value, hosts []stri
 	if len(matches) == 0 {
 		matches = []*value{nil}
 	}
+	var routes []*kubeRoute
 	for _, match := range matches {
 		r := &kubeRoute{from: cmp.Or(match, rule), Route: proto.CloneOf(shared)}
-		r.Plugins = plugins{}
+		r.Plugins, r.Priority = plugins{}, precedence(match)
 		path := k.match(r.Route, match)
 		k.filters(r, m, rule.get("filters"), path, Listener{})
 		if r.Upstream == nil && r.Plugins["redirect"] == nil {
 			k.left(rule, "has no backend: its requests get 503", "")
 			r.Upstream = &musterv1.Upstream{}
 		}
+		routes = append(routes, r)
+	}
+	refusals = append(refusals, unknownFields(rule)...)
+	for _, r := range routes {
+		k.uses(r.from, rule)
+		k.refuse(r.GetPlugins(), resource.WhereRoute, refusals)
 		s.add(r)
 	}
 }
@@ -329,6 +299,10 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 
 // addOnce gives a route a plugin, unless another filter has done so.
 func (k *kubernetes) addOnce(to plugins, name string, config map[string]any, from *value) {
+	if to[name] != nil && IsGuard(name) {
+		k.close(to, resource.WhereRoute, name, "another filter already uses this plugin", from)
+		return
+	}
 	if to[name] != nil {
 		k.left(from, "is skipped: another filter already uses the plugin "+name, "")
 		return
@@ -340,6 +314,7 @@ func (k *kubernetes) addOnce(to plugins, name string, config map[string]any, fro
 func (k *kubernetes) mirror(m *manifest, filter *value) map[string]any {
 	v := filter.get("requestMirror")
 	ref, share := v.get("backendRef"), v.get("percent").number(100)/100
+	ref.ignore("group", "kind")
 	if fraction := v.get("fraction"); fraction != nil {
 		share = fraction.get("numerator").number(0) / fraction.get("denominator").number(100)
 	}
@@ -375,7 +350,7 @@ func (k *kubernetes) extension(to plugins, m *manifest, ref *value) bool {
 		}
 		return len(members) > 0
 	case config.group == apisixGroup && strings.HasSuffix(config.kind, "PluginConfig"):
-		k.apisixPlugins(to, resource.WhereRoute, config, config.get("spec"))
+		k.pluginsOfConfig(to, config)
 		return true
 	}
 	return false
@@ -455,5 +430,5 @@ func corsFilter(v *value) map[string]any {
 	if age := v.get("maxAge"); age != nil {
 		config["max_age"] = age.number(5)
 	}
-	return withWildOrigins(config)
+	return withWildOrigins(config, `[^/]+`)
 }

@@ -2,86 +2,119 @@ package convert
 
 import (
 	"cmp"
+	"maps"
+	"math"
+	"net/netip"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/closed"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
+// pathPlugins is what the annotations of an Ingress give each of its paths, since it depends on the host,
+// the path or the backend.
+type pathPlugins struct {
+	// headers are set on requests. An empty value removes the header.
+	headers map[string]string
+	// auth has the authentication plugins that are the same for all paths.
+	auth plugins
+	// authRequest is the configuration of auth-request, before variables are expanded.
+	authRequest map[string]any
+	// upstream has no nodes.
+	upstream *musterv1.Upstream
+}
+
 // ingressPlugins gives a service the plugins that do what annotations ask for.
-func (k *kubernetes) ingressPlugins(i ingress, to plugins) {
+func (k *kubernetes) ingressPlugins(i ingress, to plugins) pathPlugins {
 	add := func(name string, config map[string]any, from *value) {
 		k.add(to, resource.WhereService, name, config, from)
 	}
-	i.nothingToDo()
-	if v := i.note("enable-cors"); v.is(false) {
-		add("cors", i.cors(), v)
+	if i.flag(false, "enable-cors") {
+		add("cors", k.cors(i), i.note("enable-cors"))
 	}
-	if v := i.note("whitelist-source-range", "allowlist-source-range"); v != nil {
-		add("ip-restriction", map[string]any{"whitelist": v.texts()}, v)
-	} else if v := i.note("denylist-source-range", "blocklist-source-range"); v != nil {
-		add("ip-restriction", map[string]any{"blacklist": v.texts()}, v)
-	}
-	if v := i.note("proxy-body-size"); v != nil {
-		if bytes := bytesOf(v); bytes > 0 {
-			add("client-control", map[string]any{"max_body_size": bytes}, v)
-		}
-	}
-	if v := i.note("limit-rps"); v != nil {
-		add("limit-req", i.limit(v.number(1)), v)
-	} else if v := i.note("limit-rpm"); v != nil {
-		add("limit-req", i.limit(v.number(1)/60), v)
-	}
-	if v := i.note("limit-connections"); v != nil {
-		// An Envoy without an agent is to serve the route without the limit.
-		add("limit-conn", map[string]any{"conn": v.number(1), "burst": 0.0, "default_conn_delay": 0.1, "key": "remote_addr", "allow_degradation": true}, v)
-	}
+	k.sourceRanges(i, to)
+	k.limits(i, to)
 	if v := i.note("mirror-target"); v != nil {
-		target, _ := url.Parse(strings.ReplaceAll(v.text(), "$", ""))
-		if target != nil && target.Host != "" {
+		address, _, _ := strings.Cut(v.text(), "$")
+		if target, err := url.Parse(address); err != nil || target.Host == "" {
+			v.expect("a URL with a fixed host")
+		} else {
 			add("proxy-mirror", map[string]any{"host": target.Scheme + "://" + target.Host}, v)
+			if strings.Trim(target.Path, "/") != "" {
+				k.left(v, "is converted without its path: copies keep the request's", "")
+			}
 		}
-		i.note("mirror-request-body", "mirror-host")
 	}
 	for _, redirect := range []struct {
 		note string
 		code float64
 	}{{"permanent-redirect", 301}, {"temporal-redirect", 302}, {"http-redirect", 302}} {
 		if v := i.note(redirect.note); v != nil {
-			add("redirect", map[string]any{"uri": v.text(), "ret_code": i.note(redirect.note + "-code").number(redirect.code)}, v)
+			config := map[string]any{"uri": i.expand(v.text(), nil), "ret_code": i.note(redirect.note + "-code").number(redirect.code)}
+			if !k.accepts("redirect", config) { // the backend was not to get these requests
+				k.close(to, resource.WhereService, redirect.note, "its target or status is not supported", v)
+				continue
+			}
+			add("redirect", config, v)
 		}
 	}
-	k.ingressAuth(i, to)
-	headers := map[string]any{}
+	shared := pathPlugins{headers: map[string]string{}, upstream: k.upstreamSettings(i, to)}
 	if path := i.note("x-forwarded-prefix").text(); path != "" {
-		headers["X-Forwarded-Prefix"] = path
+		shared.headers["X-Forwarded-Prefix"] = path
 	}
-	k.snippets(i, to, headers)
-	k.unknownGuards(i, to)
-	if len(headers) > 0 {
-		add("proxy-rewrite", map[string]any{"headers": map[string]any{"set": headers}}, i.value)
+	k.ingressAuth(i, to, &shared)
+	k.snippets(i, to, &shared)
+	k.pluginConfig(i, to)
+	return shared
+}
+
+// accepts reports whether a route can have a plugin with all of a configuration.
+func (k *kubernetes) accepts(name string, config map[string]any) bool {
+	s, err := structpb.NewStruct(listsOf(config).(map[string]any))
+	if err != nil {
+		return false
+	}
+	refused, _ := k.plugins.Check(name, resource.WhereRoute, s).Warnings()
+	return len(refused) == 0
+}
+
+// splitWebSockets gives WebSockets routes of their own where a service limits bodies. The feature level
+// that lacks streaming does not allow both on one route.
+func (k *kubernetes) splitWebSockets(s *kubeService) {
+	if !s.GetEnableWebsocket() || s.GetPlugins()["client-control"] == nil || k.accepts("client-control", map[string]any{"max_body_size": 1.0, "streaming": true}) {
+		return
+	}
+	s.EnableWebsocket = nil
+	for _, of := range s.routes {
+		r := &kubeRoute{from: of.from, Route: proto.CloneOf(of.Route)}
+		r.Name, r.Methods, r.EnableWebsocket = r.Name+" websocket", []string{"GET"}, proto.Bool(true)
+		if r.require("http_upgrade", "~*", "^websocket$"); r.Plugins == nil {
+			r.Plugins = plugins{}
+		}
+		k.add(r.GetPlugins(), resource.WhereRoute, "client-control", map[string]any{"max_body_size": 0.0}, of.from)
+		s.routes = append(s.routes, r)
 	}
 }
 
-// nothingToDo reads the annotations that ask for what data planes do anyway, or that are
-// about nginx's own buffers and logs.
-func (i ingress) nothingToDo() {
-	for _, name := range strings.Fields(`proxy-buffering proxy-buffer-size proxy-buffers-number proxy-busy-buffers-size
-		proxy-max-temp-file-size proxy-request-buffering client-body-buffer-size proxy-http-version websocket-services
-		connection-proxy-header enable-access-log enable-rewrite-log service-upstream http2-push-preload
-		preserve-trailing-slash ssl-prefer-server-ciphers proxy-next-upstream proxy-next-upstream-timeout`) {
-		i.note(name)
-	}
-}
-
-func (i ingress) cors() map[string]any {
+func (k *kubernetes) cors(i ingress) map[string]any {
 	text := func(name, otherwise string) string {
-		return strings.ReplaceAll(cmp.Or(i.note(name).text(), otherwise), " ", "")
+		return strings.Join(splitList(cmp.Or(i.note(name).text(), otherwise)), ",")
+	}
+	origins := text("cors-allow-origin", "*")
+	// The plugin's ** would let any site read responses with credentials.
+	if slices.Contains(splitList(origins), "*") || slices.Contains(splitList(origins), "**") {
+		origins = "*"
 	}
 	config := map[string]any{
-		"allow_origins": text("cors-allow-origin", "*"),
+		"allow_origins": origins,
 		"allow_methods": text("cors-allow-methods", "GET,PUT,POST,DELETE,PATCH,OPTIONS"),
 		"allow_headers": text("cors-allow-headers", "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"),
 	}
@@ -91,10 +124,16 @@ func (i ingress) cors() map[string]any {
 	if i.nginx {
 		config["max_age"] = i.note("cors-max-age").number(1728000)
 	}
-	if i.note("cors-allow-credentials").is(i.nginx) {
+	// nginx responds with a literal *, which browsers do not accept for requests with credentials.
+	// Where that is not available, leaving out the credentials has the same effect.
+	literal := origins == "*" && i.nginx && k.accepts("cors", map[string]any{"literal_wildcard": true})
+	if i.flag(i.nginx, "cors-allow-credentials") && (origins != "*" || literal) {
 		allowCredentials(config)
 	}
-	return withWildOrigins(config)
+	if literal {
+		config["allow_origins"], config["literal_wildcard"] = "*", true
+	}
+	return withWildOrigins(config, `[A-Za-z0-9-]+`)
 }
 
 // allowCredentials lets pages send cookies. The plugin then wants ** for "any".
@@ -108,7 +147,7 @@ func allowCredentials(config map[string]any) {
 }
 
 // withWildOrigins makes a regular expression of each origin where one has a star in it.
-func withWildOrigins(config map[string]any) map[string]any {
+func withWildOrigins(config map[string]any, star string) map[string]any {
 	origins, _ := config["allow_origins"].(string)
 	if !strings.Contains(strings.Trim(origins, "*"), "*") {
 		return config
@@ -116,130 +155,255 @@ func withWildOrigins(config map[string]any) map[string]any {
 	delete(config, "allow_origins")
 	var regexes []string
 	for _, origin := range splitList(origins) {
-		regexes = append(regexes, "^"+strings.ReplaceAll(regexp.QuoteMeta(origin), `\*`, `[^/]+`)+"$")
+		regexes = append(regexes, "^"+strings.ReplaceAll(regexp.QuoteMeta(origin), `\*`, star)+"$")
 	}
 	config["allow_origins_by_regex"] = regexes
 	return config
 }
 
-// limit is limit-req for a number of requests a second.
-func (i ingress) limit(rate float64) map[string]any {
-	most := rate * i.note("limit-burst-multiplier").number(5)
-	return map[string]any{"rate": rate, "burst": most, "nodelay": true, "key": "remote_addr", "rejected_code": 503.0}
-}
-
-// ingressAuth carries over who is let in.
-func (k *kubernetes) ingressAuth(i ingress, to plugins) {
-	if address := i.note("auth-url", "auth-uri"); address != nil {
-		config := map[string]any{"uri": address.text(), "request_headers": []string{"Authorization", "Cookie"}}
-		if names := i.note("auth-request-headers").texts(); len(names) > 0 {
-			config["request_headers"] = names
-		}
-		if names := i.note("auth-response-headers", "auth-upstream-headers").texts(); len(names) > 0 {
-			config["upstream_headers"] = names
-		}
-		if names := i.note("auth-client-headers").texts(); len(names) > 0 {
-			config["client_headers"] = names
-		}
-		if method := i.note("auth-method").text(); method == "POST" {
-			config["request_method"] = method
-		}
-		k.add(to, resource.WhereService, "forward-auth", config, address)
-		if page := i.note("auth-signin"); page != nil {
-			k.left(page, "is skipped: rejected clients get the response of auth-url", "")
-		}
+// sourceRanges converts the lists of addresses. The plugin takes one list, so an allow list loses what
+// is denied.
+func (k *kubernetes) sourceRanges(i ingress, to plugins) {
+	allow, deny := i.note("allowlist-source-range", "whitelist-source-range"), i.note("denylist-source-range", "blocklist-source-range")
+	for _, name := range []string{"allowlist-source-range", "whitelist-source-range"} {
+		allow = cmp.Or(allow, i.annotations.peek(nginxDomain+"/"+name)) // ingress-nginx responds with 503 to an empty one
 	}
-	switch kind := i.note("auth-type"); kind.text() {
-	case "":
-	case "keyAuth":
-		k.add(to, resource.WhereService, "key-auth", map[string]any{}, kind)
-	case "basicAuth":
-		k.add(to, resource.WhereService, "basic-auth", map[string]any{}, kind)
-	default:
-		// The Secret holds hashes, and its users are no consumers.
-		k.close(to, resource.WhereService, "auth-type", "the passwords in its Secret are hashes, which only nginx can check", kind)
-		for _, name := range []string{"auth-secret", "auth-secret-type", "auth-realm"} {
-			i.note(name)
+	allowed, allowValid := rangesOf(allow)
+	denied, denyValid := rangesOf(deny)
+	var config map[string]any
+	switch {
+	case !allowValid:
+		k.close(to, resource.WhereService, "allowlist-source-range", "it must list IP addresses or CIDR ranges", allow)
+	case !denyValid:
+		k.close(to, resource.WhereService, "denylist-source-range", "it must list IP addresses or CIDR ranges", deny)
+	case allow != nil && deny != nil:
+		var rest []string
+		for _, p := range allowed {
+			rest = append(rest, subtract(p, denied)...)
 		}
+		if config = map[string]any{"whitelist": rest}; len(rest) == 0 {
+			config = map[string]any{"blacklist": []string{"0.0.0.0/0", "::/0"}}
+		}
+	case allow != nil:
+		config = map[string]any{"whitelist": allow.texts()}
+	case deny != nil:
+		config = map[string]any{"blacklist": deny.texts()}
+	}
+	if config != nil {
+		k.add(to, resource.WhereService, "ip-restriction", config, cmp.Or(allow, deny))
 	}
 }
 
-// guardNote matches annotations, of whatever gateway, that say who is let in.
-var guardNote = regexp.MustCompile(`(?i)auth|middlewares|/plugins$|(allow|white|deny|black|block)[a-z-]*(list|range)|jwt|oidc`)
-
-// unknownGuards closes a service with an annotation that may keep callers out.
-func (k *kubernetes) unknownGuards(i ingress, to plugins) {
-	guarded := i.note("auth-url", "auth-uri", "auth-type", "auth-tls-secret") != nil
-	if guarded {
-		for _, name := range strings.Fields("auth-cache-key auth-cache-duration auth-keepalive auth-always-set-cookie auth-signin-redirect-param auth-tls-pass-certificate-to-upstream auth-tls-error-page") {
-			i.note(name)
+// rangesOf reads a list of addresses and CIDR ranges. One that is present must not be empty.
+func rangesOf(v *value) (ranges []netip.Prefix, valid bool) {
+	for _, text := range v.texts() {
+		p, err := netip.ParsePrefix(text)
+		if address, notAddress := netip.ParseAddr(text); notAddress == nil {
+			p, err = address.Prefix(address.BitLen())
 		}
-	}
-	i.note("enable-global-auth", "auth-tls-verify-client")
-	if i.annotations == nil {
-		return
-	}
-	annotations, _ := i.annotations.data.([]member)
-	for _, a := range annotations {
-		if !a.read && guardNote.MatchString(a.name) && !(guarded && strings.Contains(a.name, "/auth-")) {
-			k.close(to, resource.WhereService, a.name, "it is not supported", a.value)
-			a.read = true
+		if err != nil {
+			return nil, false
 		}
+		ranges = append(ranges, p.Masked())
 	}
+	return ranges, v == nil || len(ranges) > 0
 }
 
-// directive matches a line of nginx's configuration that sets a header.
-var directive = regexp.MustCompile(`^(more_set_headers|add_header|proxy_set_header)\s+(?:"([^"]*)"|'([^']*)'|([^\s"';]+))(?:\s+(?:"([^"]*)"|'([^']*)'|([^"';]*?)))?(?:\s+always)?$`)
-
-// statement matches what stands before a semicolon, or a comment.
-var statement = regexp.MustCompile(`#[^\n]*|(?:"[^"]*"|'[^']*'|[^;"'#])+`)
-
-// closing matches the directives that keep callers out.
-var closing = regexp.MustCompile(`\b(deny|auth_basic|auth_request|satisfy|return\s+4\d\d|ssl_verify_client)\b`)
-
-// snippets carries over the headers that snippets of nginx's configuration set.
-func (k *kubernetes) snippets(i ingress, to plugins, request map[string]any) {
-	response := map[string]any{}
-	for _, name := range []string{"configuration-snippet", "server-snippet"} {
-		v := i.note(name)
-		if closing.MatchString(v.text()) {
-			k.close(to, resource.WhereService, name, "it restricts access with nginx directives", v)
-			continue
-		}
-		if strings.Contains(v.text(), "{") {
-			k.left(v, "is skipped: only nginx directives that set headers are converted", "")
-			continue
-		}
-		for _, line := range statement.FindAllString(v.text(), -1) {
-			line = strings.TrimSpace(line)
-			if line == "" || line[0] == '#' {
-				continue
-			}
-			m := directive.FindStringSubmatch(line)
-			if m == nil {
-				k.left(v, strconv.Quote(line)+" is skipped: only nginx directives that set headers are converted", "")
-				continue
-			}
-			header, text := m[2]+m[3]+m[4], m[5]+m[6]+m[7]
-			if m[1] == "more_set_headers" {
-				header, text, _ = strings.Cut(header, ":")
-			}
-			into := response
-			if m[1] == "proxy_set_header" {
-				into = request
-			}
-			into[header] = strings.TrimSpace(text)
-		}
+// subtract returns the ranges that cover p without the holes.
+func subtract(p netip.Prefix, holes []netip.Prefix) []string {
+	holes = slices.DeleteFunc(slices.Clone(holes), func(hole netip.Prefix) bool { return !hole.Overlaps(p) })
+	if len(holes) == 0 {
+		return []string{p.String()}
 	}
-	if len(response) > 0 {
-		k.add(to, resource.WhereService, "response-rewrite", map[string]any{"headers": map[string]any{"set": response}}, i.value)
+	if slices.ContainsFunc(holes, func(hole netip.Prefix) bool { return hole.Bits() <= p.Bits() }) {
+		return nil
+	}
+	bytes := p.Addr().AsSlice()
+	bytes[p.Bits()/8] |= 0x80 >> (p.Bits() % 8)
+	upper, _ := netip.AddrFromSlice(bytes) // it has the length of an address
+	return append(subtract(netip.PrefixFrom(p.Addr(), p.Bits()+1), holes), subtract(netip.PrefixFrom(upper, p.Bits()+1), holes)...)
+}
+
+// maxBufferedBody is the largest limit for which bodies of unknown length may be held in memory.
+const maxBufferedBody = 1 << 20
+
+// limits converts the limits on requests, connections and bodies. 0 is no limit.
+func (k *kubernetes) limits(i ingress, to plugins) {
+	exempt, multiplier := i.note("limit-allowlist", "limit-whitelist"), i.note("limit-burst-multiplier").number(5)
+	add := func(name string, config map[string]any, from *value) {
+		config["key"] = "remote_addr"
+		if exempt != nil {
+			config["_meta"] = map[string]any{"filter": []any{[]any{"remote_addr", "!", "ipmatch", exempt.texts()}}}
+			if _, valid := rangesOf(exempt); !valid || !k.accepts(name, config) {
+				delete(config, "_meta")
+				k.left(exempt, "is skipped: "+name+" applies to these addresses too", "")
+			}
+		}
+		k.add(to, resource.WhereService, name, config, from)
+	}
+	// The burst is a multiple of the annotation's number, whatever its unit.
+	requests := func(n, seconds float64) map[string]any {
+		return map[string]any{"rate": n / seconds, "burst": n * multiplier, "nodelay": true, "rejected_code": 503.0}
+	}
+	rps, rpm, connections := i.note("limit-rps"), i.note("limit-rpm"), i.note("limit-connections")
+	if n := rps.number(0); n > 0 {
+		add("limit-req", requests(n, 1), rps)
+	}
+	if n := rpm.number(0); n > 0 && rps.number(0) > 0 { // a route has one limit-req
+		add("limit-count", map[string]any{"count": n*multiplier + 1, "time_window": math.Round(60 * (multiplier + 1/n)), "show_limit_quota_header": false}, rpm)
+	} else if n > 0 {
+		add("limit-req", requests(n, 60), rpm)
+	}
+	if n := connections.number(0); n > 0 {
+		// An Envoy without an agent is to serve the route without the limit.
+		add("limit-conn", map[string]any{"conn": n, "burst": 0.0, "default_conn_delay": 0.1, "allow_degradation": true}, connections)
+	}
+	size := i.note("proxy-body-size")
+	switch bytes := bytesOf(size); {
+	case bytes > math.MaxUint32:
+		k.left(size, "is skipped: limits of 4 GiB or more are not enforced", "")
+	case bytes > 0:
+		config := map[string]any{"max_body_size": bytes, "streaming": true}
+		if bytes <= maxBufferedBody || !k.accepts("client-control", config) {
+			delete(config, "streaming")
+		}
+		k.add(to, resource.WhereService, "client-control", config, size)
 	}
 }
 
 // bytesOf reads a size of nginx: 8m, 512k, 1024.
 func bytesOf(v *value) float64 {
-	text := strings.ToLower(v.text())
-	unit := map[string]float64{"k": 1 << 10, "m": 1 << 20, "g": 1 << 30}[text[max(0, len(text)-1):]]
-	n, _ := strconv.ParseFloat(strings.TrimRight(text, "kmg"), 64)
-	return n * cmp.Or(unit, 1)
+	text, unit := strings.ToLower(strings.TrimSpace(v.text())), uint64(1)
+	if at := strings.IndexAny(text, "kmg"); at >= 0 && at == len(text)-1 {
+		text, unit = text[:at], 1<<(10*(1+strings.IndexByte("kmg", text[at])))
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		v.expect("a size such as 8m")
+	}
+	return float64(n) * float64(unit)
+}
+
+// snippet parses a snippet annotation, and closes the service if it may restrict access.
+func (k *kubernetes) snippet(i ingress, to plugins, name string) snippet {
+	v := i.note(name)
+	s := parseSnippet(v.text())
+	if s.refused != "" {
+		k.close(to, resource.WhereService, name, s.refused, v)
+		return snippet{}
+	}
+	for _, directive := range s.skipped {
+		k.left(v, "is converted without the directive "+directive, "")
+	}
+	return s
+}
+
+// snippets converts the headers that snippets and custom-headers set.
+func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
+	response := map[string]string{}
+	var added []string
+	var from *value
+	for _, name := range []string{"server-snippet", "configuration-snippet"} {
+		s := k.snippet(i, to, name)
+		for _, header := range slices.Sorted(maps.Keys(s.request)) {
+			text := s.request[header]
+			if source := s.fromAuth[text]; shared.authRequest != nil && source != "" && variableOf(source) == variableOf(header) {
+				names, _ := shared.authRequest["upstream_headers"].([]string)
+				shared.authRequest["upstream_headers"] = append(names, header)
+			} else if hidden := shared.auth["htpasswd-auth"] != nil && text == "" && strings.EqualFold(header, "Authorization"); !hidden && !isProxyDefault(header, text) {
+				shared.headers[header] = text
+				k.hideFromAuth(shared.authRequest, header, i.note(name))
+			}
+		}
+		maps.Copy(response, s.response)
+		added, from = append(added, s.added...), cmp.Or(i.note(name), from)
+	}
+	if v := i.note("custom-headers"); v != nil {
+		headers, found := k.entries(i, "ConfigMap", v)
+		if from = v; !found {
+			k.close(to, resource.WhereService, "custom-headers", "its ConfigMap is not in the files", v)
+		}
+		maps.Copy(response, headers)
+	}
+	changes := i.headerChanges(response, nil)
+	for _, line := range added {
+		lines, _ := changes["add"].([]string)
+		changes["add"] = append(lines, i.expand(line, nil))
+	}
+	if len(changes) > 0 {
+		k.add(to, resource.WhereService, "response-rewrite", map[string]any{"headers": changes}, from)
+	}
+}
+
+// headerChanges returns the field headers of proxy-rewrite or response-rewrite.
+func (i ingress) headerChanges(headers map[string]string, backend *value) map[string]any {
+	changes, set := map[string]any{}, map[string]any{}
+	var remove []string
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		if headers[name] == "" {
+			remove = append(remove, name)
+			changes["remove"] = remove
+		} else {
+			set[name] = i.expand(headers[name], backend)
+			changes["set"] = set
+		}
+	}
+	return changes
+}
+
+// addRewrite gives a route the proxy-rewrite for its path and request headers.
+func (k *kubernetes) addRewrite(i ingress, r *kubeRoute, headers map[string]string, path, backend *value) {
+	rewrite := map[string]any{}
+	if len(headers) > 0 {
+		rewrite["headers"] = i.headerChanges(headers, backend)
+	}
+	if k.rewritePath(i, r, rewrite, path); len(rewrite) > 0 {
+		k.add(r.GetPlugins(), resource.WhereRoute, "proxy-rewrite", rewrite, cmp.Or(i.note("configuration-snippet"), r.from))
+	}
+}
+
+// entries returns those of the Secret or ConfigMap that an annotation names.
+func (k *kubernetes) entries(i ingress, kind string, ref *value) (entries map[string]string, found bool) {
+	namespace, name, _ := strings.Cut(i.qualified(ref.text()), "/")
+	m := k.find(kind, namespace, name)
+	if m == nil {
+		return nil, false
+	}
+	entries = map[string]string{}
+	for _, entry := range slices.Concat(m.get("data").members(), m.get("stringData").members()) {
+		entries[entry.name] = m.entry(entry.name)
+	}
+	return entries, true
+}
+
+// qualified returns a reference as namespace/name.
+func (i ingress) qualified(ref string) string {
+	if ref = strings.TrimSpace(ref); strings.Contains(ref, "/") {
+		return ref
+	}
+	return i.namespace + "/" + ref
+}
+
+// pluginConfig adds the plugins of the ApisixPluginConfig that an Ingress names.
+func (k *kubernetes) pluginConfig(i ingress, to plugins) {
+	ref := i.note("plugin-config-name")
+	if ref == nil {
+		return
+	}
+	config, named := k.find("ApisixPluginConfig", i.namespace, ref.text()), plugins{}
+	if config == nil {
+		k.close(to, resource.WhereService, "plugin-config-name", "the ApisixPluginConfig "+ref.text()+" is not in the files", ref)
+		return
+	}
+	if k.pluginsOfConfig(named, config); closed.Is(named) {
+		k.close(to, resource.WhereService, "plugin-config-name", "the ApisixPluginConfig "+ref.text()+" has an access control that cannot be applied", ref)
+	}
+	for _, name := range slices.Sorted(maps.Keys(named)) {
+		switch {
+		case to[name] == nil:
+			to[name] = named[name]
+		case IsGuard(name) && !proto.Equal(to[name], named[name]):
+			k.close(to, resource.WhereService, name, "both an annotation and the ApisixPluginConfig configure it", ref)
+		}
+	}
 }

@@ -2,13 +2,13 @@ package convert
 
 import (
 	"cmp"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -16,57 +16,221 @@ import (
 // isKong recognises the declarative files of Kong and decK.
 func isKong(d *value) bool { return d.has("_format_version") || d.has("_workspace") || d.has("_info") }
 
+// kongSections are the top-level fields that are converted, or that restrict no access by themselves.
+var kongSections = strings.Fields(`services routes upstreams consumers consumer_groups plugins filter_chains acls certificates snis
+	keyauth_credentials basicauth_credentials jwt_secrets hmacauth_credentials
+	ca_certificates cloned_plugins custom_entities custom_plugins degraphql_routes key_sets keys keyauth_enc_credentials licenses
+	mtls_auth_credentials oauth2_credentials oauth2_tokens parameters partials rbac_role_endpoints rbac_roles targets vaults workspaces`)
+
+// continuesKong recognises a further file of a Kong configuration: decK needs the version in one only.
+func continuesKong(d *value) bool {
+	foreign := func(v *value) bool {
+		return v.fields() == nil || v.has("upstream") && !v.has("target") || v.has("uri") || v.has("uris") || v.has("nodes") || v.has("credentials")
+	}
+	found := d.has("_plugin_configs")
+	for _, m := range d.fields() {
+		if items, _ := m.data.([]*value); len(items) > 0 && slices.Contains(kongSections, m.name) {
+			if slices.ContainsFunc(items, foreign) {
+				return false
+			}
+			found = true
+		}
+	}
+	return found
+}
+
 // kong is a configuration of Kong: what its files hold together.
 type kong struct {
 	*converter
+	table     map[string]*kongRow
 	documents []*value
-	// regexes says that `~` begins a regular expression, as since format 3.0.
-	regexes   bool
+	files     map[string]kongFile
 	upstreams map[string]*value
+	// targets are those of the top-level section, by upstream.
+	targets   map[*value][]*value
+	services  []*kongService
 	consumers []*kongConsumer
-	// groups are those of consumers that have plugins.
+	// groups are Kong's consumer groups.
 	groups []*kongConsumer
-	// global are the plugins of all requests.
-	global   kongPlugins
-	services []*kongService
+	// whole has a fault if access control may be lost in an unknown place. That closes all services.
+	whole kongObject
+	// global are the plugins of all requests; scoped has all others by name.
+	global kongPlugins
+	scoped map[string][]*kongPlugin
+	// clientCertificates are the ids of those that services present to their upstreams.
+	clientCertificates map[string]bool
+	// pluginConfigs are decK's shared configurations, by name.
+	pluginConfigs map[string]*value
+
+	servicesByName                kongNames[*kongService]
+	routesByName                  kongNames[*kongRoute]
+	consumersByName, groupsByName kongNames[*kongConsumer]
+	// classes lists the ids of the consumer groups whose members are in an ACL group.
+	classes map[string][]string
+	// authenticates is set if any plugin finds consumers, base64Secrets if all jwt plugins decode their secrets.
+	authenticates, base64Secrets bool
+	// showsGroups is set if any acl sends X-Consumer-Groups.
+	showsGroups bool
+	// collector is the metadata of opentelemetry, once it is written.
+	collector *structpb.Struct
 }
 
-type kongService struct {
+// kongFile is what a file says about all its objects.
+type kongFile struct {
+	// old is a format before 3.0, in which no `~` marks a regular expression.
+	old bool
+	// hashed is set if passwords are hashes.
+	hashed   bool
+	defaults *value
+}
+
+// kongObject is what services, routes and consumers have in common.
+type kongObject struct {
 	*value
 	name    string
 	plugins kongPlugins
-	routes  []*kongRoute
+	// fault is the first part because of which the object must admit nobody.
+	fault  *value
+	reason string
+}
+
+func (o *kongObject) refuse(fault *value, reason string) {
+	if o.fault == nil {
+		o.fault, o.reason = fault, reason
+	}
+}
+
+// refuseUnread refuses an object with a field that was not understood, since that may restrict access.
+// The fields in except are read later, or are known not to.
+func (o *kongObject) refuseUnread(except ...string) {
+	for _, m := range o.fields() {
+		if m.repeats() {
+			o.refuse(m.value, "this field is repeated")
+		} else if !slices.Contains(except, m.name) {
+			m.unread(func(v *value) { o.refuse(v, notUnderstood(v)) })
+		}
+	}
+}
+
+func notUnderstood(v *value) string {
+	if v.invalid() {
+		return "the value must be " + v.expected
+	}
+	return "this field is not supported"
+}
+
+type kongService struct {
+	kongObject
+	routes   []*kongRoute
+	upstream *musterv1.Upstream
+	// base is the path that precedes those of requests.
+	base string
+	// passHost and hostHeader are the upstream's for routes that do not preserve the host.
+	passHost, hostHeader string
+	// skipped services take no HTTP requests in Kong. implied ones stand for a route's missing service.
+	skipped, implied bool
+}
+
+// kongNames finds objects by their ids and names. A name that several have finds nothing.
+type kongNames[T comparable] map[string]T
+
+func (n kongNames[T]) add(v *value, object T) {
+	var none T
+	for _, field := range []string{"id", "name", "username"} {
+		name := v.get(field).text()
+		if other, taken := n[name]; taken && other != object {
+			n[name] = none
+		} else if name != "" {
+			n[name] = object
+		}
+	}
+	if id := v.get("custom_id").text(); id != "" {
+		n[customID+id] = object
+	}
+}
+
+// customID keeps the custom ids of consumers apart from usernames.
+const customID = "\x00"
+
+// find takes an id or a name, by itself or in an object.
+func (n kongNames[T]) find(reference *value) T {
+	name := cmp.Or(reference.text(), reference.get("id").text(), reference.get("name").text(), reference.get("username").text())
+	if object, known := n[name]; known {
+		reference.ignore("custom_id")
+		return object
+	}
+	return n[customID+cmp.Or(reference.get("custom_id").text(), name)]
+}
+
+func newKong(c *converter, documents []*value) *kong {
+	return &kong{
+		converter: c, table: kongTable(), documents: documents, files: map[string]kongFile{}, upstreams: map[string]*value{}, targets: map[*value][]*value{},
+		global: kongPlugins{}, scoped: map[string][]*kongPlugin{}, pluginConfigs: map[string]*value{}, clientCertificates: map[string]bool{},
+		servicesByName: kongNames[*kongService]{}, routesByName: kongNames[*kongRoute]{},
+		consumersByName: kongNames[*kongConsumer]{}, groupsByName: kongNames[*kongConsumer]{}, classes: map[string][]string{},
+	}
 }
 
 func readKong(c *converter, documents []*value) {
-	k := &kong{converter: c, documents: documents, regexes: true, upstreams: map[string]*value{}, global: kongPlugins{}}
+	k := newKong(c, documents)
+	k.readFiles()
 	for _, d := range documents {
-		if version := d.get("_format_version").text(); version != "" && version[0] < '3' {
-			k.regexes = false
+		d.ignore("_workspace", "_comment", "_konnect", "_ignore", "vaults", "licenses", "rbac_roles", "rbac_role_endpoints")
+		d.get("_info").ignore("select_tags", "default_lookup_tags")
+		for _, m := range d.fields() {
+			if m.repeats() {
+				k.whole.refuse(m.value, "this section is repeated")
+			} else if !slices.Contains(kongSections, m.name) && !m.empty() && !strings.HasPrefix(m.name, "_") && !strings.HasPrefix(m.name, "x-") {
+				k.whole.refuse(m.value, "this section is not supported")
+			}
 		}
-		d.ignore("_workspace", "_transform", "_comment", "_konnect", "_ignore", "vaults", "licenses", "rbac_roles", "rbac_role_endpoints")
-		d.get("_info").ignore("select_tags")
+		for _, m := range d.get("_plugin_configs").fields() {
+			k.pluginConfigs[m.name] = m.value
+		}
+	}
+	k.readUpstreams()
+	for _, v := range k.all("services") {
+		k.readService(v)
+	}
+	for _, v := range k.all("routes") {
+		k.readRoute(k.serviceOf(v), v)
 	}
 	for _, upstream := range k.all("upstreams") {
-		k.upstreams[upstream.get("name").text()] = upstream
-	}
-	for _, s := range k.all("services") {
-		service := &kongService{value: s, plugins: kongPlugins{}}
-		service.name = cmp.Or(s.get("name").text(), s.get("id").text(), s.get("host").text(), s.get("url").text())
-		k.services = append(k.services, service)
-		for _, r := range s.get("routes").items() {
-			service.routes = append(service.routes, newKongRoute(r))
+		if k.users[upstream] == nil {
+			k.left(upstream, "is skipped: no converted service uses it", "")
+			upstream.plain()
 		}
 	}
-	k.freeRoutes()
 	k.readConsumers()
-	k.placePlugins()
+	k.readPlugins()
+	for _, s := range k.services {
+		if s.fault != nil && !s.fault.read && (len(s.routes) == 0 || s.fault.path == below(s.path, "routes")) {
+			k.whole.refuse(s.fault, s.reason+", and may hold routes")
+		}
+	}
+	k.orderRoutes()
+	k.classify()
 	k.certificates()
 	k.writeGlobal()
 	for _, service := range k.services {
 		k.writeService(service)
 	}
 	k.writeConsumers()
+}
+
+// readFiles reads what the files say about their objects. As decK merges its files, one without a version
+// or defaults has those of the others.
+func (k *kong) readFiles() {
+	var version, defaults *value
+	for _, d := range k.documents {
+		version, defaults = cmp.Or(version, d.get("_format_version")), cmp.Or(defaults, d.get("_info", "defaults"))
+	}
+	for _, d := range k.documents {
+		file, own := k.files[d.file], cmp.Or(d.get("_format_version"), version).text()
+		file.old, file.hashed = file.old || own != "" && own[0] < '3', file.hashed || !d.get("_transform").is(true)
+		file.defaults = cmp.Or(d.get("_info", "defaults"), file.defaults, defaults)
+		k.files[d.file] = file
+	}
 }
 
 // all returns the objects of a section in all files.
@@ -80,50 +244,63 @@ func (k *kong) all(section string) []*value {
 
 // field returns an object's field, else the default that its file has for it.
 func (k *kong) field(v *value, kind, name string) *value {
+	fallback := k.files[v.file].defaults.get(kind, name)
 	if v.has(name) {
+		fallback.plain()
 		return v.get(name)
 	}
-	for _, d := range k.documents {
-		if d.file == v.file {
-			if fallback := d.get("_info", "defaults", kind, name); fallback != nil {
-				return fallback
+	return fallback
+}
+
+func (k *kong) readService(v *value) {
+	s := &kongService{kongObject: kongObject{value: v, plugins: kongPlugins{}}}
+	s.name = cmp.Or(v.get("name").text(), v.get("id").text(), v.get("host").text(), v.get("url").text())
+	k.services = append(k.services, s)
+	k.servicesByName.add(v, s)
+	v.ignore("id", "created_at", "updated_at", "ws_id", "_comment", "_ignore")
+	v.get("tags").texts()
+	if s.skipped = !v.get("enabled").is(true); s.skipped {
+		k.left(v, "is skipped: it is not enabled", "")
+	} else {
+		k.upstream(s)
+	}
+	for _, r := range v.get("routes").items() {
+		k.readRoute(s, r)
+	}
+	for _, name := range []string{"url", "host", "path"} {
+		k.references(v.peek(name), func(*value) {})
+	}
+	s.refuseUnread("routes", "plugins", "ca_certificates", "tls_verify_depth", "tls_sans")
+}
+
+// serviceOf returns the service of a route that stands beside the services. Without one Kong responds
+// with 503, unless a plugin responds.
+func (k *kong) serviceOf(route *value) *kongService {
+	reference := route.get("service")
+	if s := k.servicesByName.find(reference); s != nil {
+		return s
+	}
+	s := &kongService{kongObject: kongObject{value: route, plugins: kongPlugins{}}, upstream: &musterv1.Upstream{}, implied: true}
+	if reference != nil {
+		s.refuse(reference, "the files do not have exactly one such service; pass all files to muster convert at once")
+	}
+	k.services = append(k.services, s)
+	return s
+}
+
+// orderRoutes works out what keeps Kong's precedence among the routes.
+func (k *kong) orderRoutes() {
+	var all []*ordered
+	for _, s := range k.services {
+		for _, r := range s.routes {
+			for _, p := range r.paths {
+				if !s.skipped {
+					all = append(all, &p.ordered)
+				}
 			}
 		}
 	}
-	return nil
-}
-
-// names says whether a reference, an id or a name by itself or in an object, means v.
-func (v *value) names(reference *value) bool {
-	for _, wanted := range []string{reference.text(), reference.get("id").text(), reference.get("name").text(), reference.get("username").text()} {
-		if wanted == "" {
-			continue
-		}
-		for _, field := range []string{"id", "name", "username", "custom_id"} {
-			if v.get(field).text() == wanted {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// freeRoutes adds the routes that stand beside the services.
-func (k *kong) freeRoutes() {
-	for _, r := range k.all("routes") {
-		route := newKongRoute(r)
-		reference := r.get("service")
-		if reference == nil {
-			k.services = append(k.services, &kongService{value: r, name: route.name, plugins: kongPlugins{}, routes: []*kongRoute{route}})
-			continue
-		}
-		i := slices.IndexFunc(k.services, func(s *kongService) bool { return s.names(reference) })
-		if i < 0 {
-			k.left(r, "is skipped: its service is not in the files", "pass all files to muster convert at once")
-			continue
-		}
-		k.services[i].routes = append(k.services[i].routes, route)
-	}
+	keepOrder(all)
 }
 
 // labels makes labels of Kong's tags: `team:a` and `team=a` have a name and a value.
@@ -143,224 +320,44 @@ func labels(tags *value) map[string]string {
 }
 
 func (k *kong) writeService(s *kongService) {
-	if !s.get("enabled").is(true) {
-		k.left(s.value, "is skipped: it is not enabled", "")
+	routes := slices.DeleteFunc(slices.Clone(s.routes), func(r *kongRoute) bool { return r.paths == nil })
+	if s.skipped || s.implied && len(routes) == 0 {
+		for _, r := range s.routes {
+			r.plain()
+		}
 		s.plain()
 		return
 	}
-	s.ignore("id", "created_at", "updated_at", "ws_id")
+	service := &musterv1.Service{Name: s.name, Labels: labels(s.get("tags")), Plugins: plugins{}, EnableWebsocket: proto.Bool(true), Upstream: s.upstream}
+	if s.implied {
+		service.Name = routes[0].name
+	}
 	keeping := 0
-	for _, r := range s.routes {
-		r.keepsHost = k.field(r.value, "route", "preserve_host").is(false)
+	for _, r := range routes {
 		if r.keepsHost {
 			keeping++
 		}
 	}
-	service := &musterv1.Service{Name: s.name, Labels: labels(s.get("tags")), Plugins: plugins{}, EnableWebsocket: proto.Bool(true)}
-	base := ""
-	if len(s.routes) == 0 || s.value != s.routes[0].value {
-		service.Upstream, base = k.upstream(s.value)
-		if service.GetUpstream() == nil {
-			s.plain()
-			return
-		}
-		if keeping > len(s.routes)/2 {
-			service.Upstream.PassHost, service.Upstream.UpstreamHost = "", ""
-		}
+	keepsHost := keeping > len(routes)/2
+	if s.passHost, s.hostHeader = s.upstream.GetPassHost(), s.upstream.GetUpstreamHost(); keepsHost {
+		service.Upstream.PassHost, service.Upstream.UpstreamHost = "", ""
 	}
 	k.service(service, s.value)
-	for _, p := range s.plugins.sorted() {
-		if p.name != requestTransformer {
-			k.place(service.GetPlugins(), resource.WhereService, p, s.auth(nil, k.global))
-		}
+	own := s.handDownAuthentication()
+	k.placeOwn(service.GetPlugins(), resource.WhereService, s.value, own, own)
+	if s.fault != nil {
+		service.Plugins[closed.Plugin] = closed.Config("the service was not converted")
+		k.left(s.fault, "the routes of its service respond with 503: "+s.reason, "correct the service, then remove `mocking`")
 	}
-	for _, r := range s.routes {
-		k.writeRoute(service, s, r, base, keeping > len(s.routes)/2)
+	if fault := k.whole.fault; fault != nil {
+		service.Plugins[closed.Plugin] = closed.Config("the service was not converted")
+		k.uses(s.value, fault)
+		k.left(fault, "all routes respond with 503, since any may have lost its access control: "+k.whole.reason, "correct or remove it, and convert again")
+	}
+	for _, r := range routes {
+		k.writeRoute(service, r, keepsHost)
 	}
 	if len(service.GetPlugins()) == 0 {
 		service.Plugins = nil
 	}
-}
-
-// upstream returns where a service's requests go, and the path that stands before theirs.
-func (k *kong) upstream(s *value) (*musterv1.Upstream, string) {
-	field := func(name string) *value { return k.field(s, "service", name) }
-	scheme, host, port, base := cmp.Or(field("protocol").text(), "http"), field("host").text(), int32(field("port").number(80)), field("path").text()
-	if address := s.get("url"); address != nil {
-		u, err := url.Parse(address.text())
-		if err != nil || u.Host == "" {
-			k.left(address, "is not a valid address; its service is skipped", "")
-			return nil, ""
-		}
-		scheme, host, base = u.Scheme, u.Hostname(), u.EscapedPath()
-		port = map[string]int32{"https": 443, "grpcs": 443, "wss": 443}[scheme]
-		if n, err := strconv.ParseInt(u.Port(), 10, 32); err == nil {
-			port = int32(n)
-		}
-		if port == 0 {
-			port = 80
-		}
-	}
-	scheme = map[string]string{"ws": "http", "wss": "https"}[scheme] + map[string]string{"http": "http", "https": "https", "grpc": "grpc", "grpcs": "grpcs"}[scheme]
-	if scheme == "" {
-		k.left(s, "is skipped: services for TCP, TLS and UDP are not converted", "")
-		return nil, ""
-	}
-	up := &musterv1.Upstream{PassHost: "node", Nodes: []*musterv1.Node{{Host: host, Port: port}}}
-	if scheme != "http" {
-		up.Scheme = scheme
-	}
-	if shared := k.upstreams[host]; shared != nil {
-		k.balancer(up, shared)
-	}
-	if retries := field("retries"); retries != nil {
-		up.Retries = proto.Int32(int32(retries.number(5)))
-	}
-	seconds := func(name string) float64 { return field(name).number(60000) / 1000 }
-	if t := (&musterv1.Timeout{Connect: seconds("connect_timeout"), Send: seconds("write_timeout"), Read: seconds("read_timeout")}); t.Connect != 60 || t.Send != 60 || t.Read != 60 {
-		up.Timeout = t
-	}
-	if field("tls_verify").is(false) {
-		up.Tls = &musterv1.UpstreamTls{Verify: proto.Bool(true)}
-	}
-	if reference := s.get("client_certificate"); reference != nil {
-		if up.Tls == nil {
-			up.Tls = &musterv1.UpstreamTls{}
-		}
-		up.Tls.ClientCertId = k.clientCertificate(reference)
-	}
-	return up, base
-}
-
-// balancer gives an upstream the targets and the rules of one of Kong's.
-func (k *kong) balancer(up *musterv1.Upstream, u *value) {
-	field := func(name string) *value { return k.field(u, "upstream", name) }
-	u.ignore("id", "created_at", "updated_at", "slots", "tags", "use_srv_name", "hash_on_cookie_path")
-	up.Nodes = nil
-	for _, target := range u.get("targets").items() {
-		target.ignore("id", "created_at", "updated_at", "tags", "upstream")
-		address := cmp.Or(target.get("target").text(), target.text())
-		host, port := address, int32(8000)
-		if at := strings.LastIndexByte(address, ':'); at > strings.LastIndexByte(address, ']') {
-			n, _ := strconv.ParseInt(address[at+1:], 10, 32)
-			host, port = address[:at], int32(n)
-		}
-		node := &musterv1.Node{Host: strings.Trim(host, "[]"), Port: port}
-		if weight := k.field(target, "target", "weight"); weight != nil && weight.number(100) != 100 {
-			node.Weight = proto.Int32(int32(weight.number(100)))
-		}
-		up.Nodes = append(up.Nodes, node)
-	}
-	// Weights are relative to each other; without one it is 100 in Kong and 1 here.
-	if slices.ContainsFunc(up.GetNodes(), func(n *musterv1.Node) bool { return n.Weight != nil }) {
-		for _, n := range up.GetNodes() {
-			if n.Weight == nil {
-				n.Weight = proto.Int32(100)
-			}
-		}
-	}
-	if header := field("host_header"); header != nil {
-		up.PassHost, up.UpstreamHost = "rewrite", header.text()
-	}
-	hashed := func(on, header, cookie *value) bool {
-		up.Type = "chash"
-		switch on.text() {
-		case "consumer":
-			up.HashOn = "consumer"
-		case "ip":
-			up.Key = "remote_addr"
-		case "header":
-			up.HashOn, up.Key = "header", header.text()
-		case "cookie":
-			up.HashOn, up.Key = "cookie", cookie.text()
-		case "path":
-			up.Key = "uri"
-		case "query_arg":
-			up.Key = "arg_" + field("hash_on_query_arg").text()
-		default:
-			up.Type = ""
-			return false
-		}
-		return true
-	}
-	on := field("hash_on")
-	switch algorithm := field("algorithm"); algorithm.text() {
-	case "", "round-robin":
-		if !hashed(on, field("hash_on_header"), field("hash_on_cookie")) && on != nil && on.text() != "none" {
-			k.left(on, "cannot be converted: round robin is used instead", "")
-		}
-	case "consistent-hashing":
-		if !hashed(on, field("hash_on_header"), field("hash_on_cookie")) {
-			k.left(u, "cannot be converted: round robin is used instead", "")
-		}
-	case "least-connections":
-		up.Type = "least_conn"
-	default:
-		up.Type = "least_conn"
-		k.left(algorithm, "becomes least_conn", "")
-	}
-	field("hash_fallback").text()
-	k.checks(up, u.get("healthchecks"))
-}
-
-// checks carries health checks over. Kong's do nothing until an interval, or for passive
-// ones a number of failures, is set.
-func (k *kong) checks(up *musterv1.Upstream, checks *value) {
-	if checks == nil {
-		return
-	}
-	checks.ignore("threshold")
-	active, passive := checks.get("active"), checks.get("passive")
-	healthy, unhealthy := active.get("healthy"), active.get("unhealthy")
-	count := func(v *value) *int32 {
-		if n := int32(v.number(0)); n > 0 {
-			return &n
-		}
-		return nil
-	}
-	interval := func(v *value) *float64 {
-		if n := v.get("interval").number(0); n > 0 {
-			return &n
-		}
-		return nil
-	}
-	statuses := func(v *value) []int32 {
-		var out []int32
-		for _, status := range v.get("http_statuses").items() {
-			out = append(out, int32(status.number(0)))
-		}
-		return out
-	}
-	failures := func(v *value, tcp bool) *musterv1.UnhealthyThreshold {
-		threshold := &musterv1.UnhealthyThreshold{HttpStatuses: statuses(v), HttpFailures: count(v.get("http_failures"))}
-		if v.ignore("tcp_failures", "timeouts"); tcp {
-			threshold = &musterv1.UnhealthyThreshold{TcpFailures: count(v.get("tcp_failures"))}
-		}
-		return threshold
-	}
-	kind := active.get("type").text()
-	active.ignore("concurrency", "https_verify_certificate", "https_sni")
-	if interval(healthy) == nil && interval(unhealthy) == nil {
-		if count(passive.get("unhealthy", "http_failures")) != nil || count(passive.get("unhealthy", "tcp_failures")) != nil {
-			k.left(passive, "is skipped: only active checks can mark an ejected node healthy again", "add `checks.active` to the upstream, then `passive`")
-		}
-		checks.plain()
-		return
-	}
-	up.Checks = &musterv1.Checks{Active: &musterv1.ActiveCheck{
-		HttpPath:  active.get("http_path").text(),
-		Healthy:   &musterv1.HealthyThreshold{Interval: interval(healthy), HttpStatuses: statuses(healthy), Successes: count(healthy.get("successes"))},
-		Unhealthy: failures(unhealthy, kind == "tcp"),
-	}}
-	up.Checks.Active.Unhealthy.Interval = interval(unhealthy)
-	if kind == "tcp" {
-		up.Checks.Active.Type, up.Checks.Active.HttpPath, up.Checks.Active.Healthy.HttpStatuses = "tcp", "", nil
-	}
-	if timeout := active.get("timeout").number(1); timeout != 1 {
-		up.Checks.Active.Timeout = &timeout
-	}
-	if count(passive.get("unhealthy", "http_failures")) != nil {
-		up.Checks.Passive = &musterv1.PassiveCheck{Unhealthy: failures(passive.get("unhealthy"), false)}
-	}
-	passive.plain()
 }

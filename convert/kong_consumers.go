@@ -2,6 +2,7 @@ package convert
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,11 +14,26 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
+// kongConsumer is a consumer, whose name is its username here, or a consumer group.
 type kongConsumer struct {
-	*value
-	username string
-	groups   []string
-	plugins  kongPlugins
+	kongObject
+	acls   []string
+	groups []*kongConsumer
+	// credentials are those of the top-level sections, by section.
+	credentials map[string][]*value
+	class       *kongClass
+	// anonymous is set if a plugin uses the consumer for callers without credentials.
+	anonymous bool
+}
+
+// kongClass is the consumers that are in the same ACL groups and consumer groups. It becomes one
+// consumer group: a consumer can be in only one here, and routes then list groups instead of all members.
+type kongClass struct {
+	id, name string
+	groups   []*kongConsumer
+	// from is its first member. lost is set if the groups have lost a guard.
+	from *value
+	lost bool
 }
 
 // kongCredentials are the sections with what consumers prove themselves by.
@@ -31,177 +47,376 @@ var kongCredentials = []struct {
 	{"hmacauth_credentials", "hmac-auth", map[string]string{"username": "key_id", "secret": "secret_key"}},
 }
 
+// kongIdentityHeaders are the headers about the caller that Kong's authentication and acl write, and that
+// muster does not protect by itself.
+var kongIdentityHeaders = []string{"X-Anonymous-Consumer", "X-Consumer-Groups", "X-Consumer-ID"}
+
 func (k *kong) readConsumers() {
-	taken := map[string]bool{}
-	for _, v := range k.all("consumers") {
-		v.ignore("id", "created_at", "updated_at")
-		c := &kongConsumer{value: v, plugins: kongPlugins{}}
-		wanted := cmp.Or(v.get("username").text(), v.get("custom_id").text(), v.get("id").text())
-		c.username = notInUsernames.ReplaceAllString(wanted, "_")
-		for n := 2; taken[c.username]; n++ {
-			c.username = notInUsernames.ReplaceAllString(wanted, "_") + "_" + strconv.Itoa(n)
-		}
-		taken[c.username] = true
-		if c.username != wanted {
-			k.left(v, "is renamed to "+c.username+": usernames may contain only letters, digits, - and _", "")
-		}
-		for _, group := range append(v.get("acls").items(), v.get("groups").items()...) {
-			group.ignore("id", "created_at", "tags")
-			c.groups = append(c.groups, cmp.Or(group.get("group").text(), group.get("name").text(), group.text()))
-		}
-		k.consumers = append(k.consumers, c)
+	for _, v := range k.all("consumer_groups") {
+		v.ignore("id", "created_at", "updated_at", "tags")
+		g := &kongConsumer{kongObject: kongObject{value: v, name: v.get("name").text(), plugins: kongPlugins{}}}
+		g.refuseUnread("plugins", "consumers")
+		k.groups = append(k.groups, g)
+		k.groupsByName.add(v, g)
 	}
-	for _, group := range k.all("consumer_groups") {
-		group.ignore("id", "created_at", "updated_at")
-		k.groups = append(k.groups, &kongConsumer{value: group, username: group.get("name").text(), plugins: kongPlugins{}})
-		for _, member := range group.get("consumers").items() {
-			for _, c := range k.consumers {
-				if c.names(member) {
-					c.groups = append(c.groups, group.get("name").text())
-				}
+	taken := map[string]int{}
+	for _, v := range k.all("consumers") {
+		k.readConsumer(v, taken)
+	}
+	for _, g := range k.groups {
+		for _, member := range g.get("consumers").items() {
+			if c := k.owner(member, member); c != nil {
+				c.groups = append(c.groups, g)
 			}
+			member.ignore("id", "username", "custom_id", "tags", "created_at")
 		}
 	}
 	for _, entry := range k.all("acls") {
-		for _, c := range k.consumers {
-			if c.names(entry.get("consumer")) {
-				c.groups = append(c.groups, entry.get("group").text())
+		if c := k.owner(entry, entry.get("consumer")); c != nil {
+			c.readACL(entry)
+		} else {
+			k.whole.refuse(entry, "an acl may deny the consumer that it means")
+		}
+	}
+	for _, kind := range kongCredentials {
+		for _, v := range k.all(kind.section) {
+			if c := k.owner(v, v.get("consumer")); c != nil {
+				c.credentials[kind.section] = append(c.credentials[kind.section], v)
 			}
 		}
 	}
+}
+
+// readConsumer adds a consumer. taken counts the uses of each username.
+func (k *kong) readConsumer(v *value, taken map[string]int) {
+	v.ignore("created_at", "updated_at", "ws_id", "type", "username_lower", "_comment", "_ignore")
+	v.get("tags").texts()
+	wanted := cmp.Or(v.get("username").text(), v.get("custom_id").text(), v.get("id").text())
+	valid := notInUsernames.ReplaceAllString(wanted, "_")
+	c := &kongConsumer{kongObject: kongObject{value: v, name: valid, plugins: kongPlugins{}}, credentials: map[string][]*value{}}
+	for taken[c.name] > 0 {
+		taken[valid]++
+		c.name = valid + "_" + strconv.Itoa(taken[valid])
+	}
+	taken[c.name]++
+	if c.name != wanted {
+		k.left(v, "is renamed to "+c.name+": usernames may contain only letters, digits, - and _", "")
+	}
+	for _, entry := range v.get("acls").items() {
+		c.readACL(entry)
+	}
+	for _, reference := range v.get("groups").items() {
+		g := k.groupsByName.find(reference)
+		if reference.ignore("id", "name", "tags", "created_at"); g == nil {
+			c.refuse(reference, "its consumer group is not in the files, and may restrict access")
+			continue
+		}
+		c.groups = append(c.groups, g)
+	}
+	later := []string{"plugins", "oauth2_credentials", "mtls_auth_credentials", "keyauth_enc_credentials"}
+	for _, kind := range kongCredentials {
+		later = append(later, kind.section)
+	}
+	k.consumers = append(k.consumers, c)
+	k.consumersByName.add(v, c)
+	c.refuseUnread(later...)
+}
+
+func (c *kongConsumer) readACL(entry *value) {
+	entry.ignore("id", "created_at", "updated_at", "tags")
+	group := cmp.Or(entry.get("group").text(), entry.text())
+	if c.acls = append(c.acls, group); kongReference.MatchString(group) {
+		c.refuse(entry, "its ACL group is a reference, and an acl may deny the group that it stands for")
+	}
+	entry.unread(func(v *value) { c.refuse(v, notUnderstood(v)) })
+}
+
+// owner returns the consumer that a value refers to, or reports that it is missing.
+func (k *kong) owner(v, reference *value) *kongConsumer {
+	c := k.consumersByName.find(reference)
+	if c == nil {
+		k.left(v, "is skipped: its consumer is not in the files", "pass all files to muster convert at once")
+		v.plain()
+		return nil
+	}
+	k.uses(c.value, v)
+	return c
 }
 
 var notInUsernames = regexp.MustCompile(`[^A-Za-z0-9_-]`)
 
-// members returns who is in one of the groups. Consumers count by their names, too.
-func (k *kong) members(groups []string) []string {
-	var members []string
+// classify gives the consumers their classes. Groups count only if they have plugins or an acl names them.
+func (k *kong) classify() {
+	named := map[string]bool{}
+	for _, p := range k.everywhere("acl") {
+		k.showsGroups = k.showsGroups || !p.config.get("hide_groups_header").is(false)
+		allowed, denied := aclGroups(p.config)
+		for _, group := range append(allowed, denied...) {
+			named[group] = true
+		}
+	}
+	classes, ids := map[string]*kongClass{}, map[string]bool{}
 	for _, c := range k.consumers {
-		if slices.ContainsFunc(c.groups, func(g string) bool { return slices.Contains(groups, g) }) {
-			members = append(members, c.username)
+		var groups []*kongConsumer
+		var keys, names []string
+		for _, acl := range c.acls {
+			if named[aclKey+acl] {
+				keys = append(keys, aclKey+acl)
+			}
+		}
+		for _, g := range c.groups {
+			if len(g.plugins) > 0 || g.fault != nil || named[groupKey+g.name] {
+				groups, keys = append(groups, g), append(keys, groupKey+g.name)
+			}
+		}
+		if len(keys)+len(named) == 0 {
+			continue
+		}
+		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
+		signature := strings.Join(keys, "\n")
+		if c.class = classes[signature]; c.class != nil {
+			continue
+		}
+		for _, key := range keys {
+			names = append(names, key[len(aclKey):])
+		}
+		slices.SortFunc(groups, func(a, b *kongConsumer) int { return strings.Compare(a.name, b.name) })
+		c.class = &kongClass{name: cmp.Or(strings.Join(names, "+"), "no-group"), groups: groups, from: c.value}
+		if c.class.id = notInUsernames.ReplaceAllString(c.class.name, "_"); ids[c.class.id] || len(c.class.id) > 64 {
+			c.class.id = resource.GeneratedID(signature)
+		}
+		classes[signature], ids[c.class.id] = c.class, true
+		for _, key := range keys {
+			k.classes[key] = append(k.classes[key], c.class.id)
 		}
 	}
-	return members
 }
 
-// writeGroups writes the groups of consumers that have plugins.
-func (k *kong) writeGroups() {
-	for _, g := range k.groups {
-		group := &musterv1.ConsumerGroup{Id: groupID(g.username), Name: g.username, Labels: labels(g.get("tags")), Plugins: plugins{}}
-		for _, p := range g.plugins.sorted() {
-			k.place(group.GetPlugins(), resource.WhereConsumerGroup, p, auth{known: true, consumer: true})
+// The prefixes, of one length, that keep the names of ACL groups and of consumer groups apart.
+const aclKey, groupKey = "a ", "g "
+
+// aclGroups returns the keys of the groups that an acl allows and denies.
+func aclGroups(c *value) (allowed, denied []string) {
+	keys := func(names ...string) (keys []string) {
+		for _, name := range append(c.get(names[0]).texts(), c.get(names[1]).texts()...) {
+			if keys = append(keys, aclKey+name); c.get("include_consumer_groups").is(false) {
+				keys = append(keys, groupKey+name)
+			}
 		}
-		if len(group.GetPlugins()) > 0 {
-			k.emit(&musterv1.Resource{Kind: &musterv1.Resource_ConsumerGroup{ConsumerGroup: group}}, g.value)
-		}
+		return keys
 	}
+	return keys("allow", "whitelist"), keys("deny", "blacklist")
 }
 
-func groupID(name string) string { return notInUsernames.ReplaceAllString(name, "_") }
-
-// groupOf is the id of the first of a consumer's groups that has plugins.
-func (k *kong) groupOf(c *kongConsumer) string {
-	for _, name := range c.groups {
-		id := groupID(name)
-		if _, written := k.places[resource.Key{Kind: musterv1.Kind_KIND_CONSUMER_GROUP, ID: id}]; written {
-			return id
+// writeClass writes the consumer group of a class. Of plugins of one name, that of the first group applies.
+func (k *kong) writeClass(class *kongClass) {
+	group := &musterv1.ConsumerGroup{Id: class.id, Name: class.name, Plugins: plugins{}}
+	from, merged := class.from, &kongConsumer{kongObject: kongObject{name: class.id}}
+	for _, g := range slices.Backward(class.groups) {
+		from, group.Labels, merged.plugins = g.value, labels(g.get("tags")), merged.plugins.with(g.plugins)
+		if g.fault != nil {
+			merged.refuse(g.fault, g.reason)
 		}
 	}
-	return ""
+	merged.value = from
+	if class.lost = !k.placeForConsumers(group.GetPlugins(), resource.WhereConsumerGroup, merged); class.lost {
+		k.omit(musterv1.Kind_KIND_CONSUMER_GROUP, class.id, from)
+		return
+	}
+	k.emit(&musterv1.Resource{Kind: &musterv1.Resource_ConsumerGroup{ConsumerGroup: group}}, from)
+}
+
+// placeForConsumers translates the plugins of a consumer or consumer group, and reports whether it keeps
+// its guards.
+func (k *kong) placeForConsumers(to plugins, where resource.Where, of *kongConsumer) bool {
+	if of.fault != nil {
+		k.left(of.fault, "its "+where.String()+" is skipped, so that the credentials fail: "+of.reason, "")
+	}
+	return k.keepsGuards(func() {
+		for _, p := range of.plugins.sorted() {
+			if p.name != requestTransformer {
+				k.place(to, where, of.value, p)
+			}
+		}
+	}) && of.fault == nil
 }
 
 func (k *kong) writeConsumers() {
-	k.writeGroups()
+	written := map[*kongClass]bool{nil: true}
 	for _, c := range k.consumers {
-		consumer := &musterv1.Consumer{Username: c.username, Labels: labels(c.get("tags")), Plugins: plugins{}, GroupId: k.groupOf(c)}
-		if id := c.get("custom_id").text(); id != "" && id != c.username {
-			if consumer.Labels == nil {
-				consumer.Labels = map[string]string{}
-			}
-			consumer.Labels["custom_id"] = id
+		if !written[c.class] {
+			written[c.class] = true
+			k.writeClass(c.class)
 		}
-		for _, p := range c.plugins.sorted() {
-			k.place(consumer.GetPlugins(), resource.WhereConsumer, p, auth{known: true, consumer: true})
+	}
+	for _, g := range k.groups {
+		if len(g.plugins) > 0 && k.classes[groupKey+g.name] == nil {
+			k.left(g.value, "is skipped with its plugins: it has no members in the files", "pass all files to muster convert at once")
+			g.plain()
 		}
-		if len(consumer.GetPlugins()) == 0 {
-			consumer.Plugins = nil
+	}
+	for _, c := range k.consumers {
+		k.writeConsumer(c)
+	}
+}
+
+func (k *kong) writeConsumer(c *kongConsumer) {
+	consumer := &musterv1.Consumer{Username: c.name, Labels: labels(c.get("tags")), Plugins: plugins{}}
+	if id := c.get("custom_id").text(); id != "" && id != c.name {
+		if consumer.Labels == nil {
+			consumer.Labels = map[string]string{}
 		}
-		k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: consumer}}, c.value)
-		for _, kind := range kongCredentials {
-			n := 0
-			for _, v := range append(c.get(kind.section).items(), k.credentialsOf(c, kind.section)...) {
-				n++
-				k.credential(c, v, kind.plugin, kind.fields, n)
-			}
+		consumer.Labels["custom_id"] = id
+	}
+	if c.class != nil {
+		consumer.GroupId = c.class.id
+	}
+	var credentials [][]*value
+	for _, kind := range kongCredentials {
+		credentials = append(credentials, append(c.get(kind.section).items(), c.credentials[kind.section]...))
+	}
+	if !k.placeForConsumers(consumer.GetPlugins(), resource.WhereConsumer, c) || c.class != nil && c.class.lost {
+		k.omit(musterv1.Kind_KIND_CONSUMER, c.name, c.value)
+		for _, v := range slices.Concat(credentials...) {
+			k.left(v, "is skipped with its consumer", "")
+			v.plain()
+		}
+		return
+	}
+	k.identify(consumer.GetPlugins(), c)
+	if len(consumer.GetPlugins()) == 0 {
+		consumer.Plugins = nil
+	}
+	k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: consumer}}, c.value)
+	for i, kind := range kongCredentials {
+		for n, v := range credentials[i] {
+			k.credential(c, v, kind.plugin, kind.fields, n+1)
 		}
 	}
 }
 
-// credentialsOf returns those that stand beside the consumers.
-func (k *kong) credentialsOf(c *kongConsumer, section string) []*value {
-	return slices.DeleteFunc(k.all(section), func(v *value) bool { return !c.names(v.get("consumer")) })
+// identify adds the headers by which Kong names a consumer to upstreams, and those of its request-transformer.
+func (k *kong) identify(to plugins, c *kongConsumer) {
+	changes := &requestChanges{}
+	set := func(header, text string) {
+		if strings.Contains(text, "$") {
+			k.left(c.value, "upstreams get no "+header+": a $ in it would begin a variable", "")
+		} else if text != "" {
+			changes.headers.set(header, text)
+		}
+	}
+	set("X-Consumer-ID", c.get("id").text())
+	set("X-Consumer-Custom-ID", c.get("custom_id").text())
+	if k.showsGroups {
+		set("X-Consumer-Groups", strings.Join(c.acls, ", "))
+	}
+	if c.anonymous {
+		set("X-Anonymous-Consumer", "true")
+	}
+	from, transformer := c.value, c.plugins[requestTransformer]
+	for i := 0; c.class != nil && i < len(c.class.groups); i++ {
+		transformer = cmp.Or(transformer, c.class.groups[i].plugins[requestTransformer])
+	}
+	if transformer != nil {
+		k.usePlugin(c.value, transformer)
+		k.transformRequest(transformer, changes)
+		k.left(transformer.value, "applies after the request-transformer of a route, if it has one; in Kong it replaces it", "")
+		from = transformer.value
+	}
+	if config := changes.config(); len(config) > 0 {
+		k.add(to, resource.WhereConsumer, "proxy-rewrite", config, from)
+	}
 }
 
 func (k *kong) credential(c *kongConsumer, v *value, plugin string, fields map[string]string, n int) {
-	v.ignore("id", "created_at", "tags", "ttl", "consumer")
-	config := map[string]any{}
-	for from, to := range fields {
-		text := v.get(from).text()
-		if kongReference.MatchString(text) {
-			k.left(v, "is skipped: its "+from+" is a reference, which would be used literally as the "+from, "--env substitutes environment variables; replace other references with their values")
-			return
-		}
-		if text != "" {
-			config[to] = text
-		}
-	}
-	if plugin == "basic-auth" && hashedPassword.MatchString(v.get("password").text()) {
-		k.left(v, "is skipped: its password is a hash, which only Kong can check", "write the password itself")
-		return
-	}
+	v.ignore("id", "created_at", "updated_at", "tags")
+	k.consumersByName.find(v.get("consumer"))
 	name := strings.TrimSuffix(plugin, "-auth")
 	if n > 1 {
 		name += "-" + strconv.Itoa(n)
 	}
+	config, why, hint := map[string]any{}, "", ""
+	for _, from := range slices.Sorted(maps.Keys(fields)) {
+		if text := v.get(from).text(); kongReference.MatchString(text) {
+			why, hint = "its "+from+" is a reference, which would be used literally as the "+from, referenceHint
+		} else if text != "" {
+			config[fields[from]] = text
+		}
+	}
+	if v.get("ttl").number(0) > 0 {
+		why, hint = "it has a ttl, and credentials do not expire here", "remove the ttl, and delete the credential when it expires"
+	}
+	if plugin == "basic-auth" && (k.files[v.file].hashed || hashedPassword.MatchString(v.get("password").text())) {
+		why, hint = "its password is a hash, which only Kong can check", "write the password itself"
+	}
+	v.unread(func(*value) { why = cmp.Or(why, "it has a field that is not supported, and that may restrict access") })
+	if plugin == "jwt-auth" {
+		k.jwtCredential(config)
+	}
 	into := plugins{}
-	k.add(into, resource.WhereCredential, plugin, config, v)
+	if why != "" {
+		k.left(v, "is skipped: "+why, hint)
+	} else {
+		k.add(into, resource.WhereCredential, plugin, config, v)
+	}
+	id := resource.GeneratedID(c.name, name)
 	if len(into) == 0 {
+		k.omit(musterv1.Kind_KIND_CREDENTIAL, c.name+"/"+name, v)
 		return
 	}
 	k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Credential{Credential: &musterv1.Credential{
-		Id: resource.GeneratedID(c.username, name), Consumer: c.username, Name: name, Plugins: map[string]*structpb.Struct(into),
+		Id: id, Consumer: c.name, Name: name, Plugins: map[string]*structpb.Struct(into),
 	}}}, v)
 }
 
-// kongReference matches what decK or Kong replace by a value.
-var kongReference = regexp.MustCompile(`^\{vault://|\$\{\{`)
+// jwtCredential keeps the key that the algorithm uses: Kong generates a secret for all of them.
+func (k *kong) jwtCredential(config map[string]any) {
+	if algorithm, _ := config["algorithm"].(string); algorithm != "" && !strings.HasPrefix(algorithm, "HS") {
+		delete(config, "secret")
+		return
+	}
+	if delete(config, "public_key"); k.base64Secrets {
+		config["base64_secret"] = true
+	}
+}
+
+// kongReference matches what decK, Kong or a template engine replaces by a value.
+var kongReference = regexp.MustCompile(`\{vault://|\{\{.*\}\}|\$\{\w+(:?[-=?][^}]*)?\}|^\$([A-Z][A-Z0-9]+|\w*_\w*)$`)
+
+const referenceHint = "--env substitutes environment variables; replace other references with their values"
 
 // hashedPassword matches what Kong's Admin API gives back in place of a password.
 var hashedPassword = regexp.MustCompile(`^[0-9a-f]{40}$`)
 
 // certificates writes certificates with the names that are served with them.
 func (k *kong) certificates() {
-	for _, v := range k.all("certificates") {
+	all, byID, snis := k.all("certificates"), kongNames[*value]{}, map[*value][]*value{}
+	for _, v := range all {
+		byID.add(v, v)
+	}
+	for _, sni := range k.all("snis") {
+		v := byID.find(sni.get("certificate"))
+		snis[v] = append(snis[v], sni)
+	}
+	for _, v := range all {
 		v.ignore("id", "created_at", "updated_at", "ws_id")
 		ssl := &musterv1.Ssl{Cert: v.get("cert").text(), Key: v.get("key").text(), Labels: labels(v.get("tags"))}
-		for _, sni := range append(v.get("snis").items(), k.snisOf(v)...) {
-			sni.ignore("id", "created_at", "tags", "certificate")
+		for _, sni := range append(v.get("snis").items(), snis[v]...) {
+			sni.ignore("id", "created_at", "updated_at", "tags", "certificate")
 			ssl.Snis = append(ssl.Snis, cmp.Or(sni.get("name").text(), sni.text()))
 		}
 		if other := v.get("cert_alt").text(); other != "" {
 			ssl.Certs, ssl.Keys = []string{other}, []string{v.get("key_alt").text()}
 		}
-		if len(ssl.GetSnis()) == 0 {
-			ssl.Type, ssl.Id = "client", k.clientCertificate(v.get("id"))
-		} else {
-			ssl.Id = resource.GeneratedID(strings.Join(ssl.GetSnis(), ","))
+		if id := k.clientCertificate(v.get("id")); len(ssl.GetSnis()) == 0 || k.clientCertificates[id] {
+			client := &musterv1.Ssl{Id: id, Type: "client", Cert: ssl.GetCert(), Key: ssl.GetKey(), Labels: ssl.GetLabels()}
+			k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: client}}, v)
 		}
-		k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: ssl}}, v)
+		if len(ssl.GetSnis()) > 0 {
+			ssl.Id = resource.GeneratedID(strings.Join(ssl.GetSnis(), ","))
+			k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: ssl}}, v)
+		}
 	}
-}
-
-func (k *kong) snisOf(certificate *value) []*value {
-	return slices.DeleteFunc(k.all("snis"), func(sni *value) bool { return !certificate.names(sni.get("certificate")) })
 }
 
 // clientCertificate is the id of the ssl that a reference to a certificate means.

@@ -3,10 +3,91 @@ package convert
 import (
 	"cmp"
 	"net"
+	"slices"
 	"strconv"
 
 	"github.com/musterhq/muster/wire"
 )
+
+var kongWindows = []struct {
+	name    string
+	seconds float64
+}{{"second", 1}, {"minute", 60}, {"hour", 3600}, {"day", 86400}, {"month", 30 * 86400}, {"year", 365 * 86400}}
+
+// rateLimiting makes limit-count of Kong's windows. A consumer can have one limit only: that
+// which allows the fewest requests in the long run.
+func (k *kong) rateLimiting(p *kongPlugin) map[string]any {
+	c := p.config
+	config := map[string]any{"rejected_code": c.get("error_code").number(429)}
+	if message := c.get("error_message").text(); message != "" && message != "API rate limit exceeded" {
+		config["rejected_msg"] = message
+	}
+	if c.get("hide_client_headers").is(false) {
+		config["show_limit_quota_header"] = false
+	}
+	k.limitPolicy(c, config)
+	key := "remote_addr"
+	switch by := cmp.Or(c.get("limit_by"), c.get("identifier")); by.text() {
+	case "ip":
+	case "header":
+		key = variableOf(c.get("header_name").text())
+	case "service", "route", "path":
+		config["key_type"], key = "constant", "all"
+	default:
+		if cmp.Or(by.text(), "consumer") != "consumer" {
+			k.left(by, "is skipped: requests are counted by their consumer", "")
+		}
+		if k.authenticates || p.forConsumers { // as in Kong, requests without a consumer count by their address
+			key = "consumer_name"
+		}
+	}
+	type window struct{ count, seconds float64 }
+	var windows []window
+	for _, w := range kongWindows {
+		if count := c.get(w.name).number(0); count > 0 {
+			windows = append(windows, window{count, w.seconds})
+		}
+	}
+	sizes, counts := c.get("window_size").items(), c.get("limit").items() // of rate-limiting-advanced
+	if len(sizes) != len(counts) {
+		p.refuse(p.value, "limit and window_size must have the same length")
+		return nil
+	}
+	for i, limit := range counts {
+		windows = append(windows, window{limit.number(0), sizes[i].number(60)})
+	}
+	// Where a window is shorter than the interval, each request asks Redis.
+	if every := c.get("sync_rate").number(0); every > 0 && config["policy"] != nil && config["policy"] != "group" &&
+		!slices.ContainsFunc(windows, func(w window) bool { return w.seconds <= every }) {
+		config["sync_interval"] = max(every, 0.1)
+	}
+	switch {
+	case len(windows) == 0:
+		c.unread(func(v *value) {
+			if v.invalid() {
+				p.refuse(v, notUnderstood(v))
+			}
+		})
+		p.refuse(p.value, "it has no limit")
+		return nil
+	case len(windows) > 1 && (!p.forConsumers || config["policy"] != nil):
+		var rules []any
+		if config["key_type"] == nil {
+			key = "$" + key
+		}
+		delete(config, "key_type")
+		for _, w := range windows {
+			rules = append(rules, map[string]any{"count": w.count, "time_window": w.seconds, "key": key})
+		}
+		config["rules"] = rules
+		return config
+	case len(windows) > 1:
+		k.left(c, "becomes its lowest limit: a consumer can have only one", "")
+	}
+	lowest := slices.MinFunc(windows, func(a, b window) int { return cmp.Compare(a.count/a.seconds, b.count/b.seconds) })
+	config["key"], config["count"], config["time_window"] = key, lowest.count, lowest.seconds
+	return config
+}
 
 // limitPolicy adds to a limit where it is counted. Kong's policy cluster counts in its database; group
 // needs none.

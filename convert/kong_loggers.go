@@ -3,16 +3,20 @@ package convert
 import (
 	"cmp"
 	"math"
+	"net"
+	"net/url"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // logger translates the plugins that send logs to a store.
 func (k *kong) logger(p *kongPlugin) (string, map[string]any) {
 	c := p.config
 	k.left(p.value, "the entries of "+p.name+" have APISIX's fields here, not Kong's", "use log_format to choose other fields")
-	if fields := c.get("custom_fields_by_lua"); len(fields.members()) > 0 {
-		k.left(fields, "is skipped: data planes do not run custom Lua", "log_format_extra adds constants and variables")
-	}
 	milliseconds := c.get("timeout").number(10000)
 	// Kong sends each entry for itself, not in an array, unless a queue says otherwise.
 	config := map[string]any{"batch_max_size": 1.0, "timeout": math.Ceil(milliseconds / 1000)}
@@ -20,6 +24,8 @@ func (k *kong) logger(p *kongPlugin) (string, map[string]any) {
 		config["ssl_verify"] = true
 	}
 	switch p.name {
+	case "file-log":
+		return "file-logger", given(map[string]any{"path": c.get("path").text()})
 	case "http-log":
 		k.httpLog(c, config)
 	case "kafka-log":
@@ -41,9 +47,6 @@ func (k *kong) logger(p *kongPlugin) (string, map[string]any) {
 
 func (k *kong) httpLog(c *value, config map[string]any) {
 	config["uri"] = c.get("http_endpoint").text()
-	if method := c.get("method"); cmp.Or(method.text(), "POST") != "POST" {
-		k.left(method, "is POST here", "")
-	}
 	headers := map[string]any{}
 	for name := range c.get("headers").object() {
 		headers[name] = cmp.Or(c.get("headers", name).text(), strings.Join(c.get("headers", name).texts(), ", "))
@@ -77,7 +80,39 @@ func (k *kong) kafkaLog(c *value, config map[string]any) {
 	if c.get("security", "ssl").is(false) {
 		config["tls"] = map[string]any{"verify": c.get("security", "ssl_verify").is(false)}
 	}
-	if certificate := c.get("security", "certificate_id"); certificate.text() != "" {
-		k.left(certificate, "is skipped: loggers do not support client certificates", "authenticate with SASL")
+}
+
+// openTelemetry translates the sampler, and writes the collector of the first plugin as metadata.
+func (k *kong) openTelemetry(p *kongPlugin) (string, map[string]any) {
+	c := p.config
+	endpoint := cmp.Or(c.get("traces_endpoint"), c.get("endpoint"))
+	u, err := url.Parse(endpoint.text())
+	if err != nil || u.Host == "" {
+		p.refuse(p.value, "it has no valid traces_endpoint")
+		return "", nil
 	}
+	if u.Path != "/v1/traces" {
+		k.left(endpoint, "has the path /v1/traces here", "")
+	}
+	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80"))
+	if u.Scheme == "https" {
+		address = "https://" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
+	}
+	collector, attributes := map[string]any{"address": address}, c.get("resource_attributes").object()
+	if headers := c.get("headers").object(); len(headers) > 0 {
+		collector["request_headers"] = headers
+	}
+	attributes["service.name"] = cmp.Or(attributes["service.name"], any("kong"))
+	written := plugins{}
+	k.add(written, resource.WhereMetadata, p.name, map[string]any{"collector": collector, "resource": attributes}, p.value)
+	switch metadata := written[p.name]; {
+	case metadata == nil:
+	case k.collector == nil:
+		k.collector = metadata
+		k.emit(&musterv1.Resource{Kind: &musterv1.Resource_PluginMetadata{PluginMetadata: &musterv1.PluginMetadata{Id: p.name, Metadata: metadata}}}, p.value)
+	case !proto.Equal(k.collector, metadata):
+		k.left(endpoint, "is skipped with its headers and attributes: a group has one collector", "")
+	}
+	share := map[string]any{"fraction": c.get("sampling_rate").number(0.01)}
+	return p.name, map[string]any{"sampler": map[string]any{"name": "trace_id_ratio", "options": share}}
 }

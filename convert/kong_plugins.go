@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -16,9 +16,16 @@ import (
 const requestTransformer = "request-transformer"
 
 type kongPlugin struct {
-	*value
-	name   string
+	kongObject
 	config *value
+	// forConsumers is set on consumers and consumer groups.
+	forConsumers bool
+	// combined is set if it names a route and its service, which takes precedence over the route alone.
+	combined bool
+	// counter names the counter that the copies of a limit share.
+	counter string
+	// translated is set by translation.
+	translated *translated
 }
 
 // kongPlugins are those of one object, by name.
@@ -32,378 +39,318 @@ func (ps kongPlugins) sorted() []*kongPlugin {
 	return all
 }
 
-// placePlugins gives every plugin to the object that it is for.
-func (k *kong) placePlugins() {
+// with returns the plugins that apply together with more specific ones: Kong runs one of each name.
+func (ps kongPlugins) with(specific kongPlugins) kongPlugins {
+	all := kongPlugins{}
+	maps.Copy(all, ps)
+	maps.Copy(all, specific)
+	return all
+}
+
+// kongAuthentication are the plugins that find consumers and are converted, in the order in which Kong runs them.
+var kongAuthentication = []string{"jwt", "key-auth", "basic-auth"}
+
+func (ps kongPlugins) authentication() []*kongPlugin {
+	var all []*kongPlugin
+	for _, name := range kongAuthentication {
+		if ps[name] != nil {
+			all = append(all, ps[name])
+		}
+	}
+	return all
+}
+
+// everywhere returns all plugins of a name.
+func (k *kong) everywhere(name string) []*kongPlugin {
+	if k.global[name] != nil {
+		return append(slices.Clip(k.scoped[name]), k.global[name])
+	}
+	return k.scoped[name]
+}
+
+// kongScope is what a plugin applies to.
+type kongScope struct {
+	service         *kongService
+	route           *kongRoute
+	consumer, group *kongConsumer
+}
+
+// readPlugins gives every plugin to the object that it is for.
+func (k *kong) readPlugins() {
+	nested := func(of *value, scope kongScope) {
+		for _, v := range of.get("plugins").items() {
+			k.attach(k.readPlugin(v, v.get("name").text()), scope)
+		}
+	}
 	for _, s := range k.services {
-		if len(s.routes) == 0 || s.value != s.routes[0].value {
-			k.addPlugins(s.plugins, s.get("plugins").items())
+		if !s.implied {
+			nested(s.value, kongScope{service: s})
 		}
 		for _, r := range s.routes {
-			k.addPlugins(r.plugins, r.get("plugins").items())
+			nested(r.value, kongScope{route: r})
 		}
 	}
-	for _, c := range append(k.consumers, k.groups...) {
-		k.addPlugins(c.plugins, c.get("plugins").items())
+	for _, c := range k.consumers {
+		nested(c.value, kongScope{consumer: c})
 	}
-	for _, v := range k.all("plugins") {
-		service, route, consumer := v.get("service"), v.get("route"), v.get("consumer")
-		into := k.global
-		switch {
-		case (v.get("consumer_group") != nil || consumer != nil) && (service != nil || route != nil):
-			k.left(v, "is skipped: a muster plugin applies to a service, a route, a consumer or all requests", "")
-			v.plain()
-			continue
-		case route != nil:
-			into = nil
-			for _, s := range k.services {
-				for _, r := range s.routes {
-					if r.names(route) {
-						into = r.plugins
-					}
-				}
-			}
-		case service != nil:
-			into = nil
-			for _, s := range k.services {
-				if s.names(service) {
-					into = s.plugins
-				}
-			}
-		case v.get("consumer_group") != nil:
-			into = nil
-			for _, g := range k.groups {
-				if g.names(v.get("consumer_group")) {
-					into = g.plugins
-				}
-			}
-		case consumer != nil:
-			into = nil
-			for _, c := range k.consumers {
-				if c.names(consumer) {
-					into = c.plugins
-				}
-			}
+	for _, g := range k.groups {
+		nested(g.value, kongScope{group: g})
+	}
+	for _, d := range k.documents {
+		nested(d, kongScope{})
+	}
+	for _, v := range k.all("filter_chains") {
+		k.attach(k.readPlugin(v, "filter_chains"), kongScope{})
+	}
+	k.authenticates = slices.ContainsFunc(kongAuthentication, func(name string) bool { return len(k.everywhere(name)) > 0 })
+	jwts := k.everywhere("jwt")
+	k.base64Secrets = len(jwts) > 0 && !slices.ContainsFunc(jwts, func(p *kongPlugin) bool { return !p.config.get("secret_is_base64").is(false) })
+}
+
+// readPlugin returns nil for a plugin that is not enabled.
+func (k *kong) readPlugin(v *value, name string) *kongPlugin {
+	if !v.get("enabled").is(true) {
+		v.plain()
+		return nil
+	}
+	v.ignore("id", "created_at", "updated_at", "ws_id", "tags", "instance_name", "run_on", "_comment", "_ignore")
+	p := &kongPlugin{kongObject: kongObject{value: v, name: name}, config: v.get("config")}
+	if shared := v.get("_config"); shared != nil {
+		if found := k.pluginConfigs[shared.text()]; found == nil {
+			p.refuse(shared, "its shared configuration is not in the files")
+		} else {
+			found.parent.read, found.read = true, true
+			p.config = merged(p.config, found)
 		}
-		if into == nil {
-			k.left(v, "is skipped: the object that it applies to is not in the files", "pass all files to muster convert at once")
-			v.plain()
-			continue
+	}
+	if p.config.fields() == nil {
+		p.config.expect("an object")
+	}
+	if protocols := v.get("protocols").texts(); len(protocols) > 0 && !(slices.Contains(protocols, "http") && slices.Contains(protocols, "https")) {
+		k.left(v.get("protocols"), "is skipped: the plugin applies to both HTTP and HTTPS", "")
+	}
+	return p
+}
+
+// merged returns an object with the fields of own, and the other fields of shared.
+func merged(own, shared *value) *value {
+	if own.fields() == nil {
+		return cmp.Or(own, shared)
+	}
+	both := *own
+	members := slices.Clone(own.fields())
+	for _, m := range shared.fields() {
+		if !own.has(m.name) {
+			members = append(members, m)
+		} else {
+			m.plain() // own replaces it
 		}
-		k.addPlugins(into, []*value{v})
+	}
+	both.data, both.index = members, nil
+	return &both
+}
+
+// attach adds a plugin to the object that it is nested in or refers to.
+func (k *kong) attach(p *kongPlugin, scope kongScope) {
+	if p == nil {
+		return
+	}
+	service, route, consumer, group := p.get("service"), p.get("route"), p.get("consumer"), p.get("consumer_group")
+	scope = kongScope{
+		cmp.Or(k.servicesByName.find(service), scope.service), cmp.Or(k.routesByName.find(route), scope.route),
+		cmp.Or(k.consumersByName.find(consumer), scope.consumer), cmp.Or(k.groupsByName.find(group), scope.group),
+	}
+	caller, into := cmp.Or(scope.consumer, scope.group), k.global
+	switch {
+	case service != nil && scope.service == nil && scope.route == nil, route != nil && scope.route == nil, consumer != nil && scope.consumer == nil, group != nil && scope.group == nil:
+		const why = "the files do not have exactly one object that it applies to"
+		if k.left(p.value, "is skipped: "+why, "pass all files to muster convert at once"); k.roleOf(p.name) == guards {
+			k.whole.refuse(p.value, why)
+		}
+		p.plain()
+		return
+	case caller != nil && (scope.service != nil || scope.route != nil):
+		const why = "a plugin of a consumer or consumer group cannot be limited to a service or route"
+		if k.uses(caller.value, p.value); k.roleOf(p.name) == guards {
+			caller.refuse(p.value, why)
+		}
+		k.left(p.value, "is skipped: "+why, "")
+		p.plain()
+		return
+	case caller != nil:
+		into, p.forConsumers = caller.plugins, true
+	case scope.route != nil && scope.service != nil && scope.route.service != scope.service:
+		k.left(p.value, "is skipped: its route does not belong to its service", "")
+		p.plain()
+		return
+	case scope.route != nil:
+		into, p.combined = scope.route.plugins, scope.service != nil
+	case scope.service != nil:
+		into = scope.service.plugins
+	}
+	if other := into[p.name]; other != nil {
+		if other.combined {
+			p, other = other, p
+		}
+		if p.combined == other.combined {
+			p.refuse(p.value, "its object has the plugin twice")
+		}
+		k.left(other.value, "is skipped: another "+p.name+" takes its place", "")
+		other.plain()
+	}
+	if into[p.name] = p; scope != (kongScope{}) {
+		k.scoped[p.name] = append(k.scoped[p.name], p)
 	}
 }
 
-func (k *kong) addPlugins(into kongPlugins, all []*value) {
-	for _, v := range all {
-		v.ignore("id", "created_at", "updated_at", "tags", "protocols", "instance_name", "run_on")
-		p := &kongPlugin{value: v, name: v.get("name").text(), config: v.get("config")}
-		if shared := v.get("_config").text(); shared != "" && p.config == nil {
-			for _, d := range k.documents {
-				if found := d.get("_plugin_configs", shared); found != nil {
-					p.config = found
-				}
-			}
-		}
-		if !v.get("enabled").is(true) {
-			v.plain()
-			continue
-		}
-		into[p.name] = p
-	}
-}
-
-// auth says whether the callers of a route are known, and whether a plugin is that of one.
-type auth struct{ known, consumer bool }
-
-var kongAuth = []string{"key-auth", "basic-auth", "jwt", "hmac-auth", "oauth2", "openid-connect", "ldap-auth", "mtls-auth"}
-
-// auth looks for the plugins that find out who calls a service's routes, or one of them.
-func (s *kongService) auth(r *kongRoute, global kongPlugins) auth {
-	for _, name := range kongAuth {
-		if s.plugins[name] != nil || global[name] != nil || r != nil && r.plugins[name] != nil {
-			return auth{known: true}
-		}
-	}
-	return auth{}
-}
-
-// writeGlobal writes the plugins for all requests as global rules. In Kong the plugin of a
-// service or route replaces them, and here it does not: where there is one, or where a rule
-// cannot have the plugin, every other service gets it.
+// writeGlobal writes the plugins for all requests as global rules where these mean the same. Every service
+// that lacks one of the others gets it.
 func (k *kong) writeGlobal() {
 	for _, p := range k.global.sorted() {
-		if p.name == requestTransformer {
-			continue
-		}
-		replaced := slices.ContainsFunc(k.services, func(s *kongService) bool {
-			return s.plugins[p.name] != nil || slices.ContainsFunc(s.routes, func(r *kongRoute) bool { return r.plugins[p.name] != nil })
-		})
-		on := auth{known: slices.ContainsFunc(kongAuth, func(name string) bool { return k.global[name] != nil })}
-		name, config := k.translate(p, on)
-		if name == "" {
-			name = p.name
-		}
-		s, err := structpb.NewStruct(listsOf(config).(map[string]any))
-		if err != nil {
-			continue
-		}
-		refused, _ := k.plugins.Check(name, resource.WhereGlobalRule, s).Warnings()
-		if replaced || len(refused) > 0 && len(k.services) > 0 {
+		t := k.translation(p)
+		switch {
+		case p.name == requestTransformer && len(k.services) > 0:
+		case len(k.services) > 0 && !k.fitsRule(p):
+			if cmp.Or(p.config.get("limit_by"), p.config.get("identifier")).text() != "service" {
+				p.counter = "kong-" + p.name
+			}
 			for _, service := range k.services {
 				if service.plugins[p.name] == nil {
 					service.plugins[p.name] = p
 				}
 			}
-			continue
-		}
-		rule := plugins{}
-		k.add(rule, resource.WhereGlobalRule, name, config, p.value)
-		if len(rule) > 0 {
-			k.emit(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: name, Plugins: rule}}}, p.value)
-		}
-	}
-}
-
-// place translates a plugin onto an object.
-func (k *kong) place(to plugins, where resource.Where, p *kongPlugin, on auth) {
-	name, config := k.translate(p, on)
-	switch {
-	case name != "":
-		k.add(to, where, name, config, p.value)
-	case config != nil: // nothing is left to do
-	case slices.Contains(kongGuards, p.name):
-		k.close(to, where, p.name, "muster has no equivalent plugin", p.value)
-	default:
-		k.left(p.value, "the plugin "+p.name+" is skipped: muster has no equivalent plugin", "")
-	}
-}
-
-// kongGuards are the plugins without a counterpart that keep callers out.
-var kongGuards = strings.Fields(`acl header-cert-auth hmac-auth jwt-signer key-auth-enc ldap-auth ldap-auth-advanced mtls-auth
-	oauth2 oauth2-introspection opa openid-connect vault-auth`)
-
-// translate returns APISIX's plugin of the same effect: no name if there is none, and then a
-// configuration if the plugin would do nothing.
-func (k *kong) translate(p *kongPlugin, on auth) (string, map[string]any) {
-	c := p.config
-	defer c.plain() // a plugin's defaults are written out in dumps, and what matters is reported
-	switch p.name {
-	case "acl":
-		return k.acl(c)
-	case "basic-auth":
-		return "basic-auth", k.authConfig(c, map[string]any{})
-	case "bot-detection":
-		return "ua-restriction", given(map[string]any{"allowlist": c.get("allow").texts(), "denylist": c.get("deny").texts()})
-	case "correlation-id":
-		return "request-id", map[string]any{"header_name": cmp.Or(c.get("header_name").text(), "Kong-Request-ID"), "include_in_response": c.get("echo_downstream").is(false)}
-	case "cors":
-		return "cors", kongCORS(c)
-	case "file-log":
-		return "file-logger", given(map[string]any{"path": c.get("path").text()})
-	case "http-log", "kafka-log", "syslog", "tcp-log", "udp-log":
-		return k.logger(p)
-	case "ip-restriction":
-		return "ip-restriction", given(map[string]any{
-			"whitelist": append(c.get("allow").texts(), c.get("whitelist").texts()...),
-			"blacklist": append(c.get("deny").texts(), c.get("blacklist").texts()...),
-			"message":   c.get("message").text(),
-		})
-	case "jwt":
-		config := map[string]any{"key_claim_name": cmp.Or(c.get("key_claim_name").text(), "iss")}
-		if names := c.get("uri_param_names").texts(); len(names) > 0 {
-			config["query"] = names[0]
-		}
-		if names := c.get("cookie_names").texts(); len(names) > 0 {
-			config["cookie"] = names[0]
-		}
-		return "jwt-auth", k.authConfig(c, config)
-	case "key-auth":
-		config := map[string]any{}
-		if names := c.get("key_names").texts(); len(names) > 0 && !slices.Equal(names, []string{"apikey"}) {
-			config["header"], config["query"] = names[0], names[0]
-			if len(names) > 1 {
-				k.left(c.get("key_names"), "is only "+names[0]+" here", "")
-			}
-		}
-		return "key-auth", k.authConfig(c, config)
-	case "opentelemetry":
-		share := map[string]any{"fraction": c.get("sampling_rate").number(0.01)}
-		return p.name, map[string]any{"sampler": map[string]any{"name": "trace_id_ratio", "options": share}}
-	case "zipkin":
-		return p.name, given(map[string]any{
-			"endpoint": c.get("http_endpoint").text(), "sample_ratio": max(c.get("sample_ratio").number(0.001), 0.00001),
-			"service_name": cmp.Or(c.get("local_service_name").text(), "kong"),
-		})
-	case "prometheus", "grpc-web":
-		return p.name, map[string]any{}
-	case "rate-limiting", "rate-limiting-advanced":
-		return k.rateLimiting(p, on)
-	case "request-size-limiting":
-		unit := map[string]float64{"kilobytes": 1 << 10, "bytes": 1}[c.get("size_unit").text()]
-		return "client-control", map[string]any{"max_body_size": c.get("allowed_payload_size").number(128) * cmp.Or(unit, 1<<20)}
-	case "request-termination":
-		body, kind := c.get("body").text(), c.get("content_type").text()
-		if body == "" {
-			text, _ := structpb.NewStringValue(cmp.Or(c.get("message").text(), "Service unavailable")).MarshalJSON()
-			body, kind = `{"message":`+string(text)+"}", ""
-		}
-		config := map[string]any{"response_status": c.get("status_code").number(503), "response_example": body, "with_mock_header": false}
-		if kind != "" {
-			config["content_type"] = kind
-		}
-		return "mocking", config
-	case "response-transformer":
-		return "response-rewrite", map[string]any{"headers": k.headers(c, true)}
-	}
-	return "", nil
-}
-
-// given drops the fields that are empty.
-func given(config map[string]any) map[string]any {
-	maps.DeleteFunc(config, func(_ string, v any) bool {
-		texts, isList := v.([]string)
-		return v == "" || v == 0.0 || isList && len(texts) == 0
-	})
-	return config
-}
-
-func (k *kong) authConfig(c *value, config map[string]any) map[string]any {
-	if c.get("hide_credentials").is(false) {
-		config["hide_credentials"] = true
-	}
-	if anonymous := c.get("anonymous").text(); anonymous != "" {
-		config["anonymous_consumer"] = notInUsernames.ReplaceAllString(anonymous, "_")
-		for _, consumer := range k.consumers {
-			if consumer.names(c.get("anonymous")) {
-				config["anonymous_consumer"] = consumer.username
-			}
-		}
-	}
-	return config
-}
-
-// acl names the consumers that are in the groups.
-func (k *kong) acl(c *value) (string, map[string]any) {
-	allowed := append(c.get("allow").texts(), c.get("whitelist").texts()...)
-	denied := k.members(append(c.get("deny").texts(), c.get("blacklist").texts()...))
-	switch {
-	case len(allowed) > 0 && len(k.members(allowed)) == 0:
-		return "", nil
-	case len(allowed) > 0:
-		return "consumer-restriction", map[string]any{"whitelist": k.members(allowed)}
-	case len(denied) > 0:
-		return "consumer-restriction", map[string]any{"blacklist": denied}
-	}
-	return "", map[string]any{}
-}
-
-func kongCORS(c *value) map[string]any {
-	config := map[string]any{}
-	credentials := c.get("credentials").is(false)
-	wild := "*"
-	if credentials {
-		wild, config["allow_credential"] = "**", true
-	}
-	var names, regexes []string
-	for _, origin := range c.get("origins").texts() {
-		switch {
-		case origin == "*":
-			names = append(names, wild)
-		case strings.ContainsAny(origin, `*\^$|()[]+?`):
-			regexes = append(regexes, "^(?:"+origin+")$")
+		case p.name == requestTransformer:
+			k.left(p.value, "is skipped: it is converted with the routes, and the files have none", "pass all files to muster convert at once")
 		default:
-			names = append(names, origin)
+			rule := plugins{}
+			if k.place(rule, resource.WhereGlobalRule, p.value, p); len(rule) > 0 {
+				k.emit(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: t.name, Plugins: rule}}}, p.value)
+			}
 		}
 	}
-	switch {
-	case len(regexes) > 0:
-		for _, name := range names {
-			regexes = append(regexes, "^"+strings.ReplaceAll(name, ".", `\.`)+"$")
-		}
-		config["allow_origins_by_regex"] = regexes
-	case len(names) > 0:
-		config["allow_origins"] = strings.Join(names, ",")
-	default:
-		config["allow_origins"] = wild
-	}
-	config["allow_methods"], config["allow_headers"] = wild, wild
-	if methods := c.get("methods").texts(); len(methods) > 0 {
-		config["allow_methods"] = strings.Join(methods, ",")
-	}
-	if headers := c.get("headers").texts(); len(headers) > 0 {
-		config["allow_headers"] = strings.Join(headers, ",")
-	}
-	if headers := c.get("exposed_headers").texts(); len(headers) > 0 {
-		config["expose_headers"] = strings.Join(headers, ",")
-	}
-	if age := c.get("max_age"); age != nil {
-		config["max_age"] = age.number(0)
-	}
-	return config
 }
 
-var kongWindows = []struct {
-	name    string
-	seconds float64
-}{{"second", 1}, {"minute", 60}, {"hour", 3600}, {"day", 86400}, {"month", 30 * 86400}, {"year", 365 * 86400}}
-
-// rateLimiting makes limit-count of Kong's windows. A consumer can have one limit only: that
-// which allows the fewest requests in the long run.
-func (k *kong) rateLimiting(p *kongPlugin, on auth) (string, map[string]any) {
-	c := p.config
-	config := map[string]any{"rejected_code": c.get("error_code").number(429)}
-	if message := c.get("error_message").text(); message != "" && message != "API rate limit exceeded" {
-		config["rejected_msg"] = message
-	}
-	if c.get("hide_client_headers").is(false) {
-		config["show_limit_quota_header"] = false
-	}
-	k.limitPolicy(c, config)
-	key := "remote_addr"
-	switch by := cmp.Or(c.get("limit_by"), c.get("identifier")).text(); {
-	case by == "header":
-		key = variableOf(c.get("header_name").text())
-	case by == "service", by == "path":
-		config["key_type"], key = "constant", "all"
-	case by != "ip" && on.known:
-		key = "consumer_name"
-	}
-	type window struct{ count, seconds float64 }
-	var windows []window
-	for _, w := range kongWindows {
-		if count := c.get(w.name).number(0); count > 0 {
-			windows = append(windows, window{count, w.seconds})
-		}
-	}
-	sizes := c.get("window_size").items() // of rate-limiting-advanced
-	for i, limit := range c.get("limit").items() {
-		if i < len(sizes) {
-			windows = append(windows, window{limit.number(0), sizes[i].number(60)})
-		}
-	}
-	// Where a window is shorter than the interval, each request asks Redis.
-	if every := c.get("sync_rate").number(0); every > 0 && config["policy"] != nil && config["policy"] != "group" &&
-		!slices.ContainsFunc(windows, func(w window) bool { return w.seconds <= every }) {
-		config["sync_interval"] = max(every, 0.1)
-	}
+// fitsRule reports whether a global rule acts like a global plugin. A rule runs before the plugins of
+// routes, and in addition to them; in Kong a more specific plugin replaces the global one, and only
+// the plugins' priorities decide their order.
+func (k *kong) fitsRule(p *kongPlugin) bool {
+	t := k.translation(p)
+	interferes := func(name string) bool { return len(k.scoped[name]) > 0 }
 	switch {
-	case len(windows) == 0:
-		return "", map[string]any{}
-	case len(windows) > 1 && (!on.consumer || config["policy"] != nil):
-		var rules []any
-		if config["key_type"] == nil {
-			key = "$" + key
-		}
-		delete(config, "key_type")
-		for _, w := range windows {
-			rules = append(rules, map[string]any{"count": w.count, "time_window": w.seconds, "key": key})
-		}
-		config["rules"] = rules
-		return "limit-count", config
-	case len(windows) > 1:
-		k.left(c, "becomes its lowest limit: a consumer can have only one", "")
+	case t.name == "", t.lacks != "", p.fault != nil, interferes(p.name):
+		return false
+	case t.name == "limit-count" && k.authenticates:
+		return false
+	case slices.Contains(kongAuthentication, p.name) && (len(k.global.authentication()) > 1 || slices.ContainsFunc(kongAuthentication, interferes) || interferes("cors")):
+		return false
 	}
-	lowest := slices.MinFunc(windows, func(a, b window) int { return cmp.Compare(a.count/a.seconds, b.count/b.seconds) })
-	config["key"], config["count"], config["time_window"] = key, lowest.count, lowest.seconds
-	return "limit-count", config
+	s, err := structpb.NewStruct(listsOf(t.config).(map[string]any))
+	if err != nil {
+		return false
+	}
+	refused, _ := k.plugins.Check(t.name, resource.WhereGlobalRule, s).Warnings()
+	return len(refused) == 0
+}
+
+// handDownAuthentication returns the plugins that stay on the service. If a route adds another way to
+// authenticate, all routes get the service's, since several become one plugin here.
+func (s *kongService) handDownAuthentication() kongPlugins {
+	adds := func(r *kongRoute) bool {
+		return slices.ContainsFunc(r.plugins.authentication(), func(p *kongPlugin) bool { return s.plugins[p.name] == nil })
+	}
+	own := s.plugins.with(nil)
+	if !slices.ContainsFunc(s.routes, adds) {
+		return own
+	}
+	for _, p := range s.plugins.authentication() {
+		delete(own, p.name)
+		for _, r := range s.routes {
+			r.plugins[p.name] = cmp.Or(r.plugins[p.name], p)
+		}
+	}
+	return own
+}
+
+// placeOwn translates the plugins of a service or route. all include those that it inherits.
+func (k *kong) placeOwn(to plugins, where resource.Where, owner *value, own, all kongPlugins) {
+	several := len(all.authentication()) > 1
+	for _, p := range own.sorted() {
+		if p.name != requestTransformer && !(several && slices.Contains(kongAuthentication, p.name)) {
+			k.place(to, where, owner, p)
+		}
+	}
+	if several && len(own.authentication()) > 0 {
+		k.placeAlternatives(to, where, owner, all.authentication())
+	}
+	if basic := all["rate-limiting"]; basic != nil && all["rate-limiting-advanced"] != nil {
+		k.left(basic.value, "and rate-limiting-advanced both become limit-count: only one of them applies to a route", "write all windows into one plugin")
+	}
+}
+
+// placeAlternatives translates several authentication plugins. With one anonymous consumer in all of them,
+// Kong accepts any; otherwise it demands all, which muster cannot.
+func (k *kong) placeAlternatives(to plugins, where resource.Where, owner *value, all []*kongPlugin) {
+	var list []any
+	anonymous := k.translation(all[0]).config["anonymous_consumer"]
+	for i, p := range all {
+		k.usePlugin(owner, p)
+		t := k.translation(p)
+		if anonymous == nil || t.config["anonymous_consumer"] != anonymous {
+			k.close(to, where, p.name, "several authentication plugins are converted only if all have the same anonymous consumer", p.value)
+			return
+		}
+		if p.fault != nil {
+			k.place(to, where, owner, p)
+			return
+		}
+		config := maps.Clone(t.config)
+		if i < len(all)-1 {
+			delete(config, "anonymous_consumer")
+		}
+		list = append(list, map[string]any{t.name: config})
+	}
+	k.add(to, where, "multi-auth", map[string]any{"auth_plugins": list}, all[0].value)
+}
+
+// usePlugin makes the notes on a plugin count for an object.
+func (k *kong) usePlugin(owner *value, p *kongPlugin) {
+	k.uses(owner, p.value)
+	k.uses(owner, k.pluginConfigs[p.peek("_config").text()])
+	k.translation(p)
+}
+
+// place translates a plugin onto an object, which is closed if it loses a guard or a limit.
+func (k *kong) place(to plugins, where resource.Where, owner *value, p *kongPlugin) {
+	k.usePlugin(owner, p)
+	t, role := k.translation(p), k.roleOf(p.name)
+	switch {
+	case p.name == requestTransformer+"-advanced" && p.config.get("replace", "uri").text() != "":
+		// Without its new path a request could reach parts of the upstream that Kong does not expose.
+		k.close(to, where, p.name, "the path that the upstream gets cannot be converted", p.value)
+	case p.fault != nil && !role.keepsOut():
+		k.left(p.fault, "the plugin "+p.name+" is skipped: "+p.reason, "")
+		if role == permits { // and so does not replace a more permissive one
+			k.add(to, where, t.name, map[string]any{"allow_origins": noOrigin}, p.value)
+		}
+	case p.fault != nil:
+		k.close(to, where, cmp.Or(p.name, "without a name"), p.reason, p.fault)
+	case t.name != "":
+		k.add(to, where, t.name, t.config, p.value)
+		if to[t.name] == nil && role.keepsOut() && !IsGuard(t.name) && !closed.Is(to) {
+			k.close(to, where, p.name, "its configuration is not supported", p.value)
+		}
+		if t.name == "limit-count" && to[t.name] != nil && p.counter != "" {
+			shareCounter(to[t.name], p.counter)
+		}
+	}
+	if t.lacks != "" {
+		k.close(to, where, p.name, t.lacks, p.value)
+	}
+}
+
+// shareCounter makes the copies of a limit count together.
+func shareCounter(limit *structpb.Struct, name string) {
+	if limit.GetFields()["group"] == nil {
+		limit.Fields["group"] = structpb.NewStringValue(name)
+	}
 }

@@ -2,143 +2,159 @@ package convert
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
 type kongRoute struct {
-	*value
-	name      string
-	plugins   kongPlugins
+	kongObject
+	service *kongService
+	// paths are nil for a route that takes no HTTP requests.
+	paths     []*kongPath
 	keepsHost bool
+	httpsOnly bool
+	rewriting kongRewriting
 }
 
-func newKongRoute(r *value) *kongRoute {
-	route := &kongRoute{value: r, plugins: kongPlugins{}, name: r.get("name").text()}
-	if route.name == "" {
-		parts := []string{strings.Join(r.get("methods").texts(), ","), strings.Join(r.get("hosts").texts(), ","), strings.Join(r.get("paths").texts(), ",")}
-		route.name = cmp.Or(strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), " "), "all")
+// readRoute adds a route to a service.
+func (k *kong) readRoute(s *kongService, v *value) {
+	r := &kongRoute{kongObject: kongObject{value: v, name: v.get("name").text(), plugins: kongPlugins{}}, service: s}
+	if r.name == "" {
+		parts := []string{strings.Join(v.get("methods").texts(), ","), strings.Join(v.get("hosts").texts(), ","), strings.Join(v.get("paths").texts(), ",")}
+		r.name = cmp.Or(strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), " "), "all")
 	}
-	return route
-}
-
-// writeRoute makes a route of the plain paths, and one of each regular expression.
-func (k *kong) writeRoute(service *musterv1.Service, s *kongService, r *kongRoute, base string, keeps bool) {
-	field := func(name string) *value { return k.field(r.value, "route", name) }
-	r.ignore("id", "created_at", "updated_at", "ws_id", "service", "https_redirect_status_code", "regex_priority", "request_buffering", "response_buffering")
-	if expression := r.get("expression"); expression != nil {
-		k.left(expression, "is not supported; its route is skipped", "write the route with hosts, paths, methods and headers")
-		r.plain()
-		return
-	}
-	if snis := r.get("snis"); snis != nil {
-		k.left(snis, "is skipped: the route matches requests by their host", "")
-		snis.plain()
-	}
-	r.ignore("sources", "destinations")
+	s.routes = append(s.routes, r)
+	k.routesByName.add(v, r)
+	field := func(name string) *value { return k.field(v, "route", name) }
+	v.ignore("id", "created_at", "updated_at", "ws_id", "_comment", "_ignore")
+	k.servicesByName.find(v.get("service"))
+	v.get("tags").texts()
+	field("request_buffering").is(true)
+	field("response_buffering").is(true)
 	protocols := field("protocols").texts()
-	if slices.ContainsFunc(protocols, func(p string) bool { return slices.Contains([]string{"tcp", "tls", "udp", "tls_passthrough"}, p) }) {
-		k.left(r.value, "is skipped: routes for TCP, TLS and UDP are not converted", "")
-		r.plain()
+	if len(protocols) > 0 && !slices.ContainsFunc(protocols, func(p string) bool { return !isKongStream(p) }) {
+		k.left(v, "is skipped: routes for TCP, TLS and UDP are not converted", "")
+		k.omit(musterv1.Kind_KIND_STREAM_ROUTE, r.name, v)
+		v.plain()
 		return
 	}
-	one := &musterv1.Route{Name: r.name, Labels: labels(r.get("tags")), Methods: r.get("methods").texts(), Plugins: plugins{}}
-	var vars []any
-	for _, header := range r.get("headers").members() {
-		vars = append(vars, headerCondition(header.name, header.texts()))
+	r.httpsOnly = len(protocols) > 0 && !slices.ContainsFunc(protocols, func(p string) bool { return p == "http" || p == "grpc" || p == "ws" })
+	if status := field("https_redirect_status_code").number(426); r.httpsOnly && status != 301 && status != 308 {
+		k.left(v, "redirects plain HTTP to HTTPS with 301 or 308, where Kong responds with "+formatKongNumber(status), "")
 	}
-	one.Hosts, vars = hosts(r.get("hosts").texts(), vars)
-	on := s.auth(r, k.global)
-	for _, p := range r.plugins.sorted() {
-		if p.name != requestTransformer {
-			k.place(one.GetPlugins(), resource.WhereRoute, p, on)
-		}
+	r.keepsHost = field("preserve_host").is(false)
+	r.rewriting = kongRewriting{strip: field("strip_path").is(true), joined: field("path_handling").text() == "v1"}
+	r.paths = k.match(r).split()
+	for _, name := range []string{"paths", "hosts", "headers"} {
+		k.references(v.peek(name), func(*value) {})
 	}
-	if len(protocols) > 0 && !slices.Contains(protocols, "http") && !slices.Contains(protocols, "grpc") && one.GetPlugins()["redirect"] == nil {
-		k.add(one.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"http_to_https": true}, r.value)
-	}
-	if r.keepsHost != keeps && service.GetUpstream() != nil {
-		one.Upstream = proto.CloneOf(service.GetUpstream())
-		one.Upstream.PassHost, one.Upstream.UpstreamHost = "node", ""
-		if r.keepsHost {
-			one.Upstream.PassHost = ""
-		}
-	}
+	r.refuseUnread("plugins")
+}
 
-	var texts, expressions []string
-	for _, path := range r.get("paths").texts() {
-		switch regex, marked := strings.CutPrefix(path, "~"); {
-		case marked && k.regexes:
-			expressions = append(expressions, regex)
-		case !k.regexes && !onlyText.MatchString(path):
-			expressions = append(expressions, path)
-		case !isText(path):
-			expressions = append(expressions, regexp.QuoteMeta(path))
-		default:
-			texts = append(texts, path)
+func isKongStream(protocol string) bool {
+	return slices.Contains([]string{"tcp", "tls", "udp", "tls_passthrough"}, protocol)
+}
+
+// writeRoute makes a route of each path, and copies of it where Kong's order needs them.
+func (k *kong) writeRoute(service *musterv1.Service, r *kongRoute, keepsHost bool) {
+	template := &musterv1.Route{Name: r.name, Labels: labels(r.get("tags")), Plugins: plugins{}}
+	all := k.global.with(r.service.plugins).with(r.plugins)
+	k.placeOwn(template.GetPlugins(), resource.WhereRoute, r.value, r.plugins, all)
+	if limit := template.GetPlugins()["limit-count"]; limit != nil && (len(r.paths) > 1 || len(r.paths[0].onHosts) > 0) {
+		shareCounter(limit, resource.GeneratedID(service.GetName(), r.name))
+	}
+	if r.httpsOnly && all["redirect"] == nil {
+		k.add(template.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"http_to_https": true}, r.value)
+	}
+	if r.keepsHost != keepsHost && len(service.GetUpstream().GetNodes()) > 0 {
+		template.Upstream = proto.CloneOf(service.GetUpstream())
+		template.Upstream.PassHost, template.Upstream.UpstreamHost = r.service.passHost, r.service.hostHeader
+		if r.keepsHost {
+			template.Upstream.PassHost, template.Upstream.UpstreamHost = "", ""
 		}
 	}
-	if len(texts)+len(expressions) == 0 {
-		texts = []string{"/"}
+	if r.fault != nil {
+		k.closeRoute(template, r.reason, r.fault)
 	}
-	rewriting := kongRewriting{strip: field("strip_path").is(true), base: base, joined: field("path_handling").text() == "v1"}
-	if len(texts) > 0 {
-		route := proto.CloneOf(one)
-		for _, path := range texts {
-			route.Uris = append(route.Uris, path+"*")
+	r.rewriting.base = r.service.base
+	for _, p := range r.paths {
+		route := proto.CloneOf(template)
+		if route.Plugins == nil { // a clone has no empty maps
+			route.Plugins = plugins{}
 		}
-		route.Vars = listOf(vars)
-		k.finish(service, s, r, route, rewriting.texts(texts))
-	}
-	for _, expression := range expressions {
-		regex, err := withoutGroups(expression)
-		if err != nil {
-			k.left(r.get("paths"), "the path "+expression+" is skipped: "+err.Error(), "the syntax is RE2, without lookaround and backreferences")
-			continue
+		if p.fault != nil {
+			k.closeRoute(route, "a path is not supported, since RE2 has no lookaround and no backreferences: "+p.fault.Error(), cmp.Or(r.get("paths"), r.value))
+		} else {
+			k.rewriteRequests(route, r.value, all, k.pathChanges(r, p))
 		}
-		route := proto.CloneOf(one)
-		uri, condition := uriOf(expression)
-		route.Uris = []string{uri}
-		all := slices.Clone(vars)
-		if condition != "" {
-			all = append(all, []any{"uri", "~~", condition})
+		if p.needsRegex() && p.regex != "" {
+			p.vars = append(p.vars, []any{"uri", "~~", "^" + p.regex})
 		}
-		route.Vars = listOf(all)
-		k.finish(service, s, r, route, rewriting.regex(regex))
+		route.Hosts, route.Methods, route.Uris, route.Vars = p.hosts, p.methods, append([]string{p.uri}, p.uris...), listOf(p.vars)
+		if p.priority != 0 {
+			route.Priority = proto.Int32(p.priority)
+		}
+		if len(route.GetPlugins()) == 0 {
+			route.Plugins = nil
+		}
+		k.route(service, route, r.value)
+		p.copies(func(hosts, uris []string) {
+			other := proto.CloneOf(route)
+			other.Name, other.Hosts, other.Uris = route.GetName()+" on "+hosts[0], hosts, uris
+			k.route(service, other, r.value)
+		})
 	}
 }
 
-// finish adds what a request's path and headers become.
-func (k *kong) finish(service *musterv1.Service, s *kongService, r *kongRoute, route *musterv1.Route, pair []string) {
-	if route.Plugins == nil { // a clone has no empty maps
-		route.Plugins = plugins{}
+// pathChanges returns how the path changes on the way to the service, and the header that has the
+// stripped part.
+func (k *kong) pathChanges(r *kongRoute, p *kongPath) *requestChanges {
+	changes := &requestChanges{regexURI: r.rewriting.of(p)}
+	const header = "X-Forwarded-Prefix"
+	switch {
+	case !r.rewriting.strip || p.prefix == "/":
+	case p.prefix != "" && !strings.Contains(p.prefix, "$"):
+		changes.headers.set(header, p.prefix)
+	case endsPath(p.regex):
+		changes.headers.set(header, "$uri")
+	default:
+		changes.headers.remove(header)
+		k.left(cmp.Or(r.get("paths"), r.value), "the upstream gets no "+header+" for a regular expression that does not end with $", "")
 	}
-	rewrite := map[string]any{}
-	if pair != nil {
-		rewrite["regex_uri"] = pair
+	return changes
+}
+
+// rewriteRequests adds the one plugin that makes all changes to a route's requests. all are Kong's
+// plugins that apply to the route.
+func (k *kong) rewriteRequests(route *musterv1.Route, owner *value, all kongPlugins, changes *requestChanges) {
+	from := owner
+	if len(all.authentication()) > 0 {
+		for _, header := range kongIdentityHeaders {
+			changes.headers.remove(header)
+		}
 	}
-	from := r.value
-	if p := cmp.Or(r.plugins[requestTransformer], s.plugins[requestTransformer], k.global[requestTransformer]); p != nil {
-		k.transformRequest(p, rewrite)
+	if p := all[requestTransformer]; p != nil {
+		k.usePlugin(owner, p)
+		k.transformRequest(p, changes)
 		from = p.value
 	}
-	if len(rewrite) > 0 {
-		k.add(route.GetPlugins(), resource.WhereRoute, "proxy-rewrite", rewrite, from)
+	config := changes.config()
+	if len(config) == 0 {
+		return
 	}
-	if len(route.GetPlugins()) == 0 {
-		route.Plugins = nil
+	k.add(route.GetPlugins(), resource.WhereRoute, "proxy-rewrite", config, from)
+	// Without its new path a request could reach parts of the upstream that Kong does not expose.
+	written := route.GetPlugins()["proxy-rewrite"].GetFields()
+	if lost := changes.pathLost || (config["uri"] != nil || config["regex_uri"] != nil) && written["uri"] == nil && written["regex_uri"] == nil; lost && !closed.Is(route.GetPlugins()) {
+		k.closeRoute(route, "the path that the upstream gets cannot be converted", from)
 	}
-	k.route(service, route, r.value)
 }
-
-// onlyText matches the paths that were not regular expressions before format 3.0.
-var onlyText = regexp.MustCompile(`^[a-zA-Z0-9._~/%-]*$`)
 
 // kongRewriting is how the path that a service gets is made of the request's.
 type kongRewriting struct {
@@ -150,60 +166,54 @@ type kongRewriting struct {
 	joined bool
 }
 
-// texts returns the regular expression and the replacement for a route of prefixes, nil if
-// the path stays as it is. The cases are those of Kong's documentation of path_handling.
-func (w kongRewriting) texts(paths []string) []string {
-	base := strings.TrimSuffix(w.base, "/")
-	if !w.strip {
+// escapedBraces lets a regular expression find literal braces as clients send them.
+var escapedBraces = strings.NewReplacer(`\{`, `(?:\{|%7[Bb])`, `\}`, `(?:\}|%7[Dd])`, " ", "%20")
+
+// What follows a stripped part may begin with dots that were no segment before. Kong drops them: else
+// /public../admin would reach the upstream as /base/../admin, outside the service's path.
+const (
+	dots      = `\.{0,2}`
+	separator = `(?:` + dots + `(?:/|$))?`
+)
+
+// of returns the regular expression and the replacement for a path, nil if requests keep theirs. The
+// cases are those of Kong's documentation of path_handling.
+func (w kongRewriting) of(p *kongPath) []string {
+	base, regex := strings.TrimSuffix(w.base, "/"), p.regex
+	if p.prefix != "" {
+		regex = escapedBraces.Replace(regex)
+	}
+	if !w.strip || p.prefix == "/" {
 		switch {
 		case base == "":
 			return nil
-		case w.joined || strings.HasSuffix(w.base, "/") || !slices.Contains(paths, "/"):
-			return []string{"^/", base + "/"}
+		case w.joined || base != w.base:
+			return []string{"^/", w.base}
 		}
 		return []string{"^/$|^(/.+)", base + "$1"}
 	}
-	if slices.Equal(paths, []string{"/"}) {
-		w.strip = false
-		return w.texts(paths)
-	}
-	var quoted []string
-	slashes := true
-	for _, path := range longestFirst(paths) {
-		quoted = append(quoted, regexp.QuoteMeta(path))
-		slashes = slashes && strings.HasSuffix(path, "/")
-	}
-	if slashes {
-		return []string{"^" + anyOf(quoted), base + "/"}
-	}
-	return w.regex(anyOf(quoted))
-}
-
-// regex is texts for a route of one regular expression without groups.
-func (w kongRewriting) regex(regex string) []string {
-	if !w.strip {
-		return w.texts([]string{"/..."})
-	}
-	base := strings.TrimSuffix(w.base, "/")
-	regex = strings.TrimPrefix(regex, "^")
+	rest, rooted := strings.CutPrefix(regex, "/")
 	switch {
-	case strings.HasSuffix(regex, "$") && !strings.HasSuffix(regex, `\$`):
+	case w.joined && base == w.base && base != "":
+		return []string{"^" + regex, base}
+	case w.joined && !endsPath(regex):
+		return []string{"^" + regex + separator, base + "/"}
+	case strings.HasSuffix(p.prefix, "/"):
+		return []string{"^" + regex, base + "/"}
+	case endsPath(regex):
 		return []string{"^" + regex, cmp.Or(base, "/")}
-	case w.joined && base != "":
-		return []string{"^" + regex, w.base}
 	case base == "":
-		return []string{"^" + regex + "/?(.*)", "/$1"}
-	}
-	rest, cut := strings.CutPrefix(regex, "/")
-	if !cut {
-		return []string{"^" + regex + "(/.*)?$", base + "$1"}
+		return []string{"^" + regex + separator + "(.*)", "/$1"}
+	case !rooted:
+		return []string{"^" + regex + dots + "(/.*)?$", base + "$1"}
 	}
 	// A path that goes on without a slash gets one: that with which it began.
-	return []string{"^/" + rest + "(/.*)?$|^(/)" + rest + "(.+)", base + "$1$2$3"}
+	return []string{"^/" + rest + dots + "(/.*)?$|^(/)" + rest + "(.+)", base + "$1$2$3"}
 }
 
-func longestFirst(paths []string) []string {
-	return slices.SortedStableFunc(slices.Values(paths), func(a, b string) int { return len(b) - len(a) })
+// endsPath reports whether a regular expression matches up to the end of the path.
+func endsPath(regex string) bool {
+	return strings.HasSuffix(regex, "$") && !strings.HasSuffix(regex, `\$`)
 }
 
 func anyOf(regexes []string) string {

@@ -1,91 +1,223 @@
 package convert
 
 import (
+	"cmp"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/musterhq/muster/internal/catalog"
 )
 
-// headers translates what Kong's transformers do to headers. Here a header that is added or
-// replaced is set, whether it is there or not.
-func (k *kong) headers(c *value, response bool) map[string]any {
-	set, add, remove := map[string]any{}, map[string]any{}, []string{}
-	pairs := func(action string, into map[string]any) {
-		for _, pair := range c.get(action, "headers").items() {
-			name, text, _ := strings.Cut(pair.text(), ":")
-			if text, ok := kongTemplate(strings.TrimSpace(text)); ok {
-				into[name] = text
-			} else {
-				k.left(pair, "is skipped: its template is not supported", "templates may refer to headers")
-			}
+// requestChanges is what happens to a request on its way to the upstream.
+type requestChanges struct {
+	regexURI          []string
+	uri, host, method string
+	headers           headerChangeList
+	// pathLost is set if the new path cannot be converted.
+	pathLost bool
+}
+
+// config returns the configuration of proxy-rewrite.
+func (c *requestChanges) config() map[string]any {
+	config := given(map[string]any{"regex_uri": c.regexURI, "uri": c.uri, "host": c.host, "method": c.method})
+	if headers := c.headers.config(false); len(headers) > 0 {
+		config["headers"] = headers
+	}
+	return config
+}
+
+// headerChangeList has the net effect of a sequence of changes on each header, by its name in lower case.
+type headerChangeList map[string]*headerChange
+
+// headerChange is what becomes of a header that a message has, and of one that it lacks.
+type headerChange struct {
+	name string
+	// removed is set if the message's own value is gone in any case.
+	removed bool
+	// ifPresent replaces the value, ifAbsent is the value of a missing header.
+	ifPresent, ifAbsent string
+	appended            []string
+}
+
+func (l *headerChangeList) of(name string) *headerChange {
+	if *l == nil {
+		*l = headerChangeList{}
+	}
+	key := strings.ToLower(name)
+	if (*l)[key] == nil {
+		(*l)[key] = &headerChange{name: name}
+	}
+	return (*l)[key]
+}
+
+func (l *headerChangeList) remove(name string) { *l.of(name) = headerChange{name: name, removed: true} }
+
+func (l *headerChangeList) set(name, text string) {
+	*l.of(name) = headerChange{name: name, ifPresent: text, ifAbsent: text}
+}
+
+// replace changes the value of a header that is there.
+func (h *headerChange) replace(text string) {
+	if h.ifAbsent != "" {
+		h.ifAbsent = text
+	}
+	if !h.removed {
+		h.ifPresent = text
+	}
+}
+
+// add sets a header that is not there.
+func (h *headerChange) add(text string) {
+	if h.removed {
+		h.removed, h.ifPresent = false, text
+	}
+	h.ifAbsent = cmp.Or(h.ifAbsent, text)
+}
+
+// config returns the field headers of proxy-rewrite or response-rewrite.
+func (l headerChangeList) config(response bool) map[string]any {
+	config := map[string]any{}
+	put := func(action, name string, text any) {
+		if config[action] == nil {
+			config[action] = map[string]any{}
+		}
+		config[action].(map[string]any)[name] = text
+	}
+	var removed, lines []string
+	for _, key := range slices.Sorted(maps.Keys(l)) {
+		h := l[key]
+		fixed := h.removed || h.ifPresent != "" && h.ifPresent == h.ifAbsent
+		values := slices.DeleteFunc(append([]string{h.ifAbsent}, h.appended...), func(text string) bool { return text == "" })
+		switch {
+		case fixed && len(values) == 0:
+			removed = append(removed, h.name)
+			continue
+		case fixed:
+			put("set", h.name, oneOrAll(values))
+			continue
+		}
+		if h.ifPresent != "" {
+			put("set_if_present", h.name, h.ifPresent)
+		}
+		if h.ifAbsent != "" {
+			put("set_if_absent", h.name, h.ifAbsent)
+		}
+		if !response && len(h.appended) > 0 {
+			put("add", h.name, oneOrAll(h.appended))
+			continue
+		}
+		for _, text := range h.appended {
+			lines = append(lines, h.name+": "+text)
 		}
 	}
-	pairs("add", set)
-	pairs("replace", set)
-	pairs("append", add)
-	for _, name := range c.get("remove", "headers").items() {
-		header, _, _ := strings.Cut(name.text(), ":")
-		remove = append(remove, header)
+	if len(lines) > 0 {
+		config["add"] = lines
+	}
+	if len(removed) > 0 {
+		config["remove"] = removed
+	}
+	return config
+}
+
+func oneOrAll(values []string) any {
+	if len(values) == 1 {
+		return values[0]
+	}
+	return values
+}
+
+// transformHeaders applies a transformer to a list, in Kong's order: remove, rename, replace, add, append.
+func (k *kong) transformHeaders(c *value, list headerChangeList, response bool) headerChangeList {
+	for _, name := range c.get("remove", "headers").texts() {
+		name, _, _ = strings.Cut(name, ":")
+		list.remove(name)
 	}
 	for _, pair := range c.get("rename", "headers").items() {
 		from, to, _ := strings.Cut(pair.text(), ":")
-		if response {
-			k.left(pair, "is skipped: a response's headers cannot be renamed", "")
-			continue
+		switch text, ok := requestHeader(from); {
+		case strings.EqualFold(from, to):
+		case response || !ok || list[strings.ToLower(from)] != nil:
+			k.left(pair, "only removes "+from+": this header cannot be renamed", "")
+			list.remove(from)
+		default:
+			list.remove(from)
+			list.set(strings.TrimSpace(to), text)
 		}
-		set[to] = "$" + variableOf(from)
-		remove = append(remove, from)
 	}
-	for _, action := range []string{"add", "append", "replace", "remove", "rename"} {
-		for _, m := range c.get(action).members() {
-			if m.name != "headers" && m.name != "uri" && !m.empty() {
-				k.left(m.value, "is skipped: only headers can be changed", "")
+	for _, action := range []string{"replace", "add", "append"} {
+		for _, pair := range c.get(action, "headers").items() {
+			name, template, _ := strings.Cut(pair.text(), ":")
+			text, ok := kongTemplate(strings.TrimSpace(template), response)
+			switch {
+			case !response && strings.EqualFold(name, "host"): // see transformRequest
+			case !ok && !response && action != "append":
+				k.left(pair, "removes the header instead, since the upstream may trust it: its value is not supported", kongTemplateHint)
+				list.remove(name)
+			case !ok:
+				k.left(pair, "is skipped: its value is not supported", kongTemplateHint)
+			case action == "replace":
+				list.of(name).replace(text)
+			case action == "add":
+				list.of(name).add(text)
+			default:
+				list.of(name).appended = append(list.of(name).appended, text)
 			}
 		}
 	}
-	headers := map[string]any{}
-	if len(set) > 0 {
-		headers["set"] = set
-	}
-	if len(add) > 0 && response {
-		var lines []any
-		for _, name := range slices.Sorted(maps.Keys(add)) {
-			lines = append(lines, name+": "+add[name].(string))
-		}
-		headers["add"] = lines
-	} else if len(add) > 0 {
-		headers["add"] = add
-	}
-	if len(remove) > 0 {
-		headers["remove"] = remove
-	}
-	return headers
+	return list
 }
+
+const kongTemplateHint = "a value cannot be empty or have $name or references, and templates may refer only to the client's headers and X-Consumer-Username"
 
 // kongHeader matches the header that a template names.
 var kongHeader = regexp.MustCompile(`\$\(headers(?:\.([\w-]+)|\[["']([\w-]+)["']\])\)`)
 
-// kongTemplate writes the headers in a template as APISIX does.
-func kongTemplate(text string) (string, bool) {
-	text = kongHeader.ReplaceAllStringFunc(text, func(found string) string {
-		m := kongHeader.FindStringSubmatch(found)
-		return "$" + variableOf(m[1]+m[2])
-	})
-	return text, !strings.Contains(text, "$(")
+// requestHeader returns the variable for a header as Kong's transformer sees it. It fails for headers
+// about the consumer, which at that point would still be the client's.
+func requestHeader(name string) (variable string, ok bool) {
+	is := func(other string) bool { return catalog.SameHeader(strings.ToLower(name), strings.ToLower(other)) }
+	if is("X-Consumer-Username") {
+		return "${consumer_name}", true
+	}
+	return "${" + variableOf(name) + "}", !slices.ContainsFunc(kongIdentityHeaders, is) && !is("X-Consumer-Custom-ID") && !is("X-Credential-Identifier")
 }
 
-func (k *kong) transformRequest(p *kongPlugin, rewrite map[string]any) {
-	defer p.config.plain()
-	if headers := k.headers(p.config, false); len(headers) > 0 {
-		rewrite["headers"] = headers
+// kongTemplate writes the headers in a template as variables, and reports whether the value means the same then.
+func kongTemplate(text string, response bool) (string, bool) {
+	literal := text
+	if !response {
+		literal = kongHeader.ReplaceAllString(text, " ")
 	}
-	if uri := p.config.get("replace", "uri"); uri != nil {
-		if strings.Contains(uri.text(), "$(") {
-			k.left(uri, "is skipped: its template is not supported", "write it as regex_uri of proxy-rewrite")
-			return
+	ok := text != "" && !kongReference.MatchString(literal) && catalog.Expand(literal, func(string) string { return "" }) == literal
+	if response {
+		return text, ok
+	}
+	text = kongHeader.ReplaceAllStringFunc(text, func(found string) string {
+		m := kongHeader.FindStringSubmatch(found)
+		variable, readable := requestHeader(m[1] + m[2])
+		ok = ok && readable
+		return variable
+	})
+	return text, ok && !strings.Contains(literal, "$(")
+}
+
+func (k *kong) transformRequest(p *kongPlugin, changes *requestChanges) {
+	c := p.config
+	if p.fault != nil {
+		k.left(p.fault, "the plugin "+p.name+" may be incomplete: "+p.reason, "")
+	}
+	changes.headers, changes.method = k.transformHeaders(c, changes.headers, false), strings.ToUpper(c.get("http_method").text())
+	for _, pair := range c.get("replace", "headers").items() {
+		if name, host, _ := strings.Cut(pair.text(), ":"); strings.EqualFold(name, "host") {
+			changes.host = strings.TrimSpace(host)
 		}
-		delete(rewrite, "regex_uri")
-		rewrite["uri"] = uri.text()
+	}
+	if uri := c.get("replace", "uri"); strings.Contains(uri.text(), "$") {
+		k.left(uri, "is skipped: its template is not supported", "write it as regex_uri of proxy-rewrite")
+		changes.pathLost = true
+	} else if uri.text() != "" {
+		changes.regexURI, changes.uri = nil, uri.text()
 	}
 }

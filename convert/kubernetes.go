@@ -3,9 +3,8 @@ package convert
 import (
 	"cmp"
 	"encoding/base64"
-	"regexp"
+	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -22,8 +21,14 @@ type manifest struct {
 	*value
 	// group is that of the API, without its version.
 	group, kind, namespace, name string
-	// closes says that a service answers 503 without it.
-	closes bool
+	// refusals close all routes of the object.
+	refusals []refusal
+	// private says that its IngressClass is not served with the others.
+	private bool
+	// repeated says that an earlier object has the same name. Its routes are closed, and win where both match alike.
+	repeated bool
+	// applied says that a service is closed for lack of the object.
+	applied bool
 }
 
 // kubernetes holds all manifests: objects with routes name others.
@@ -36,18 +41,25 @@ type kubernetes struct {
 	services  []*kubeService
 	// certificates are in the order in which they were first named.
 	certificates []*kubeCertificate
-	// unserved are hosts that demand certificates of clients, and name no Secret.
-	unserved []string
-	// tls holds the hosts of Ingresses that have a certificate.
-	tls      map[string]bool
-	canaries []ingress
+
+	// hosts are those of the rules of Ingresses, and paths their paths by pathKey.
+	hosts map[string]Host
+	paths map[string]*ingressPath
+	// complete has the hosts with a route for every path.
+	complete map[string]bool
+	// nginxSettings are access controls in the ConfigMap of ingress-nginx.
+	nginxSettings []refusal
+
+	// gateways are by namespace/name.
+	gateways map[string]*gateway
 	plain    []plainHosts
+
 	// everywhere are plugins for all requests that a global rule cannot have.
 	everywhere []sharedPlugins
 	// guards are those of Result.
 	guards []Guard
-	// lost are objects that keep callers out of the routes that they name.
-	lost []*manifest
+	// policies are objects that are not converted, by the kind and name of those that they apply to.
+	policies map[[2]string][]*manifest
 }
 
 // sharedPlugins are what a plugin for all services has become.
@@ -56,34 +68,30 @@ type sharedPlugins struct {
 	from *value
 }
 
-// guardKind matches the kinds of other gateways that say who is let in.
-var guardKind = regexp.MustCompile(`Auth|Security|JWT|OIDC`)
-
-// guards says whether an object keeps callers out of a service's routes.
-func (m *manifest) guards(s *kubeService) bool {
-	targets := append(m.get("spec", "targetRefs").items(), m.get("spec", "targetRef").items()...)
-	return slices.ContainsFunc(targets, func(ref *value) bool {
-		kind, name := ref.get("kind").text(), ref.get("name").text()
-		return kind == "Gateway" && isRoute(s.from) || kind == s.from.get("kind").text() && name == s.from.get("metadata", "name").text()
-	})
-}
-
 // kubeService is the service of one Ingress, HTTPRoute or ApisixRoute in the making.
 type kubeService struct {
 	*musterv1.Service
-	from   *value
-	routes []*kubeRoute
+	from     *value
+	routes   []*kubeRoute
+	repeated bool
 }
 
 type kubeRoute struct {
 	*musterv1.Route
 	from *value
-	// at is the host and the path of an Ingress, by which its canaries find it.
-	at string
+	// httpsOnly says that all listeners of the route are for HTTPS.
+	httpsOnly bool
+	// fallback says that it takes what no path of an Ingress's host matches.
+	fallback bool
+	// literal is the path of an Ingress that is matched literally, though it is a valid regular expression.
+	literal string
 }
 
 func newKubernetes(c *converter, live *Cluster) *kubernetes {
-	return &kubernetes{converter: c, live: live, tls: map[string]bool{}, byName: map[[3]string]*manifest{}}
+	return &kubernetes{
+		converter: c, live: live, byName: map[[3]string]*manifest{}, gateways: map[string]*gateway{}, policies: map[[2]string][]*manifest{},
+		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{},
+	}
 }
 
 func readKubernetes(c *converter, documents []*value) { newKubernetes(c, nil).read(documents) }
@@ -92,10 +100,13 @@ func (k *kubernetes) read(documents []*value) {
 	for _, d := range documents {
 		k.gather(d, "", "")
 	}
+	var ingresses, skipped []*manifest
+	ingress := func(m *manifest) { ingresses = append(ingresses, m) }
+	later := func(*manifest) {} // read for the routes that name it
 	readers := map[string]func(*manifest){
-		"extensions/Ingress":                   k.ingress,
-		"networking.k8s.io/Ingress":            k.ingress,
-		"gateway.networking.k8s.io/Gateway":    k.gateway,
+		"extensions/Ingress":                   ingress,
+		"networking.k8s.io/Ingress":            ingress,
+		"gateway.networking.k8s.io/Gateway":    later,
 		"gateway.networking.k8s.io/GRPCRoute":  k.httpRoute,
 		"gateway.networking.k8s.io/HTTPRoute":  k.httpRoute,
 		"apisix.apache.org/ApisixConsumer":     k.apisixConsumer,
@@ -104,37 +115,32 @@ func (k *kubernetes) read(documents []*value) {
 		"apisix.apache.org/ApisixPluginConfig": k.apisixPluginConfig,
 		"apisix.apache.org/ApisixRoute":        k.apisixRoute,
 		"apisix.apache.org/ApisixTls":          k.apisixTLS,
-		"apisix.apache.org/ApisixUpstream":     func(*manifest) {}, // read for the routes that name it
+		"apisix.apache.org/ApisixUpstream":     later,
+		"apisix.apache.org/PluginConfig":       later,
 	}
+	var known []*manifest
 	for _, m := range k.manifests {
-		if m.kind == "Ingress" {
-			for _, tls := range m.get("spec", "tls").items() {
-				for _, host := range tls.get("hosts").texts() {
-					k.tls[host] = true
-				}
-			}
+		if readers[m.group+"/"+m.kind] != nil {
+			known = append(known, m)
+		} else if k.other(m) {
+			skipped = append(skipped, m)
 		}
 	}
-	for _, m := range k.manifests {
-		switch read := readers[m.group+"/"+m.kind]; {
-		case read != nil:
-			m.ignore("status")
-			m.settled()
-			read(m)
-		case m.group == apisixGroup && m.kind == "PluginConfig": // read for the routes that name it
-			m.settled()
-		case strings.Contains(m.group, ".") && !strings.HasSuffix(m.group, ".k8s.io") || m.group == gatewayAPI && m.kind != "GatewayClass" && m.kind != "ReferenceGrant":
-			if guardKind.MatchString(m.kind) {
-				k.lost = append(k.lost, m)
-			} else {
-				k.left(m.value, notConverted(m.kind), "")
-			}
-			m.plain()
-		default:
-			m.plain() // Deployments and other objects that are no gateway's
+	k.separateClasses(known)
+	for _, m := range known {
+		if m.kind != "Ingress" { // whose annotations are read first
+			m.refusals = append(m.refusals, k.review(m)...)
+		}
+		m.refusals = append(m.refusals, m.unknownBesideSpec()...)
+		if m.kind == "Gateway" {
+			k.gateway(m)
 		}
 	}
-	k.addCanaries()
+	for _, m := range known {
+		readers[m.group+"/"+m.kind](m)
+	}
+	k.ingresses(ingresses)
+	k.serveGateways(known)
 	if k.live == nil { // else the caller does, who has the routes of all namespaces
 		k.closeUnverified()
 	}
@@ -142,8 +148,8 @@ func (k *kubernetes) read(documents []*value) {
 	for _, s := range k.services {
 		k.write(s)
 	}
-	for _, m := range k.lost {
-		if !m.closes {
+	for _, m := range skipped {
+		if !m.applied {
 			k.left(m.value, notConverted(m.kind), "")
 		}
 	}
@@ -169,13 +175,13 @@ func (k *kubernetes) gather(v *value, version, kind string) {
 		value: v, group: group, kind: kind,
 		namespace: cmp.Or(v.get("metadata", "namespace").text(), "default"), name: v.get("metadata", "name").text(),
 	}
-	if first := k.byName[[3]string{kind, m.namespace, m.name}]; first != nil && first.group == group {
-		k.left(v, "is skipped: "+first.file+":"+strconv.Itoa(first.line)+" is the same "+kind, "pass only one environment's manifests to muster convert")
-		v.plain()
+	m.correctKind()
+	key := [3]string{m.kind, m.namespace, m.name}
+	if first := k.byName[key]; first != nil && first.group == m.group && m.name != "" {
+		k.repeat(first, m)
 		return
 	}
-	k.manifests = append(k.manifests, m)
-	k.byName[[3]string{kind, m.namespace, m.name}] = m
+	k.manifests, k.byName[key] = append(k.manifests, m), m
 }
 
 // find returns an object by its name, nil when it is not in the files.
@@ -194,19 +200,21 @@ func (k *kubernetes) secret(namespace, name string, keys ...string) string {
 		return ""
 	}
 	for _, key := range keys {
-		if text := m.get("stringData", key).text(); text != "" {
-			return text
-		}
-		text := m.get("data", key).text()
-		if m.kind == "Secret" {
-			decoded, _ := base64.StdEncoding.DecodeString(text)
-			text = string(decoded)
-		}
-		if text != "" {
+		if text := m.entry(key); text != "" {
 			return text
 		}
 	}
 	return ""
+}
+
+// entry returns an entry of a Secret or ConfigMap.
+func (m *manifest) entry(key string) string {
+	text := m.get("data", key).text()
+	if m.kind == "Secret" {
+		decoded, _ := base64.StdEncoding.DecodeString(text)
+		text = string(decoded)
+	}
+	return cmp.Or(m.get("stringData", key).text(), text)
 }
 
 // begin returns the service of an object, without routes yet.
@@ -218,7 +226,7 @@ func (k *kubernetes) begin(m *manifest) *kubeService {
 	if k.live != nil {
 		name = m.file
 	}
-	s := &kubeService{from: m.value, Service: &musterv1.Service{Name: name, Plugins: plugins{}}}
+	s := &kubeService{from: m.value, repeated: m.repeated, Service: &musterv1.Service{Name: name, Plugins: plugins{}}}
 	for _, label := range m.get("metadata", "labels").members() {
 		if !strings.Contains(label.name, "/") { // those of tools have a prefix
 			if s.Labels == nil {
@@ -227,6 +235,7 @@ func (k *kubernetes) begin(m *manifest) *kubeService {
 			s.Labels[label.name] = label.text()
 		}
 	}
+	k.refuse(s.GetPlugins(), resource.WhereService, slices.Concat(m.refusals, k.policiesFor(m.kind, m.name), k.policiesFor("", "")))
 	k.services = append(k.services, s)
 	return s
 }
@@ -237,14 +246,15 @@ func (k *kubernetes) node(namespace, name string, port, from *value) *musterv1.N
 	if k.live != nil {
 		return k.liveNode(namespace, name, port, from)
 	}
-	node := &musterv1.Node{Host: name + "." + namespace + ".svc.cluster.local", Port: int32(port.number(0))}
+	number, _ := port.asNumber()
+	node := &musterv1.Node{Host: name + "." + namespace + ".svc.cluster.local", Port: int32(number)}
 	m := k.find("Service", namespace, name)
 	ports := m.field("spec", "ports").items()
 	for _, p := range ports {
 		if port == nil && len(ports) == 1 || port != nil && (p.get("name").text() == port.text() || p.get("port").text() == port.text()) {
 			node.Port = int32(p.get("port").number(0))
-			if target := int32(p.get("targetPort").number(0)); target != 0 && m.field("spec", "clusterIP").text() == "None" {
-				node.Port = target // a Service without an address leads to the pods themselves
+			if target, _ := p.get("targetPort").asNumber(); target != 0 && m.field("spec", "clusterIP").text() == "None" {
+				node.Port = int32(target) // a Service without an address leads to the pods themselves
 			}
 		}
 	}
@@ -257,22 +267,6 @@ func (k *kubernetes) node(namespace, name string, port, from *value) *musterv1.N
 	}
 	return node
 }
-
-// settled marks what says nothing about requests: metadata, but for an Ingress's annotations.
-func (m *manifest) settled() {
-	for _, field := range m.get("metadata").members() {
-		annotations, _ := field.data.([]member)
-		if m.kind != "Ingress" || field.name != "annotations" {
-			field.plain()
-		}
-		for _, a := range annotations {
-			a.read = m.kind != "Ingress" || !gatewayNote.MatchString(a.name)
-		}
-	}
-}
-
-// gatewayNote matches the annotations that are for gateways.
-var gatewayNote = regexp.MustCompile(`^[^/]*(ingress|nginx|haproxy|traefik|konghq|apisix|contour|gke|google)[^/]*/`)
 
 // field is get for an object that may be missing.
 func (m *manifest) field(names ...string) *value {
@@ -327,12 +321,6 @@ func (k *kubernetes) write(s *kubeService) {
 			}
 		}
 	}
-	for _, m := range k.lost {
-		if m.guards(s) {
-			m.closes = true
-			k.close(s.GetPlugins(), resource.WhereService, m.kind, "objects of this kind are not converted", m.value)
-		}
-	}
 	if len(s.GetPlugins()) == 0 {
 		s.Plugins = nil
 	}
@@ -347,92 +335,9 @@ func (k *kubernetes) write(s *kubeService) {
 		if len(r.GetPlugins()) == 0 {
 			r.Plugins = nil
 		}
+		if s.repeated && !r.fallback && r.GetPriority() < math.MaxInt32 {
+			r.Priority = proto.Int32(r.GetPriority() + 1)
+		}
 		k.route(s.Service, r.Route, r.from)
-	}
-}
-
-// splitWebSockets gives WebSockets routes of their own where a service limits bodies: the limit waits
-// for the end of a request, which they have not.
-func (k *kubernetes) splitWebSockets(s *kubeService) {
-	if !s.GetEnableWebsocket() || s.GetPlugins()["client-control"] == nil {
-		return
-	}
-	s.EnableWebsocket = nil
-	for _, of := range s.routes {
-		r := &kubeRoute{from: of.from, Route: proto.CloneOf(of.Route)}
-		r.Name, r.Methods, r.EnableWebsocket = r.Name+" websocket", []string{"GET"}, proto.Bool(true)
-		r.Vars = listOf(append(r.GetVars().AsSlice(), []any{"http_upgrade", "~*", "^websocket$"}))
-		if r.Plugins == nil {
-			r.Plugins = plugins{}
-		}
-		k.add(r.GetPlugins(), resource.WhereRoute, "client-control", map[string]any{"max_body_size": 0.0}, of.from)
-		s.routes = append(s.routes, r)
-	}
-}
-
-// kubeCertificate is a certificate with what it is served for.
-type kubeCertificate struct {
-	// secret and ca name Secrets, as namespace/name.
-	secret, ca string
-	depth      *int32
-	hosts      []string
-	from       *value
-}
-
-// serve has a certificate served for hosts; with ca, clients must show one of its own.
-func (k *kubernetes) serve(c kubeCertificate) {
-	i := slices.IndexFunc(k.certificates, func(known *kubeCertificate) bool { return known.secret == c.secret && known.ca == c.ca })
-	if i < 0 {
-		k.certificates = append(k.certificates, &c)
-		return
-	}
-	for _, host := range c.hosts {
-		if known := k.certificates[i]; !slices.Contains(known.hosts, host) {
-			known.hosts = append(known.hosts, host)
-		}
-	}
-}
-
-// demands says whether clients of a host must show a certificate.
-func (k *kubernetes) demands(host string) bool {
-	return slices.ContainsFunc(k.certificates, func(c *kubeCertificate) bool { return c.ca != "" && slices.Contains(c.hosts, host) })
-}
-
-// missing returns the name of the first Secret that a certificate needs and the files lack.
-func (k *kubernetes) missing(c kubeCertificate) string {
-	namespace, name, _ := strings.Cut(c.secret, "/")
-	if k.secret(namespace, name, "tls.crt", "cert") == "" || k.secret(namespace, name, "tls.key", "key") == "" {
-		return name
-	}
-	if namespace, name, _ = strings.Cut(c.ca, "/"); c.ca != "" && k.secret(namespace, name, "ca.crt", "cert") == "" {
-		return name
-	}
-	return ""
-}
-
-func (k *kubernetes) writeCertificates() {
-	for _, c := range k.certificates {
-		if c.ca == "" { // where one Ingress demands certificates of clients, its host does
-			c.hosts = slices.DeleteFunc(c.hosts, k.demands)
-		}
-		if len(c.hosts) == 0 {
-			continue
-		}
-		if name := k.missing(*c); name != "" {
-			what := "the certificate for " + strings.Join(c.hosts, ", ")
-			if c.ca != "" {
-				what += ", which requires client certificates,"
-			}
-			k.left(c.from, what+" is skipped: the Secret "+name+" is not in the files", "pass the Secret to muster convert too")
-			continue
-		}
-		namespace, name, _ := strings.Cut(c.secret, "/")
-		ssl := &musterv1.Ssl{Snis: c.hosts, Cert: k.secret(namespace, name, "tls.crt", "cert"), Key: k.secret(namespace, name, "tls.key", "key")}
-		if c.ca != "" {
-			namespace, name, _ = strings.Cut(c.ca, "/")
-			ssl.Client = &musterv1.SslClient{Ca: k.secret(namespace, name, "ca.crt", "cert"), Depth: c.depth}
-		}
-		ssl.Id = resource.GeneratedID(strings.Join(ssl.GetSnis(), ","))
-		k.emit(&musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: ssl}}, c.from)
 	}
 }

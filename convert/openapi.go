@@ -2,8 +2,6 @@ package convert
 
 import (
 	"cmp"
-	"encoding/json"
-	"maps"
 	"net/url"
 	"regexp"
 	"slices"
@@ -23,20 +21,33 @@ func isOpenAPI(d *value) bool { return d.has("openapi") || d.has("swagger") }
 type openAPI struct {
 	*converter
 	*value
-	service *musterv1.Service
-	// base stands before every path.
-	base string
+	// kong translates the plugins of decK's extensions.
+	kong        *kong
+	kongPlugins kongPlugins
+	service     *musterv1.Service
+	// base precedes every path that has no servers of its own.
+	base       string
+	operations []*operation
+}
+
+// operation is a route whose priority is not known yet.
+type operation struct {
+	ordered
+	route *musterv1.Route
+	from  *value
 }
 
 func readOpenAPI(c *converter, documents []*value) {
+	k := newKong(c, nil)
+	k.authenticates = true // consumers come from other files
 	for _, d := range documents {
-		o := &openAPI{converter: c, value: d}
+		o := &openAPI{converter: c, value: d, kong: k}
 		o.document()
 	}
 }
 
 func (o *openAPI) document() {
-	name := cmp.Or(o.get("x-adc-name").text(), o.get("info", "title").text(), "api")
+	name := cmp.Or(o.get("x-adc-name").text(), o.get("x-kong-name").text(), o.get("info", "title").text(), "api")
 	o.service = &musterv1.Service{Name: name, Labels: labels(o.get("x-adc-labels")), Plugins: plugins{}}
 	o.service.Upstream, o.base = o.upstream(o.value)
 	if o.service.GetUpstream() == nil {
@@ -44,85 +55,172 @@ func (o *openAPI) document() {
 		o.service.Upstream = &musterv1.Upstream{}
 	}
 	o.defaults(musterv1.Kind_KIND_UPSTREAM, o.service.GetUpstream(), o.extension(o.value, "upstream-defaults", "upstream"))
-	o.defaults(musterv1.Kind_KIND_SERVICE, o.service, o.get("x-adc-service-defaults"))
 	o.addPlugins(o.service.GetPlugins(), resource.WhereService, o.value)
+	o.guardedDefaults(musterv1.Kind_KIND_SERVICE, o.service, o.service.GetPlugins(), o.get("x-adc-service-defaults"))
+	o.kongPlugins = o.readKongPlugins(o.value)
+	o.get("x-adc-route-defaults") // each route reads it
+	if schemes := o.securitySchemes(); len(schemes.fields()) > 0 {
+		o.left(schemes, "is left to the API: the gateway does not enforce it", "add key-auth or another plugin to the service")
+	}
+	for _, path := range o.get("paths").members() {
+		switch {
+		case strings.HasPrefix(path.name, "/"):
+			if path.repeats() {
+				o.close(o.service.GetPlugins(), resource.WhereService, "of this path", "the path is repeated", path.value)
+			}
+			o.path(path)
+		case !strings.HasPrefix(path.name, "x-") || gatewayExtension.MatchString(path.name):
+			o.left(path.value, "is skipped: a path must begin with /", "")
+			fallthrough
+		default:
+			path.plain()
+		}
+	}
+	o.settle(o.service.GetPlugins(), resource.WhereService, o.value, documentFields)
 	if len(o.service.GetPlugins()) == 0 {
 		o.service.Plugins = nil
 	}
 	o.converter.service(o.service, o.value)
-	if schemes := cmp.Or(o.get("components", "securitySchemes"), o.get("securityDefinitions")); len(schemes.members()) > 0 {
-		o.left(schemes, "is left to the API: the gateway allows all callers", "add key-auth or another plugin to the service")
-	}
-	for _, path := range o.get("paths").members() {
-		if strings.HasPrefix(path.name, "/") {
-			o.path(path)
-		}
-	}
-	o.settled(o.value)
+	o.writeRoutes()
 }
 
-// settled passes over what only describes the API. What other gateways do with extensions
-// of theirs is reported.
-func (o *openAPI) settled(v *value) {
-	members, _ := v.data.([]member)
-	for _, m := range members {
-		if m.name != "paths" && !slices.Contains(openAPIMethods, m.name) && !foreignExtension.MatchString(m.name) {
-			m.plain()
-		}
-	}
+func (o *openAPI) securitySchemes() *value {
+	return cmp.Or(o.get("components", "securitySchemes"), o.get("securityDefinitions"))
 }
-
-var foreignExtension = regexp.MustCompile(`^x-(amazon-apigateway|apisix|google|kong|tyk|wso2)`)
 
 var openAPIMethods = []string{"get", "put", "post", "delete", "options", "head", "patch", "trace"}
 
-func (o *openAPI) path(path member) {
-	item := path.value
-	if ref := item.get("$ref"); ref != nil {
-		name, inside := strings.CutPrefix(ref.text(), "#/")
-		if item = o.get(strings.Split(name, "/")...); !inside || item == nil {
-			o.left(ref, "is skipped: it is defined in another file", "bundle the files into one document first")
-			return
+// resolve returns a path item and those that it refers to, the last first. It also returns a reference
+// that cannot be followed.
+func (o *openAPI) resolve(item *value) (items []*value, broken *value) {
+	unescape := strings.NewReplacer("~1", "/", "~0", "~")
+	for items = []*value{item}; item.has("$ref"); items = slices.Insert(items, 0, item) {
+		ref := item.get("$ref")
+		pointer, inside := strings.CutPrefix(ref.text(), "#/")
+		pointer, _ = url.PathUnescape(pointer)
+		item = o.value
+		for name := range strings.SplitSeq(pointer, "/") {
+			item = item.get(unescape.Replace(name))
+		}
+		if !inside || item == nil || slices.Contains(items, item) {
+			return items, ref
 		}
 	}
+	return items, nil
+}
+
+func (o *openAPI) path(path member) {
+	items, broken := o.resolve(path.value)
+	found := len(o.operations)
 	for _, method := range openAPIMethods {
-		operation := item.get(method)
-		if operation == nil {
-			continue
+		var from *value
+		for _, item := range items {
+			from = cmp.Or(item.get(method), from)
 		}
-		r := &musterv1.Route{
-			Name:    cmp.Or(operation.get("x-adc-name").text(), operation.get("operationId").text(), strings.ToUpper(method)+" "+path.name),
-			Desc:    operation.get("summary").text(),
-			Labels:  labels(operation.get("x-adc-labels")),
-			Methods: []string{strings.ToUpper(method)}, Plugins: plugins{},
+		if from != nil {
+			name := cmp.Or(from.get("x-adc-name").text(), from.get("x-kong-name").text(), from.get("operationId").text(), strings.ToUpper(method)+" "+path.name)
+			r := &musterv1.Route{Name: name, Desc: from.get("summary").text(), Labels: labels(from.get("x-adc-labels")), Methods: []string{strings.ToUpper(method)}}
+			o.operation(r, path.name, append(slices.Clip(items), from))
 		}
-		for _, from := range []*value{item, operation} {
-			if up, _ := o.upstream(from); up != nil {
-				r.Upstream = up
+	}
+	if broken != nil {
+		r := &musterv1.Route{Name: path.name}
+		o.operation(r, path.name, items)
+		o.closeRoute(r, "the reference cannot be followed; bundle the files into one document first", broken)
+	} else if len(o.operations) == found {
+		for _, item := range items {
+			o.settle(plugins{}, resource.WhereGlobalRule, item, pathFields)
+		}
+	}
+}
+
+// operation completes a route from its path items and its operation, of which the later ones take precedence.
+func (o *openAPI) operation(r *musterv1.Route, path string, sources []*value) {
+	from, base, kongPlugins := sources[len(sources)-1], o.base, o.kongPlugins
+	var further *value
+	r.Plugins = plugins{}
+	for _, source := range sources {
+		o.uses(from, source)
+		if up, own := o.upstream(source); source.has("servers") && !source.get("servers").empty() {
+			r.Upstream, base = cmp.Or(up, r.GetUpstream()), own
+		}
+		if given := o.extension(source, "upstream-defaults", "upstream"); given != nil {
+			if r.Upstream == nil {
+				r.Upstream = proto.CloneOf(o.service.GetUpstream())
 			}
-			if given := o.extension(from, "upstream-defaults", "upstream"); given != nil {
-				if r.Upstream == nil {
-					r.Upstream = proto.CloneOf(o.service.GetUpstream())
-				}
-				o.defaults(musterv1.Kind_KIND_UPSTREAM, r.Upstream, given)
-			}
-			o.addPlugins(r.GetPlugins(), resource.WhereRoute, from)
+			o.defaults(musterv1.Kind_KIND_UPSTREAM, r.Upstream, given)
 		}
-		uri, condition := o.uri(o.base + path.name)
-		r.Uris = append([]string{uri}, cmp.Or(operation.get("x-adc-route-uris"), item.get("x-adc-route-uris")).texts()...)
-		if condition != "" {
-			r.Vars = listOf([]any{[]any{"uri", "~~", condition}})
+		o.addPlugins(r.GetPlugins(), resource.WhereRoute, source)
+		further, kongPlugins = cmp.Or(source.get("x-adc-route-uris"), further), kongPlugins.with(o.readKongPlugins(source))
+	}
+	op := &operation{route: r, from: from, ordered: ordered{methods: r.GetMethods(), rank: specificity(base + path), regex: pathRegex(base + path)}}
+	uri, condition := o.uri(base + path)
+	op.uri, r.Uris = uri, append([]string{uri}, further.texts()...)
+	if condition != "" {
+		r.Vars = listOf([]any{[]any{"uri", "~~", condition}})
+	}
+	for _, source := range append([]*value{o.value}, sources...) {
+		o.guardedDefaults(musterv1.Kind_KIND_ROUTE, r, r.GetPlugins(), source.get("x-adc-route-defaults"))
+	}
+	o.kong.placeOwn(r.GetPlugins(), resource.WhereRoute, from, kongPlugins, kongPlugins)
+	o.kong.rewriteRequests(r, from, kongPlugins, &requestChanges{})
+	o.enforcedSchemes(r.GetPlugins(), cmp.Or(from.get("security"), o.get("security")))
+	for _, source := range sources {
+		fields := pathFields
+		if source == from && len(op.methods) > 0 {
+			fields = operationFields
 		}
-		for _, from := range []*value{o.value, item, operation} {
-			o.defaults(musterv1.Kind_KIND_ROUTE, r, from.get("x-adc-route-defaults"))
+		o.settle(r.GetPlugins(), resource.WhereRoute, source, fields)
+	}
+	o.operations = append(o.operations, op)
+}
+
+// writeRoutes writes the operations so that the most specific path takes a request.
+func (o *openAPI) writeRoutes() {
+	all := make([]*ordered, len(o.operations))
+	for i, op := range o.operations {
+		all[i] = &op.ordered
+	}
+	keepOrder(all)
+	for _, op := range o.operations {
+		r := op.route
+		if r.Priority == nil && op.priority > 0 {
+			r.Priority = proto.Int32(op.priority)
+		}
+		if r.GetVars() != nil { // which has the path, so that further URIs match no more
+			r.Uris = distinct(append(r.Uris, op.uris...))
 		}
 		if len(r.GetPlugins()) == 0 {
 			r.Plugins = nil
 		}
-		o.route(o.service, r, operation)
-		o.settled(operation)
+		o.route(o.service, r, op.from)
 	}
-	o.settled(item)
+}
+
+// specificity ranks a path segment by segment from the left: text, then text with a parameter, then a
+// parameter alone.
+func specificity(path string) string {
+	var rank []byte
+	for segment := range strings.SplitSeq(path, "/") {
+		switch template.FindString(segment) {
+		case "":
+			rank = append(rank, '2')
+		case segment:
+			rank = append(rank, '0')
+		default:
+			rank = append(rank, '1')
+		}
+	}
+	return string(rank)
+}
+
+// pathRegex matches the paths of a template.
+func pathRegex(path string) string {
+	texts := template.Split(path, -1)
+	for i, text := range texts {
+		texts[i] = regexp.QuoteMeta(text)
+	}
+	return strings.Join(texts, "[^/]+") + "$"
 }
 
 // template matches a parameter of a path.
@@ -134,17 +232,11 @@ func (o *openAPI) uri(path string) (uri, condition string) {
 	segments := strings.Split(path, "/")
 	for i, segment := range segments {
 		found := template.FindStringSubmatch(segment)
-		if found == nil {
+		if found == nil && isText(segment) {
 			continue
 		}
-		if found[0] != segment { // `{id}.json`
-			var regex strings.Builder
-			last := 0
-			for _, at := range template.FindAllStringIndex(path, -1) {
-				regex.WriteString(regexp.QuoteMeta(path[last:at[0]]) + "[^/]+")
-				last = at[1]
-			}
-			return uriOf("^" + regex.String() + regexp.QuoteMeta(path[last:]) + "$")
+		if found == nil || found[0] != segment { // `{id}.json`
+			return uriOf("^" + pathRegex(path))
 		}
 		segments[i] = ":" + cmp.Or(strings.Trim(notInUsernames.ReplaceAllString(found[1], "_"), "_-"), "part")
 	}
@@ -169,8 +261,10 @@ func (o *openAPI) upstream(of *value) (*musterv1.Upstream, string) {
 	base := ""
 	for i, s := range servers {
 		address := s.get("url").text()
+		s.ignore("description", "name")
 		for _, variable := range s.get("variables").members() {
 			address = strings.ReplaceAll(address, "{"+variable.name+"}", variable.get("default").text())
+			variable.ignore("enum", "description")
 		}
 		defaults := s.get("x-adc-upstream-node-defaults")
 		if i > 0 && defaults == nil {
@@ -185,13 +279,11 @@ func (o *openAPI) upstream(of *value) (*musterv1.Upstream, string) {
 		if one == nil {
 			continue
 		}
-		for name, v := range defaults.object() {
-			switch n, _ := v.(float64); name {
-			case "weight":
-				one.Nodes[0].Weight = proto.Int32(int32(n))
-			case "priority":
-				one.Nodes[0].Priority = proto.Int32(int32(n))
-			}
+		if weight := defaults.get("weight"); weight != nil {
+			one.Nodes[0].Weight = proto.Int32(int32(weight.number(1)))
+		}
+		if priority := defaults.get("priority"); priority != nil {
+			one.Nodes[0].Priority = proto.Int32(int32(priority.number(0)))
 		}
 		if i > 0 && up != nil {
 			up.Nodes = append(up.Nodes, one.GetNodes()...)
@@ -203,7 +295,7 @@ func (o *openAPI) upstream(of *value) (*musterv1.Upstream, string) {
 func (o *openAPI) server(from *value, address string) (*musterv1.Upstream, string) {
 	u, err := url.Parse(address)
 	if err != nil || strings.Contains(address, "{") {
-		o.left(from, "is skipped: "+strconv.Quote(address)+" is not a valid address", "")
+		o.left(from, "is skipped: it is not a valid URL, or has a variable without a default", "")
 		return nil, ""
 	}
 	base := strings.TrimSuffix(u.EscapedPath(), "/")
@@ -219,53 +311,4 @@ func (o *openAPI) server(from *value, address string) (*musterv1.Upstream, strin
 		up.Nodes[0].Port = map[string]int32{"": 80, "https": 443}[up.Scheme]
 	}
 	return up, base
-}
-
-// extension returns an extension of adc, or that of APISIX's dashboard.
-func (o *openAPI) extension(of *value, adc, dashboard string) *value {
-	return cmp.Or(of.get("x-adc-"+adc), of.get("x-apisix-"+dashboard))
-}
-
-// defaults sets the fields of an object that an extension holds in API7's shape.
-func (o *openAPI) defaults(kind musterv1.Kind, object proto.Message, given *value) {
-	if given == nil {
-		return
-	}
-	text, _ := json.Marshal(given.object()) // of maps, lists and scalars
-	r, _, problems := resource.DecodeObject(kind, text)
-	for _, p := range problems {
-		if p.Code != resource.CodeRequired {
-			o.left(given, p.Path+" is skipped: "+p.Message, p.Hint)
-		}
-	}
-	switch kind {
-	case musterv1.Kind_KIND_UPSTREAM:
-		proto.Merge(object, r.GetUpstream())
-	case musterv1.Kind_KIND_SERVICE:
-		proto.Merge(object, r.GetService())
-	case musterv1.Kind_KIND_ROUTE:
-		proto.Merge(object, r.GetRoute())
-	}
-}
-
-// addPlugins adds the plugins in extensions. Those of other gateways that keep callers out
-// close the routes.
-func (o *openAPI) addPlugins(to plugins, where resource.Where, of *value) {
-	all := map[string]*value{}
-	for _, m := range o.extension(of, "plugins", "plugins").members() {
-		all[m.name] = m.value
-	}
-	members, _ := of.data.([]member)
-	for _, m := range members {
-		if name, found := strings.CutPrefix(m.name, "x-adc-plugin-"); found {
-			all[name] = m.value
-		}
-		if foreignExtension.MatchString(m.name) && !m.read && guardNote.MatchString(m.name) {
-			o.close(to, where, m.name, "it is not supported", m.value)
-			m.plain()
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		o.add(to, where, name, all[name].object(), all[name])
-	}
 }

@@ -2,6 +2,7 @@ package convert
 
 import (
 	"encoding/json"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,7 +18,15 @@ type value struct {
 	// data is nil, a bool, a json.Number, a string, a []*value or a []member.
 	data any
 	read bool
+	// expected is what a reader asked for and did not find, such as "a number".
+	expected string
+	parent   *value
+	// index has the members of a large object by name.
+	index map[string]*value
 }
+
+// maxUnindexed is the most members that are searched one by one.
+const maxUnindexed = 16
 
 type member struct {
 	name string
@@ -31,12 +40,14 @@ func newValue(file, path string, from *resource.Value) *value {
 		items := make([]*value, len(data))
 		for i, item := range data {
 			items[i] = newValue(file, path+"["+strconv.Itoa(i)+"]", item)
+			items[i].parent = v
 		}
 		v.data = items
 	case []resource.Member:
 		members := make([]member, len(data))
 		for i, m := range data {
 			members[i] = member{m.Name, newValue(file, below(path, m.Name), m.Value)}
+			members[i].parent = v
 			if m.Value.Line != m.Line {
 				members[i].line, members[i].column = m.Line, m.Column
 			}
@@ -62,12 +73,9 @@ func (v *value) get(names ...string) *value {
 			return nil
 		}
 		v.read = true
-		members, _ := v.data.([]member)
-		at := slices.IndexFunc(members, func(m member) bool { return m.name == name })
-		if at < 0 {
+		if v = v.peek(name); v == nil {
 			return nil
 		}
-		v = members[at].value
 		v.read = true
 	}
 	if v == nil || v.data == nil {
@@ -78,11 +86,38 @@ func (v *value) get(names ...string) *value {
 
 // has says whether there is such a field, without reading it.
 func (v *value) has(name string) bool {
+	field := v.peek(name)
+	return field != nil && field.data != nil
+}
+
+// peek returns a field without reading it.
+func (v *value) peek(name string) *value {
+	members := v.fields()
+	if len(members) <= maxUnindexed {
+		if at := slices.IndexFunc(members, func(m member) bool { return m.name == name }); at >= 0 {
+			return members[at].value
+		}
+		return nil
+	}
+	if v.index == nil {
+		v.index = make(map[string]*value, len(members))
+		for _, m := range slices.Backward(members) {
+			v.index[m.name] = m.value
+		}
+	}
+	return v.index[name]
+}
+
+// repeats reports whether a member has the name of an earlier one, which hides it from get.
+func (m member) repeats() bool { return m.parent.peek(m.name) != m.value }
+
+// fields returns the fields of an object without reading them.
+func (v *value) fields() []member {
 	if v == nil {
-		return false
+		return nil
 	}
 	members, _ := v.data.([]member)
-	return slices.ContainsFunc(members, func(m member) bool { return m.name == name && m.data != nil })
+	return members
 }
 
 // ignore passes over fields that mean nothing here.
@@ -162,24 +197,52 @@ func splitList(text string) []string {
 	return slices.DeleteFunc(words, func(word string) bool { return word == "" })
 }
 
-// number returns a number, also one in quotes, else the fallback.
+// number returns a number, also one in quotes, else the fallback. Any other value becomes invalid.
 func (v *value) number(fallback float64) float64 {
-	if n, err := strconv.ParseFloat(v.text(), 64); err == nil {
+	if n, ok := v.asNumber(); ok {
 		return n
 	}
+	v.expect("a number")
 	return fallback
 }
 
-// is returns a boolean, also one in quotes, else the fallback.
-func (v *value) is(fallback bool) bool {
-	switch strings.ToLower(v.text()) {
-	case "true":
-		return true
-	case "false":
-		return false
+// asNumber is number for a value that may also be something else, such as the name of a port.
+func (v *value) asNumber() (n float64, ok bool) {
+	if n, err := strconv.ParseFloat(v.text(), 64); err == nil && !math.IsNaN(n) && !math.IsInf(n, 0) {
+		return n, true
 	}
+	return 0, false
+}
+
+// is returns a boolean in any spelling of YAML 1.1, also one in quotes, else the fallback. Any other
+// value becomes invalid.
+func (v *value) is(fallback bool) bool {
+	if b, ok := v.asBool(); ok {
+		return b
+	}
+	v.expect("true or false")
 	return fallback
 }
+
+func (v *value) asBool() (b, ok bool) {
+	switch strings.ToLower(v.text()) {
+	case "true", "yes", "on":
+		return true, true
+	case "false", "no", "off":
+		return false, true
+	}
+	return false, false
+}
+
+// expect marks a value as invalid, unless it is absent or empty.
+func (v *value) expect(what string) {
+	if v != nil && !v.empty() {
+		v.expected = what
+	}
+}
+
+// invalid reports whether a reader has found a value of the wrong type here.
+func (v *value) invalid() bool { return v != nil && v.expected != "" }
 
 // plain returns the whole value as structpb takes it.
 func (v *value) plain() any {
@@ -212,12 +275,12 @@ func (v *value) object() map[string]any {
 	return object
 }
 
-// unread visits the topmost values that nobody asked for and that hold something.
+// unread visits the topmost values that hold something, and that nobody asked for or that are invalid.
 func (v *value) unread(visit func(*value)) {
 	if v == nil || v.empty() {
 		return
 	}
-	if !v.read {
+	if !v.read || v.invalid() {
 		visit(v)
 		return
 	}

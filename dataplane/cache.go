@@ -20,6 +20,8 @@ import (
 	"time"
 
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+
+	"github.com/musterhq/muster/internal/atomicfile"
 )
 
 // cache keeps the last good configuration of one group on disk. A generation is a base file
@@ -329,6 +331,13 @@ func (c *cache) append(before, after *State, u *Update) (int, error) {
 		}
 		rec.Changes = append(rec.Changes, change)
 	}
+	for _, r := range u.removable { // held resources are not in u.Types when they are released
+		if _, serves := after.Get(r.typeURL, r.name); !serves {
+			if _, listed := slices.BinarySearch(u.Types[r.typeURL].Remove, r.name); !listed {
+				rec.Changes = append(rec.Changes, &discoveryv3.DeltaDiscoveryResponse{TypeUrl: r.typeURL, RemovedResources: []string{r.name}})
+			}
+		}
+	}
 	for _, r := range u.renumbered {
 		if now, ok := after.Get(r.typeURL, r.name); ok {
 			rec.Changes = append(rec.Changes, &discoveryv3.DeltaDiscoveryResponse{TypeUrl: r.typeURL, Resources: []*discoveryv3.Resource{wireResource(now)}})
@@ -387,7 +396,7 @@ func (c *cache) rotate(s *State) (int, error) {
 	if err := c.journal.Sync(); err != nil {
 		return n, err
 	}
-	if err := syncDir(c.dir); err != nil {
+	if err := atomicfile.SyncDir(c.dir); err != nil {
 		return n, err
 	}
 	c.prune(keep)
@@ -417,45 +426,14 @@ func (c *cache) prune(keep uint64) {
 
 // writeAtomically writes a file atomically and durably, with mode 0600.
 func writeAtomically(path string, write func(io.Writer) (int, error)) (n int, err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp*") // mode 0600
-	if err != nil {
-		return 0, err
-	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(f.Name()) // the write's error is the one that matters
+	err = atomicfile.WriteFunc(path, 0o600, func(f *os.File) error {
+		w := bufio.NewWriterSize(f, 1<<18)
+		if n, err = write(w); err != nil {
+			return err
 		}
-	}()
-	w := bufio.NewWriterSize(f, 1<<18)
-	n, err = write(w)
-	if err == nil {
-		err = w.Flush()
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err == nil {
-		err = syncDir(filepath.Dir(path))
-	}
+		return w.Flush()
+	})
 	return n, err
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	if cerr := d.Close(); err == nil {
-		err = cerr
-	}
-	return err
 }
 
 // persist saves a change of the configuration in service. It logs a failure; the next change is

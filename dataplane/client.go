@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,9 +32,11 @@ type Client struct {
 	log      *slog.Logger
 
 	// Used from the goroutine of Run.
-	picker *picker
-	cache  *cache  // nil without CacheDir
-	floor  version // the highest version that was ever in service
+	picker      *picker
+	fingerprint string  // of the upstream, before the last attempt
+	moves       int     // to a better server, since a stream last stayed
+	cache       *cache  // nil without CacheDir
+	floor       version // the highest version that was ever in service
 	// skippedTypes are types over which an upstream without Manifests ends streams, with the
 	// end of the time for which the client does not subscribe to them.
 	skippedTypes map[string]time.Time
@@ -96,7 +99,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, upstream: cfg.Upstream, log: cfg.Logger, retained: emptyState()}
 	if c.upstream == nil {
 		c.upstream, err = NewUpstream(UpstreamConfig{
-			Servers: cfg.Servers, TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, Compress: cfg.Compress,
+			Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, Compress: cfg.Compress,
 			DialOptions: cfg.DialOptions, Keepalive: cfg.Timing.Keepalive,
 		})
 		if err != nil {
@@ -126,6 +129,9 @@ func nodeOf(cfg *Config) (*corev3.Node, error) {
 	}
 	if cfg.Manifest != ManifestOff {
 		node.ClientFeatures = []string{wire.WholeRevisions}
+		if !cfg.WriteFallbackStore { // the store must keep getting the stable side
+			node.ClientFeatures = append(node.ClientFeatures, wire.Stageable)
+		}
 	}
 	node.ClientFeatures = append(node.ClientFeatures, level.Newest.Feature())
 	return node, nil
@@ -134,11 +140,13 @@ func nodeOf(cfg *Config) (*corev3.Node, error) {
 // nodeAt returns the node with the newest version that was in service. The versions of
 // resources do not show a revision that only removed some.
 func (c *Client) nodeAt(v version) *corev3.Node {
-	if v.Epoch == 0 {
-		return c.node
-	}
 	node := proto.CloneOf(c.node)
-	node.Metadata.Fields[wire.MetadataVersion] = structpb.NewStringValue(v.String())
+	if v.Epoch != 0 {
+		node.Metadata.Fields[wire.MetadataVersion] = structpb.NewStringValue(v.String())
+	}
+	if len(c.picker.servers) > 1 || c.cfg.Timing.Rebalance < 0 {
+		node.ClientFeatures = append(node.ClientFeatures, wire.ChoosesServer)
+	}
 	return node
 }
 
@@ -185,7 +193,7 @@ func (c *Client) Run(ctx context.Context) error {
 	if !c.Status().Configured {
 		c.startSearch(ctx, c.cfg.Timing.FallbackStore)
 	}
-	fresh, byName := false, false
+	fresh, byName, moveTo := false, false, ""
 	for ctx.Err() == nil {
 		if s := c.unserved; s != nil {
 			c.unserved = nil
@@ -193,6 +201,8 @@ func (c *Client) Run(ctx context.Context) error {
 				c.applySaved(ctx, s, "disk")
 			}
 		}
+		c.picker.set(c.upstream.Addresses(ctx))
+		c.resetIfChanged(ctx)
 		_, wait := c.picker.next(time.Now())
 		if wait > 0 { // every server has failed
 			c.searchNow(ctx)
@@ -201,7 +211,11 @@ func (c *Client) Run(ctx context.Context) error {
 		if !ok {
 			return nil
 		}
+		if wait > 0 {
+			c.picker.set(c.upstream.Addresses(ctx))
+		}
 		server, _ := c.picker.next(time.Now()) // another client may have reached one in the meantime
+		server, moveTo = cmp.Or(moveTo, server), ""
 		var result streamResult
 		if kept == nil {
 			result = c.stream(ctx, server, fresh, byName)
@@ -212,6 +226,16 @@ func (c *Client) Run(ctx context.Context) error {
 		}
 		if kept != nil {
 			c.applyFromStore(ctx, kept)
+			continue
+		}
+		if result.lasted >= stayed {
+			c.moves = 0
+		}
+		if moveTo = result.moveTo; moveTo != "" {
+			c.log.Info("moving to another server", "from", server, "to", moveTo)
+			c.picker.worked(server)
+			c.moves++
+			fresh, byName = false, false
 			continue
 		}
 		if errors.Is(result.err, errRecovered) || errors.Is(result.err, errPinged) {
@@ -227,13 +251,23 @@ func (c *Client) Run(ctx context.Context) error {
 		fresh = errors.Is(result.err, errIncomplete)
 		if !byName && status.Code(result.err) == codes.FailedPrecondition {
 			// The server no longer knows the relay's digest: not a failure.
-			byName = true
+			byName, moveTo = true, server
 			continue
 		}
 		byName = false
 		c.streamEnded(ctx, server, result)
 	}
 	return nil
+}
+
+// resetIfChanged forgets all failures if the servers or the certificate have changed, and reports that.
+func (c *Client) resetIfChanged(ctx context.Context) bool {
+	before := c.fingerprint
+	if c.fingerprint = c.upstream.Fingerprint(ctx); c.fingerprint == before {
+		return false
+	}
+	c.picker.reset()
+	return true
 }
 
 // skipTypeFor is how long a type is left out of subscriptions after a stream ended over it.
@@ -349,7 +383,7 @@ func (c *Client) applySaved(ctx context.Context, state *State, from string) {
 	u := s.update(c.cfg.Group)
 	u.Epoch, u.Revision, u.Cached = state.Epoch(), state.Revision(), true
 	u.Whole = state.whole(c.cfg.TypeURLs)
-	u.State = state
+	u.State = u.State.at(u.Epoch, u.Revision)
 	if c.cfg.WriteAhead && from != "disk" {
 		c.persist(u.Previous, u.State, u)
 	}
@@ -412,6 +446,9 @@ func (c *Client) apply(ctx context.Context, s *session, u *Update) ([]*pendingRe
 		}
 	}
 	acks := s.done(u, err)
+	if _, partly := refusedOf(err); err == nil || partly {
+		c.keepReferenced(ctx, s, u)
+	}
 	c.serve(s, u, err)
 	c.cfg.Hooks.applied(a)
 	return acks, err

@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
@@ -12,6 +13,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/structpb"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // ManifestMode says how the client uses the Manifests of revisions.
@@ -43,12 +46,15 @@ const (
 // Config configures a Client. Group, NodeID, Handler and at least one server are
 // required; so is one of TLS and Insecure, unless Upstream is given.
 type Config struct {
-	// Servers are gRPC targets, usually host:port.
+	// Servers are gRPC targets, usually host:port. Each address of a DNS name counts as a server.
 	Servers []string
-	// Order says which server is tried first. The default is OrderSpread.
+	// CurrentServers, when set, returns servers that replace Servers, unless there are none. It is
+	// called often, from several goroutines, and must not block.
+	CurrentServers func() []string
+	// Order says which server is tried first, and to which the client returns. The default is OrderSpread.
 	Order Order
 	// Upstream, when set, provides the connections, so that several clients share one per
-	// server. Servers, TLS, Insecure and DialOptions are then ignored.
+	// server. Servers, CurrentServers, TLS, Insecure and DialOptions are then ignored.
 	Upstream *Upstream
 
 	// Group is the gateway group: name or id, with RelayType the id. It is sent as
@@ -114,6 +120,13 @@ type Config struct {
 	Logger *slog.Logger
 	// Hooks are called on events, for metrics.
 	Hooks Hooks
+	// FailingDependencies, when set, returns the external services that fail for this data plane, in a
+	// stable order. The client reports changes for `muster dp status`. It must not block.
+	FailingDependencies func() []*musterv1.FailingDependency
+	// UpstreamHealth, when set, returns the upstream nodes that are down, in a stable order, or nil if that is
+	// unknown. The client reports changes, and the machine's hostname, for `muster upstream status` and
+	// `muster dp show`. It must not block.
+	UpstreamHealth func() *musterv1.UpstreamHealth
 
 	// Timing holds waiting times; zero values mean the defaults.
 	Timing Timing
@@ -151,6 +164,10 @@ type Timing struct {
 	FallbackStore time.Duration
 	// FallbackStoreRetry is the wait between two reads, half of it random. Default: 30 s.
 	FallbackStoreRetry time.Duration
+	// Rebalance is the time after which a connected client checks whether a server that it prefers
+	// is available again, or its own receives no changes, and then moves. Half of it is random, and
+	// it grows eightfold over the first checks. Default: 15 s; negative is never.
+	Rebalance time.Duration
 
 	// Deprecated: use FallbackStore.
 	SecondHome time.Duration
@@ -231,6 +248,7 @@ func (t Timing) withDefaults() Timing {
 	orDefault(&t.Keepalive, 30*time.Second)
 	orDefault(&t.FallbackStore, 2*time.Second)
 	orDefault(&t.FallbackStoreRetry, 30*time.Second)
+	t.Rebalance = cmp.Or(t.Rebalance, 15*time.Second)
 	t.BackoffMax = max(t.BackoffMax, t.BackoffMin)
 	return t
 }

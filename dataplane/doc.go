@@ -29,10 +29,11 @@
 // The handler returns nil to accept the update, a [*Refused] to accept all except the
 // named resources, which keep their last good version, or another error if nothing of
 // it is in service: then the client offers it again later. A resource that the handler
-// cannot use must not disturb those in service.
+// cannot use must not disturb those in service. What a kept resource refers to is kept
+// with it; see [Update.Removals].
 //
 // Clusters and their endpoints are named service/ID after the service's id, which is a
-// hash if the operator gave only a name; server/compile/DESIGN.md lists the other names.
+// hash if the operator gave only a name; docs/libraries.md lists the other names.
 //
 // # Guarantees
 //
@@ -48,7 +49,10 @@
 // # Identity
 //
 // With TLS a muster server requires a client certificate whose URI has Config.Group and
-// Config.NodeID: spiffe://TRUST_DOMAIN/group/GROUP/node/ID.
+// Config.NodeID: spiffe://TRUST_DOMAIN/group/GROUP/node/ID. To get one for a join token,
+// call join.NewKeeper (or join.OpenKeeper, to start with an expired certificate), run the
+// keeper, and set Servers and CurrentServers from its Servers, RenewTLS to its TLS, and
+// DialOptions to its DialOption.
 //
 // # Without a control plane
 //
@@ -59,5 +63,6 @@
 // newer configuration from a bucket when no server answers; see [FallbackStore] and
 // package dataplane/bucket.
 //
-// examples/dataplane is a whole gateway in one file.
+// docs/libraries.md shows a data plane that joins with a token, and examples/dataplane is a
+// whole gateway in one file.
 package dataplane

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
 )
@@ -23,6 +24,7 @@ import (
 // a revision of its own content; with Manifests unless plain.
 type fakeADS struct {
 	discoveryv3.UnimplementedAggregatedDiscoveryServiceServer
+	musterv1.UnimplementedSourceServiceServer
 	plain bool
 
 	server    *grpc.Server
@@ -36,6 +38,8 @@ type fakeADS struct {
 	content  map[string][]string // name@version by type
 	streams  map[*fakeStream]bool
 	opened   int
+	cutOff   bool // for probes
+	hops     uint32
 	requests []*discoveryv3.DeltaDiscoveryRequest // all, in order of arrival
 }
 
@@ -62,6 +66,7 @@ func (f *fakeADS) start(t *testing.T, addr string) {
 	}
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(64<<20), grpc.WaitForHandlers(true)) // receivers are counted by handlers
 	discoveryv3.RegisterAggregatedDiscoveryServiceServer(server, f)
+	musterv1.RegisterSourceServiceServer(server, f)
 	f.server, f.addr = server, ln.Addr().String()
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(ln) }) // ends with Stop
@@ -98,6 +103,15 @@ func (f *fakeADS) fail(err error) {
 	defer f.mu.Unlock()
 	f.err = err
 	f.poke()
+}
+
+func (f *fakeADS) Probe(context.Context, *musterv1.ProbeRequest) (*musterv1.ProbeResponse, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.cutOff || f.err != nil {
+		return nil, errUnavailable
+	}
+	return &musterv1.ProbeResponse{Hops: f.hops}, nil
 }
 
 func (f *fakeADS) seen() []*discoveryv3.DeltaDiscoveryRequest {

@@ -38,13 +38,6 @@ func (f *FallbackStore) Snapshots(ctx context.Context, group string) ([]KeptSnap
 	return kept, err
 }
 
-// byID returns the fallback store for callers that always use ids.
-func (f *FallbackStore) byID() *FallbackStore {
-	c := *f
-	c.ids = true
-	return &c
-}
-
 // KeptGroup is a group that relays have written to a fallback store.
 type KeptGroup struct {
 	ID, Name string

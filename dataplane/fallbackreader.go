@@ -1,10 +1,15 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
+	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
+	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -54,13 +59,13 @@ func (c *Client) searchNow(ctx context.Context) {
 func (c *Client) searchStore(ctx context.Context) *State {
 	started := time.Now()
 	have := c.State()
-	store, group := c.cfg.FallbackStore, c.cfg.Group
-	if id := have.Manifest().GetGroup(); id != "" {
-		store, group = store.byID(), id
-	} else if kindOf(c.cfg.TypeURLs) == kindRelay {
-		store = store.byID() // relays follow groups by their ids
+	store, id := *c.cfg.FallbackStore, have.Manifest().GetGroup()
+	store.ids = id != "" || kindOf(c.cfg.TypeURLs) == kindRelay // relays follow groups by their ids
+	store.admit = c.admit
+	if slices.Contains(c.node.GetClientFeatures(), wire.Stageable) {
+		store.node = c.cfg.NodeID
 	}
-	s, err := store.newest(ctx, group, c.cfg.TypeURLs, wire.NewVersion(have.Epoch(), have.Revision()), func(k KeptSnapshot, reason error) {
+	s, err := store.newest(ctx, cmp.Or(id, c.cfg.Group), c.cfg.TypeURLs, wire.NewVersion(have.Epoch(), have.Revision()), func(k KeptSnapshot, reason error) {
 		c.log.Error("configuration in the fallback store refused", "object", k.Name, "reason", reason)
 	})
 	if ctx.Err() != nil {
@@ -79,6 +84,25 @@ func (c *Client) searchStore(ctx context.Context) *State {
 	}
 	c.cfg.Hooks.fallbackStoreRead(read)
 	return s
+}
+
+var errLaterGroup = errors.New("it belongs to a later group with the same id")
+
+// admit refuses a state of the fallback store whose group replaced the one in service, or the one of the
+// client's certificate. Only a server can tell whether a data plane belongs to the new group.
+func (c *Client) admit(s *State) error {
+	var created time.Time
+	if at := s.Manifest().GetGroupCreatedAt(); at != nil {
+		created = at.AsTime()
+	}
+	if own := c.State().Manifest().GetGroupCreatedAt(); own != nil && own.AsTime().Before(created) {
+		return errLaterGroup
+	}
+	cert, _ := x509.ParseCertificate(c.upstream.certificate())
+	if cert == nil {
+		return nil
+	}
+	return join.CheckRevoked(cert, nil, func(string) (string, time.Time) { return s.Manifest().GetGroup(), created })
 }
 
 // searchResult returns the channel of the running search's result; nil without a search.
@@ -112,7 +136,8 @@ func (c *Client) stopSearch() {
 }
 
 // waitToRetry waits before the next server is tried. It returns early when another client has
-// reached a server, or with a state that the search has found.
+// reached a server, when the servers or the certificate change, or with a state that the search
+// has found.
 func (c *Client) waitToRetry(ctx context.Context, wait time.Duration) (*State, bool) {
 	if wait <= 0 {
 		select {
@@ -129,17 +154,25 @@ func (c *Client) waitToRetry(ctx context.Context, wait time.Duration) (*State, b
 	if !c.reached {
 		heard = c.upstream.news()
 	}
-	select {
-	case <-ctx.Done():
-		return nil, false
-	case <-t.C:
-		return nil, true
-	case <-heard:
-		c.picker.back(c.upstream.lastHeard())
-		return nil, sleep(ctx, c.picker.spread())
-	case s := <-c.searchResult():
-		c.searchDone()
-		return s, true
+	check := time.NewTicker(time.Second)
+	defer check.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil, false
+		case <-t.C:
+			return nil, true
+		case <-check.C:
+			if c.resetIfChanged(ctx) {
+				return nil, ctx.Err() == nil
+			}
+		case <-heard:
+			c.picker.back(c.upstream.lastHeard())
+			return nil, sleep(ctx, c.picker.spread())
+		case s := <-c.searchResult():
+			c.searchDone()
+			return s, true
+		}
 	}
 }
 

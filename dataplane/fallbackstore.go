@@ -73,6 +73,9 @@ type FallbackStore struct {
 	ids     bool          // groups are always named by their ids
 	writing chan struct{} // bounds concurrent writes
 	names   *aliasCache
+	admit   func(*State) error // if set, newest skips the states that it refuses
+	// node is the id of a reader that takes part in rollouts; empty for the stable side.
+	node string
 }
 
 // writesAtOnce bounds the concurrent writes of a process with many groups.
@@ -245,11 +248,11 @@ func (f *FallbackStore) open(b []byte, k KeptSnapshot, types []string) (*State, 
 	if kindOf(types) == kindRelay {
 		return s, nil
 	}
-	return s.fromRelay(types), nil
+	return s.fromRelay(types, f.node), nil
 }
 
 // newest returns the newest valid snapshot of a group above a version; nil if there is none. It
-// calls refuse for each invalid one.
+// calls refuse for each one that is invalid or not admitted.
 func (f *FallbackStore) newest(ctx context.Context, group string, types []string, above version, refuse func(KeptSnapshot, error)) (*State, error) {
 	listing, cancel := f.withTimeout(ctx, 0)
 	defer cancel()
@@ -265,6 +268,9 @@ func (f *FallbackStore) newest(ctx context.Context, group string, types []string
 			continue
 		}
 		s, err := f.Read(ctx, k, types)
+		if err == nil && f.admit != nil {
+			err = f.admit(s)
+		}
 		if err == nil {
 			return s, nil
 		}

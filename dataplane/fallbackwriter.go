@@ -41,6 +41,9 @@ func (sw *storeWriter) offer(s *State) {
 	if s.fromRelays() {
 		return // the relay has written it already, with the server's signature
 	}
+	if s.Candidate() {
+		return // cached before this data plane became a writer; readers outside the cohort must not get it
+	}
 	sw.offered.Store(s)
 	select {
 	case sw.wake <- struct{}{}:

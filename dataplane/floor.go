@@ -7,9 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
+
+	"github.com/musterhq/muster/internal/atomicfile"
 )
 
 // floorLen is the length of the floor file in bytes: less than a sector, which disks write
@@ -94,7 +95,7 @@ func (c *cache) writeFloor(epoch, revision uint64, durably bool) error {
 }
 
 func (c *cache) replaceFloor(b []byte) error {
-	if _, err := writeAtomically(c.path("floor"), func(w io.Writer) (int, error) { return w.Write(b) }); err != nil {
+	if err := atomicfile.Write(c.path("floor"), b, 0o600); err != nil {
 		return err
 	}
 	var err error

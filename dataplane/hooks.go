@@ -14,7 +14,7 @@ type Hooks struct {
 	Unreachable func(server string, err error)
 	// Received is called for each response.
 	Received func(Received)
-	// Applied is called after each call of the handler, when Client.State and Client.Status
+	// Applied is called after the handler has answered an update, when Client.State and Client.Status
 	// show the result.
 	Applied func(Applied)
 	// Acknowledged is called for each ACK and NACK sent.

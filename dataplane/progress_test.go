@@ -20,6 +20,7 @@ import (
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/test/bufconn"
 )
 
 // wedged takes streams and reads nothing, as a handler that hangs does. Its transport
@@ -39,6 +40,12 @@ func serveADS(t *testing.T, ads discoveryv3.AggregatedDiscoveryServiceServer, op
 	if err != nil {
 		t.Fatal(err)
 	}
+	serveADSOn(t, ln, ads, options...)
+	return ln.Addr().String()
+}
+
+func serveADSOn(t *testing.T, ln net.Listener, ads discoveryv3.AggregatedDiscoveryServiceServer, options ...grpc.ServerOption) {
+	t.Helper()
 	server := grpc.NewServer(append(options, grpc.WaitForHandlers(true))...)
 	discoveryv3.RegisterAggregatedDiscoveryServiceServer(server, ads)
 	var serving sync.WaitGroup
@@ -47,7 +54,6 @@ func serveADS(t *testing.T, ads discoveryv3.AggregatedDiscoveryServiceServer, op
 		server.Stop()
 		serving.Wait()
 	})
-	return ln.Addr().String()
 }
 
 func TestClient_LeavesServerThatDoesNotRead(t *testing.T) {
@@ -63,7 +69,7 @@ func TestClient_LeavesServerThatDoesNotRead(t *testing.T) {
 	eventually(t, "configured", func() bool { return c.Status().Configured })
 	stop()
 	cfg.Servers = []string{serveADS(t, wedged{}), good.addr}
-	cfg.Timing.FirstResponse = 100 * time.Millisecond
+	cfg.Timing.FirstResponse = 2 * time.Second // the other server must make it on a busy machine
 	c, _ = run(t, cfg)
 	eventually(t, "the other serves", func() bool { return c.Status().Server == good.addr })
 }
@@ -165,28 +171,33 @@ func TestProgress_SlowLinkExtendsTimeouts(t *testing.T) {
 		"with TLS":               {content: map[string][]string{ClusterType: {large}}, tls: true},
 	} {
 		t.Run(what, func(t *testing.T) {
-			t.Parallel()
-			ads := newFakeADS(t)
-			ads.set(test.content)
-			cfg := config(&gatherer{}, ads)
-			if test.tls {
-				cfg.Servers = []string{serveADS(t, ads, grpc.Creds(credentials.NewTLS(serverTLS)))}
-				cfg.Insecure, cfg.TLS = false, clientTLS
-			}
-			cfg.Timing.FirstResponse, cfg.Timing.Incomplete = 250*time.Millisecond, 250*time.Millisecond
-			cfg.Timing.Manifest = 250 * time.Millisecond
-			var left atomic.Int64
-			cfg.Hooks.Disconnected = func(string, error) { left.Add(1) }
-			cfg.Hooks.Unreachable = cfg.Hooks.Disconnected
-			cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-				c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-				return slowConn{c, 400_000}, err
-			})}
-			c, _ := run(t, cfg)
-			eventually(t, "configured", func() bool { return c.Status().Configured || left.Load() > 0 })
-			if n := left.Load(); n > 0 {
-				t.Errorf("the stream was left: %v", c.Status().LastError)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				ads := &fakeADS{addr: "127.0.0.1:1", epoch: 1, revision: 1, content: map[string][]string{}, streams: map[*fakeStream]bool{}}
+				t.Cleanup(ads.receivers.Wait)
+				ads.set(test.content)
+				cfg := config(&gatherer{}, ads)
+				var options []grpc.ServerOption
+				if test.tls {
+					options = append(options, grpc.Creds(credentials.NewTLS(serverTLS)))
+					cfg.Insecure, cfg.TLS = false, clientTLS
+				}
+				ln := bufconn.Listen(1 << 20)
+				serveADSOn(t, ln, ads, options...)
+				cfg.Timing.FirstResponse, cfg.Timing.Incomplete = 250*time.Millisecond, 250*time.Millisecond
+				cfg.Timing.Manifest = 250 * time.Millisecond
+				var left atomic.Int64
+				cfg.Hooks.Disconnected = func(string, error) { left.Add(1) }
+				cfg.Hooks.Unreachable = cfg.Hooks.Disconnected
+				cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+					c, err := ln.DialContext(ctx)
+					return slowConn{c, 400_000}, err
+				})}
+				c, _ := run(t, cfg)
+				eventually(t, "configured", func() bool { return c.Status().Configured || left.Load() > 0 })
+				if left.Load() > 0 {
+					t.Errorf("the stream was left: %v", c.Status().LastError)
+				}
+			})
 		})
 	}
 }

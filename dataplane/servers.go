@@ -3,6 +3,7 @@ package dataplane
 import (
 	"hash/fnv"
 	"math/rand/v2"
+	"slices"
 	"time"
 )
 
@@ -10,6 +11,8 @@ import (
 // used from one goroutine.
 type picker struct {
 	servers    []serverHealth // in order of preference
+	order      Order
+	nodeID     string
 	min        time.Duration  // the first back-off
 	randomness func() float64 // in [0, 1)
 }
@@ -21,17 +24,37 @@ type serverHealth struct {
 }
 
 func newPicker(servers []string, order Order, nodeID string, t Timing) *picker {
-	p := &picker{min: t.BackoffMin, randomness: rand.Float64}
-	first := 0
-	if order == OrderSpread {
-		h := fnv.New32a()
-		_, _ = h.Write([]byte(nodeID)) // never fails
-		first = int(h.Sum32() % uint32(len(servers)))
-	}
-	for i := range servers {
-		p.servers = append(p.servers, serverHealth{address: servers[(first+i)%len(servers)]})
-	}
+	p := &picker{order: order, nodeID: nodeID, min: t.BackoffMin, randomness: rand.Float64}
+	p.set(servers)
 	return p
+}
+
+// preference returns the servers in the order in which a node prefers them.
+func preference(servers []string, order Order, nodeID string) []string {
+	if order != OrderSpread {
+		return servers
+	}
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(nodeID)) // never fails
+	first := h.Sum32() % uint32(len(servers))
+	return slices.Concat(servers[first:], servers[:first])
+}
+
+// set replaces the servers, of which there is at least one. Those that stay keep their failures.
+func (p *picker) set(servers []string) {
+	next := make([]serverHealth, len(servers))
+	for i, address := range preference(servers, p.order, p.nodeID) {
+		next[i] = *p.server(address)
+		next[i].address = address
+	}
+	p.servers = next
+}
+
+// reset forgets all failures.
+func (p *picker) reset() {
+	for _, s := range p.servers {
+		p.worked(s.address)
+	}
 }
 
 // next returns the server to try and how long to wait before: the one with the earliest retryAt, by

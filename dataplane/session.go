@@ -350,7 +350,7 @@ func (s *session) update(group string) *Update {
 			switch {
 			case ok && had && sameResource(now, before):
 			case ok && had && !relay && sameBody(now, before):
-				u.renumbered = append(u.renumbered, renumbered{typeURL, name})
+				u.renumbered = append(u.renumbered, resourceKey{typeURL, name})
 			case ok:
 				t.Upsert[name], t.Versions[name] = now.Body, now.Version
 			case had:
@@ -362,6 +362,7 @@ func (s *session) update(group string) *Update {
 			u.Types[typeURL] = t
 		}
 	}
+	s.hold(u)
 	return u
 }
 

@@ -27,6 +27,7 @@ type streamResult struct {
 	lasted      time.Duration // since the first response; 0 if there was none
 	missingType string        // over which the server may have ended the stream
 	fromStore   *State        // the stream ended in favour of this state
+	moveTo      string        // the stream ended in favour of this server
 }
 
 type adsStream = discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResourcesClient
@@ -39,29 +40,49 @@ type openStream struct {
 }
 
 // stream holds one ADS stream to a server until it fails or ctx ends.
-func (c *Client) stream(ctx context.Context, server string, fresh, byName bool) streamResult {
+func (c *Client) stream(ctx context.Context, server string, fresh, byName bool) (r streamResult) {
 	conn, err := c.upstream.acquire(server)
 	if err != nil {
 		return streamResult{err: err}
 	}
 	bad := true
-	defer func() { c.upstream.release(conn, bad) }()
-
-	ctx, cancel := context.WithCancel(ctx)
+	run, call := ctx, newCall(ctx)
+	ctx, stop := context.WithCancel(ctx)
+	cancel := func() { stop(); call.end() }
 	var tasks sync.WaitGroup
-	defer tasks.Wait()
-	defer cancel()
+	end := func() {
+		cancel()
+		tasks.Wait()
+		c.upstream.release(conn, bad)
+	}
+	defer func() {
+		if r.moveTo == "" {
+			end()
+			return
+		}
+		c.parts.Go(func() {
+			sleep(ctx, handOver)
+			end()
+		})
+	}()
 
-	ads, kept, err := c.open(ctx, cancel, discoveryv3.NewAggregatedDiscoveryServiceClient(conn), &tasks)
+	ads, kept, err := c.open(call.ctx, cancel, discoveryv3.NewAggregatedDiscoveryServiceClient(conn), &tasks)
 	if kept != nil || err != nil {
 		return streamResult{err: err, fromStore: kept}
 	}
 
 	responses := make(chan received)
-	tasks.Go(func() { receiveAll(ctx, ads, responses) })
+	call.opened.Store(true)
+	tasks.Go(func() { receiveAll(call.ctx, ads, responses) })
+	tasks.Go(func() { c.reportCertificate(ctx, conn, server) })
+	tasks.Go(func() { c.reportDependencies(ctx, conn, server) })
+	tasks.Go(func() { c.reportHealth(ctx, conn, server) })
 	s := newSession(c.currentConfig(time.Now()), c.State(), c.floor, fresh)
 	s.byName = byName
-	r := c.converse(ctx, openStream{ads, conn, &tasks}, responses, s, server)
+	r = c.converse(ctx, openStream{ads, conn, &tasks}, responses, s, server)
+	if errors.Is(context.Cause(run), context.Canceled) { // not after a failure
+		call.sayGoodbye(ads, responses)
+	}
 	if r.lasted > 0 {
 		c.disconnected(server, r.err)
 	}
@@ -141,9 +162,26 @@ func (c *Client) converse(ctx context.Context, w openStream, responses <-chan re
 	wait, p := s.wait(), newProgress(&w.conn.traffic.in)
 	silence := time.NewTimer(wait)
 	defer silence.Stop()
+	var better chan string // nil until the search begins
 	for {
+		if better == nil && s.mode == wholeRevisions && c.cfg.Timing.Rebalance > 0 {
+			found, moves := make(chan string, 1), c.moves
+			w.tasks.Go(func() {
+				if to := c.seekBetter(ctx, server, moves); to != "" {
+					found <- to
+				}
+			})
+			better = found
+		}
+		move := better
+		if !s.idle() {
+			move = nil // not in the middle of a revision
+		}
 		var next step
 		select {
+		case r.moveTo = <-move:
+			r.err = errMoving
+			return r
 		case <-ctx.Done():
 			r.err = ctx.Err()
 			return r

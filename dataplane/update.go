@@ -14,9 +14,15 @@ import (
 type Handler interface {
 	// Apply brings the data plane to the state of the update. It returns nil if all of it is
 	// in service, and a *Refused if all is except the named resources. Those keep their last
-	// good version, or stay absent, and are offered again when their content changes and on
-	// the next connection. With any other error nothing of the update is in service; it is
-	// offered again after a second, then after twice as long each time, up to half a minute.
+	// good version, or stay absent, and are offered again when their content changes, on
+	// the next connection, and by a muster server after 1 s, 2 s and so on up to five minutes.
+	// With any other error nothing of the update is in service; it is offered again after a
+	// second, then after twice as long each time, up to half a minute.
+	//
+	// What the last good version of a refused resource refers to stays in service, though the
+	// upstream removes it: if the update removed it, another update of the same revision follows
+	// at once and adds it again (see Update.Removals). When no refused resource needs it any more,
+	// such an update removes it.
 	//
 	// The client calls Apply from one goroutine, one call at a time. The context
 	// ends when the client stops; Apply should then return soon. The update and
@@ -47,16 +53,16 @@ type Update struct {
 	// Types holds the changes by type URL. Types without changes are absent.
 	Types map[string]TypeUpdate
 	// State is the full configuration after the update; Previous is the one in service. Both
-	// are immutable and have the last good versions of refused resources.
+	// are immutable and have the last good versions of refused resources, and what these refer to.
 	State, Previous *State
 
 	// renumbered are resources with a new version and unchanged content.
-	renumbered []renumbered
+	renumbered []resourceKey
+	// removable are the referable resources in service that the upstream has removed, held or not.
+	removable []resourceKey
 	// received is the upstream's configuration, including refused resources.
 	received *State
 }
-
-type renumbered struct{ typeURL, name string }
 
 // changes reports whether the update adds, changes or removes a resource.
 func (u *Update) changes(typeURL, name string) bool {

@@ -19,17 +19,20 @@ import (
 	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/endpoints"
 )
 
 // UpstreamConfig configures an Upstream. See the fields of Config with the same names.
 type UpstreamConfig struct {
-	Servers     []string
-	TLS         *tls.Config
-	RenewTLS    func() (*tls.Config, error)
-	Insecure    bool
-	Compress    bool
-	DialOptions []grpc.DialOption
-	Keepalive   time.Duration
+	Servers        []string
+	CurrentServers func() []string
+	TLS            *tls.Config
+	RenewTLS       func() (*tls.Config, error)
+	Insecure       bool
+	Compress       bool
+	DialOptions    []grpc.DialOption
+	Keepalive      time.Duration
 }
 
 // renewed are credentials that are read again for each connection.
@@ -52,10 +55,17 @@ func (r renewed) Clone() credentials.TransportCredentials { return r }
 // clients. All methods are safe for concurrent use.
 type Upstream struct {
 	servers  []string
+	current  func() []string // may be nil
+	lookup   endpoints.Lookup
+	tls      func() (*tls.Config, error)
 	creds    credentials.TransportCredentials
 	options  []grpc.DialOption
 	compress bool
 	pings    time.Duration
+
+	resolved    memo[[]string]
+	fingerprint memo[string]
+	probes      memo[probed]
 
 	mu    sync.Mutex
 	conns map[string]*sharedConn // by server
@@ -109,8 +119,15 @@ func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
 			servers = append(servers, s)
 		}
 	}
+	if cfg.RenewTLS == nil {
+		cfg.RenewTLS = func() (*tls.Config, error) { return cfg.TLS, nil }
+	}
 	return &Upstream{
 		servers:  servers,
+		current:  cfg.CurrentServers,
+		lookup:   net.DefaultResolver.LookupNetIP,
+		tls:      cfg.RenewTLS,
+		resolved: newMemo[[]string](), fingerprint: newMemo[string](), probes: newMemo[probed](),
 		creds:    creds,
 		options:  append(options, cfg.DialOptions...),
 		compress: cfg.Compress,
@@ -118,9 +135,6 @@ func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
 		conns:    map[string]*sharedConn{}, heard: make(chan struct{}), plain: map[string]bool{}, calm: map[string]bool{},
 	}, nil
 }
-
-// Servers returns the servers, in the order given.
-func (u *Upstream) Servers() []string { return slices.Clone(u.servers) }
 
 // Heard tells waiting clients that a server answers.
 func (u *Upstream) Heard(server string) {
@@ -183,7 +197,7 @@ func (u *Upstream) acquire(server string) (*sharedConn, error) {
 		options = append(options, grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name)))
 	}
 	var err error
-	if c.ClientConn, err = grpc.NewClient(server, options...); err != nil {
+	if c.ClientConn, err = endpoints.Endpoint(server).Dial(options...); err != nil {
 		return nil, err
 	}
 	u.conns[server] = c

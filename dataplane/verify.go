@@ -136,11 +136,15 @@ func (s *State) only(types []string) *State {
 }
 
 // fromRelay converts a state of RelayType to the view of a data plane. A resource of the delta view
-// overrides the one for all clients.
-func (s *State) fromRelay(types []string) *State {
+// overrides the one for all clients. During a rollout the result is the side of the data plane's id.
+func (s *State) fromRelay(types []string, node string) *State {
 	found := map[string][]*Resource{}
+	side, candidate := s.All(RelayType), s.inCohort(node)
+	if candidate {
+		side = s.relayedCandidate()
+	}
 	gather := func(want string) {
-		for r := range s.All(RelayType) {
+		for r := range side {
 			view, typeURL, name, ok := wire.ParseRelayedName(r.Name)
 			if !ok || view != want || r.Body.GetTypeUrl() != typeURL || !slices.Contains(types, typeURL) {
 				continue
@@ -151,11 +155,14 @@ func (s *State) fromRelay(types []string) *State {
 	gather(wire.ViewAll)
 	gather(wire.ViewDelta)
 	next := emptyState().at(s.epoch, s.revision)
-	m := &musterv1.Manifest{Epoch: s.epoch, Revision: s.revision, Group: s.Manifest().GetGroup()}
+	m := &musterv1.Manifest{Epoch: s.epoch, Revision: s.revision, Group: s.Manifest().GetGroup(), GroupCreatedAt: s.Manifest().GetGroupCreatedAt()}
 	for _, typeURL := range types {
 		next = next.with(typeURL, found[typeURL], nil)
 		d := next.types[typeURL].digest
 		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: typeURL, Count: uint64(next.Len(typeURL)), Digest: d.Bytes()})
+	}
+	if candidate {
+		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: wire.CandidateType})
 	}
 	body, err := anypb.New(m)
 	if err != nil {

@@ -22,12 +22,12 @@ groups:
         expr: max by (job) (muster_store_commit_index) - on (job) group_right () muster_store_applied_index > 100
         for: 5m
         labels: {severity: warning}
+      - alert: MusterStateDiffers
+        expr: muster_store_diverged == 1 or increase(muster_store_state_mismatches_total[15m]) > 0
+        labels: {severity: critical}
       - alert: MusterDiskFull
         expr: muster_store_disk_full == 1 or predict_linear(muster_store_free_bytes[6h], 86400) < 0
         for: 5m
-        labels: {severity: critical}
-      - alert: MusterCertificateRunsOut
-        expr: muster_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: critical}
       - alert: MusterServerWithoutVote
         expr: muster_store_non_voters > 0
@@ -44,11 +44,55 @@ groups:
         expr: count by (job) (count by (job, version) (muster_build_info)) > 1
         for: 1h
         labels: {severity: warning}
+      - alert: MusterBackupOld
+        expr: time() - muster_backup_last_timestamp_seconds > 2 * muster_backup_interval_seconds
+        for: 5m
+        labels: {severity: critical}
+
+  # Warning times scale with lifetimes. Certificates may live shorter than the scrape interval,
+  # so they are compared with the time of the scrape.
+  - name: muster expiry
+    rules:
+      - alert: MusterCertificateRunsOut
+        expr: muster_certificate_warning_timestamp_seconds < timestamp(muster_certificate_warning_timestamp_seconds)
+        for: 2m
+        labels: {severity: critical}
+      - alert: MusterCAExpires
+        expr: max by (job, port) (muster_ca_warning_timestamp_seconds) < time()
+        for: 2m
+        labels: {severity: critical}
+      - alert: MusterFleetCertificateExpires
+        expr: >-
+          max by (job, group, role, state) (muster_fleet_certificate_warning_timestamp_seconds
+          < timestamp(muster_fleet_certificate_warning_timestamp_seconds))
+        for: 2m
+        labels: {severity: warning}
+      - alert: MusterStoredCertificateExpires
+        expr: max by (job, group, kind, id) (muster_stored_certificate_warning_timestamp_seconds) < time()
+        for: 2m
+        labels: {severity: critical}
+      # Keys and tokens that last four days or less are meant to expire.
+      - alert: MusterAPIKeyExpires
+        expr: >-
+          max by (job, name) (muster_api_key_warning_timestamp_seconds < time()
+          and muster_api_key_expiry_timestamp_seconds - muster_api_key_warning_timestamp_seconds > 86400)
+        labels: {severity: warning}
+      - alert: MusterJoinTokenExpires
+        expr: >-
+          max by (job, group, role) (muster_join_token_warning_timestamp_seconds < time()
+          and muster_join_token_expiry_timestamp_seconds - muster_join_token_warning_timestamp_seconds > 86400)
+        labels: {severity: info}
 
   - name: muster data planes
     rules:
       - alert: MusterChangeRefused
         expr: muster_data_planes{state="nacked"} > 0
+        labels: {severity: warning}
+      - alert: MusterRolloutReverted
+        expr: time() - max by (job, group) (muster_rollout_changed_timestamp_seconds{state="reverted"}) < 3600
+        labels: {severity: warning}
+      - alert: MusterRolloutStalled
+        expr: time() - max by (job, group) (muster_rollout_changed_timestamp_seconds{state=~"running|paused"}) > 86400
         labels: {severity: warning}
       - alert: MusterDataPlanesStale
         expr: muster_data_planes{state="stale"} > 0
@@ -57,6 +101,10 @@ groups:
       - alert: MusterDataPlanesOffline
         expr: delta(muster_data_planes{state="offline"}[10m]) > 0
         for: 5m
+        labels: {severity: warning}
+      - alert: MusterDataPlanesRejected
+        expr: muster_data_planes{state="rejected"} > 0
+        for: 1m
         labels: {severity: warning}
       - alert: MusterNotPublished
         expr: muster_compile_faults > 0 or increase(muster_publish_failures_total[10m]) > 0
@@ -68,10 +116,31 @@ groups:
         expr: increase(muster_xds_connections_ended_total{reason=~"dead_peer|violation"}[10m]) > 10
         labels: {severity: warning}
 
+  - name: muster dependencies
+    rules:
+      # From servers, agents and embedded gateways.
+      - alert: MusterDependencyFailing
+        expr: max by (job, group, kind, address) (muster_dependency_failing{kind!="secret"}) > 0
+        for: 2m
+        labels: {severity: warning}
+      # From servers, so it needs no scrape job for the data planes.
+      - alert: MusterDataPlaneDependencyFailing
+        expr: sum by (job, group, kind) (muster_data_planes_with_failing_dependency) > 0
+        for: 2m
+        labels: {severity: warning}
+      - alert: MusterSecretUnusable
+        expr: max by (job, group, address) (muster_dependency_failing{kind="secret"}) > 0
+        for: 1m
+        labels: {severity: critical}
+
   - name: muster relays
     rules:
       - alert: MusterRelayCutOff
         expr: muster_relay_upstream_attended == 0
+        for: 1m
+        labels: {severity: warning}
+      - alert: MusterRelayBehind
+        expr: muster_relay_behind == 1
         for: 1m
         labels: {severity: warning}
       - alert: MusterRelayDiskFails
@@ -79,4 +148,7 @@ groups:
         labels: {severity: warning}
       - alert: MusterFallbackStoreFails
         expr: increase(muster_relay_fallback_store_writes_total{result="failed"}[30m]) > 0
+        labels: {severity: warning}
+      - alert: MusterEnvoyUpgradeFailed
+        expr: muster_agent_envoy_upgrade_failed == 1
         labels: {severity: warning}

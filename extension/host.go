@@ -15,6 +15,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/dependency"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -26,6 +29,7 @@ type Plugin struct {
 	// it a minute after it was replaced or removed.
 	New func(id string, config []byte) (any, error)
 	// Authenticates puts the plugin's steps before all others, which may ask for the consumer.
+	// Host.Add sets it for the plugins of which the catalog says so.
 	Authenticates bool
 	// Run, if set, works in the background until ctx ends.
 	Run func(ctx context.Context)
@@ -50,7 +54,8 @@ const grace = time.Minute
 // for concurrent use.
 type Host struct {
 	Env
-	plugins []Plugin
+	plugins      []Plugin
+	dependencies *dependency.Tracker
 
 	mu      sync.RWMutex
 	configs map[configKey]*config
@@ -73,11 +78,28 @@ func New(env Env) *Host {
 	if env.Metrics == nil {
 		env.Metrics = prometheus.NewRegistry()
 	}
-	return &Host{Env: env, configs: map[configKey]*config{}}
+	h := &Host{Env: env, configs: map[configKey]*config{}, dependencies: dependency.New(time.Now)}
+	env.Metrics.MustRegister(h.dependencies)
+	return h
 }
 
+// ReportDependency records the outcome of a call to an external service, for the metrics and for
+// `muster dp status`. err is nil after a success, which is cheap to report. kind is a constant, such
+// as "redis". address is a URL or host:port; credentials, path and query are removed from it.
+func (h *Host) ReportDependency(kind, address string, err error) {
+	h.dependencies.Report(h.Group, kind, address, err)
+}
+
+// FailingDependencies returns the external services that are failing.
+func (h *Host) FailingDependencies() []*musterv1.FailingDependency { return h.dependencies.Failing() }
+
 // Add adds plugins, before any other use of the host. Steps run in the order of their plugins.
-func (h *Host) Add(plugins ...Plugin) { h.plugins = append(h.plugins, plugins...) }
+func (h *Host) Add(plugins ...Plugin) {
+	for _, p := range plugins {
+		p.Authenticates = p.Authenticates || catalog.PluginNamed(p.Name).Is(catalog.Authenticates)
+		h.plugins = append(h.plugins, p)
+	}
+}
 
 // Register adds the gRPC services of the plugins.
 func (h *Host) Register(s grpc.ServiceRegistrar) {

@@ -21,7 +21,9 @@ type Request struct {
 	Host string
 	// Path is normalised and still escaped. Query has no question mark.
 	Path, Query string
-	Header      http.Header
+	// Target is the path and query as the client sent them, empty if the data plane does not know.
+	Target string
+	Header http.Header
 	// Client is the client's address, as trusted proxies and real-ip say.
 	Client netip.Addr
 	// Upgrade: the client asks for another protocol. What follows the headers is no body, and has no end.
@@ -30,6 +32,10 @@ type Request struct {
 	Identifying []string
 	// ReadBody is how the data plane reads the whole body, nil if there is none. Steps call Body.
 	ReadBody func() ([]byte, error)
+
+	// MaxBody is a limit in bytes that the data plane enforces while it streams the body, 0 for none. Only
+	// the step of client-control sets it, which Envoy calls without the request's headers.
+	MaxBody int64
 
 	body          []byte
 	bodyErr       error

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"regexp"
 )
 
 // MaxResponse is the length of the longest response body that steps can rewrite or copy, in bytes.
@@ -20,6 +21,7 @@ type Response struct {
 	rewrites []func([]byte) []byte
 	copies   []func([]byte)
 	held     []byte
+	whole    bool // a rewrite needs the whole body
 }
 
 // Text returns an answer in plain text.
@@ -44,6 +46,13 @@ func Unreadable(err error) *Response {
 // RewriteBody holds the body back until it is whole, and sends what f makes of it. f must not change its
 // argument. A body of more than MaxResponse bytes breaks the response off: f may be there to hide something.
 func (r *Response) RewriteBody(f func([]byte) []byte) {
+	r.RewriteEvents(f)
+	r.whole = true
+}
+
+// RewriteEvents is RewriteBody for a stream of server-sent events: f gets each event, with its empty
+// line, once that has arrived. MaxResponse then limits an event, and CopyBody copies nothing.
+func (r *Response) RewriteEvents(f func([]byte) []byte) {
 	r.Header.Del("Content-Length")
 	r.rewrites = append(r.rewrites, f)
 }
@@ -67,6 +76,9 @@ func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
 		}
 		r.held, r.copies = nil, nil
 	}
+	if r.Rewrites() && !r.whole {
+		return r.passEvents(part, last), nil
+	}
 	if r.WantsBody() {
 		r.held = append(r.held, part...)
 	}
@@ -84,6 +96,25 @@ func (r *Response) Pass(part []byte, last bool) ([]byte, error) {
 	}
 	r.held, r.copies, r.rewrites = nil, nil, nil
 	return part, nil
+}
+
+// endOfEvent matches the end of a line and an empty one.
+var endOfEvent = regexp.MustCompile(`\n\r?\n|\r\r`)
+
+func (r *Response) passEvents(part []byte, last bool) []byte {
+	var out []byte
+	from := max(0, len(r.held)-2) // what precedes it has no end of an event
+	r.held = append(r.held, part...)
+	for at := endOfEvent.FindIndex(r.held[from:]); at != nil; at = endOfEvent.FindIndex(r.held) {
+		end := from + at[1]
+		out = append(out, r.rewritten(r.held[:end:end])...)
+		r.held, from = r.held[end:], 0
+	}
+	if last {
+		out = append(out, r.rewritten(r.held)...)
+		r.held, r.copies, r.rewrites = nil, nil, nil
+	}
+	return out
 }
 
 func (r *Response) rewritten(body []byte) []byte {

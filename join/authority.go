@@ -17,6 +17,9 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/rotation"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -24,13 +27,20 @@ import (
 type Authority struct {
 	cert *x509.Certificate
 	key  crypto.Signer
+	// record has the other trusted CAs and the certificates to present. It is shared.
+	record *musterv1.ClusterAuthority
+}
+
+// newAuthority returns a CA that has never been rotated.
+func newAuthority(cert *x509.Certificate, key crypto.Signer) *Authority {
+	return &Authority{cert, key, &musterv1.ClusterAuthority{Certificate: cert.Raw}}
 }
 
 // authorityYears is how long an authority lasts. Nothing renews it.
 const authorityYears = 20
 
 // clockSkew is how far the clocks of two machines may differ.
-const clockSkew = 5 * time.Minute
+const clockSkew = rotation.Backdate
 
 // NewAuthority makes an authority for a SPIFFE trust domain.
 func NewAuthority(trustDomain string, now time.Time) (*Authority, error) {
@@ -40,17 +50,20 @@ func NewAuthority(trustDomain string, now time.Time) (*Authority, error) {
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial(),
-		Subject:      pkix.Name{CommonName: authorityName(trustDomain)},
+		Subject:      pkix.Name{CommonName: authorityName(trustDomain), SerialNumber: rand.Text()}, // distinct from its successors
 		URIs:         []*url.URL{{Scheme: "spiffe", Host: trustDomain}},
 		NotBefore:    now.Add(-clockSkew), NotAfter: now.AddDate(authorityYears, 0, 0),
-		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
+		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, // no path length: it cross-signs its successor
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("create the cluster's CA: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
-	return &Authority{cert, key}, err
+	if err != nil {
+		return nil, fmt.Errorf("create the cluster's CA: %w", err)
+	}
+	return newAuthority(cert, key), nil
 }
 
 func authorityName(trustDomain string) string { return "muster " + trustDomain }
@@ -75,13 +88,15 @@ func LoadAuthority(kept *musterv1.ClusterAuthority) (*Authority, error) {
 	if !ok || len(cert.URIs) != 1 {
 		return nil, errors.New("load the cluster's CA: it is not a muster CA")
 	}
-	return &Authority{cert, signer}, nil
+	return &Authority{cert, signer, kept}, nil
 }
 
 // Kept returns the authority as the cluster keeps it.
 func (a *Authority) Kept() (*musterv1.ClusterAuthority, error) {
 	key, err := x509.MarshalPKCS8PrivateKey(a.key)
-	return &musterv1.ClusterAuthority{Certificate: a.cert.Raw, Key: key}, err
+	kept := proto.CloneOf(a.record)
+	kept.Key = key
+	return kept, err
 }
 
 // TrustDomain is the SPIFFE trust domain of the authority's certificates.
@@ -90,8 +105,15 @@ func (a *Authority) TrustDomain() string { return a.cert.URIs[0].Host }
 // Fingerprint is the SHA-256 of the authority's certificate.
 func (a *Authority) Fingerprint() [sha256.Size]byte { return sha256.Sum256(a.cert.Raw) }
 
-// PEM returns the authority's certificate.
-func (a *Authority) PEM() []byte { return certificatePEM(a.cert.Raw) }
+// PEM returns the authority's certificate, followed during a rotation by those of the other trusted CAs.
+func (a *Authority) PEM() []byte { return chainPEM(rotation.Trusted(a.record)) }
+
+func chainPEM(certs [][]byte) (text []byte) {
+	for _, der := range certs {
+		text = append(text, certificatePEM(der)...)
+	}
+	return text
+}
 
 func certificatePEM(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
@@ -138,8 +160,13 @@ func (s Subject) path() string {
 	return "/server/" + s.ID
 }
 
-// Issue signs a certificate for a key. It returns the certificate and the authority's, PEM.
+// Issue signs a certificate for a key. It returns the certificate and the chain to present with it, PEM.
+// The authority's own certificate comes last.
 func (a *Authority) Issue(to Subject, key crypto.PublicKey, now time.Time, lifetime time.Duration) ([]byte, error) {
+	// The date shows that the holder has the current CAs, even if this server's clock is behind.
+	if changed := rotation.ChangedAt(a.record); now.Before(changed) && changed.Sub(now) < clockSkew/2 {
+		now = changed
+	}
 	template := &x509.Certificate{
 		SerialNumber: serial(),
 		Subject:      pkix.Name{CommonName: to.ID},
@@ -168,13 +195,13 @@ func (a *Authority) Issue(to Subject, key crypto.PublicKey, now time.Time, lifet
 	if err != nil {
 		return nil, fmt.Errorf("sign a certificate for %s: %w", to.path(), err)
 	}
-	return append(certificatePEM(der), a.PEM()...), nil
+	return append(certificatePEM(der), chainPEM(rotation.Presented(a.record))...), nil
 }
 
-// SubjectOf returns whom a certificate of the authority names, if it is valid.
+// SubjectOf returns whom a certificate of a trusted CA names, if it is valid.
 func (a *Authority) SubjectOf(cert *x509.Certificate, now time.Time) (Subject, error) {
 	roots := x509.NewCertPool()
-	roots.AddCert(a.cert)
+	roots.AppendCertsFromPEM(a.PEM())
 	if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
 		return Subject{}, err
 	}

@@ -18,5 +18,5 @@ func ReadAuthority(certFile, keyFile string, now time.Time) (*Authority, error) 
 	if !signs || !cert.IsCA || len(cert.URIs) != 1 || cert.URIs[0].Scheme != "spiffe" || now.After(cert.NotAfter) {
 		return nil, fmt.Errorf("%s must be a valid CA certificate with one URI, spiffe://TRUST_DOMAIN", certFile)
 	}
-	return &Authority{cert: cert, key: key}, nil
+	return newAuthority(cert, key), nil
 }

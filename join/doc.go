@@ -3,5 +3,6 @@
 //
 // [Token] and [Authority] are values: what is signed and who may ask is for the server to
 // decide (package server/joinapi). [Keeper] is the other side, in each process that joins:
-// it keeps a certificate in a directory, which may also come from a [Source] elsewhere.
+// it keeps a certificate in a directory, which may also come from a [Source] elsewhere, together
+// with the cluster's current CAs and server addresses.
 package join

@@ -1,6 +1,7 @@
 package join
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/atomicfile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -24,6 +26,7 @@ const (
 	identityFile  = "identity.pem" // the certificate, the authority's and the key: one file, so that they change together
 	authorityFile = "ca.pem"       // what the certificates of others must chain to
 	tokenFile     = "token.sha256" // the hash of the join token that gave the certificate
+	clusterFile   = "cluster.json" // the servers' addresses, and the version of the authorities
 )
 
 // Files returns the files in a directory with a certificate: one of the certificate and its key,
@@ -32,12 +35,22 @@ func Files(dir string) (identity, authorities string) {
 	return filepath.Join(dir, identityFile), filepath.Join(dir, authorityFile)
 }
 
+// Joined reports whether a directory has held a certificate, even if that is now damaged or missing.
+func Joined(dir string) bool {
+	return slices.ContainsFunc([]string{identityFile, tokenFile, clusterFile}, func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil || errors.Is(err, os.ErrPermission)
+	})
+}
+
 // Identity is a process's certificate of the cluster's authority, as read from a directory. It is
 // immutable.
 type Identity struct {
 	cert    tls.Certificate
 	subject Subject
 	roots   *x509.CertPool
+	// identity and authorities are the content of the files.
+	identity, authorities []byte
 }
 
 // Subject returns whom the certificate names.
@@ -76,50 +89,50 @@ func (a *Authority) Provide(dir string, to Subject, now time.Time, lifetime time
 	return keep(dir, &musterv1.JoinResponse{Certificate: cert, Authorities: a.PEM()}, key)
 }
 
-// keep writes a certificate and its key.
+// keep writes a certificate and its key. It validates them first, so that an invalid certificate never
+// replaces a working one.
 func keep(dir string, resp *musterv1.JoinResponse, key *ecdsa.PrivateKey) (*Identity, error) {
+	id, err := issued(resp, key)
+	if err != nil {
+		return nil, err
+	}
+	return id, id.save(dir)
+}
+
+// issued returns the identity of a new certificate and its key.
+func issued(resp *musterv1.JoinResponse, key *ecdsa.PrivateKey) (*Identity, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return nil, err
 	}
-	identity := append(resp.GetCertificate(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
-	return write(dir, identity, resp.GetAuthorities())
-}
-
-// write validates before it writes, so that an invalid certificate never replaces a working one.
-func write(dir string, identity, authorities []byte) (*Identity, error) {
-	id, err := parse(identity, authorities)
+	id, err := parse(append(resp.GetCertificate(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...), resp.GetAuthorities())
 	if err != nil {
 		return nil, fmt.Errorf("invalid new certificate: %w", err)
-	}
-	err = os.MkdirAll(dir, 0o700)
-	if err == nil { // the authorities first: a new certificate may need them
-		err = replace(filepath.Join(dir, authorityFile), authorities)
-	}
-	if err == nil {
-		err = replace(filepath.Join(dir, identityFile), identity)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("save a certificate: %w", err)
 	}
 	return id, nil
 }
 
-// replace writes a file of mode 0600 atomically.
-func replace(file string, content []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(file), ".new-*")
-	if err != nil {
-		return err
+// save writes the identity's files.
+func (id *Identity) save(dir string) error {
+	err := os.MkdirAll(dir, 0o700)
+	if err == nil { // the authorities first: a new certificate may need them
+		err = replace(filepath.Join(dir, authorityFile), id.authorities)
 	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(content)
 	if err == nil {
-		err = f.Sync()
+		err = replace(filepath.Join(dir, identityFile), id.identity)
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
+	if err != nil {
+		return fmt.Errorf("save a certificate: %w", err)
 	}
-	return os.Rename(f.Name(), file)
+	return nil
+}
+
+// replace writes a file of mode 0600 atomically, unless it already has the content.
+func replace(file string, content []byte) error {
+	if old, err := os.ReadFile(file); err == nil && bytes.Equal(old, content) {
+		return nil
+	}
+	return atomicfile.Write(file, content, 0o600)
 }
 
 // Read reads the certificate in a directory. It may have expired.
@@ -139,13 +152,41 @@ func Read(dir string) (*Identity, error) {
 	return id, nil
 }
 
+// salvage reads a certificate whose file of authorities is lost. It trusts the issuer, which ends
+// the stored chain. It returns nil if that is not possible.
+func salvage(dir string) *Identity {
+	identity, _ := os.ReadFile(filepath.Join(dir, identityFile)) // without it there are no certificates
+	chain := certificatesIn(identity)
+	if len(chain) < 2 || chain[0].CheckSignatureFrom(chain[len(chain)-1]) != nil {
+		return nil
+	}
+	id, _ := parse(identity, certificatePEM(chain[len(chain)-1].Raw)) // nil after an error
+	return id
+}
+
+// certificatesIn returns the valid certificates in PEM text.
+func certificatesIn(text []byte) (certs []*x509.Certificate) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certs = append(certs, cert)
+		}
+	}
+	return certs
+}
+
+// trustsAnyOf reports whether the identity trusts one of some authorities, PEM.
+func (id *Identity) trustsAnyOf(authorities []byte) bool {
+	trusted := certificatesIn(id.authorities)
+	return slices.ContainsFunc(certificatesIn(authorities), func(c *x509.Certificate) bool { return slices.ContainsFunc(trusted, c.Equal) })
+}
+
 // parse reads the PEM content of the two files of a directory.
 func parse(identity, authorities []byte) (*Identity, error) {
 	cert, err := tls.X509KeyPair(identity, identity)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", identityFile, err)
 	}
-	id := &Identity{cert: cert, roots: x509.NewCertPool()}
+	id := &Identity{cert: cert, roots: x509.NewCertPool(), identity: identity, authorities: authorities}
 	if id.subject, err = subjectOf(cert.Leaf); err != nil {
 		return nil, fmt.Errorf("%s: %w", identityFile, err)
 	}
@@ -154,6 +195,9 @@ func parse(identity, authorities []byte) (*Identity, error) {
 	}
 	return id, nil
 }
+
+// expired reports whether the certificate has expired. A nil Identity has.
+func (id *Identity) expired() bool { return id == nil || time.Now().After(id.Expires()) }
 
 // Check returns an error if the certificate has expired or names somebody else.
 func (id *Identity) Check(role musterv1.JoinRole, name string, now time.Time) error {

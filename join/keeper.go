@@ -4,25 +4,16 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/status"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -35,207 +26,308 @@ type KeeperConfig struct {
 	Role  musterv1.JoinRole
 	ID    string
 	Hosts []string
-	// Token is a join token. It is used when Dir has no valid certificate, or one for another token,
-	// which may be revoked.
+	// Token is a join token. It is used when Dir has no certificate that can be renewed, or one for
+	// another token, which may be revoked.
 	Token string
-	// Servers are the host:port of xDS ports of servers or relays. Default: the token's.
+	// Servers are the host:port of xDS ports of servers or relays. Default: the token's, or else those
+	// of the last start.
 	Servers []string
 	// Source, if set, gives the certificates in place of the cluster. Token and Hosts do not count then.
 	Source Source
 	Logger *slog.Logger
 }
 
-// Keeper keeps a certificate of the cluster's authority in a directory, and renews it. Its
-// methods may be called concurrently.
+// Keeper keeps a certificate of the cluster's authority in a directory, and renews it. It also keeps the
+// cluster's current CAs and servers there. Its methods may be called concurrently, except that only one of
+// Run, Await, Update and Renew may run at a time.
 type Keeper struct {
-	cfg     KeeperConfig
-	current atomic.Pointer[Identity]
+	cfg      KeeperConfig
+	token    *Token // nil without one
+	unusable error  // why Dir had no certificate of this process
+	current  atomic.Pointer[Identity]
+	servers  atomic.Pointer[[]string]
+	streams  streams
+
+	group    string // see RequireGroup
+	newToken bool   // the token has neither given the current certificate nor been refused
+	next     int    // the index of the server to ask first
+
+	mu      sync.Mutex
+	cluster storedCluster
+	latest  *musterv1.WatchClusterResponse
+	early   time.Time     // when to renew because the CAs have changed; zero if they have not
+	changed chan struct{} // closed and replaced when current or early changes
 }
 
-// NewKeeper returns a Keeper that has a certificate. It trades the token for one if the directory
-// has none that is valid.
+// NewKeeper returns a Keeper that has a valid certificate. It gets one if the directory has none.
 func NewKeeper(ctx context.Context, cfg KeeperConfig) (*Keeper, error) {
-	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	k := &Keeper{cfg: cfg}
-	if cfg.Source != nil {
-		return k, k.firstOffer(ctx)
+	k, err := OpenKeeper(cfg)
+	if err != nil {
+		return nil, err
 	}
-	var token Token
-	if cfg.Token != "" {
-		var err error
-		if token, err = ParseToken(cfg.Token); err != nil {
+	if err := k.CheckServers(); err != nil {
+		return nil, err
+	}
+	if !k.Identity().expired() {
+		k.Try(ctx)
+		return k, nil
+	}
+	if cfg.Source != nil {
+		return k, k.firstOffer(ctx, sourceTimeout)
+	}
+	return k, k.refresh(ctx)
+}
+
+// OpenKeeper returns a Keeper for whatever the directory has, without contacting anybody: its certificate
+// may be expired or missing until Run gets one. It is for a process that can serve in the meantime.
+// It may know no servers; see [Keeper.CheckServers].
+func OpenKeeper(cfg KeeperConfig) (*Keeper, error) {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	k := &Keeper{cfg: cfg, changed: make(chan struct{}), streams: streams{open: map[*stream]bool{}, opened: make(chan struct{}, 1)}}
+	if cfg.Token != "" && cfg.Source == nil {
+		token, err := ParseToken(cfg.Token)
+		if err != nil {
 			return nil, err
 		}
-		if len(k.cfg.Servers) == 0 {
-			k.cfg.Servers = token.Servers
+		k.token = &token
+		k.newToken = !k.traded()
+		if len(cfg.Servers) == 0 {
+			cfg.Servers = token.Servers
 		}
 	}
-	if len(k.cfg.Servers) == 0 {
-		return nil, errors.New("join: no server addresses are configured or contained in the token")
+	k.setCluster(readCluster(cfg.Dir).configuredWith(cfg.Servers))
+	id, err := Read(cfg.Dir)
+	if err != nil && cfg.Source == nil {
+		if id = salvage(cfg.Dir); id != nil {
+			cfg.Logger.Warn("the file of CAs is unusable; trusting the issuer of the certificate", "error", err)
+			err = nil
+		}
 	}
-	kept, err := Read(cfg.Dir)
 	if err == nil {
-		err = kept.Check(cfg.Role, cfg.ID, time.Now())
+		err = id.Check(cfg.Role, cfg.ID, time.Time{})
 	}
-	if err != nil && cfg.Token == "" {
-		return nil, fmt.Errorf("join: a join token is needed: %w", err)
-	}
-	if err != nil {
-		return k, k.trade(ctx, token)
-	}
-	k.current.Store(kept)
-	traded, _ := os.ReadFile(filepath.Join(cfg.Dir, tokenFile)) // without it the token counts as new
-	if hash := token.Hash(); cfg.Token != "" && !bytes.Equal(traded, hash[:]) {
-		ctx, cancel := context.WithTimeout(ctx, callTimeout) // the process must start without servers, too
-		defer cancel()
-		if err := k.trade(ctx, token); err != nil {
-			cfg.Logger.Warn("no certificate was issued for the join token; keeping the one on disk", "error", err)
+	if k.unusable = err; err == nil {
+		if err := k.use(id); err != nil {
+			cfg.Logger.Warn("cannot update the directory of the certificate", "error", err)
 		}
 	}
 	return k, nil
 }
 
-// trade gets a certificate for a token.
-func (k *Keeper) trade(ctx context.Context, token Token) error {
-	req := &musterv1.JoinRequest{Proof: &musterv1.JoinRequest_Token{Token: token.Secret[:]}}
-	if err := k.obtain(ctx, req, nil, pinned(token, k.cfg.Role)); err != nil {
-		return err
-	}
-	hash := token.Hash()
-	return replace(filepath.Join(k.cfg.Dir, tokenFile), hash[:])
+// traded reports whether the token gave the certificate on disk.
+func (k *Keeper) traded() bool {
+	stored, _ := os.ReadFile(filepath.Join(k.cfg.Dir, tokenFile)) // without it the token counts as new
+	hash := k.token.Hash()
+	return bytes.Equal(stored, hash[:])
 }
 
-// Servers returns the host:port of the xDS ports at which the process joined.
-func (k *Keeper) Servers() []string { return k.cfg.Servers }
+// Try makes one short attempt to get a certificate, if that may change the process's identity: when there
+// is none, a new token or a Source. It logs a failure. Call it before Run.
+func (k *Keeper) Try(ctx context.Context) {
+	if k.cfg.Source != nil {
+		_ = k.firstOffer(ctx, time.Second) // it logs what the Source says
+		return
+	}
+	if k.token == nil || k.Identity() != nil && !k.newToken {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := k.trade(ctx); err != nil {
+		k.cfg.Logger.Warn("no certificate was issued for the join token; starting with what is on disk", "error", err)
+	}
+}
+
+// Await returns when the Keeper has a certificate, which may have expired. It retries while no server
+// responds, and fails if there is no token or the token is refused.
+func (k *Keeper) Await(ctx context.Context) error {
+	for failures := 0; k.Identity() == nil; failures++ {
+		if k.cfg.Source != nil {
+			return k.firstOffer(ctx, sourceTimeout)
+		}
+		err := k.refresh(ctx)
+		if err == nil || isRefusal(err) || k.Identity() != nil {
+			return err
+		}
+		k.cfg.Logger.Warn("cannot join yet, retrying", "error", err)
+		if !sleep(ctx, k.backoff(failures), nil) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// Servers returns the host:port of the xDS ports to connect to: the configured ones, then the other
+// servers of the cluster if a server has named them. The slice is shared; do not modify it.
+func (k *Keeper) Servers() []string { return *k.servers.Load() }
+
+var errNoServers = errors.New("no server addresses are configured or contained in the token")
+
+// CheckServers returns an error if the Keeper needs servers and knows none. It will not learn any.
+func (k *Keeper) CheckServers() error {
+	if len(k.Servers()) > 0 || k.cfg.Source != nil {
+		return nil
+	}
+	return fmt.Errorf("join: %w, and %s is missing or damaged: restart with server addresses or a join token", errNoServers, filepath.Join(k.cfg.Dir, clusterFile))
+}
 
 // Files returns the [Files] of the directory.
 func (k *Keeper) Files() (identity, authorities string) { return Files(k.cfg.Dir) }
 
-// Identity returns the certificate in use.
+// Identity returns the certificate in use. It is nil until a Keeper from [OpenKeeper] has one.
 func (k *Keeper) Identity() *Identity { return k.current.Load() }
 
-// TLS returns the configuration of one connection to a server or relay of the cluster.
-func (k *Keeper) TLS() (*tls.Config, error) { return k.current.Load().client(), nil }
+// Changed returns a channel that is closed at the next change of the certificate or the CAs, after the
+// files were written.
+func (k *Keeper) Changed() <-chan struct{} {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.changed
+}
 
-// Run renews the certificate after half of its life, until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
-	if k.cfg.Source != nil {
-		return k.follow(ctx)
+// TLS returns the configuration of one connection to a server or relay of the cluster.
+func (k *Keeper) TLS() (*tls.Config, error) {
+	id := k.Identity()
+	if id == nil {
+		return nil, errors.New("join: there is no certificate yet")
 	}
-	timer := time.NewTimer(0)
-	defer timer.Stop()
+	return id.client(), nil
+}
+
+// use saves an identity and the cluster, and puts the identity to use even if that fails: a full disk must
+// not disconnect the process. k.mu must be held.
+func (k *Keeper) use(id *Identity) error {
+	err := id.save(k.cfg.Dir)
+	if err == nil && k.cfg.Source == nil {
+		err = k.cluster.save(k.cfg.Dir)
+	}
+	k.current.Store(id)
+	close(k.changed)
+	k.changed = make(chan struct{})
+	return err
+}
+
+// RequireGroup makes Run fail when it gets a certificate for another group than the one that the process
+// has started to serve. Call it before Run.
+func (k *Keeper) RequireGroup(id string) { k.group = id }
+
+func (k *Keeper) checkGroup() error {
+	if id := k.Identity(); id != nil && k.group != "" && id.subject.Group != k.group {
+		return fmt.Errorf("the new certificate is for group %s, but this process started with group %s: start it again", id.subject.Group, k.group)
+	}
+	return nil
+}
+
+// Run keeps the certificate valid until ctx ends. It renews it after half of its life, or soon after the
+// CAs have changed, and uses the token if it cannot be renewed. See also [Keeper.DialOption].
+func (k *Keeper) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	defer cancel()
+	if k.cfg.Source != nil {
+		parts.Go(func() { k.follow(ctx) })
+	} else {
+		parts.Go(func() { k.watch(ctx) })
+		parts.Go(func() { k.renew(ctx) })
+	}
 	for {
-		id := k.current.Load()
-		wait := time.Until(id.RenewAt())
-		if wait <= 0 {
-			err := k.Renew(ctx)
-			if err == nil {
-				k.cfg.Logger.Info("certificate renewed", "expires", k.current.Load().Expires())
-				continue
-			}
-			if ctx.Err() == nil {
-				k.cfg.Logger.Warn("the certificate could not be renewed yet", "expires", id.Expires(), "error", err)
-			}
-			wait = min(max(id.lifetime()/20, time.Second), time.Hour)
+		changed := k.Changed()
+		if err := k.checkGroup(); err != nil {
+			return err
 		}
-		timer.Reset(wait)
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-timer.C:
+		case <-changed:
 		}
 	}
 }
 
-// Renew gets a new certificate for the one in use. Do not call it while Run runs.
-func (k *Keeper) Renew(ctx context.Context) error {
-	old := k.current.Load()
-	return k.obtain(ctx, &musterv1.JoinRequest{}, old, old.client())
+// renew gets a certificate whenever one is due, until ctx ends.
+func (k *Keeper) renew(ctx context.Context) {
+	k.next = rand.IntN(1 << 16) // spreads the renewals of a fleet
+	for failures := 0; ctx.Err() == nil; {
+		changed := k.Changed()
+		if wait := k.untilDue(); wait > 0 && !k.newToken {
+			failures = 0
+			sleep(ctx, min(wait, time.Minute), changed) // timers stand still while a machine is suspended
+			continue
+		}
+		k.report(ctx, k.refresh(ctx))
+		sleep(ctx, k.backoff(failures), nil) // after a success too: the new certificate may be due at once
+		failures++
+	}
 }
 
-// obtain asks the servers, one after the other, for a certificate for a new key, and keeps it.
-func (k *Keeper) obtain(ctx context.Context, req *musterv1.JoinRequest, old *Identity, config *tls.Config) error {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
+// report logs the outcome of a refresh.
+func (k *Keeper) report(ctx context.Context, err error) {
+	switch id := k.Identity(); {
+	case ctx.Err() != nil:
+	case err == nil:
+		k.cfg.Logger.Info("certificate renewed", "expires", id.Expires())
+	case id.expired():
+		k.cfg.Logger.Error("there is no valid certificate; no changes arrive until a new one is issued", "error", err)
+	default:
+		k.cfg.Logger.Warn("the certificate could not be renewed yet", "expires", id.Expires(), "error", err)
+	}
+}
+
+// untilDue returns the time until a new certificate is needed.
+func (k *Keeper) untilDue() time.Duration {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	id := k.Identity()
+	if id == nil {
+		return 0
+	}
+	return min(time.Until(id.RenewAt()), time.Until(cmp.Or(k.early, id.RenewAt())))
+}
+
+// refresh makes one attempt to get a certificate. It prefers a renewal to a token that it has used
+// before, because the token may have a limited number of uses.
+func (k *Keeper) refresh(ctx context.Context) error {
+	switch {
+	case k.Identity() == nil && k.token == nil:
+		return refusedError{fmt.Errorf("join: a join token is needed: %w", k.unusable)}
+	case k.Identity() == nil:
+		return k.trade(ctx)
+	case k.newToken:
+		err := k.trade(ctx)
+		if err != nil && k.untilDue() <= 0 && k.Renew(ctx) == nil {
+			return nil
+		}
 		return err
 	}
-	if req.SigningRequest, err = x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key); err != nil {
+	err := k.Renew(ctx)
+	if err == nil || k.token == nil || !isRefusal(err) && !k.Identity().expired() {
 		return err
 	}
-	if old != nil {
-		signature, err := old.cert.PrivateKey.(crypto.Signer).Sign(rand.Reader, renewalDigest(req.SigningRequest), crypto.SHA256)
-		if err != nil {
-			return err
-		}
-		req.Proof = &musterv1.JoinRequest_Renewal{Renewal: &musterv1.JoinRenewal{Certificate: old.cert.Leaf.Raw, Signature: signature}}
+	if second := k.trade(ctx); second != nil {
+		return errors.Join(err, second)
 	}
-	req.Role, req.Id, req.Hosts = k.cfg.Role, k.cfg.ID, k.cfg.Hosts
-	var failures []error
-	for _, server := range k.cfg.Servers {
-		resp, err := call(ctx, server, config, req)
-		if err != nil {
-			failures = append(failures, fmt.Errorf("%s: %s", server, status.Convert(err).Message()))
-			if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Unimplemented {
-				continue
-			}
-			break // another server would answer the same
-		}
-		now, err := keep(k.cfg.Dir, resp, key)
-		if err != nil {
-			return err
-		}
-		k.current.Store(now)
-		return nil
-	}
-	return fmt.Errorf("join: no certificate: %w", errors.Join(failures...))
+	return nil
 }
 
-// callTimeout limits one call, so that the next server gets its turn.
-const callTimeout = 5 * time.Second
-
-func call(ctx context.Context, server string, config *tls.Config, req *musterv1.JoinRequest) (*musterv1.JoinResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	conn, err := grpc.NewClient(server, grpc.WithTransportCredentials(credentials.NewTLS(config)))
-	if err != nil {
-		return nil, err
+// backoff returns the wait after an attempt. Its limit leaves at least ten attempts between the time to
+// renew and the expiry, and lets a readmission take effect soon.
+func (k *Keeper) backoff(failures int) time.Duration {
+	limit := 5 * time.Second
+	if id := k.Identity(); id != nil {
+		limit = min(max(id.lifetime()/20, time.Second), 30*time.Second)
 	}
-	defer conn.Close()
-	return musterv1.NewJoinServiceClient(conn).Join(ctx, req)
+	wait := min(time.Second<<min(failures, 5), limit)
+	return wait/2 + rand.N(wait/2)
 }
 
-// renewalDigest is what the holder of a certificate signs to renew it.
-func renewalDigest(signingRequest []byte) []byte {
-	sum := sha256.Sum256(append([]byte("muster renewal"), signingRequest...))
-	return sum[:]
-}
-
-// CheckRenewal returns the certificate that a request renews, if its key signed the request.
-func CheckRenewal(r *musterv1.JoinRenewal, signingRequest []byte) (*x509.Certificate, error) {
-	cert, err := x509.ParseCertificate(r.GetCertificate())
-	if err != nil {
-		return nil, err
+// sleep waits until d has passed or wake is closed, and reports whether ctx is still live.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	case <-wake:
 	}
-	key, ok := cert.PublicKey.(*ecdsa.PublicKey)
-	if !ok || !ecdsa.VerifyASN1(key, renewalDigest(signingRequest), r.GetSignature()) {
-		return nil, errors.New("the request is not signed with the certificate's key")
-	}
-	return cert, nil
-}
-
-// pinned is the configuration of the first connection, when only the token knows the authority.
-func pinned(t Token, role musterv1.JoinRole) *tls.Config {
-	return &tls.Config{
-		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // VerifyConnection does it
-		VerifyConnection: func(cs tls.ConnectionState) error {
-			for _, cert := range cs.PeerCertificates {
-				if sha256.Sum256(cert.Raw) == t.Authority && len(cert.URIs) == 1 {
-					roots := x509.NewCertPool()
-					roots.AddCert(cert)
-					return serves(cs, roots, cert.URIs[0].Host, Subject{Role: role})
-				}
-			}
-			return errors.New("the peer does not belong to the cluster that issued the join token")
-		},
-	}
+	return ctx.Err() == nil
 }

@@ -163,7 +163,7 @@ func TestPeerVerification(t *testing.T) {
 
 func TestPinned_RefusesCAWithoutTrustDomain(t *testing.T) {
 	root := sign(newCA(), "", isCA)
-	ca := &Authority{root.Leaf, root.PrivateKey.(crypto.Signer)}
+	ca := newAuthority(root.Leaf, root.PrivateKey.(crypto.Signer))
 	if handshake(pinned(NewToken(ca, nil), dataPlane), sign(ca, domain+"/server/a"), 0) == nil {
 		t.Error("accepted")
 	}
@@ -329,11 +329,12 @@ func TestNewKeeper_StoredCertificate(t *testing.T) {
 		"invalid token": {good, ca.PEM(), servers, "mjt-x", false},
 		"refused token": {nil, nil, servers, NewToken(ca, nil).String(), false},
 		"refused token beside a valid certificate": {good, ca.PEM(), servers, NewToken(ca, nil).String(), true},
-		"another id":    {identityPEM(sign(ca, domain+"/relay/s")), ca.PEM(), servers, "", false},
-		"another role":  {identityPEM(sign(ca, domain+"/server/r")), ca.PEM(), servers, "", false},
-		"expired":       {identityPEM(sign(ca, domain+"/relay/r", expired)), ca.PEM(), servers, "", false},
-		"no key":        {certificatePEM(sign(ca, domain+"/relay/r").Leaf.Raw), ca.PEM(), servers, "", false},
-		"empty CA file": {good, nil, servers, "", false},
+		"another id":                      {identityPEM(sign(ca, domain+"/relay/s")), ca.PEM(), servers, "", false},
+		"another role":                    {identityPEM(sign(ca, domain+"/server/r")), ca.PEM(), servers, "", false},
+		"expired":                         {identityPEM(sign(ca, domain+"/relay/r", expired)), ca.PEM(), servers, "", false},
+		"no key":                          {certificatePEM(sign(ca, domain+"/relay/r").Leaf.Raw), ca.PEM(), servers, "", false},
+		"empty CA file":                   {good, nil, servers, "", false},
+		"empty CA file beside the issuer": {append(slices.Clone(good), ca.PEM()...), nil, servers, "", true},
 	} {
 		dir := t.TempDir()
 		identity, authorities := Files(dir)
@@ -381,6 +382,8 @@ func TestKeeper_Renew(t *testing.T) {
 		"first server unavailable": {[]string{fails(codes.Unavailable), signs}, true},
 		"first server times out":   {[]string{fails(codes.DeadlineExceeded), signs}, true},
 		"first server too old":     {[]string{fails(codes.Unimplemented), signs}, true},
+		"first server has no CA":   {[]string{fails(codes.FailedPrecondition), signs}, true},
+		"first server fails":       {[]string{fails(codes.Internal), signs}, true},
 		"first server refuses":     {[]string{fails(codes.PermissionDenied), signs}, false},
 		"server of another CA":     {[]string{serveJoin(t, newCA(), func(*musterv1.JoinResponse) error { return nil })}, false},
 		"certificate for another key": {[]string{serveJoin(t, ca, func(r *musterv1.JoinResponse) error {

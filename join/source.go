@@ -25,25 +25,20 @@ type Source func(ctx context.Context, offer func([]Offer, error)) error
 // sourceTimeout is how long a first start waits for a Source, which may start at the same time.
 const sourceTimeout = 30 * time.Second
 
-// firstOffer waits for a certificate of the Source. A valid one on disk will do: a data plane must start
-// while the authority is away.
-func (k *Keeper) firstOffer(ctx context.Context) error {
-	if kept, err := Read(k.cfg.Dir); err == nil && kept.Check(k.cfg.Role, k.cfg.ID, time.Now()) == nil {
-		k.current.Store(kept)
-	}
-	wait := sourceTimeout
-	if k.Identity() != nil {
-		wait = time.Second
-	}
+// firstOffer waits for a certificate of the Source.
+func (k *Keeper) firstOffer(ctx context.Context, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	last := errors.New("it does not respond")
 	err := k.cfg.Source(ctx, func(offers []Offer, err error) {
+		if last == nil {
+			return
+		}
 		if last = k.accept(offers, err); last == nil {
 			cancel()
 		}
 	})
-	if k.Identity() != nil {
+	if last == nil {
 		return nil
 	}
 	if ctx.Err() != nil {
@@ -53,14 +48,14 @@ func (k *Keeper) firstOffer(ctx context.Context) error {
 }
 
 // follow keeps what the Source offers, until ctx ends.
-func (k *Keeper) follow(ctx context.Context) error {
+func (k *Keeper) follow(ctx context.Context) {
 	again := time.NewTicker(callTimeout)
 	defer again.Stop()
 	for {
 		_ = k.cfg.Source(ctx, func(offers []Offer, err error) { _ = k.accept(offers, err) }) // accept logs
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case <-again.C:
 		}
 	}
@@ -84,9 +79,14 @@ func (k *Keeper) keepOffer(offers []Offer) error {
 			others = append(others, o.ID)
 			continue
 		}
-		id, err := write(k.cfg.Dir, o.Identity, o.Authorities)
+		id, err := parse(o.Identity, o.Authorities)
+		if err != nil {
+			return fmt.Errorf("invalid new certificate: %w", err)
+		}
+		k.mu.Lock()
+		err = k.use(id)
+		k.mu.Unlock()
 		if err == nil {
-			k.current.Store(id)
 			k.cfg.Logger.Info("certificate received", "id", o.ID, "expires", id.Expires())
 		}
 		return err

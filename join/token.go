@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net"
 	"strings"
+
+	"github.com/musterhq/muster/internal/rotation"
 )
 
 // TokenPrefix starts every join token, so that scanners recognise a leaked one.
@@ -27,7 +29,7 @@ type Token struct {
 
 // NewToken returns a token with a random secret.
 func NewToken(authority *Authority, servers []string) Token {
-	t := Token{Authority: authority.Fingerprint(), Servers: servers}
+	t := Token{Authority: [sha256.Size]byte(rotation.Pin(authority.record)), Servers: servers}
 	_, _ = rand.Read(t.Secret[:]) // never fails since Go 1.24
 	return t
 }

@@ -38,7 +38,8 @@ func Verify(m *musterv1.Manifest, keys []ed25519.PublicKey) error {
 	return ErrSignature
 }
 
-// statement returns the signed bytes: every field in a fixed order, each with its length.
+// statement returns the signed bytes: the fields in a fixed order, each with its length. It lacks
+// group_created_at, as released relays could not verify it.
 func statement(m *musterv1.Manifest) []byte {
 	b := []byte("muster.v1.Manifest\x00")
 	field := func(v []byte) {

@@ -29,6 +29,7 @@ package() {
   install -D -m 0644 LICENSE "$root/usr/share/doc/muster/copyright"
   install -D -m 0644 examples/systemd/server.yaml "$root/usr/share/doc/muster/examples/cluster-server.yaml"
   install -D -m 0644 examples/alerts.yaml "$root/usr/share/doc/muster/examples/alerts.yaml"
+  install -D -m 0644 -t "$root/usr/share/doc/muster/examples/grafana" examples/grafana/*.json
   install -D -m 0755 packaging/deb/postinst "$root/DEBIAN/postinst"
   echo /etc/muster/server.yaml >"$root/DEBIAN/conffiles"
   cat >"$root/DEBIAN/control" <<CONTROL

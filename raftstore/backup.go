@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
@@ -26,10 +27,12 @@ type SnapshotInfo struct {
 	Bytes int64
 	// Checksum is over the content, log index and term left out.
 	Checksum [32]byte
+	// Stale is set for a file that SaveStaleSnapshot wrote.
+	Stale bool
 }
 
 func describe(s *state.State, size int64) (SnapshotInfo, error) {
-	info := SnapshotInfo{Epoch: s.Epoch(), Index: s.Index(), Term: s.Term(), Bytes: size}
+	info := SnapshotInfo{Epoch: s.Epoch(), Index: s.Index(), Term: s.Term(), Bytes: size, Stale: s.Stale()}
 	for g := range s.Groups() {
 		info.Groups++
 		info.Resources += g.View().Len()
@@ -45,8 +48,29 @@ func (s *Store) SaveSnapshot(ctx context.Context, w io.Writer) (SnapshotInfo, er
 	if err := s.ReadIndex(ctx); err != nil {
 		return SnapshotInfo{}, err
 	}
-	// A state never changes, so writing it out slowly holds nothing up.
-	st := s.State()
+	return save(ctx, w, s.State())
+}
+
+// SaveStaleSnapshot is SaveSnapshot without a quorum. It writes the state that a recovery of this
+// server alone would produce, which may lack acknowledged writes and contain unacknowledged ones. The
+// file is marked as stale.
+func (s *Store) SaveStaleSnapshot(ctx context.Context, w io.Writer) (SnapshotInfo, error) {
+	if err := s.waitStarted(ctx); err != nil {
+		return SnapshotInfo{}, err
+	}
+	if s.raft.LastIndex() == 0 {
+		return SnapshotInfo{}, fmt.Errorf("%w: this server has no data yet", ErrNotReady)
+	}
+	// After a restart without a quorum, nothing after the newest snapshot has been applied.
+	st, err := s.replayLog()
+	if err != nil {
+		return SnapshotInfo{}, fmt.Errorf("%w: %w", ErrNotReady, err)
+	}
+	return save(ctx, w, st.WithStale(true))
+}
+
+// save writes a backup. A state never changes, so writing it out slowly holds nothing up.
+func save(ctx context.Context, w io.Writer, st *state.State) (SnapshotInfo, error) {
 	counted := &countingWriter{w: w}
 	buffered := bufio.NewWriterSize(counted, 64<<10)
 	if err := writeSnapshotFor(level.Reader(ctx), buffered, st); err != nil {
@@ -111,25 +135,51 @@ func (c *countingReader) Read(p []byte) (int, error) {
 // RestoreSnapshot replaces the state of the whole cluster with a snapshot file's. The whole
 // file is checked first. The epoch rises above both the cluster's and the file's, so that
 // data planes accept the restored state as newer. Pending writes may have an unknown outcome.
+// Credentials that the cluster has revoked stay revoked.
 func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) (SnapshotInfo, error) {
+	info, _, err := s.RestoreSnapshotAt(ctx, r, 0)
+	return info, err
+}
+
+// maxMinEpoch leaves room to count up from an epoch that an operator chose.
+const maxMinEpoch = 1 << 48
+
+// RestoreSnapshotAt is RestoreSnapshot with a lower bound for the new epoch. It also returns warnings
+// for the operator about CAs, API keys and join tokens.
+func (s *Store) RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uint64) (info SnapshotInfo, warnings []string, err error) {
 	ctx, cancel := s.bound(ctx)
 	defer cancel()
-	if err := s.waitStarted(ctx); err != nil {
-		return SnapshotInfo{}, err
+	if minEpoch > maxMinEpoch {
+		return info, nil, &state.InvalidError{Field: "min_epoch", Reason: fmt.Sprintf("is above %d", uint64(maxMinEpoch))}
 	}
 	// Checked here, to spare the leader a bad file.
 	st, err := readSnapshot(r)
 	if err != nil {
-		return SnapshotInfo{}, err
+		return info, nil, err
 	}
-	if has, needs := level.Reader(ctx), st.Level(); has < needs {
-		return SnapshotInfo{}, fmt.Errorf("%w: the snapshot needs level %s on every server", ErrRefused, needs)
+	servers := level.Reader(ctx)
+	if needs := st.Level(); servers < needs {
+		return info, nil, fmt.Errorf("%w: the snapshot needs level %s on every server", ErrRefused, needs)
 	}
-	var info SnapshotInfo
+	if err := s.ReadIndex(ctx); err != nil {
+		return info, nil, err
+	}
+	st, current := st.WithEpoch(max(minEpoch, 1)-1), s.State()
+	expected, err := s.withTrust(st, current, servers)
+	if err != nil {
+		return info, nil, err
+	}
+	warnings = trustWarnings(st, current, expected, time.Now())
+	if servers < level.Newest && current.SharesHistory(st) {
+		st = expected // an older leader would take the backup's keys and tokens
+	}
 	err = s.askLeader(ctx, func(ctx context.Context) error {
-		info, err = s.restore(ctx, st)
+		info, err = s.restore(ctx, st, servers)
 		return err
 	}, func(ctx context.Context, client musterv1.PeerServiceClient) (*musterv1.StoreError, error) {
+		if servers >= level.Newest {
+			ctx = metadata.AppendToOutgoingContext(ctx, allCurrentKey, "true")
+		}
 		ctx, sent := withSent(ctx)
 		answer, err := sendSnapshot(ctx, client, st)
 		if err != nil && sent.Load() {
@@ -137,12 +187,15 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) (SnapshotInfo,
 			return nil, &unknownError{err}
 		}
 		if err == nil && answer.GetError() == nil {
-			info, err = describe(st.WithEpoch(answer.GetEpoch()), 0)
+			info, err = describe(expected.WithEpoch(answer.GetEpoch()), 0)
 		}
 		return answer.GetError(), err
 	})
-	return info, err
+	return info, warnings, err
 }
+
+// allCurrentKey is in the metadata of a forwarded restore if all servers are at level 3.
+const allCurrentKey = "muster-servers-level-3"
 
 const snapshotChunk = 256 << 10
 
@@ -180,15 +233,32 @@ func (s *Store) restoreAsLeader(ctx context.Context, r io.Reader) (SnapshotInfo,
 	}
 	ctx, cancel := s.bound(ctx)
 	defer cancel()
-	return s.restore(ctx, st)
+	servers := level.Oldest
+	if len(metadata.ValueFromIncomingContext(ctx, allCurrentKey)) > 0 {
+		servers = level.Newest
+	}
+	return s.restore(ctx, st, servers)
 }
 
-// restore replaces the current state, on the leader.
-func (s *Store) restore(ctx context.Context, st *state.State) (SnapshotInfo, error) {
+// restore replaces the current state, on the leader. servers is the lowest level in the cluster.
+func (s *Store) restore(ctx context.Context, backup *state.State, servers level.Level) (SnapshotInfo, error) {
+	return s.replaceState(ctx, func(current *state.State) (*state.State, error) {
+		st, err := s.withTrust(backup, current, servers)
+		if err != nil {
+			return nil, err
+		}
+		return st.WithEpoch(max(st.Epoch(), current.Epoch()) + 1).WithAuditOf(current), nil
+	})
+}
+
+// replaceState makes every server install the state that next derives from the leader's. No write
+// commits between the two. next must raise the epoch.
+func (s *Store) replaceState(ctx context.Context, next func(current *state.State) (*state.State, error)) (SnapshotInfo, error) {
 	if err := s.dog.check(); err != nil {
 		return SnapshotInfo{}, err
 	}
-	if !s.leads() {
+	term := s.leader.term.Load()
+	if term == 0 || !s.leads() {
 		return SnapshotInfo{}, &NotLeaderError{}
 	}
 	if !s.restoring.CompareAndSwap(false, true) {
@@ -202,12 +272,11 @@ func (s *Store) restore(ctx context.Context, st *state.State) (SnapshotInfo, err
 	// No proposal is pending and none can begin. Raft gives the restored state the next
 	// index, so the state must have that one.
 	index := s.raft.LastIndex()
-	if st.Authority() == nil || len(s.servers()) > 1 {
-		// Servers could not reach each other while some have certificates of another authority.
-		st = st.WithAuthority(s.State().Authority())
+	st, err := next(s.State())
+	if err != nil {
+		return SnapshotInfo{}, err
 	}
-	st = st.WithRevoked(s.State().Revoked().All()...) // a stolen certificate stays stolen
-	st = st.WithEpoch(max(st.Epoch(), s.State().Epoch())+1).At(index+1, s.raft.CurrentTerm()).WithAuditOf(s.State())
+	st = st.At(index+1, term).WithStale(false)
 	file, size, err := s.stage(st)
 	if err != nil {
 		return SnapshotInfo{}, err
@@ -216,6 +285,10 @@ func (s *Store) restore(ctx context.Context, st *state.State) (SnapshotInfo, err
 	plain, err := s.staged(file)
 	if err != nil {
 		return SnapshotInfo{}, err
+	}
+	if s.raft.CurrentTerm() != term {
+		// The gate does not stop other leaders, whose writes st would lack.
+		return SnapshotInfo{}, &NotLeaderError{}
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index, Size: size}
 	if err := s.raft.Restore(meta, plain, restoreTimeout); err != nil {
@@ -256,7 +329,7 @@ func (s *Store) stageInto(file io.Writer, st *state.State) (int64, error) {
 	var secret io.WriteCloser
 	if s.cfg.AtRest != nil {
 		var err error
-		if secret, err = s.cfg.AtRest.Encrypt(file); err != nil {
+		if secret, err = s.snaps.keys.Load().Encrypt(file); err != nil {
 			return 0, err
 		}
 		file = secret
@@ -278,7 +351,7 @@ func (s *Store) staged(file io.Reader) (io.Reader, error) {
 	if s.cfg.AtRest == nil {
 		return file, nil
 	}
-	return s.cfg.AtRest.Decrypt(file)
+	return s.snaps.keys.Load().Decrypt(file)
 }
 
 // lockGate waits for pending proposals; new ones are refused meanwhile. It does not queue

@@ -122,6 +122,36 @@ func (s *Store) CertificateExpiry() time.Time {
 	return s.wire.certs.current().cert.Leaf.NotAfter
 }
 
+// ReloadCertificate makes the raft port use changed certificate files at once.
+func (s *Store) ReloadCertificate() {
+	if s.wire == nil || s.wire.certs == nil {
+		return
+	}
+	c := s.wire.certs
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.looked = time.Time{}
+}
+
+// trusts reports whether the peer of an open connection still chains to a trusted CA. It verifies
+// again only after the files have changed. Only the sweep may call it.
+func (c *certs) trusts(conn *peerConn) bool {
+	l := c.current()
+	if conn.checked != l && l.verify(x509.ExtKeyUsageAny)(conn.state) != nil {
+		return false
+	}
+	conn.checked = l
+	return true
+}
+
+// Certificate returns the raft port's certificate; nil without TLS. Do not modify it.
+func (s *Store) Certificate() *x509.Certificate {
+	if s.wire == nil || s.wire.certs == nil {
+		return nil
+	}
+	return s.wire.certs.current().cert.Leaf
+}
+
 func (c *certs) stamps() (s [3]fileStamp) {
 	for i, path := range []string{c.files.CertFile, c.files.KeyFile, c.files.CAFile} {
 		if info, err := os.Stat(path); err == nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 )
 
 // MaxCommand bounds an encoded command, in bytes, before compression: 50,000 services
@@ -69,7 +70,7 @@ const (
 	// A change of a group's managed_by: older servers must stop at it.
 	typeClaimGroup          = 31
 	typeCommitGatewayFields = 32
-	// A new group of level 3, or a commit that sets a level: servers below level 3 must stop at it.
+	// A new group of level 3, or a commit that sets a level or deletes secrets: servers below level 3 must stop at it.
 	// Objects of level 3 need no type of their own, because they come only after such an entry.
 	typeLevel3 = 33
 )
@@ -81,7 +82,7 @@ const NewestEntry = typeCommitGatewayFields
 func commandType(cmd *musterv1.Command) uint16 {
 	switch cmd.GetCommand().(type) {
 	case *musterv1.Command_CreateGroup:
-		if cmd.GetCreateGroup().GetLevel() > uint32(level.Oldest) {
+		if cmd.GetCreateGroup().GetLevel() > uint32(level.Oldest) || cmd.GetCreateGroup().GetMinDataPlanes() > 0 || cmd.GetCreateGroup().GetRollout() != "" {
 			return typeLevel3
 		}
 		return typeCreateGroup
@@ -90,13 +91,16 @@ func commandType(cmd *musterv1.Command) uint16 {
 	case *musterv1.Command_DeleteGroup:
 		return typeDeleteGroup
 	case *musterv1.Command_Commit:
-		if cmd.GetCommit().GetLevel() != 0 {
+		if cmd.GetCommit().GetLevel() != 0 || len(cmd.GetCommit().GetDeletedSecrets()) > 0 || cmd.GetCommit().GetRollout() != nil {
 			return typeLevel3
 		}
 		return typeCommit
 	case *musterv1.Command_RaiseEpoch:
 		return typeRaiseEpoch
 	case *musterv1.Command_ChangeGroup:
+		if slices.Contains(cmd.GetChangeGroup().GetFields(), state.FieldRollout) || slices.Contains(cmd.GetChangeGroup().GetFields(), "min_data_planes") || cmd.GetChangeGroup().GetExpectedUpdatedAt() != nil {
+			return typeLevel3
+		}
 		if slices.Contains(cmd.GetChangeGroup().GetFields(), "managed_by") {
 			return typeClaimGroup
 		}
@@ -104,12 +108,20 @@ func commandType(cmd *musterv1.Command) uint16 {
 	case *musterv1.Command_ChangeApiKeys:
 		return typeChangeAPIKeys
 	case *musterv1.Command_ChangeJoining:
+		if cmd.GetChangeJoining().GetAuthority().GetVersion() != 0 {
+			return typeLevel3
+		}
 		return typeChangeJoining
 	case *musterv1.Command_RevokeCertificates:
 		return typeRevokeCertificates
+	case *musterv1.Command_Readmit:
+		return typeLevel3
 	case *musterv1.Command_AddAudit:
 		return typeAddAudit
 	case *musterv1.Command_SetQuota:
+		if state.QuotaLevel(cmd.GetSetQuota().GetQuota()) > level.Oldest {
+			return typeLevel3
+		}
 		return typeSetQuota
 	}
 	return 0
@@ -173,6 +185,9 @@ func sealEntry(version, flags byte, typ uint16, body []byte) []byte {
 	return out
 }
 
+// isDeflated reports whether the body of a checked entry is compressed.
+func isDeflated(entry []byte) bool { return entry[3]&flagDeflate != 0 }
+
 func entrySum(entry []byte) uint32 {
 	return crc32.Update(crc32.Checksum(entry[:6], castagnoli), castagnoli, entry[headerSize:])
 }
@@ -205,7 +220,7 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 		return nil, fmt.Errorf("version %d, flags %#x, type %d: %w", version, flags, typ, ErrIncompatible)
 	}
 	body := entry[headerSize:]
-	if flags&flagDeflate != 0 {
+	if isDeflated(entry) {
 		var err error
 		if body, err = inflate(body, MaxCommand); err != nil {
 			return nil, fmt.Errorf("inflate: %w: %w", ErrPoison, err)
@@ -216,7 +231,10 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 		return nil, fmt.Errorf("%w: %w", ErrPoison, err)
 	}
 	if g := cmd.GetCreateGroup(); g != nil && typ == typeCreateGroup {
-		g.Level = 0 // an older server passed the field on without knowing it, and made a group of level 2
+		g.Level, g.MinDataPlanes, g.Rollout = 0, 0, "" // an older server passed the fields on without knowing them, and made a group of level 2
+	}
+	if q := cmd.GetSetQuota().GetQuota(); q != nil && typ == typeSetQuota {
+		q.CompiledBytes, q.DenyXdsResources = nil, nil // an older server passed them on without acting on them
 	}
 	if is := commandType(cmd); is != typ && (is != typeCommit || !isCommit(typ)) {
 		return nil, fmt.Errorf("%w: the entry has type %d, but its command has type %d", ErrPoison, typ, commandType(cmd))

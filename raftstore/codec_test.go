@@ -95,11 +95,30 @@ func examples() map[string]*musterv1.Command {
 		"revoke_certificates": {Author: "alice", Time: at, Command: &musterv1.Command_RevokeCertificates{RevokeCertificates: &musterv1.Revocation{
 			Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "g", Id: "gw-1",
 		}}},
+		"readmit": {Author: "alice", Time: at, Command: &musterv1.Command_Readmit{Readmit: &musterv1.Readmission{
+			Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "g", Id: "gw-1", Until: at,
+		}}},
 		"change_joining": {Author: "alice", Time: at, Command: &musterv1.Command_ChangeJoining{ChangeJoining: &musterv1.ChangeJoiningCommand{
 			Change: &musterv1.ChangeJoiningCommand_CreateToken{CreateToken: &musterv1.JoinToken{
 				Sha256: []byte("0123456789abcdef0123456789abcdef"), Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, Group: "g",
 				ExpiresAt: at, Uses: proto.Uint32(2),
 			}},
+		}}},
+		"start_rollout": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
+			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: &musterv1.Resource{
+				Kind: &musterv1.Resource_Upstream{Upstream: &musterv1.Upstream{Id: "u", Nodes: []*musterv1.Node{{Host: "10.0.0.2", Port: 80}}}},
+			}}}},
+			Rollout: &musterv1.RolloutTransition{
+				Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Cohort: []string{"gw-1"}, DataPlanes: 20,
+				Plan: &musterv1.RolloutPlan{Steps: []*musterv1.RolloutStep{{Percent: 5, Approve: true}, {Percent: 100}}},
+			},
+		}}},
+		"abort_rollout": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
+			Group: "g", Rollout: &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: 2},
+		}}},
+		"create_group_with_plan": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Rollout: "5%:2m"}}},
+		"set_default_plan": {Author: "alice", Time: at, Command: &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{
+			Group: &musterv1.Group{Id: "g", Rollout: "5%:2m"}, Fields: []string{"rollout"},
 		}}},
 		"raise_epoch": {Author: "muster", Time: at, Command: &musterv1.Command_RaiseEpoch{RaiseEpoch: &musterv1.RaiseEpochCommand{AtLeast: 9}}},
 	}
@@ -147,6 +166,7 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"commit_plugin": 17, "commit_settings": 17, "commit_shared": 17, "commit_consumer_groups": 17,
 		"commit_secrets": 17, "commit_listeners": 17, "commit_gateway_fields": 17,
 		"create_group_level3": 33, "set_level": 33,
+		"start_rollout": 33, "abort_rollout": 33, "create_group_with_plan": 33, "set_default_plan": 33,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {
@@ -182,10 +202,14 @@ func wrapHex(data []byte) string {
 
 func TestDecodeCommand_GoldenEntryForEachType(t *testing.T) {
 	seen := map[uint16]bool{}
+	oneof := (&musterv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("command")
 	for _, cmd := range examples() {
 		seen[commandType(cmd)] = true
+		if commandType(cmd) == typeLevel3 { // the commands that level 3 added share this type
+			seen[uint16(cmd.ProtoReflect().WhichOneof(oneof).Number())] = true
+		}
 	}
-	fields := (&musterv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("command").Fields()
+	fields := oneof.Fields()
 	for i := range fields.Len() {
 		if f := fields.Get(i); !seen[uint16(f.Number())] {
 			t.Errorf("no golden entry of type %d, %s", f.Number(), f.Name())
@@ -370,4 +394,15 @@ func FuzzDecodeCommand(f *testing.F) {
 			t.Errorf("%v became %v, %v", cmd, again, err)
 		}
 	})
+}
+
+func TestCodec_DeletingASecretNeedsLevel3(t *testing.T) {
+	cmd := &musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", DeletedSecrets: []string{"$env://A"}}}}
+	entry, err := encodeCommand(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || commandType(got) != typeLevel3 {
+		t.Errorf("entry %x decodes to %v, %v", entry[:headerSize], got, err)
+	}
 }

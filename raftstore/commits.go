@@ -31,16 +31,25 @@ type follower struct {
 	term, index, indexTerm uint64
 	committed              uint64 // the commit index that it was sent
 	busy                   int    // messages in flight, which may carry a newer one
+
+	turn chan struct{} // one slot; see takeTurn
+}
+
+// at returns the follower at an address. Its counters are guarded by f.mu.
+func (f *followers) at(addr raft.ServerAddress) *follower {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.byAddr[addr] == nil {
+		f.byAddr[addr] = &follower{turn: make(chan struct{}, 1)}
+	}
+	return f.byAddr[addr]
 }
 
 // begin records a message in flight; end records whether the follower accepted it.
 func (f *followers) begin(addr raft.ServerAddress, m *raft.AppendEntriesRequest) (end func(accepted bool)) {
+	one := f.at(addr)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.byAddr[addr] == nil {
-		f.byAddr[addr] = &follower{}
-	}
-	one := f.byAddr[addr]
 	one.busy++
 	return func(accepted bool) {
 		f.mu.Lock()
@@ -82,6 +91,16 @@ func (f *followers) commitMessage(addr raft.ServerAddress, term, commit uint64) 
 		return nil
 	}
 	return &raft.AppendEntriesRequest{Term: term, PrevLogEntry: one.index, PrevLogTerm: one.indexTerm, LeaderCommitIndex: min(commit, one.index)}
+}
+
+// stored returns up to which index a follower is known to have the log of the leader of a term.
+func (f *followers) stored(addr raft.ServerAddress, term uint64) uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if one := f.byAddr[addr]; one != nil && one.term == term {
+		return one.index
+	}
+	return 0
 }
 
 // keepOnly forgets servers that have left the cluster.

@@ -22,9 +22,14 @@ const (
 	maxTrailing = 64 << 20
 )
 
-// countReplay counts a command that the next start would replay.
-func (f *fsm) countReplay(cmd *musterv1.Command) {
-	if f.replay.Add(int64(proto.Size(cmd))) > f.replayLimit.Load() {
+// countReplay counts a command that the next start would replay, by its uncompressed size. entry is
+// what it was decoded from.
+func (f *fsm) countReplay(cmd *musterv1.Command, entry []byte) {
+	size := len(entry) - headerSize
+	if isDeflated(entry) {
+		size = proto.Size(cmd)
+	}
+	if f.replay.Add(int64(size)) > f.replayLimit.Load() {
 		select {
 		case f.long <- struct{}{}:
 		default:
@@ -93,13 +98,23 @@ func (l *logStore) trailing(entries uint64) uint64 {
 	if err != nil {
 		return entries
 	}
-	bytes := 0
+	var known map[uint64]int
+	if previous := l.trailingSizes.Load(); previous != nil {
+		known = *previous
+	}
+	sizes, bytes := map[uint64]int{}, 0
+	defer l.trailingSizes.Store(&sizes)
 	for n := range min(entries, last) {
-		var entry raft.Log
-		if l.BoltStore.GetLog(last-n, &entry) != nil {
-			return entries // there are no more
+		size, found := known[last-n]
+		if !found {
+			var entry raft.Log
+			if l.BoltStore.GetLog(last-n, &entry) != nil {
+				return entries // there are no more
+			}
+			size = len(entry.Data)
 		}
-		if bytes += len(entry.Data); bytes > maxTrailing {
+		sizes[last-n] = size
+		if bytes += size; bytes > maxTrailing {
 			return n
 		}
 	}

@@ -69,6 +69,12 @@ func TestTrailing_FewLargeEntries(t *testing.T) {
 	if n := l.trailing(3); n != 3 {
 		t.Errorf("%d entries stay, of 3", n)
 	}
+	if err := l.StoreLog(&raft.Log{Index: 21, Data: make([]byte, 10<<20), Type: raft.LogBarrier}); err != nil {
+		t.Fatal(err)
+	}
+	if n := l.trailing(100); n != 11 {
+		t.Errorf("%d entries stay after one of 10 MiB, want it and 10 of 5 MiB", n)
+	}
 }
 
 func TestLogCache_KeepsNewestEntriesUpToASize(t *testing.T) {

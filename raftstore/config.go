@@ -73,6 +73,9 @@ type Config struct {
 	// ApplyTimeout bounds Apply and ReadIndex when their context has no
 	// deadline. Default 10 s.
 	ApplyTimeout time.Duration
+	// BehindAfter is how long the server may lack a committed entry before it is no longer
+	// ready. Default 5 s.
+	BehindAfter time.Duration
 
 	// SnapshotThreshold is after how many log entries a snapshot is taken (earlier if they
 	// are large), SnapshotInterval how often that is checked, TrailingLogs how many
@@ -113,7 +116,7 @@ type Autopilot struct {
 	// DeadAfter is how long a server must have been out of reach to count as
 	// dead. Default 24 h.
 	DeadAfter time.Duration
-	// interval is how often the servers are checked. Default 1 s.
+	// interval is how often the servers are checked, and check themselves. Default 1 s.
 	interval time.Duration
 }
 
@@ -140,6 +143,7 @@ func (c Config) withDefaults() Config {
 	def(&c.ElectionTimeout, max(c.HeartbeatTimeout, 500*time.Millisecond))
 	def(&c.LeaderLease, c.HeartbeatTimeout/2)
 	def(&c.ApplyTimeout, 10*time.Second)
+	def(&c.BehindAfter, 5*time.Second)
 	def(&c.rpcTimeout, rpcTimeout)
 	def(&c.SnapshotInterval, time.Minute)
 	if c.SnapshotThreshold == 0 {

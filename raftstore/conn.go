@@ -31,7 +31,11 @@ type peerConn struct {
 	// id is the server that the peer's certificate names; empty in plaintext.
 	id string
 	// cert is the peer's certificate; nil in plaintext.
-	cert   *x509.Certificate
+	cert *x509.Certificate
+	// state is the result of the handshake, and checked the files that it was last verified against.
+	state   tls.ConnectionState
+	checked *loadedCerts
+
 	forget func(*peerConn)
 	ended  func() // called once it is closed; may be nil
 	once   sync.Once
@@ -133,7 +137,7 @@ func (w *wire) greet(ctx context.Context, raw net.Conn) (*peerConn, error) {
 func (c *peerConn) adopt(cs tls.ConnectionState) {
 	leaf := cs.PeerCertificates[0]
 	_, c.id, _ = serverIdentity(leaf) // verified during the handshake
-	c.cert = leaf
+	c.cert, c.state = leaf, cs
 	c.proto = cs.NegotiatedProtocol
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -16,6 +18,30 @@ func (s *Store) Leaderless() time.Duration {
 		return 0
 	}
 	return time.Since(time.Unix(0, since))
+}
+
+// currentLeader returns the leader, or empty strings. A candidate has none, although raft keeps the old
+// one if its last heartbeat arrives after it has transferred leadership to this server.
+func (s *Store) currentLeader() (raft.ServerAddress, raft.ServerID) {
+	if s.raft.State() == raft.Candidate {
+		return "", ""
+	}
+	return s.raft.LeaderWithID()
+}
+
+// noteLeader records whether there is a leader. It reads raft's state, because raft handles
+// heartbeats concurrently, so its observations can arrive out of order.
+func (s *Store) noteLeader() {
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	if _, id := s.currentLeader(); id == "" {
+		s.leaderlessSince.CompareAndSwap(0, time.Now().UnixNano())
+	} else {
+		s.voteRequested.Store(0)
+		s.leaderlessSince.Store(0)
+		s.removed.Store(false)
+	}
+	s.turns.wake()
 }
 
 // Removed reports whether the cluster has removed this server. It can join again with an

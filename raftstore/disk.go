@@ -46,6 +46,9 @@ type logStore struct {
 	fatal func(error)
 	// sealer encrypts the entries of commands; nil leaves them in plaintext.
 	sealer *atrest.Sealer
+	// trailingSizes holds, by index, the sizes that the last call of trailing saw, so that each snapshot
+	// reads only the new entries. The size of an entry that a new leader replaced is an estimate.
+	trailingSizes atomic.Pointer[map[uint64]int]
 }
 
 type write struct {
@@ -380,7 +383,7 @@ func freeBytes(dir string) (uint64, error) {
 	return st.Bavail * uint64(st.Bsize), nil
 }
 
-// removeLeftovers removes the temporary files of a snapshot, or of writeFileSync, that a crash
+// removeLeftovers removes the temporary files of a snapshot, or of atomicfile, that a crash
 // interrupted: nothing else would, and snapshots are large.
 func removeLeftovers(dir string) error {
 	for _, pattern := range []string{filepath.Join("snapshots", "*.tmp"), "*.tmp-*", "restore-*"} {
@@ -395,30 +398,4 @@ func removeLeftovers(dir string) error {
 		}
 	}
 	return nil
-}
-
-// writeFileSync writes a small file atomically and durably.
-func writeFileSync(path string, data []byte, mode os.FileMode) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.Write(data)
-	err = errors.Join(err, tmp.Chmod(mode), tmp.Sync(), tmp.Close())
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(tmp.Name(), path); err != nil {
-		return err
-	}
-	return syncDir(filepath.Dir(path))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -145,16 +145,13 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 	refused := func(m *member) bool {
 		_, err := m.Apply(testCtx(t), putService("g", "a", ""))
 		var full *DiskFullError
-		return errors.As(err, &full) && full.Free == 1<<20 && full.Floor == 64<<20
+		return errors.As(err, &full) && full.Free == 30<<20 && full.Floor == 64<<20
 	}
-	eventually(t, "writes to be refused", func() bool {
-		if now := c.leader(); now != leader { // as may happen on a busy machine
-			disks[leader.id].free.Store(1 << 40)
-			leader, follower = now, leader
-		}
-		disks[leader.id].free.Store(1 << 20)
-		return refused(leader)
-	})
+	for _, m := range []*member{follower, c.followers()[1], leader} {
+		disks[m.id].free.Store(30 << 20)
+		eventually(t, "it is noticed", func() bool { return m.dog.check() != nil })
+	}
+	eventually(t, "writes to be refused", func() bool { return refused(leader) })
 	if !refused(follower) {
 		t.Error("not refused when forwarded")
 	}
@@ -165,11 +162,21 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 	if err := follower.ReadIndex(testCtx(t)); err != nil {
 		t.Error(err)
 	}
-	disks[leader.id].free.Store(1 << 40)
+	// The one server that has room takes over.
+	disks[follower.id].free.Store(1 << 40)
 	eventually(t, "writes to be taken again", func() bool {
-		result, err := follower.Apply(testCtx(t), putService("g", "b", ""))
+		result, err := leader.Apply(testCtx(t), putService("g", "b", ""))
 		return err == nil && result.Err == nil
 	})
+	peers, err := follower.Peers(testCtx(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range peers {
+		if p.Reachable && p.DiskFull == p.Self {
+			t.Errorf("%+v", p)
+		}
+	}
 }
 
 func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {

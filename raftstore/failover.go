@@ -49,9 +49,6 @@ func (s *Store) runFailover(ctx context.Context) {
 				continue
 			}
 			s.logger.Info("the leader's process has exited; starting an election", "leader", leader)
-			// Raft asks each server for its vote only once: a connection from before that
-			// server's restart would lose the request.
-			s.wire.trans.CloseStreams()
 			if err := s.stand(); err != nil {
 				s.logger.Warn("cannot start an election", "error", err)
 			}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -13,15 +14,18 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 )
 
-// The fixture is never rewritten: every later version must read it.
-func TestReadSnapshot_Format2(t *testing.T) {
-	const path = "testdata/snapshots/format2.snap"
+// fixtureState reads a snapshot under testdata. A missing one is made from the commands, and then never
+// rewritten: every later version must read it.
+func fixtureState(t *testing.T, name string, commands ...*musterv1.Command) *state.State {
+	t.Helper()
+	path := "testdata/snapshots/" + name
 	if _, err := os.Stat(path); err != nil && *rewrite {
 		s := state.New()
-		for _, name := range []string{"create_group", "set_level"} {
-			s, _ = s.Apply(examples()[name])
+		for _, cmd := range commands {
+			s, _ = s.Apply(cmd)
 		}
 		var file bytes.Buffer
 		if err := errors.Join(writeSnapshot(&file, s), os.WriteFile(path, file.Bytes(), 0o600)); err != nil {
@@ -36,9 +40,36 @@ func TestReadSnapshot_Format2(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, _ := s.Group("prod")
+	return s
+}
+
+func TestReadSnapshot_Format2(t *testing.T) {
+	g, _ := fixtureState(t, "format2.snap", examples()["create_group"], examples()["set_level"]).Group("prod")
 	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Newest || raised.GetLevel() != 3 {
 		t.Errorf("read %v with the revision %v", g.Meta(), raised)
+	}
+}
+
+func TestReadSnapshot_RunningRollout(t *testing.T) {
+	all := examples()
+	stable := all["commit_shared"]
+	stable.GetCommit().Changes = stable.GetCommit().GetChanges()[:1]
+	s := fixtureState(t, "rollout.snap", all["create_group"], stable, all["start_rollout"])
+	node := func(g *state.Group) string {
+		e, _ := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: "u"})
+		return e.Resource.GetUpstream().GetNodes()[0].GetHost()
+	}
+	g, _ := s.Group("prod")
+	r, start := g.Rollout(), all["start_rollout"].GetCommit().GetRollout()
+	if r.GetId() != 2 || !slices.Equal(r.GetCohort(), start.GetCohort()) || !proto.Equal(r.GetPlan(), start.GetPlan()) {
+		t.Fatalf("read the rollout %v", r)
+	}
+	if node(g) != "10.0.0.2" || node(g.Stable()) != "10.0.0.1" || s.Level() != level.Newest {
+		t.Errorf("the candidate has %s and the stable side %s, at level %s", node(g), node(g.Stable()), s.Level())
+	}
+	s, result := s.Apply(all["abort_rollout"])
+	if g, _ = s.Group("prod"); result.Err != nil || node(g) != "10.0.0.1" || s.Level() != level.Oldest {
+		t.Errorf("after the abort the group has %s, at level %s: %v", node(g), s.Level(), result.Err)
 	}
 }
 

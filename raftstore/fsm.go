@@ -20,7 +20,8 @@ import (
 // ApplyBatch, Snapshot and Restore from one goroutine; state may be read from
 // any.
 type fsm struct {
-	state atomic.Pointer[state.State]
+	state  atomic.Pointer[state.State]
+	recent recentStates
 	// published is called after each new state was stored.
 	published func()
 	// halt is called once, when this server must not go on.
@@ -69,6 +70,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 		if f.halted == nil {
 			next = next.At(l.Index, l.Term)
+			f.recent.add(next)
 		}
 		answers[i] = entry
 	}
@@ -128,7 +130,7 @@ func (f *fsm) apply(s *state.State, index uint64, data []byte) (*state.State, ap
 		f.stop(fmt.Errorf("log entry %d: %w", index, err))
 		return s, applied{}
 	}
-	f.countReplay(cmd)
+	f.countReplay(cmd, data)
 	next, result, err := safely(s, cmd)
 	if err != nil {
 		// The panic's text and stack go to the log only: they may hold other callers' data.
@@ -173,6 +175,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	failpoint.Hit("restore")
 	f.replay.Store(0)
+	f.recent.reset()
+	f.recent.add(s)
 	f.state.Store(s)
 	f.published()
 	return nil

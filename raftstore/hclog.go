@@ -60,7 +60,7 @@ func isOrdinary(arg any) bool {
 	err, _ := arg.(error)
 	var op *net.OpError
 	return errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, io.EOF) ||
-		errors.Is(err, raft.ErrLogNotFound) || errors.As(err, &op) && op.Op == "dial"
+		errors.Is(err, context.Canceled) || errors.Is(err, raft.ErrLogNotFound) || errors.As(err, &op) && op.Op == "dial"
 }
 
 func (l *raftLogger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }

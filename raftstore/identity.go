@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+
+	"github.com/musterhq/muster/internal/atomicfile"
 )
 
 // boundID returns the id that a data directory is bound to; empty when it is a new one.
@@ -37,7 +39,7 @@ func bindID(dir, wanted string) (string, error) {
 	if wanted == "" {
 		wanted = uuid.NewString()
 	}
-	if err := writeFileSync(filepath.Join(dir, idFile), []byte(wanted+"\n"), 0o600); err != nil {
+	if err := atomicfile.Write(filepath.Join(dir, idFile), []byte(wanted+"\n"), 0o600); err != nil {
 		return "", fmt.Errorf("save server id: %w", err)
 	}
 	return wanted, nil

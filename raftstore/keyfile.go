@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
 
@@ -49,11 +50,8 @@ func (s *Store) openKeyFile() (*atrest.Keys, error) {
 	if wrapped != nil {
 		content = wrapped
 	}
-	if target, linkErr := filepath.EvalSymlinks(f.Path); linkErr == nil {
-		f.Path = target // replacing a link would leave the key in clear
-	}
 	if err == nil && (create || wrapped != nil) {
-		if err = writeFileSync(f.Path, content, 0o600); err == nil {
+		if err = f.write(content); err == nil {
 			s.logger.Info("wrote the key that encrypts the data directory", "file", f.Path, "wrapped", wrapped != nil)
 		}
 	}
@@ -61,4 +59,27 @@ func (s *Store) openKeyFile() (*atrest.Keys, error) {
 		return nil, fmt.Errorf("key file %s: %w", f.Path, err)
 	}
 	return keys, nil
+}
+
+// writeKeyFile replaces the keys in Config.KeyFile.
+func (s *Store) writeKeyFile(keys *atrest.Keys) error {
+	f, content := s.cfg.KeyFile, keys.Encode()
+	_, wrapped, err := atrest.Open(content, f.Wrapper)
+	if wrapped != nil {
+		content = wrapped
+	}
+	if err == nil {
+		err = f.write(content)
+	}
+	if err != nil {
+		return fmt.Errorf("key file %s: %w", f.Path, err)
+	}
+	return nil
+}
+
+func (f KeyFile) write(content []byte) error {
+	if target, err := filepath.EvalSymlinks(f.Path); err == nil {
+		f.Path = target // replacing a link would leave the key in clear
+	}
+	return atomicfile.Write(f.Path, content, 0o600)
 }

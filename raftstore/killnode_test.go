@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -92,23 +93,8 @@ func TestFailover_DoesNotWaitForHeartbeats(t *testing.T) {
 	for _, id := range []string{"a", "z"} { // one before and one after this one
 		nodes[id] = startNode(t, nodeSpec{Dir: t.TempDir(), ID: id, Addr: ports.Addr(t), Join: []string{self.RaftAddr}, Heartbeat: heartbeat})
 	}
-	ready := func() bool {
-		peers, err := s.Peers(testCtx(t))
-		n := 0
-		for _, p := range peers {
-			if p.Ready && p.Voter {
-				n++
-			}
-		}
-		return err == nil && n == 3
-	}
-	eventually(t, "three voters", ready)
 	for _, target := range []string{"a", "z"} {
-		eventually(t, target+" to lead", func() bool {
-			_ = s.TransferLeader(testCtx(t), target)
-			id, _, _ := s.Leader()
-			return id == target
-		})
+		leadThreeReadyVoters(t, s, target)
 		mustApply(t, s, putService("g", target, ""))
 		again := putService("g", target, "again")
 		again.RequestId = "again " + target // it may be repeated
@@ -119,11 +105,25 @@ func TestFailover_DoesNotWaitForHeartbeats(t *testing.T) {
 		t.Logf("%s killed: the next write took %s", target, pause)
 		shortest = min(shortest, pause)
 		nodes[target] = startNode(t, nodes[target].spec)
-		eventually(t, "all to be ready", ready)
 	}
 	if shortest > heartbeat/2 {
 		t.Errorf("a leader's end was noticed by its silence: the next write took %s at least", shortest)
 	}
+}
+
+// leadThreeReadyVoters makes target the leader once all servers are ready, so that the next failover
+// does not wait for a server that is still starting.
+func leadThreeReadyVoters(t *testing.T, s *Store, target string) {
+	t.Helper()
+	eventually(t, "three ready voters", func() bool {
+		peers, err := s.Peers(testCtx(t))
+		return err == nil && len(peers) == 3 && !slices.ContainsFunc(peers, func(p Peer) bool { return !p.Ready || !p.Voter })
+	})
+	eventually(t, target+" to lead", func() bool {
+		_ = s.TransferLeader(testCtx(t), target)
+		id, _, _ := s.Leader()
+		return id == target
+	})
 }
 
 // TestFailover_PausesWritesBriefly kills leaders that are processes of
@@ -142,8 +142,7 @@ func TestFailover_PausesWritesBriefly(t *testing.T) {
 	l := c.load(4, c.members...)
 	for round := range 4 {
 		target := []string{"a", "b"}[round%2]
-		eventually(t, target+" to keep up", func() bool { return s.TransferLeader(testCtx(t), target) == nil })
-		eventually(t, target+" to lead", func() bool { id, _, _ := s.Leader(); return id == target })
+		leadThreeReadyVoters(t, s, target)
 		l.await(t, 20)
 		l.resetGap()
 		nodes[target].kill()

@@ -163,7 +163,12 @@ func (s *Store) Drain(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if attempt == 2 || ctx.Err() != nil {
+		if errors.Is(err, errHandingOver) { // another transfer is running
+			attempt--
+			if sleep(ctx, 10*time.Millisecond) != nil {
+				return err
+			}
+		} else if attempt == 2 || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -192,30 +197,6 @@ func (s *Store) configuration() ([]raft.Server, uint64) {
 		return nil, 0
 	}
 	return future.Configuration().Servers, future.Index()
-}
-
-// transfer transfers leadership to a server, or to the most up-to-date one.
-func (s *Store) transfer(ctx context.Context, id string) error {
-	var future raft.Future
-	if id == "" {
-		future = s.raft.LeadershipTransfer()
-	} else {
-		addr := s.addressOf(id)
-		if addr == "" {
-			return fmt.Errorf("server %q: %w", id, ErrNotMember)
-		}
-		future = s.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(addr))
-	}
-	switch err := s.await(ctx, future); {
-	case err == nil:
-		return nil
-	case errors.Is(err, raft.ErrNotLeader):
-		return &NotLeaderError{} // ask the next leader
-	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return errHandingOver
-	default:
-		return fmt.Errorf("transfer leadership: %w", err)
-	}
 }
 
 // await waits for a raft future until ctx ends. Raft answers every future, at the latest when

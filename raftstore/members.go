@@ -42,6 +42,11 @@ type Status struct {
 	LogBytes, FreeBytes   uint64
 	// Joining holds the answers to this server's requests to join; empty while it makes none.
 	Joining string
+	// NotReady is the reason if Ready is false. Behind and Diverged are two of the reasons.
+	NotReady         string
+	Behind, Diverged bool
+	// Mismatches counts the comparisons in which another server's state differed from this one's.
+	Mismatches uint64
 }
 
 // Peer is a server of the cluster as another sees it.
@@ -60,6 +65,10 @@ type Peer struct {
 	AppliedIndex uint64
 	LastContact  time.Duration
 	Ready        bool
+	// These are as in Status. Servers of level 2 do not report them.
+	NotReady                   string
+	Behind, Diverged, DiskFull bool
+	FreeBytes                  uint64
 }
 
 // Status returns the state of this server.
@@ -73,8 +82,15 @@ func (s *Store) Status() (Status, error) {
 		ID: s.id, Address: string(s.trans.LocalAddr()), Role: roleName(s.raft.State()),
 		Term: number("term"), LastIndex: number("last_log_index"), LastTerm: number("last_log_term"),
 		CommitIndex: number("commit_index"), AppliedIndex: s.State().Index(), SnapshotIndex: number("last_snapshot_index"),
-		LastContact: s.lastContact(), Epoch: s.State().Epoch(), Ready: s.Ready() == nil && (s.cfg.Serves == nil || s.cfg.Serves()), DiskFull: s.dog.check() != nil,
+		LastContact: s.lastContact(), Epoch: s.State().Epoch(), DiskFull: s.dog.check() != nil,
+		Behind: s.Behind(), Diverged: s.Diverged() != nil, Mismatches: s.mismatches.Load(),
 	}
+	if err := s.Ready(); err != nil {
+		st.NotReady = err.Error()
+	} else if s.cfg.Serves != nil && !s.cfg.Serves() {
+		st.NotReady = "it has not published the changes that it has applied"
+	}
+	st.Ready = st.NotReady == ""
 	st.Leader, st.LeaderAddress, _ = s.Leader()
 	if why := s.joining.Load(); why != nil {
 		st.Joining = *why
@@ -143,6 +159,7 @@ func (s *Store) askPeer(ctx context.Context, p *Peer) {
 		return
 	}
 	p.Reachable, p.Role, p.LastIndex, p.AppliedIndex, p.LastContact, p.Ready = true, st.Role, st.LastIndex, st.AppliedIndex, st.LastContact, st.Ready
+	p.NotReady, p.Behind, p.Diverged, p.DiskFull, p.FreeBytes = st.NotReady, st.Behind, st.Diverged, st.DiskFull, st.FreeBytes
 }
 
 func (s *Store) statusOf(ctx context.Context, id string) (Status, error) {
@@ -163,6 +180,7 @@ func (s *Store) statusOf(ctx context.Context, id string) (Status, error) {
 	st := Status{
 		ID: m.GetId(), Address: m.GetAddress(), Role: m.GetRole(), Term: m.GetTerm(), LastIndex: m.GetLastIndex(), LastTerm: m.GetLastTerm(),
 		CommitIndex: m.GetCommitIndex(), AppliedIndex: m.GetAppliedIndex(), LastContact: -1, Ready: m.GetReady(), Epoch: m.GetEpoch(),
+		NotReady: m.GetNotReadyReason(), Behind: m.GetBehind(), Diverged: m.GetDiverged(), DiskFull: m.GetDiskFull(), FreeBytes: m.GetFreeBytes(),
 	}
 	if m.LastContact != nil {
 		st.LastContact = m.GetLastContact().AsDuration()
@@ -189,10 +207,7 @@ func (s *Store) memberError(verb, id string, index uint64, err error) error {
 func (s *Store) Remove(ctx context.Context, id string, force bool) error {
 	return s.askLeader(ctx, func(ctx context.Context) error {
 		if id == s.id && s.voters() > 1 {
-			if err := s.transfer(ctx, ""); err != nil {
-				return err
-			}
-			return errHandingOver
+			return s.stepAside(ctx)
 		}
 		return s.removeAsLeader(ctx, id, force)
 	}, func(ctx context.Context, client musterv1.PeerServiceClient) (*musterv1.StoreError, error) {
@@ -210,11 +225,7 @@ func (s *Store) removeAsLeader(ctx context.Context, id string, force bool) error
 		return fmt.Errorf("server %q: %w", id, ErrNotMember)
 	}
 	if id == s.id {
-		// The calling server tries again with the next leader.
-		if err := s.transfer(ctx, ""); err != nil {
-			return err
-		}
-		return errHandingOver
+		return s.stepAside(ctx)
 	}
 	if !force {
 		if err := s.survives(ctx, id); err != nil {

@@ -34,7 +34,7 @@ func TestRemove_AndReplaceAServer(t *testing.T) {
 }
 
 func TestRemove_ServerCannotReturnWithOldData(t *testing.T) {
-	c := newCluster(t, 3, nil)
+	c := newCluster(t, 3, noTimeouts) // so that only the removed server can cause an election
 	mustApply(t, c.members[0].Store, groupG())
 	gone := c.followers()[0]
 	if err := c.leader().Remove(testCtx(t), gone.id, false); err != nil {
@@ -46,6 +46,8 @@ func TestRemove_ServerCannotReturnWithOldData(t *testing.T) {
 	}
 	// It does not disturb those that remain.
 	term := c.leader().raft.CurrentTerm()
+	shortTimeouts(0, &gone.cfg)
+	c.restart(gone)
 	time.Sleep(4 * gone.cfg.ElectionTimeout)
 	if now := c.leader().raft.CurrentTerm(); now != term {
 		t.Errorf("the term went from %d to %d", term, now)

@@ -90,11 +90,37 @@ func (p *peerServer) Status(ctx context.Context, _ *musterv1.PeerServiceStatusRe
 		Id: st.ID, Address: st.Address, Role: st.Role, Term: st.Term,
 		LastIndex: st.LastIndex, LastTerm: st.LastTerm, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex,
 		Ready: st.Ready, Epoch: st.Epoch,
+		NotReadyReason: st.NotReady, Behind: st.Behind, Diverged: st.Diverged, DiskFull: st.DiskFull, FreeBytes: st.FreeBytes,
 	}
 	if st.LastContact >= 0 {
 		m.LastContact = durationpb.New(st.LastContact)
 	}
 	return m, nil
+}
+
+func (p *peerServer) Digest(ctx context.Context, req *musterv1.PeerServiceDigestRequest) (*musterv1.PeerServiceDigestResponse, error) {
+	if err := p.member(ctx); err != nil {
+		return nil, err
+	}
+	ctx, cancel := p.store.bound(ctx)
+	defer cancel()
+	st, err := p.store.stateAt(ctx, req.GetIndex())
+	if err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	d := p.store.digests.Of(st)
+	return &musterv1.PeerServiceDigestResponse{Epoch: d.Epoch, Encoding: d.Encoding, Sum: d.Sum}, nil
+}
+
+func (p *peerServer) RotateKey(ctx context.Context, _ *musterv1.PeerServiceRotateKeyRequest) (*musterv1.PeerServiceRotateKeyResponse, error) {
+	if err := p.member(ctx); err != nil {
+		return nil, err
+	}
+	key, changed, err := p.store.RotateAtRestKey(ctx, p.store.id)
+	if err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return &musterv1.PeerServiceRotateKeyResponse{Key: key, Changed: changed}, nil
 }
 
 func (p *peerServer) Join(ctx context.Context, req *musterv1.PeerServiceJoinRequest) (*musterv1.PeerServiceJoinResponse, error) {

@@ -21,7 +21,7 @@ func (s *Store) ReadIndex(ctx context.Context) error {
 	for attempt := 0; ; attempt++ {
 		index, err := s.readIndexOnce(ctx)
 		if err == nil {
-			return s.waitIndex(ctx, index)
+			return s.waitReadable(ctx, index)
 		}
 		if errors.Is(err, ErrStopped) {
 			return err
@@ -41,6 +41,10 @@ func (s *Store) readIndexOnce(ctx context.Context) (uint64, error) {
 	_, leader, self := s.Leader()
 	if leader == "" || self || s.wire == nil {
 		return 0, ErrNoLeader
+	}
+	if s.raft.CommitIndex() == 0 {
+		// After a recovery the state may have a high index and a history that the leader will replace.
+		return 0, fmt.Errorf("%w: the leader has not accepted this server's log yet", ErrNoLeader)
 	}
 	return s.wire.readIndex(ctx, leader)
 }
@@ -137,7 +141,7 @@ func (s *Store) readIndexAsLeader() (uint64, error) {
 		return 0, &NotLeaderError{}
 	}
 	commit := s.raft.CommitIndex()
-	if err := s.raft.VerifyLeader().Error(); err != nil {
+	if !s.verifyLeader() {
 		return 0, &NotLeaderError{}
 	}
 	if s.leader.term.Load() != term || s.raft.CurrentTerm() != term {
@@ -155,16 +159,21 @@ func (s *Store) lastApplicable(commit uint64) uint64 {
 			// Compacted: the state machine is past it.
 			break
 		}
-		if entry.Type == raft.LogCommand || entry.Type == raft.LogConfiguration {
+		if applicable(&entry) {
 			return i
 		}
 	}
 	return s.State().Index()
 }
 
+// applicable reports whether raft passes an entry to the state machine.
+func applicable(entry *raft.Log) bool {
+	return entry.Type == raft.LogCommand || entry.Type == raft.LogConfiguration
+}
+
 // Ready returns nil once the server has caught up with the leader after its start, and
 // ErrNotReady before, when data planes may have newer versions than this server. A server
-// that is draining is not ready.
+// that is draining, is behind or has diverged is not ready.
 func (s *Store) Ready() error {
 	switch {
 	case s.draining.Load():
@@ -173,8 +182,10 @@ func (s *Store) Ready() error {
 		return fmt.Errorf("%w: %w", ErrNotReady, errRemoved)
 	case !s.ready.Load():
 		return ErrNotReady
+	case s.behind.Load():
+		return s.behindError()
 	}
-	return nil
+	return s.Diverged()
 }
 
 // catchUp makes the server ready.
@@ -187,12 +198,33 @@ func (s *Store) catchUp(ctx context.Context) {
 		}
 		cancel()
 		if err == nil {
+			s.compare(ctx) // before anything is served
 			s.ready.Store(true)
 			s.watch.wake()
+			s.stored.release()
 			return
 		}
 		if s.pause(ctx, attempt) != nil {
 			return
 		}
+	}
+}
+
+// verifyTimeout is far above the time in which a leader without a majority steps down.
+const verifyTimeout = 10 * time.Second
+
+// verifyLeader reports whether a majority confirms this server as leader. If the votes that raft
+// waits for can no longer arrive, as after the removal of a voter, it responds only when leadership
+// ends. Later reads must not wait for that.
+func (s *Store) verifyLeader() bool {
+	confirmed := make(chan bool, 1)
+	s.verifying.Go(func() { confirmed <- s.raft.VerifyLeader().Error() == nil })
+	timer := time.NewTimer(verifyTimeout)
+	defer timer.Stop()
+	select {
+	case ok := <-confirmed:
+		return ok
+	case <-timer.C:
+		return false
 	}
 }

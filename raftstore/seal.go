@@ -11,11 +11,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
 
@@ -31,13 +35,24 @@ const sealFile = "meta.sha256"
 type snapshotStore struct {
 	*raft.FileSnapshotStore
 	dir  string
-	keys *atrest.Keys
+	keys atomic.Pointer[atrest.Keys] // nil in plaintext
+	// writing is held shared while a snapshot is written.
+	writing sync.RWMutex
+	// provisional is Store.provisional.
+	provisional func() bool
 }
 
 var _ raft.SnapshotStore = (*snapshotStore)(nil)
 
 // Create begins a snapshot, which is sealed when it is closed.
-func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, trans raft.Transport) (_ raft.SnapshotSink, err error) {
+	s.writing.RLock()
+	done := sync.OnceFunc(s.writing.RUnlock)
+	defer func() {
+		if err != nil {
+			done()
+		}
+	}()
 	sink, err := s.FileSnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
 		return nil, err
@@ -45,9 +60,9 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if err := ownerOnly(filepath.Join(s.dir, sink.ID()+".tmp")); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	sealed := &sealedSink{SnapshotSink: sink, dir: s.dir, w: sink}
-	if s.keys != nil {
-		secret, err := s.keys.Encrypt(sink)
+	sealed := &sealedSink{SnapshotSink: sink, store: s, w: sink, done: done}
+	if keys := s.keys.Load(); keys != nil {
+		secret, err := keys.Encrypt(sink)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("encrypt snapshot: %w", err), sink.Cancel())
 		}
@@ -117,6 +132,46 @@ func (s *snapshotStore) complete(listed []*raft.SnapshotMeta) error {
 	return &CorruptError{filepath.Join(s.dir, newest, "meta.json"), "it cannot be read"}
 }
 
+// keptSnapshots is how many snapshots stay on disk.
+const keptSnapshots = 3
+
+// prune removes snapshots after one was added. A start uses the snapshot with the highest term and index, so
+// one from the leader must also displace higher ones that a recovery has left.
+func (s *snapshotStore) prune(added string) error {
+	metas, err := s.List() // the highest first
+	if err != nil {
+		return fmt.Errorf("list snapshots: %w", err)
+	}
+	displaced := s.provisional() && slices.ContainsFunc(metas, func(m *raft.SnapshotMeta) bool { return m.ID == added })
+	kept := 0
+	for _, meta := range metas {
+		if displaced = displaced && meta.ID != added; !displaced && kept < keptSnapshots {
+			kept++
+		} else if err := s.remove(meta.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// remove deletes a snapshot. It is renamed first, so that a crash leaves no part of it under its name.
+func (s *snapshotStore) remove(id string) error {
+	path := filepath.Join(s.dir, id)
+	err := atomicfile.Rename(path, path+".tmp")
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = os.RemoveAll(path + ".tmp")
+	}
+	if err != nil {
+		return fmt.Errorf("remove snapshot: %w", err)
+	}
+	return nil
+}
+
+func (s *snapshotStore) stateFile(id string) string { return filepath.Join(s.dir, id, "state.bin") }
+
 // snapshotOrder reads the name of a snapshot, `term-index-milliseconds`.
 func snapshotOrder(name string) (v [3]uint64, ok bool) {
 	parts := strings.Split(name, "-")
@@ -144,7 +199,8 @@ func less(a, b [3]uint64) bool {
 
 type sealedSink struct {
 	raft.SnapshotSink
-	dir    string
+	store  *snapshotStore
+	done   func()
 	w      io.Writer
 	secret io.Closer // ends the encryption; nil in plaintext
 	closed bool
@@ -158,6 +214,7 @@ func (s *sealedSink) Close() error {
 		return nil // raft closes what Persist has closed
 	}
 	s.closed = true
+	defer s.done()
 	if s.secret != nil {
 		if err := s.secret.Close(); err != nil {
 			return errors.Join(fmt.Errorf("encrypt snapshot: %w", err), s.SnapshotSink.Cancel())
@@ -166,20 +223,21 @@ func (s *sealedSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	data, err := os.ReadFile(filepath.Join(s.dir, s.ID(), "meta.json"))
+	data, err := os.ReadFile(filepath.Join(s.store.dir, s.ID(), "meta.json"))
 	if err != nil {
 		return fmt.Errorf("seal snapshot: %w", err)
 	}
 	sum := sha256.Sum256(data)
-	if err := writeFileSync(filepath.Join(s.dir, s.ID(), sealFile), sum[:], 0o600); err != nil {
+	if err := atomicfile.Write(filepath.Join(s.store.dir, s.ID(), sealFile), sum[:], 0o600); err != nil {
 		return fmt.Errorf("seal snapshot: %w", err)
 	}
-	return nil
+	return s.store.prune(s.ID())
 }
 
 // Cancel discards the snapshot.
 func (s *sealedSink) Cancel() error {
 	s.closed = true
+	defer s.done()
 	return s.SnapshotSink.Cancel()
 }
 

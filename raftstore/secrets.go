@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
 
@@ -28,7 +29,7 @@ func openSealer(dir string, keys *atrest.Keys) (*atrest.Sealer, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		sealer, wrapped, err := keys.NewSealer()
 		if err == nil {
-			err = writeFileSync(path, wrapped, 0o600)
+			err = atomicfile.Write(path, wrapped, 0o600)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("open store: %w", err)
@@ -46,7 +47,7 @@ func openSealer(dir string, keys *atrest.Keys) (*atrest.Sealer, error) {
 	case err != nil:
 		return nil, &CorruptError{path, err.Error()}
 	case rewrapped != nil:
-		if err := writeFileSync(path, rewrapped, 0o600); err != nil {
+		if err := atomicfile.Write(path, rewrapped, 0o600); err != nil {
 			return nil, fmt.Errorf("open store: %w", err)
 		}
 	}
@@ -112,10 +113,11 @@ func (s *snapshotStore) reveal(meta *raft.SnapshotMeta, r io.ReadCloser) (_ *raf
 	var plain io.Reader = buffered
 	if atrest.IsStream(head) {
 		path := filepath.Join(s.dir, meta.ID)
-		if s.keys == nil {
+		keys := s.keys.Load()
+		if keys == nil {
 			return nil, nil, &LockedError{path, errNoKeys}
 		}
-		if plain, err = s.keys.Decrypt(buffered); errors.Is(err, atrest.ErrKey) {
+		if plain, err = keys.Decrypt(buffered); errors.Is(err, atrest.ErrKey) {
 			return nil, nil, &LockedError{path, err}
 		} else if err != nil {
 			return nil, nil, fmt.Errorf("decrypt snapshot: %w", err)
@@ -134,12 +136,12 @@ func (s *snapshotStore) reveal(meta *raft.SnapshotMeta, r io.ReadCloser) (_ *raf
 
 // plainSize returns the size of an encrypted snapshot's plaintext, which raft sends.
 func (s *snapshotStore) plainSize(meta *raft.SnapshotMeta) (int64, error) {
-	f, err := os.Open(filepath.Join(s.dir, meta.ID, "state.bin"))
+	f, err := os.Open(s.stateFile(meta.ID))
 	if err != nil {
 		return 0, fmt.Errorf("size of snapshot: %w", err)
 	}
 	defer f.Close()
-	size, err := s.keys.PlainSize(f, meta.Size)
+	size, err := s.keys.Load().PlainSize(f, meta.Size)
 	if err != nil {
 		return 0, fmt.Errorf("size of snapshot: %w", err)
 	}

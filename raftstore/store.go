@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -21,6 +22,9 @@ import (
 // Run, or Close. All other methods may be called concurrently, and from before
 // Run on.
 type Store struct {
+	// verifying counts the calls of raft's VerifyLeader, which end when raft stops.
+	verifying sync.WaitGroup
+
 	// Read-only after Open.
 	cfg    Config
 	id     string
@@ -32,8 +36,6 @@ type Store struct {
 	dog    *watchdog
 	wire   *wire // nil for a cluster of one in memory
 	trans  raft.Transport
-	// snapshotIndex is the log index of the snapshot that the server starts from.
-	snapshotIndex uint64
 
 	// raft is set by Run before started is closed.
 	raft    *raft.Raft
@@ -50,6 +52,7 @@ type Store struct {
 	voteRequested atomic.Int64
 	// leaderlessSince is in Unix nanoseconds; 0 while there is a leader.
 	leaderlessSince atomic.Int64
+	noting          sync.Mutex // orders the calls of noteLeader
 	// joining holds the answers to this server's requests to join; nil while it makes none.
 	joining atomic.Pointer[string]
 	// removed is set once the cluster has answered that this server is not a member.
@@ -58,6 +61,8 @@ type Store struct {
 	// proposals are the commands to be committed while this server leads.
 	proposals proposer
 	leader    leadership
+	transfers transfers
+	stored    storedState
 	// failed holds the first error that ends Run.
 	failed chan error
 	// gate is held shared by each proposal until raft has answered it, and exclusively by
@@ -73,6 +78,18 @@ type Store struct {
 	// ready is set once the server has caught up after its start.
 	ready    atomic.Bool
 	draining atomic.Bool
+	// committed is the highest index known to be committed, as of committedAt in Unix nanoseconds. behind is
+	// set while applying it takes too long.
+	committed   atomic.Uint64
+	committedAt atomic.Int64
+	behind      atomic.Bool
+	// diverged holds the reason while this server's state differs from the cluster's.
+	diverged   atomic.Pointer[error]
+	mismatches atomic.Uint64
+	digests    state.Digester
+	// fileKeys are the at-rest keys as the key file last had them; nil in plaintext.
+	fileKeys atomic.Pointer[atrest.Keys]
+	rotating sync.Mutex
 }
 
 // Open opens the data directory, checks what is in it, and binds RaftAddr. The
@@ -126,7 +143,9 @@ func Open(cfg Config) (_ *Store, err error) {
 		}
 	}
 	s.logger = cfg.Logger.With("server", s.id)
-	if cfg.AtRest == nil && cfg.KeyFile.Path != "" {
+	if cfg.AtRest != nil {
+		s.cfg.KeyFile = KeyFile{}
+	} else if cfg.KeyFile.Path != "" {
 		if s.cfg.AtRest, err = s.openKeyFile(); err != nil {
 			return nil, err
 		}
@@ -144,11 +163,13 @@ func Open(cfg Config) (_ *Store, err error) {
 	if err := removeLeftovers(cfg.DataDir); err != nil {
 		return nil, err
 	}
-	files, err := raft.NewFileSnapshotStoreWithLogger(cfg.DataDir, 3, newRaftLogger(s.logger, "snapshots"))
+	files, err := raft.NewFileSnapshotStoreWithLogger(cfg.DataDir, math.MaxInt, newRaftLogger(s.logger, "snapshots"))
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
-	s.snaps = &snapshotStore{files, filepath.Join(cfg.DataDir, "snapshots"), s.cfg.AtRest}
+	s.snaps = &snapshotStore{FileSnapshotStore: files, dir: filepath.Join(cfg.DataDir, "snapshots"), provisional: s.provisional}
+	s.snaps.keys.Store(s.cfg.AtRest)
+	s.fileKeys.Store(s.cfg.AtRest)
 	// Raft makes its files readable to all, and DataDir may have existed before.
 	if err := os.Chmod(filepath.Join(cfg.DataDir, "snapshots"), 0o700); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
@@ -198,7 +219,6 @@ func (s *Store) checkData() error {
 		}
 		// Until raft has started, this is the state that it will start from.
 		s.fsm.state.Store(st)
-		s.snapshotIndex = metas[0].Index
 		from = metas[0].Index + 1
 		if term, err := s.log.GetUint64([]byte("CurrentTerm")); err != nil || term == 0 {
 			return &CorruptError{s.log.path, "the file is new, but snapshots of an older log exist"}
@@ -281,6 +301,7 @@ func (s *Store) Run(ctx context.Context) error {
 	defer close(s.stopped)
 	s.leaderlessSince.Store(time.Now().UnixNano())
 	notify := make(chan bool, 8)
+	startEpoch := s.State().Epoch()
 	r, err := raft.NewRaft(s.raftConfig(notify), s.fsm, s.cache, s.log, s.snaps, s.trans)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
@@ -291,17 +312,10 @@ func (s *Store) Run(ctx context.Context) error {
 	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch data := o.Data.(type) {
 		case raft.LeaderObservation:
-			if data.LeaderID != "" {
-				s.voteRequested.Store(0)
-				s.leaderlessSince.Store(0)
-				s.removed.Store(false)
-			} else {
-				s.leaderlessSince.CompareAndSwap(0, time.Now().UnixNano())
-			}
-			s.turns.wake()
+			s.noteLeader()
 		case raft.RaftState:
 			away.Clear()
-			s.turns.wake()
+			s.noteLeader()
 		case raft.FailedHeartbeatObservation:
 			if _, known := away.LoadOrStore(data.PeerID, true); !known {
 				s.logger.Warn("a server is unreachable", "id", data.PeerID)
@@ -314,9 +328,7 @@ func (s *Store) Run(ctx context.Context) error {
 		}
 		return false
 	}))
-	if _, leader := r.LeaderWithID(); leader != "" {
-		s.leaderlessSince.Store(0) // elected before the observer was registered
-	}
+	s.noteLeader() // one may have been elected before the observer was registered
 	close(s.started)
 
 	// The children outlive ctx: the transfer of leadership needs them.
@@ -326,7 +338,15 @@ func (s *Store) Run(ctx context.Context) error {
 	wg.Go(func() { s.lead(children, notify) })
 	endReads := s.beginReads(children)
 	wg.Go(func() { s.serveProposals(children) })
-	wg.Go(func() { s.catchUp(children) })
+	// These are cancelled before raft stops, so that they begin no repair or transfer meanwhile.
+	checks, endChecks := context.WithCancel(children)
+	var checking sync.WaitGroup
+	checking.Go(func() {
+		s.catchUp(checks)
+		checking.Go(func() { s.watchProgress(checks) })
+		s.keepEqual(checks, startEpoch)
+	})
+	checking.Go(func() { s.yieldLeadership(checks) })
 	wg.Go(func() { s.takeSnapshots(children) })
 	if s.wire != nil {
 		wg.Go(func() { s.wire.serve(children, s) })
@@ -343,6 +363,7 @@ func (s *Store) Run(ctx context.Context) error {
 	case err = <-s.failed:
 		s.logger.Error("fatal error, the store cannot continue", "error", err)
 	}
+	endChecks()
 	endReads()
 	if s.wire != nil {
 		s.wire.hangUp()
@@ -354,6 +375,8 @@ func (s *Store) Run(ctx context.Context) error {
 	defer s.heartbeats.Unlock()
 	stop()
 	wg.Wait()
+	checking.Wait()
+	s.verifying.Wait()
 	// Raft has answered all proposals by now; wait until the callers have the answers.
 	s.gate.Lock()
 	defer s.gate.Unlock()
@@ -408,7 +431,7 @@ func (s *Store) Leader() (id, addr string, isSelf bool) {
 	if s.up() != nil {
 		return "", "", false
 	}
-	a, i := s.raft.LeaderWithID()
+	a, i := s.currentLeader()
 	return string(i), string(a), string(i) == s.id && s.raft.State() == raft.Leader
 }
 

@@ -141,7 +141,10 @@ func TestTransferLeader_WritesWaitForNoTimeout(t *testing.T) {
 		l.await(t, 20)
 		l.resetGap()
 		if err := c.followers()[1].TransferLeader(testCtx(t), target.id); err != nil {
-			t.Fatal(err)
+			for _, m := range c.members {
+				t.Logf("%s: %v", m.id, m.raft.Stats())
+			}
+			t.Fatalf("transfer from %s to %s: %v", old.id, target.id, err)
 		}
 		eventually(t, "the new leader", func() bool { return target.leads() })
 		l.await(t, 20)

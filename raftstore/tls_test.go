@@ -204,6 +204,14 @@ func TestPeerService_NonMembersMayOnlyJoin(t *testing.T) {
 		"ReadIndex": func() error { _, err := client.ReadIndex(ctx, &musterv1.PeerServiceReadIndexRequest{}); return err },
 		"Status":    func() error { _, err := client.Status(ctx, &musterv1.PeerServiceStatusRequest{}); return err },
 		"Remove":    func() error { _, err := client.Remove(ctx, &musterv1.PeerServiceRemoveRequest{Id: "s0"}); return err },
+		"Digest": func() error {
+			_, err := client.Digest(ctx, &musterv1.PeerServiceDigestRequest{})
+			return err
+		},
+		"RotateKey": func() error {
+			_, err := client.RotateKey(ctx, &musterv1.PeerServiceRotateKeyRequest{})
+			return err
+		},
 		"TransferLeader": func() error {
 			_, err := client.TransferLeader(ctx, &musterv1.PeerServiceTransferLeaderRequest{})
 			return err
@@ -227,7 +235,7 @@ func TestPeerService_NonMembersMayOnlyJoin(t *testing.T) {
 		},
 	}
 	// A method that is added must be thought about here.
-	if n := len(musterv1.PeerService_ServiceDesc.Methods) + len(musterv1.PeerService_ServiceDesc.Streams); n != 8 {
+	if n := len(musterv1.PeerService_ServiceDesc.Methods) + len(musterv1.PeerService_ServiceDesc.Streams); n != 10 {
 		t.Errorf("the service has %d methods", n)
 	}
 	for name, call := range denied {

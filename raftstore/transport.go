@@ -1,6 +1,8 @@
 package raftstore
 
 import (
+	"errors"
+	"io"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,11 +27,12 @@ var (
 const appendPause = 100 * time.Millisecond
 
 // AppendEntries sends entries until the server answers, or until this server is no longer
-// to replicate to it. Sending the same entries twice is harmless. Heartbeats are tried
-// once: raft counts their failures.
+// to replicate to it. Sending the same entries twice is harmless. Heartbeats are not
+// repeated after a pause: raft counts their failures.
 func (t retryingTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
 	if args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0 {
-		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+		defer t.takeTurn(target)()
+		err := skipClosed(t.NetworkTransport.AppendEntries, id, target, args, resp)
 		if err == nil && resp.Success {
 			t.s.wire.answered.Store(string(target), time.Now())
 		}
@@ -40,7 +43,7 @@ func (t retryingTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 	defer func() { end(err == nil && resp.Success) }()
 	for {
 		*resp = raft.AppendEntriesResponse{}
-		if err = t.NetworkTransport.AppendEntries(id, target, args, resp); err == nil || !t.s.replicates(id, target, args.Term) {
+		if err = t.appendOnce(id, target, args, resp); err == nil || !t.s.replicates(id, target, args.Term) {
 			return err
 		}
 		time.Sleep(appendPause)
@@ -48,6 +51,58 @@ func (t retryingTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 			return err
 		}
 	}
+}
+
+// maxPool is how many idle connections the transport keeps for each server.
+const maxPool = 4
+
+// dialError is the failure to open a connection, as opposed to that of a pooled one.
+type dialError struct{ error }
+
+func (e dialError) Unwrap() error { return e.error }
+
+// skipClosed makes a call, skipping pooled connections that are closed. All of them close at once when
+// a server restarts, a certificate expires or a CA is retired. Finding one per call would outlast the
+// leader's lease, and would lose requests for votes, which raft sends only once.
+func skipClosed[Args, Resp any](call func(raft.ServerID, raft.ServerAddress, Args, Resp) error, id raft.ServerID, target raft.ServerAddress, args Args, resp Resp) error {
+	began := time.Now()
+	for closed := 0; ; closed++ {
+		err := call(id, target, args, resp)
+		if _, unreachable := errors.AsType[dialError](err); err == nil || unreachable || closed == maxPool || time.Since(began) > time.Second {
+			return err
+		}
+	}
+}
+
+// installed is the index of a snapshot that a follower has accepted from the leader of a term.
+type installed struct{ term, index uint64 }
+
+// InstallSnapshot sends a snapshot, and records its acceptance for appendOnce.
+func (t retryingTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	err := t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
+	if err == nil && resp.Success {
+		t.s.wire.installed.Store(id, installed{args.Term, args.LastLogIndex})
+	}
+	return err
+}
+
+// appendOnce sends entries. A follower whose log reaches beyond its snapshot, because a response was lost or
+// it has entries of an earlier leader, looks for the snapshot's last entry in its log and rejects those that
+// follow it. Raft would send the same snapshot forever. The snapshot proves that the follower has everything
+// before these entries, so they are sent again without that check.
+func (t retryingTransport) appendOnce(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := skipClosed(t.NetworkTransport.AppendEntries, id, target, args, resp)
+	if err != nil || resp.Success || resp.Term != args.Term || resp.LastLog < args.PrevLogEntry || len(args.Entries) == 0 {
+		return err
+	}
+	if last, _ := t.s.wire.installed.Load(id); last != (installed{args.Term, args.PrevLogEntry}) {
+		return nil
+	}
+	unchecked := *args
+	unchecked.PrevLogEntry, unchecked.PrevLogTerm = 0, 0
+	unchecked.LeaderCommitIndex = min(args.LeaderCommitIndex, args.Entries[len(args.Entries)-1].Index)
+	*resp = raft.AppendEntriesResponse{}
+	return t.NetworkTransport.AppendEntries(id, target, &unchecked, resp)
 }
 
 // SetHeartbeatHandler sets raft's handler of heartbeats. Connections call it from their own
@@ -68,7 +123,34 @@ func (t retryingTransport) RequestPreVote(id raft.ServerID, target raft.ServerAd
 		*resp = raft.RequestPreVoteResponse{RPCHeader: args.RPCHeader, Term: args.Term}
 		return nil
 	}
-	return t.NetworkTransport.RequestPreVote(id, target, args, resp)
+	return skipClosed(t.NetworkTransport.RequestPreVote, id, target, args, resp)
+}
+
+// RequestVote asks a server for its vote.
+func (t retryingTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return skipClosed(t.NetworkTransport.RequestVote, id, target, args, resp)
+}
+
+// TimeoutNow makes a server start an election.
+func (t retryingTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	defer t.takeTurn(target)()
+	return skipClosed(t.NetworkTransport.TimeoutNow, id, target, args, resp)
+}
+
+// takeTurn keeps a heartbeat and a TimeoutNow from reaching a server together. Raft v1.8.0 handles them on
+// different goroutines, and the heartbeat can turn the new candidate back into a follower. The leader would
+// then refuse writes until the transfer times out. The wait is short, so that a call that hangs neither
+// prolongs a transfer nor costs the leader its lease.
+func (t retryingTransport) takeTurn(target raft.ServerAddress) (done func()) {
+	turn := t.s.wire.followers.at(target).turn
+	timer := time.NewTimer(t.s.cfg.LeaderLease / 4)
+	defer timer.Stop()
+	select {
+	case turn <- struct{}{}:
+		return func() { <-turn }
+	case <-timer.C:
+		return func() {}
+	}
 }
 
 // replicates reports whether this server leads in a term and replicates to a server at an

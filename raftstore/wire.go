@@ -39,6 +39,8 @@ type wire struct {
 	followers followers
 	// answered holds, by address, when a server last answered a heartbeat of this leader.
 	answered sync.Map
+	// installed holds, by id, the last snapshot that a server accepted from this one.
+	installed sync.Map
 }
 
 type addrString string
@@ -92,7 +94,11 @@ type streamLayer struct {
 func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, dialTimeout))
 	defer cancel()
-	return l.w.dial(ctx, string(addr), protoRaft, l.s.idAt(string(addr)))
+	conn, err := l.w.dial(ctx, string(addr), protoRaft, l.s.idAt(string(addr)))
+	if err != nil {
+		return nil, dialError{err}
+	}
+	return conn, nil
 }
 
 // rpcTimeout bounds one exchange of raft with a server that answers no heartbeats either; a
@@ -143,7 +149,7 @@ func (s *Store) openTransport() error {
 	w.clients = newClients(w, s)
 	w.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  streamLayer{w.raft, w, s},
-		MaxPool: 4,
+		MaxPool: maxPool,
 		Timeout: s.cfg.rpcTimeout,
 		Logger:  newRaftLogger(s.logger, "raft-net"),
 		// Two in flight can wedge replication for good when a follower refuses
@@ -275,7 +281,7 @@ func (w *wire) sweep(s *Store, now time.Time) {
 		if c.id == "" {
 			return false
 		}
-		return now.After(c.cert.NotAfter) || w.revoked(c) != nil || (c.proto == protoRaft && s.mayRaft(c.id) != nil)
+		return now.After(c.cert.NotAfter) || !w.certs.trusts(c) || w.revoked(c) != nil || (c.proto == protoRaft && s.mayRaft(c.id) != nil)
 	})
 	w.clients.keepOnly(s.servers())
 	w.followers.keepOnly(s.servers())

@@ -2,7 +2,12 @@ package relay
 
 import (
 	"errors"
+	"fmt"
+	"io/fs"
 	"maps"
+	"net"
+	"net/http"
+	"os"
 	"slices"
 	"sync"
 
@@ -15,10 +20,59 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// What the plugins in an agent need of its relay.
+// What an agent needs of its relay.
 
 // Metrics returns the registry of the ops port.
 func (r *Relay) Metrics() prometheus.Registerer { return r.metrics.registry }
+
+// MetricsHandler serves that registry, for an agent that has its own ops port.
+func (r *Relay) MetricsHandler() http.Handler { return r.metricsHandler() }
+
+// ListenerRejected reports whether the agent's data plane has rejected the latest version of a listener.
+func (r *Relay) ListenerRejected(name string) bool {
+	for group := range r.fleet.Counts() {
+		for _, plane := range r.fleet.List(group, fleet.ListOptions{IDs: []string{r.cfg.ID}}) {
+			for _, refusal := range plane.GetRefusals() {
+				if refusal.GetTypeUrl() == wire.ListenerType && refusal.GetResourceName() == name {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// HasRevision reports whether the agent's data plane has responded to a revision above 0, which a group
+// has from its first commit. A response that rejects some resources counts, because the others are served.
+func (r *Relay) HasRevision() bool {
+	for group := range r.fleet.Counts() {
+		for _, plane := range r.fleet.List(group, fleet.ListOptions{IDs: []string{r.cfg.ID}}) {
+			if plane.GetRevision() > 0 || plane.GetGroupRevision() > 0 && len(plane.GetRefusals()) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// listenUnix opens a socket for the process's user and group. It replaces one that a killed agent has left.
+func listenUnix(path string) (net.Listener, error) {
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
+		if conn, err := net.Dial("unix", path); err == nil {
+			_ = conn.Close()
+			return nil, fmt.Errorf("another process listens on %s", path)
+		}
+		_ = os.Remove(path) // or Listen fails
+	}
+	ln, err := net.Listen("unix", path)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(path, 0o660); err != nil {
+		return nil, errors.Join(err, ln.Close())
+	}
+	return ln, nil
+}
 
 // Conn returns the connection to an upstream that the relay follows at the moment. The caller must
 // call release afterwards and say whether the connection failed.

@@ -7,11 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/join"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/xds"
 )
@@ -24,12 +27,20 @@ type Config struct {
 	// ID is the relay's stable name: its node id upstream, and what data planes'
 	// status names. Required.
 	ID string
-	// Upstream are host:port of servers' or relays' xDS ports. Required.
+	// Upstream are host:port of servers' or relays' xDS ports. Each address of a DNS name counts as one.
+	// Required.
 	Upstream []string
+	// CurrentUpstream, when set, returns addresses that replace Upstream, unless there are none. It is
+	// called often, from several goroutines, and must not block.
+	CurrentUpstream func() []string
 	// UpstreamTLS returns the client configuration of each connection upstream. Without
 	// it UpstreamInsecure must be set.
 	UpstreamTLS      func() (*tls.Config, error)
 	UpstreamInsecure bool
+	// Keeper, when set, follows the cluster's servers and CAs on the relay's connections. With ForwardJoins
+	// the relay passes the CAs on. It reloads the files of TLS whenever the keeper has written them. The
+	// caller runs the keeper.
+	Keeper *join.Keeper
 	// NoCompression asks the upstream for plain messages instead of gzip.
 	NoCompression bool
 	// DialOptions are added to those of the connection upstream, for tests.
@@ -54,7 +65,7 @@ type Config struct {
 	WriteFallbackStore bool
 
 	// Addr is host:port to serve data planes and relays on; with port 0, Relay.Addr returns the chosen
-	// one. Default DefaultAddr.
+	// one. An agent also accepts unix:PATH. Default DefaultAddr.
 	Addr string
 	// TLS are the certificate files of that port. Without them it must be on
 	// loopback, and Insecure set.
@@ -74,6 +85,12 @@ type Config struct {
 	// OnSecret, when set, gets each changed xDS Secret before data planes get its revision: encoded, or nil
 	// for a removed one. It is for an agent, which has one group. Errors are logged.
 	OnSecret func(name string, secret []byte) error
+	// FailingDependencies, when set, returns the external services that fail for an agent's plugins, in a
+	// stable order. They are reported upstream as those of its data plane. It must not block.
+	FailingDependencies func() []*musterv1.FailingDependency
+	// UpstreamHealth, when set, returns the upstream nodes that are down for an agent's data plane, or nil if that
+	// is unknown. It is reported upstream with the machine's hostname. It must not block.
+	UpstreamHealth func() *musterv1.UpstreamHealth
 
 	// Limits and Timing apply to the sessions with data planes, Upstreaming to the client of the upstream.
 	Limits      xds.Limits
@@ -81,7 +98,8 @@ type Config struct {
 	Upstreaming dataplane.Timing
 
 	// RebalanceAfter is how long the relay may be cut off from the servers before it asks its data
-	// planes, once, to try another of their addresses. Default 1 minute; negative never.
+	// planes, once, to try another of their addresses. Default 1 minute; negative never. After a
+	// quarter of it behind its upstream, the relay is not ready and asks them repeatedly.
 	RebalanceAfter time.Duration
 
 	// Version is reported upstream. Default "devel".
@@ -103,6 +121,9 @@ func (c Config) withDefaults() Config {
 	c.FallbackStore = cmp.Or(c.FallbackStore, c.SecondHome)
 	c.WriteFallbackStore = c.WriteFallbackStore || c.KeepInSecondHome
 	c.RebalanceAfter = cmp.Or(c.RebalanceAfter, c.DisperseAfter, time.Minute)
+	if c.Keeper != nil {
+		c.CurrentUpstream, c.DialOptions = c.Keeper.Servers, append(slices.Clip(c.DialOptions), c.Keeper.DialOption())
+	}
 	if c.Addr == "" {
 		c.Addr = DefaultAddr
 	}
@@ -116,6 +137,14 @@ func (c Config) withDefaults() Config {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	return c
+}
+
+// behindAfter is how long the relay may lack a revision of its upstream.
+func (c Config) behindAfter() time.Duration {
+	if c.RebalanceAfter < 0 {
+		return time.Minute / 4
+	}
+	return c.RebalanceAfter / 4
 }
 
 // validate names every missing field at once.

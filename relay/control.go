@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/endpoints"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -41,9 +42,10 @@ const (
 
 // Why the relay ends a control stream.
 var (
-	errMoved  = errors.New("the groups are at another server")
-	errCutOff = errors.New("the upstream relay is cut off from the servers")
-	errSilent = fmt.Errorf("the upstream did not respond within %s", answerTimeout)
+	errMoved       = errors.New("the groups are at another server")
+	errCutOff      = errors.New("the upstream relay is cut off from the servers")
+	errUnconfirmed = errors.New("the upstream no longer confirms reports")
+	errSilent      = fmt.Errorf("the upstream did not respond within %s", answerTimeout)
 )
 
 // control holds the control stream, on which the upstream lists the groups and the relay reports its
@@ -55,8 +57,12 @@ type control struct {
 	reports  reporter
 	log      *slog.Logger
 
+	// instance tells this process from other relays with its id.
+	instance uint64
 	// route is the upstream's own route to a server; nil while there is no stream.
 	route atomic.Pointer[musterv1.RelayRoute]
+	// lag is nil before the first confirmation of a report.
+	lag atomic.Pointer[lag]
 	// server is the upstream that answered last.
 	server atomic.Pointer[string]
 	// revoked is all that any upstream has revoked.
@@ -65,7 +71,7 @@ type control struct {
 	// Only the goroutine of run uses these.
 
 	servers  []string
-	next     int    // index of the server to try next
+	next     uint32 // index of the server to try next, modulo their number
 	failures int    // in a row
 	cutOff   string // the upstream that the relay left because it is cut off
 	unit     time.Duration
@@ -81,59 +87,68 @@ func (c *control) Route() *musterv1.RelayRoute {
 	if route == nil || route.GetCutOff() {
 		// The relays on a route that leads nowhere are left out: between two relays that follow each
 		// other it would grow for ever.
-		return &musterv1.RelayRoute{CutOff: true, Relays: []string{c.cfg.ID}}
+		return &musterv1.RelayRoute{CutOff: true, Relays: []string{c.cfg.ID}, Instances: []uint64{c.instance}}
 	}
-	return &musterv1.RelayRoute{Relays: append([]string{c.cfg.ID}, route.GetRelays()...)}
+	return &musterv1.RelayRoute{Relays: append([]string{c.cfg.ID}, route.GetRelays()...), Instances: append([]uint64{c.instance}, route.GetInstances()...)}
 }
 
 // run holds a control stream to one of the servers until ctx ends.
 func (c *control) run(ctx context.Context) error {
-	c.servers, c.unit = c.upstream.Servers(), cmp.Or(c.cfg.Upstreaming.BackoffMin, retryMin)
+	c.unit = cmp.Or(c.cfg.Upstreaming.BackoffMin, retryMin)
 	c.stay = stayMin * c.unit
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(c.cfg.ID)) // never fails
-	c.next = int(h.Sum32() % uint32(len(c.servers)))
-	notMuster := 0 // how many upstreams in a row say that they are not muster
+	c.next = h.Sum32()
+	notMuster := map[string]bool{} // the upstreams, as configured, that say so
 	for ctx.Err() == nil {
+		fingerprint := c.upstream.Fingerprint(ctx)
+		c.servers = c.upstream.Addresses(ctx)
 		// The groups have a connection already.
 		server := c.groups.server()
 		if server == "" || c.failures > 0 || c.cutOff != "" {
-			server = c.servers[c.next%len(c.servers)]
+			server = c.servers[c.next%uint32(len(c.servers))]
 		}
 		answered, err := c.connect(ctx, server)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if answered {
-			c.failures, notMuster = 0, 0
+			c.failures = 0
+			clear(notMuster)
 		} else {
 			c.failures++
 			c.next++
 		}
 		wait := min(retryMin<<min(c.failures, 10), retryMax)
+		target := endpoints.Endpoint(server).Target()
 		switch {
 		case errors.Is(err, errMoved):
 			continue
-		case errors.Is(err, errCutOff):
-			c.log.Warn("the upstream relay is cut off from the servers; trying another one", "server", server)
-			c.cutOff, c.next = server, slices.Index(c.servers, server)+1
+		case errors.Is(err, errCutOff), errors.Is(err, errUnconfirmed):
+			c.log.Warn("the upstream relay is cut off from the servers; trying another one", "server", server, "reason", err)
+			c.cutOff, c.next = server, uint32(slices.Index(c.servers, server)+1)
 			continue
 		case status.Code(err) == codes.Unimplemented:
-			notMuster++
+			notMuster[target] = true
 		case status.Code(err) == codes.Aborted:
 			c.log.Error("another relay with the same id is connected to the upstream; give each relay its own id", "server", server, "error", err)
 			wait = retryMax
 		default:
-			notMuster = 0
+			if target == server { // of a name's addresses one answer suffices: others may be unreachable
+				clear(notMuster)
+			}
 			c.log.Warn("cannot list groups upstream, retrying", "server", server, "error", err)
 			c.groups.listFailed(err, c.failures >= len(c.servers))
 		}
-		if notMuster >= len(c.servers) {
+		if len(notMuster) >= len(c.upstream.Servers()) {
 			c.groups.denied()
 			wait = min(retryMin<<min(c.failures, 10), genericRetry)
 		}
-		if !sleep(ctx, wait/2+time.Duration(rand.Float64()*float64(wait)/2)) {
-			return nil
+		for wait = wait/2 + rand.N(wait/2); wait > 0 && sleep(ctx, min(wait, time.Second)); wait -= time.Second {
+			if c.upstream.Fingerprint(ctx) != fingerprint {
+				c.failures = 0
+				break
+			}
 		}
 	}
 	return nil
@@ -156,12 +171,18 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 		if !answered && errors.Is(context.Cause(ctx), errSilent) {
 			err = errSilent // in place of the cancellation
 		}
+		if errors.Is(context.Cause(ctx), errUnconfirmed) {
+			err = errUnconfirmed
+		}
 		cancel(nil)
 		<-received
 	}()
 
 	giveUp := time.AfterFunc(answerTimeout, func() { cancel(errSilent) })
 	defer giveUp.Stop()
+	confirmTimeout := 5 * cmp.Or(c.cfg.Upstreaming.FirstResponse, answerTimeout) // a report has up to 1 MiB
+	unconfirmed := time.AfterFunc(confirmTimeout, func() { cancel(errUnconfirmed) })
+	defer unconfirmed.Stop()
 	stream, err := musterv1.NewRelayServiceClient(conn).Attend(ctx)
 	if err != nil {
 		return false, err
@@ -171,7 +192,7 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 		defer close(received)
 		ended <- receiveAll(ctx, stream, responses)
 	}()
-	hello := &musterv1.RelayHello{Relay: c.cfg.ID, Version: c.cfg.Version, Groups: c.cfg.Groups, Labels: c.cfg.Labels}
+	hello := &musterv1.RelayHello{Relay: c.cfg.ID, Version: c.cfg.Version, Groups: c.cfg.Groups, Labels: c.cfg.Labels, Agent: c.cfg.Agent}
 	if err := stream.Send(&musterv1.AttendRequest{Request: &musterv1.AttendRequest_Hello{Hello: hello}}); err != nil {
 		return false, endOf(ctx, err, ended)
 	}
@@ -192,13 +213,19 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 				c.upstream.Heard(server)
 				c.log.Info("control stream open", "server", server)
 			}
+			if resp.GetReceived() != 0 {
+				unconfirmed.Stop()
+			}
 			c.reports.answered(resp)
 		case now := <-tick.C:
 			if !c.route.Load().GetCutOff() {
 				cutOffSince = now
-			} else if len(c.servers) > 1 && now.Sub(cutOffSince) >= c.stay {
-				c.stay = min(2*c.stay, stayMax*c.unit)
-				return answered, errCutOff
+			} else if now.Sub(cutOffSince) >= c.stay {
+				cutOffSince, c.servers = now, c.upstream.Addresses(ctx)
+				if len(c.servers) > 1 || c.servers[0] != server {
+					c.stay = min(2*c.stay, stayMax*c.unit)
+					return answered, errCutOff
+				}
 			}
 			if answered && now.Sub(checked) >= stayMin*c.unit {
 				checked = now
@@ -208,6 +235,7 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 			}
 		}
 		if report := c.reports.due(answered, time.Now()); report != nil {
+			unconfirmed.Reset(confirmTimeout)
 			if err := stream.Send(&musterv1.AttendRequest{Request: &musterv1.AttendRequest_Report{Report: report}}); err != nil {
 				return answered, endOf(ctx, err, ended)
 			}
@@ -221,10 +249,12 @@ func (c *control) receive(server string, resp *musterv1.AttendResponse) {
 	c.revoke(resp.GetRevocations())
 	route := c.route.Load()
 	if route == nil || resp.GetRoute() != nil {
+		loop := leadsThrough(resp.GetRoute(), c.cfg.ID, c.instance)
 		route = &musterv1.RelayRoute{
 			// A route through this relay leads to no server.
-			CutOff: resp.GetRoute().GetCutOff() || slices.Contains(resp.GetRoute().GetRelays(), c.cfg.ID),
-			Relays: resp.GetRoute().GetRelays(),
+			CutOff: resp.GetRoute().GetCutOff() || loop,
+			Relays: resp.GetRoute().GetRelays(), Instances: resp.GetRoute().GetInstances(),
+			Behind: resp.GetRoute().GetBehind() && !loop,
 		}
 		c.route.Store(route)
 	}
@@ -234,6 +264,9 @@ func (c *control) receive(server string, resp *musterv1.AttendResponse) {
 			c.upstream.Leave(at) // the groups follow the control stream
 		}
 		c.cutOff = ""
+	}
+	if resp.GetReceived() != 0 {
+		c.noteLag(resp.GetNewer(), route.GetBehind())
 	}
 	if resp.GetGroups() != nil {
 		c.groups.list(resp.GetGroups().GetGroups(), !route.GetCutOff())

@@ -180,6 +180,12 @@ func newFallbackMetrics(r prometheus.Registerer) *fallbackMetrics {
 
 // watch adds to the hooks of a group's client.
 func (m *fallbackMetrics) watch(group string, hooks *dataplane.Hooks) {
+	for _, result := range []string{"written", "there", "failed"} {
+		m.writes.WithLabelValues(group, result) // starts at 0, so that an alert sees the first increase
+	}
+	for _, result := range []string{"nothing", "found", "failed"} {
+		m.reads.WithLabelValues(group, result)
+	}
 	hooks.FallbackStoreWritten = func(w dataplane.FallbackStoreWritten) {
 		result := "written"
 		switch {

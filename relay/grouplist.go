@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/atomicfile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -167,25 +168,8 @@ func writeList(dir string, l groupList) error {
 	if string(had) == string(data) {
 		return nil
 	}
-	if !json.Valid(had) {
-		return replaceFile(path, data, "")
+	if json.Valid(had) {
+		err = atomicfile.Write(filepath.Join(dir, beforeFile), had, 0o600)
 	}
-	return replaceFile(path, data, filepath.Join(dir, beforeFile))
-}
-
-// replaceFile writes a file atomically. It moves the old one to before, unless that is empty.
-func replaceFile(path string, data []byte, before string) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*") // mode 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.Write(data)
-	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	if before != "" {
-		err = os.Rename(path, before)
-	}
-	return errors.Join(err, os.Rename(tmp.Name(), path))
+	return errors.Join(err, atomicfile.Write(path, data, 0o600))
 }

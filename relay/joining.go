@@ -2,12 +2,15 @@ package relay
 
 import (
 	"context"
+	"fmt"
+	"path/filepath"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/dataplane"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -56,4 +59,42 @@ func (j *joins) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv1.
 	}
 	defer release(false)
 	return musterv1.NewJoinServiceClient(conn).Join(ctx, req)
+}
+
+// cluster returns the source of what the relay tells its clients about the cluster; nil if it has none.
+func (c Config) cluster() func() *musterv1.WatchClusterResponse {
+	if c.Keeper == nil || !c.ForwardJoins {
+		return nil
+	}
+	return c.Keeper.Cluster
+}
+
+// reloadCertificates follows the files of the xDS port until ctx ends.
+func (r *Relay) reloadCertificates(ctx context.Context) error {
+	if r.cfg.Keeper == nil {
+		return r.certs.Run(ctx, reloadInterval)
+	}
+	for {
+		changed := r.cfg.Keeper.Changed()
+		r.certs.Reload()
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-time.After(reloadInterval): // vet:allow an unreferenced timer is garbage collected
+		}
+	}
+}
+
+// checkCertificate returns an error if clients refuse the xDS port's certificate.
+func (r *Relay) checkCertificate() error {
+	if expires := r.certs.Expires(); r.certs != nil && time.Now().After(expires) {
+		return fmt.Errorf("the certificate of the xDS port expired on %s", expires.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// LastCachedGroup is [dataplane.LastCachedGroup] for the DataDir of an agent.
+func LastCachedGroup(dataDir string) string {
+	return dataplane.LastCachedGroup(filepath.Join(dataDir, groupsDir))
 }

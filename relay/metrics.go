@@ -1,10 +1,13 @@
 package relay
 
 import (
+	"crypto/x509"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -60,6 +63,21 @@ func upstreamAttended(c *control) prometheus.Collector {
 	}, func() float64 { return number(!c.Route().GetCutOff()) })
 }
 
+// behindUpstream collects whether the relay stays behind its upstream.
+func behindUpstream(c *control) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "muster_relay_behind", Help: "1 while the relay stays behind its upstream, or that behind its own.",
+	}, func() float64 { return number(c.behind() != nil) })
+}
+
+// certificates collects the expiry of the port's certificate and of that for the upstream.
+func (r *Relay) certificates() prometheus.Collector {
+	return expiry.Ports(map[string]func() *x509.Certificate{
+		"xds":      r.certs.Certificate,
+		"upstream": func() *x509.Certificate { return expiry.Current(r.cfg.UpstreamTLS) },
+	})
+}
+
 func (m *metrics) served(group string, v wire.Version) {
 	m.revision.WithLabelValues(group).Set(float64(v.Revision))
 	m.epoch.WithLabelValues(group).Set(float64(v.Epoch))
@@ -67,6 +85,11 @@ func (m *metrics) served(group string, v wire.Version) {
 
 // hooks returns the hooks that count what a group's client does.
 func (m *metrics) hooks(group string) dataplane.Hooks {
+	// An alert on the increase of a counter misses the first event of a series that did not exist.
+	m.connected.WithLabelValues(group)
+	m.bytes.WithLabelValues(group)
+	m.updates.WithLabelValues(group, "applied")
+	m.updates.WithLabelValues(group, "refused")
 	return dataplane.Hooks{
 		Connected:    func(string) { m.connected.WithLabelValues(group).Set(1) },
 		Disconnected: func(string, error) { m.connected.WithLabelValues(group).Set(0) },

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"time"
@@ -69,6 +70,23 @@ func (r *Relay) rebalance(ctx context.Context) error {
 		Why: "this relay is cut off from the servers",
 		Asked: func() {
 			r.cfg.Logger.Warn("this relay is cut off from the servers; asking its data planes to connect elsewhere")
+		},
+	})
+	return nil
+}
+
+// rebalanceBehind asks the data planes to connect elsewhere, again and again, while the relay stays behind
+// its upstream: unlike a relay that is cut off, it knows that there is a newer configuration.
+func (r *Relay) rebalanceBehind(ctx context.Context) error {
+	if r.cfg.RebalanceAfter < 0 || r.cfg.Agent {
+		return nil
+	}
+	r.xds.XDS().Rebalance(ctx, xds.Rebalancing{
+		CutOff: func() bool { return r.control.behind() != nil },
+		After:  r.cfg.behindAfter() / 3, Times: math.MaxInt,
+		Why: "this relay is behind its upstream",
+		Asked: func() {
+			r.cfg.Logger.Warn("this relay is behind its upstream; asking its data planes to connect elsewhere", "reason", r.control.behind())
 		},
 	})
 	return nil

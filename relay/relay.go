@@ -5,14 +5,18 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/extension/limits/lease"
+	"github.com/musterhq/muster/internal/traffic"
+	"github.com/musterhq/muster/internal/ttlguard"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/ops"
@@ -31,6 +35,7 @@ type Relay struct {
 	groups  *subscriptions
 	control *control
 	leases  *lease.Service
+	traffic *traffic.Collector
 	xds     *xdsport.Port
 	certs   *auth.TLS // nil for plaintext
 	ln      net.Listener
@@ -60,7 +65,7 @@ func New(cfg Config) (_ *Relay, err error) {
 		}
 	}()
 	upstream, err := dataplane.NewUpstream(dataplane.UpstreamConfig{
-		Servers: cfg.Upstream, RenewTLS: cfg.UpstreamTLS, Insecure: cfg.UpstreamInsecure,
+		Servers: cfg.Upstream, CurrentServers: cfg.CurrentUpstream, RenewTLS: cfg.UpstreamTLS, Insecure: cfg.UpstreamInsecure,
 		Compress: !cfg.NoCompression, DialOptions: cfg.DialOptions, Keepalive: cfg.Upstreaming.Keepalive,
 	})
 	if err != nil {
@@ -69,21 +74,22 @@ func New(cfg Config) (_ *Relay, err error) {
 	if err := r.listen(); err != nil {
 		return nil, err
 	}
-	r.metrics.registry.MustRegister(ops.Build(cfg.Version), ops.DataPlanes(r.fleet), ops.Certificates(map[string]func() time.Time{"xds": r.certs.Expires}))
+	r.metrics.registry.MustRegister(ops.Build(cfg.Version), ops.DataPlanes(r.fleet), r.certificates())
 	secrets := newSecretWatch(r.fleet)
 	r.groups = newSubscriptions(&subscriber{
 		cfg: &r.cfg, upstream: upstream, hub: xds.NewHub(), grpcHub: xds.NewHub(), fleet: r.fleet, metrics: r.metrics, secrets: secrets,
 	})
 	r.control = &control{
-		cfg: &r.cfg, upstream: upstream, groups: r.groups, log: cfg.Logger,
-		reports: reporter{id: cfg.ID, version: cfg.Version, fleet: r.fleet, groups: r.groups},
+		cfg: &r.cfg, upstream: upstream, groups: r.groups, log: cfg.Logger, instance: rand.Uint64(),
+		reports: reporter{id: cfg.ID, agent: cfg.Agent, version: cfg.Version, fleet: r.fleet, groups: r.groups, tls: cfg.UpstreamTLS, goodbye: newGoodbye(), failing: cfg.FailingDependencies, health: cfg.UpstreamHealth},
 	}
-	r.metrics.registry.MustRegister(upstreamAttended(r.control))
+	r.metrics.registry.MustRegister(upstreamAttended(r.control), behindUpstream(r.control))
 	r.leases = lease.NewService(r.leaseUpstream, func() bool { return false }, cfg.Logger)
+	r.traffic = traffic.NewCollector(r.trafficUpstream, cfg.Logger)
 	r.xds = xdsport.New(xdsport.Config{
-		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain, Leases: r.leases,
-		Groups: r.groups, Fleet: r.fleet, Observer: secrets, Route: r.control.Route, Serves: func() error { return nil }, Ready: r.Ready,
-		Join: r.control.joinService(), Revoked: r.control.revoked.Load, CheckRevoked: r.control.checkRevoked,
+		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain, Leases: r.leases, Traffic: r.traffic.Add,
+		Groups: r.groups, Fleet: r.fleet, Observer: secrets, Route: r.control.offeredRoute, Serves: func() error { return nil }, Ready: r.Ready,
+		Join: r.control.joinService(), Cluster: cfg.cluster(), Revoked: r.control.revoked.Load, CheckRevoked: r.control.checkRevoked,
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
 	})
 	r.groups.reconnect = func(group string) {
@@ -93,7 +99,17 @@ func New(cfg Config) (_ *Relay, err error) {
 }
 
 func (r *Relay) listen() (err error) {
-	if r.ln, r.certs, err = auth.Listen(r.cfg.Addr, r.cfg.TLS, r.cfg.Logger); err != nil {
+	if path, ok := strings.CutPrefix(r.cfg.Addr, "unix:"); ok && r.cfg.Agent && !r.cfg.TLS.Enabled() {
+		r.ln, err = listenUnix(path)
+	} else {
+		r.ln, r.certs, err = auth.Listen(r.cfg.Addr, r.cfg.TLS, r.cfg.Logger)
+		if err == nil && r.certs == nil && r.cfg.Agent {
+			if err := ttlguard.Guard(r.ln); err != nil {
+				r.cfg.Logger.Warn("routes can read the group's secrets from the xDS port; use --addr unix:PATH, or 127.0.0.1 on Linux", "error", err)
+			}
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("xDS port: %w", err)
 	}
 	if r.cfg.OpsAddr == "" {
@@ -139,8 +155,14 @@ func (r *Relay) OpsAddr() net.Addr {
 	return r.opsLn.Addr()
 }
 
-// Ready returns nil when the relay serves every group that it follows.
-func (r *Relay) Ready() error { return r.groups.ready() }
+// Ready returns nil when the relay serves every group that it follows and, unless it is an agent, does not
+// stay behind its upstream and has a valid certificate.
+func (r *Relay) Ready() error {
+	if err := r.groups.ready(); err != nil || r.cfg.Agent {
+		return err
+	}
+	return errors.Join(r.checkCertificate(), r.control.behind())
+}
 
 // Run follows the upstream and serves until ctx ends or a part fails. It returns when everything that it
 // started has ended: nil after ctx, else the first failure.
@@ -158,9 +180,11 @@ func (r *Relay) Run(ctx context.Context) error {
 	parts.Go(func() error { return r.control.run(following) })
 	parts.Go(func() error { return r.groups.fallBack(following) })
 	parts.Go(func() error { return r.leases.Run(following) })
+	parts.Go(func() error { return r.traffic.Run(following) })
 	parts.Go(func() error { return r.rebalance(following) })
+	parts.Go(func() error { return r.rebalanceBehind(following) })
 	if r.certs != nil {
-		parts.Go(func() error { return r.certs.Run(following, reloadInterval) })
+		parts.Go(func() error { return r.reloadCertificates(following) })
 	}
 	opsPort := r.openPorts(parts)
 	r.cfg.Logger.Info("relay started", "relay", r.cfg.ID, "xds", r.ln.Addr().String(), "upstream", r.cfg.Upstream)
@@ -173,6 +197,9 @@ func (r *Relay) Run(ctx context.Context) error {
 	r.xds.Stop(grace, r.groups.dataPlanes())
 	if opsPort != nil {
 		_ = opsPort.Close()
+	}
+	if errors.Is(context.Cause(ctx), context.Canceled) { // not after a failure
+		r.control.sayGoodbye()
 	}
 	stop()
 	return parts.Wait()

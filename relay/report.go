@@ -1,8 +1,15 @@
 package relay
 
 import (
+	"context"
+	"crypto/tls"
+	"os"
+	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
@@ -15,39 +22,84 @@ const (
 	reportInterval = 250 * time.Millisecond
 	reportUrgent   = 25 * time.Millisecond
 	reportIdle     = 5 * time.Second
+	// selfCheckInterval is how often the relay checks its certificate and its dependencies for changes.
+	selfCheckInterval = 2 * time.Second
+	// goodbyeTimeout is how long a relay that stops waits until the upstream knows.
+	goodbyeTimeout = time.Second
 )
 
 // reporter decides what to report upstream, and when. Only one goroutine uses it.
 type reporter struct {
 	id, version string
+	agent       bool
 	fleet       *fleet.Registry
 	groups      *subscriptions
+	tls         func() (*tls.Config, error) // of the connection upstream; nil for plaintext
+	goodbye     *goodbye
+	failing     func() []*musterv1.FailingDependency // nil except in an agent
+	health      func() *musterv1.UpstreamHealth      // likewise
 
 	// The state of the current stream.
 
-	number  uint64 // of the last report
-	pending bool   // the upstream has not confirmed it yet
-	urgent  bool
-	since   uint64 // the upstream has the fleet's changes up to here
-	until   uint64 // the pending report has those up to here
-	more    bool   // the last report had no room for all changes
-	served  uint64 // the publications in the last report
-	last    time.Time
-	changed time.Time // since when there is something to report; zero when there is nothing
+	certificate *musterv1.ClientCertificate
+	checked     time.Time // when certificate was read
+	stopped     bool      // the last report announced the stop
+	number      uint64    // of the last report
+	pending     bool      // the upstream has not confirmed it yet
+	urgent      bool
+	cohorts     bool   // reports have cohorts; the upstream's first response decides
+	since       uint64 // the upstream has the fleet's changes up to here
+	until       uint64 // the pending report has those up to here
+	more        bool   // the last report had no room for all changes
+	served      uint64 // the publications in the last report
+	last        time.Time
+	changed     time.Time // since when there is something to report; zero when there is nothing
+}
+
+// goodbye lets another goroutine announce the relay's stop.
+type goodbye struct {
+	wanted atomic.Bool
+	// received ends when the upstream has confirmed the announcement.
+	received context.Context
+	confirm  context.CancelFunc
+}
+
+func newGoodbye() *goodbye {
+	g := &goodbye{}
+	g.received, g.confirm = context.WithCancel(context.Background())
+	return g
+}
+
+// sayGoodbye reports the relay's stop upstream and waits briefly for the confirmation. Without it
+// the relay and its data planes would count as lost, and only after a while.
+func (c *control) sayGoodbye() {
+	if c.route.Load() == nil {
+		return // there is no stream
+	}
+	c.reports.goodbye.wanted.Store(true)
+	sleep(c.reports.goodbye.received, goodbyeTimeout)
 }
 
 // begin starts a new stream, on which everything is reported again.
 func (r *reporter) begin() {
 	r.fleet.SetUpstreamWaiting(false)
-	*r = reporter{id: r.id, version: r.version, fleet: r.fleet, groups: r.groups}
+	*r = reporter{id: r.id, version: r.version, agent: r.agent, fleet: r.fleet, groups: r.groups, tls: r.tls, goodbye: r.goodbye, failing: r.failing, health: r.health}
 }
 
 // answered handles a response of the upstream.
 func (r *reporter) answered(resp *musterv1.AttendResponse) {
+	if r.number == 0 {
+		// An agent has one data plane.
+		r.cohorts = resp.GetAcceptsCohorts() && !r.agent
+	}
+	r.fleet.ReportSingly(resp.GetUnknown())
 	r.urgent = resp.GetUrgent()
 	r.fleet.SetUpstreamWaiting(r.urgent) // the relays below
 	if r.pending && resp.GetReceived() == r.number {
 		r.pending, r.since = false, r.until
+		if r.stopped && !r.more {
+			r.goodbye.confirm()
+		}
 	}
 }
 
@@ -61,32 +113,82 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 		wait = reportUrgent
 	}
 	published := r.groups.published.Load()
-	if r.changed.IsZero() && (r.fleet.Changes() != r.since || published != r.served) {
+	renewed, stopping := false, r.goodbye.wanted.Load()
+	if now.Sub(r.checked) >= selfCheckInterval {
+		r.checked, renewed = now, r.renewed()
+		r.updateDependencies()
+		r.updateHealth()
+	}
+	if r.changed.IsZero() && (r.fleet.Changes() != r.since || published != r.served || renewed) {
 		r.changed = now
 	}
 	switch {
-	case r.last.IsZero(), r.more, now.Sub(r.last) >= reportIdle:
+	case r.last.IsZero(), r.more, stopping && !r.stopped, now.Sub(r.last) >= reportIdle:
 	case r.changed.IsZero() || now.Sub(r.changed) < wait:
 		return nil
 	}
-	r.changed = time.Time{}
-	planes, until, more := r.fleet.Presence(r.since)
+	r.changed, r.stopped = time.Time{}, stopping
+	report := r.fleet.Report(r.since, r.cohorts)
 	r.number++
-	r.pending, r.until, r.more, r.served, r.last = true, until, more, published, now
-	return &musterv1.RelayReport{Number: r.number, DataPlanes: planes, Relays: r.relays(), TurnedAway: r.fleet.TurnedAwayHere()}
+	r.pending, r.until, r.more, r.served, r.last = true, report.Until, report.More, published, now
+	return &musterv1.RelayReport{
+		Number: r.number, DataPlanes: report.DataPlanes, Cohorts: report.Cohorts, Relays: r.relays(), TurnedAway: r.fleet.TurnedAwayHere(),
+	}
 }
 
-// relays returns this relay and those below it.
+// updateDependencies gives an agent's failing dependencies to its data plane, whose changes are reported.
+func (r *reporter) updateDependencies() {
+	if r.failing == nil {
+		return
+	}
+	for _, v := range r.groups.versions() {
+		r.fleet.SetFailingDependencies(v.GetGroup(), r.id, r.failing())
+	}
+}
+
+// updateHealth does the same for its upstream health.
+func (r *reporter) updateHealth() {
+	if r.health == nil {
+		return
+	}
+	hostname, _ := os.Hostname() // empty if unknown
+	for _, v := range r.groups.versions() {
+		r.fleet.SetHealth(v.GetGroup(), r.id, hostname, r.health())
+	}
+}
+
+// renewed reads the relay's certificate, and reports whether it has changed.
+func (r *reporter) renewed() bool {
+	current := expiry.Describe(expiry.Current(r.tls))
+	if current == nil || proto.Equal(current, r.certificate) {
+		return false
+	}
+	r.certificate = current
+	return true
+}
+
+// relays returns this relay, then those below it, which may have its id in another group.
 func (r *reporter) relays() []*musterv1.RelayState {
-	out := []*musterv1.RelayState{{Id: r.id, Connected: true, Version: r.version, Level: uint32(level.Newest), Groups: r.groups.versions()}}
+	out := []*musterv1.RelayState{{
+		Id: r.id, Connected: true, Version: r.version, Level: uint32(level.Newest), Groups: r.groups.versions(),
+		Stopped: r.stopped, Certificate: r.certificate,
+	}}
 	for _, s := range r.fleet.RelayStates() {
-		if s.GetId() == r.id {
-			continue // from a relay that was above or below this one
-		}
 		if s.GetRelay() == "" {
 			s.Relay = r.id
 		}
 		out = append(out, s)
 	}
 	return out
+}
+
+// leadsThrough reports whether a route passes through the relay with an id and instance. Older
+// relays report no instances; behind one, the id must do.
+func leadsThrough(route *musterv1.RelayRoute, id string, instance uint64) bool {
+	for i, other := range route.GetRelays() {
+		if other == id && (i >= len(route.GetInstances()) || route.GetInstances()[i] == instance) {
+			return true
+		}
+	}
+	return false
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -38,7 +39,7 @@ func (c *control) revoke(more []*musterv1.Revocation) {
 	}
 	data, err := protojson.Marshal(&musterv1.Revocations{Revocations: list.All()})
 	if err == nil {
-		err = replaceFile(filepath.Join(c.cfg.DataDir, revokedFile), data, "")
+		err = atomicfile.Write(filepath.Join(c.cfg.DataDir, revokedFile), data, 0o600)
 	}
 	if err != nil {
 		c.log.Error("cannot write the revocations to disk", "error", err)

@@ -120,7 +120,7 @@ func (p publication) publish(s *snapshot.Snapshot) {
 		p.sub.served.Store(&v)
 		return
 	}
-	p.secrets.update(p.cfg, s)
+	p.secrets.update(p.cfg, s.For(p.cfg.ID)) // an agent has the id of its Envoy
 	// The fleet goes first: it must know a version before data planes acknowledge it.
 	p.fleet.Published(s.Group(), v)
 	p.hub.Publish(s)

@@ -267,10 +267,6 @@ func (d *decoder) unknown(desc protoreflect.MessageDescriptor, dialect dialect, 
 		}
 		f.value.public = strings.HasSuffix(f.key, "_id")
 		d.report(at, f.at, CodeUnsupported, refusal.reason, refusal.hint)
-		if f.key == "upstream_id" && c.place != nil {
-			// What the object lacks without it is no problem of its own.
-			c.place.child("upstream", f.at).faulty, c.place.child("service_id", f.at).faulty = true, true
-		}
 		return
 	}
 	var names []string

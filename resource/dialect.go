@@ -72,8 +72,7 @@ var dialects = map[protoreflect.FullName]dialect{
 	"muster.v1.StreamRoute": {
 		aliases: map[string]alias{"description": description, "stream_route_id": {field: "id"}},
 		unsupported: map[string]refusal{
-			"upstream_id": {"a stream route's upstream must be set in `upstream`", "define the upstream inline there", ""},
-			"protocol":    {"stream sub-protocols (xRPC) are not supported", "remove the field to proxy the bytes unchanged", ""},
+			"protocol": {"stream sub-protocols (xRPC) are not supported", "remove the field to proxy the bytes unchanged", ""},
 		},
 	},
 	"muster.v1.Upstream": {

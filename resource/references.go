@@ -52,6 +52,7 @@ func References(r *musterv1.Resource) []Reference {
 		upstream("upstream", kind.Route.GetUpstream())
 	case *musterv1.Resource_StreamRoute:
 		refer("service_id", musterv1.Kind_KIND_SERVICE, kind.StreamRoute.GetServiceId())
+		refer("upstream_id", musterv1.Kind_KIND_UPSTREAM, kind.StreamRoute.GetUpstreamId())
 		refer("listener_id", musterv1.Kind_KIND_LISTENER, kind.StreamRoute.GetListenerId())
 		upstream("upstream", kind.StreamRoute.GetUpstream())
 	case *musterv1.Resource_Consumer:

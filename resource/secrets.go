@@ -79,8 +79,8 @@ type secretRule struct {
 	// auth is set for an auth plugin's configuration on a consumer or credential,
 	// where everything is secret but whom it is about.
 	auth bool
-	// signs is set for a plugin that signs with its key.
-	signs bool
+	// field is a secret field of the plugin whose name does not say so, or "".
+	field string
 	// request is set where names are those of headers, arguments or cookies.
 	request bool
 	// vars is set in the conditions of a route.
@@ -105,8 +105,11 @@ func fieldRule(fd protoreflect.FieldDescriptor) secretRule {
 // pluginSecrets is the rule for a plugin's configuration in a message.
 func pluginSecrets(parent protoreflect.FullName, plugin string) secretRule {
 	auth := parent == "muster.v1.Credential" || parent == "muster.v1.Consumer" && strings.HasSuffix(plugin, "-auth")
-	return secretRule{auth: auth, signs: plugin == "csrf", guarded: true}
+	return secretRule{auth: auth, field: secretFieldOf[plugin], guarded: true}
 }
+
+// secretFieldOf has secretRule.field by plugin.
+var secretFieldOf = map[string]string{"csrf": "key", "htpasswd-auth": "hash"}
 
 // headerFields are free-form fields below which names are those of headers, arguments
 // and cookies.
@@ -114,7 +117,7 @@ var headerFields = []string{"headers", "header", "query", "cookies", "req_header
 
 // below is the rule for what the object holds under a key.
 func (r secretRule) below(key string) secretRule {
-	r.all = r.all || r.auth && key != "username" || r.signs && key == "key" || secretName(key) || r.request && requestSecret(key)
+	r.all = r.all || r.auth && key != "username" || r.field != "" && key == r.field || secretName(key) || r.request && requestSecret(key)
 	r.request = r.request || slices.Contains(headerFields, key)
 	switch {
 	case r.public == nil:

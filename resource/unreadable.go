@@ -51,7 +51,11 @@ func Unreadable(r *musterv1.Resource) Problems {
 		}
 	case *musterv1.Resource_Ssl:
 		c.oneOf("type", kind.Ssl.GetType(), "server", "client", "listener")
-		hosts("snis", kind.Ssl.GetSnis())
+		for i, name := range kind.Ssl.GetSnis() {
+			if name != "*" {
+				c.host(joinPath("snis", indexSegment(i)), name, true)
+			}
+		}
 	case *musterv1.Resource_Listener:
 		c.oneOf("protocol", kind.Listener.GetProtocol(), "http", "https", "tcp", "tls")
 	}

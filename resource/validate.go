@@ -94,7 +94,7 @@ func (v Validator) judge(r *musterv1.Resource) Problems {
 	case *musterv1.Resource_Upstream:
 		c.id("id", kind.Upstream.GetId())
 		c.labels(kind.Upstream.GetLabels())
-		c.upstream("", kind.Upstream, false)
+		c.upstream("", kind.Upstream, isStreamScheme(kind.Upstream.GetScheme()))
 	case *musterv1.Resource_Listener:
 		c.listener(kind.Listener)
 	case *musterv1.Resource_ConsumerGroup:

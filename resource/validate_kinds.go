@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -31,7 +32,6 @@ func (c *checker) service(s *musterv1.Service) {
 		c.upstream("upstream", s.GetUpstream(), stream)
 	}
 	c.upstreamID(s.GetUpstreamId(), s.GetUpstream())
-	c.conflict("upstream_id", stream && s.GetUpstreamId() != "", "a service of type stream must set its upstream in `upstream`")
 	c.ids("listener_ids", s.GetListenerIds())
 	c.conflict("listener_ids", stream && len(s.GetListenerIds()) > 0, "set `listener_id` on each of the service's stream routes")
 	seen := map[string]string{}
@@ -135,7 +135,8 @@ func (c *checker) streamRoute(r *musterv1.StreamRoute) {
 	c.name("name", r.GetName())
 	c.text("desc", r.GetDesc())
 	c.labels(r.GetLabels())
-	c.parent(r.GetServiceId(), r.GetUpstream() != nil)
+	c.parent(r.GetServiceId(), r.GetUpstream() != nil || r.GetUpstreamId() != "")
+	c.upstreamID(r.GetUpstreamId(), r.GetUpstream())
 	if r.GetServerAddr() != "" {
 		c.address("server_addr", r.GetServerAddr())
 	}
@@ -193,9 +194,6 @@ func (c *checker) listener(l *musterv1.Listener) {
 	c.conflict("ssl_ids", len(l.GetSslIds()) > 0 && l.GetProtocol() != "https" && l.GetProtocol() != "tls", "only listeners with protocol https or tls serve certificates")
 }
 
-// authPlugins are the plugins of which a credential holds one.
-var authPlugins = []string{"key-auth", "basic-auth", "jwt-auth", "hmac-auth"}
-
 func (c *checker) username(path, username string) {
 	switch {
 	case username == "":
@@ -221,6 +219,7 @@ func (c *checker) credential(credential *musterv1.Credential) {
 	c.name("name", credential.GetName())
 	c.text("desc", credential.GetDesc())
 	c.labels(credential.GetLabels())
+	authPlugins := catalog.PluginsWith(catalog.Credential)
 	if len(credential.GetPlugins()) != 1 {
 		c.add("plugins", CodeRequired, fmt.Sprintf("a credential must have exactly one auth plugin, not %d", len(credential.GetPlugins())), "one of "+strings.Join(authPlugins, ", "))
 	}

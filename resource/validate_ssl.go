@@ -31,7 +31,7 @@ func (c *checker) ssl(ssl *musterv1.Ssl) {
 	if !client && ssl.GetType() != "listener" && len(ssl.GetSnis()) == 0 {
 		c.add("snis", CodeRequired, "a server certificate needs the server names (SNIs) that it is served for", "for example api.example.com or *.example.com")
 	}
-	c.hosts("snis", ssl.GetSnis())
+	c.snis(ssl)
 	pair := func(certPath, cert, keyPath, key string) {
 		if chain := c.pair(certPath, cert, keyPath, key); chain != nil && !client {
 			c.served(certPath, chain[0])
@@ -61,6 +61,23 @@ func (c *checker) ssl(ssl *musterv1.Ssl) {
 		}
 	}
 	c.duplicates("ssl_protocols", ssl.GetSslProtocols())
+}
+
+// snis checks the server names. "*" makes a certificate the default one.
+func (c *checker) snis(ssl *musterv1.Ssl) {
+	folded := make([]string, len(ssl.GetSnis()))
+	for i, name := range ssl.GetSnis() {
+		switch path := joinPath("snis", indexSegment(i)); {
+		case name != "*":
+			c.host(path, name, true)
+		case ssl.GetType() == "client" || ssl.GetType() == "listener":
+			c.add(path, CodeConflict, "only an ssl of type server can be the default certificate", "remove \"*\"; an ssl of type listener without snis is its listener's default")
+		case ssl.GetClient() != nil:
+			c.add(path, CodeConflict, "the default certificate cannot require client certificates", "put client in an ssl that lists its names")
+		}
+		folded[i] = foldHost(name)
+	}
+	c.duplicates("snis", folded)
 }
 
 // sslClient checks the demand for client certificates.

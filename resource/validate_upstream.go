@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,6 +30,9 @@ func (c *checker) upstream(path string, u *musterv1.Upstream, stream bool) {
 	c.scheme(at("scheme"), u.GetScheme(), stream)
 	c.nodes(at("nodes"), u.GetNodes())
 	c.hashing(path, u)
+	if stream {
+		c.streamRetries(path, u)
+	}
 
 	c.oneOf(at("pass_host"), u.GetPassHost(), "pass", "node", "rewrite")
 	if u.GetPassHost() == "rewrite" && u.GetUpstreamHost() == "" {
@@ -81,6 +85,18 @@ func (c *checker) scheme(path, scheme string, stream bool) {
 		c.add(path, CodeConflict, fmt.Sprintf("scheme %s is for services of type stream", scheme), "set the service's type to stream, or use http, https, grpc or grpcs")
 	default:
 		c.oneOf(path, scheme, "http", "https", "grpc", "grpcs")
+	}
+}
+
+// streamRetries warns of nodes that Envoy's retries of a connection may miss.
+func (c *checker) streamRetries(path string, u *musterv1.Upstream) {
+	nodes := u.GetNodes()
+	uneven := slices.ContainsFunc(nodes, func(n *musterv1.Node) bool {
+		return n.GetPriority() != nodes[0].GetPriority() || max(n.GetWeight(), 1) != max(nodes[0].GetWeight(), 1)
+	})
+	if uneven && u.GetChecks() == nil {
+		c.warn(joinPath(path, "nodes"), "Envoy retries a failed connection by weight and priority, so it may choose the same node again and never chooses a backup",
+			"add checks.active, which takes failed nodes out")
 	}
 }
 

@@ -149,7 +149,9 @@ type yamlConverter struct {
 	slashes bool
 	// nodes counts the values written out, repeated those that aliases repeat.
 	nodes, repeated int
-	failure         *syntaxError
+	// repeatedBytes counts the text that aliases repeat.
+	repeatedBytes int
+	failure       *syntaxError
 	// spare are nodes made in advance: one allocation for many.
 	spare []node
 }
@@ -312,6 +314,14 @@ func (c *yamlConverter) alias(n *yaml.Node, depth int) *node {
 func (c *yamlConverter) count(n *node, depth int) bool {
 	if c.repeated++; c.repeated > maxRepeated {
 		c.failure = tooManyRepeated(n.at)
+		return false
+	}
+	c.repeatedBytes += len(n.text)
+	for _, f := range n.fields {
+		c.repeatedBytes += len(f.key)
+	}
+	if c.repeatedBytes > maxFileSize {
+		c.failure = &syntaxError{at: n.at, code: CodeTooLarge, message: "YAML aliases expand to more than 64 MiB", hint: "split the file"}
 		return false
 	}
 	if depth > maxDepth {

@@ -57,4 +57,12 @@ func TestAPIKeys_WorkAtEveryServerAndWhileCutOff(t *testing.T) {
 	if resp, err := n.admin.ListGroups(n.as("shop-key"), &musterv1.ListGroupsRequest{Stale: true}); err != nil || len(resp.GetGroups()) != 1 {
 		t.Errorf("cut off: %v, %v", resp, err)
 	}
+	// After a restart without a quorum, the key is only in the log.
+	if err := n.stop(); err != nil {
+		t.Fatal(err)
+	}
+	n = startUnready(t, c.cfgs[2])
+	if _, err := n.admin.ListGroups(n.as("shop-key"), &musterv1.ListGroupsRequest{Stale: true}); err != nil {
+		t.Errorf("restarted: %v", err)
+	}
 }

@@ -16,6 +16,9 @@ import (
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/apisixapi"
+	"github.com/musterhq/muster/internal/httpapi"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/ops"
 )
@@ -27,19 +30,26 @@ const (
 	maxAdminStreams = 256
 )
 
-// adminServer returns the gRPC server of the admin port.
-func (s *Server) adminServer(checks *health.Server) *grpc.Server {
-	srv := grpc.NewServer(
+// networkOptions are those of the admin port's gRPC server for clients on the network.
+func networkOptions() []grpc.ServerOption {
+	return []grpc.ServerOption{
 		grpc.Creds(auth.CutAtExpiry(completedHandshake{})),
-		grpc.MaxRecvMsgSize(maxAdminMessage),
 		grpc.MaxConcurrentStreams(maxAdminStreams),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 10 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: 20 * time.Second}),
+	}
+}
+
+// adminServer returns a gRPC server with the services of the admin port. The interceptors of opts run first.
+func (s *Server) adminServer(checks *health.Server, opts ...grpc.ServerOption) *grpc.Server {
+	srv := grpc.NewServer(append(opts,
+		grpc.MaxRecvMsgSize(maxAdminMessage),
 		// The metrics come first, to count refusals and panics, too.
 		grpc.ChainUnaryInterceptor(s.calls.unary, s.recoverUnary, s.auth.Unary),
 		grpc.ChainStreamInterceptor(s.calls.stream, s.recoverStream, s.auth.Stream),
-	)
+	)...)
 	s.admin.Register(srv)
+	musterv1.RegisterDoctorServiceServer(srv, doctorService{s: s})
 	grpc_health_v1.RegisterHealthServer(srv, checks)
 	channelz.RegisterChannelzServiceToServer(srv)
 	// The interceptors authorise it.
@@ -66,16 +76,21 @@ func (s *Server) recovered(method string, err *error) {
 	}
 }
 
-// httpHandler returns the HTTP handler of the admin port.
-func (s *Server) httpHandler() http.Handler {
+// httpHandler returns the HTTP handler of the admin port. conn leads to its gRPC services.
+func (s *Server) httpHandler(conn grpc.ClientConnInterface) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/metrics", s.opsHandler(auth.PermissionRead))
 	mux.Handle("/healthz", s.opsHandler(auth.PermissionRead))
 	mux.Handle("/readyz", s.opsHandler(auth.PermissionRead))
-	if s.cfg.HTTP != nil {
+	if s.cfg.HTTP != nil { // released programs serve their own APIs at any other path
 		mux.Handle("/", s.cfg.HTTP(s))
+		return mux
 	}
-	return mux
+	v1 := httpapi.New(conn)
+	mux.Handle("/v1/", v1)
+	mux.Handle("/console/", s.console.Handler(conn, v1))
+	mux.Handle("GET /openapi.yaml", httpapi.OpenAPI(apisixapi.OpenAPI()))
+	return httpapi.Guard(apisixapi.New(conn, mux))
 }
 
 // opsHandler serves health and readiness to everybody, and the metrics to callers with the

@@ -89,9 +89,7 @@ func (c *adsClient) run() {
 		if reason := c.take(resp); reason != "" {
 			ack.ErrorDetail = &statuspb.Status{Code: int32(codes.InvalidArgument), Message: reason}
 		}
-		if err := c.stream.Send(ack); err != nil {
-			return
-		}
+		_ = c.stream.Send(ack) // Recv returns the stream's status
 	}
 }
 

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
 )
 
@@ -91,5 +93,46 @@ func TestServer_AuditLogsWhoDidWhatAndNoSecret(t *testing.T) {
 	}
 	if t.Failed() {
 		t.Log(log.String())
+	}
+}
+
+func TestServer_AuditSummarizesOnlyAManagersEndpoints(t *testing.T) {
+	t.Parallel()
+	n := start(t, testConfig(t))
+	if _, err := n.admin.CreateGroup(n.ctx(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "g", Type: state.TypeIngressController}}); err != nil {
+		t.Fatal(err)
+	}
+	commit := func(manager string, services ...*musterv1.Resource) {
+		t.Helper()
+		group := &musterv1.Group{Id: "g", ManagedBy: &manager}
+		if _, err := n.admin.UpdateGroup(n.ctx(), &musterv1.UpdateGroupRequest{Group: group, UpdateMask: []string{state.FieldManagedBy}}); err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range services {
+			if _, err := n.admin.Commit(n.ctx(), &musterv1.CommitRequest{Group: "g", Manager: manager, Changes: []*musterv1.Change{put(s)}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	commit("controller", serviceOf("a", 1), serviceOf("a", 2), serviceOf("a", 3), serviceOf("a", 4), serviceOf("b", 5))
+	commit("", serviceOf("a", 6), serviceOf("a", 7))
+
+	var revisions []uint64
+	eventually(t, "the record of the last commit", func() bool {
+		resp, err := musterv1.NewAccessServiceClient(n.conn).ListAuditRecords(n.ctx(), &musterv1.ListAuditRecordsRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		revisions = nil
+		for _, r := range resp.GetRecords() {
+			if r.GetAction() == "commit" {
+				revisions = append(revisions, r.GetRevision())
+			}
+		}
+		return slices.Contains(revisions, 7)
+	})
+	// Revisions 3 and 4 are counted for a later summary.
+	if want := []uint64{1, 2, 5, 6, 7}; !slices.Equal(revisions, want) {
+		t.Errorf("records of the revisions %v, want %v", revisions, want)
 	}
 }

@@ -1,8 +1,10 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +16,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/atomicfile"
+	"github.com/musterhq/muster/internal/rotation"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -34,9 +38,17 @@ type ownCertificate struct {
 	identity *join.Identity
 	// made is an authority of this server's that the cluster does not have yet.
 	made *join.Authority
-	// authority is the cluster's, and signer the same, ready to sign.
+	// authority is the cluster's, and signer the same, ready to sign. Both are nil until it is known.
 	authority *musterv1.ClusterAuthority
 	signer    *join.Authority
+	// outdated is set while the files do not match authority.
+	outdated bool
+	// caughtUp is set once the server has caught up. Until then its state may pass through CAs that
+	// were retired long ago.
+	caughtUp bool
+	// hosts are what the certificate must name, as of listed.
+	hosts  []string
+	listed time.Time
 }
 
 // withCertificate returns the configuration with a certificate of the cluster's own authority, if it
@@ -45,29 +57,21 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 	if c.Insecure || c.AdminTLS.Enabled() || c.XDSTLS.Enabled() || c.RaftTLS != (raftstore.TLSFiles{}) || c.ServerID == "" || c.DataDir == "" {
 		return c, nil, nil
 	}
-	o := &ownCertificate{cfg: c, dir: filepath.Join(c.DataDir, "tls")}
+	o := &ownCertificate{cfg: c, dir: filepath.Join(c.DataDir, "tls"), listed: time.Now()}
 	var err error
+	if o.hosts, err = c.hosts(net.InterfaceAddrs); err != nil {
+		c.Logger.Warn("cannot list this machine's addresses, so its certificate may lack some: add them to tls_hosts, or allow AF_NETLINK", "error", err)
+	}
+	if c.AuthorityCertFile != "" || c.AuthorityKeyFile != "" {
+		if o.made, err = join.ReadAuthority(c.AuthorityCertFile, c.AuthorityKeyFile, time.Now()); err != nil {
+			return c, nil, err
+		}
+	}
 	o.identity, err = join.Read(o.dir)
 	switch {
-	case c.AuthorityCertFile != "" || c.AuthorityKeyFile != "":
-		if o.made, err = join.ReadAuthority(c.AuthorityCertFile, c.AuthorityKeyFile, time.Now()); err == nil {
-			err = o.provide(o.made)
-		}
-	case err == nil && o.identity.Subject().ID == c.ServerID: // expired or not: the log has the authority
-	case c.JoinToken != "":
-		ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
-		defer cancel()
-		var k *join.Keeper
-		k, err = join.NewKeeper(ctx, join.KeeperConfig{
-			Dir: o.dir, Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: c.ServerID, Hosts: c.hosts(), Token: c.JoinToken, Logger: c.Logger,
-		})
-		if err == nil {
-			o.identity = k.Identity()
-		}
-	case c.Bootstrap:
-		if o.made, err = join.NewAuthority(cmp.Or(c.TrustDomain, DefaultTrustDomain), time.Now()); err == nil {
-			err = o.provide(o.made)
-		}
+	case err == nil && o.identity.Subject().ID == c.ServerID: // start checks it against the log
+	case o.made != nil || c.JoinToken != "" || c.Bootstrap:
+		err = o.obtain()
 	case errors.Is(err, fs.ErrNotExist):
 		return c, nil, nil // validate says what is missing
 	}
@@ -84,8 +88,48 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 	return c, o, nil
 }
 
+// obtain gets a certificate without the cluster's CA key: from the CA files, for the join token, or
+// from a new CA.
+func (o *ownCertificate) obtain() (err error) {
+	switch {
+	case o.made != nil:
+	case o.cfg.JoinToken != "":
+		return o.exchangeToken()
+	case o.cfg.Bootstrap:
+		if o.made, err = join.NewAuthority(cmp.Or(o.cfg.TrustDomain, DefaultTrustDomain), time.Now()); err != nil {
+			return err
+		}
+	default:
+		return errors.New("this server's certificate has expired, and its data directory has no cluster to renew it from: set join_token")
+	}
+	return o.provide(o.made)
+}
+
+// exchangeToken replaces the certificate, if there is one, with one for the join token.
+func (o *ownCertificate) exchangeToken() error {
+	ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
+	defer cancel()
+	staged := o.dir + ".new"
+	if err := os.RemoveAll(staged); err != nil {
+		return err
+	}
+	k, err := join.NewKeeper(ctx, join.KeeperConfig{
+		Dir: staged, Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: o.cfg.ServerID, Hosts: o.hosts, Token: o.cfg.JoinToken, Logger: o.cfg.Logger,
+	})
+	if err != nil {
+		return err
+	}
+	o.identity = k.Identity()
+	if err := os.MkdirAll(o.dir, 0o700); err != nil {
+		return err
+	}
+	fromIdentity, fromAuthorities := join.Files(staged)
+	identity, authorities := join.Files(o.dir)
+	return errors.Join(atomicfile.Rename(fromAuthorities, authorities), atomicfile.Rename(fromIdentity, identity), os.RemoveAll(staged))
+}
+
 func (o *ownCertificate) provide(by *join.Authority) error {
-	to := join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: o.cfg.ServerID, Hosts: o.cfg.hosts(), Admitted: time.Now()}
+	to := join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: o.cfg.ServerID, Hosts: o.hosts, Admitted: time.Now()}
 	if o.identity != nil {
 		to.Admitted = o.identity.Subject().Admitted
 	}
@@ -96,9 +140,10 @@ func (o *ownCertificate) provide(by *join.Authority) error {
 	return err
 }
 
-// hosts returns the names and addresses at which this server may be reached.
-func (c Config) hosts() []string {
-	hosts := append([]string{"localhost", "127.0.0.1", "::1"}, c.Hosts...)
+// hosts returns the sorted names and addresses at which this server may be reached. If listing the
+// machine's addresses fails, it returns the others and the error.
+func (c Config) hosts(machine func() ([]net.Addr, error)) (hosts []string, err error) {
+	hosts = append([]string{"localhost", "127.0.0.1", "::1"}, c.Hosts...)
 	if name, err := os.Hostname(); err == nil {
 		hosts = append(hosts, name)
 	}
@@ -111,62 +156,177 @@ func (c Config) hosts() []string {
 			everywhere = true
 		}
 	}
-	if addrs, err := net.InterfaceAddrs(); everywhere && err == nil {
-		for _, a := range addrs {
-			if n, ok := a.(*net.IPNet); ok && !n.IP.IsLinkLocalUnicast() {
-				hosts = append(hosts, n.IP.String())
-			}
+	var addrs []net.Addr
+	if everywhere {
+		addrs, err = machine()
+	}
+	for _, a := range addrs {
+		if n, ok := a.(*net.IPNet); ok && !n.IP.IsLinkLocalUnicast() {
+			hosts = append(hosts, n.IP.String())
+		}
+	}
+	for i, h := range hosts {
+		if ip := net.ParseIP(h); ip != nil {
+			hosts[i] = ip.String() // as it is read from a certificate
 		}
 	}
 	slices.Sort(hosts)
-	return slices.Compact(hosts)
+	return slices.Compact(hosts), err
 }
 
-// certificateInterval is how often the certificate is looked at.
-const certificateInterval = time.Second
+// startCertificate makes the certificate valid before the server takes part in the cluster.
+func (s *Server) startCertificate() error {
+	logged, err := s.store.LoggedAuthority()
+	if err == nil {
+		err = s.own.start(logged)
+	}
+	if err != nil {
+		return fmt.Errorf("this server's certificate: %w", err)
+	}
+	s.cfg.TrustDomain = s.own.identity.TrustDomain()
+	s.reloadCertificate()
+	return nil
+}
+
+func (s *Server) reloadCertificate() {
+	s.store.ReloadCertificate()
+	s.adminTLS.Reload()
+	s.xdsTLS.Reload()
+}
+
+// start renews the certificate from the CA in the server's own log, which is nil if the server has not
+// been in a cluster.
+func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
+	expired := time.Now().After(o.identity.Expires())
+	token, err := join.ParseToken(o.cfg.JoinToken)
+	hasToken := err == nil
+	if logged == nil {
+		switch {
+		case hasToken && len(o.cfg.Join) == 0:
+			o.cfg.Logger.Warn("this server has a join token but no servers to join: set join to the raft addresses of the cluster, or run muster cluster join")
+		case o.made != nil && o.cfg.AuthorityCertFile == "" && len(o.cfg.Join) > 0:
+			o.cfg.Logger.Warn("this server made a CA of its own, which the servers in join do not trust: to join them, restart it with join_token; to create a cluster, without join")
+		}
+		if o.made != nil || expired || hasToken && !o.presents(token.Authority[:]) {
+			return o.obtain()
+		}
+		return nil
+	}
+	if hasToken && logged.GetVersion() == 0 && !rotation.Knows(logged, token.Authority[:]) {
+		o.cfg.Logger.Warn("the join token is of another cluster than this server's data, and is ignored: to join that cluster, move the data directory away")
+	}
+	if err := o.follow(logged); err != nil {
+		return err
+	}
+	issued := o.identity.RenewAt().Add(o.identity.RenewAt().Sub(o.identity.Expires()))
+	if !expired && !o.identity.IssuedBy(o.signer) && !issued.Before(rotation.ChangedAt(logged)) {
+		o.authority, o.signer = nil, nil // the certificate is newer than the log
+		return nil
+	}
+	named := slices.Sorted(slices.Values(o.identity.Subject().Hosts))
+	o.outdated = o.outdated || !slices.Equal(named, o.hosts)
+	renewed, err := o.renew()
+	if renewed {
+		o.cfg.Logger.Info("renewed this server's certificate", "expires", o.identity.Expires(), "had_expired", expired)
+	}
+	if err != nil && !expired {
+		return nil // keepCertificate retries, and logs why
+	}
+	return err
+}
+
+// presents reports whether the chain of the certificate contains a fingerprint.
+func (o *ownCertificate) presents(fingerprint []byte) bool {
+	file, _ := join.Files(o.dir)
+	pair, err := tls.LoadX509KeyPair(file, file)
+	return err == nil && slices.ContainsFunc(pair.Certificate, func(der []byte) bool { return bytes.Equal(rotation.Fingerprint(der), fingerprint) })
+}
+
+// follow makes a CA record the one to renew from.
+func (o *ownCertificate) follow(kept *musterv1.ClusterAuthority) error {
+	signer, err := join.LoadAuthority(kept)
+	if err != nil {
+		return err
+	}
+	if o.cfg.AuthorityCertFile != "" && o.made.Fingerprint() != signer.Fingerprint() {
+		o.cfg.Logger.Warn("authority_cert_file is not the cluster's signing CA: after its retirement, a new server cannot join with it", "file", o.cfg.AuthorityCertFile)
+	}
+	_, file := join.Files(o.dir)
+	trusted, _ := os.ReadFile(file) // a renewal writes it again
+	o.authority, o.signer, o.outdated = kept, signer, !o.identity.IssuedBy(signer) || !bytes.Equal(trusted, signer.PEM())
+	return nil
+}
+
+// renew issues a new certificate if the CAs have changed, a host is missing, or it is due.
+func (o *ownCertificate) renew() (renewed bool, err error) {
+	named := o.identity.Subject().Hosts
+	missing := slices.ContainsFunc(o.hosts, func(h string) bool { return !slices.Contains(named, h) })
+	if o.signer == nil || !o.outdated && !missing && time.Now().Before(o.identity.RenewAt()) {
+		return false, nil
+	}
+	if err := o.provide(o.signer); err != nil {
+		return false, err
+	}
+	o.outdated = false
+	return true, nil
+}
+
+// How often the certificate is checked, and how often the machine's addresses are listed.
+const (
+	certificateInterval = time.Second
+	addressInterval     = 5 * time.Second
+)
 
 // keepCertificate gives a new cluster its authority, and renews this server's certificate, until
 // ctx ends.
 func (s *Server) keepCertificate(ctx context.Context) error {
 	ticker := time.NewTicker(certificateInterval)
 	defer ticker.Stop()
+	changed, stop := s.store.Watch()
+	defer stop()
 	for failing := false; ; {
 		renewed, err := s.own.update(ctx, s.store)
 		if err != nil && ctx.Err() == nil && !failing {
 			s.cfg.Logger.Warn("this server's certificate could not be renewed yet", "expires", s.own.identity.Expires(), "error", err)
 		}
 		failing = err != nil
-		if renewed && err == nil {
+		if renewed {
+			s.reloadCertificate()
 			s.records.AddCertificate(ctx, s.own.identity.Subject().Name(), "", "automatically, until "+s.own.identity.Expires().Format(time.RFC3339), nil)
-			s.adminTLS.Reload()
-			s.xdsTLS.Reload()
+		}
+		wake := changed
+		if failing {
+			wake = nil // retry at the ticker's pace, not with every write
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
+		case <-wake:
 		}
 	}
 }
 
 // update reports whether there is a new certificate.
 func (o *ownCertificate) update(ctx context.Context, store *raftstore.Store) (renewed bool, err error) {
-	kept := store.State().Authority()
-	if kept == nil {
-		return false, o.give(ctx, store)
+	o.caughtUp = o.caughtUp || store.Ready() == nil
+	switch kept := store.State().Authority(); {
+	case !o.caughtUp:
+	case kept == nil:
+		err = o.give(ctx, store)
+	case kept != o.authority:
+		err = o.follow(kept)
 	}
-	if kept != o.authority {
-		if o.signer, err = join.LoadAuthority(kept); err != nil {
-			return false, err
+	if err != nil {
+		return false, err
+	}
+	if time.Since(o.listed) >= addressInterval {
+		if hosts, err := o.cfg.hosts(net.InterfaceAddrs); err == nil { // a lasting failure was logged at the start
+			o.hosts = hosts
 		}
-		o.authority = kept
-	} else if time.Now().Before(o.identity.RenewAt()) {
-		return false, nil
+		o.listed = time.Now()
 	}
-	if o.identity.IssuedBy(o.signer) && time.Now().Before(o.identity.RenewAt()) {
-		return false, nil
-	}
-	return true, o.provide(o.signer)
+	return o.renew()
 }
 
 // give makes the cluster's authority, on the leader of a cluster without one. The keys in this

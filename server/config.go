@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
+	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/server/auth"
@@ -36,6 +39,9 @@ type Config struct {
 	// AdminAddr and XDSAddr are the host:port to listen on. With port 0 the system picks one,
 	// which Server.AdminAddr and XDSAddr return. Defaults DefaultAdminAddr, DefaultXDSAddr.
 	AdminAddr, XDSAddr string
+	// XDSAdvertise is the host:port that data planes and relays learn for this server. Default: XDSAddr, with
+	// the host of RaftAdvertise if it listens on all addresses.
+	XDSAdvertise string
 	// RaftAddr is the address for the other servers. Empty means a single server without a
 	// raft port.
 	RaftAddr string
@@ -105,17 +111,23 @@ type Config struct {
 	// SecretsFile names the managers of secrets to which groups may refer; see package secrets.
 	// Changes take effect without a restart. It needs an encrypted DataDir, unless Insecure is set.
 	SecretsFile string
+	// DiscoveryHosts are the hosts from which the leader may read the discovery documents that openid-connect
+	// names, each as [http://]host[:port]; `*.example.com` matches subdomains. Default: none.
+	DiscoveryHosts []string
+	// RolloutWebhookHosts are the hosts that the webhooks of rollout plans may name, written in the same way.
+	RolloutWebhookHosts []string
 	// AuditFile, when set, gets the audit records of this server as lines of JSON, beside the replicated
 	// state.
 	AuditFile string
 	// AuditOTLP, when set, is the URL of a collector that gets them, too; see [audit.Config].
 	AuditOTLP, AuditOTLPHeadersFile string
+	// Backups are taken on a schedule. Default: none.
+	Backups Backups
 	// Insecure allows plaintext, on loopback addresses.
 	Insecure bool
 
-	// HTTP, when set, builds the handler for HTTP requests on the admin port that no
-	// built-in path takes. Nothing in this repository sets it yet: the REST API and the
-	// console will.
+	// HTTP, when set, builds the handler for all HTTP requests on the admin port except /metrics, /healthz
+	// and /readyz. It replaces the built-in HTTP APIs and the console.
 	HTTP func(*Server) http.Handler
 
 	// Fatal is called when the process must exit at once, because its disk hangs or is
@@ -123,7 +135,7 @@ type Config struct {
 	Fatal func(error)
 	// CutOffAfter is how long this server is without a leader before it counts as cut off. After
 	// the same time again it sends its data planes to other servers. Default 5s, as elections
-	// take a second or two.
+	// take a second or two. A server that lacks a committed change for as long is not ready.
 	CutOffAfter time.Duration
 	// ShutdownGrace is how long a stop waits for running calls. Default 5s.
 	ShutdownGrace time.Duration
@@ -174,6 +186,15 @@ func (c Config) validate() error {
 	if err := (secrets.Managers{File: c.SecretsFile}).Check(); err != nil {
 		errs = append(errs, fmt.Errorf("secret managers: %w", err))
 	}
+	if err := c.Backups.validate(); err != nil {
+		errs = append(errs, err)
+	}
+	if err := discovery.Hosts(c.DiscoveryHosts).Check(); err != nil {
+		errs = append(errs, fmt.Errorf("discovery hosts: %w", err))
+	}
+	if err := discovery.Hosts(c.RolloutWebhookHosts).Check(); err != nil {
+		errs = append(errs, fmt.Errorf("rollout webhook hosts: %w", err))
+	}
 	switch admin, data := c.AdminTLS.Enabled(), c.XDSTLS.Enabled(); {
 	case c.Insecure:
 	case !admin && !data:
@@ -182,6 +203,9 @@ func (c Config) validate() error {
 		errs = append(errs, errors.New("the admin port has no certificate and plaintext is not enabled (--insecure, on loopback)"))
 	case !data:
 		errs = append(errs, errors.New("the xDS port has no certificate and plaintext is not enabled (--insecure, on loopback)"))
+	}
+	if host, port, _ := net.SplitHostPort(c.XDSAdvertise); c.XDSAdvertise != "" && (host == "" || port == "" || strings.Contains(c.XDSAdvertise, ",")) {
+		errs = append(errs, fmt.Errorf("the advertised xDS address %q is not one host:port", c.XDSAdvertise))
 	}
 	if c.CertificateLifetime < 10*time.Second {
 		errs = append(errs, errors.New("certificates must be valid for at least 10s"))

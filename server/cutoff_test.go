@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -18,8 +19,7 @@ func TestCutOff_SendsDataPlanesElsewhere(t *testing.T) {
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()
 	// The leader remains: a follower would lead for a moment after the leader's stop.
 	n := c.nodes[c.leader()]
-	dp := n.dataPlane("dp", "g")
-	n.until("g", "dp", synced, rev)
+	dp := n.returningDataPlane("dp", "g", rev)
 	for _, other := range c.followers() {
 		if err := other.stop(); err != nil {
 			t.Fatal(err)
@@ -32,8 +32,23 @@ func TestCutOff_SendsDataPlanesElsewhere(t *testing.T) {
 	if !n.srv.route().GetCutOff() {
 		t.Error("relays get no report")
 	}
-	n.dataPlane("dp", "g")
-	n.until("g", "dp", synced, rev)
+	n.returningDataPlane("dp", "g", rev)
+}
+
+// returningDataPlane connects a group's only data plane until it is synced. A server that is cut off or
+// behind ends its streams several times, and a data plane that knows no other server returns.
+func (n *node) returningDataPlane(id, group string, revision uint64) *adsClient {
+	n.t.Helper()
+	dp := n.dataPlane(id, group)
+	eventually(n.t, "a data plane that returns is served", func() bool {
+		if dp.ended() != nil {
+			dp = n.dataPlane(id, group)
+		}
+		resp, err := n.dps.ListDataPlanes(n.ctx(), &musterv1.ListDataPlanesRequest{Group: group})
+		planes := resp.GetDataPlanes()
+		return err == nil && len(planes) == 1 && planes[0].GetState() == synced && planes[0].GetRevision() == revision
+	})
+	return dp
 }
 
 func TestCutOff_RemovedServerServesNobody(t *testing.T) {
@@ -44,12 +59,11 @@ func TestCutOff_RemovedServerServesNobody(t *testing.T) {
 	leader := c.leader()
 	gone := (leader + 1) % 3
 	n := c.nodes[gone]
-	dp := n.dataPlane("dp", "g")
-	n.until("g", "dp", synced, rev)
+	dp := n.returningDataPlane("dp", "g", rev)
 	if _, err := c.nodes[leader].ops.RemovePeer(n.ctx(), &musterv1.RemovePeerRequest{Id: c.cfgs[gone].ServerID}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it knows", func() bool { return n.srv.Ready() != nil })
+	eventually(t, "it knows", func() bool { return errors.Is(n.srv.serves(), errRemoved) && n.srv.Ready() != nil })
 	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
 	again := n.dataPlane("dp", "g")
 	eventually(t, "the next stream ends", func() bool { return again.ended() != nil })

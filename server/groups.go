@@ -22,7 +22,7 @@ var _ xdsport.Groups = servedGroups{}
 
 // Groups implements relayapi.Groups.
 func (g servedGroups) Groups() ([]*musterv1.RelayedGroup, error) {
-	if !g.srv.pub.Ready() {
+	if !g.srv.pub.Ready() || g.srv.store.Diverged() != nil {
 		return nil, errNotServing
 	}
 	var out []*musterv1.RelayedGroup
@@ -73,7 +73,10 @@ func (g servedGroups) Find(ctx context.Context, name string, _ *corev3.Node) (st
 }
 
 // route tells relays whether this server receives changes.
-func (s *Server) route() *musterv1.RelayRoute { return &musterv1.RelayRoute{CutOff: s.cutOff()} }
+func (s *Server) route() *musterv1.RelayRoute {
+	behind := s.behind() || s.store.Diverged() != nil
+	return &musterv1.RelayRoute{CutOff: behind || s.cutOff(), Behind: behind}
+}
 
 // signer signs Manifests with a key; nil without one.
 func signer(key ed25519.PrivateKey) func(*musterv1.Manifest) {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/musterhq/muster/raftstore/atrest"
 )
 
 var (
@@ -16,7 +18,9 @@ var (
 )
 
 func TestMetrics_MatchDocumentation(t *testing.T) {
-	srv, err := New(testConfig(t))
+	cfg := testConfig(t)
+	cfg.Backups = Backups{Dir: t.TempDir(), Keys: &atrest.Keys{}}
+	srv, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

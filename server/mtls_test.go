@@ -177,6 +177,8 @@ func TestMTLS_DataPlaneGetsOnlyGroupOfCertificate(t *testing.T) {
 	turnedAway := map[string]bool{}
 	for _, away := range list.GetTurnedAway() {
 		reason, _, _ := strings.Cut(away.GetReason(), ":")
+		// The two failed handshakes share an entry, and the server may notice them in either order.
+		reason, _, _ = strings.Cut(reason, ", with a certificate")
 		turnedAway[strings.TrimSpace(away.GetId()+" "+reason)] = true
 	}
 	if want := map[string]bool{

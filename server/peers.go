@@ -16,6 +16,9 @@ type peerMessages struct {
 	presence *presence
 	write    func(context.Context, *musterv1.WriteRequest) (*musterv1.WriteResponse, error)
 	lease    func(*musterv1.LeaseRequest) (*musterv1.LeaseResponse, error)
+	report   func(*musterv1.ServerReportRequest) (*musterv1.ServerReport, error)
+	session  func(context.Context, *musterv1.ConsoleSessionRequest) (*musterv1.ConsoleSessionResponse, error)
+	rollouts *rollouts
 }
 
 // handle is for raftstore.Config.Handle.
@@ -40,6 +43,23 @@ func (p peerMessages) handle(ctx context.Context, message []byte) ([]byte, error
 			return nil, err
 		}
 		answer.Message = &musterv1.PeerMessage_LeaseResponse{LeaseResponse: resp}
+	case *musterv1.PeerMessage_ServerReportRequest:
+		report, err := p.report(q.ServerReportRequest)
+		if err != nil {
+			return nil, err
+		}
+		answer.Message = &musterv1.PeerMessage_ServerReport{ServerReport: report}
+	case *musterv1.PeerMessage_ConsoleSessionRequest:
+		resp, err := p.session(ctx, q.ConsoleSessionRequest)
+		if err != nil {
+			return nil, err
+		}
+		answer.Message = &musterv1.PeerMessage_ConsoleSessionResponse{ConsoleSessionResponse: resp}
+	case *musterv1.PeerMessage_RolloutTraffic:
+		p.rollouts.AddTraffic(q.RolloutTraffic)
+		answer.Message = &musterv1.PeerMessage_RolloutTraffic{RolloutTraffic: &musterv1.RolloutTraffic{}}
+	case *musterv1.PeerMessage_RolloutProgressRequest:
+		answer.Message = &musterv1.PeerMessage_RolloutProgress{RolloutProgress: p.rollouts.progressHere(q.RolloutProgressRequest.GetGroup())}
 	default:
 		return nil, errors.New("unknown kind of message")
 	}

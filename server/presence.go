@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -28,15 +29,16 @@ const (
 	// planes; presenceUrgent the one while somebody waits for acknowledgements.
 	presenceInterval = 2 * time.Second
 	presenceUrgent   = 100 * time.Millisecond
-	// membersInterval is the interval of updates of the list of servers.
-	membersInterval = 5 * time.Second
 	// presenceTimeout bounds one request to one server.
 	presenceTimeout = 500 * time.Millisecond
 	// peerLostAfter is how long a server may be unreachable before its data planes count as
 	// offline.
 	peerLostAfter = 10 * time.Second
-	// rememberInterval is how often the data planes are saved on disk.
+	// rememberInterval is how often the data planes are saved on disk. Saving visits each of them, so
+	// a large fleet waits rememberPerPlane for each, up to rememberAtLatest.
 	rememberInterval = 30 * time.Second
+	rememberPerPlane = 3 * time.Millisecond
+	rememberAtLatest = 5 * time.Minute
 	// fleetFile has this server's data planes, in the data directory.
 	fleetFile = "fleet.pb"
 )
@@ -57,6 +59,7 @@ type presence struct {
 	instance string
 	version  string
 	admin    string // the address of this server's admin port
+	xds      string // the advertised address of its xDS port
 	file     string
 	logger   *slog.Logger
 	now      func() time.Time
@@ -69,13 +72,15 @@ type presence struct {
 type peerPresence struct {
 	id string
 
-	asking sync.Mutex // held during a request; guards instance and since
-	// instance and since come from its last answer.
+	asking sync.Mutex // held during a request; guards the next three
+	// instance, since and unknown come from its last answer.
 	instance string
 	since    uint64
+	unknown  []*musterv1.DataPlaneSet
 
 	mu             sync.Mutex
 	version, admin string
+	xds            string
 	level          level.Level // 0 until it responds
 	heard          time.Time   // when it last answered, or was added
 	failing        bool
@@ -95,11 +100,15 @@ func (p *presence) answer(req *musterv1.PresenceRequest) *musterv1.PresenceRespo
 	since := req.GetSince()
 	if req.GetInstance() != p.instance {
 		since = 0
+	} else {
+		p.fleet.ReportSingly(req.GetUnknown())
 	}
-	planes, until, more := p.fleet.Presence(since)
+	report := p.fleet.Report(since, req.GetAcceptsCohorts())
 	return &musterv1.PresenceResponse{
-		Instance: p.instance, Until: until, More: more, DataPlanes: planes, Version: p.version, AdminAddress: p.admin,
+		Instance: p.instance, Until: report.Until, More: report.More, DataPlanes: report.DataPlanes, Cohorts: report.Cohorts,
+		Version: p.version, AdminAddress: p.admin,
 		Relays: p.fleet.RelayStates(), TurnedAway: p.fleet.TurnedAwayHere(), NewestEntry: raftstore.NewestEntry, Level: uint32(level.Newest),
+		XdsAddress: p.xds, FailingDependencies: p.fleet.Dependencies().Failing(),
 	}
 }
 
@@ -107,24 +116,19 @@ func (p *presence) answer(req *musterv1.PresenceRequest) *musterv1.PresenceRespo
 // be published by then.
 func (p *presence) run(ctx context.Context) error {
 	p.load()
-	p.updatePeers()
 	tick := time.NewTicker(presenceUrgent)
 	defer tick.Stop()
-	var members, exchanged, remembered time.Time
+	var exchanged, saveAt time.Time
 	var kept uint64
 	for {
 		now := p.now()
-		if now.Sub(members) >= membersInterval {
-			members = now
-			p.updatePeers()
-		}
-		if now.Sub(exchanged) >= presenceInterval || p.fleet.Waiting() {
+		if p.updatePeers() || now.Sub(exchanged) >= presenceInterval || p.fleet.Waiting() {
 			exchanged = now
 			p.exchange(ctx, true)
 		}
-		if now.Sub(remembered) >= rememberInterval && p.fleet.Changes() != kept {
-			remembered, kept = now, p.fleet.Changes()
-			p.save()
+		if !now.Before(saveAt) && p.fleet.Changes() != kept {
+			kept = p.fleet.Changes()
+			saveAt = now.Add(p.save())
 		}
 		select {
 		case <-ctx.Done():
@@ -135,11 +139,11 @@ func (p *presence) run(ctx context.Context) error {
 	}
 }
 
-// updatePeers updates the list of the other servers.
-func (p *presence) updatePeers() {
+// updatePeers updates the list of the other servers, and reports whether one is new.
+func (p *presence) updatePeers() (added bool) {
 	members := p.store.Members()
 	if len(members) == 0 {
-		return // the store is starting or stopping
+		return false // the store is starting or stopping
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -150,7 +154,7 @@ func (p *presence) updatePeers() {
 		}
 		there[id] = true
 		if p.peers[id] == nil {
-			p.peers[id] = &peerPresence{id: id, heard: p.now()}
+			p.peers[id], added = &peerPresence{id: id, heard: p.now()}, true
 		}
 	}
 	for id := range p.peers {
@@ -159,6 +163,7 @@ func (p *presence) updatePeers() {
 			p.fleet.PeerLost(id)
 		}
 	}
+	return added
 }
 
 // Refresh requests the changes of every server that is not failing.
@@ -205,11 +210,13 @@ func (p *presence) exchangeWith(caller context.Context, peer *peerPresence) {
 		peer.answered(resp, p.now())
 		p.fleet.MergePeerRelays(peer.id, resp.GetRelays())
 		p.fleet.MergePeerTurnedAway(peer.id, resp.GetTurnedAway())
-		if !p.fleet.MergePeer(peer.id, resp.GetInstance(), resp.GetDataPlanes()) {
+		p.fleet.MergePeerDependencies(peer.id, resp.GetFailingDependencies())
+		complete, unknown := p.fleet.MergePeerReport(peer.id, resp.GetInstance(), resp.GetDataPlanes(), resp.GetCohorts())
+		if !complete {
 			peer.instance, peer.since = "", 0
 			return
 		}
-		peer.instance, peer.since = resp.GetInstance(), resp.GetUntil()
+		peer.instance, peer.since, peer.unknown = resp.GetInstance(), resp.GetUntil(), unknown
 		if !resp.GetMore() {
 			return
 		}
@@ -218,7 +225,9 @@ func (p *presence) exchangeWith(caller context.Context, peer *peerPresence) {
 
 func (p *presence) request(ctx context.Context, peer *peerPresence) (*musterv1.PresenceResponse, error) {
 	message, err := proto.Marshal(&musterv1.PeerMessage{Message: &musterv1.PeerMessage_PresenceRequest{
-		PresenceRequest: &musterv1.PresenceRequest{Instance: peer.instance, Since: peer.since, Forgotten: p.fleet.Forgotten()},
+		PresenceRequest: &musterv1.PresenceRequest{
+			Instance: peer.instance, Since: peer.since, Forgotten: p.fleet.Forgotten(), AcceptsCohorts: true, Unknown: peer.unknown,
+		},
 	}})
 	if err != nil {
 		return nil, err
@@ -248,6 +257,7 @@ func (peer *peerPresence) answered(resp *musterv1.PresenceResponse, now time.Tim
 	defer peer.mu.Unlock()
 	peer.heard, peer.failing, peer.lost = now, false, false
 	peer.version, peer.admin, peer.level = resp.GetVersion(), resp.GetAdminAddress(), levelOfServer(resp)
+	peer.xds = resp.GetXdsAddress()
 }
 
 // failed records that the server did not answer. It returns true once, when the server has been
@@ -296,30 +306,15 @@ func (p *presence) load() {
 	}
 }
 
-func (p *presence) save() {
-	data, err := proto.Marshal(p.fleet.Export())
+// save writes the data planes to disk, and returns how long to wait before the next time.
+func (p *presence) save() time.Duration {
+	saved := p.fleet.Export()
+	data, err := proto.Marshal(saved)
 	if err == nil {
-		err = replaceFile(p.file, data)
+		err = atomicfile.Write(p.file, data, 0o600)
 	}
 	if err != nil {
 		p.logger.Warn("cannot save the data planes", "file", p.file, "error", err)
 	}
-}
-
-// replaceFile replaces a file atomically, with mode 0600. It does not sync: after a crash the
-// old content is good enough.
-func replaceFile(path string, data []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+"-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.Write(data)
-	if cerr := tmp.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
-		return err
-	}
-	return os.Rename(tmp.Name(), path)
+	return min(max(time.Duration(len(saved.GetDataPlanes()))*rememberPerPlane, rememberInterval), rememberAtLatest)
 }

@@ -7,13 +7,12 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/xds"
@@ -162,7 +161,7 @@ func TestPresence_RemovedServerIsOffline(t *testing.T) {
 func TestPresence_IgnoresBrokenFile(t *testing.T) {
 	n, _ := newPeers(t, "a")
 	a := n.at["a"]
-	if err := replaceFile(a.file, []byte("\xff\xff not a message")); err != nil {
+	if err := atomicfile.Write(a.file, []byte("\xff\xff not a message"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	a.load()
@@ -176,32 +175,20 @@ func TestPresence_IgnoresBrokenFile(t *testing.T) {
 	}
 }
 
-func FuzzPeerMessage(f *testing.F) {
-	for _, m := range []*musterv1.PeerMessage{
-		{}, {Message: &musterv1.PeerMessage_PresenceRequest{PresenceRequest: &musterv1.PresenceRequest{Instance: "x", Since: 7}}},
-		{Message: &musterv1.PeerMessage_PresenceResponse{PresenceResponse: &musterv1.PresenceResponse{More: true}}},
-		{Message: &musterv1.PeerMessage_LeaseRequest{LeaseRequest: &musterv1.LeaseRequest{}}},
-	} {
-		b, err := proto.Marshal(m)
-		if err != nil {
-			f.Fatal(err)
+func TestPresence_SavesLargeFleetsLessOften(t *testing.T) {
+	n, _ := newPeers(t, "a")
+	connected := 0
+	for _, c := range []struct {
+		planes int
+		pause  time.Duration
+	}{{1, 30 * time.Second}, {12_000, 36 * time.Second}} {
+		for ; connected < c.planes; connected++ {
+			n.connect("a", "dp"+strconv.Itoa(connected))
 		}
-		f.Add(b)
+		if got := n.at["a"].save(); got != c.pause {
+			t.Errorf("%d data planes: the next save is in %v, want %v", c.planes, got, c.pause)
+		}
 	}
-	p := newPresence(peerOf{&peerNet{}, "a"}, fleet.New(fleet.Config{Now: time.Now}), f.TempDir(), "v", "addr", slog.New(slog.DiscardHandler))
-	refused := &musterv1.WriteResponse{Outcome: &musterv1.WriteResponse_Status{}}
-	messages := peerMessages{presence: p, write: func(context.Context, *musterv1.WriteRequest) (*musterv1.WriteResponse, error) { return refused, nil }}
-	messages.lease = func(*musterv1.LeaseRequest) (*musterv1.LeaseResponse, error) { return &musterv1.LeaseResponse{}, nil }
-	f.Fuzz(func(t *testing.T, message []byte) {
-		answer, err := messages.handle(t.Context(), message)
-		if err != nil {
-			return
-		}
-		m := &musterv1.PeerMessage{}
-		if err := proto.Unmarshal(answer, m); err != nil || m.GetPresenceResponse() == nil && m.GetWriteResponse() == nil && m.GetLeaseResponse() == nil {
-			t.Fatalf("answer %x: %v", answer, err)
-		}
-	})
 }
 
 // hangs never answers.

@@ -15,7 +15,6 @@ import (
 
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/ops"
-	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/server/xdsport"
 )
 
@@ -24,6 +23,7 @@ type ports struct {
 	mux       *portMux
 	admin     *grpc.Server
 	adminHTTP *http.Server
+	inMemory  *inMemory
 	ops       *http.Server // nil without an ops port
 	health    *health.Server
 	running   []*child
@@ -35,7 +35,7 @@ func (s *Server) Run(ctx context.Context) error {
 	parts := newChildren(ctx)
 	store := parts.start("store", s.store.Run)
 	files := s.followFiles(parts)
-	// Until the publisher is ready, the ports answer UNAVAILABLE, which sends clients to another
+	// Until their groups are published, the ports answer UNAVAILABLE, which sends clients to another
 	// server.
 	publisher := parts.start("publisher", s.pub.Run)
 	// Presence loads the saved data planes, which need their groups.
@@ -48,7 +48,12 @@ func (s *Server) Run(ctx context.Context) error {
 	leases := parts.start("leases", s.leases.Run)
 	p := s.openPorts(parts)
 	readiness := parts.start("readiness", func(ctx context.Context) error { return s.reportReadiness(ctx, p.health) })
+	progress := parts.start("publisher watch", s.watchPublisher)
 	rebalancing := parts.start("rebalancing", s.rebalance)
+	spreading := parts.start("spreading", func(ctx context.Context) error {
+		s.xds.XDS().Spread(ctx, s.fleet.Load)
+		return nil
+	})
 	s.cfg.Logger.Info("server started", "server", s.cfg.ServerID, "admin", s.adminLn.Addr().String(), "xds", s.xdsLn.Addr().String())
 
 	var failure error
@@ -64,6 +69,8 @@ func (s *Server) Run(ctx context.Context) error {
 	p.health.Shutdown()
 	readiness.stop()
 	rebalancing.stop()
+	spreading.stop()
+	progress.stop()
 	// 2. Hand leadership over: writes are forwarded to the new leader from now on, and the others
 	// need no election timeout.
 	if err := s.store.Drain(grace); err != nil && failure == nil {
@@ -88,9 +95,12 @@ func (s *Server) Run(ctx context.Context) error {
 // httpIdle is how long an HTTP connection may stay open between two requests.
 const httpIdle = 2 * time.Minute
 
+// maxHTTPHeaders bounds the request line and headers, in bytes. An ID token with many groups has about 16 KiB.
+const maxHTTPHeaders = 64 << 10
+
 func (s *Server) httpServer(h http.Handler) *http.Server {
 	return &http.Server{
-		Handler: h, ReadHeaderTimeout: sniffTimeout, IdleTimeout: httpIdle,
+		Handler: h, ReadHeaderTimeout: sniffTimeout, IdleTimeout: httpIdle, MaxHeaderBytes: maxHTTPHeaders,
 		ErrorLog: slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug), // errors of connections
 	}
 }
@@ -99,15 +109,18 @@ func (s *Server) httpServer(h http.Handler) *http.Server {
 func (s *Server) openPorts(parts *children) *ports {
 	checks := health.NewServer()
 	checks.SetServingStatus("", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
+	local := newInMemory(func(opts ...grpc.ServerOption) *grpc.Server { return s.adminServer(checks, opts...) })
 	p := &ports{
 		mux:       newPortMux(s.adminLn, tlsConfig(s.adminTLS)),
-		admin:     s.adminServer(checks),
-		adminHTTP: s.httpServer(s.httpHandler()),
+		admin:     s.adminServer(checks, networkOptions()...),
+		adminHTTP: s.httpServer(s.httpHandler(local.conn)),
+		inMemory:  local,
 		health:    checks,
 	}
 	p.running = []*child{
 		parts.start("xDS port", serving(s.xds.Serve)),
 		parts.start("admin gRPC", serving(func() error { return p.admin.Serve(p.mux.grpc) })),
+		parts.start("in-memory gRPC", serving(func() error { return local.server.Serve(local.listener) })),
 		parts.start("admin HTTP", serving(func() error { return p.adminHTTP.Serve(p.mux.http) })),
 		parts.start("admin port", serving(p.mux.serve)),
 	}
@@ -134,6 +147,8 @@ func (s *Server) closePorts(grace context.Context, p *ports) {
 	if err := p.adminHTTP.Shutdown(grace); err != nil {
 		_ = p.adminHTTP.Close()
 	}
+	_ = p.inMemory.conn.Close() // after the requests that use it
+	xdsport.GracefulStop(grace, p.inMemory.server)
 	admin.Wait()
 	if p.ops != nil {
 		_ = p.ops.Close()
@@ -149,19 +164,6 @@ func (s *Server) closePorts(grace context.Context, p *ports) {
 // was removed from the cluster.
 func (s *Server) cutOff() bool {
 	return s.store.Removed() || s.store.Leaderless() >= s.cfg.CutOffAfter
-}
-
-// rebalance asks data planes to try other servers while this one is cut off. It serves those that
-// return, as the other servers may be cut off, too.
-func (s *Server) rebalance(ctx context.Context) error {
-	s.xds.XDS().Rebalance(ctx, xds.Rebalancing{
-		CutOff: s.cutOff, After: s.cfg.CutOffAfter, Times: 5,
-		Why: "this server is cut off from its cluster",
-		Asked: func() {
-			s.cfg.Logger.Warn("this server is cut off from its cluster, asking its data planes to try other servers")
-		},
-	})
-	return nil
 }
 
 // serving adapts a Serve call, which ends when its server stops, not with ctx.
@@ -195,45 +197,64 @@ func (s *Server) followFiles(parts *children) (running []*child) {
 	if s.own != nil {
 		running = append(running, parts.start("own certificate", s.keepCertificate))
 	}
+	if s.backups != nil {
+		running = append(running, parts.start("backups", s.takeBackups))
+	}
+	running = append(running, parts.start("discovery documents", s.refreshDocuments), parts.start("rollouts", s.rollouts.run))
+	running = append(running, parts.start("rollout traffic", s.traffic.Run))
 	return append(running, parts.start("secrets", s.refreshSecrets), parts.start("use of API keys", s.recordKeysUsed), parts.start("audit", s.records.Run))
 }
 
 // usedInterval is how often the use of API keys is recorded, in one log entry for all.
 const usedInterval = time.Minute
 
-func (s *Server) recordKeysUsed(ctx context.Context) error {
-	ticker := time.NewTicker(usedInterval)
+// every calls work at an interval until ctx ends.
+func every(ctx context.Context, interval time.Duration, work func()) error {
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
-			if used := s.auth.TakeUsed(); len(used) > 0 {
-				if err := s.admin.KeysUsed(ctx, used); err != nil && ctx.Err() == nil {
-					s.cfg.Logger.Debug("the last use of API keys could not be recorded", "error", err) // the next use will
-				}
-			}
+			work()
 		}
 	}
+}
+
+func (s *Server) recordKeysUsed(ctx context.Context) error {
+	return every(ctx, usedInterval, func() {
+		if used := s.auth.TakeUsed(); len(used) > 0 {
+			if err := s.admin.KeysUsed(ctx, used); err != nil && ctx.Err() == nil {
+				s.cfg.Logger.Debug("the last use of API keys could not be recorded", "error", err) // the next use will
+			}
+		}
+	})
 }
 
 // secretsInterval is how often the leader looks up the groups' secrets again.
 const secretsInterval = 30 * time.Second
 
 func (s *Server) refreshSecrets(ctx context.Context) error {
-	ticker := time.NewTicker(secretsInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-			if err := s.admin.RefreshSecrets(ctx); err != nil && ctx.Err() == nil {
-				s.cfg.Logger.Warn("cannot refresh secrets; groups keep their current values", "error", err)
-			}
+	var renewals sync.WaitGroup
+	renewals.Go(func() { s.renewManagerTokens(ctx) })
+	defer renewals.Wait()
+	return every(ctx, secretsInterval, func() {
+		if err := s.admin.RefreshSecrets(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Logger.Warn("secrets were deleted, or cannot be refreshed", "error", err)
 		}
-	}
+	})
+}
+
+// documentsInterval is how often the leader reads the groups' discovery documents again.
+const documentsInterval = time.Minute
+
+func (s *Server) refreshDocuments(ctx context.Context) error {
+	return every(ctx, documentsInterval, func() {
+		if err := s.admin.RefreshDocuments(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Logger.Warn("cannot refresh discovery documents; groups keep their current ones", "error", err)
+		}
+	})
 }
 
 // The intervals of readiness checks. A start takes fractions of a second; a server becomes unready

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -83,12 +84,20 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 		t.Errorf("a secret that is no address: %v", err)
 	}
 	write("net", "10.0.0.0/8")
-	if err := os.Remove(filepath.Join(dir, "token")); err != nil {
-		t.Fatal(err)
+	failing := func(kind string) bool {
+		resp, err := musterv1.NewFleetServiceClient(n.conn).ListDataPlanes(n.ctx(), &musterv1.ListDataPlanesRequest{Group: "g"})
+		return err == nil && !strings.Contains(resp.String(), "canary") && slices.ContainsFunc(resp.GetFailingDependencies(), func(d *musterv1.FailingDependency) bool {
+			return d.GetKind() == kind && d.GetAddress() == "files/1"
+		})
 	}
-	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || !strings.Contains(err.Error(), "$secret://files/1/token") {
-		t.Errorf("a missing secret: %v", err)
+	managers := func(directory string) {
+		write("secrets.yaml", fmt.Sprintf("managers: [{name: files/1, groups: [g], directory: %s}]", directory))
 	}
+	managers(filepath.Join(dir, "unmounted"))
+	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || !failing("secret-manager") {
+		t.Errorf("an outage is not reported: %v", err)
+	}
+	managers(dir)
 	if !strings.Contains(dp.text(), "canary-green") {
 		t.Error("the last secret does not stay")
 	}
@@ -101,6 +110,25 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 	if err != nil || strings.Contains(revisions.String()+objects.String(), "canary") {
 		t.Errorf("an answer holds the secret (%v)", err)
 	}
+
+	if err := os.Remove(filepath.Join(dir, "token")); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || !strings.Contains(err.Error(), "$secret://files/1/token") || !failing("secret") {
+		t.Errorf("a deleted secret is not reported: %v", err)
+	}
+	eventually(t, "the data plane loses the secret", func() bool { return !strings.Contains(dp.text(), "canary-green") })
+	n.commit("g", put(serviceOf("other", 8080)))
+	write("net", "10.77.0.0/16") // of the closed route
+	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || strings.Contains(err.Error(), "files/1/net") {
+		t.Errorf("another secret of the route: %v", err)
+	}
+	write("token", "canary-again")
+	if err := n.srv.admin.RefreshSecrets(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the data plane has the restored secret", func() bool { return strings.Contains(dp.text(), "canary-again") })
+
 	if err := filepath.WalkDir(cfg.DataDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err

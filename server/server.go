@@ -9,12 +9,17 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/extension/limits/lease"
+	"github.com/musterhq/muster/internal/backup"
+	"github.com/musterhq/muster/internal/console"
+	"github.com/musterhq/muster/internal/traffic"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -39,19 +44,28 @@ const reloadInterval = 10 * time.Second
 
 // Server is one muster server. Create it with [New] and run it with [Server.Run].
 type Server struct {
-	cfg     Config
-	store   *raftstore.Store
-	metrics *prometheus.Registry
-	calls   *callMetrics
-	fleet   *fleet.Registry
-	pub     *publish.Publisher
-	present *presence
-	leases  *lease.Service
-	xds     *xdsport.Port
-	admin   *admin.Service
-	auth    *auth.Authenticator
-	records *audit.Log
-	people  *idp.Provider // nil without one
+	cfg      Config
+	store    *raftstore.Store
+	metrics  *prometheus.Registry
+	calls    *callMetrics
+	fleet    *fleet.Registry
+	pub      *publish.Publisher
+	present  *presence
+	rollouts *rollouts
+	leases   *lease.Service
+	traffic  *traffic.Collector
+	xds      *xdsport.Port
+	admin    *admin.Service
+	auth     *auth.Authenticator
+	records  *audit.Log
+	console  *console.Console
+	people   *idp.Provider    // nil without one
+	backups  *backup.Schedule // nil without a schedule
+	stored   storedCertificates
+
+	// published is pub.Published, except in tests; see watchPublisher.
+	published       func(*state.State) bool
+	publisherBehind atomic.Bool
 
 	adminLn, xdsLn, opsLn net.Listener
 	adminTLS, xdsTLS      *auth.TLS       // nil for plaintext
@@ -82,32 +96,40 @@ func New(cfg Config) (_ *Server, err error) {
 		}
 		guard.People, provider = s.people.Identify, s.people.Client
 	}
+	s.console = console.New(console.Config{ServerID: cfg.ServerID, AskPeer: s.askForSession, Provider: provider, Now: time.Now})
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
 	if err := s.openStore(); err != nil {
 		return nil, err
 	}
+	if own != nil {
+		if err := s.startCertificate(); err != nil {
+			return nil, err
+		}
+	}
 	s.fleet = fleet.New(fleet.Config{
 		Server: cfg.ServerID,
 		Now:    time.Now,
-		TraceRefusal: func(group string, refused *musterv1.Refusal) ([]resource.Key, *musterv1.Revision, bool) {
-			return s.pub.TraceRefusal(group, refused)
+		TraceRefusalOf: func(group, node string, refused *musterv1.Refusal) ([]resource.Key, *musterv1.Revision, bool) {
+			return s.pub.TraceRefusalOf(group, node, refused)
 		},
 		Warnings:    func(group string, listeners []string) []string { return s.pub.Warnings(group, listeners) },
 		CommittedAt: s.committed,
 	})
 	s.present = newPresence(s.store, s.fleet, cfg.DataDir, cfg.Version, s.adminLn.Addr().String(), cfg.Logger)
+	s.present.xds = cfg.advertisedXDS(s.xdsLn.Addr())
 	s.pub = publish.New(publish.Config{
 		Store: s.store, Fleet: s.fleet, Sign: signer(cfg.ManifestKey), Metrics: s.metrics, Logger: cfg.Logger, Now: time.Now,
 	})
+	s.published = s.pub.Published
 	s.metrics.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		ops.Build(cfg.Version), ops.DataPlanes(s.fleet), &storeCollector{s.store},
-		ops.Certificates(map[string]func() time.Time{
-			"admin": s.adminTLS.Expires, "xds": s.xdsTLS.Expires, "raft": s.store.CertificateExpiry,
-		}),
+		ops.Build(cfg.Version), ops.DataPlanes(s.fleet), s.fleet.Dependencies(), &storeCollector{s.store},
 	)
+	s.metrics.MustRegister(s.expiryCollectors()...)
+	s.backups, s.rollouts = s.scheduleBackups(), &rollouts{s: s}
+	s.metrics.MustRegister(newRolloutCollector(s.store.State))
 	if s.records, err = audit.New(audit.Config{
 		ServerID: cfg.ServerID, Store: s.store, File: cfg.AuditFile, Now: time.Now, Logger: cfg.Logger,
 		OTLP: cfg.AuditOTLP, OTLPHeadersFile: cfg.AuditOTLPHeadersFile,
@@ -115,13 +137,15 @@ func New(cfg Config) (_ *Server, err error) {
 		return nil, err
 	}
 	s.leases = lease.NewService(s.leaseFromLeader, s.leads, cfg.Logger)
+	s.traffic = traffic.NewCollector(s.trafficToLeader, cfg.Logger)
+	joins, cluster := s.joinService()
 	s.xds = xdsport.New(xdsport.Config{
-		Listener: s.xdsLn, TLS: s.xdsTLS, TrustDomain: cfg.TrustDomain, Leases: s.leases,
-		Groups: servedGroups{s}, Fleet: s.fleet, Route: s.route, Serves: s.serves, Ready: s.Ready,
+		Listener: s.xdsLn, TLS: s.xdsTLS, TrustDomain: s.cfg.TrustDomain, Leases: s.leases, Traffic: s.traffic.Add,
+		Groups: servedGroups{s}, Fleet: s.fleet, Route: s.route, Serves: s.serves, ServesEarly: s.servesEarly, Ready: s.Ready,
 		Revoked:      func() *revoked.List { return s.store.State().Revoked() },
 		CheckRevoked: func(cert *x509.Certificate) error { return joinapi.CheckRevoked(s.store.State(), cert) },
 
-		Join: s.joinService(), Limits: cfg.XDSLimits, Timing: cfg.XDSTiming, Metrics: s.metrics, Logger: cfg.Logger,
+		Join: joins, Cluster: cluster, Limits: cfg.XDSLimits, Timing: cfg.XDSTiming, Metrics: s.metrics, Logger: cfg.Logger,
 	})
 	s.admin = admin.New(admin.Config{
 		Store:    s.store,
@@ -133,6 +157,7 @@ func New(cfg Config) (_ *Server, err error) {
 		Refresh:  s.present.Refresh,
 		Forward:  s.forward,
 		Plugins:  plugin.Set(),
+		Matcher:  gateway.MatchRequest,
 		Secrets:  secrets.Managers{File: cfg.SecretsFile},
 		Now:      time.Now,
 		Keys:     cfg.Keys,
@@ -143,25 +168,38 @@ func New(cfg Config) (_ *Server, err error) {
 		XDS: &musterv1.XDSPort{
 			Address: s.xdsLn.Addr().String(), Tls: s.xdsTLS != nil, ClientCertificates: cfg.XDSTLS.ClientCAFile != "",
 		},
-		OwnAuthority: own != nil,
-		OldestServer: s.present.oldest,
-		PeerLevel:    s.present.levelOf,
+		Servers:        s.members,
+		OwnAuthority:   own != nil,
+		DiscoveryHosts: cfg.DiscoveryHosts,
+		OldestServer:   s.present.oldest,
+		PeerLevel:      s.present.levelOf,
+
+		CertificateLifetime: cfg.CertificateLifetime,
+		RolloutWebhookHosts: cfg.RolloutWebhookHosts,
+		RolloutProgress:     s.rollouts.progress,
 	})
-	guard.Store = s.store
+	guard.Store = accessStore{s.store}
 	s.auth = auth.New(guard)
 	s.calls = newCallMetrics(s.metrics, cfg.Logger)
 	return s, nil
 }
 
-// joinService signs certificates for whoever joins; nil when certificates come as files.
-func (s *Server) joinService() musterv1.JoinServiceServer {
+// accessStore is the store as the admin port's access control reads it.
+type accessStore struct{ *raftstore.Store }
+
+func (a accessStore) State() *state.State { return a.StoredState() }
+
+// joinService signs certificates for whoever joins, and describes the cluster to them; nil when certificates
+// come as files.
+func (s *Server) joinService() (musterv1.JoinServiceServer, func() *musterv1.WatchClusterResponse) {
 	if s.own == nil {
-		return nil
+		return nil, nil
 	}
-	return joinapi.New(joinapi.Config{
-		Store: s.store, Member: s.store.Member, Audit: s.records.AddCertificate,
+	service := joinapi.New(joinapi.Config{
+		Store: s.store, Member: s.store.Member, Servers: s.members, Audit: s.records.AddCertificate,
 		Lifetime: s.cfg.CertificateLifetime, Now: time.Now, Logger: s.cfg.Logger,
 	})
+	return service, service.Cluster
 }
 
 func (s *Server) listen() (err error) {
@@ -191,9 +229,9 @@ func (s *Server) openStore() (err error) {
 		Join:      s.cfg.Join,
 		Autopilot: s.cfg.Autopilot,
 
-		Serves: func() bool { return s.serves() == nil },
+		Serves: func() bool { return s.serves() == nil && !s.publisherBehind.Load() },
 		Handle: func(ctx context.Context, _ string, message []byte) ([]byte, error) {
-			return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer}.handle(ctx, message)
+			return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer, s.report, s.console.Session, s.rollouts}.handle(ctx, message)
 		},
 		TLS:      s.cfg.RaftTLS,
 		AtRest:   s.cfg.AtRest,
@@ -204,6 +242,7 @@ func (s *Server) openStore() (err error) {
 		HeartbeatTimeout:  s.cfg.HeartbeatTimeout,
 		ElectionTimeout:   s.cfg.ElectionTimeout,
 		LeaderLease:       s.cfg.LeaderLease,
+		BehindAfter:       s.cfg.CutOffAfter,
 		SnapshotThreshold: s.cfg.SnapshotThreshold,
 		TrailingLogs:      s.cfg.TrailingLogs,
 		SnapshotInterval:  s.cfg.SnapshotInterval,
@@ -258,7 +297,6 @@ func (s *Server) State() *state.State { return s.store.State() }
 func (s *Server) Admin() *admin.Service { return s.admin }
 
 // Authenticator checks the callers of the handler that [Config].HTTP adds to the admin port.
-// Nothing in this repository calls it yet: the REST API will.
 func (s *Server) Authenticator() *auth.Authenticator { return s.auth }
 
 // Ready returns nil while the server has caught up with the cluster and serves every group.
@@ -266,11 +304,17 @@ func (s *Server) Ready() error {
 	if err := s.store.Ready(); err != nil {
 		return err
 	}
+	if s.publisherBehind.Load() {
+		return errPublisherBehind
+	}
 	return s.serves()
 }
 
 // serves returns nil while the server serves data planes and relays.
 func (s *Server) serves() error {
+	if err := s.store.Diverged(); err != nil {
+		return err
+	}
 	switch {
 	case s.store.Removed():
 		return errRemoved
@@ -280,6 +324,12 @@ func (s *Server) serves() error {
 	return nil
 }
 
+// servesEarly reports whether a group is published while the server still compiles others after its start.
+func (s *Server) servesEarly(idOrName string) bool {
+	g, found := s.store.State().Group(idOrName)
+	return found && errors.Is(s.serves(), errNotServing) && s.pub.Compiled(g.ID()) != nil
+}
+
 var errRemoved = errors.New("this server was removed from its cluster")
 
 var errNotServing = errors.New("this server has not caught up yet")
@@ -287,6 +337,9 @@ var errNotServing = errors.New("this server has not caught up yet")
 // committed returns when a version of a group was committed.
 func (s *Server) committed(group string, v wire.Version) (time.Time, bool) {
 	g, ok := s.store.State().Group(group)
+	if ok && (wire.Version{Epoch: g.Epoch(), Revision: g.Revision()}).Less(v) && s.store.MayLag() {
+		return time.Now(), true // this server cannot tell that a data plane with that version is ahead
+	}
 	if !ok || g.Epoch() != v.Epoch {
 		return time.Time{}, false
 	}

@@ -18,7 +18,7 @@ var storeGauges = []struct {
 	value func(raftstore.Status) float64
 }{
 	{storeDesc("leader", "1 on the cluster leader."), func(s raftstore.Status) float64 { return boolValue(s.Role == "leader") }},
-	{storeDesc("ready", "1 once the server has caught up with the cluster after starting."), func(s raftstore.Status) float64 { return boolValue(s.Ready) }},
+	{storeDesc("ready", "1 while the server is caught up with the cluster."), func(s raftstore.Status) float64 { return boolValue(s.Ready) }},
 	{storeDesc("term", "The Raft term."), func(s raftstore.Status) float64 { return float64(s.Term) }},
 	{storeDesc("epoch", "The epoch, which increases on restore and recovery."), func(s raftstore.Status) float64 { return float64(s.Epoch) }},
 	{storeDesc("commit_index", "Index of the last log entry known to be committed."), func(s raftstore.Status) float64 { return float64(s.CommitIndex) }},
@@ -34,8 +34,12 @@ var storeGauges = []struct {
 	{storeDesc("non_voters", "Number of non-voting servers."), func(s raftstore.Status) float64 { return float64(s.NonVoters) }},
 	{storeDesc("log_bytes", "Size of the log file."), func(s raftstore.Status) float64 { return float64(s.LogBytes) }},
 	{storeDesc("free_bytes", "Free space on the disk of the data directory."), func(s raftstore.Status) float64 { return float64(s.FreeBytes) }},
-	{storeDesc("disk_full", "1 while writes are refused because of low disk space."), func(s raftstore.Status) float64 { return boolValue(s.DiskFull) }},
+	{storeDesc("disk_full", "1 while free disk space is below the minimum."), func(s raftstore.Status) float64 { return boolValue(s.DiskFull) }},
+	{storeDesc("behind", "1 while the server has been missing committed changes for several seconds."), func(s raftstore.Status) float64 { return boolValue(s.Behind) }},
+	{storeDesc("diverged", "1 while the server does not serve because its state differs from the cluster's."), func(s raftstore.Status) float64 { return boolValue(s.Diverged) }},
 }
+
+var storeMismatches = storeDesc("state_mismatches_total", "Comparisons in which another server had a different state at the same log index.")
 
 func boolValue(b bool) float64 {
 	if b {
@@ -49,6 +53,7 @@ func (c *storeCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, g := range storeGauges {
 		ch <- g.desc
 	}
+	ch <- storeMismatches
 }
 
 // Collect implements prometheus.Collector.
@@ -60,4 +65,5 @@ func (c *storeCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, g := range storeGauges {
 		ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value(st))
 	}
+	ch <- prometheus.MustNewConstMetric(storeMismatches, prometheus.CounterValue, float64(st.Mismatches))
 }

@@ -18,6 +18,10 @@ const (
 		`request.url_path.matches(r'/\.\.?;|/;[!-.0-~]*/') || request.url_path.matches(r'(?:;[!-.0-~]*/[!-:<-~]*){5};') ? '` + RefusedPath + `' : ` +
 		`re.extract(request.url_path, r'([!-:<-~]*)(?:;[!-.0-~]*)?([!-:<-~]*)(?:;[!-.0-~]*)?([!-:<-~]*)(?:;[!-.0-~]*)?([!-:<-~]*)(?:;[!-.0-~]*)?([!-:<-~]*)(?:;[!-.0-~]*)?', r'\1\2\3\4\5')) : ` +
 		`request.url_path`
+	// BreakerExpression selects the responses of requests that found no node, on routes that have
+	// BreakerKey among their RefusalTexts.
+	BreakerExpression = `response.code_details == 'no_healthy_upstream' && '` + BreakerKey + `' in xds.route_metadata.filter_metadata['` + RefusalTexts + `']`
+	BreakerKey        = "502"
 	// RefusalText is the body of a refusal: what the route's metadata under RefusalTexts says
 	// to the response code details, or to the name of the RBAC policy in them; or the JSON
 	// object in that name.
@@ -31,6 +35,9 @@ const (
 	IfHeaderExpression = `%%CEL('%s' in request.headers ? '%s' : '')%%`
 	// BasicExpression gives the header Authorization if it holds a user and password.
 	BasicExpression = `'authorization' in request.headers && request.headers['authorization'].startsWith('Basic ') ? request.headers['authorization'] : ''`
+	// AnyCaseBasicExpression is BasicExpression for the word Basic in any case, which it rewrites.
+	AnyCaseBasicExpression = `!('authorization' in request.headers) ? '' : request.headers['authorization'].startsWith('Basic ') ? request.headers['authorization'] : ` +
+		`request.headers['authorization'].matches('^(?i:basic) [!-~]*$') ? re.extract(request.headers['authorization'], '[A-Za-z]+ (.*)', r'Basic \1') : ''`
 	// ChallengeExpression gives a text with a 401. It is to be put in.
 	ChallengeExpression = `%%CEL(response.code == 401 ? '%s' : '')%%`
 	// PlainPathExpression gives the segments of the path until one begins with a dot or needs escapes.
@@ -48,4 +55,59 @@ const (
 	LastForwardedExpression = `request.headers['x-forwarded-for'].contains(',') ? re.capture(request.headers['x-forwarded-for'], '(?:.*[, ])?((?:[0-9a-fA-F]*[.:][0-9a-fA-F.:]+)?)[^,]*,[^,]*') : ''`
 	// TokenExpression gives the token in the header Authorization, which was found valid.
 	TokenExpression = `re.capture(request.headers['authorization'], '[Bb]earer (.*)')`
+)
+
+// Expressions of feature level 3. Envoy compiles a regular expression for each call, and one that matches
+// bytes (\C) in about two thirds of the time of one that matches UTF-8.
+const (
+	// BytewiseHostExpression gives the same as HostExpression.
+	BytewiseHostExpression = `request.host.contains(':') && !request.host.endsWith(']') ? re.capture(request.host, r'(\C*):\d*') : request.host`
+	// OtherPortExpression gives the port of the Host, unless X-Forwarded-Port has it already. It needs
+	// HostHeader.
+	OtherPortExpression = `request.host.contains(':') && !(request.host.endsWith(request.headers['x-forwarded-port']) && ` +
+		`size(request.host) - size(request.headers['` + HostHeader + `']) - size(request.headers['x-forwarded-port']) == 1) ? re.capture(request.host, r'\C*:(\d+)') : ''`
+	// CheckedPathExpression is PathExpression, but gives RefusedPath for a method that nginx refuses, such as
+	// one in lower case.
+	CheckedPathExpression = `request.method in ['GET', 'POST', 'PUT', 'HEAD', 'DELETE', 'PATCH', 'OPTIONS'] || request.method.matches('^[A-Z_-]+$') ? (` +
+		PathExpression + `) : '` + RefusedPath + `'`
+	// BytewiseRefusalText gives the same as RefusalText, with at most one regular expression.
+	BytewiseRefusalText = `%CEL(response.code_details.contains('{') ? re.capture(response.code_details, r'[ -z]*(\{\C*\})\]') : ` +
+		`xds.route_metadata.filter_metadata['` + RefusalTexts + `'][response.code_details.endsWith('[403:ip-restriction]') ? '403:ip-restriction' : ` +
+		`response.code_details.endsWith(']') ? re.capture(response.code_details, r'\w*\[(\C*)\]') : response.code_details])%`
+	// RouteChallengeExpression gives the route's ChallengeKey with a 401.
+	RouteChallengeExpression = `response.code == 401 ? ` + ofRoute + `['` + Credentials + `']['` + ChallengeKey + `'] : ''`
+	// RouteBasicExpression is AnyCaseBasicExpression on routes with BasicKey, and gives nothing on others.
+	RouteBasicExpression = `'` + Credentials + `' in ` + ofRoute + ` && '` + BasicKey + `' in ` + ofRoute + `['` + Credentials + `'] ? (` + AnyCaseBasicExpression + `) : ''`
+	// RouteAddressExpression gives the client's address from the header that the route's RealIP names, and
+	// nothing if there is none.
+	RouteAddressExpression = `!('` + RealIP + `' in ` + ofRoute + `) ? '' : ` +
+		addressHeader + ` == 'x-forwarded-for' ? (request.headers['x-forwarded-for'].contains(',') ? re.extract(request.headers['x-forwarded-for'], r'` + LastForwardedPattern + `', r'\1\2\3') : '') : ` +
+		`re.extract(request.headers[` + addressHeader + ` in request.headers ? ` + addressHeader + ` : ` + ofRoute + `['` + RealIP + `']['` + SpellingKey + `']], r'` + AddressPattern + `', r'\1\2\3')`
+
+	ofRoute       = `xds.route_metadata.filter_metadata`
+	addressHeader = ofRoute + `['` + RealIP + `']['` + HeaderKey + `']`
+)
+
+// Parts of a route's metadata that the expressions of filters read, and their keys. Envoy would parse an
+// expression in a route again with each change of any route.
+const (
+	Credentials  = "credentials"
+	ChallengeKey = "challenge" // the value of WWW-Authenticate
+	BasicKey     = "basic"     // present if the route has basic-auth
+
+	RealIP      = "real-ip"
+	HeaderKey   = "header"   // the header with the client's address
+	SpellingKey = "spelling" // the header that is read if that one is missing
+)
+
+// Regular expressions of RouteAddressExpression. One of their three groups is the address: `192.0.2.7`,
+// `2001:db8::1` or `[2001:db8::1]`. The first and last may have a port.
+const (
+	AddressPattern = `^` + address + `$`
+	// LastForwardedPattern matches X-Forwarded-For, which ends in the connection's own address. \C matches
+	// any byte: a client's invalid UTF-8 must not hide what a proxy has appended.
+	LastForwardedPattern = `^(?:\C*,)? *` + address + ` *,[.-~ ]*$`
+
+	address = `(?:(?:([0-9.]+)|\[([0-9.:a-fA-F]+)\])(?::` + port + `)?|([0-9a-fA-F]*:[0-9a-fA-F]*:[0-9.:a-fA-F]*))`
+	port    = `(?:[1-9]\d{0,3}|[1-5]\d{4}|6(?:[0-4]\d{3}|5(?:[0-4]\d\d|5(?:[0-2]\d|3[0-5]))))` // 1 to 65535
 )

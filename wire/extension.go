@@ -18,6 +18,13 @@ const (
 	RouteStep, GlobalStep = "muster-route-", "muster-global-"
 	// ExtensionFilter is the ext_proc filter that makes the call.
 	ExtensionFilter = "extension"
+	// AccessFilter makes the call for plugins that run after restrictions, from feature level 3 on.
+	AccessFilter = "extension-access"
+	// PeerCertHeader holds the client's verified certificate as URL-encoded PEM, and SNIHeader the server
+	// name of the handshake, for client-cert-auth.
+	PeerCertHeader, SNIHeader = PrivateHeaderPrefix + "peer-cert", PrivateHeaderPrefix + "sni"
+	// UserHeader holds the user that htpasswd-auth has admitted, for proxy-cache.
+	UserHeader = PrivateHeaderPrefix + "user"
 	// PluginAnswered is the reason that logs give for the answer of a plugin.
 	PluginAnswered = "plugin_answered"
 	// MaxCallTime is how long Envoy waits for an agent that has asked for more time.

@@ -29,8 +29,16 @@ const (
 	// AskHeader stands in requests about which a service is asked first. For proxy-cache it lists the
 	// headers that the service reads and writes.
 	AskHeader = PrivateHeaderPrefix + "ask"
+	// CallerHeader holds, for proxy-cache, what identified the caller before proxy-rewrite.
+	CallerHeader = PrivateHeaderPrefix + "caller"
+	// OwnLimitHeader begins the headers that name the owner of a consumer's limit. The plugin's name follows.
+	OwnLimitHeader = PrivateHeaderPrefix + "own-"
 	// RandomHeader holds a random UUID, by which requests are chosen for traces.
 	RandomHeader = PrivateHeaderPrefix + "random"
+	// ChunkedHeader holds the request's Transfer-Encoding, which Envoy removes before filters see it.
+	ChunkedHeader = PrivateHeaderPrefix + "chunked"
+	// NewMethodHeader holds the method with which a request is to go upstream.
+	NewMethodHeader = PrivateHeaderPrefix + "new-method"
 	// MethodHeader of a response holds the request's method.
 	MethodHeader = PrivateHeaderPrefix + "method"
 )
@@ -55,6 +63,8 @@ const (
 	SignatureScript = "-- muster/jwt-signature/1\n"
 	// MethodScript changes the request's method to the one that stands behind it.
 	MethodScript = "-- muster/method/1 "
+	// NewMethodScript changes the request's method to the one in NewMethodHeader.
+	NewMethodScript = "-- muster/new-method/1\n"
 )
 
 // Responses is the filter that runs ResponsesScript.
@@ -75,6 +85,12 @@ const (
 	RealClient       = "muster.client"
 	RealClientText   = "muster.client.text"
 	RealClientFormat = "%FILTER_STATE(" + RealClientText + ":PLAIN)%"
+)
+
+// ClaimedClient holds in the filter state what RouteAddressExpression gives. ClaimedClientFormat reads it.
+const (
+	ClaimedClient       = "muster.client.claimed"
+	ClaimedClientFormat = "%FILTER_STATE(" + ClaimedClient + ":PLAIN)%"
 )
 
 // Scheme holds in the filter state what replaces the X-Forwarded-Proto of a connection's requests, and

@@ -16,6 +16,8 @@ const (
 	// MetadataVersion holds the version that a muster client has in service, as
 	// Version.String writes it.
 	MetadataVersion = "muster.version"
+	// MetadataLabels holds the data plane's labels, a map of strings. Steps of rollouts select by them.
+	MetadataLabels = "muster.labels"
 	// MetadataListen says where the data plane listens.
 	MetadataListen = "muster.listen"
 	// MetadataLogDir is an Envoy's directory for the files of the plugin file-logger.
@@ -25,6 +27,8 @@ const (
 	MetadataStarted = "muster.started"
 	// MetadataCluster names the cluster that an Envoy without ADS asks.
 	MetadataCluster = "muster.xds_cluster"
+	// MetadataInternalTLS is true for an Envoy whose bootstrap has [InternalTLSCluster].
+	MetadataInternalTLS = "muster.internal_tls"
 	// MetadataClient is [ClientGRPC] for a proxyless gRPC client: not every such client
 	// has a user agent that says gRPC.
 	MetadataClient = "muster.client"
@@ -34,6 +38,19 @@ const (
 
 	ClientGRPC = "grpc"
 )
+
+const (
+	// InternalTLS names Envoy's internal listener that serves HTTP for all certificates of the listener https.
+	InternalTLS = "muster_tls"
+	// InternalTLSCluster names the bootstrap's cluster that leads to [InternalTLS], and the statistics of
+	// the TCP proxy in between. It is short because the filter chain of each certificate repeats it.
+	InternalTLSCluster = "_t"
+)
+
+// SharedFilters is the name of the only filter in a chain that has the filters of the chain before it.
+// Servers, relays and agents replace it for Envoys. Behind an older one, Envoy rejects the listener and
+// quotes this name.
+const SharedFilters = "shared filters need a relay or agent of level 3"
 
 // Node is an envoy.config.core.v3.Node, as far as GroupOf reads it.
 type Node interface {
@@ -48,3 +65,7 @@ func GroupOf(node Node) string {
 	}
 	return node.GetCluster()
 }
+
+// ChoosesServer is the client feature of a data plane that balances itself over its servers, so that
+// a server need not ask it to move.
+const ChoosesServer = "muster.chooses-server"

@@ -18,3 +18,10 @@ const (
 	// views, under a [RelayedName]. The resources in the responses have their own types.
 	RelayedType = TypePrefix + "muster.v1.Relayed"
 )
+
+const (
+	// KeyFilter is the extension configuration that checks API keys.
+	KeyFilter = "key-auth"
+	// KeyShardPrefix begins the names of those that KeyFilter refers to in a group with many keys.
+	KeyShardPrefix = KeyFilter + "/"
+)

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [static, test, e2e, cluster, chaos, bench]
+        suite: [static, test, e2e, console, cluster, chaos, bench]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -147,6 +147,7 @@ var logNumbers = map[string]logNumber{
 	"%BYTES_RECEIVED%":        func(x *exchange) (int64, bool) { return x.body.received(), true },
 	"%BYTES_SENT%":            func(x *exchange) (int64, bool) { return x.sent, true },
 	"%DOWNSTREAM_LOCAL_PORT%": func(x *exchange) (int64, bool) { return int64(x.local.Port()), true },
+	"%UPSTREAM_REMOTE_PORT%":  func(x *exchange) (int64, bool) { return int64(addrPortOf(x.node).Port()), x.node != "" },
 	"%DURATION%":              func(x *exchange) (int64, bool) { return x.gw.now().Sub(x.started).Milliseconds(), true },
 	"%COMMON_DURATION(US_TX_BEG:US_RX_BEG:ms)%": func(x *exchange) (int64, bool) {
 		return x.answered.Sub(x.tried).Milliseconds(), !x.answered.IsZero()
@@ -159,7 +160,7 @@ var logTexts = map[string]func(x *exchange) string{
 	wire.FormatHost: func(x *exchange) string {
 		host, _ := x.headerValue("X-Forwarded-Host")
 		name, _ := splitPort(host)
-		return name
+		return strings.ToLower(name)
 	},
 	wire.FormatArgs: func(x *exchange) string { return x.query },
 	wire.FormatURI:  requestedURI,
@@ -262,6 +263,9 @@ func appendText(b []byte, s string) []byte {
 
 // log writes the request to the access logs.
 func (x *exchange) log() {
+	if x.table != nil && x.table.rollout.id != 0 {
+		x.countForRollout()
+	}
 	if x.chain == nil { // refused before a chain was looked up
 		if l := x.gw.table.Load().listeners[x.on.name]; l != nil {
 			x.chain = l.from(x.peer.Addr()).find(x.serverName())

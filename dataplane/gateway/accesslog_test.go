@@ -12,7 +12,12 @@ import (
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	streamv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stream/v3"
+	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
+	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/otlp"
 )
 
 func logTo(t *testing.T, format map[string]any) []*accesslogv3.AccessLog {
@@ -79,17 +84,18 @@ func TestRecordFormat_IsOTLP(t *testing.T) {
 	l := newLab(t)
 	var records recordFormat
 	for _, format := range []string{"%REQ(:METHOD)%", "%RESPONSE_CODE%", "%ROUTE_NAME%"} {
-		value, err := newRecordValue(format)
+		value, err := newText(format)
 		if err != nil {
 			t.Fatal(err)
 		}
-		records = append(records, logField{`{"key":"k","value":{"stringValue":`, value})
+		records = append(records, attribute{"k", value})
 	}
 	x := &exchange{gw: l.gw, w: httptest.NewRecorder(), method: "GET", status: 503, started: time.Unix(1, 5)}
-	got := string(records.appendLine(nil, x))
-	const want = `{"timeUnixNano":"1000000005","attributes":[{"key":"k","value":{"stringValue":"GET"}},` +
-		`{"key":"k","value":{"stringValue":"503"}},{"key":"k","value":{"stringValue":"-"}}]},`
-	if got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
+	want := &logsv1.ScopeLogs{LogRecords: []*logsv1.LogRecord{{
+		TimeUnixNano: 1000000005, Attributes: []*commonv1.KeyValue{otlp.Attribute("k", "GET"), otlp.Attribute("k", "503"), otlp.Attribute("k", "-")},
+	}}}
+	got := &logsv1.ScopeLogs{}
+	if err := proto.Unmarshal(records.appendLine(nil, x), got); err != nil || !proto.Equal(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }

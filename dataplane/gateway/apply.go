@@ -36,10 +36,11 @@ type change struct {
 
 // Apply implements dataplane.Handler: it prepares the changed resources, swaps the
 // table, and closes what was replaced. A resource that the gateway refuses keeps its
-// last version.
+// last version, and what that refers to.
 func (g *Gateway) Apply(ctx context.Context, u *dataplane.Update) error {
 	old := g.table.Load()
 	next := *old
+	next.rollout = g.rolloutOf(u.State)
 	c := &change{g: g, u: u, old: old, next: &next, assignments: map[string]*assignment{}}
 	c.secrets()
 	c.extensions()
@@ -48,6 +49,7 @@ func (g *Gateway) Apply(ctx context.Context, u *dataplane.Update) error {
 	c.routeConfigs()
 	c.virtualHosts()
 	c.listeners()
+	c.removeUnused()
 	c.warm(ctx)
 
 	c.assignEndpoints()
@@ -108,12 +110,9 @@ func eachDecoded[T any](c *change, typeURL string, decode func(*anypb.Any) (T, e
 // decodeBatch is the number of resources that a goroutine takes at a time.
 const decodeBatch = 64
 
-// tree returns one of the table's trees with the resources of the update.
+// tree returns one of the table's trees with the added and changed resources of the update.
 func tree[T, D any](c *change, typeURL string, from *iradix.Tree[T], decode func(*anypb.Any) (D, error), compile func(name string, decoded D, previous T) (T, error)) *iradix.Tree[T] {
 	txn := from.Txn()
-	for _, name := range c.u.Types[typeURL].Remove {
-		txn.Delete([]byte(name))
-	}
 	eachDecoded(c, typeURL, decode, func(name string, decoded D) error {
 		previous, _ := txn.Get([]byte(name))
 		v, err := compile(name, decoded, previous)
@@ -127,9 +126,6 @@ func tree[T, D any](c *change, typeURL string, from *iradix.Tree[T], decode func
 
 func (c *change) secrets() {
 	t := c.u.Types[dataplane.SecretType]
-	for _, name := range t.Remove {
-		_ = c.g.plugins.Apply(name, nil) // a removal cannot fail
-	}
 	c.next.secrets = tree(c, dataplane.SecretType, c.old.secrets, c.g.decodeSecret,
 		func(name string, s, _ *secret) (*secret, error) {
 			return s, c.g.plugins.Apply(name, t.Upsert[name].GetValue())
@@ -146,9 +142,6 @@ func (c *change) extensions() {
 
 // endpoints compiles load assignments.
 func (c *change) endpoints() {
-	for _, name := range c.u.Types[dataplane.EndpointType].Remove {
-		c.assignments[name] = nil
-	}
 	eachDecoded(c, dataplane.EndpointType, c.g.decodeAssignment, func(name string, a *assignment) error {
 		c.assignments[name] = a
 		return nil
@@ -165,11 +158,6 @@ func (c *change) assignment(name string) *assignment {
 
 // clusters starts new and changed clusters.
 func (c *change) clusters() {
-	for _, name := range c.u.Types[dataplane.ClusterType].Remove {
-		if gone, ok := c.old.clusters.Get([]byte(name)); ok {
-			c.retired = append(c.retired, gone)
-		}
-	}
 	c.next.clusters = tree(c, dataplane.ClusterType, c.old.clusters, c.g.decodeCluster,
 		func(_ string, cfg *clusterConfig, previous *cluster) (*cluster, error) {
 			n := c.g.newCluster(cfg, c.assignment(cfg.assignmentName), previous)
@@ -182,18 +170,39 @@ func (c *change) clusters() {
 		})
 }
 
+// removeUnused removes the resources to which others may refer. It comes last, when the refusals are known.
+func (c *change) removeUnused() {
+	for _, name := range c.u.Removals(dataplane.SecretType, &c.refused) {
+		_ = c.g.plugins.Apply(name, nil) // a removal cannot fail
+		c.next.secrets, _, _ = c.next.secrets.Delete([]byte(name))
+	}
+	for _, name := range c.u.Removals(dataplane.ExtensionConfigType, &c.refused) {
+		c.next.extensions, _, _ = c.next.extensions.Delete([]byte(name))
+	}
+	for _, name := range c.u.Removals(dataplane.EndpointType, &c.refused) {
+		c.assignments[name] = nil
+	}
+	clusters := c.next.clusters.Txn()
+	for _, name := range c.u.Removals(dataplane.ClusterType, &c.refused) {
+		if gone, ok := clusters.Delete([]byte(name)); ok {
+			c.retired = append(c.retired, gone)
+		}
+	}
+	c.next.clusters = clusters.Commit()
+	for _, name := range c.u.Removals(dataplane.RouteConfigurationType, &c.refused) { // routeConfigs has cloned the maps
+		if rc := c.next.routeConfigs[name]; rc != nil {
+			c.changeDomains(name, func(txn *domainsTxn) { removeAll(txn, rc.inline) })
+		}
+		delete(c.next.routeConfigs, name)
+	}
+}
+
 func (c *change) routeConfigs() {
 	t := c.u.Types[dataplane.RouteConfigurationType]
 	if len(t.Upsert)+len(t.Remove) == 0 {
 		return
 	}
 	c.next.routeConfigs, c.next.domains = maps.Clone(c.old.routeConfigs), maps.Clone(c.old.domains)
-	for _, name := range t.Remove {
-		if rc := c.next.routeConfigs[name]; rc != nil {
-			c.changeDomains(name, func(txn *domainsTxn) { removeAll(txn, rc.inline) })
-		}
-		delete(c.next.routeConfigs, name)
-	}
 	c.each(dataplane.RouteConfigurationType, func(name string, body *anypb.Any) error {
 		rc, err := c.g.decodeRouteConfig(body)
 		if err != nil {

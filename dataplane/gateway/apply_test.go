@@ -265,7 +265,7 @@ func TestApply_ChangesUnderLoadFailNoRequest(t *testing.T) {
 			}
 		})
 	}
-	for i := range 150 {
+	for i := 0; i < 150 || sent.Load() < 100 && i < 10_000; i++ { // a busy machine sends few
 		name := fmt.Sprint("n", i%7)
 		switch i % 6 {
 		case 0:

@@ -140,7 +140,7 @@ func (c *change) bind(l *listenerConfig) error {
 	c.g.mu.Lock()
 	defer c.g.mu.Unlock()
 	name := l.name
-	if s := c.g.listeners[name]; s != nil && s.tls == l.encrypted {
+	if s := c.g.listeners[name]; s != nil && (s.tls != nil) == l.encrypted {
 		return nil
 	}
 	c.makeRoom(name)

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 )
 
 // Bounds on how much of a request's body is kept, so that it can be sent again.
 const (
 	keepForReconnect = 64 << 10 // the transport found its connection closed
-	keepForRetry     = 1 << 20  // the route retries; Envoy's default too
+	keepForRetry     = 1 << 20  // the route retries and has no limit of its own; Envoy's default too
 )
 
 var errNotReplayable = errors.New("the body is too large to be retried")
@@ -20,8 +21,10 @@ type replay struct {
 	src      io.ReadCloser
 	limit    int
 	progress func() // called after each read from the client
+	small    bool   // src never blocks, and has at most maxDirectBody bytes
 
-	reading sync.Mutex // held while src is read, which a closed reader may still do
+	reading sync.Mutex  // held while src is read, which a closed reader may still do
+	begun   atomic.Bool // src has been asked for bytes
 
 	mu      sync.Mutex
 	kept    []byte
@@ -93,6 +96,10 @@ func (b *replay) complete() bool {
 	return errors.Is(b.end, io.EOF)
 }
 
+// awaited reports whether reading the body has begun and not ended. It begins only once an upstream
+// is connected, so until then a timeout is not the client's fault.
+func (b *replay) awaited() bool { return !b.complete() && b.begun.Load() }
+
 // Read implements io.Reader.
 func (r *replayReader) Read(p []byte) (int, error) {
 	if n, err := r.again(p); n > 0 || err != nil {
@@ -105,6 +112,7 @@ func (r *replayReader) Read(p []byte) (int, error) {
 	if n, err := r.again(p); n > 0 || err != nil {
 		return n, err
 	}
+	b.begun.Store(true)
 	n, err := b.src.Read(p)
 	b.progress()
 	b.mu.Lock()

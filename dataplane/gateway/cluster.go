@@ -57,6 +57,7 @@ type cluster struct {
 	gw        *Gateway
 	transport *transport
 	inFlight  atomic.Int64 // counted when the cluster bounds it
+	unsent    atomic.Int64 // bytes of mirrored bodies that wait for it
 
 	ctx    context.Context
 	cancel context.CancelFunc

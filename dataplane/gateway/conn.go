@@ -18,6 +18,8 @@ type upstreamConn struct {
 	wrote    atomic.Bool // some of the current request
 	// waiting cancels the current request. It is nil once the answer has begun.
 	waiting atomic.Pointer[context.CancelCauseFunc]
+	// implied is the current request's, and gets impliesCacheControl of its response.
+	implied atomic.Pointer[atomic.Bool]
 }
 
 // begin starts a new request.
@@ -32,6 +34,9 @@ func (c *upstreamConn) Read(b []byte) (int, error) {
 	if n > 0 {
 		if c.waiting.Load() != nil {
 			c.waiting.Store(nil)
+			if implied := c.implied.Load(); implied != nil {
+				implied.Store(impliesCacheControl(b[:n]))
+			}
 		}
 		return n, err
 	}
@@ -62,18 +67,20 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, cancel con
 	if t.cfg.http2 {
 		return t.rt.RoundTrip(req.WithContext(ctx))
 	}
-	if t.direct != nil && req.Body == nil && req.Header["Upgrade"] == nil {
+	if body, ok := req.Body.(*replayReader); t.direct != nil && (req.Body == nil || ok && body.body.small) && req.Header["Upgrade"] == nil {
 		return t.direct.roundTrip(ctx, req)
 	}
 	if t.cfg.maxRequests > 0 {
 		req.Header = req.Header.Clone() // GotConn changes it
 	}
 	h := req.Header
+	var implied atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		c, ok := info.Conn.(*upstreamConn)
 		if !ok {
 			return
 		}
+		c.implied.Store(&implied)
 		c.begin(&cancel)
 		if t.cfg.maxRequests > 0 && c.requests.Add(1) >= t.cfg.maxRequests {
 			// GotConn runs before the headers are written. Setting req.Close would have no
@@ -81,5 +88,9 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, cancel con
 			h["Connection"] = []string{"close"}
 		}
 	}}
-	return t.rt.RoundTrip(req.WithContext(httptrace.WithClientTrace(ctx, trace)))
+	resp, err := t.rt.RoundTrip(req.WithContext(httptrace.WithClientTrace(ctx, trace)))
+	if err == nil && implied.Load() {
+		delete(resp.Header, "Cache-Control")
+	}
+	return resp, err
 }

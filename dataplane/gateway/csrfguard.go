@@ -37,15 +37,15 @@ func (c *csrfRequest) request(x *exchange) *reply {
 	}
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // never fails
-	token := fmt.Sprintf("%d.%x", ends, random)
+	token := fmt.Sprintf("%d.%x%x", ends, random, now)
 	c.cookie = name + "=" + token + "." + csrfSignature(key, token) + ";path=/;SameSite=Lax"
 	if seconds > 0 {
 		c.cookie += ";Max-Age=" + strconv.FormatInt(seconds, 10)
 	}
-	if x.method == http.MethodGet || x.method == http.MethodHead || x.method == http.MethodOptions {
+	if method, _ := x.headerValue(":method"); method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions {
 		return nil
 	}
-	if fault := csrfFault(x, name, key, now); fault != "" {
+	if fault := csrfFault(x, name, key, now, seconds); fault != "" {
 		return &reply{status: http.StatusUnauthorized, body: `{"error_msg":"` + fault + `"}`, header: http.Header{"Content-Type": {"application/json"}}}
 	}
 	return nil
@@ -64,7 +64,7 @@ func csrfSignature(key, token string) string {
 }
 
 // csrfFault says what is wrong with the token of a request.
-func csrfFault(x *exchange, name, key string, now int64) string {
+func csrfFault(x *exchange, name, key string, now, seconds int64) string {
 	token, _ := x.headerValue(headerName(name))
 	kept, has := x.cookie(name)
 	end := strings.LastIndexByte(token, '.')
@@ -75,12 +75,21 @@ func csrfFault(x *exchange, name, key string, now int64) string {
 		return "no csrf cookie"
 	case token != kept:
 		return "csrf token mismatch"
-	case end < 0 || !hmac.Equal([]byte(token[end+1:]), []byte(csrfSignature(key, token[:end]))):
-		return "Failed to verify the csrf token signature"
-	}
-	text, _, _ := strings.Cut(token, ".")
-	if ends, err := strconv.ParseInt(text, 10, 64); err != nil || ends != 0 && now >= ends {
+	case end < 0 || !hmac.Equal([]byte(token[end+1:]), []byte(csrfSignature(key, token[:end]))), csrfExpired(token[:end], now, seconds):
 		return "Failed to verify the csrf token signature"
 	}
 	return ""
+}
+
+// csrfExpired reports whether a token, without its signature, is too old for a route. Tokens of feature
+// level 2 only say when they end.
+func csrfExpired(token string, now, seconds int64) bool {
+	const randomDigits = 16
+	text, rest, _ := strings.Cut(token, ".")
+	if len(rest) > randomDigits {
+		issued, err := strconv.ParseInt(rest[randomDigits:], 16, 64)
+		return err != nil || seconds > 0 && now >= issued+seconds
+	}
+	ends, err := strconv.ParseInt(text, 10, 64)
+	return err != nil || ends != 0 && now >= ends
 }

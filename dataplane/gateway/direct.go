@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// direct sends requests without a body over plaintext HTTP/1.1, in the goroutine that serves
-// them. http.Transport passes each request and each response from one goroutine to another,
+// direct sends requests with a small body or none over plaintext HTTP/1.1, in the goroutine that
+// serves them. http.Transport passes each request and each response from one goroutine to another,
 // which takes more CPU than all that the gateway itself does for them.
 type direct struct {
 	cfg  *transportConfig
@@ -33,6 +33,9 @@ const (
 	// maxAnswerHead is the limit on an answer's headers without a limit of the cluster's own, in
 	// bytes; http.Transport has the same.
 	maxAnswerHead = 10 << 20
+	// maxDirectBody is the limit on a request's body. The response is read only after the request is
+	// written, so the socket's buffer must take the body even if the upstream reads none of it.
+	maxDirectBody = 4 << 10
 )
 
 // directConn is a connection to an upstream. One request at a time uses it.
@@ -54,7 +57,13 @@ func newDirect(cfg *transportConfig, d dialer) *direct {
 
 // roundTrip sends a request to the host of its URL. The end of ctx ends it, the reading of the
 // response's body included. A request of which something was written is not sent again.
+// A body must not block and needs GetBody. roundTrip closes it.
 func (d *direct) roundTrip(ctx context.Context, req *http.Request) (*http.Response, error) {
+	defer func() {
+		if req.Body != nil {
+			_ = req.Body.Close()
+		}
+	}()
 	for {
 		c, reused := d.take(req.URL.Host), true
 		if c == nil {
@@ -74,6 +83,14 @@ func (d *direct) roundTrip(ctx context.Context, req *http.Request) (*http.Respon
 		_ = c.Close()
 		if c.final || !reused || ctx.Err() != nil {
 			return nil, err
+		}
+		if req.Body != nil {
+			_ = req.Body.Close()
+			again, err := req.GetBody()
+			if err != nil {
+				return nil, err
+			}
+			req.Body = again
 		}
 	}
 }
@@ -117,19 +134,30 @@ func (d *direct) exchange(ctx context.Context, c *directConn, req *http.Request)
 }
 
 func (c *directConn) send(req *http.Request) (*http.Response, error) {
-	head, err := appendRequest(c.out[:0], req)
+	text, err := appendRequest(c.out[:0], req)
 	if err != nil {
 		c.final = true
 		return nil, err
 	}
-	n, err := c.Write(head)
+	n, err := c.Write(text)
 	if c.final = n > 0; err != nil {
 		return nil, err
 	}
 	for {
+		if _, err := c.in.Peek(1); err != nil {
+			return nil, err
+		}
+		start, _ := c.in.Peek(c.in.Buffered()) // cannot fail
+		implied := impliesCacheControl(start)
 		resp, err := readResponse(c.in, req)
-		if err != nil || resp.StatusCode >= 200 || resp.StatusCode == http.StatusSwitchingProtocols {
-			return resp, err
+		if err != nil {
+			return nil, err
+		}
+		if implied {
+			delete(resp.Header, "Cache-Control")
+		}
+		if resp.StatusCode/100 != 1 || resp.StatusCode == http.StatusSwitchingProtocols {
+			return resp, nil
 		}
 	}
 }

@@ -84,11 +84,46 @@ func TestDirect_Responses(t *testing.T) {
 			if n := opened.Load(); n != c.connections {
 				t.Errorf("3 requests took %d connections, want %d", n, c.connections)
 			}
-			// A request with a body goes through http.Transport.
+			for i := range 3 {
+				client := l.dial()
+				client.send(posted("/", "x"))
+				if a := client.answer(); a.status != c.status || a.body != c.body {
+					t.Errorf("POST %d: %d %q, want %d %q", i, a.status, a.body, c.status, c.body)
+				}
+			}
+			if n := opened.Load(); c.connections == 1 && n != 1 {
+				t.Errorf("small POSTs did not use the connection of the GETs: %d connections", n)
+			}
+			// A body that http.Server reads goes through http.Transport.
 			if a := l.do("POST", "/", body("x")); a.status != c.status || a.body != c.body {
 				t.Errorf("with a body: %d %q, want %d %q", a.status, a.body, c.status, c.body)
 			}
 		})
+	}
+}
+
+// unwritable is a connection that fails before it has written anything.
+type unwritable struct{ net.Conn }
+
+func (unwritable) Write([]byte) (int, error) { return 0, net.ErrClosed }
+
+func TestDirect_UnwrittenBodyGoesToAnotherConnection(t *testing.T) {
+	up := echo(t, "a")
+	l := newLab(t, append(edsCluster("c", up.URL), catchAll(to("/", "c")))...)
+	c := l.dial()
+	c.send(posted("/", "first"))
+	c.answer()
+	cluster, _ := l.gw.table.Load().clusters.Get([]byte("c"))
+	pool := cluster.transport.direct
+	idle := pool.take(up.Listener.Addr().String())
+	if idle == nil {
+		t.Fatal("the POST left no idle connection")
+	}
+	idle.Conn = unwritable{idle.Conn}
+	pool.put(idle)
+	c.send(posted("/", "second"))
+	if a := c.answer(); a.seen == nil || a.seen.Body != "second" {
+		t.Errorf("got %d %q", a.status, a.body)
 	}
 }
 

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/netip"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/catalog"
 )
 
 // exchange is one request with its response. It belongs to the goroutine that serves the
@@ -41,6 +43,7 @@ type exchange struct {
 	upgrade              string     // the protocol that the client requests in Upgrade
 	upgraded             bool       // the connection was taken over from net/http
 	expects              bool       // the client waits for `100 Continue` before it sends the body
+	buffered             bool       // the body came as a bufferedBody
 
 	active    []activeFilter    // the filters that are on, in order
 	routing   bool              // all of them let the request pass
@@ -48,6 +51,7 @@ type exchange struct {
 	status    int               // of the answer, once it is known
 	newMethod string            // for the upstream, unless empty
 	newBody   *string           // replaces the answer's, unless nil
+	oldStatus int               // the status that response-rewrite has replaced, or 0
 	pseudo    [1]string         // backs headerValues of pseudo headers
 	values    []string          // room for single
 	account
@@ -66,6 +70,8 @@ type exchange struct {
 	tryTimer  *time.Timer // ends the current try
 	cancelTry atomic.Pointer[context.CancelCauseFunc]
 	overall   *time.Timer
+	// newCookies are the Set-Cookie values that hash policies have made for the response.
+	newCookies []string
 	// resendable is set when the request may arrive twice without harm.
 	resendable bool
 	retries    int // the request's own limit of retries; negative for the policy's
@@ -88,7 +94,7 @@ func headerName(name string) string {
 func (x *exchange) headerValues(name string) []string {
 	switch name {
 	case ":method":
-		x.pseudo[0] = x.method
+		x.pseudo[0] = cmp.Or(x.newMethod, x.method)
 	case ":path":
 		x.pseudo[0] = x.fullPath()
 	case ":authority":
@@ -146,18 +152,7 @@ func (x *exchange) fullPath() string {
 
 // cookie returns the first cookie of a name, without the quotes around its value.
 func (x *exchange) cookie(name string) (string, bool) {
-	for _, line := range x.in.Header["Cookie"] {
-		for part := range strings.SplitSeq(line, ";") {
-			k, v, ok := strings.Cut(strings.TrimLeft(part, " "), "=")
-			if ok && k == name {
-				if len(v) >= 2 && v[0] == '"' && v[len(v)-1] == '"' {
-					v = v[1 : len(v)-1]
-				}
-				return v, true
-			}
-		}
-	}
-	return "", false
+	return catalog.Cookie(x.in.Header["Cookie"], name)
 }
 
 // filterState returns the address that set_filter_state wrote under a key: that of the

@@ -1,10 +1,13 @@
 package gateway
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"regexp"
 	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/wire"
 )
@@ -29,11 +32,11 @@ var (
 // interpreter and recognises expressions by their text.
 func newExpression(text string) (func(*exchange, http.Header) string, error) {
 	switch text {
-	case wire.HostExpression:
-		return func(x *exchange, _ http.Header) string { host, _ := splitPort(x.host); return host }, nil
-	case wire.PathExpression:
+	case wire.HostExpression, wire.BytewiseHostExpression:
+		return func(x *exchange, _ http.Header) string { host, _ := splitPort(x.host); return strings.ToLower(host) }, nil
+	case wire.PathExpression, wire.CheckedPathExpression: // exchange.refusal has checked the method
 		return func(x *exchange, _ http.Header) string { return withoutParameters(x.path) }, nil
-	case wire.PortExpression:
+	case wire.PortExpression, wire.OtherPortExpression: // writing the same port again changes nothing
 		return func(x *exchange, _ http.Header) string { _, port := splitPort(x.host); return port }, nil
 	case wire.QueryExpression:
 		return func(x *exchange, _ http.Header) string { return x.query }, nil
@@ -50,6 +53,22 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 				return v
 			}
 			return ""
+		}, nil
+	case wire.AnyCaseBasicExpression:
+		return anyCaseBasic, nil
+	case wire.RouteBasicExpression:
+		return func(x *exchange, _ http.Header) string {
+			if x.parameter(wire.Credentials, wire.BasicKey) == nil {
+				return ""
+			}
+			return anyCaseBasic(x, nil)
+		}, nil
+	case wire.RouteChallengeExpression:
+		return func(x *exchange, _ http.Header) string {
+			if cmp.Or(x.oldStatus, x.status) != http.StatusUnauthorized {
+				return ""
+			}
+			return x.parameter(wire.Credentials, wire.ChallengeKey).GetStringValue()
 		}, nil
 	case wire.PlainPathExpression:
 		plain := regexp.MustCompile("^" + wire.PlainPath + "$")
@@ -76,6 +95,9 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 			return token
 		}, nil
 	}
+	if f := loginExpression(text); f != nil {
+		return f, nil
+	}
 	if m := byMethod.FindStringSubmatch(text); m != nil {
 		return func(x *exchange, _ http.Header) string {
 			if strings.Contains(m[1], "'"+x.method+"'") {
@@ -83,6 +105,9 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 			}
 			return m[3]
 		}, nil
+	}
+	if m := extraction.FindStringSubmatch(text); m != nil {
+		return newExtraction(m)
 	}
 	if m := ifHeader.FindStringSubmatch(text); m != nil {
 		name := headerName(m[1])
@@ -110,7 +135,7 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 	}
 	if m := onUnauthorized.FindStringSubmatch(text); m != nil {
 		return func(x *exchange, _ http.Header) string {
-			if x.status == http.StatusUnauthorized {
+			if cmp.Or(x.oldStatus, x.status) == http.StatusUnauthorized {
 				return m[1]
 			}
 			return ""
@@ -131,6 +156,46 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		}
 		return strings.Join(x.in.Header[header], ",")
 	}, nil
+}
+
+// anyCaseBasic is wire.AnyCaseBasicExpression.
+func anyCaseBasic(x *exchange, _ http.Header) string {
+	scheme, rest, found := strings.Cut(strings.Join(x.in.Header["Authorization"], ","), " ")
+	if !found || len(scheme) != len("Basic") || !strings.EqualFold(scheme, "Basic") { // folding alone takes U+017F for s
+		return ""
+	}
+	return "Basic " + rest
+}
+
+// The patterns of wire.RouteAddressExpression. In Go a dot also matches invalid UTF-8.
+var (
+	addressPattern       = regexp.MustCompile(wire.AddressPattern)
+	lastForwardedPattern = regexp.MustCompile(strings.ReplaceAll(wire.LastForwardedPattern, `\C`, `(?s:.)`))
+)
+
+// claimedClient is wire.RouteAddressExpression.
+func claimedClient(x *exchange, _ http.Header) string {
+	name, pattern := x.parameter(wire.RealIP, wire.HeaderKey).GetStringValue(), addressPattern
+	if name == "x-forwarded-for" {
+		pattern = lastForwardedPattern
+	}
+	values := x.in.Header[headerName(name)]
+	if values == nil {
+		values = x.in.Header[headerName(x.parameter(wire.RealIP, wire.SpellingKey).GetStringValue())]
+	}
+	m := pattern.FindStringSubmatch(strings.Join(values, ","))
+	if m == nil {
+		return ""
+	}
+	return m[1] + m[2] + m[3]
+}
+
+// parameter returns a value in a part of the route's metadata, nil if it is missing.
+func (x *exchange) parameter(part, key string) *structpb.Value {
+	if x.route == nil {
+		return nil
+	}
+	return x.route.metadata[part].GetFields()[key]
 }
 
 // withoutParameters removes from each segment of a path what follows a `;`. See

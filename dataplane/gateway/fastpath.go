@@ -3,6 +3,7 @@ package gateway
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -12,9 +13,10 @@ import (
 	"time"
 )
 
-// fastPath serves the usual requests of a plaintext listener without http.Server, which alone
+// fastPath serves the usual requests of HTTP/1.1 without http.Server, which alone
 // takes twice the CPU that nginx takes for all of a request. At the first other request it hands
 // the connection to http.Server, whose net.Listener it is. So net/http judges all that is unusual.
+// It hands over connections with HTTP/2 over TLS right after the handshake.
 type fastPath struct {
 	net.Listener
 	on       *listenerServer
@@ -32,6 +34,10 @@ type accepted struct {
 // watchDelay is how long a request takes before its client is watched for hanging up. Most
 // requests have ended by then, and need no second goroutine.
 const watchDelay = 20 * time.Millisecond
+
+// bodyWait is how long the fast path waits for the rest of a small body. Many clients write the head
+// and the body separately. It is short because a refusal does not need the body.
+const bodyWait = 5 * time.Millisecond
 
 func startFastPath(s *listenerServer) *fastPath {
 	f := &fastPath{Listener: s.socket, on: s, handed: make(chan accepted)}
@@ -76,21 +82,34 @@ func (f *fastPath) Close() error {
 }
 
 func (f *fastPath) serve(conn net.Conn) {
-	c := &bufferedConn{conn, bufio.NewReader(conn)}
-	if !f.serveUsual(c) || !f.hand(accepted{conn: c}) {
+	open := true
+	if f.on.tls == nil {
+		c := &bufferedConn{conn, bufio.NewReader(conn)}
+		conn, open = &framedConn{bufferedConn: c}, f.serveUsual(f.on.upgrades, c, nil)
+	} else if secured := f.on.secure(f.draining, conn); secured == nil {
+		open = false
+	} else {
+		conn = secured
+		if c, ok := conn.(framedTLS); ok {
+			open = f.serveUsual(withHandshake(f.on.upgrades, c), c.bufferedConn, new(c.ConnectionState()))
+		}
+	}
+	if !open || !f.hand(accepted{conn: conn}) {
 		_ = conn.Close()
 	}
 }
 
-// serveUsual answers requests, and reports whether the next one is for http.Server.
-func (f *fastPath) serveUsual(c *bufferedConn) bool {
+// serveUsual answers requests, and reports whether the next one is for http.Server. state is nil
+// without TLS.
+func (f *fastPath) serveUsual(ctx context.Context, c *bufferedConn, state *tls.ConnectionState) bool {
 	defer context.AfterFunc(f.draining, func() { _ = c.SetReadDeadline(past) })()
 	defer context.AfterFunc(f.on.upgrades, func() { _ = c.Close() })()
-	ctx, gone := context.WithCancel(context.WithValue(f.on.upgrades, http.LocalAddrContextKey, c.LocalAddr()))
+	ctx, gone := context.WithCancel(context.WithValue(ctx, http.LocalAddrContextKey, c.LocalAddr()))
 	defer gone()
-	blank := (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody, RemoteAddr: c.RemoteAddr().String()}).WithContext(ctx)
+	blank := (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody, TLS: state, RemoteAddr: c.RemoteAddr().String()}).WithContext(ctx)
 	out, header := bufio.NewWriter(c.Conn), http.Header{}
 	watch := newHangUpWatch(c, gone)
+	limitWait := func() { _ = c.SetReadDeadline(time.Now().Add(bodyWait)) }
 	for wait := headerTimeout; ; wait = clientIdle {
 		// In this order, so that the deadline of a drain stays.
 		if c.SetReadDeadline(time.Now().Add(wait)) != nil || f.draining.Err() != nil {
@@ -100,8 +119,8 @@ func (f *fastPath) serveUsual(c *bufferedConn) bool {
 			return false
 		}
 		r := *blank
-		if !readUsualRequest(c.in, &r) {
-			return true
+		if !readUsualRequest(c.in, &r, limitWait) {
+			return c.SetReadDeadline(time.Now().Add(wait)) == nil
 		}
 		w := &fastResponse{conn: c, out: out, header: header, draining: &f.on.closing}
 		watch.start()
@@ -121,6 +140,12 @@ func (f *fastPath) answer(w *fastResponse, r *http.Request) bool {
 			f.on.gw.log.Error("panic while handling a request", "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
+	if r.ContentLength > 0 {
+		// Mirrors of a body wait for the end of the request's context. Other requests use the connection's.
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		r = r.WithContext(ctx)
+	}
 	f.on.ServeHTTP(w, r)
 	return w.finish()
 }

@@ -64,6 +64,11 @@ type activeFilter interface {
 	response(x *exchange, h http.Header)
 }
 
+// namedFilter is an activeFilter that finds settings of the route under its name in the chain.
+type namedFilter interface {
+	named(filter string) activeFilter
+}
+
 // chainFilter is one place in the chain of a connection manager.
 type chainFilter struct {
 	name     string
@@ -219,6 +224,9 @@ func (x *exchange) selectFilters() {
 			f = ext.filter
 		}
 		if a := f.begin(per.override); a != nil {
+			if n, ok := a.(namedFilter); ok {
+				a = n.named(cf.name)
+			}
 			x.active = append(x.active, a)
 		}
 	}

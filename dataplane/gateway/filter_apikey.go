@@ -8,6 +8,8 @@ import (
 
 	apikeyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/api_key_auth/v3"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/catalog"
 )
 
 var apiKeyType = filterType{
@@ -247,7 +249,7 @@ func (x *exchange) removeCookie(name string) {
 		var kept []string
 		for part := range strings.SplitSeq(line, ";") {
 			part = strings.TrimLeft(part, " ")
-			if k, _, _ := strings.Cut(part, "="); k != name && part != "" {
+			if _, found := catalog.Cookie([]string{part}, name); !found && part != "" {
 				kept = append(kept, part)
 			}
 		}

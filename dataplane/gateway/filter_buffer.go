@@ -40,7 +40,7 @@ func (l bodyLimit) begin(override any) activeFilter {
 
 func (l bodyLimit) request(x *exchange) *reply {
 	tooLong := &reply{status: http.StatusRequestEntityTooLarge, body: "Payload Too Large", reason: "request_payload_too_large"}
-	if x.in.ContentLength >= 0 || x.upgrade != "" {
+	if x.in.ContentLength >= 0 {
 		if x.in.ContentLength > int64(l) {
 			return tooLong
 		}

@@ -16,13 +16,15 @@ import (
 	gzipv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/compression/gzip/compressor/v3"
 	compressorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/compressor/v3"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/wire"
 )
 
 var compressorType = filterType{
 	config: (*compressorv3.Compressor)(nil), perRoute: (*compressorv3.CompressorPerRoute)(nil),
 	fields: `
 envoy.extensions.filters.http.compressor.v3.Compressor: response_direction_config compressor_library choose_first
-envoy.extensions.filters.http.compressor.v3.Compressor.ResponseDirectionConfig: common_config
+envoy.extensions.filters.http.compressor.v3.Compressor.ResponseDirectionConfig: common_config uncompressible_response_codes weaken_etag_on_compress
 envoy.extensions.filters.http.compressor.v3.Compressor.CommonDirectionConfig: min_content_length
 envoy.extensions.filters.http.compressor.v3.CompressorPerRoute: overrides
 envoy.extensions.filters.http.compressor.v3.CompressorOverrides: response_direction_config compressor_library
@@ -33,7 +35,10 @@ envoy.extensions.compression.brotli.compressor.v3.Brotli: quality encoder_mode w
 	newFilter: func(_ *Gateway, m proto.Message, _ httpFilter) (httpFilter, error) {
 		c := m.(*compressorv3.Compressor)
 		common := c.GetResponseDirectionConfig().GetCommonConfig()
-		f := &compressorFilter{shortest: int64(common.GetMinContentLength().GetValue())}
+		f := &compressorFilter{
+			shortest: int64(common.GetMinContentLength().GetValue()), types: wire.CompressedTypes(),
+			skipped: append([]uint32{http.StatusNoContent, http.StatusPartialContent, http.StatusNotModified}, c.GetResponseDirectionConfig().GetUncompressibleResponseCodes()...),
+		}
 		var err error
 		f.own, err = newEncoding(c.GetCompressorLibrary())
 		return f, err
@@ -77,13 +82,11 @@ func newEncoding(m *corev3.TypedExtensionConfig) (*encoding, error) {
 	return nil, errors.New("compressor_library: only gzip and brotli are supported")
 }
 
-// compressedTypes are Envoy's default.
-var compressedTypes = strings.Fields(`text/html text/plain text/css text/xml application/javascript
-	application/json application/xhtml+xml image/svg+xml`)
-
 type compressorFilter struct {
 	own      *encoding
 	shortest int64
+	types    []string
+	skipped  []uint32 // statuses
 }
 
 func (f *compressorFilter) begin(override any) activeFilter {
@@ -106,7 +109,7 @@ func (c *compression) request(x *exchange) *reply {
 }
 
 func (c *compression) response(x *exchange, h http.Header) {
-	if x.method == http.MethodHead || x.status == http.StatusNoContent || x.status == http.StatusNotModified || x.status < 200 || !c.compressible(h) {
+	if x.method == http.MethodHead || slices.Contains(c.skipped, uint32(x.status)) || x.status < 200 || !c.compressible(h) {
 		return
 	}
 	if vary := h["Vary"]; !hasToken(vary, "accept-encoding") {
@@ -118,7 +121,7 @@ func (c *compression) response(x *exchange, h http.Header) {
 	h["Content-Encoding"] = []string{c.name}
 	delete(h, "Content-Length")
 	if etag := h["Etag"]; len(etag) > 0 && !strings.HasPrefix(etag[0], "W/") {
-		delete(h, "Etag")
+		h["Etag"] = []string{"W/" + etag[0]}
 	}
 	x.w = &compressedWriter{ResponseWriter: x.w, out: c.writer(x.w)}
 }
@@ -130,21 +133,24 @@ func (c *compression) compressible(h http.Header) bool {
 		}
 	}
 	kind, _, _ := strings.Cut(strings.Join(h["Content-Type"], ","), ";")
-	return slices.Contains(compressedTypes, strings.ToLower(strings.TrimSpace(kind))) &&
+	return slices.Contains(c.types, strings.ToLower(strings.TrimSpace(kind))) &&
 		h["Content-Encoding"] == nil && !hasToken(h["Cache-Control"], "no-transform")
 }
 
-// accepts reports whether a client accepts an encoding.
+// accepts reports whether a client accepts an encoding. Its name takes precedence over `*` (RFC 9110, 12.5.3).
 func accepts(lines []string, name string) bool {
-	for part := range strings.SplitSeq(strings.Join(lines, ","), ",") {
+	others := false
+	for part := range strings.SplitSeq(strings.ToLower(strings.Join(lines, ",")), ",") {
 		coding, q, _ := strings.Cut(part, ";")
-		coding = strings.TrimSpace(coding)
-		if strings.EqualFold(coding, name) || coding == "*" {
-			weight, err := strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(q), "q="), 64)
+		weight, err := strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(q), "q="), 64)
+		switch strings.TrimSpace(coding) {
+		case name:
 			return err != nil || weight > 0
+		case "*":
+			others = err != nil || weight > 0
 		}
 	}
-	return false
+	return others
 }
 
 // compressedWriter compresses the body of a response.

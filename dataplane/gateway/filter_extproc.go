@@ -18,7 +18,7 @@ var extProcType = filterType{
 	config: (*extprocv3.ExternalProcessor)(nil), perRoute: (*extprocv3.ExtProcPerRoute)(nil),
 	fields: `
 envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor: grpc_service failure_mode_allow processing_mode message_timeout max_message_timeout allow_mode_override status_on_error
-envoy.extensions.filters.http.ext_proc.v3.ProcessingMode: response_header_mode
+envoy.extensions.filters.http.ext_proc.v3.ProcessingMode: request_header_mode request_body_mode response_header_mode
 envoy.extensions.filters.http.ext_proc.v3.ExtProcPerRoute: overrides
 envoy.extensions.filters.http.ext_proc.v3.ExtProcOverrides: grpc_initial_metadata failure_mode_allow
 envoy.config.core.v3.GrpcService: envoy_grpc
@@ -38,12 +38,21 @@ type extProcFilter struct{}
 func (extProcFilter) begin(any) activeFilter { return &pluginCall{} }
 
 // pluginCall is the filter for one request.
-type pluginCall struct{ resp extension.Response }
+type pluginCall struct {
+	filter string // its name in the chain
+	req    *extension.Request
+	resp   extension.Response
+}
+
+func (c *pluginCall) named(filter string) activeFilter {
+	c.filter = filter
+	return c
+}
 
 // steps returns those of the global rules and the route: Envoy merges the configurations of this filter.
-func (x *exchange) steps() (steps extension.Steps, failClosed bool, err error) {
+func (x *exchange) steps(filter string) (steps extension.Steps, failClosed bool, err error) {
 	for _, per := range [...]map[string]perFilter{x.routeConfig.perFilter, x.route.perFilter} {
-		o, _ := per[wire.ExtensionFilter].override.(*extprocv3.ExtProcOverrides)
+		o, _ := per[filter].override.(*extprocv3.ExtProcOverrides)
 		if allow := o.GetFailureModeAllow(); allow != nil {
 			failClosed = !allow.GetValue()
 		}
@@ -57,25 +66,31 @@ func (x *exchange) steps() (steps extension.Steps, failClosed bool, err error) {
 }
 
 func (c *pluginCall) request(x *exchange) *reply {
-	steps, failClosed, err := x.steps()
+	steps, failClosed, err := x.steps(c.filter)
 	if err != nil && failClosed { // Apply has refused the configuration, and said why
 		return &reply{status: http.StatusServiceUnavailable, reason: "ext_proc_error"}
 	}
 	r := &extension.Request{
 		Method: cmp.Or(x.newMethod, x.method), Scheme: cmp.Or(x.in.Header.Get("X-Forwarded-Proto"), x.scheme),
-		Host: x.host, Path: x.path, Query: x.query, Header: x.in.Header, Client: cmp.Or(x.real, x.client),
+		Host: x.host, Path: x.path, Query: x.query, Target: x.in.RequestURI, Header: x.in.Header, Client: cmp.Or(x.real, x.client),
 	}
 	if r.Upgrade = x.upgrade != ""; x.in.ContentLength != 0 && !r.Upgrade {
 		r.ReadBody = func() ([]byte, error) { return x.holdBody(wire.MaxBody) }
 	} else if x.in.ContentLength != 0 {
 		r.ReadBody = extension.UpgradeBody
 	}
-	x.extended = r
+	if x.extended != nil {
+		r.OnDone(x.extended.Done)
+	}
+	x.extended, c.req = r, r
 	if answer := steps.Run(x.in.Context(), r); answer != nil {
 		return &reply{status: answer.Status, header: answer.Header, body: string(answer.Body), reason: wire.PluginAnswered}
 	}
 	if body, set := r.NewBody(); set {
 		x.setBody(body)
+	}
+	if r.MaxBody > 0 && x.in.ContentLength != 0 {
+		x.in.Body = http.MaxBytesReader(nil, x.in.Body, r.MaxBody)
 	}
 	if r.Query != x.query {
 		x.query, x.hasQuery = r.Query, r.Query != ""
@@ -87,9 +102,9 @@ func (c *pluginCall) request(x *exchange) *reply {
 }
 
 func (c *pluginCall) response(x *exchange, h http.Header) {
-	if x.extended != nil && x.extended.WantsResponse() {
+	if c.req != nil && c.req.WantsResponse() {
 		c.resp.Status, c.resp.Header = x.status, h
-		x.extended.Respond(&c.resp)
+		c.req.Respond(&c.resp)
 		x.status = c.resp.Status
 	}
 }

@@ -1,20 +1,16 @@
 package gateway
 
 import (
-	"cmp"
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	jwtv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/jwt_authn/v3"
 	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/json" // matches names exactly, unlike encoding/json
 	"google.golang.org/protobuf/proto"
 )
 
@@ -24,7 +20,7 @@ var jwtType = filterType{
 envoy.extensions.filters.http.jwt_authn.v3.JwtAuthentication: providers requirement_map
 envoy.extensions.filters.http.jwt_authn.v3.JwtProvider: issuer audiences remote_jwks local_jwks forward from_headers from_cookies forward_payload_header pad_forward_payload_header
 envoy.extensions.filters.http.jwt_authn.v3.JwtHeader: name value_prefix
-envoy.extensions.filters.http.jwt_authn.v3.RemoteJwks: http_uri async_fetch
+envoy.extensions.filters.http.jwt_authn.v3.RemoteJwks: http_uri async_fetch cache_duration
 envoy.extensions.filters.http.jwt_authn.v3.JwksAsyncFetch: fast_listener
 envoy.config.core.v3.HttpUri: uri cluster timeout
 envoy.extensions.filters.http.jwt_authn.v3.JwtRequirement: provider_name requires_any allow_missing
@@ -42,6 +38,7 @@ envoy.extensions.filters.http.jwt_authn.v3.PerRouteConfig: requirement_name
 type jwtFilter struct {
 	providers    map[string]*jwtProvider
 	requirements map[string][]*jwtProvider // any of them; nil admits requests without a token
+	keys         map[jwksSource]*remoteKeys
 }
 
 // jwtProvider is who signs tokens.
@@ -57,16 +54,22 @@ type jwtProvider struct {
 }
 
 func newJWTFilter(m *jwtv3.JwtAuthentication, old *jwtFilter) (*jwtFilter, error) {
-	f := &jwtFilter{providers: map[string]*jwtProvider{}, requirements: map[string][]*jwtProvider{}}
+	f := &jwtFilter{providers: map[string]*jwtProvider{}, requirements: map[string][]*jwtProvider{}, keys: map[jwksSource]*remoteKeys{}}
 	for name, p := range m.GetProviders() {
-		var had *jwtProvider
-		if old != nil {
-			had = old.providers[name]
-		}
 		var err error
-		if f.providers[name], err = newJWTProvider(p, had); err != nil {
+		if f.providers[name], err = newJWTProvider(p); err != nil {
 			return nil, fmt.Errorf("providers[%q]: %w", name, err)
 		}
+		if p.GetLocalJwks() != nil {
+			continue
+		}
+		source := jwksSourceOf(p.GetRemoteJwks())
+		if old != nil && old.keys[source] != nil {
+			f.keys[source] = old.keys[source]
+		} else if f.keys[source] == nil {
+			f.keys[source] = &remoteKeys{jwksSource: source}
+		}
+		f.providers[name].remote = f.keys[source]
 	}
 	for name, r := range m.GetRequirementMap() {
 		list := r.GetRequiresAny().GetRequirements()
@@ -84,7 +87,7 @@ func newJWTFilter(m *jwtv3.JwtAuthentication, old *jwtFilter) (*jwtFilter, error
 	return f, nil
 }
 
-func newJWTProvider(m *jwtv3.JwtProvider, old *jwtProvider) (*jwtProvider, error) {
+func newJWTProvider(m *jwtv3.JwtProvider) (*jwtProvider, error) {
 	p := &jwtProvider{issuer: m.GetIssuer(), audiences: m.GetAudiences(), sources: m.GetFromHeaders(), cookies: m.GetFromCookies(), pad: m.GetPadForwardPayloadHeader()}
 	if !m.GetForward() {
 		return nil, errors.New("only forward: true is supported")
@@ -95,15 +98,6 @@ func newJWTProvider(m *jwtv3.JwtProvider, old *jwtProvider) (*jwtProvider, error
 	if m.GetLocalJwks() != nil {
 		p.local = &jose.JSONWebKeySet{}
 		return p, json.Unmarshal([]byte(dataOf(m.GetLocalJwks())), p.local)
-	}
-	at := m.GetRemoteJwks().GetHttpUri()
-	u, err := url.Parse(at.GetUri())
-	if err != nil {
-		return nil, fmt.Errorf("remote_jwks: %w", err)
-	}
-	p.remote = &remoteKeys{cluster: at.GetCluster(), url: u, timeout: at.GetTimeout().AsDuration()}
-	if old != nil && old.remote != nil && old.remote.cluster == p.remote.cluster && *old.remote.url == *u {
-		p.remote = old.remote // with the keys that it has
 	}
 	return p, nil
 }
@@ -225,11 +219,17 @@ func (p *jwtProvider) admit(x *exchange) error {
 	}
 	keys := p.local
 	if keys == nil {
-		if keys = p.remote.get(x); keys == nil {
+		if keys = p.remote.get(x, false); keys == nil {
 			return errFetchKeys
 		}
 	}
-	if err := verify(signed, keys); err != nil {
+	if err = verify(signed, keys); err != nil && p.remote != nil {
+		// The provider may have a new key (OpenID Connect Core, section 10.1.1).
+		if newer := p.remote.get(x, true); newer != keys {
+			err = verify(signed, newer)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	if p.payload != "" {
@@ -272,55 +272,4 @@ func verify(signed *jose.JSONWebSignature, keys *jose.JSONWebKeySet) error {
 		fault = errSignature
 	}
 	return fault
-}
-
-// remoteKeys are keys that a server has. While it does not answer, the last ones hold.
-type remoteKeys struct {
-	cluster string
-	url     *url.URL
-	timeout time.Duration
-
-	mu   sync.Mutex
-	keys *jose.JSONWebKeySet
-	next time.Time // when to fetch them again
-}
-
-// Envoy's defaults.
-const (
-	keysHold  = 10 * time.Minute
-	keysRetry = time.Second
-)
-
-const maxKeys = 1 << 20
-
-// get returns the keys, nil if there are none yet. Requests wait for those who fetch them.
-func (r *remoteKeys) get(x *exchange) *jose.JSONWebKeySet {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if x.gw.now().Before(r.next) {
-		return r.keys
-	}
-	keys, err := r.fetch(x)
-	if err != nil {
-		x.gw.log.Warn("cannot fetch the JWKS", "url", r.url.Redacted(), "error", err)
-		r.next = x.gw.now().Add(keysRetry)
-		return r.keys
-	}
-	r.keys, r.next = keys, x.gw.now().Add(keysHold)
-	return r.keys
-}
-
-func (r *remoteKeys) fetch(x *exchange) (*jose.JSONWebKeySet, error) {
-	// Others wait for the answer, too, when this client hangs up.
-	ctx, cancel := context.WithTimeout(x.gw.ctx, cmp.Or(r.timeout, time.Second))
-	defer cancel()
-	resp, body, err := x.table.callOut(ctx, r.cluster, &http.Request{Method: http.MethodGet, URL: r.url, Header: http.Header{}}, maxKeys)
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("status %d", resp.StatusCode)
-	}
-	keys := &jose.JSONWebKeySet{}
-	return keys, json.Unmarshal(body, keys)
 }

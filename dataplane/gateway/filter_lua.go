@@ -60,7 +60,7 @@ func newLuaOverride(m *luav3.LuaPerRoute) (any, error) {
 	case wire.ResponsesScript:
 		return newResponseChange(m.GetFilterContext())
 	case wire.ForwardAuthScript:
-		return authService{m.GetFilterContext()}, nil
+		return authService{m.GetFilterContext(), wire.ForwardAuth}, nil
 	case wire.CSRFScript:
 		return csrfGuard{}, nil
 	case wire.LimitTextScript:
@@ -69,6 +69,8 @@ func newLuaOverride(m *luav3.LuaPerRoute) (any, error) {
 		return tokenFinder{}, nil
 	case wire.SignatureScript:
 		return tokenVerifier{}, nil
+	case wire.NewMethodScript:
+		return methodChanger{}, nil
 	case wire.MethodScript:
 		method, _, _ := strings.Cut(source[len(wire.MethodScript):], "\n")
 		return newMethod(method), nil
@@ -100,6 +102,21 @@ func (m newMethod) request(x *exchange) *reply {
 }
 
 func (newMethod) response(*exchange, http.Header) {}
+
+// methodChanger changes the method to the one in a private header.
+type methodChanger struct{}
+
+var newMethodHeader = http.CanonicalHeaderKey(wire.NewMethodHeader)
+
+func (methodChanger) request(x *exchange) *reply {
+	if method := x.in.Header[newMethodHeader]; len(method) > 0 {
+		delete(x.in.Header, newMethodHeader)
+		x.newMethod = method[0]
+	}
+	return nil
+}
+
+func (methodChanger) response(*exchange, http.Header) {}
 
 // keyHider removes API keys from the request. Each line of a private header names the
 // places of a key as HEADER/PARAMETER.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -31,7 +32,9 @@ xds.type.matcher.v3.Matcher.MatcherList.Predicate.PredicateList: predicate
 xds.type.matcher.v3.Matcher.MatcherList.Predicate.SinglePredicate: input value_match custom_match
 xds.type.matcher.v3.Matcher.MatcherTree: input prefix_match_map exact_match_map
 xds.type.matcher.v3.Matcher.MatcherTree.MatchMap: map
-xds.type.matcher.v3.StringMatcher: prefix
+xds.type.matcher.v3.StringMatcher: prefix safe_regex
+xds.type.matcher.v3.RegexMatcher: google_re2 regex
+xds.type.matcher.v3.RegexMatcher.GoogleRE2:
 xds.core.v3.TypedExtensionConfig: name typed_config
 envoy.type.matcher.v3.HttpRequestHeaderMatchInput: header_name
 envoy.extensions.matching.input_matchers.consistent_hashing.v3.ConsistentHashing: threshold modulo
@@ -39,8 +42,12 @@ envoy.extensions.filters.http.composite.v3.Composite:
 envoy.extensions.filters.http.composite.v3.ExecuteFilterAction: typed_config dynamic_config
 envoy.extensions.filters.http.composite.v3.DynamicConfig: name config_discovery
 `,
-	newFilter: func(g *Gateway, m proto.Message, _ httpFilter) (httpFilter, error) {
-		return g.newMatchedFilter(m.(*matchingv3.ExtensionWithMatcher))
+	newFilter: func(g *Gateway, m proto.Message, previous httpFilter) (httpFilter, error) {
+		var old map[string]choice
+		if f, ok := previous.(*matchedFilter); ok {
+			old = f.choice.matcher.exact
+		}
+		return g.newMatchedFilter(m.(*matchingv3.ExtensionWithMatcher), old)
 	},
 }
 
@@ -70,19 +77,21 @@ type branch struct {
 
 type predicate func(x *exchange) bool
 
-func (g *Gateway) newMatchedFilter(m *matchingv3.ExtensionWithMatcher) (*matchedFilter, error) {
+// newMatchedFilter compiles a composite. old are its choices by exact value before the change, whose
+// counters live on.
+func (g *Gateway) newMatchedFilter(m *matchingv3.ExtensionWithMatcher, old map[string]choice) (*matchedFilter, error) {
 	if !m.GetExtensionConfig().GetTypedConfig().MessageIs((*compositev3.Composite)(nil)) {
 		return nil, errors.New("only a composite can have a matcher")
 	}
-	root, err := g.newRequestMatcher(m.GetXdsMatcher())
+	root, err := g.newRequestMatcher(m.GetXdsMatcher(), old)
 	if err != nil {
 		return nil, err
 	}
 	return &matchedFilter{choice{matcher: root}}, nil
 }
 
-func (g *Gateway) newRequestMatcher(m *xdsmatcherv3.Matcher) (*requestMatcher, error) {
-	none, err := g.newChoice(m.GetOnNoMatch())
+func (g *Gateway) newRequestMatcher(m *xdsmatcherv3.Matcher, old map[string]choice) (*requestMatcher, error) {
+	none, err := g.newChoice(m.GetOnNoMatch(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("on_no_match: %w", err)
 	}
@@ -93,7 +102,7 @@ func (g *Gateway) newRequestMatcher(m *xdsmatcherv3.Matcher) (*requestMatcher, e
 		}
 		out.exact = map[string]choice{}
 		for value, on := range t.GetExactMatchMap().GetMap() {
-			if out.exact[value], err = g.newChoice(on); err != nil {
+			if out.exact[value], err = g.newChoice(on, old[value].filter); err != nil {
 				return nil, fmt.Errorf("value %q: %w", value, err)
 			}
 		}
@@ -103,7 +112,7 @@ func (g *Gateway) newRequestMatcher(m *xdsmatcherv3.Matcher) (*requestMatcher, e
 	for i, fm := range m.GetMatcherList().GetMatchers() {
 		b := branch{}
 		if b.matches, err = newPredicate(fm.GetPredicate()); err == nil {
-			b.choice, err = g.newChoice(fm.GetOnMatch())
+			b.choice, err = g.newChoice(fm.GetOnMatch(), nil)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("matchers[%d]: %w", i, err)
@@ -122,7 +131,7 @@ func (g *Gateway) newPrefixes(header string, all map[string]*xdsmatcherv3.Matche
 	slices.SortFunc(prefixes, func(a, b string) int { return len(b) - len(a) })
 	for _, p := range prefixes {
 		b := branch{matches: onHeader(header, func(v string) bool { return strings.HasPrefix(v, p) })}
-		if b.choice, err = g.newChoice(all[p]); err != nil {
+		if b.choice, err = g.newChoice(all[p], nil); err != nil {
 			return nil, fmt.Errorf("prefix %q: %w", p, err)
 		}
 		out = append(out, b)
@@ -163,11 +172,15 @@ func newPredicates(list *xdsmatcherv3.Matcher_MatcherList_Predicate_PredicateLis
 	return out, nil
 }
 
-// newSinglePredicate compiles a predicate on the prefix or the hash of a header.
+// newSinglePredicate compiles a predicate on the value or the hash of a header.
 func newSinglePredicate(p *xdsmatcherv3.Matcher_MatcherList_Predicate_SinglePredicate) (predicate, error) {
 	header, err := inputHeader(p.GetInput())
 	if err != nil {
 		return nil, err
+	}
+	if m := p.GetValueMatch().GetSafeRegex(); m != nil {
+		re, err := regexp.Compile(`^(?:` + m.GetRegex() + `)$`)
+		return onHeader(header, re.MatchString), err
 	}
 	if m := p.GetValueMatch(); m != nil {
 		prefix := m.GetPrefix()
@@ -204,9 +217,9 @@ func inputHeader(input *xdscorev3.TypedExtensionConfig) (string, error) {
 	return headerName(m.GetHeaderName()), nil
 }
 
-func (g *Gateway) newChoice(m *xdsmatcherv3.Matcher_OnMatch) (c choice, err error) {
+func (g *Gateway) newChoice(m *xdsmatcherv3.Matcher_OnMatch, previous httpFilter) (c choice, err error) {
 	if next := m.GetMatcher(); next != nil {
-		c.matcher, err = g.newRequestMatcher(next)
+		c.matcher, err = g.newRequestMatcher(next, nil)
 		return c, err
 	}
 	var config *anypb.Any
@@ -224,7 +237,7 @@ func (g *Gateway) newChoice(m *xdsmatcherv3.Matcher_OnMatch) (c choice, err erro
 			return c, nil
 		}
 	}
-	c.filter, err = g.newFilter(config, nil)
+	c.filter, err = g.newFilter(config, previous)
 	return c, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 
+	filterstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/common/set_filter_state/v3"
 	setstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_filter_state/v3"
 	setmetadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/set_metadata/v3"
 	"google.golang.org/protobuf/proto"
@@ -50,29 +51,45 @@ envoy.extensions.filters.http.set_filter_state.v3.Config: on_request_headers
 `,
 	newFilter: func(_ *Gateway, m proto.Message, _ httpFilter) (httpFilter, error) {
 		for _, v := range m.(*setstatev3.Config).GetOnRequestHeaders() {
-			if v.GetObjectKey() != wire.RequestedPath && !strings.HasPrefix(v.GetObjectKey(), wire.RequestedTrace) {
-				return nil, errors.New("on_request_headers: only the path for logs and the headers of traces are supported")
+			if v.GetObjectKey() != wire.RequestedPath && !strings.HasPrefix(v.GetObjectKey(), wire.RequestedTrace) && !readsClaimedClient(v) {
+				return nil, errors.New("on_request_headers: only the path for logs, the headers of traces and the client's address are supported")
 			}
 		}
 		return pathFilter{}, nil
 	},
 	newOverride: func(m proto.Message) (any, error) {
-		values := m.(*setstatev3.Config).GetOnRequestHeaders()
-		if len(values) != 4 || values[1].GetObjectKey() != wire.RealClient || values[3].GetObjectKey() != wire.RealClientText {
-			return nil, errors.New("on_request_headers: only the client's address is supported")
+		var f clientFilter
+		for _, v := range m.(*setstatev3.Config).GetOnRequestHeaders() {
+			if readsClaimedClient(v) {
+				continue
+			}
+			said, err := newFormat(dataOf(v.GetFormatString().GetTextFormatSource()))
+			switch key := v.GetObjectKey(); {
+			case err != nil:
+				return nil, err
+			case key == wire.RealClient:
+				f.said = append(f.said, said)
+			case key != wire.RealClientText:
+				return nil, errors.New("on_request_headers: only the client's address is supported")
+			}
 		}
-		said, err := newFormat(dataOf(values[1].GetFormatString().GetTextFormatSource()))
-		return clientFilter{said}, err
+		return f, nil
 	},
 }
 
-// clientFilter notes the address that a header says, or that of the connection.
-type clientFilter struct{ said format }
+// readsClaimedClient reports whether a value is wire.ClaimedClient, which the gateway computes where a format reads it.
+func readsClaimedClient(v *filterstatev3.FilterStateValue) bool {
+	return v.GetObjectKey() == wire.ClaimedClient && dataOf(v.GetFormatString().GetTextFormatSource()) == "%CEL("+wire.RouteAddressExpression+")%"
+}
+
+// clientFilter notes the last address that its formats give: that of the connection, or of a header.
+type clientFilter struct{ said []format }
 
 func (f clientFilter) request(x *exchange) *reply {
-	var err error
-	if x.real, err = netip.ParseAddr(f.said.eval(x, nil)); err != nil {
-		x.real = x.client
+	for i := range f.said {
+		if addr, err := netip.ParseAddr(f.said[i].eval(x, nil)); err == nil {
+			x.real = addr
+		}
 	}
 	return nil
 }

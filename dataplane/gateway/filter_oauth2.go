@@ -18,6 +18,8 @@ import (
 	oauth2v3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/oauth2/v3"
 	"golang.org/x/oauth2"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/openid"
 )
 
 var oauth2Type = filterType{
@@ -78,6 +80,9 @@ func (l *loginRequest) request(x *exchange) *reply {
 	if anyMatches(l.pass, x) {
 		return nil
 	}
+	if scheme := x.in.Header.Get("X-Forwarded-Proto"); scheme == "https" {
+		x.scheme = scheme // a trusted proxy has terminated TLS; the header of any other client was replaced
+	}
 	credentials := l.GetCredentials()
 	client, _ := x.table.secrets.Get([]byte(credentials.GetTokenSecret().GetName()))
 	key, _ := x.table.secrets.Get([]byte(credentials.GetHmacSecret().GetName()))
@@ -110,7 +115,8 @@ func (l *loginRequest) request(x *exchange) *reply {
 		return l.logIn(x)
 	}
 	if refresh := l.cookies.get(l.names.GetRefreshToken()); refresh != "" && l.GetUseRefreshToken().GetValue() {
-		if s, err := l.ask(x, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {refresh}}); err == nil {
+		// A refresh need not return an ID token (OpenID Connect Core, section 12.2). A new login does.
+		if s, err := l.ask(x, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {refresh}}); err == nil && s.id != "" {
 			s.refresh = cmp.Or(s.refresh, refresh)
 			l.renewed = l.keep(x, s)
 			l.admit(x, s)
@@ -149,7 +155,7 @@ func (l *loginRequest) session(x *exchange) *session {
 	s := &session{access: l.cookies.get(l.names.GetBearerToken()), id: l.cookies.get(l.names.GetIdToken()), refresh: l.cookies.get(l.names.GetRefreshToken())}
 	var err error
 	s.expires, err = strconv.ParseInt(l.cookies.get(l.names.GetOauthExpires()), 10, 64)
-	if err != nil || s.expires <= x.gw.now().Unix() || !l.key.signed(l.cookies.get(l.names.GetOauthHmac()), l.signedText(x, s)) {
+	if err != nil || s.id == "" || s.expires <= x.gw.now().Unix() || !l.key.signed(l.cookies.get(l.names.GetOauthHmac()), l.signedText(x, s)) {
 		return nil
 	}
 	return s
@@ -241,7 +247,7 @@ func (l *loginRequest) askProvider(x *exchange) *reply {
 	}
 	at.RawQuery = q.Encode()
 	const minutes = ";path=/;Max-Age=600"
-	return redirectTo(at.String(), "oauth.missing_credentials", []string{
+	return redirectTo(at.String(), sentToProvider, []string{
 		l.names.GetOauthNonce() + "." + id + "=" + to.Token + minutes + l.cookieEnd,
 		l.names.GetCodeVerifier() + "." + id + "=" + l.key.encrypt(verifier) + minutes + l.cookieEnd,
 	})
@@ -294,8 +300,11 @@ func (l *loginRequest) logIn(x *exchange) *reply {
 	s, err := l.ask(x, url.Values{
 		"grant_type": {"authorization_code"}, "code": {q.Get("code")}, "redirect_uri": {l.redirect.eval(x, nil)}, "code_verifier": {verifier},
 	})
-	if err != nil {
-		return l.refused(err, id)
+	switch {
+	case err != nil && !openid.Final(err):
+		return l.refused(errProvider, "") // with the login's cookies, a reload can still finish it
+	case err != nil || s.id == "":
+		return l.refused(errProvider, id)
 	}
 	return redirectTo(at, "oauth.logged_in", append(l.keep(x, s), l.withoutFlow(id)...))
 }
@@ -315,19 +324,27 @@ func (l *loginRequest) ask(x *exchange, form url.Values) (*session, error) {
 	ctx, cancel := context.WithTimeout(x.in.Context(), l.GetTokenEndpoint().GetTimeout().AsDuration())
 	defer cancel()
 	body := []byte(form.Encode())
-	resp, answer, err := x.table.callOut(ctx, l.GetTokenEndpoint().GetCluster(), &http.Request{
+	answer, err := x.table.askProvider(ctx, l.GetTokenEndpoint().GetCluster(), &http.Request{
 		Method: http.MethodPost, URL: l.token, Header: header, Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
 	}, maxTokens)
 	var tokens struct {
-		Access  string `json:"access_token"`
-		ID      string `json:"id_token"`
-		Refresh string `json:"refresh_token"`
-		Seconds int64  `json:"expires_in"`
+		Access  string      `json:"access_token"`
+		ID      string      `json:"id_token"`
+		Refresh string      `json:"refresh_token"`
+		Seconds json.Number `json:"expires_in"` // some providers send a string
 	}
-	if err != nil || resp.StatusCode != http.StatusOK || json.Unmarshal(answer, &tokens) != nil || tokens.Access == "" {
-		return nil, errProvider // what it says may hold a secret
+	if err == nil && (json.Unmarshal(answer, &tokens) != nil || tokens.Access == "") {
+		err = errors.New("the response has no access token")
 	}
-	seconds := cmp.Or(tokens.Seconds, int64(l.GetDefaultExpiresIn().AsDuration()/time.Second))
+	if err != nil {
+		err = fmt.Errorf("token endpoint: %w", err)
+	}
+	x.gw.plugins.ReportDependency(openid.Plugin, l.GetTokenEndpoint().GetUri(), openid.Fault(err))
+	if err != nil {
+		return nil, err
+	}
+	seconds, _ := tokens.Seconds.Int64() // 0 if it is missing
+	seconds = cmp.Or(seconds, int64(l.GetDefaultExpiresIn().AsDuration()/time.Second))
 	s := &session{access: tokens.Access, id: tokens.ID, expires: x.gw.now().Unix() + seconds}
 	if l.GetUseRefreshToken().GetValue() {
 		s.refresh = tokens.Refresh
@@ -349,8 +366,8 @@ func (l *loginRequest) logOut(x *exchange) *reply {
 	return redirectTo(at, loggedOut, gone)
 }
 
-// loggedOut is what the access log says of a logout. Expressions know it by that.
-const loggedOut = "oauth.sign_out"
+// What the access log says of a logout and of the start of a login. Expressions know them by that.
+const loggedOut, sentToProvider = "oauth.sign_out", "oauth.missing_credentials"
 
 // withoutFlow removes the cookies of a login that is over.
 func (l *loginRequest) withoutFlow(id string) []string {

@@ -38,6 +38,13 @@ func (x *exchange) finishBody() {
 	if x.in.ProtoMajor != 1 || x.in.ContentLength == 0 || x.upgraded {
 		return
 	}
+	if x.buffered {
+		if !x.body.complete() {
+			x.body.waitClosed(nil)
+			_, _ = io.Copy(io.Discard, x.in.Body) // mirrors get what is read
+		}
+		return
+	}
 	if !x.cut.Load() {
 		if x.body != nil && x.body.complete() || x.readRest() {
 			return

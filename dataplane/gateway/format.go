@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/hex"
+	"encoding/pem"
 	"fmt"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -44,6 +47,10 @@ func newFormat(text string) (format, error) {
 			continue
 		}
 		operator, tail, ok := strings.Cut(after, "%")
+		if arguments, is := strings.CutPrefix(after, "START_TIME("); is { // they contain percent signs
+			arguments, tail, ok = strings.Cut(arguments, ")%")
+			operator = "START_TIME(" + arguments + ")"
+		}
 		if !ok {
 			return f, fmt.Errorf("format %q: an operator is not closed", text)
 		}
@@ -83,6 +90,9 @@ func (f *format) eval(x *exchange, resp http.Header) string {
 }
 
 func newOperator(text string) (func(*exchange, http.Header) string, error) {
+	if get := logTexts["%"+text+"%"]; get != nil {
+		return func(x *exchange, _ http.Header) string { return get(x) }, nil
+	}
 	name, rest, _ := strings.Cut(text, "(")
 	arg, suffix := "", ""
 	if rest != "" {
@@ -114,11 +124,17 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 	case "QUERY_PARAM":
 		return func(x *exchange, _ http.Header) string { return truncate(decodedQueryValue(x.query, arg), limit) }, nil
 	case "RESP":
-		return headerOperator(arg, limit, func(_ *exchange, resp http.Header, name string) (string, bool) {
+		return headerOperator(arg, limit, func(x *exchange, resp http.Header, name string) (string, bool) {
+			if name == ":status" {
+				return strconv.Itoa(x.status), true
+			}
 			values := resp[name]
 			return strings.Join(values, ","), len(values) > 0
 		})
 	case "CEL":
+		if m := captureExpression.FindStringSubmatch(arg); m != nil {
+			return newCapture(m[1] == ".query", m[2])
+		}
 		return newExpression(arg)
 	case "COALESCE":
 		if "%"+text+"%" != wire.LoggedPath {
@@ -147,6 +163,9 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 				return x.scheme
 			}, nil
 		}
+		if "%"+text+"%" == wire.ClaimedClientFormat {
+			return claimedClient, nil
+		}
 		if "%"+text+"%" != wire.RealClientFormat {
 			break
 		}
@@ -171,10 +190,16 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 			}
 			return addrPortOf(x.node).Addr().String()
 		})
+	case "UPSTREAM_REMOTE_PORT":
+		return plain(func(x *exchange) string { _, port := splitPort(x.node); return port })
 	case "PROTOCOL":
 		return plain(func(x *exchange) string { return protocolName(x.in) })
 	case "RESPONSE_CODE":
 		return plain(func(x *exchange) string { return strconv.Itoa(x.status) })
+	case "REQUESTED_SERVER_NAME":
+		return plain((*exchange).serverName)
+	case "DOWNSTREAM_PEER_CERT":
+		return plain((*exchange).peerCertificate)
 	case "HOSTNAME":
 		host, _ := os.Hostname()
 		return plain(func(*exchange) string { return host })
@@ -194,6 +219,27 @@ func newOperator(text string) (func(*exchange, http.Header) string, error) {
 		return plain(func(x *exchange) string { return strconv.Itoa(int(x.local.Port())) })
 	}
 	return nil, fmt.Errorf("operator %%%s%% is not supported", text)
+}
+
+// captureExpression is how the catalog's formats read a query parameter or a cookie.
+var captureExpression = regexp.MustCompile(`^re\.capture\(request(\.query|\.headers\['cookie'\]), r'([^']*)'\)$`)
+
+// newCapture returns the first group of a regular expression on the whole query or Cookie header.
+func newCapture(ofQuery bool, regex string) (func(*exchange, http.Header) string, error) {
+	re, err := regexp.Compile(`^(?:` + regex + `)$`)
+	if err != nil || re.NumSubexp() == 0 {
+		return nil, fmt.Errorf("%q is not a regular expression with a group", regex)
+	}
+	return func(x *exchange, _ http.Header) string {
+		text := x.query
+		if !ofQuery {
+			text = strings.Join(x.in.Header["Cookie"], "; ")
+		}
+		if m := re.FindStringSubmatch(text); m != nil {
+			return m[1]
+		}
+		return ""
+	}, nil
 }
 
 // headerOperator compiles the argument of REQ and RESP. `X?Y` is header X, or Y if X is
@@ -280,6 +326,14 @@ func protocolName(r *http.Request) string {
 		return "HTTP/2"
 	}
 	return "HTTP/1.1"
+}
+
+// peerCertificate returns the client's certificate as URL-encoded PEM, "" without one.
+func (x *exchange) peerCertificate() string {
+	if x.in.TLS == nil || len(x.in.TLS.PeerCertificates) == 0 {
+		return ""
+	}
+	return url.PathEscape(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: x.in.TLS.PeerCertificates[0].Raw})))
 }
 
 func (x *exchange) clientPort() uint16 {

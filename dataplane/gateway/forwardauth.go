@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -9,17 +11,23 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/wire"
 )
 
 // authService does what the script behind wire.ForwardAuthScript does: it asks the service of a
-// global rule, and then that in the route's metadata, about each request.
-type authService struct{ ofRules *structpb.Struct }
+// global rule, and then that in the route's metadata under the filter's name, about each request.
+type authService struct {
+	ofRules *structpb.Struct
+	filter  string
+}
+
+func (s authService) named(filter string) activeFilter { return authService{s.ofRules, filter} }
 
 func (s authService) request(x *exchange) *reply {
 	services := []*structpb.Struct{s.ofRules}
 	if x.route != nil {
-		services = append(services, x.route.metadata[wire.ForwardAuth])
+		services = append(services, x.route.metadata[s.filter])
 	}
 	for _, settings := range services {
 		if service := settings.GetFields()["service"].GetStructValue(); service != nil {
@@ -33,16 +41,16 @@ func (s authService) request(x *exchange) *reply {
 
 func (authService) response(*exchange, http.Header) {}
 
-// maxAuthAnswer bounds the answer of a service; Envoy bounds it by a buffer of the same size.
+// maxAuthAnswer bounds the body of a service's answer. A longer one is dropped.
 const maxAuthAnswer = 1 << 20
 
 func askService(x *exchange, service map[string]*structpb.Value) *reply {
 	question := http.Header{
 		"X-Forwarded-Proto":  x.in.Header["X-Forwarded-Proto"],
-		"X-Forwarded-Method": {x.method},
+		"X-Forwarded-Method": {cmp.Or(x.newMethod, x.method)},
 		"X-Forwarded-Host":   x.in.Header[headerName(wire.HostHeader)],
 		"X-Forwarded-Uri":    {x.fullPath()},
-		"X-Forwarded-For":    {x.client.String()},
+		"X-Forwarded-For":    {cmp.Or(x.real, x.client).String()},
 		"User-Agent":         nil, // keeps net/http from adding its own
 	}
 	for name := range headerNames(service["request"]) {
@@ -58,10 +66,13 @@ func askService(x *exchange, service map[string]*structpb.Value) *reply {
 	ctx, cancel := context.WithTimeout(x.in.Context(), time.Duration(service["timeout"].GetNumberValue())*time.Millisecond)
 	defer cancel()
 	answer, body, err := x.table.callOut(ctx, service["cluster"].GetStringValue(), &http.Request{Method: http.MethodGet, URL: to, Header: question}, maxAuthAnswer)
-	if err != nil {
-		if service["optional"].GetBoolValue() {
-			return nil
-		}
+	switch {
+	case err == nil:
+	case answer != nil && (answer.StatusCode >= http.StatusMultipleChoices || errors.Is(err, errTooLong)):
+		body = nil // the status is the service's decision, whatever became of the body
+	case service["optional"].GetBoolValue():
+		answer = &http.Response{StatusCode: http.StatusOK}
+	default:
 		failed, _ := strconv.Atoi(service["failed"].GetStringValue())
 		return &reply{status: failed}
 	}
@@ -75,7 +86,9 @@ func askService(x *exchange, service map[string]*structpb.Value) *reply {
 		return refusal
 	}
 	for name := range headerNames(service["upstream"]) {
-		delete(x.in.Header, name)
+		catalog.RemoveHeader(x.in.Header, name)
+	}
+	for name := range headerNames(service["upstream"]) {
 		if values := answer.Header[name]; len(values) > 0 {
 			x.in.Header[name] = values
 		}

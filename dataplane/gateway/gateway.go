@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -16,10 +17,14 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/builtin"
+	"github.com/musterhq/muster/internal/expiry"
+	"github.com/musterhq/muster/internal/traffic"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // Config configures a Gateway. Servers, Group, NodeID and one of TLS and Insecure
@@ -39,19 +44,24 @@ type Config struct {
 	// DrainTimeout is how long requests in flight may go on after Run's context has ended
 	// or their listener was removed. Default: 10 s.
 	DrainTimeout time.Duration
+	// ShutdownDelay is how long the gateway keeps accepting connections after Run's context has
+	// ended, while /status/ready fails. DrainTimeout begins after it.
+	ShutdownDelay time.Duration
 
 	// The fields of dataplane.Config of the same name.
-	Servers  []string
-	Order    dataplane.Order
-	Upstream *dataplane.Upstream
-	Group    string
-	NodeID   string
-	Metadata map[string]any
-	TLS      *tls.Config
-	RenewTLS func() (*tls.Config, error)
-	Insecure bool
-	CacheDir string
-	CacheKey []byte
+	Servers        []string
+	CurrentServers func() []string
+	DialOptions    []grpc.DialOption
+	Order          dataplane.Order
+	Upstream       *dataplane.Upstream
+	Group          string
+	NodeID         string
+	Metadata       map[string]any
+	TLS            *tls.Config
+	RenewTLS       func() (*tls.Config, error)
+	Insecure       bool
+	CacheDir       string
+	CacheKey       []byte
 	// FallbackStore is read when no server answers; WriteFallbackStore makes this a backup
 	// gateway, which writes there.
 	FallbackStore      *dataplane.FallbackStore
@@ -87,11 +97,16 @@ type Gateway struct {
 	logDir        *os.Root // nil without a directory for logs
 	writers       writers
 	plugins       *extension.Host
+	traffic       *traffic.Collector
 
 	ctx    context.Context // ends clusters, names and checks
 	cancel context.CancelFunc
 	table  atomic.Pointer[table]
 	tasks  sync.WaitGroup // listeners that drain
+
+	stopping atomic.Bool // Run's context has ended
+
+	health atomic.Pointer[musterv1.UpstreamHealth] // the last result of upstreamHealth
 
 	// Used from Apply only.
 	assignments map[string]*assignment // by name; those of EDS
@@ -121,17 +136,22 @@ func New(cfg Config) (*Gateway, error) {
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.table.Store(emptyTable())
 	client, err := dataplane.New(dataplane.Config{
-		Servers: cfg.Servers, Order: cfg.Order, Upstream: cfg.Upstream,
+		Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, Order: cfg.Order, Upstream: cfg.Upstream, DialOptions: cfg.DialOptions,
 		Group: cfg.Group, NodeID: cfg.NodeID, Metadata: cfg.Metadata,
 		UserAgentName: "muster-gateway", UserAgentVersion: cfg.Version,
 		TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, CacheDir: cfg.CacheDir, CacheKey: cfg.CacheKey,
 		FallbackStore: cmp.Or(cfg.FallbackStore, cfg.SecondHome), WriteFallbackStore: cfg.WriteFallbackStore || cfg.KeepInSecondHome,
 		Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,
+		FailingDependencies: func() []*musterv1.FailingDependency { return g.plugins.FailingDependencies() },
+		UpstreamHealth:      g.upstreamHealth,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
-	g.client = client
+	g.client, g.traffic = client, traffic.NewCollector(g.reportTraffic, g.log)
+	g.metrics.registry.MustRegister(expiry.Ports(map[string]func() *x509.Certificate{
+		"upstream": func() *x509.Certificate { return cmp.Or(expiry.Current(cfg.RenewTLS), expiry.Leaf(cfg.TLS)) },
+	}))
 	g.plugins = builtin.New(extension.Env{Group: cfg.Group, NodeID: cfg.NodeID, Logger: g.log, Metrics: g.metrics.registry, Control: client.Conn})
 	if cfg.LogDir != "" {
 		if g.logDir, err = os.OpenRoot(cfg.LogDir); err != nil {
@@ -141,8 +161,8 @@ func New(cfg Config) (*Gateway, error) {
 	return g, nil
 }
 
-// Run serves until ctx ends, and then finishes the requests in flight, for at most the
-// drain timeout. It returns after everything that it started. It can be called once.
+// Run serves until the shutdown delay after ctx has passed, and then finishes the requests in flight,
+// for at most the drain timeout. It returns after everything that it started. It can be called once.
 func (g *Gateway) Run(ctx context.Context) error {
 	// Go collects garbage whenever the heap has doubled: with a small configuration, every few
 	// hundred requests. These bytes count as heap and are never touched.
@@ -150,12 +170,28 @@ func (g *Gateway) Run(ctx context.Context) error {
 	var plugins sync.WaitGroup
 	plugins.Go(func() { g.plugins.Run(g.ctx) }) // until the last request has ended
 	defer plugins.Wait()
-	defer g.close()
-	group, ctx := errgroup.WithContext(ctx)
+	// The client's context gets the cause of ctx, but only after the delay.
+	serving, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(nil)
+	group, serving := errgroup.WithContext(serving)
+	group.Go(func() error { return g.traffic.Run(g.ctx) })
 	if g.cfg.StatusAddr != "" {
-		group.Go(func() error { return g.serveStatus(ctx) })
+		group.Go(func() error { return g.serveStatus(g.ctx) }) // until the last request has ended
 	}
-	group.Go(func() error { return g.client.Run(ctx) })
+	group.Go(func() error {
+		defer g.close()
+		return g.client.Run(serving)
+	})
+	select {
+	case <-ctx.Done():
+		g.stopping.Store(true)
+		select {
+		case <-time.After(g.cfg.ShutdownDelay): // vet:allow an unreferenced timer is garbage collected
+		case <-serving.Done():
+		}
+		stop(context.Cause(ctx))
+	case <-serving.Done():
+	}
 	err := group.Wait()
 	if errors.Is(err, context.Canceled) {
 		return nil

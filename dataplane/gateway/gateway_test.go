@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -80,6 +81,33 @@ func serveADS(t *testing.T, p *plainADS) (addr string, stop func()) {
 	})
 	t.Cleanup(stop)
 	return ln.Addr().String(), stop
+}
+
+func TestApply_RefusedVirtualHostKeepsItsCluster(t *testing.T) {
+	up := echo(t, "kept")
+	resources := slices.Concat(edsCluster("kept", up.URL), edsCluster("unused", up.URL),
+		[]named{res("http", httpListener()), res("muster", routeConfiguration()), catchAll(to("/", "kept"))})
+	addr, stopADS := serveADS(t, &plainADS{resources: resources})
+	g, _ := runGateway(t, "", addr)
+	eventually(t, "all is in service", func() bool { return g.Client().State().Len(dataplane.VirtualHostType) == 1 })
+	stopADS()
+
+	changes := []named{catchAll(`{"match":{"prefix":"/"}}`)}
+	for _, r := range resources[:4] {
+		changes = append(changes, gone(r.name, r.msg))
+	}
+	u := update(changes...)
+	u.Previous = g.Client().State()
+	if err := g.Apply(t.Context(), u); err == nil {
+		t.Fatal("the virtual host was accepted")
+	}
+	l := &lab{T: t, gw: g, base: "http://" + g.Addr("http").String()}
+	if got := l.do("GET", "/"); got.seen == nil {
+		t.Errorf("the kept virtual host answers %d", got.status)
+	}
+	if _, ok := g.table.Load().clusters.Get([]byte("unused")); ok {
+		t.Error("a cluster that nothing refers to was kept")
+	}
 }
 
 // runGateway runs a gateway until stop is called, which waits.

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// appendRequest appends a request without a body in HTTP/1.1. It differs from Request.Write in
-// that it neither sorts the headers nor adds a User-Agent.
+// appendRequest appends a request in HTTP/1.1. It reads the whole body, which must have the declared
+// length. It differs from Request.Write in that it neither sorts the headers nor adds a User-Agent.
 func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 	target, host := req.URL.RequestURI(), cmp.Or(req.Host, req.URL.Host)
 	if !httpguts.ValidHostHeader(host) || strings.ContainsFunc(target, isControl) {
@@ -39,14 +39,24 @@ func appendRequest(b []byte, req *http.Request) ([]byte, error) {
 			}
 		}
 	}
-	switch req.Method {
-	case http.MethodPost, http.MethodPut, http.MethodPatch:
-		b = append(b, "\r\nContent-Length: 0"...)
+	if req.Body != nil || req.Method == http.MethodPost || req.Method == http.MethodPut || req.Method == http.MethodPatch {
+		b = strconv.AppendInt(append(b, "\r\nContent-Length: "...), req.ContentLength, 10)
 	}
 	if req.Close {
 		b = append(b, "\r\nConnection: close"...)
 	}
-	return append(b, "\r\n\r\n"...), nil
+	if b = append(b, "\r\n\r\n"...); req.Body == nil {
+		return b, nil
+	}
+	all := bytes.NewBuffer(b)
+	n, err := all.ReadFrom(req.Body)
+	if err != nil {
+		return nil, err
+	}
+	if n != req.ContentLength {
+		return nil, fmt.Errorf("the body has %d bytes, not %d", n, req.ContentLength)
+	}
+	return all.Bytes(), nil
 }
 
 // appendHeader ends a line and appends a header. As in net/http, line breaks become blanks.
@@ -80,20 +90,38 @@ func readResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
 // addedHeaders is about how many headers the gateway adds to a request.
 const addedHeaders = 10
 
-// readUsualRequest reads a valid request of HTTP/1.1 that has no body and asks nothing of its
-// connection. For every other it returns false and has read nothing. It sets no URL: the gateway reads RequestURI.
-func readUsualRequest(in *bufio.Reader, r *http.Request) bool {
+// readUsualRequest reads a valid request of HTTP/1.1 that asks nothing of its connection and fits
+// into the buffer with its body. For every other it returns false and has consumed nothing. It calls
+// beforeWait before it waits for the rest of a body. It sets no URL: the gateway reads RequestURI.
+func readUsualRequest(in *bufio.Reader, r *http.Request, beforeWait func()) bool {
 	first, h, size := peekUsualHead(in, addedHeaders)
 	method, rest, _ := strings.Cut(first, " ")
 	target, version, _ := strings.Cut(rest, " ")
 	host := firstValue(h, "Host")
-	if version != "HTTP/1.1" || !knownMethods[method] || method == http.MethodHead || !strings.HasPrefix(target, "/") ||
-		!validAuthority(host) || h["Content-Length"] != nil || h["Expect"] != nil {
+	if version != "HTTP/1.1" || !validMethod(method) || method == http.MethodHead || !strings.HasPrefix(target, "/") ||
+		!validAuthority(host) || h["Expect"] != nil {
 		return false
 	}
 	path, _, _ := strings.Cut(target, "?")
 	if _, err := url.PathUnescape(path); err != nil || strings.ContainsFunc(target, isControl) { // as url.ParseRequestURI
 		return false
+	}
+	if declared := h["Content-Length"]; declared != nil {
+		length, err := strconv.ParseUint(declared[0], 10, 31)
+		if err != nil || int(length) > in.Size()-size {
+			return false
+		}
+		if size+int(length) > in.Buffered() {
+			beforeWait()
+		}
+		whole, err := in.Peek(size + int(length))
+		if err != nil {
+			return false
+		}
+		if length > 0 {
+			r.Body, r.ContentLength = &bufferedBody{bytes.Clone(whole[size:])}, int64(length)
+		}
+		size = len(whole)
 	}
 	delete(h, "Host")
 	r.Method, r.RequestURI, r.Host, r.Header = method, target, host, h
@@ -128,6 +156,22 @@ func peekUsualHead(in *bufio.Reader, more int) (first string, h http.Header, siz
 	}
 	return first, h, end + 4
 }
+
+// bufferedBody is the body of a request that has left its connection completely. Reading it never
+// blocks, and what stays unread cannot be taken for another request.
+type bufferedBody struct{ unread []byte }
+
+// Read implements io.Reader. The last bytes come with io.EOF, as in net/http.
+func (b *bufferedBody) Read(p []byte) (int, error) {
+	n := copy(p, b.unread)
+	if b.unread = b.unread[n:]; len(b.unread) == 0 {
+		return n, io.EOF
+	}
+	return n, nil
+}
+
+// Close implements io.Closer.
+func (*bufferedBody) Close() error { return nil }
 
 // sizedBody is a body with a Content-Length.
 type sizedBody io.LimitedReader

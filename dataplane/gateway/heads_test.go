@@ -46,18 +46,23 @@ func FuzzReadUsualRequest(f *testing.F) {
 		"GET /a?b HTTP/1.1\r\nhost: a:1\r\nAccept: */* ", "GET / HTTP/1.0\r\nHost: a", "GET /%zz HTTP/1.1\r\nHost: a", "GET http://b/ HTTP/1.1\r\nHost: a",
 		"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2", "POST / HTTP/1.1\r\nHost: a\r\ntransfer-encoding: chunked", "GET / HTTP/1.1\r\nHost: a\r\nHost: b",
 		"GET / HTTP/1.1\r\nHost: a\r\nA: 1\nContent-Length: 2", "GET / HTTP/1.1\r\nHost: a\r\nConnection: close", "GET / HTTP/1.1\r\nHost: a\r\nContent-Length : 2",
+		"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 0", "GET / HTTP/1.1\r\nHost: a\r\ncontent-length:\t04 ", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5",
+		"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: +2", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length:", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2, 2",
+		"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\nContent-Length: 3", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 18446744073709551618",
+		"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\nTransfer-Encoding: chunked", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\nTrailer: A",
 	} {
 		f.Add(head + "\r\n\r\nnext")
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		show := func(r *http.Request, in io.Reader) string {
+			body, err := io.ReadAll(r.Body)
 			rest, _ := io.ReadAll(in)
-			return fmt.Sprintf("%s %s %s %q %d %t %q", r.Method, r.RequestURI, r.Host, r.Header, r.ContentLength, r.Close, rest)
+			return fmt.Sprintf("%s %s %s %q %d %t %q %v %q", r.Method, r.RequestURI, r.Host, r.Header, r.ContentLength, r.Close, body, err, rest)
 		}
 		in, other := bufio.NewReader(strings.NewReader(text)), bufio.NewReader(strings.NewReader(text))
 		_, _ = in.Peek(1)
-		got, want := &http.Request{}, &http.Request{}
-		if readUsualRequest(in, got) {
+		got, want := &http.Request{Body: http.NoBody}, &http.Request{Body: http.NoBody}
+		if readUsualRequest(in, got, func() {}) {
 			var err error
 			if want, err = http.ReadRequest(other); err != nil {
 				t.Fatalf("took %q, which net/http refuses: %v", text, err)
@@ -69,24 +74,70 @@ func FuzzReadUsualRequest(f *testing.F) {
 	})
 }
 
+func TestReadUsualRequest_TakesBodiesThatFit(t *testing.T) {
+	const size = 128
+	fits := strings.Repeat("x", size-len(posted("/", "0123456789"))+10)
+	for _, c := range []struct {
+		name, first, later string
+		taken, waits       bool
+	}{
+		{"in one piece", posted("/", "ab"), "", true, false},
+		{"in two pieces", strings.TrimSuffix(posted("/", "ab"), "b"), "b", true, true},
+		{"truncated", strings.TrimSuffix(posted("/", "ab"), "b"), "", false, true},
+		{"as long as the buffer", posted("/", fits), "", true, false},
+		{"one byte longer", posted("/", fits+"x"), "", false, false},
+		{"with Expect", "POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n", "ab", false, false},
+	} {
+		in := bufio.NewReaderSize(io.MultiReader(strings.NewReader(c.first), strings.NewReader(c.later)), size)
+		_, _ = in.Peek(1)
+		waits, want := false, c.first+c.later
+		taken := readUsualRequest(in, &http.Request{}, func() { waits = true })
+		if taken {
+			want = ""
+		}
+		if rest, _ := io.ReadAll(in); taken != c.taken || waits != c.waits || string(rest) != want {
+			t.Errorf("%s: taken %t, waits %t, leaves %q", c.name, taken, waits, rest)
+		}
+	}
+}
+
+func TestAppendRequest_RefusesABodyOfAnotherLength(t *testing.T) {
+	for _, text := range []string{"a", "abc"} {
+		req := &http.Request{Method: http.MethodPost, URL: &url.URL{Host: "a"}, ContentLength: 2, Body: io.NopCloser(strings.NewReader(text))}
+		if got, err := appendRequest(nil, req); err == nil {
+			t.Errorf("wrote %q", got)
+		}
+	}
+}
+
 func TestAppendRequest_IsReadLikeThatOfNetHTTP(t *testing.T) {
 	read := func(text []byte) string {
 		r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(text)))
 		if err != nil {
 			t.Fatalf("%q: %v", text, err)
 		}
-		return fmt.Sprint(r.Method, r.RequestURI, r.Host, r.Header, r.Close)
+		body, err := io.ReadAll(r.Body)
+		return fmt.Sprint(r.Method, r.RequestURI, r.Host, r.Header, r.Close, body, err)
 	}
 	to := &url.URL{Host: "127.0.0.1:1", Opaque: "/a%2Fb", RawQuery: "q=1"}
 	for _, req := range []*http.Request{
 		{Method: "GET", URL: to, Host: "a.example.com", Header: http.Header{"User-Agent": {""}, "A": {"1", "", "2"}}},
 		{Method: "POST", URL: to, Close: true, Header: http.Header{"User-Agent": {"curl"}}},
 		{Method: "DELETE", URL: to, Header: http.Header{"User-Agent": {""}, "Content-Length": {"5"}, "Transfer-Encoding": {"chunked"}, "Host": {"b"}}},
+		{Method: "POST", URL: to, ContentLength: 2, Header: http.Header{"User-Agent": {""}, "Content-Length": {"5"}, "Transfer-Encoding": {"chunked"}}},
+		{Method: "GET", URL: to, ContentLength: maxDirectBody, Close: true, Header: http.Header{"User-Agent": {""}}},
 	} {
+		rewind := func() {
+			if req.ContentLength > 0 {
+				body(strings.Repeat("x", int(req.ContentLength)))(req)
+			}
+		}
+		rewind()
 		var want bytes.Buffer
 		if err := req.Write(&want); err != nil {
 			t.Fatal(err)
 		}
+		rewind()
 		if got, err := appendRequest(nil, req); err != nil || read(got) != read(want.Bytes()) {
 			t.Errorf("got %q, %v, want %q", got, err, &want)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
@@ -29,7 +30,12 @@ func TestHealth_RemovedCheckIsForgotten(t *testing.T) {
 func TestOutlier_EjectionEndsAfterClusterChange(t *testing.T) {
 	u := echoes(t, 2)
 	outlier := `"outlierDetection":{"consecutive5xx":1,"interval":"0.05s","baseEjectionTime":"0.5s","maxEjectionPercent":100,"enforcingSuccessRate":0}`
-	l := newLab(t, res("c", clusterOf("c", settings(`{`+outlier+`}`))), assignmentOf("c", u...), catchAll(to("/", "c")))
+	l, start := bareLab(t), time.Now()
+	var elapsed atomic.Int64
+	l.gw.now = func() time.Time { return start.Add(time.Duration(elapsed.Load())) }
+	l.apply(res("http", httpListener()), res("muster", routeConfiguration()),
+		res("c", clusterOf("c", settings(`{`+outlier+`}`))), assignmentOf("c", u...), catchAll(to("/", "c")))
+	l.base = "http://" + l.gw.Addr("http").String()
 	eject := func() {
 		t.Helper()
 		l.do("GET", "/", header("x-answer", "500"))
@@ -42,6 +48,7 @@ func TestOutlier_EjectionEndsAfterClusterChange(t *testing.T) {
 	if got := l.shares(4, "/"); len(got) != 1 {
 		t.Errorf("right after another change: %v", got)
 	}
+	elapsed.Add(int64(time.Second))
 	eventually(t, "it is back", func() bool { return len(l.shares(4, "/")) == 2 })
 	eject()
 	l.apply(res("c", clusterOf("c")))

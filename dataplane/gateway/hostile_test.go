@@ -207,6 +207,23 @@ func TestForward_ConnectionSurvivesTimeout(t *testing.T) {
 	}
 }
 
+func TestForward_SlowConnectIsNoRequestTimeout(t *testing.T) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // never completes a TLS handshake
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	l := newLab(t, res("c", clusterOf("c", tlsTo(`{}`), settings(`{"connectTimeout":"60s"}`))), assignmentOf("c", "http://"+silent.Addr().String()),
+		catchAll(to("/", "c", `,"idleTimeout":"0.1s"`)))
+	for _, body := range []string{"Content-Length: 5\r\n\r\nhello", "Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"} {
+		w := l.dial()
+		w.send("POST / HTTP/1.1\r\nHost: a\r\n" + body)
+		if a := w.answer(); a.status != http.StatusGatewayTimeout {
+			t.Errorf("a complete request with %q got %d", body, a.status)
+		}
+	}
+}
+
 func TestFinishBody_StalledClientIsDisconnected(t *testing.T) {
 	l := newLab(t, append(edsCluster("c", earlyServer(t, "/")), catchAll(to("/", "c")))...)
 	for range 5 {

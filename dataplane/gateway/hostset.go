@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"math/rand/v2"
+	"slices"
 )
 
 // hostSet is the hosts of a cluster with their health at one moment. Only the balancers'
@@ -13,8 +14,21 @@ type hostSet struct {
 
 // priorityLevel is the hosts of one priority.
 type priorityLevel struct {
-	all, healthy balancer // nil when empty
-	panicking    bool     // too few are healthy, so all are used
+	all, healthy pool
+	panicking    bool // too few are healthy, so all are used
+}
+
+// pool is some hosts with their balancer, which is nil without hosts.
+type pool struct {
+	members  []member
+	balancer balancer
+}
+
+func (l *priorityLevel) usable() pool {
+	if l.panicking {
+		return l.all
+	}
+	return l.healthy
 }
 
 // The defaults of Envoy.
@@ -36,7 +50,7 @@ func newHostSet(cfg *clusterConfig, endpoints []endpoint, hosts map[hostKey]*hos
 	total := 0
 	for p := range s.priorities {
 		all, healthy := membersAt(endpoints, hosts, uint32(p), cfg.check != nil)
-		s.priorities[p] = priorityLevel{all: newBalancer(cfg, all), healthy: newBalancer(cfg, healthy)}
+		s.priorities[p] = priorityLevel{all: pool{all, newBalancer(cfg, all)}, healthy: pool{healthy, newBalancer(cfg, healthy)}}
 		if len(all) == 0 {
 			continue
 		}
@@ -88,7 +102,7 @@ func (s *hostSet) spread(availability []int, total int) {
 	}
 	// Rounding, or nobody healthy at all: the first level that has hosts.
 	for p := range s.priorities {
-		if s.priorities[p].all != nil && (total == 0 || availability[p] > 0) {
+		if s.priorities[p].all.balancer != nil && (total == 0 || availability[p] > 0) {
 			s.load[p] += left
 			return
 		}
@@ -103,15 +117,45 @@ func (s *hostSet) pick(hash uint64, hashed bool, attempt int) *host {
 	if !hashed {
 		hash = rand.Uint64()
 	}
-	level := s.level(int(hash % 100))
-	b := level.healthy
-	if level.panicking {
-		b = level.all
-	}
+	b := s.level(int(hash % 100)).usable().balancer
 	if b == nil {
 		return nil
 	}
 	return b.pick(hash, attempt)
+}
+
+// pickOther returns a host that was not tried, of the first priority that has one. If all or none were
+// tried it is pick.
+func (s *hostSet) pickOther(hash uint64, hashed bool, tried []*host) *host {
+	if len(tried) == 0 {
+		return s.pick(hash, hashed, 0)
+	}
+	if !hashed {
+		hash = rand.Uint64()
+	}
+	for p := range s.priorities {
+		if h := s.priorities[p].usable().other(hash, tried); h != nil {
+			return h
+		}
+	}
+	return s.pick(hash, true, len(tried))
+}
+
+// other returns a host that was not tried, nil if there is none. The balancer has a few picks. They
+// may all be a heavy host, so a search follows.
+func (p pool) other(hash uint64, tried []*host) *host {
+	const picks = 5
+	for attempt := 0; attempt < picks && p.balancer != nil; attempt++ {
+		if h := p.balancer.pick(hash, attempt); !slices.Contains(tried, h) {
+			return h
+		}
+	}
+	for i := range p.members {
+		if h := p.members[(hash+uint64(i))%uint64(len(p.members))].host; !slices.Contains(tried, h) {
+			return h
+		}
+	}
+	return nil
 }
 
 func (s *hostSet) level(percent int) *priorityLevel {

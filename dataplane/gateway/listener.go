@@ -76,6 +76,7 @@ type filterChain struct {
 	upgrades                                     map[string]bool // enabled, by lower-case type; a route's own come first
 	notFound                                     string          // the body of a 404 for a missing cluster
 	denials                                      []denial
+	brokenStatus                                 int // of wire.BreakerExpression, 0 without that mapper
 	logs                                         []accessLog
 	tracer                                       *tracer // nil for none
 	texts                                        bool    // replies have the texts of refusals that the route has
@@ -132,8 +133,15 @@ func (g *Gateway) decodeListener(body *anypb.Any, previous *listenerConfig) (*li
 		}
 	}
 	built := map[string]*filterChain{} // equal filters are compiled once
+	before := previous.anyChain()
+	var chain *filterChain
 	for i, fc := range m.GetFilterChains() {
-		chain, err := g.newFilterChain(fc, previous.anyChain(), built)
+		var err error
+		if f := fc.GetFilters(); len(f) == 1 && f[0].GetName() == wire.SharedFilters && chain != nil {
+			chain, err = chain.withSocketOf(fc)
+		} else {
+			chain, err = g.newFilterChain(fc, before, built)
+		}
 		if err == nil {
 			err = l.add(fc.GetFilterChainMatch(), chain)
 		}
@@ -258,7 +266,12 @@ func (g *Gateway) newFilterChain(m *listenerv3.FilterChain, previous *filterChai
 		}
 		built[key] = shared
 	}
-	chain := *shared
+	return shared.withSocketOf(m)
+}
+
+// withSocketOf returns a copy of the chain with the name and TLS of another.
+func (f *filterChain) withSocketOf(m *listenerv3.FilterChain) (*filterChain, error) {
+	chain := *f
 	chain.name = m.GetName()
 	var err error
 	chain.tls, err = newDownstreamTLS(m.GetTransportSocket())

@@ -10,6 +10,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"strings"
+
+	"github.com/musterhq/muster/internal/catalog"
 )
 
 // sessionKey signs and encrypts the cookies of a session, as Envoy does: by HMAC-SHA256, and by AES-256-CBC
@@ -66,12 +68,8 @@ type cookieList [][2]string
 
 func parseCookies(lines []string) cookieList {
 	var out cookieList
-	for _, line := range lines {
-		for part := range strings.SplitSeq(line, ";") {
-			if name, value, ok := strings.Cut(strings.TrimSpace(part), "="); ok {
-				out = append(out, [2]string{name, value})
-			}
-		}
+	for name, value := range catalog.RawCookies(lines) {
+		out = append(out, [2]string{name, value})
 	}
 	return out
 }

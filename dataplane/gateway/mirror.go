@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -36,24 +38,19 @@ func newMirrors(list []*routev3.RouteAction_RequestMirrorPolicy) ([]mirror, erro
 	return out, nil
 }
 
-// mirror sends copies of the request, which was sent upstream before. There is none if the
-// upstream answered before it had the whole body, or if that is too long to be kept.
+// mirror starts copies of the request as it goes upstream. They get the body while it is read.
 func (x *exchange) mirror() {
-	if len(x.route.forward.mirrors) == 0 || x.upgrade != "" {
-		return
-	}
-	body, whole := x.body.whole()
-	if !whole {
+	if x.upgrade != "" {
 		return
 	}
 	for _, m := range x.route.forward.mirrors {
 		if c, found := x.table.clusters.Get([]byte(m.cluster)); found && rand.Float64() < m.share {
-			x.copyTo(c, body)
+			x.copyTo(c)
 		}
 	}
 }
 
-func (x *exchange) copyTo(c *cluster, body []byte) {
+func (x *exchange) copyTo(c *cluster) {
 	h := c.set.Load().pick(0, false, 0)
 	if h == nil || !c.transport.acquire() {
 		return
@@ -63,16 +60,24 @@ func (x *exchange) copyTo(c *cluster, body []byte) {
 		end()
 		return
 	}
+	limited, stop := context.WithTimeout(x.on.upgrades, cmp.Or(c.cfg.maxDuration, longestCopy))
 	y := &exchange{
-		in: x.in.Clone(x.on.upgrades), gw: x.gw, route: x.route, cluster: clusterUse{cluster: c},
-		method: x.method, host: x.host, path: x.path, query: x.query, hasQuery: x.hasQuery,
+		in: x.in.Clone(limited), gw: x.gw, route: x.route, cluster: clusterUse{cluster: c},
+		method: x.method, newMethod: x.newMethod, host: x.host, path: x.path, query: x.query, hasQuery: x.hasQuery,
 	}
-	if x.body != nil {
-		y.body = &replay{src: io.NopCloser(bytes.NewReader(body)), limit: len(body), progress: func() {}}
+	if x.in.ContentLength != 0 {
+		body := &bodyCopy{unsent: &c.unsent, left: x.in.ContentLength}
+		body.changed.L = &body.mu
+		x.in.Body = copiedBody{x.in.Body, body}
+		y.body = &replay{src: body, limit: keepForReconnect, progress: func() {}}
+		unwatch := context.AfterFunc(x.in.Context(), func() { body.add(nil, io.ErrUnexpectedEOF) })
+		context.AfterFunc(limited, func() {
+			unwatch() // on the fast path that context may be the connection's
+			_ = body.Close()
+		})
 	}
 	x.gw.tasks.Go(func() {
 		defer end()
-		limited, stop := context.WithTimeout(y.in.Context(), cmp.Or(c.cfg.maxDuration, longestCopy))
 		defer stop()
 		ctx, cancel := context.WithCancelCause(limited)
 		defer cancel(nil)
@@ -87,12 +92,75 @@ func (x *exchange) copyTo(c *cluster, body []byte) {
 	})
 }
 
-// whole returns the body if all of it was read and kept.
-func (b *replay) whole() ([]byte, bool) {
-	if b == nil {
-		return nil, true
-	}
+// copiedBody is a request's body that adds what is read to a copy.
+type copiedBody struct {
+	io.ReadCloser
+	to *bodyCopy
+}
+
+// Read implements io.Reader.
+func (b copiedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.to.add(p[:n], err)
+	return n, err
+}
+
+// maxUnsent bounds the bytes that wait for one mirror. A slow mirror loses copies and delays no request.
+const maxUnsent = 64 << 20
+
+// bodyCopy is a pipe whose writer never waits. It is safe for concurrent use.
+type bodyCopy struct {
+	unsent *atomic.Int64 // shared by the mirror's copies
+
+	mu      sync.Mutex
+	changed sync.Cond
+	held    bytes.Buffer
+	left    int64 // of the declared length; negative without one
+	end     error // follows held
+}
+
+// add appends the result of a read, unless the copy has ended.
+func (b *bodyCopy) add(p []byte, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.kept, !b.tooLong && b.end == io.EOF
+	if b.end != nil {
+		return
+	}
+	b.held.Write(p)
+	if b.left -= int64(len(p)); b.left == 0 {
+		err = io.EOF
+	}
+	if b.end = err; b.unsent.Add(int64(len(p))) > maxUnsent {
+		b.drop()
+	}
+	b.changed.Broadcast()
+}
+
+func (b *bodyCopy) drop() {
+	b.unsent.Add(-int64(b.held.Len()))
+	b.held, b.end = bytes.Buffer{}, io.ErrClosedPipe
+}
+
+// Read implements io.Reader.
+func (b *bodyCopy) Read(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for b.held.Len() == 0 {
+		if b.end != nil {
+			return 0, b.end
+		}
+		b.changed.Wait()
+	}
+	n, err := b.held.Read(p)
+	b.unsent.Add(-int64(n))
+	return n, err
+}
+
+// Close implements io.Closer.
+func (b *bodyCopy) Close() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.drop()
+	b.changed.Broadcast()
+	return nil
 }

@@ -150,7 +150,8 @@ func parent(out []byte) []byte {
 	return out[:end]
 }
 
-// mergeSlashes turns runs of slashes into one, as Envoy does.
+// mergeSlashes turns runs of slashes into one, as Envoy does. Like Envoy it leaves two of a path that
+// has nothing else; routes allow for that.
 func mergeSlashes(path string) string {
 	if !strings.Contains(path, "//") {
 		return path

@@ -2,107 +2,89 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
-	"slices"
-	"strconv"
+	"strings"
 	"time"
 
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	otellogv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/open_telemetry/v3"
+	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
+
+	"github.com/musterhq/muster/internal/otlp"
+	"github.com/musterhq/muster/internal/push"
 )
 
-// recordFormat is a record of OTLP, in JSON, for each request. A comma ends it.
-type recordFormat []logField
+// recordFormat is a log record of OTLP for each request.
+type recordFormat []attribute
 
 func (f recordFormat) appendLine(b []byte, x *exchange) []byte {
-	b = append(b, `{"timeUnixNano":"`...)
-	b = strconv.AppendInt(b, x.started.UnixNano(), 10)
-	b = append(b, `","attributes":[`...)
-	for i, attribute := range f {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = append(b, attribute.key...)
-		b = attribute.value(b, x)
-		b = append(b, "}}"...)
+	record := &logsv1.LogRecord{TimeUnixNano: uint64(x.started.UnixNano())}
+	for _, a := range f {
+		record.Attributes = append(record.Attributes, otlp.Attribute(a.key, cmp.Or(a.value(x), "-"))) // as Envoy does
 	}
-	return append(b, "]},"...)
+	return otlp.Append(b, record)
 }
 
 // newOTLPLog compiles a logger that sends attributes to a collector.
 func (g *Gateway) newOTLPLog(m *otellogv3.OpenTelemetryAccessLogConfig) (func(x *exchange), error) {
 	var records recordFormat
 	for _, a := range m.GetAttributes().GetValues() {
-		value, err := newRecordValue(a.GetValue().GetStringValue())
+		value, err := newText(a.GetValue().GetStringValue())
 		if err != nil {
 			return nil, fmt.Errorf("attribute %q: %w", a.GetKey(), err)
 		}
-		key := append(appendText([]byte(`{"key":`), a.GetKey()), `,"value":{"stringValue":`...)
-		records = append(records, logField{string(key), value})
+		records = append(records, attribute{a.GetKey(), value})
 	}
-	to := m.GetHttpService().GetHttpUri()
+	lines, err := g.newCollector(m.GetHttpService(), map[string]string{"node_name": g.cfg.NodeID})
+	return func(x *exchange) { g.writeLine(lines, records, x) }, err
+}
+
+// collector sends each write, which is a list of records or spans, in a request. It is comparable, so
+// that listeners share a writer.
+type collector struct {
+	gw           *Gateway
+	url, cluster string
+	timeout      time.Duration
+	headers      string // a line for each
+	source       otlp.Source
+}
+
+// newCollector returns the writer for a collector and the attributes of a resource.
+func (g *Gateway) newCollector(service *corev3.HttpService, resource map[string]string) (*lineWriter, error) {
+	to := service.GetHttpUri()
 	if to == nil {
 		return nil, errors.New("only an http_service is supported")
 	}
-	target := collector{url: to.GetUri(), cluster: to.GetCluster(), timeout: to.GetTimeout().AsDuration()}
-	lines := g.writers.get(target, &collectorWriter{target, g}, g.log)
-	return func(x *exchange) { g.writeLine(lines, records, x) }, nil
-}
-
-// newRecordValue compiles a format whose value is always a text, "-" for none, as Envoy's are.
-func newRecordValue(text string) (func([]byte, *exchange) []byte, error) {
-	value, err := newLogValue(text)
-	if err != nil {
-		return nil, err
+	c := collector{gw: g, url: to.GetUri(), cluster: to.GetCluster(), timeout: to.GetTimeout().AsDuration(), source: otlp.NewSource(resource, "")}
+	for _, h := range service.GetRequestHeadersToAdd() {
+		c.headers += h.GetHeader().GetKey() + ":" + h.GetHeader().GetValue() + "\n"
 	}
-	return func(b []byte, x *exchange) []byte {
-		begin := len(b)
-		switch b = value(b, x); {
-		case string(b[begin:]) == "null":
-			b = append(b[:begin], `"-"`...)
-		case b[begin] != '"':
-			b = append(slices.Insert(b, begin, '"'), '"')
-		}
-		return b
-	}, nil
-}
-
-// collector is where records go.
-type collector struct {
-	url, cluster string
-	timeout      time.Duration
-}
-
-// collectorWriter sends each write, which is a list of records, in a request.
-type collectorWriter struct {
-	to collector
-	gw *Gateway
+	return g.writers.get(c, c, g.log), nil
 }
 
 // Write implements io.Writer.
-func (w *collectorWriter) Write(records []byte) (int, error) {
-	body := slices.Concat([]byte(`{"resourceLogs":[{"resource":{"attributes":[{"key":"node_name","value":{"stringValue":`), appendText(nil, w.gw.cfg.NodeID),
-		[]byte(`}}]},"scopeLogs":[{"logRecords":[`), bytes.TrimSuffix(records, []byte(",")), []byte(`]}]}]}`))
-	return len(records), w.gw.post(w.to, http.Header{"Content-Type": {"application/json"}}, body)
+func (c collector) Write(items []byte) (int, error) {
+	to := push.Target{Transport: c, URL: c.url, Header: http.Header{}, Timeout: c.timeout}
+	for line := range strings.Lines(c.headers) {
+		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
+		to.Header.Set(name, value)
+	}
+	err := otlp.Export(context.Background(), to, c.source, items)
+	c.gw.plugins.ReportDependency("opentelemetry", c.url, err)
+	return len(items), err
 }
 
-// post sends a body to a collector.
-func (g *Gateway) post(to collector, header http.Header, body []byte) error {
-	ctx, cancel := context.WithTimeout(context.Background(), to.timeout)
-	defer cancel()
-	req, err := http.NewRequest(http.MethodPost, to.url, bytes.NewReader(body))
+// RoundTrip implements http.RoundTripper through the collector's cluster.
+func (c collector) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, body, err := c.gw.table.Load().callOut(req.Context(), c.cluster, req, 64<<10)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	req.Header = header
-	resp, _, err := g.table.Load().callOut(ctx, to.cluster, req, 64<<10)
-	if err != nil {
-		return fmt.Errorf("send to %s: %w", to.url, err)
-	}
-	if resp.StatusCode >= 300 {
-		return fmt.Errorf("%s responded with %s", to.url, resp.Status)
-	}
-	return nil
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	return resp, nil
 }

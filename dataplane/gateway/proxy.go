@@ -7,9 +7,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/musterhq/muster/wire"
 )
 
 // clusterUse is the cluster of a request, with a reference to its connections.
@@ -56,6 +59,7 @@ type outcome struct {
 	resp    *http.Response
 	failure error // one of the above
 	sent    bool  // some of the request was sent
+	ctx     context.Context
 	cancel  context.CancelFunc
 }
 
@@ -84,13 +88,13 @@ func (x *exchange) forward() {
 
 	x.finalizeRequest()
 	x.readRetryHeaders()
+	x.mirror()
 	defer x.prepareBody()()
 	o, attempts := x.tryUntilDone()
 	if o == nil {
-		x.answer(&reply{status: http.StatusServiceUnavailable, body: "no healthy upstream", reason: "no_healthy_upstream", flags: "UH"})
+		x.answer(x.noHost())
 		return
 	}
-	x.mirror()
 	defer o.host.requests.Add(-1)
 	defer o.cancel()
 	if o.failure != nil {
@@ -98,8 +102,11 @@ func (x *exchange) forward() {
 		return
 	}
 	defer o.resp.Body.Close()
+	for _, cookie := range x.newCookies {
+		o.resp.Header.Add("Set-Cookie", cookie)
+	}
 	if o.resp.StatusCode == http.StatusSwitchingProtocols {
-		x.switchProtocols(o.resp)
+		x.switchProtocols(o.ctx, o.resp)
 		return
 	}
 	x.relay(o.resp)
@@ -112,11 +119,7 @@ func (x *exchange) startTimers(cancel context.CancelCauseFunc) {
 	if f.hasIdle {
 		idle = f.idleTimeout
 	}
-	switch {
-	case f.retry == nil || f.retry.perTryIdle == 0:
-	case x.upgrade != "": // has one try only
-		idle = f.retry.perTryIdle
-	default:
+	if f.retry != nil && f.retry.perTryIdle > 0 {
 		x.tryIdle = f.retry.perTryIdle
 		x.tryTimer = time.AfterFunc(x.tryIdle, func() {
 			if end := x.cancelTry.Load(); end != nil {
@@ -204,9 +207,13 @@ func (x *exchange) prepareBody() (done func()) {
 	}
 	limit := keepForReconnect
 	if x.retryPolicy() != nil {
-		limit = keepForRetry
+		limit = cmp.Or(x.route.bodyBuffer, keepForRetry)
 	}
 	x.body = &replay{src: x.in.Body, limit: limit, progress: x.progress}
+	if x.buffered {
+		x.body.small = x.in.ContentLength <= maxDirectBody // a plugin may have replaced it
+		return func() {}
+	}
 	// The transport does not return while it waits for more of the body.
 	stop := context.AfterFunc(x.ctx, func() {
 		if !x.body.complete() {
@@ -224,7 +231,7 @@ func (x *exchange) tryUntilDone() (*outcome, int) {
 	var last *outcome
 	var tried []*host
 	for attempt := 0; ; attempt++ {
-		h := x.pickHost(policy, hash, hashed, attempt, tried)
+		h := x.pickHost(policy, hash, hashed, tried)
 		if h == nil {
 			if last != nil {
 				return last, attempt - 1
@@ -256,30 +263,16 @@ func (x *exchange) hashPolicies() []hashPolicy {
 }
 
 // pickHost picks a host. If the policy says so it avoids those already tried.
-func (x *exchange) pickHost(policy *retryPolicy, hash uint64, hashed bool, attempt int, tried []*host) *host {
-	set := x.cluster.set.Load()
-	h := set.pick(hash, hashed, 0)
-	if policy == nil || !policy.otherHost || attempt == 0 {
-		return h
+func (x *exchange) pickHost(policy *retryPolicy, hash uint64, hashed bool, tried []*host) *host {
+	if policy == nil || !policy.otherHost {
+		tried = nil
 	}
-	for again := 1; again < policy.attempts && contains(tried, h); again++ {
-		h = set.pick(hash, hashed, again)
-	}
-	return h
-}
-
-func contains(hosts []*host, h *host) bool {
-	for _, other := range hosts {
-		if other == h {
-			return true
-		}
-	}
-	return false
+	return x.cluster.set.Load().pickOther(hash, hashed, tried)
 }
 
 // retryAllowed reports whether the request may be sent again.
 func (x *exchange) retryAllowed() bool {
-	return x.ctx.Err() == nil && x.body.replayable() && x.upgrade == ""
+	return x.ctx.Err() == nil && x.body.replayable()
 }
 
 // discard ends a try whose response is not used.
@@ -308,7 +301,7 @@ func (x *exchange) observe(o *outcome) {
 // try sends the request to one host.
 func (x *exchange) try(h *host) *outcome {
 	ctx, cancel := x.tryContext()
-	o := &outcome{host: h, cancel: func() { cancel(nil) }}
+	o := &outcome{host: h, ctx: ctx, cancel: func() { cancel(nil) }}
 	h.requests.Add(1)
 	x.node, x.tried, x.answered = h.address, x.gw.now(), time.Time{}
 	if p := x.route.forward.retry; p != nil && p.perTry > 0 {
@@ -332,7 +325,7 @@ func (x *exchange) try(h *host) *outcome {
 	}
 	o.resp, o.sent = resp, true
 	x.answered = x.gw.now()
-	if limit := x.cluster.transport.cfg.maxHeaderLines; limit > 0 && lines(resp.Header) > limit {
+	if limit := x.cluster.transport.cfg.maxHeaderLines; limit > 0 && lines(resp.Header) > limit || resp.StatusCode < http.StatusContinue {
 		_ = resp.Body.Close()
 		o.resp, o.failure = nil, errProtocol
 	}
@@ -343,7 +336,7 @@ func (x *exchange) try(h *host) *outcome {
 // the try.
 func (x *exchange) tryContext() (context.Context, context.CancelCauseFunc) {
 	p := x.route.forward.retry
-	if x.body == nil && x.upgrade == "" && x.cluster.transport.direct != nil && (p == nil || p.perTry == 0 && p.perTryIdle == 0) {
+	if (x.body == nil || x.body.small) && x.upgrade == "" && x.cluster.transport.direct != nil && (p == nil || p.perTry == 0 && p.perTryIdle == 0) {
 		return x.ctx, func(error) {}
 	}
 	return context.WithCancelCause(x.ctx)
@@ -426,6 +419,9 @@ func poolName(address, serverName string) string {
 	return ip + "." + serverName + address[colon:]
 }
 
+// protocolErrors are parts of the errors for invalid responses, which have no types in net/http.
+var protocolErrors = []string{"malformed", "PROTOCOL_ERROR", "response headers exceeded", "Content-Length", "transfer encoding", "bad trailer key"}
+
 // classify returns why a try failed, and whether some of the request was sent.
 func (x *exchange) classify(ctx context.Context, err error) (failure error, sent bool) {
 	switch {
@@ -447,7 +443,7 @@ func (x *exchange) classify(ctx context.Context, err error) (failure error, sent
 	switch {
 	case errors.Is(err, errRefused), strings.Contains(text, "REFUSED_STREAM"):
 		return errRefused, false
-	case strings.Contains(text, "malformed"), strings.Contains(text, "PROTOCOL_ERROR"), strings.Contains(text, "response headers exceeded"):
+	case slices.ContainsFunc(protocolErrors, func(part string) bool { return strings.Contains(text, part) }):
 		return errProtocol, true
 	}
 	return errReset, true
@@ -468,13 +464,15 @@ func (x *exchange) answerFailure(failure error, retried int) {
 	switch {
 	case errors.Is(failure, errClient):
 		x.abort()
+	case errors.Is(failure, errBody) && errors.As(x.body.fault(), new(*http.MaxBytesError)):
+		x.answer(&reply{status: http.StatusRequestEntityTooLarge, body: "Payload Too Large", reason: wire.PluginAnswered})
 	case errors.Is(failure, errBody):
 		x.answer(badRequest)
 	case errors.Is(failure, errOverall), errors.Is(failure, errPerTry):
 		x.answer(&reply{status: http.StatusGatewayTimeout, body: "upstream request timeout"})
 	case errors.Is(failure, errIdle):
 		status := http.StatusGatewayTimeout
-		if !x.body.complete() {
+		if x.body.awaited() {
 			status = http.StatusRequestTimeout
 		}
 		x.answer(&reply{status: status, body: "stream timeout"})

@@ -123,8 +123,9 @@ func (x *exchange) sendTrailers(resp *http.Response) {
 	_ = http.NewResponseController(x.w).Flush() // fails when the client is gone
 }
 
-// switchProtocols connects the client with an upstream that has accepted an upgrade.
-func (x *exchange) switchProtocols(resp *http.Response) {
+// switchProtocols connects the client with an upstream that has accepted an upgrade, until the
+// context of that try ends.
+func (x *exchange) switchProtocols(try context.Context, resp *http.Response) {
 	upstream, ok := resp.Body.(io.ReadWriteCloser)
 	if !ok || x.upgrade == "" || !strings.EqualFold(resp.Header.Get("Upgrade"), x.upgrade) {
 		x.answerFailure(errProtocol, 0)
@@ -146,9 +147,12 @@ func (x *exchange) switchProtocols(resp *http.Response) {
 		return
 	}
 	x.upgraded = true
+	if c, ok := client.(interface{ switchProtocols() }); ok {
+		c.switchProtocols()
+	}
 	defer client.Close()
 	// Both connections end with the first of: a timeout, either side, the listener.
-	stop := context.AfterFunc(x.ctx, func() {
+	stop := context.AfterFunc(try, func() {
 		_ = client.Close() // ends the copying
 		_ = upstream.Close()
 	})

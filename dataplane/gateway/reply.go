@@ -12,6 +12,7 @@ import (
 	celv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/filters/cel/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 
+	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -56,10 +57,20 @@ func (c *filterChain) setReplies(m *hcmv3.LocalReplyConfig) error {
 				return fmt.Errorf("mappers[%d]: %w", i, err)
 			}
 		}
+		if cel.GetExpression() == wire.BreakerExpression {
+			c.brokenStatus = int(r.GetStatusCode().GetValue())
+			continue
+		}
+		if cel.GetExpression() == openid.NoIDTokenExpression {
+			continue // loginFilter admits no session without an ID token
+		}
+		if len(r.GetHeadersToAdd()) > 0 {
+			return fmt.Errorf("mappers[%d].headers_to_add: is not supported", i)
+		}
 		expression, texts := strings.CutSuffix(cel.GetExpression(), textExpression)
 		policies := denialExpression.FindStringSubmatch(expression)
 		format := dataOf(r.GetBodyFormatOverride().GetTextFormatSource())
-		if policies == nil || format != "" && format != wire.RefusalText {
+		if policies == nil || format != "" && format != wire.RefusalText && format != wire.BytewiseRefusalText {
 			return fmt.Errorf("mappers[%d]: only a body for the response flag NC and the status 404, and responses to refusals are supported", i)
 		}
 		d := denial{policies: policies[1], status: http.StatusForbidden, body: dataOf(r.GetBody()), texts: format != ""}
@@ -92,6 +103,15 @@ func (x *exchange) denied(policy *rbacPolicy) *reply {
 			r.body = own
 		}
 		break
+	}
+	return r
+}
+
+// noHost is the reply to a request for which the cluster has no host.
+func (x *exchange) noHost() *reply {
+	r := &reply{status: http.StatusServiceUnavailable, body: "no healthy upstream", reason: "no_healthy_upstream", flags: "UH"}
+	if _, broken := x.route.refusalText(wire.BreakerKey); broken && x.chain.brokenStatus != 0 {
+		r.status, r.body = x.chain.brokenStatus, ""
 	}
 	return r
 }

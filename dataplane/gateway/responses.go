@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -15,6 +16,10 @@ import (
 type responseChange struct {
 	status int     // 0 for the response's own
 	body   *string // nil for the response's own
+	// when has the first and the last status of each range that the change applies to; nil for all.
+	when []int
+	// headers are "-" (remove), "=" (set) or "+" (add) and a name. Private headers hold the values.
+	headers []string
 }
 
 func newResponseChange(settings *structpb.Struct) (*responseChange, error) {
@@ -35,6 +40,17 @@ func newResponseChange(settings *structpb.Struct) (*responseChange, error) {
 			}
 			whole := string(body)
 			c.body = &whole
+		case "when":
+			for _, status := range v.GetListValue().GetValues() {
+				c.when = append(c.when, int(status.GetNumberValue()))
+			}
+		case "headers":
+			for _, change := range v.GetListValue().GetValues() {
+				if len(change.GetStringValue()) < 2 {
+					return nil, fmt.Errorf("%q is not a change of a header", change.GetStringValue())
+				}
+				c.headers = append(c.headers, change.GetStringValue())
+			}
 		default:
 			return nil, fmt.Errorf("the setting %q of responses is not supported", name)
 		}
@@ -44,20 +60,56 @@ func newResponseChange(settings *structpb.Struct) (*responseChange, error) {
 
 func (c *responseChange) request(*exchange) *reply { return nil }
 
-func (c *responseChange) response(x *exchange, h http.Header) {
-	status, body := c.status, c.body
-	if x.route != nil && x.route.change.status != 0 {
-		status = x.route.change.status
+func (c *responseChange) appliesTo(status int) bool {
+	for i := 0; i+1 < len(c.when); i += 2 {
+		if c.when[i] <= status && status <= c.when[i+1] {
+			return true
+		}
 	}
-	if x.route != nil && x.route.change.body != nil {
-		body = x.route.change.body
+	return c.when == nil
+}
+
+// changeHeaders removes the private headers with a prefix and, with on, applies their values.
+func (c *responseChange) changeHeaders(h http.Header, prefix string, on bool) {
+	for i, change := range c.headers {
+		private := wire.PrivateHeaderPrefix + prefix + strconv.Itoa(i+1)
+		how, name, value := change[0], change[1:], h.Get(private)
+		h.Del(private)
+		if on && (how == '-' || how == '=' && value != "") {
+			h.Del(name)
+		}
+		if on && value != "" {
+			h.Add(name, value)
+		}
+	}
+}
+
+func (c *responseChange) response(x *exchange, h http.Header) {
+	route := &responseChange{}
+	if x.route != nil {
+		route = x.route.change
+	}
+	ofRule, ofRoute := c.appliesTo(x.status), route.appliesTo(x.status)
+	var status int
+	var body *string
+	if ofRule {
+		status, body = c.status, c.body
+	}
+	if ofRoute {
+		status, body = cmp.Or(route.status, status), cmp.Or(route.body, body)
 	}
 	delete(h, headerName(wire.MethodHeader))
-	if x.status == http.StatusSwitchingProtocols {
-		return
+	if x.status != http.StatusSwitchingProtocols {
+		x.replaceResponse(h, status, body)
 	}
+	c.changeHeaders(h, "rule-", ofRule)
+	route.changeHeaders(h, "route-", ofRoute)
+}
+
+// replaceResponse sets the status unless it is 0, and the body unless it is nil.
+func (x *exchange) replaceResponse(h http.Header, status int, body *string) {
 	if status != 0 {
-		x.status = status
+		x.oldStatus, x.status = x.status, status
 	}
 	none := x.status == http.StatusNoContent || x.status == http.StatusNotModified
 	if body == nil && (status == 0 || !none) {

@@ -12,6 +12,7 @@ import (
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	previoushostsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/retry/host/previous_hosts/v3"
+	previousprioritiesv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/retry/priority/previous_priorities/v3"
 )
 
 // retryPolicy is a compiled RetryPolicy.
@@ -22,8 +23,7 @@ type retryPolicy struct {
 	perTry        time.Duration // until the response begins; in a route's policy only
 	perTryIdle    time.Duration // without progress; in a route's policy only
 	base, longest time.Duration // of the back-off
-	otherHost     bool          // avoid hosts already tried
-	attempts      int           // picks of a host to find another
+	otherHost     bool          // avoid hosts already tried, also by moving to a lower priority
 }
 
 // retryConditions are the conditions that the gateway supports.
@@ -40,7 +40,7 @@ func newRetryPolicy(m *routev3.RetryPolicy) (*retryPolicy, error) {
 	p := &retryPolicy{
 		on: map[string]bool{}, statuses: m.GetRetriableStatusCodes(), retries: 1,
 		perTry: m.GetPerTryTimeout().AsDuration(), perTryIdle: m.GetPerTryIdleTimeout().AsDuration(),
-		base: 25 * time.Millisecond, longest: 250 * time.Millisecond, attempts: 1,
+		base: 25 * time.Millisecond, longest: 250 * time.Millisecond,
 	}
 	for c := range strings.SplitSeq(m.GetRetryOn(), ",") {
 		if c = strings.TrimSpace(c); c == "" {
@@ -70,14 +70,14 @@ func newRetryPolicy(m *routev3.RetryPolicy) (*retryPolicy, error) {
 		}
 		p.otherHost = true
 	}
-	if n := m.GetHostSelectionRetryMaxAttempts(); n > 0 {
-		p.attempts = int(n)
+	if priority := m.GetRetryPriority(); priority != nil && !priority.GetTypedConfig().MessageIs((*previousprioritiesv3.PreviousPrioritiesConfig)(nil)) {
+		return nil, fmt.Errorf("retry_priority %q is not supported", priority.GetName())
 	}
 	return p, nil
 }
 
 // onlyResets is the policy of a resendable request if neither cluster nor route has one.
-var onlyResets = &retryPolicy{retries: 1, base: 25 * time.Millisecond, longest: 250 * time.Millisecond, attempts: 1}
+var onlyResets = &retryPolicy{retries: 1, base: 25 * time.Millisecond, longest: 250 * time.Millisecond}
 
 // readRetryHeaders reads and removes the headers by which a route configuration adjusts the
 // retry policy for one request.
@@ -127,9 +127,9 @@ func (p *retryPolicy) shouldRetry(o *outcome, resendable bool) bool {
 	switch {
 	case p == nil:
 		return false
-	case resendable && (o.failure == errConnect || o.failure == errRefused || o.failure == errReset || o.failure == errPerTry):
+	case resendable && slices.Contains([]error{errConnect, errTimeout, errRefused, errReset, errPerTry}, o.failure):
 		return true
-	case o.failure == errConnect:
+	case errors.Is(o.failure, errConnect), errors.Is(o.failure, errTimeout):
 		return p.on["connect-failure"] || p.on["5xx"] || p.on["gateway-error"] || p.on["reset"] || p.on["reset-before-request"]
 	case o.failure == errRefused:
 		return p.on["refused-stream"] || p.on["5xx"] || p.on["reset"] || p.on["reset-before-request"]

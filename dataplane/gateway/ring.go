@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 
@@ -92,14 +93,7 @@ func newHashPolicies(list []*routev3.RouteAction_HashPolicy) ([]hashPolicy, erro
 			}
 			p.hash = func(x *exchange) (uint64, bool) { return hashValues(x.headerValues(name), rewrite) }
 		case *routev3.RouteAction_HashPolicy_Cookie_:
-			if s.Cookie.GetTtl() != nil {
-				return nil, fmt.Errorf("[%d]: a cookie with ttl is not supported", i)
-			}
-			name := s.Cookie.GetName()
-			p.hash = func(x *exchange) (uint64, bool) {
-				v, ok := x.cookie(name)
-				return xxhash.Sum64String(v), ok && v != ""
-			}
+			p.hash = cookieHash(s.Cookie)
 		case *routev3.RouteAction_HashPolicy_ConnectionProperties_:
 			if !s.ConnectionProperties.GetSourceIp() {
 				return nil, fmt.Errorf("[%d]: connection_properties has no source_ip", i)
@@ -117,6 +111,31 @@ func newHashPolicies(list []*routev3.RouteAction_HashPolicy) ([]hashPolicy, erro
 		out = append(out, p)
 	}
 	return out, nil
+}
+
+// cookieHash hashes a cookie. With a ttl it makes one for a request that has none, in Envoy's format.
+func cookieHash(c *routev3.RouteAction_HashPolicy_Cookie) func(*exchange) (uint64, bool) {
+	var attributes string
+	if seconds := c.GetTtl().GetSeconds(); seconds > 0 {
+		attributes += "; Max-Age=" + strconv.FormatInt(seconds, 10)
+	}
+	if c.GetPath() != "" {
+		attributes += "; Path=" + c.GetPath()
+	}
+	for _, a := range c.GetAttributes() {
+		if attributes += "; " + a.GetName(); a.GetValue() != "" {
+			attributes += "=" + a.GetValue()
+		}
+	}
+	name, generate := c.GetName(), c.GetTtl() != nil
+	return func(x *exchange) (uint64, bool) {
+		value, _ := x.cookie(name)
+		if value == "" && generate {
+			value = fmt.Sprintf("%016x", rand.Uint64())
+			x.newCookies = append(x.newCookies, name+`="`+value+`"`+attributes+"; HttpOnly")
+		}
+		return xxhash.Sum64String(value), value != ""
+	}
 }
 
 // hashValues hashes the values of a header; several in sorted order.

@@ -30,6 +30,7 @@ type route struct {
 	change     *responseChange
 	metadata   map[string]*structpb.Struct
 	attributes []attribute // of its spans
+	bodyBuffer int         // how much of a body is kept for retries; 0 for the default
 
 	// Exactly one of these.
 	forward  *forward
@@ -96,7 +97,7 @@ type regexRewrite struct {
 const defaultRouteTimeout = 15 * time.Second
 
 func (g *Gateway) newRoute(m *routev3.Route) (*route, error) {
-	r := &route{name: m.GetName()}
+	r := &route{name: m.GetName(), bodyBuffer: int(min(m.GetRequestBodyBufferLimit().GetValue(), 1<<30))}
 	var err error
 	if r.match, err = newRouteMatch(m.GetMatch()); err != nil {
 		return nil, fmt.Errorf("match: %w", err)
@@ -137,7 +138,8 @@ func (r *route) setMetadata(m *corev3.Metadata) error {
 	r.metadata = m.GetFilterMetadata()
 	for name := range r.metadata {
 		switch name {
-		case wire.Responses, wire.RefusalTexts, wire.ForwardAuth, wire.JWTToken, wire.CSRF, wire.AboutRoute, wire.LogMetadata, wire.TraceMetadata:
+		case wire.Responses, wire.RefusalTexts, wire.ForwardAuth, wire.JWTToken, wire.CSRF, wire.AboutRoute, wire.LogMetadata, wire.TraceMetadata,
+			wire.Credentials, wire.RealIP:
 		default:
 			return fmt.Errorf("metadata of %q is not supported", name)
 		}

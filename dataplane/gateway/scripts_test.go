@@ -21,7 +21,7 @@ func compilerScript(t *testing.T, files ...string) (script string) {
 }
 
 func TestScripts_ChangedScriptIsRefusedAndItsRoutesFail(t *testing.T) {
-	script := compilerScript(t, "csrf.lua", "sha256.lua")
+	script := compilerScript(t, "csrf.lua", "sha256.lua", "cookie.lua")
 	withScript := func(source string) named {
 		return res("muster", routeConfiguration("csrf", fmt.Sprintf(
 			`{"@type":"type.googleapis.com/envoy.extensions.filters.http.lua.v3.LuaPerRoute","sourceCode":{"inlineString":%q}}`, source)))

@@ -9,8 +9,7 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
-
-	"golang.org/x/net/http/httpguts"
+	"unicode/utf8"
 
 	"github.com/musterhq/muster/wire"
 )
@@ -24,7 +23,7 @@ func (s *listenerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer s.requests.end()
 	x := &exchange{w: w, in: r, on: s, gw: s.gw, started: s.gw.now(), random: rand.Float64()}
-	if r.ProtoMajor == 1 && r.ContentLength != 0 {
+	if _, x.buffered = r.Body.(*bufferedBody); r.ProtoMajor == 1 && r.ContentLength != 0 && !x.buffered {
 		// Lets the response be sent before the whole body has come.
 		_ = http.NewResponseController(w).EnableFullDuplex()
 	}
@@ -75,12 +74,11 @@ func (x *exchange) refusal() *reply {
 	if lines, size := headerSize(x.in.Header); lines >= maxHeaders || size > maxHeaderBytes {
 		return &reply{status: http.StatusRequestHeaderFieldsTooLarge, body: "Request Header Fields Too Large", closing: true}
 	}
-	if x.in.ProtoMajor == 1 && (!knownMethods[x.method] || !mayNominate(x.in.Header["Connection"])) {
+	if !validMethod(x.method) || x.in.ProtoMajor == 1 && !mayNominate(x.in.Header["Connection"]) {
 		return badRequest
 	}
-	// Over HTTP/2 net/http accepts any authority and method. A slash in the one could select a
-	// virtual host of another path, a blank in the other write a path into the upstream's request line.
-	if x.in.ProtoMajor > 1 && (!validAuthority(x.host) || !httpguts.ValidHeaderFieldName(x.method)) {
+	// Over HTTP/2 net/http accepts any authority. A slash in it could select a virtual host of another path.
+	if x.in.ProtoMajor > 1 && !validAuthority(x.host) {
 		return badRequest
 	}
 	return x.parseTarget()
@@ -127,29 +125,32 @@ func validAuthority(s string) bool {
 	return s != ""
 }
 
-// knownMethods are the methods that Envoy accepts over HTTP/1.1.
-var knownMethods = map[string]bool{
-	"ACL": true, "BIND": true, "CHECKOUT": true, "CONNECT": true, "COPY": true, "DELETE": true, "GET": true,
-	"HEAD": true, "LINK": true, "LOCK": true, "MERGE": true, "MKACTIVITY": true, "MKCALENDAR": true, "MKCOL": true,
-	"MOVE": true, "MSEARCH": true, "NOTIFY": true, "OPTIONS": true, "PATCH": true, "POST": true, "PROPFIND": true,
-	"PROPPATCH": true, "PURGE": true, "PUT": true, "REBIND": true, "REPORT": true, "SEARCH": true, "SOURCE": true,
-	"SUBSCRIBE": true, "TRACE": true, "UNBIND": true, "UNLINK": true, "UNLOCK": true, "UNSUBSCRIBE": true,
+// validMethod reports whether nginx accepts a method. An upstream might take one in lower case for a
+// method that another route guards.
+func validMethod(s string) bool {
+	return s != "" && !strings.ContainsFunc(s, func(c rune) bool { return (c < 'A' || c > 'Z') && c != '_' && c != '-' })
 }
 
 // prepareHeaders removes the headers that apply to the client's connection only.
 func (x *exchange) prepareHeaders() {
 	h := x.in.Header
-	if u := firstValue(h, "Upgrade"); u != "" && x.in.ProtoMajor == 1 && hasToken(h["Connection"], "upgrade") && !strings.EqualFold(u, "h2c") {
-		x.upgrade = u
+	if x.in.ProtoMajor == 1 && x.in.ProtoMinor > 0 && hasToken(h["Connection"], "upgrade") {
+		x.upgrade = strings.Join(h["Upgrade"], ",")
+	}
+	if values := h["Cache-Control"]; len(values) == 1 && values[0] == "" {
+		delete(h, "Cache-Control") // see framedConn
 	}
 	for _, line := range h["Connection"] {
 		for name := range strings.SplitSeq(line, ",") {
-			if name = strings.TrimSpace(name); !strings.EqualFold(name, "te") {
+			if name = strings.TrimSpace(name); !strings.EqualFold(name, "te") && !strings.EqualFold(name, "content-length") {
 				h.Del(name)
 			}
 		}
 	}
 	removeHopHeaders(h)
+	if hasToken([]string{x.upgrade}, "websocket") {
+		h["Upgrade"] = []string{"websocket"} // as in Envoy, routes and plugins see it
+	}
 	delete(h, "Http2-Settings")
 	x.expects = firstValue(h, "Expect") != ""
 	delete(h, "Expect") // net/http answers it
@@ -172,19 +173,28 @@ func hasToken(lines []string, token string) bool {
 	return false
 }
 
-// upgradeAllowed reports whether the route, or else the listener, allows the request's
-// upgrade.
-func (x *exchange) upgradeAllowed() bool {
-	if x.upgrade == "" {
+// chooseUpgrade keeps the first offered protocol that the route or the listener names, and reports
+// whether they allow it. Other offers are ignored (RFC 9110, 7.8).
+func (x *exchange) chooseUpgrade() bool {
+	offers := x.upgrade
+	if offers == "" {
 		return true
 	}
-	kind := strings.ToLower(x.upgrade)
-	if f := x.route.forward; f != nil {
-		if on, ok := f.upgrades[kind]; ok {
+	for offer := range strings.SplitSeq(offers, ",") {
+		x.upgrade = strings.TrimSpace(offer)
+		kind := strings.ToLower(x.upgrade)
+		if f := x.route.forward; f != nil {
+			if on, ok := f.upgrades[kind]; ok {
+				return on
+			}
+		}
+		if on, ok := x.chain.upgrades[kind]; ok {
 			return on
 		}
 	}
-	return x.chain.upgrades[kind]
+	x.upgrade = ""
+	delete(x.in.Header, "Upgrade")
+	return true
 }
 
 // noRoute answers a request that no route matches.
@@ -212,10 +222,9 @@ func (x *exchange) parseTarget() *reply {
 			target = "/" + target
 		}
 	}
-	for i := range len(target) {
-		if c := target[i]; c <= ' ' || c >= 0x7f {
-			return badRequest
-		}
+	// Conditions on the query could not match a character of which only some bytes are escaped.
+	if !utf8.ValidString(target) || strings.ContainsFunc(target, func(c rune) bool { return c == ' ' || isControl(c) }) {
+		return badRequest
 	}
 	x.path, x.query, x.hasQuery = cutQuery(target)
 	return nil
@@ -405,8 +414,12 @@ func (x *exchange) serve() {
 		return
 	}
 	x.selectFilters()
-	if !x.upgradeAllowed() {
+	if !x.chooseUpgrade() {
 		x.answer(&reply{status: http.StatusForbidden, closing: true})
+		return
+	}
+	if x.upgrade != "" && x.in.ContentLength < 0 { // routes for WebSockets do not limit such a body
+		x.answer(badRequest)
 		return
 	}
 	for _, f := range x.active {

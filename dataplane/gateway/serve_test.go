@@ -120,7 +120,7 @@ func TestRouteMatch(t *testing.T) {
 func TestNormalize_Paths(t *testing.T) {
 	up := echo(t, "a")
 	l := newLab(t, append(edsCluster("c", up.URL), catchAll(to("/", "c")))...)
-	// As Envoy 1.40.0 was seen to send them on.
+	// As Envoy 1.40.0 was seen to send them on, except that it refuses /ü.
 	for path, want := range map[string]string{
 		"/a/../b": "/b", "/a/./b": "/a/b", "/a//b": "/a/b", "//a": "/a", "/a/%2e%2e/b": "/b", "/a%2Fb": "/a/b", "/a%5Cb": "/a/b",
 		`/a\b`: "/a/b", "/%41bc": "/Abc", "/%7e": "/~", "/a%20b": "/a%20b", "/a%2f..%2fb": "/b", "/a/%2E/b": "/a/b", "/../x": "/x",
@@ -128,7 +128,7 @@ func TestNormalize_Paths(t *testing.T) {
 		"/a/b/../../..": "/", "/a///b//": "/a/b/", "/%2e%2e/x": "/x", "/a|b": "/a%7Cb", `/a"b`: "/a%22b", "/a<b>": "/a%3Cb%3E",
 		"/a^b`{}": "/a%5Eb%60%7B%7D", "/a[1]": "/a[1]", "/%2Fx": "/x", "/a/%252e%252e/b": "/a/%252e%252e/b", "/a?": "/a?", "/a/...": "/a/...",
 		"/a/..;x/b": "/b", "/a/.;x/b": "/a/b", "/a..;b/c": "/a..;b/c", "/a/..;": "/",
-		"http://h.example/abs?x=1": "/abs?x=1", "/a%zz": "400", "/a%": "400", "/a%00b": "400", "/a#frag": "400", "*": "400", "/ü": "400",
+		"http://h.example/abs?x=1": "/abs?x=1", "/a%zz": "400", "/a%": "400", "/a%00b": "400", "/a#frag": "400", "*": "400", "/ü": "/%C3%BC", "///": "//",
 	} {
 		a := l.raw("GET " + path + " HTTP/1.1\r\nHost: h.example\r\nConnection: close\r\n\r\n")
 		got := fmt.Sprint(a.status)
@@ -150,9 +150,8 @@ func TestServe_RefusedRequests(t *testing.T) {
 		body    string
 	}{
 		"HTTP/1.0":                 {"GET / HTTP/1.0\r\nHost: a\r\n\r\n", 426, "Upgrade Required"},
-		"a method that is none":    {"FOO / HTTP/1.1\r\nHost: a\r\n\r\n", 400, "Bad Request"},
+		"a method that is none":    {"get / HTTP/1.1\r\nHost: a\r\n\r\n", 400, "Bad Request"},
 		"CONNECT":                  {"CONNECT a:80 HTTP/1.1\r\nHost: a:80\r\n\r\n", 404, ""},
-		"an upgrade":               {"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: foo\r\n\r\n", 403, ""},
 		"HTTP/1.2":                 {"GET / HTTP/1.2\r\nHost: a\r\n\r\n", 426, "Upgrade Required"},
 		"OPTIONS *":                {"OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n", 404, ""},
 		"https in plaintext":       {"GET https://a/ HTTP/1.1\r\nHost: a\r\n\r\n", 403, "Forbidden"},

@@ -23,7 +23,7 @@ type listenerServer struct {
 	name    string
 	socket  net.Listener
 	http    *http.Server
-	tls     bool
+	tls     *tls.Config   // nil for plaintext
 	closing atomic.Bool   // drain has begun
 	done    chan struct{} // closed when Serve has returned and the fast path has no connections
 
@@ -74,7 +74,7 @@ func (g *Gateway) bind(l *listenerConfig) (*listenerServer, error) {
 		}
 		return proxyproto.SKIP, nil
 	}}
-	s := &listenerServer{gw: g, name: name, socket: socket, tls: l.encrypted, done: make(chan struct{})}
+	s := &listenerServer{gw: g, name: name, socket: socket, done: make(chan struct{})}
 	s.upgrades, s.cut = context.WithCancel(g.ctx)
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
@@ -84,15 +84,12 @@ func (g *Gateway) bind(l *listenerConfig) (*listenerServer, error) {
 		Handler: s, Protocols: &protocols, MaxHeaderBytes: maxHeaderBytes,
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: clientIdle,
 		ErrorLog: slog.NewLogLogger(g.log.With("listener", name).Handler(), slog.LevelDebug),
-		HTTP2:    http2Bounds,
+		HTTP2:    http2Bounds, ConnContext: withHandshake,
 		// Otherwise net/http would answer `OPTIONS *` itself.
 		DisableGeneralOptionsHandler: true,
 	}
-	if s.tls {
-		s.http.TLSConfig = &tls.Config{GetConfigForClient: s.tlsConfig, NextProtos: []string{"h2", "http/1.1"}}
-		s.http.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
-			return context.WithValue(ctx, handshakeKey{}, &handshake{})
-		}
+	if l.encrypted {
+		s.tls = &tls.Config{GetConfigForClient: s.tlsConfig}
 	}
 	return s, nil
 }
@@ -114,28 +111,14 @@ func (g *Gateway) addressOf(socket *corev3.SocketAddress) (string, error) {
 func (s *listenerServer) start() {
 	s.gw.tasks.Go(func() {
 		defer close(s.done)
-		var err error
-		if s.tls {
-			err = s.http.ServeTLS(s.socket, "", "")
-		} else {
-			fast := startFastPath(s)
-			defer fast.running.Wait()
-			err = s.http.Serve(fast)
-		}
-		if !errors.Is(err, http.ErrServerClosed) && !s.closing.Load() {
+		fast := startFastPath(s)
+		defer fast.running.Wait()
+		if err := s.http.Serve(fast); !errors.Is(err, http.ErrServerClosed) && !s.closing.Load() {
 			s.gw.log.Error("listener ended", "listener", s.name, "error", err)
 		}
 	})
 	s.gw.log.Info("listener bound", "listener", s.name, "address", s.socket.Addr().String())
 }
-
-// handshake is what a TLS connection keeps in its context, under handshakeKey.
-type handshake struct {
-	chain    string // the name of its filter chain
-	verified bool   // that chain demanded a client certificate
-}
-
-type handshakeKey struct{}
 
 // verifiedBy reports whether a connection meets a filter chain's demand for client certificates. It
 // does not if the demand is newer than the connection.
@@ -158,8 +141,8 @@ func (s *listenerServer) tlsConfig(hello *tls.ClientHelloInfo) (*tls.Config, err
 	if chain == nil || chain.tls == nil {
 		return nil, errNoServerName
 	}
-	if h, ok := hello.Context().Value(handshakeKey{}).(*handshake); ok {
-		*h = handshake{chain.name, chain.tls.require}
+	if h, ok := hello.Conn.(*handshake); ok {
+		h.chain, h.verified = chain.name, chain.tls.require
 	}
 	return chain.tls.configFor(t)
 }

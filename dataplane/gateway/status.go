@@ -74,6 +74,9 @@ func (g *Gateway) handleReady(w http.ResponseWriter, _ *http.Request) {
 // notReady returns why the gateway must not get traffic, "" if it may. A refused update of
 // something that is in service does not count: the previous version serves.
 func (g *Gateway) notReady() string {
+	if g.stopping.Load() {
+		return "the gateway is shutting down"
+	}
 	s := g.client.Status()
 	if !s.Configured {
 		return "no configuration has been received yet"

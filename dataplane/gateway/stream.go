@@ -295,11 +295,13 @@ func (s *streamServer) dial(t *table, chain *streamChain) (net.Conn, *host) {
 	if !found {
 		return nil, nil
 	}
+	var tried []*host
 	for range chain.maxAttempts {
-		h := c.set.Load().pick(0, false, 0)
+		h := c.set.Load().pickOther(0, false, tried)
 		if h == nil {
 			return nil, nil
 		}
+		tried = append(tried, h)
 		h.requests.Add(1)
 		d := dialer{gw: s.gw, lifetime: s.ctx, timeout: c.cfg.connectTimeout, tls: c.cfg.transport.tls}
 		ctx := s.ctx

@@ -55,7 +55,7 @@ envoy.extensions.upstreams.http.v3.HttpProtocolOptions.OutlierDetection: error_m
 envoy.config.common.matcher.v3.MatchPredicate: http_response_headers_match
 envoy.config.common.matcher.v3.HttpHeadersMatch: headers
 envoy.extensions.upstreams.http.v3.HttpProtocolOptions.ExplicitHttpConfig: http_protocol_options http2_protocol_options
-envoy.config.core.v3.Http1ProtocolOptions: accept_http_10 default_host_for_http_10
+envoy.config.core.v3.Http1ProtocolOptions: accept_http_10 default_host_for_http_10 allow_custom_methods ignore_http_11_upgrade
 envoy.config.core.v3.Http2ProtocolOptions: max_concurrent_streams initial_stream_window_size initial_connection_window_size
 envoy.config.core.v3.HttpProtocolOptions: idle_timeout max_requests_per_connection max_headers_count max_response_headers_kb max_stream_duration
 envoy.config.core.v3.UpstreamHttpProtocolOptions: auto_sni auto_san_validation
@@ -115,7 +115,7 @@ opentelemetry.proto.common.v1.KeyValueList: values
 opentelemetry.proto.common.v1.KeyValue: key value
 opentelemetry.proto.common.v1.AnyValue: string_value
 envoy.extensions.filters.network.http_connection_manager.v3.LocalReplyConfig: mappers
-envoy.extensions.filters.network.http_connection_manager.v3.ResponseMapper: filter status_code body body_format_override
+envoy.extensions.filters.network.http_connection_manager.v3.ResponseMapper: filter headers_to_add status_code body body_format_override
 envoy.config.accesslog.v3.AccessLogFilter: status_code_filter and_filter response_flag_filter extension_filter metadata_filter
 envoy.config.accesslog.v3.AndFilter: filters
 envoy.config.accesslog.v3.ResponseFlagFilter: flags
@@ -162,12 +162,15 @@ envoy.config.route.v3.RouteAction.RequestMirrorPolicy: cluster runtime_fraction 
 envoy.config.route.v3.RouteAction.UpgradeConfig: upgrade_type enabled
 envoy.config.route.v3.RouteAction.HashPolicy: header cookie connection_properties query_parameter terminal
 envoy.config.route.v3.RouteAction.HashPolicy.Header: header_name regex_rewrite
-envoy.config.route.v3.RouteAction.HashPolicy.Cookie: name
+envoy.config.route.v3.RouteAction.HashPolicy.Cookie: name ttl path attributes
+envoy.config.route.v3.RouteAction.HashPolicy.CookieAttribute: name value
 envoy.config.route.v3.RouteAction.HashPolicy.ConnectionProperties: source_ip
 envoy.config.route.v3.RouteAction.HashPolicy.QueryParameter: name
 envoy.config.route.v3.WeightedCluster: clusters
 envoy.config.route.v3.WeightedCluster.ClusterWeight: name weight request_headers_to_add request_headers_to_remove response_headers_to_add response_headers_to_remove
-envoy.config.route.v3.RetryPolicy: retry_on num_retries per_try_timeout per_try_idle_timeout retriable_status_codes retry_back_off retry_host_predicate host_selection_retry_max_attempts
+envoy.config.route.v3.RetryPolicy: retry_on num_retries per_try_timeout per_try_idle_timeout retriable_status_codes retry_back_off retry_host_predicate host_selection_retry_max_attempts retry_priority
+envoy.config.route.v3.RetryPolicy.RetryPriority: name typed_config
+envoy.extensions.retry.priority.previous_priorities.v3.PreviousPrioritiesConfig: update_frequency
 envoy.config.route.v3.RetryPolicy.RetryBackOff: base_interval max_interval
 envoy.config.route.v3.RetryPolicy.RetryHostPredicate: name typed_config
 envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate:

@@ -19,6 +19,7 @@ type table struct {
 	clusters     *iradix.Tree[*cluster]
 	extensions   *iradix.Tree[*extensionConfig]
 	secrets      *iradix.Tree[*secret]
+	rollout      rolloutSide
 }
 
 func emptyTable() *table {

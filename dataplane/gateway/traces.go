@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -13,18 +12,15 @@ import (
 	"strconv"
 	"strings"
 
-	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	tracev3 "github.com/envoyproxy/go-control-plane/envoy/config/trace/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	detectorsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/tracers/opentelemetry/resource_detectors/v3"
 	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
 	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
-	resourcev1 "go.opentelemetry.io/proto/otlp/resource/v1"
 	otlpv1 "go.opentelemetry.io/proto/otlp/trace/v1"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/otlp"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -80,10 +76,6 @@ func (g *Gateway) newTracer(m *hcmv3.HttpConnectionManager_Tracing) (*tracer, er
 	if name := config.GetSampler().GetName(); name != wire.TraceSampler {
 		return nil, fmt.Errorf("sampler %q is not supported", name)
 	}
-	to := config.GetHttpService().GetHttpUri()
-	if to == nil {
-		return nil, errors.New("only an http_service is supported")
-	}
 	t := &tracer{}
 	var err error
 	if t.name, err = newText(m.GetOperation()); err != nil {
@@ -92,36 +84,17 @@ func (g *Gateway) newTracer(m *hcmv3.HttpConnectionManager_Tracing) (*tracer, er
 	if t.attributes, err = newAttributes(append(slices.Clone(ownAttributes), m.GetCustomTags()...)); err != nil {
 		return nil, err
 	}
-	resource, err := g.newResource(config)
-	if err != nil {
-		return nil, err
-	}
-	w := traceWriter{gw: g, to: collector{url: to.GetUri(), cluster: to.GetCluster(), timeout: to.GetTimeout().AsDuration()}, resource: resource, headers: headerLines(config.GetHttpService().GetRequestHeadersToAdd())}
-	t.to = g.writers.get(w, w, g.log)
-	return t, nil
-}
-
-// newResource encodes what all spans have in common.
-func (g *Gateway) newResource(config *tracev3.OpenTelemetryConfig) (string, error) {
-	texts := map[string]string{}
+	resource := map[string]string{}
 	for _, d := range config.GetResourceDetectors() {
 		static := &detectorsv3.StaticConfigResourceDetectorConfig{}
 		if err := d.GetTypedConfig().UnmarshalTo(static); err != nil {
-			return "", err
+			return nil, err
 		}
-		maps.Copy(texts, static.GetAttributes())
+		maps.Copy(resource, static.GetAttributes())
 	}
-	texts["service.name"] = config.GetServiceName()
-	r := &resourcev1.Resource{}
-	for _, key := range slices.Sorted(maps.Keys(texts)) {
-		r.Attributes = append(r.Attributes, textAttribute(key, texts[key]))
-	}
-	b, err := proto.Marshal(r)
-	return string(b), err
-}
-
-func textAttribute(key, value string) *commonv1.KeyValue {
-	return &commonv1.KeyValue{Key: key, Value: &commonv1.AnyValue{Value: &commonv1.AnyValue_StringValue{StringValue: strings.ToValidUTF8(value, "\uFFFD")}}}
+	resource["service.name"] = config.GetServiceName()
+	t.to, err = g.newCollector(config.GetHttpService(), resource)
+	return t, err
 }
 
 func newAttributes(tags []*tracingv3.CustomTag) ([]attribute, error) {
@@ -209,20 +182,12 @@ func (s *span) tell(h http.Header) {
 	h["Traceparent"] = []string{"00-" + hex.EncodeToString(s.trace[:]) + "-" + hex.EncodeToString(s.id[:]) + flags}
 }
 
-// Field numbers of OTLP's messages.
-const (
-	spansField         protowire.Number = 2 // ScopeSpans
-	resourceField      protowire.Number = 1 // ResourceSpans
-	scopeSpansField    protowire.Number = 2 // ResourceSpans
-	resourceSpansField protowire.Number = 1 // ExportTraceServiceRequest
-)
-
-// appendLine appends the request's span as a field of ScopeSpans.
+// appendLine appends the request's span.
 func (t *tracer) appendLine(b []byte, x *exchange) []byte {
 	s := &otlpv1.Span{
 		TraceId: x.span.trace[:], SpanId: x.span.id[:], TraceState: x.span.state, Name: t.name(x), Kind: otlpv1.Span_SPAN_KIND_SERVER,
 		StartTimeUnixNano: uint64(x.started.UnixNano()), EndTimeUnixNano: uint64(x.gw.now().UnixNano()),
-		Attributes: []*commonv1.KeyValue{textAttribute("node_id", x.gw.cfg.NodeID), textAttribute("http.url", x.scheme+"://"+x.host+requestedURI(x))},
+		Attributes: []*commonv1.KeyValue{otlp.Attribute("node_id", x.gw.cfg.NodeID), otlp.Attribute("http.url", x.scheme+"://"+x.host+requestedURI(x))},
 	}
 	if x.span.child {
 		s.ParentSpanId = x.span.parent[:]
@@ -233,44 +198,9 @@ func (t *tracer) appendLine(b []byte, x *exchange) []byte {
 	for _, list := range [][]attribute{t.attributes, x.route.attributes} {
 		for _, a := range list {
 			if value := a.value(x); value != "" {
-				s.Attributes = append(s.Attributes, textAttribute(a.key, value))
+				s.Attributes = append(s.Attributes, otlp.Attribute(a.key, value))
 			}
 		}
 	}
-	encoded, err := proto.Marshal(s)
-	if err != nil {
-		return b // never: all texts are UTF-8
-	}
-	return appendField(b, spansField, encoded)
-}
-
-func appendField(b []byte, number protowire.Number, value []byte) []byte {
-	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), value)
-}
-
-// traceWriter sends each write, which is the fields of a ScopeSpans, in a request.
-type traceWriter struct {
-	gw       *Gateway
-	to       collector
-	resource string // encoded
-	headers  string // a line for each
-}
-
-func headerLines(headers []*corev3.HeaderValueOption) string {
-	var b strings.Builder
-	for _, h := range headers {
-		b.WriteString(h.GetHeader().GetKey() + ":" + h.GetHeader().GetValue() + "\n")
-	}
-	return b.String()
-}
-
-// Write implements io.Writer.
-func (w traceWriter) Write(spans []byte) (int, error) {
-	header := http.Header{"Content-Type": {"application/x-protobuf"}}
-	for line := range strings.Lines(w.headers) {
-		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
-		header.Set(name, value)
-	}
-	all := appendField(appendField(nil, resourceField, []byte(w.resource)), scopeSpansField, spans)
-	return len(spans), w.gw.post(w.to, header, appendField(nil, resourceSpansField, all))
+	return otlp.Append(b, s)
 }

@@ -40,7 +40,7 @@ func fingerprintOf(m proto.Message) string {
 type transport struct {
 	cfg    *transportConfig
 	rt     *http.Transport
-	direct *direct         // for requests without a body; nil for others than plaintext HTTP/1.1
+	direct *direct         // for requests with a small body or none; nil for others than plaintext HTTP/1.1
 	checks *http.Transport // for active checks
 	refs   atomic.Int64
 	cancel context.CancelFunc

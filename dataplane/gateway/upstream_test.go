@@ -515,7 +515,7 @@ func TestRetry_LongBodyIsSentOnce(t *testing.T) {
 func TestForward_Timeouts(t *testing.T) {
 	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/trickle" {
-			for range 14 {
+			for range 45 {
 				_, _ = io.WriteString(w, "x")
 				_ = http.NewResponseController(w).Flush()
 				sleep(r.Context(), 50*time.Millisecond)
@@ -536,11 +536,11 @@ func TestForward_Timeouts(t *testing.T) {
 		return `{"match":{"prefix":"` + prefix + `"},"route":{"cluster":"c",` + fields + `}}`
 	}
 	l := newLab(t, append(edsCluster("c", slow.URL), catchAll(
-		timeout("/overall", `"timeout":"0.1s"`), timeout("/idle", `"timeout":"0s","idleTimeout":"0.1s"`), timeout("/half", `"timeout":"0s","idleTimeout":"0.1s"`),
+		timeout("/overall", `"timeout":"0.1s"`), timeout("/idle", `"timeout":"0s","idleTimeout":"0.1s"`), timeout("/half", `"timeout":"0s","idleTimeout":"2s"`),
 		timeout("/pertry", `"timeout":"0s","retryPolicy":{"retryOn":"reset","numRetries":1,"perTryTimeout":"0.1s","retryBackOff":{"baseInterval":"0.001s"}}`),
-		timeout("/trickle", `"timeout":"0s","idleTimeout":"0.6s"`)))...)
+		timeout("/stalled", `"timeout":"0s","idleTimeout":"2s"`), timeout("/trickle", `"timeout":"0s","idleTimeout":"2s"`)))...)
 	for target, want := range map[string]string{
-		"/overall": "504 upstream request timeout", "/idle": "504 stream timeout", "/pertry": "504 upstream request timeout", "/trickle": "200 xxxxxxxxxxxxxx",
+		"/overall": "504 upstream request timeout", "/idle": "504 stream timeout", "/pertry": "504 upstream request timeout", "/trickle": "200 " + strings.Repeat("x", 45),
 	} {
 		a := l.do("GET", target)
 		if got := fmt.Sprint(a.status, " ", a.body); got != want {
@@ -555,7 +555,7 @@ func TestForward_Timeouts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := io.WriteString(conn, "POST /idle HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhe"); err != nil {
+	if _, err := io.WriteString(conn, "POST /stalled HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhe"); err != nil {
 		t.Fatal(err)
 	}
 	b := make([]byte, 12)
@@ -748,7 +748,7 @@ func TestPriorities_Load(t *testing.T) {
 	} {
 		s := &hostSet{priorities: make([]priorityLevel, 2), load: make([]int, 2)}
 		for p := range s.priorities {
-			s.priorities[p].all = randomBalancer{}
+			s.priorities[p].all = pool{balancer: randomBalancer{}}
 		}
 		s.spread(test.availability, min(100, test.availability[0]+test.availability[1]))
 		if !slices.Equal(s.load, test.want) {
@@ -758,3 +758,10 @@ func TestPriorities_Load(t *testing.T) {
 }
 
 const sickCheck = `"healthChecks":[{"timeout":"30s","interval":"0.02s","unhealthyThreshold":1,"healthyThreshold":1,"httpHealthCheck":{"path":"/"}}],"commonLbConfig":{"healthyPanicThreshold":{"value":1}}`
+
+func TestRetry_AfterAConnectTimeout(t *testing.T) {
+	policy := &retryPolicy{on: map[string]bool{"connect-failure": true}}
+	if !policy.shouldRetry(&outcome{failure: errTimeout}, false) {
+		t.Error("a request that could not connect in time is not retried")
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+
+	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 // upstreamTLS is a compiled UpstreamTlsContext.
@@ -103,7 +105,7 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 	if target.address != "" {
 		addr = target.address
 	}
-	conn, err := (&net.Dialer{KeepAlive: 30 * time.Second}).DialContext(ctx, network, addr)
+	conn, err := (&net.Dialer{KeepAlive: 30 * time.Second, Control: ttlguard.Lower}).DialContext(ctx, network, addr)
 	if err != nil || d.tls == nil {
 		return conn, err
 	}

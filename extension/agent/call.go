@@ -44,6 +44,9 @@ func (p processor) Process(stream extprocv3.ExternalProcessor_ProcessServer) (er
 		}
 	}
 	first, err := stream.Recv()
+	if first.GetRequestBody() != nil {
+		return countBody(stream, steps, first.GetRequestBody())
+	}
 	if err != nil || first.GetRequestHeaders() == nil || len(steps) == 0 {
 		return errEnded
 	}
@@ -51,7 +54,7 @@ func (p processor) Process(stream extprocv3.ExternalProcessor_ProcessServer) (er
 	defer c.r.Done()
 	if !first.GetRequestHeaders().GetEndOfStream() && !c.r.Upgrade {
 		c.r.ReadBody = c.readBody
-	} else if c.r.Upgrade && strings.Trim(c.r.Header.Get("Content-Length"), "0") != "" { // Envoy has dropped Transfer-Encoding
+	} else if c.r.Upgrade && (strings.Trim(c.r.Header.Get("Content-Length"), "0") != "" || c.r.Header.Get(wire.ChunkedHeader) != "") {
 		c.r.ReadBody = extension.UpgradeBody
 	}
 	if passed, err := c.request(steps); err != nil || !passed {
@@ -143,12 +146,7 @@ func (c *call) request(steps extension.Steps) (passed bool, err error) {
 	r := c.r
 	header, query := r.Header.Clone(), r.Query
 	if answer := c.run(steps); answer != nil {
-		return false, c.stream.Send(&extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ImmediateResponse{
-			ImmediateResponse: &extprocv3.ImmediateResponse{
-				Status:  &typev3.HttpStatus{Code: typev3.StatusCode(answer.Status)},
-				Headers: mutation(nil, answer.Header), Body: answer.Body, Details: wire.PluginAnswered,
-			},
-		}})
+		return false, c.stream.Send(immediate(answer))
 	}
 	changes := &extprocv3.CommonResponse{}
 	if body, set := r.NewBody(); set {
@@ -173,6 +171,16 @@ func (c *call) request(steps extension.Steps) (passed bool, err error) {
 	return true, c.stream.Send(reply)
 }
 
+// immediate has Envoy send the client a response in place of the upstream's.
+func immediate(answer *extension.Response) *extprocv3.ProcessingResponse {
+	return &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ImmediateResponse{
+		ImmediateResponse: &extprocv3.ImmediateResponse{
+			Status:  &typev3.HttpStatus{Code: typev3.StatusCode(answer.Status)},
+			Headers: mutation(nil, answer.Header), Body: answer.Body, Details: wire.PluginAnswered,
+		},
+	}}
+}
+
 // response follows the response for as long as a step has use for it.
 func (c *call) response() error {
 	resp := &extension.Response{}
@@ -188,9 +196,11 @@ func (c *call) response() error {
 			reply = c.responseHeaders(resp, m.GetResponseHeaders())
 		case m.GetResponseBody() != nil:
 			reply, err = c.responseBody(resp, m.GetResponseBody())
-		case resp.Rewrites():
-			err = errors.New("cannot rewrite a body that has trailers")
 		default:
+			if resp.Rewrites() { // the trailers end the body
+				reply, _ = c.responseBody(resp, nil) // nothing is never too large
+				err = c.stream.Send(reply)
+			}
 			reply = &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseTrailers{ResponseTrailers: &extprocv3.TrailersResponse{}}}
 		}
 		if err != nil {
@@ -223,17 +233,25 @@ func (c *call) responseHeaders(resp *extension.Response, m *extprocv3.HttpHeader
 		reply.ModeOverride = withResponse()
 		reply.ModeOverride.ResponseBodyMode = filterv3.ProcessingMode_STREAMED
 	}
+	if resp.Rewrites() { // only this mode takes a body after Envoy has sent the trailers
+		reply.ModeOverride.ResponseBodyMode = filterv3.ProcessingMode_FULL_DUPLEX_STREAMED
+	}
 	return reply
 }
 
+// responseBody passes a part of the body through the steps. m is nil where trailers end the body.
 func (c *call) responseBody(resp *extension.Response, m *extprocv3.HttpBody) (*extprocv3.ProcessingResponse, error) {
-	c.startWork()
-	defer c.stopWork()
 	rewrites := resp.Rewrites()
-	part, err := resp.Pass(m.GetBody(), m.GetEndOfStream())
+	if !rewrites { // Envoy has no timeout in the other mode
+		c.startWork()
+		defer c.stopWork()
+	}
+	part, err := resp.Pass(m.GetBody(), m == nil || m.GetEndOfStream())
 	changes := &extprocv3.CommonResponse{}
 	if rewrites {
-		changes.BodyMutation = newBody(part)
+		changes.BodyMutation = &extprocv3.BodyMutation{Mutation: &extprocv3.BodyMutation_StreamedResponse{
+			StreamedResponse: &extprocv3.StreamedBodyResponse{Body: part, EndOfStream: m.GetEndOfStream()},
+		}}
 	}
 	return &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseBody{ResponseBody: &extprocv3.BodyResponse{Response: changes}}}, err
 }

@@ -54,6 +54,9 @@ func mutation(from, to http.Header) *extprocv3.HeaderMutation {
 		}
 	}
 	for name, values := range to {
+		if from == nil && name == "Content-Type" && values == nil {
+			values = []string{""} // Envoy would label an answer without a type as text/plain
+		}
 		if slices.Equal(values, from[name]) {
 			continue
 		}

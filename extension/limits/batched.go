@@ -104,7 +104,7 @@ func (b *batched) sync(ctx context.Context) {
 			delete(b.callers, k)
 			continue
 		}
-		sent[c] = report{k, b.redis.script.EvalSha(ctx, pipe, b.redis.name(k), b.redis.window(k, c.unsent, 0)...)}
+		sent[c] = report{k, b.redis.script.EvalSha(ctx, pipe, b.redis.name(k), withTime(b.redis.window(k, c.unsent, 0))...)}
 		c.unsent, c.active = 0, false
 	}
 	b.mu.Unlock()

@@ -1,7 +1,8 @@
--- Counts a request under KEYS[1], by Redis's clock. ARGV is the plugin's name and its numbers.
+-- Counts a request under KEYS[1], by Redis's clock. ARGV is the plugin's name, its numbers, and the
+-- data plane's time in milliseconds, which is used if an ACL denies TIME.
 -- Returns whether the request passes (1 or 0), how many more would, and a time in milliseconds.
-local key, clock = KEYS[1], redis.call('TIME')
-local now = clock[1] * 1000 + clock[2] / 1000
+local key, clock = KEYS[1], redis.pcall('TIME')
+local now = clock.err and tonumber(ARGV[#ARGV]) or clock[1] * 1000 + clock[2] / 1000
 local plugins = {}
 
 -- A window begins with its first request. A sliding one also counts the part of the window before it
@@ -18,7 +19,7 @@ plugins['limit-count'] = function(size, length, sliding, passed, asked)
   local taken = math.min(asked, left)
   if passed + taken > 0 then
     redis.call('HSET', key, 'ends', ends, 'used', used + passed + taken, 'before', before)
-    redis.call('PEXPIREAT', key, ends + sliding * length)
+    redis.call('PEXPIRE', key, math.ceil(ends - now) + sliding * length)
   end
   return {taken, left - taken, math.ceil(ends - now)}
 end
@@ -38,7 +39,7 @@ end
 -- Running requests by their start. Those of a data plane that died leave after `ttl`.
 plugins['limit-conn'] = function(size, ttl, request)
   redis.call('ZREMRANGEBYSCORE', key, 0, now - ttl)
-  if redis.call('ZCARD', key) >= size then
+  if redis.call('ZCARD', key) >= size and not redis.call('ZSCORE', key, request) then -- the call may be a retry
     return {0, 0, 0}
   end
   redis.call('ZADD', key, now, request)

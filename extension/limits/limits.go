@@ -58,18 +58,21 @@ func (all *limits) reader(plugin string) func(string, []byte) (any, error) {
 		case wire.PolicyGroup:
 			l.store = all.leases.store(plugin, &l.Limit)
 		case wire.PolicyRedis, wire.PolicyCluster, wire.PolicySentinel:
-			direct := all.clients.store(all.host.Group, plugin, &l.Limit, all.ends)
+			direct := all.clients.store(all.host, plugin, &l.Limit, all.ends)
 			if l.store = direct; l.SyncInterval > 0 {
 				l.store = newBatched(direct)
 			}
 		default:
 			return nil, fmt.Errorf("this release has no policy %q; upgrade it", l.Policy)
 		}
+		for _, result := range []string{"passed", "refused", "failed"} {
+			all.requests.WithLabelValues(plugin, l.Policy, result) // starts at 0, so that an alert sees the first increase
+		}
 		return l, nil
 	}
 }
 
-// consumerLimit names the limit of a consumer. As a step it applies that of the request's consumer.
+// consumerLimit names the limit-count of a consumer. As a step it applies the limits of the request's consumer.
 type consumerLimit struct {
 	all *limits
 	id  string
@@ -77,16 +80,20 @@ type consumerLimit struct {
 
 // Request implements extension.Step.
 func (c *consumerLimit) Request(ctx context.Context, r *extension.Request) *extension.Response {
-	if own := c.all.ofConsumer(r); own != nil {
-		if l, shared := c.all.host.Get(limitCount, own.id).(*limit); shared {
-			return l.Request(ctx, r)
+	for _, plugin := range [...]string{limitCount, limitReq} {
+		if l, shared := c.all.host.Get(plugin, c.all.ownerOf(plugin, r)).(*limit); shared {
+			if refusal := l.Request(ctx, r); refusal != nil {
+				return refusal
+			}
 		}
 	}
 	return nil
 }
 
-// ofConsumer returns nil unless the request's consumer has a limit.
-func (all *limits) ofConsumer(r *extension.Request) *consumerLimit {
-	c, _ := all.host.Get(wire.ConsumerLimit, r.Consumer()).(*consumerLimit)
-	return c
+// ownerOf returns the id of the limit that the request's consumer has in place of the route's, or "".
+func (all *limits) ownerOf(plugin string, r *extension.Request) string {
+	if c, found := all.host.Get(wire.ConsumerLimit, r.Consumer()).(*consumerLimit); found && plugin == limitCount {
+		return c.id
+	}
+	return r.Header.Get(wire.OwnLimitHeader + plugin)
 }

@@ -6,9 +6,11 @@ import (
 	_ "embed" // the script
 	"encoding/hex"
 	"fmt"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -24,9 +26,9 @@ type redisStore struct {
 	ends           background
 }
 
-func (cs *redisClients) store(group, plugin string, config *wire.Limit, ends background) *redisStore {
-	s := &redisStore{script: redis.NewScript(countersScript), plugin: plugin, prefix: "muster:" + group + ":" + plugin + ":", config: config, ends: ends}
-	s.client = cs.use(config.Policy, config.Redis)
+func (cs *redisClients) store(h *extension.Host, plugin string, config *wire.Limit, ends background) *redisStore {
+	s := &redisStore{script: redis.NewScript(countersScript), plugin: plugin, prefix: "muster:" + h.Group + ":" + plugin + ":", config: config, ends: ends}
+	s.client = cs.use(h, config.Policy, config.Redis)
 	return s
 }
 
@@ -46,18 +48,19 @@ func (s *redisStore) take(ctx context.Context, k key) (verdict, error) {
 	c, name := s.config, s.name(k)
 	switch s.plugin {
 	case limitCount:
-		return verdictOf(s.script.Run(ctx, s.client, name, s.window(k, 0, 1)...))
+		return s.count(ctx, name, s.window(k, 0, 1)...)
 	case limitReq:
-		return verdictOf(s.script.Run(ctx, s.client, name, limitReq, c.Rate, c.Burst))
+		return s.count(ctx, name, limitReq, c.Rate, c.Burst)
 	}
 	request := "r" + rand.Text()
-	v, err := verdictOf(s.script.Run(ctx, s.client, name, limitConn, c.Conn+int64(c.Burst), c.KeyTTL*1000, request))
+	v, err := s.count(ctx, name, limitConn, c.Conn+int64(c.Burst), c.KeyTTL*1000, request)
 	if v.passed || err != nil { // after an error Redis may have counted it
 		s.client.hold() // the request may outlast the configuration
 		end := func() {
 			ctx, cancel := s.bound(ctx)
 			defer cancel()
-			s.client.ZRem(ctx, name[0], request) // if this fails, key_ttl ends the request
+			// If this fails, key_ttl ends the request.
+			_ = s.client.call(ctx, func() error { return s.client.ZRem(ctx, name[0], request).Err() })
 			_ = s.client.release()
 		}
 		// The embedded gateway sends the end of a response only after this.
@@ -65,6 +68,18 @@ func (s *redisStore) take(ctx context.Context, k key) (verdict, error) {
 	}
 	return v, err
 }
+
+// count runs the script.
+func (s *redisStore) count(ctx context.Context, name []string, args ...any) (v verdict, err error) {
+	err = s.client.call(ctx, func() error {
+		v, err = verdictOf(s.script.Run(ctx, s.client, name, withTime(args)...))
+		return err
+	})
+	return v, err
+}
+
+// withTime completes the script's arguments.
+func withTime(args []any) []any { return append(args, time.Now().UnixMilli()) }
 
 func (s *redisStore) slides() bool { return s.config.WindowType == "sliding" }
 

@@ -77,6 +77,7 @@ func (s server) limit(policy string) wire.Limit {
 type plane struct {
 	t    *testing.T
 	step extension.Step
+	host *extension.Host
 }
 
 func newPlane(t *testing.T, group, plugin string, l wire.Limit) plane {
@@ -87,7 +88,7 @@ func newPlane(t *testing.T, group, plugin string, l wire.Limit) plane {
 	var running sync.WaitGroup
 	running.Go(func() { h.Run(t.Context()) })
 	t.Cleanup(running.Wait)
-	return plane{t, h.Get(plugin, "route/r").(extension.Step)}
+	return plane{t, h.Get(plugin, "route/r").(extension.Step), h}
 }
 
 // send returns the status of a request, which runs until the test ends.

@@ -1,20 +1,31 @@
 package limits
 
 import (
+	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"io"
+	"net"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
+	"golang.org/x/sync/singleflight"
 
+	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/wire"
 )
 
 // silenceRedis keeps go-redis from writing a line to stderr for each failed request. It has one logger
 // for the whole process.
 var silenceRedis = sync.OnceFunc(logging.Disable)
+
+// connectionLifetime makes busy connections follow a DNS name or a load balancer, too.
+const connectionLifetime = 5 * time.Minute
 
 // redisClients lets limits with the same settings share connections.
 type redisClients struct {
@@ -24,13 +35,16 @@ type redisClients struct {
 
 type redisClient struct {
 	redis.UniversalClient
-	all   *redisClients
-	name  string
-	users int // guarded by all.mu
+	all     *redisClients
+	name    string
+	dialer  *redisDialer
+	report  func(error)        // the outcome of a call
+	reloads singleflight.Group // of a cluster's slot map
+	users   int                // guarded by all.mu
 }
 
 // use returns a client, which connects when it is first needed. The caller releases it.
-func (cs *redisClients) use(policy string, r wire.Redis) *redisClient {
+func (cs *redisClients) use(h *extension.Host, policy string, r wire.Redis) *redisClient {
 	name := fmt.Sprintf("%s %#v", policy, r)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -39,11 +53,28 @@ func (cs *redisClients) use(policy string, r wire.Redis) *redisClient {
 	}
 	c := cs.open[name]
 	if c == nil {
-		c = &redisClient{UniversalClient: newRedis(policy, r), all: cs, name: name}
+		dialer, address := &redisDialer{timeout: milliseconds(r.ConnectTimeout)}, strings.Join(r.Addresses, ",")
+		if r.TLS {
+			dialer.tls = &tls.Config{InsecureSkipVerify: !r.Verify}
+		}
+		c = &redisClient{
+			UniversalClient: newRedis(policy, r, dialer), all: cs, name: name, dialer: dialer,
+			report: func(err error) { h.ReportDependency("redis", address, withoutArguments(err)) },
+		}
 		cs.open[name] = c
 	}
 	c.users++
 	return c
+}
+
+// withoutArguments removes the arguments that Redis quotes after an unknown command, which may be AUTH.
+func withoutArguments(err error) error {
+	if err != nil {
+		if message, _, quotes := strings.Cut(err.Error(), ", with args"); quotes {
+			return errors.New(message)
+		}
+	}
+	return err
 }
 
 // hold adds a user.
@@ -61,21 +92,62 @@ func (c *redisClient) release() error {
 		return nil
 	}
 	delete(c.all.open, c.name)
+	c.report(nil) // nothing depends on it any more
 	return c.Close()
 }
 
-func newRedis(policy string, r wire.Redis) redis.UniversalClient {
+// call runs a command. If the connection was dead or led to a server that is no longer the master, it
+// runs the command once more on a new connection. Redis may then count a request twice, as it would if
+// the client had to repeat the request.
+func (c *redisClient) call(ctx context.Context, command func() error) error {
+	generation := c.dialer.generation.Load()
+	err := command()
+	if err != nil && c.reconnect(ctx, generation, err) && ctx.Err() == nil {
+		err = command()
+	}
+	c.report(err)
+	return err
+}
+
+// reconnect prepares for the next command after an error on a connection of a generation. It reports
+// whether repeating the command could help.
+func (c *redisClient) reconnect(ctx context.Context, generation uint64, err error) bool {
+	var network *net.OpError
+	unreachable := errors.As(err, &network) && network.Op == "dial"
+	timedOut := errors.Is(err, context.DeadlineExceeded) || network != nil && network.Timeout()
+	// Redis before 7.0 wraps the error of a script's command in one of its own.
+	stale := strings.Contains(err.Error(), "READONLY ") || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	if stale || timedOut {
+		c.dialer.generation.CompareAndSwap(generation, generation+1) // the other connections are no better
+	}
+	cluster, isCluster := c.UniversalClient.(*redis.ClusterClient)
+	switch {
+	case !isCluster:
+		return stale
+	case timedOut:
+		cluster.ReloadState(ctx) // in the background
+		return false
+	case stale || unreachable:
+		// A replica may have taken over. ForEachMaster reloads the slot map, and waits for it.
+		_, err, _ := c.reloads.Do("", func() (any, error) {
+			return nil, cluster.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
+		})
+		return err == nil
+	}
+	return false
+}
+
+func newRedis(policy string, r wire.Redis, dialer *redisDialer) redis.UniversalClient {
 	silenceRedis()
 	o := &redis.UniversalOptions{
 		Addrs: r.Addresses, MasterName: r.Master, DB: r.Database,
 		Username: r.Username, Password: r.Password, SentinelUsername: r.SentinelUsername, SentinelPassword: r.SentinelPassword,
 		DialTimeout: milliseconds(r.ConnectTimeout), ReadTimeout: milliseconds(r.ReadTimeout), ContextTimeoutEnabled: true,
 		PoolSize: r.Pool, ConnMaxIdleTime: milliseconds(r.IdleTimeout),
-		MaxRetries: -1, // a second try could count a request twice
+		Dialer: dialer.dial, ConnMaxLifetime: connectionLifetime, ConnMaxLifetimeJitter: connectionLifetime / 5,
+		MaxRetries: -1, // see redisClient.call
 		Protocol:   2, DisableIdentity: true,
-	}
-	if r.TLS {
-		o.TLSConfig = &tls.Config{InsecureSkipVerify: !r.Verify}
 	}
 	// A request should not wait for more than one attempt to connect.
 	single := func(o *redis.Options) *redis.Client {

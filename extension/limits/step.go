@@ -53,7 +53,7 @@ type limit struct {
 
 // Request implements extension.Step.
 func (l *limit) Request(ctx context.Context, r *extension.Request) *extension.Response {
-	if l.OfRoute && l.all.ofConsumer(r) != nil {
+	if l.OfRoute && l.all.ownerOf(l.plugin, r) != "" {
 		return nil
 	}
 	lowest, size := verdict{passed: true, remaining: math.MaxInt64}, int64(0)
@@ -96,7 +96,7 @@ func (l *limit) keyOf(c *wire.LimitCounter, r *extension.Request) key {
 	text = binary.AppendVarint(text, c.Window)
 	found := len(c.By) == 0
 	for _, name := range c.By {
-		value := r.Var(name)
+		value := r.Key(name)
 		add(value)
 		found = found || value != ""
 	}

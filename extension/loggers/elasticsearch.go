@@ -1,12 +1,15 @@
 package loggers
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
 	"time"
+
+	"github.com/musterhq/muster/internal/push"
 )
 
 type elasticsearchLogger struct {
@@ -17,20 +20,38 @@ type elasticsearchLogger struct {
 	Auth  *struct{ Username, Password string }
 }
 
-func (c *elasticsearchLogger) open(*origin) store {
+func (c *elasticsearchLogger) open(in surroundings) store {
 	if c.Addr != "" {
 		c.Addrs = []string{c.Addr}
 	}
-	p := c.poster("application/x-ndjson", withPath(c.Addrs, "/_bulk")...)
-	if c.Auth != nil && p.header["Authorization"] == nil {
-		(&http.Request{Header: p.header}).SetBasicAuth(c.Auth.Username, c.Auth.Password)
+	header := c.header()
+	if c.Auth != nil && header["Authorization"] == nil {
+		(&http.Request{Header: header}).SetBasicAuth(c.Auth.Username, c.Auth.Password)
 	}
-	s := p.store(duration(c.Timeout, time.Second), lines, checkBulk)
+	s := c.store(in, time.Second, header, withPath(c.Addrs, "/_bulk"), func(ctx context.Context, to push.Target, batch []entry) error {
+		answer, err := to.Post(ctx, "application/x-ndjson", lines(batch))
+		if err != nil {
+			return err
+		}
+		return checkBulk(answer, batch)
+	})
+	// Data streams accept only create. Without an ID it does the same as index in other indexes.
 	s.head = func(v *view) string {
-		return `{"index":{"_index":` + string(encode(v.expand(withDate(c.Field.Index, v.Start.UTC())))) + "}}\n"
+		return `{"create":{"_index":` + string(encode(v.expand(withDate(c.Field.Index, v.Start.UTC())))) + "}}\n"
+	}
+	stream := dataStream.MatchString(c.Field.Index)
+	s.text = func(v *view, f formats) []byte {
+		fields := v.entry(f)
+		if fields["@timestamp"] == nil && (stream || len(f.Format) == 0) {
+			fields["@timestamp"] = v.Start.UTC().Format("2006-01-02T15:04:05.000Z")
+		}
+		return encode(fields)
 	}
 	return s
 }
+
+// dataStream matches the names that Elasticsearch makes data streams by default. These require @timestamp.
+var dataStream = regexp.MustCompile(`^logs-.*-`)
 
 var (
 	dateFormat = regexp.MustCompile(`\{[^}]*%[^}]*\}`)
@@ -50,7 +71,7 @@ func checkBulk(answer []byte, batch []entry) error {
 	var bulk struct {
 		Errors bool
 		Items  []struct {
-			Index struct {
+			Create struct {
 				Status int
 				Error  struct{ Type string } // its reason quotes the entry
 			}
@@ -64,7 +85,7 @@ func checkBulk(answer []byte, batch []entry) error {
 	}
 	rest := &partial{error: errors.New("entries were not indexed")}
 	for i, item := range bulk.Items {
-		switch status := item.Index.Status; {
+		switch status := item.Create.Status; {
 		case status < 300:
 			continue
 		case status == http.StatusTooManyRequests || status >= 500:
@@ -72,7 +93,7 @@ func checkBulk(answer []byte, batch []entry) error {
 		default:
 			rest.refused++
 		}
-		rest.error = fmt.Errorf("entries were not indexed: %d %.100s", item.Index.Status, item.Index.Error.Type)
+		rest.error = fmt.Errorf("entries were not indexed: %d %.100s", item.Create.Status, item.Create.Error.Type)
 	}
 	return rest
 }

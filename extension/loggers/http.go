@@ -1,16 +1,17 @@
 package loggers
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
-	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"sync/atomic"
 	"time"
+
+	"github.com/musterhq/muster/internal/push"
+	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 // httpConfig is what loggers that speak HTTP have in common.
@@ -20,81 +21,73 @@ type httpConfig struct {
 	Headers map[string]string `json:"headers"`
 }
 
-// maxAnswer bounds what is read of a store's response. Elasticsearch answers each entry.
-const maxAnswer = 8 << 20
+func (c httpConfig) header() http.Header {
+	h := http.Header{}
+	for name, value := range c.Headers {
+		h.Set(name, value)
+	}
+	return h
+}
+
+// postFunc sends a batch to one URL.
+type postFunc func(ctx context.Context, to push.Target, batch []entry) error
 
 // poster posts to one of several URLs, and turns to the next when that fails.
 type poster struct {
-	urls    []string
-	current atomic.Int64
-	header  http.Header
-	client  *http.Client
+	post      postFunc
+	report    func(address string, err error)
+	transport *http.Transport
+	targets   []push.Target
+	current   atomic.Int64
 }
 
-func (c httpConfig) poster(contentType string, urls ...string) *poster {
-	p := &poster{urls: urls, header: http.Header{"Content-Type": {contentType}, "User-Agent": {"muster"}}, client: &http.Client{
-		Transport: &http.Transport{
-			TLSClientConfig:     &tls.Config{InsecureSkipVerify: !c.Verify},
-			TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute,
-			MaxIdleConnsPerHost: parallelBatches, MaxConnsPerHost: parallelBatches,
-		},
-		// A redirect would lead entries and credentials elsewhere, or lose the body.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+// store gives each of the URLs the whole timeout, whose unit differs between plugins.
+func (c httpConfig) store(in surroundings, unit time.Duration, header http.Header, urls []string, post postFunc) store {
+	p := &poster{post: post, report: in.report, transport: &http.Transport{
+		DialContext:         (&net.Dialer{Control: ttlguard.Lower}).DialContext,
+		TLSClientConfig:     &tls.Config{InsecureSkipVerify: !c.Verify},
+		TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute,
+		MaxIdleConnsPerHost: parallelBatches, MaxConnsPerHost: parallelBatches,
 	}}
-	for name, value := range c.Headers {
-		p.header.Set(name, value)
+	s := store{send: p.send, close: p.transport.CloseIdleConnections, senders: parallelBatches, batchBytes: batchBytes}
+	s.place = header.Get("X-Scope-OrgID") + " "
+	for _, to := range urls {
+		p.targets = append(p.targets, push.Target{Transport: p.transport, URL: to, Header: header, Timeout: duration(c.Timeout, unit)})
+		s.timeout += duration(c.Timeout, unit)
+		if u, err := url.Parse(to); err == nil {
+			s.hosts = append(s.hosts, u.Host)
+			s.place += u.Path
+		}
 	}
-	return p
+	return s
 }
 
-// store posts each batch as one body. check, unless nil, reads the answer to a post that succeeded.
-func (p *poster) store(timeout time.Duration, body func([]entry) []byte, check func(answer []byte, batch []entry) error) store {
-	return store{
-		timeout: timeout, senders: parallelBatches, batchBytes: batchBytes, close: p.client.CloseIdleConnections,
-		send: func(ctx context.Context, batch []entry) error {
-			answer, err := p.post(ctx, body(batch))
-			if err != nil || check == nil {
+func (p *poster) send(ctx context.Context, batch []entry) (err error) {
+	at := p.current.Load()
+	for range p.targets {
+		err = p.post(ctx, p.targets[at], batch)
+		p.report(p.targets[at].URL, err)
+		if _, is := errors.AsType[*partial](err); is || err == nil {
+			return err
+		}
+		response, responded := errors.AsType[*push.Error](err)
+		if responded && response.Final() {
+			return &partial{error: err, refused: len(batch), tooLarge: response.Status == http.StatusRequestEntityTooLarge}
+		}
+		if responded && response.RetryAfter > 0 {
+			err = &partial{error: err, again: batch, wait: response.RetryAfter}
+			if response.Status == http.StatusTooManyRequests { // limits apply to the client, not to a node
 				return err
 			}
-			return check(answer, batch)
-		},
-	}
-}
-
-func (p *poster) post(ctx context.Context, body []byte) (answer []byte, err error) {
-	at := p.current.Load()
-	for range p.urls {
-		if answer, err = p.postTo(ctx, p.urls[at], body); err == nil {
-			return answer, nil
 		}
-		next := (at + 1) % int64(len(p.urls))
+		p.transport.CloseIdleConnections() // they may be dead too, or the name may have a new address
+		next := (at + 1) % int64(len(p.targets))
 		p.current.CompareAndSwap(at, next)
 		if at = next; ctx.Err() != nil {
 			break
 		}
 	}
-	if withURL, is := errors.AsType[*url.Error](err); is {
-		err = withURL.Err // the URL may hold a token
-	}
-	return nil, err
-}
-
-func (p *poster) postTo(ctx context.Context, to string, body []byte) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	req.Header = p.header
-	resp, err := p.client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	if resp.StatusCode >= 300 {
-		return nil, fmt.Errorf("%s responded with %d", req.URL.Host, resp.StatusCode)
-	}
-	return answer, err
+	return err
 }
 
 // lines writes each entry behind its head, and ends it with a newline.
@@ -135,14 +128,17 @@ type httpLogger struct {
 	Concat string `json:"concat_method"`
 }
 
-func (c *httpLogger) open(*origin) store {
+func (c *httpLogger) open(in surroundings) store {
 	contentType, body := "application/json", c.array
 	if c.Concat == "new_line" {
 		contentType, body = "text/plain", lines
 	}
-	p := c.poster(contentType, c.URI)
+	header := c.header()
 	if c.Auth != "" {
-		p.header.Set("Authorization", c.Auth)
+		header.Set("Authorization", c.Auth)
 	}
-	return p.store(duration(c.Timeout, time.Second), body, nil)
+	return c.store(in, time.Second, header, []string{c.URI}, func(ctx context.Context, to push.Target, batch []entry) error {
+		_, err := to.Post(ctx, contentType, body(batch))
+		return err
+	})
 }

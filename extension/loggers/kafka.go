@@ -1,10 +1,15 @@
 package loggers
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
+	"net"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -32,6 +37,8 @@ type kafkaLogger struct {
 	once   sync.Once
 	client *kgo.Client
 	err    error
+	// connectErr is the outcome of the last attempt to connect and log in.
+	connectErr atomic.Pointer[error]
 }
 
 type kafkaLogin struct{ Mechanism, User, Password string }
@@ -46,10 +53,17 @@ func (l *kafkaLogin) mechanism() sasl.Mechanism {
 	return plain.Auth{User: l.User, Pass: l.Password}.AsMechanism()
 }
 
-func (c *kafkaLogger) open(*origin) store {
-	s := store{send: c.send, close: c.close, timeout: duration(c.Timeout, time.Second), senders: parallelBatches, batchBytes: batchBytes}
+func (c *kafkaLogger) open(in surroundings) store {
+	s := store{close: c.close, timeout: duration(c.Timeout, time.Second), senders: parallelBatches, batchBytes: batchBytes}
+	s.hosts, s.place = c.seeds(), fmt.Sprint(c.Topic, " ", c.Format, " ", c.Size == 1)
+	seed := cmp.Or(s.hosts...)
+	s.send = func(ctx context.Context, batch []entry) error {
+		err := c.send(ctx, batch)
+		in.report(seed, err)
+		return err
+	}
 	if c.Format == "origin" {
-		s.text = func(v *view) []byte {
+		s.text = func(v *view, _ formats) []byte {
 			if c.Size == 1 {
 				return []byte(v.original())
 			}
@@ -71,24 +85,37 @@ func (c *kafkaLogger) options() []kgo.Opt {
 		kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(4 * parallelBatches),
 		kgo.ProduceRequestTimeout(timeout), kgo.RecordDeliveryTimeout(timeout), kgo.MetadataMinAge(time.Second),
 		kgo.ProducerBatchMaxBytes(16 << 20), // the broker's limit counts
+		// As in APISIX. Azure Event Hubs rejects the client's default, snappy.
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.SeedBrokers(c.seeds()...), kgo.WithHooks(c),
 	}
-	var seeds []string
-	var login *kafkaLogin
 	for _, b := range c.Brokers {
-		if seeds = append(seeds, b.hostPort()); login == nil {
-			login = b.Login
+		if b.Login != nil {
+			options = append(options, kgo.SASL(b.Login.mechanism()))
+			break
 		}
-	}
-	for host, port := range c.BrokerList {
-		seeds = append(seeds, address{host, port}.hostPort())
-	}
-	if login != nil {
-		options = append(options, kgo.SASL(login.mechanism()))
 	}
 	if c.TLS != nil {
 		options = append(options, kgo.DialTLSConfig(&tls.Config{InsecureSkipVerify: !c.TLS.Verify}))
 	}
-	return append(options, kgo.SeedBrokers(seeds...))
+	return options
+}
+
+func (c *kafkaLogger) seeds() (seeds []string) {
+	for _, b := range c.Brokers {
+		seeds = append(seeds, b.hostPort())
+	}
+	for host, port := range c.BrokerList {
+		seeds = append(seeds, address{host, port}.hostPort())
+	}
+	slices.Sort(seeds)
+	return seeds
+}
+
+// OnBrokerConnect implements kgo.HookBrokerConnect. The client retries connections until a message
+// times out, and that error lacks the cause.
+func (c *kafkaLogger) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	c.connectErr.Store(&err)
 }
 
 // send writes a batch as one message, as APISIX does.
@@ -104,15 +131,24 @@ func (c *kafkaLogger) send(ctx context.Context, batch []entry) error {
 	// ProduceSync would wait beyond ctx for a broker that hangs.
 	done := make(chan error, 1)
 	c.client.Produce(ctx, message, func(_ *kgo.Record, err error) { done <- err })
+	var err error
 	select {
-	case err := <-done:
-		if errors.Is(err, kerr.UnknownTopicID) { // the topic was made anew, and the client would keep its old id
-			c.client.PurgeTopicsFromProducing(c.Topic)
-		}
-		return err
+	case err = <-done:
 	case <-ctx.Done():
-		return ctx.Err()
+		err = ctx.Err()
 	}
+	switch cause := c.connectErr.Load(); {
+	case err == nil:
+	case errors.Is(err, kerr.MessageTooLarge), errors.Is(err, kerr.RecordListTooLarge):
+		return &partial{error: err, refused: len(batch), tooLarge: true}
+	case errors.Is(err, kerr.InvalidRecord), errors.Is(err, kerr.InvalidTopicException), errors.Is(err, kerr.InvalidTimestamp):
+		return &partial{error: err, refused: len(batch)}
+	case errors.Is(err, kerr.UnknownTopicID): // the topic was made anew, and the client would keep its old id
+		c.client.PurgeTopicsFromProducing(c.Topic)
+	case cause != nil && *cause != nil && !errors.Is(err, *cause):
+		return fmt.Errorf("%w; last connection: %w", err, *cause)
+	}
+	return err
 }
 
 func (c *kafkaLogger) close() {

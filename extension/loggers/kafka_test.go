@@ -3,16 +3,21 @@ package loggers
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -39,12 +44,52 @@ func TestKafka(t *testing.T) {
 		t.Errorf("the topic has %q, want %q", got, want)
 	}
 
+	rotated := producer("SCRAM-SHA-256", "CANARY", `"timeout": 1`)
+	rotated.logs(t, counts{pending: 1}, "/rotated")
+	// A broker rejects the login or closes the connection. Either says more than the message's timeout.
+	cause, reported := regexp.MustCompile("connection|SASL"), ""
+	for deadline := time.Now().Add(3 * time.Minute); !cause.MatchString(reported) && time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+		reported = fmt.Sprint(rotated.host.FailingDependencies())
+	}
+	if t.Log(reported); !cause.MatchString(reported) || strings.Contains(reported, "CANARY") {
+		t.Error("the report lacks the cause, or has the password")
+	}
+	rotated.reconfigure(t, "CANARY", "secret").logs(t, counts{sent: 1})
+
 	stop()
-	first.logs(t, counts{sent: 2, pending: 2}, "/e", "/f")
+	first.logs(t, counts{sent: 2, pending: 2}, "/e", strings.Repeat("/f", 100))
 	producer("PLAIN", "secret", `"timeout": 1, "max_retry_count": 0`).logs(t, counts{failed: 1}, "/never")
 	startBroker()
 	first.logs(t, counts{sent: 4})
-	consume(t, port, `=[{"uri":"/e"},{"uri":"/f"}]`)
+	consume(t, port, `=[{"uri":"/e"},{"uri":"`+strings.Repeat("/f", 100)+`"}]`)
+}
+
+func TestKafka_FollowsTheLeaderAndTellsErrorsApart(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(2), kfake.SeedTopics(1, "requests"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	_, port, _ := net.SplitHostPort(cluster.ListenAddrs()[0])
+	r := start(t, "kafka-logger", `"broker_list": {"127.0.0.1": %s}, "kafka_topic": "requests", "batch_max_size": 2, "max_retry_count": 100`, port)
+	defer r.stop()
+	r.logs(t, counts{sent: 2}, "/a", "/b")
+
+	if err := cluster.MoveTopicPartition("requests", 0, 1-cluster.LeaderFor("requests", 0)); err != nil {
+		t.Fatal(err)
+	}
+	r.logs(t, counts{sent: 4}, "/c", "/d")
+
+	fail := func(err *kerr.Error) {
+		cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Topic: "requests", Partitions: []int32{0}, Err: err})
+	}
+	fail(kerr.InvalidRecord)
+	r.logs(t, counts{sent: 4, failed: 2}, "/never", "/never")
+	r.failing(t, "INVALID_RECORD")
+	fail(kerr.MessageTooLarge)
+	r.logs(t, counts{sent: 6, failed: 2}, "/e", "/f")
+	fail(kerr.TopicAuthorizationFailed)
+	r.logs(t, counts{sent: 8, failed: 2}, "/g", "/h")
 }
 
 // consume reads the topic up to a message, each as key=value.
@@ -62,7 +107,12 @@ func consume(t *testing.T, port int, last string) (messages []string) {
 		if ctx.Err() != nil {
 			t.Fatalf("the topic has %q, not %q", messages, last)
 		}
-		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { messages = append(messages, string(r.Key)+"="+string(r.Value)) })
+		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
+			if r.Attrs.CompressionType() != 0 {
+				t.Errorf("%.40s is compressed", r.Value)
+			}
+			messages = append(messages, string(r.Key)+"="+string(r.Value))
+		})
 	}
 	return messages
 }

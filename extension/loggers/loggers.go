@@ -3,7 +3,6 @@ package loggers
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"os"
 	"slices"
 	"sync"
@@ -20,7 +19,7 @@ import (
 
 // Plugins returns the loggers of a data plane.
 func Plugins(h *extension.Host) []extension.Plugin {
-	s := newSet(h.Env)
+	s := newSet(h)
 	all := []extension.Plugin{
 		s.plugin("http-logger", func() storeConfig { return &httpLogger{} }),
 		s.plugin("tcp-logger", func() storeConfig { return &tcpLogger{} }),
@@ -47,14 +46,21 @@ func Log(h *extension.Host, plugin, id string, r *Record) bool {
 	l, found := h.Recent(plugin, id).(*logger)
 	if found {
 		defaults, _ := h.Get(plugin, wire.LoggerDefaults).(metadata)
-		l.write(r, defaults)
+		l.write(id, r, defaults)
 	}
 	return found
 }
 
 // storeConfig is the part of a plugin's configuration that is its own. The compiler has checked it
 // and filled in the defaults.
-type storeConfig interface{ open(*origin) store }
+type storeConfig interface{ open(surroundings) store }
+
+// surroundings are what a store knows of its data plane.
+type surroundings struct {
+	*origin
+	// report must get the outcome of each attempt.
+	report func(address string, err error)
+}
 
 // metadata is a plugin's plugin_metadata.
 type metadata struct {
@@ -65,7 +71,7 @@ type metadata struct {
 // set is what the loggers of a data plane share.
 type set struct {
 	from          origin
-	log           *slog.Logger
+	host          *extension.Host
 	sent, dropped *prometheus.CounterVec
 	waiting       *prometheus.GaugeVec
 	bytes         atomic.Int64 // of all pending entries
@@ -76,16 +82,16 @@ type set struct {
 	loggers map[string]*logger
 }
 
-func newSet(env extension.Env) *set {
+func newSet(h *extension.Host) *set {
 	hostname, _ := os.Hostname() // entries do without
 	labels := []string{"plugin", "name"}
 	s := &set{
-		from: origin{hostname, env.NodeID}, log: env.Logger, loggers: map[string]*logger{},
+		from: origin{hostname, h.NodeID}, host: h, loggers: map[string]*logger{},
 		sent:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_sent_total", Help: "Entries that a log store accepted."}, labels),
 		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_dropped_total", Help: "Entries that a logger dropped."}, append(labels, "reason")),
 		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "muster_logger_pending", Help: "Entries that are queued or being sent."}, labels),
 	}
-	env.Metrics.MustRegister(s.sent, s.dropped, s.waiting)
+	h.Metrics.MustRegister(s.sent, s.dropped, s.waiting)
 	return s
 }
 
@@ -111,7 +117,7 @@ func (s *set) open(plugin string, config []byte, to storeConfig, elsewhere ...st
 		if err := pluginconfig.Decode(config, elsewhere, l, to); err != nil {
 			return nil, err
 		}
-		l.queue = s.newQueue(plugin, l.batching, to.open(&s.from))
+		l.queue = s.newQueue(plugin, l.batching, to.open(surroundings{&s.from, func(address string, err error) { s.host.ReportDependency(plugin, address, err) }}))
 		s.loggers[key] = l
 	}
 	l.users++
@@ -135,7 +141,7 @@ type logger struct {
 	users int // guarded by the set's mu
 }
 
-func (l *logger) write(r *Record, defaults metadata) {
+func (l *logger) write(id string, r *Record, defaults metadata) {
 	v := &view{Record: r, from: &l.queue.set.from}
 	if len(l.Match) > 0 && !slices.ContainsFunc(l.Match, v.meets) {
 		return
@@ -150,12 +156,12 @@ func (l *logger) write(r *Record, defaults metadata) {
 	if l.ResponseBody && v.meets(l.ResponseIf) {
 		v.responseBody = r.Response.text(l.ResponseBytes)
 	}
-	e, to := entry{time: r.Start}, &l.queue.to
+	e, to := entry{time: r.Start, owner: id}, &l.queue.to
 	if to.head != nil {
 		e.head = to.head(v)
 	}
 	if to.text != nil {
-		e.text = to.text(v)
+		e.text = to.text(v, l.or(defaults.formats))
 	} else {
 		e.text = encode(v.entry(l.or(defaults.formats)))
 	}

@@ -1,10 +1,16 @@
 package loggers
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
+	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/musterhq/muster/internal/push"
 )
 
 type lokiLogger struct {
@@ -15,10 +21,10 @@ type lokiLogger struct {
 	Labels map[string]string `json:"log_labels"`
 }
 
-func (c *lokiLogger) open(*origin) store {
-	p := c.poster("application/json", withPath(c.Addrs, c.Path)...)
-	p.header.Set("X-Scope-OrgID", c.Tenant)
-	s := p.store(duration(c.Timeout, time.Millisecond), lokiStreams, nil)
+func (c *lokiLogger) open(in surroundings) store {
+	header := c.header()
+	header.Set("X-Scope-OrgID", c.Tenant)
+	s := c.store(in, time.Millisecond, header, withPath(c.Addrs, c.Path), lokiPush)
 	s.head = func(v *view) string {
 		labels := object{}
 		for name, value := range c.Labels {
@@ -30,6 +36,46 @@ func (c *lokiLogger) open(*origin) store {
 		return string(encode(labels))
 	}
 	return s
+}
+
+// lokiPush sends a batch. Loki stores the valid entries even if it responds with 400.
+func lokiPush(ctx context.Context, to push.Target, batch []entry) error {
+	_, err := to.Post(ctx, "application/json", lokiStreams(batch))
+	if response, is := errors.AsType[*push.Error](err); is && response.Status == http.StatusBadRequest {
+		return &partial{error: err, refused: lokiRefused(response.Body, batch)}
+	}
+	return err
+}
+
+var (
+	lokiIgnored = regexp.MustCompile(`total ignored: (\d{1,9}) out of`)
+	lokiTooLong = regexp.MustCompile(`(?i)max entry size(?: '(\d{1,9})')?`)
+)
+
+// lokiMaxLine is the default of Loki's max_line_size.
+const lokiMaxLine = 256 << 10
+
+// lokiRefused returns how many entries a message is about: all, unless it says otherwise.
+func lokiRefused(message []byte, batch []entry) (n int) {
+	for _, m := range lokiIgnored.FindAllSubmatch(message, -1) { // one for each stream
+		ignored, _ := strconv.Atoi(string(m[1])) // digits
+		n += ignored
+	}
+	if m := lokiTooLong.FindSubmatch(message); m != nil {
+		limit, err := strconv.Atoi(string(m[1]))
+		if err != nil {
+			limit = lokiMaxLine
+		}
+		for _, e := range batch {
+			if len(e.text) > limit {
+				n++
+			}
+		}
+	}
+	if n == 0 || n > len(batch) {
+		return len(batch)
+	}
+	return n
 }
 
 func withPath(addrs []string, path string) []string {

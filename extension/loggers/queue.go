@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,6 +38,8 @@ const (
 // entry is a formatted record.
 type entry struct {
 	time time.Time
+	// owner is the ID of the configuration that logged it.
+	owner string
 	// head is what the store needs beside the text: Loki's labels, Elasticsearch's action, the
 	// header of syslog.
 	head string
@@ -52,7 +55,10 @@ type batch struct {
 
 // store is where a logger's entries go.
 type store struct {
-	// send must not change the batch. It returns a *partial if the store took some of it.
+	// hosts and place say where entries end up. They contain no credentials.
+	hosts []string
+	place string
+	// send must not change the batch. After any error but a *partial, all of it may be sent again.
 	send    func(ctx context.Context, batch []entry) error
 	close   func()
 	timeout time.Duration
@@ -60,15 +66,21 @@ type store struct {
 	senders, batchBytes int
 	// head and text, unless nil, give those of an entry.
 	head func(*view) string
-	text func(*view) []byte
+	text func(*view, formats) []byte
 }
 
-// partial is the error of a store that took all of a batch but some entries.
+// partial is an error that says what became of a batch. The store has the entries that it does not count.
 type partial struct {
 	error
 	again   []entry // may be taken later
 	refused int     // never will be
+	// wait is how long the store wants no batches.
+	wait time.Duration
+	// tooLarge says that the batch was refused for its size, so its halves may be taken.
+	tooLarge bool
 }
+
+func (p *partial) Unwrap() error { return p.error }
 
 // batching are the fields of APISIX's batch processor. Times are seconds.
 type batching struct {
@@ -85,9 +97,10 @@ func duration(n float64, unit time.Duration) time.Duration { return time.Duratio
 // queue collects entries in batches and sends them. It has goroutines only while it sends.
 type queue struct {
 	batching
-	to  store
-	set *set
-	log *slog.Logger
+	to     store
+	set    *set
+	log    *slog.Logger
+	plugin string
 
 	sent, full, failed prometheus.Counter
 	waiting            prometheus.Gauge
@@ -101,9 +114,11 @@ type queue struct {
 	first, last time.Time // when entries of open came
 	timer       *time.Timer
 	ready       []batch
-	running     int // senders
-	entries     int // open, ready and being sent
-	bytes       int // of those
+	running     int       // senders
+	entries     int       // open, ready and being sent
+	bytes       int       // of those
+	limit       int       // of entries, as add last got it
+	notBefore   time.Time // when the store wants batches again
 	overflowed  bool
 	warned      time.Time
 	closed      bool
@@ -111,7 +126,7 @@ type queue struct {
 
 func (s *set) newQueue(plugin string, b batching, to store) *queue {
 	q := &queue{
-		batching: b, to: to, set: s, log: s.log.With("plugin", plugin, "name", b.Name),
+		batching: b, to: to, set: s, plugin: plugin, log: s.host.Logger.With("plugin", plugin, "name", b.Name),
 		sent: s.sent.WithLabelValues(plugin, b.Name), waiting: s.waiting.WithLabelValues(plugin, b.Name),
 		full: s.dropped.WithLabelValues(plugin, b.Name, bufferFull), failed: s.dropped.WithLabelValues(plugin, b.Name, sendFailed),
 	}
@@ -131,6 +146,7 @@ func (q *queue) add(e entry, limit int) {
 	if q.overflows(size, limit) {
 		return
 	}
+	q.limit = limit
 	q.account(1, size)
 	if q.open.bytes+size > q.to.batchBytes {
 		q.cut()
@@ -220,9 +236,9 @@ func (q *queue) next() (b batch, more bool) {
 
 // deliver sends a batch until the store has it or the retries are used up.
 func (q *queue) deliver(b batch) {
-	left := q.try(b.entries)
-	for retry := 0; len(left) > 0 && retry < q.Retries && q.pause(); retry++ {
-		left = q.try(left)
+	left := q.handOver(q.try(b.entries))
+	for retry := 0; len(left) > 0 && retry < q.Retries && q.pause(max(duration(q.Delay, time.Second), 10*time.Millisecond)); retry++ {
+		left = q.handOver(q.try(left))
 	}
 	q.failed.Add(float64(len(left)))
 	q.mu.Lock()
@@ -232,25 +248,53 @@ func (q *queue) deliver(b batch) {
 
 // try sends entries once, and returns those that are worth another try.
 func (q *queue) try(entries []entry) []entry {
-	if q.ctx.Err() != nil {
+	q.mu.Lock()
+	wait := time.Until(q.notBefore)
+	q.mu.Unlock()
+	if !q.pause(wait) {
 		return entries
 	}
 	ctx, cancel := context.WithTimeout(q.ctx, q.to.timeout)
 	defer cancel()
 	err := q.to.send(ctx, entries)
-	q.warn(err)
 	rest := &partial{}
 	if err != nil && !errors.As(err, &rest) {
-		return entries
+		rest.again = entries
 	}
+	if half := len(entries) / 2; rest.tooLarge && half > 0 {
+		return slices.Concat(q.try(entries[:half]), q.try(entries[half:]))
+	}
+	if rest.wait > 0 {
+		q.mu.Lock()
+		q.notBefore = time.Now().Add(rest.wait)
+		q.mu.Unlock()
+	}
+	q.warn(err)
 	q.sent.Add(float64(len(entries) - len(rest.again) - rest.refused))
 	q.failed.Add(float64(rest.refused))
 	return rest.again
 }
 
-// pause waits between two tries, and reports whether there is time for another.
-func (q *queue) pause() bool {
-	ctx, cancel := context.WithTimeout(q.ctx, max(duration(q.Delay, time.Second), 10*time.Millisecond))
+// handOver moves entries to the current configuration of their owner, if that is another one for the
+// same store, and returns the rest. This saves the entries that were queued with an expired credential.
+func (q *queue) handOver(entries []entry) (left []entry) {
+	q.mu.Lock()
+	limit := q.limit
+	q.mu.Unlock()
+	for _, e := range entries {
+		l, _ := q.set.host.Get(q.plugin, e.owner).(*logger)
+		if l != nil && l.queue != q && l.queue.to.place == q.to.place && slices.Equal(l.queue.to.hosts, q.to.hosts) {
+			l.queue.add(e, limit)
+		} else {
+			left = append(left, e)
+		}
+	}
+	return left
+}
+
+// pause waits, and reports whether there is time for another try.
+func (q *queue) pause(d time.Duration) bool {
+	ctx, cancel := context.WithTimeout(q.ctx, d)
 	defer cancel()
 	<-ctx.Done()
 	return q.ctx.Err() == nil

@@ -65,7 +65,7 @@ func TestQueue(t *testing.T) {
 				var tries []string
 				began := time.Now()
 				c.batching.Inactive, c.batching.Longest = 5, 10
-				q := newSet(extension.New(extension.Env{}).Env).newQueue("test", c.batching, store{
+				q := newSet(extension.New(extension.Env{})).newQueue("test", c.batching, store{
 					timeout: 3 * time.Second, senders: 1, batchBytes: batchBytes, close: func() {},
 					send: func(ctx context.Context, batch []entry) error {
 						mu.Lock()
@@ -99,7 +99,7 @@ func TestQueue(t *testing.T) {
 
 func TestQueue_DeadStoresHoldLimitedBytesAndDoNotHoldUpTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, mebibyte := newSet(extension.New(extension.Env{}).Env), entry{text: make([]byte, 1<<20-1)}
+		s, mebibyte := newSet(extension.New(extension.Env{})), entry{text: make([]byte, 1<<20-1)}
 		var queues []*queue
 		for i, held := range []int{32, 32, 32, 32, 0} {
 			q := s.newQueue(fmt.Sprint(i), batching{Size: 1, Retries: 1000}, store{timeout: time.Hour, senders: 2, send: hang, close: func() {}})

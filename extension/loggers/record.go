@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"compress/gzip"
 	"io"
-	"net"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -15,7 +13,7 @@ import (
 
 	"github.com/andybalholm/brotli"
 
-	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/catalog"
 )
 
 // Record is a finished request. What does not apply is zero.
@@ -75,125 +73,39 @@ type view struct {
 // origin is the data plane that logs.
 type origin struct{ hostname, node string }
 
-func (r *Record) path() string {
-	path, _, _ := strings.Cut(r.URI, "?")
-	return path
-}
-
-func (r *Record) query() string {
-	_, query, _ := strings.Cut(r.URI, "?")
-	return query
-}
-
-func (r *Record) hostname() string {
-	if i := strings.LastIndexByte(r.Host, ':'); i > strings.LastIndexByte(r.Host, ']') {
-		return r.Host[:i]
+// exchange returns what variables are computed from.
+func (v *view) exchange() *catalog.Exchange {
+	x := &catalog.Exchange{
+		Method: v.Method, Scheme: v.Scheme, Host: v.Host, Protocol: v.Protocol, Header: v.Request.Header, ResponseHeader: v.Response.Header,
+		Client: v.Client, Server: v.Server,
+		RouteID: v.RouteID, RouteName: v.RouteName, ServiceID: v.ServiceID, ServiceName: v.ServiceName, Consumer: v.Consumer, RequestID: v.RequestID,
+		Start: v.Start, Duration: v.Duration, Status: v.Status, Received: v.Request.Size, Sent: v.Response.Size,
+		RequestBody: v.requestBody, ResponseBody: v.responseBody, Node: v.Node, Answered: v.Answered, NodeDuration: v.NodeDuration,
 	}
-	return r.Host
-}
-
-func seconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 }
-
-// number returns one of APISIX's variables that are numbers.
-func (v *view) number(name string) (float64, bool) {
-	switch name {
-	case "status":
-		return float64(v.Status), true
-	case "server_port":
-		return float64(v.Server.Port()), true
-	case "request_length":
-		return float64(v.Request.Size), true
-	case "bytes_sent", "body_bytes_sent":
-		return float64(v.Response.Size), true
-	case "request_time":
-		return seconds(v.Duration), true
-	case "upstream_response_time":
-		return seconds(v.NodeDuration), v.Answered
+	x.Path, x.Query, _ = strings.Cut(v.URI, "?")
+	if v.from != nil {
+		x.Machine = v.from.hostname
 	}
-	return 0, false
+	return x
 }
 
-// variable returns one of APISIX's variables as text, "" if it has no value.
+func (v *view) hostname() string { return v.variable("host") }
+
+// variable returns one of APISIX's variables as a string, "" if it has no value.
 func (v *view) variable(name string) string {
-	if n, is := v.number(name); is {
-		return strconv.FormatFloat(n, 'f', -1, 64)
-	}
-	switch name {
-	case "remote_addr":
-		return v.Client
-	case "host":
-		return v.hostname()
-	case "http_host":
-		return v.Host
-	case "method", "request_method":
-		return v.Method
-	case "uri":
-		return v.path()
-	case "args", "query_string":
-		return v.query()
-	case "request_uri":
-		return v.URI
-	case "request":
-		return v.Method + " " + v.URI + " " + v.Protocol
-	case "scheme":
-		return v.Scheme
-	case "server_protocol":
-		return v.Protocol
-	case "server_addr":
-		return v.Server.Addr().String()
-	case "hostname":
-		return v.from.hostname
-	case "upstream_addr":
-		return v.Node
-	case "balancer_ip":
-		ip, _, _ := net.SplitHostPort(v.Node)
-		return ip
-	case "upstream_status":
-		if v.Answered {
-			return strconv.Itoa(v.Status)
-		}
-	case "route_id":
-		return v.RouteID
-	case "route_name":
-		return v.RouteName
-	case "service_id":
-		return v.ServiceID
-	case "service_name":
-		return v.ServiceName
-	case "consumer_name":
-		return v.Consumer
-	case "request_id", "http_x_request_id":
+	if name == "http_x_request_id" { // the headers are noted before request-id adds it
 		return v.RequestID
-	case "time_iso8601":
-		return v.Start.UTC().Format("2006-01-02T15:04:05+00:00")
-	case "time_local":
-		return v.Start.UTC().Format("02/Jan/2006:15:04:05 +0000")
-	case "msec":
-		return strconv.FormatFloat(float64(v.Start.UnixMilli())/1000, 'f', 3, 64)
-	case "request_body":
-		return v.requestBody
-	case "resp_body":
-		return v.responseBody
 	}
-	return v.named(name)
+	return catalog.VariableNamed(name).Value(v.exchange())
 }
 
-// named returns a variable that ends in the name of a header, a query parameter or a cookie.
-func (r *Record) named(variable string) string {
-	if name, is := strings.CutPrefix(variable, "http_"); is {
-		return r.Request.Header.Get(strings.ReplaceAll(name, "_", "-"))
+// number returns a variable that logs write as a number, if it has a value.
+func (v *view) number(name string) (float64, bool) {
+	if !catalog.VariableNamed(name).Number {
+		return 0, false
 	}
-	if name, is := strings.CutPrefix(variable, "sent_http_"); is {
-		return r.Response.Header.Get(strings.ReplaceAll(name, "_", "-"))
-	}
-	if name, is := strings.CutPrefix(variable, "arg_"); is {
-		query, _ := url.ParseQuery(r.query()) // what is well-formed counts
-		return query.Get(name)
-	}
-	if strings.HasPrefix(variable, "cookie_") {
-		return (&extension.Request{Header: r.Request.Header}).Var(variable)
-	}
-	return ""
+	n, err := strconv.ParseFloat(v.variable(name), 64)
+	return n, err == nil
 }
 
 // expand replaces $name and ${name} in a text.

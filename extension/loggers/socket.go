@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"strconv"
+	"syscall"
 	"time"
 )
 
@@ -33,16 +35,28 @@ type socket struct {
 	conn    net.Conn
 	dialled time.Time
 	ended   chan struct{} // closed when conn is
+	readErr error         // why reading from conn ended; set before ended is closed
+	bounced error         // the host has refused a datagram since the last batch
 }
 
 // datagramAge is how long a socket of UDP is used. Nothing else shows that a name has a new address.
 const datagramAge = time.Minute
 
-func (s *socket) store(network string, unit time.Duration, send func(context.Context, []entry) error) store {
+func (s *socket) store(in surroundings, network string, unit time.Duration, send func(context.Context, []entry) error) store {
 	s.network = network
-	to := store{send: send, close: s.close, timeout: duration(s.Timeout, unit), senders: 1, batchBytes: batchBytes}
+	to := store{close: s.close, hosts: []string{s.hostPort()}, place: network, timeout: duration(s.Timeout, unit), senders: 1, batchBytes: batchBytes}
+	to.send = func(ctx context.Context, batch []entry) error {
+		err := send(ctx, batch)
+		if err == nil && s.bounced != nil { // about an earlier batch; this one may arrive
+			err = &partial{error: s.bounced}
+		}
+		s.bounced = nil
+		in.report(s.hostPort(), err)
+		return err
+	}
 	if network == "udp" {
 		to.batchBytes = datagramBytes
+		to.text = func(v *view, f formats) []byte { return shorten(encode(v.entry(f)), datagramBytes) }
 	}
 	return to
 }
@@ -72,44 +86,58 @@ func (s *socket) connect(ctx context.Context) error {
 	// The first write to a connection that the store has closed would succeed. Only a read notices.
 	go func() {
 		defer close(ended)
-		_, _ = io.Copy(io.Discard, conn)
+		_, s.readErr = io.Copy(io.Discard, conn)
 	}()
 	return nil
 }
 
+// write tries a new connection if an earlier one turns out to be broken.
 func (s *socket) write(ctx context.Context, b []byte) error {
+	reused := s.conn != nil
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
 	conn := s.conn
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if _, err := conn.Write(b); err != nil {
-		s.close()
-		return cmp.Or(ctx.Err(), err)
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	_, err := conn.Write(b)
+	if stop(); err == nil {
+		return nil
 	}
-	return nil
+	s.close()
+	if s.noteBounce(err); reused && ctx.Err() == nil {
+		return s.write(ctx, b)
+	}
+	return cmp.Or(ctx.Err(), err)
+}
+
+// noteBounce remembers an ICMP error, which the next read or write returns.
+func (s *socket) noteBounce(err error) {
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		s.bounced = err
+	}
 }
 
 func (s *socket) close() {
 	if s.conn != nil {
 		_ = s.conn.Close()
 		<-s.ended
+		s.noteBounce(s.readErr)
 		s.conn, s.ended = nil, nil
 	}
 }
 
 type tcpLogger struct{ socket }
 
-func (c *tcpLogger) open(*origin) store {
-	return c.store("tcp", time.Millisecond, func(ctx context.Context, batch []entry) error {
+func (c *tcpLogger) open(in surroundings) store {
+	return c.store(in, "tcp", time.Millisecond, func(ctx context.Context, batch []entry) error {
 		return c.write(ctx, append(c.array(batch), '\n'))
 	})
 }
 
 type udpLogger struct{ socket }
 
-func (c *udpLogger) open(*origin) store {
-	return c.store("udp", time.Second, func(ctx context.Context, batch []entry) error { return c.write(ctx, c.array(batch)) })
+func (c *udpLogger) open(in surroundings) store {
+	return c.store(in, "udp", time.Second, func(ctx context.Context, batch []entry) error { return c.write(ctx, c.array(batch)) })
 }
 
 type syslog struct {
@@ -117,8 +145,8 @@ type syslog struct {
 	Network string `json:"sock_type"`
 }
 
-func (c *syslog) open(*origin) store {
-	s := c.store(c.Network, time.Millisecond, c.send)
+func (c *syslog) open(in surroundings) store {
+	s := c.store(in, c.Network, time.Millisecond, c.send)
 	pid := os.Getpid()
 	// RFC 5424 with APISIX's values: facility syslog, severity info, and the request's host.
 	s.head = func(v *view) string {

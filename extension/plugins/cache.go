@@ -7,19 +7,21 @@ import (
 	"crypto/rand"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/wire"
 )
 
 // What proxy-cache keeps, in bytes: in all, and of one response.
 const cacheBytes, maxCached = 64 << 20, 1 << 20
 
-const cacheStatus = "Apisix-Cache-Status"
+const cacheStatus, accelExpires = "Apisix-Cache-Status", "X-Accel-Expires"
 
 type proxyCache struct {
 	Strategy string   `json:"cache_strategy"`
@@ -34,17 +36,8 @@ type proxyCache struct {
 	Isolate  bool     `json:"consumer_isolation"`
 	Hide     bool     `json:"hide_cache_headers"`
 
-	responses *store[*cached]
+	responses responses
 	id        string // keeps this configuration's responses from others, and from its next version
-}
-
-type cached struct {
-	status  int
-	header  http.Header
-	body    []byte
-	variant storeKey
-	at      time.Time
-	ttl     float64
 }
 
 func (p *proxyCache) prepare() error {
@@ -60,39 +53,89 @@ func (p *proxyCache) Request(_ context.Context, r *extension.Request) *extension
 		}
 		return extension.Text(http.StatusNotFound, "")
 	}
-	status := "MISS"
+	rewritable, status := r.WantsResponse(), "MISS"
 	r.OnResponse(func(resp *extension.Response) {
 		resp.Header.Set(cacheStatus, status)
+		resp.Header.Del(accelExpires)
 		if p.Hide {
 			resp.Header.Del("Cache-Control")
 			resp.Header.Del("Expires")
 		}
 	})
+	disk := p.Strategy != "memory"
+	if r.Upgrade || !slices.Contains(p.Methods, r.Method) {
+		if disk {
+			status = "BYPASS"
+		}
+		p.invalidate(r, key)
+		return nil
+	}
 	var wishes directives
 	if p.Control {
 		wishes = directivesOf(r.Header)
 	}
-	switch c, found := p.responses.get(key); {
-	case r.Upgrade || !slices.Contains(p.Methods, r.Method):
+	keep := r.Method != http.MethodHead && !anySet(r, p.NoCache) && !wishes.has("no-store")
+	switch c := p.responses.find(key, r); {
 	case anySet(r, p.Bypass) || wishes.has("no-store", "no-cache"):
-		status = "BYPASS"
-	case found && c.variant == variantOf(r.Header, c.header) && c.freshFor(wishes):
+		status, keep = "BYPASS", false // nginx would store the response, which may be personal
+	case r.Header["If-Match"] != nil || r.Header["If-Unmodified-Since"] != nil: // for the upstream to evaluate
+	case c == nil:
+	case !time.Now().Before(c.until):
+		status = "EXPIRED"
+	case !c.satisfies(wishes):
+		status = "STALE"
+	default:
 		status = "HIT"
-		hit := &extension.Response{Status: c.status, Header: c.header.Clone(), Body: c.body}
-		hit.Header.Set("Age", strconv.Itoa(int(time.Since(c.at).Seconds())))
-		return hit
-	case wishes.has("only-if-cached"):
+		return c.respond(r, rewritable)
+	}
+	if wishes.has("only-if-cached") {
 		return extension.Text(http.StatusGatewayTimeout, "")
-	case r.Method != http.MethodHead && !anySet(r, p.NoCache):
-		asked := r.Header.Clone() // later plugins may change it
-		r.OnResponse(func(resp *extension.Response) { p.keep(key, asked, resp) })
+	}
+	if keep {
+		// Later plugins may change the request.
+		asked, began := &extension.Request{Host: r.Host, Path: r.Path, Query: r.Query, Header: r.Header.Clone()}, time.Now()
+		r.OnResponse(func(resp *extension.Response) { p.keep(key, asked, began, resp) })
 	}
 	return nil
 }
 
+// invalidate has a successful request with an unsafe method remove the responses for its key, and those
+// of all callers for the URIs that it changes (RFC 9111, section 4.4).
+func (p *proxyCache) invalidate(r *extension.Request, key storeKey) {
+	if slices.Contains([]string{http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, "QUERY"}, r.Method) {
+		return
+	}
+	host, uri := r.Host, r.URI()
+	r.OnResponse(func(resp *extension.Response) {
+		if resp.Status >= http.StatusBadRequest {
+			return
+		}
+		p.responses.remove(key)
+		p.responses.remove(resourceKey(host, uri))
+		base, err := url.Parse("//" + host + uri)
+		if err != nil {
+			return
+		}
+		for _, location := range slices.Concat(resp.Header["Location"], resp.Header["Content-Location"]) {
+			if u, err := base.Parse(location); err == nil && strings.EqualFold(u.Host, host) {
+				p.responses.remove(resourceKey(host, u.RequestURI()))
+			}
+		}
+	})
+}
+
 func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 	// With the scheme, or a redirect to HTTPS would be kept for HTTPS, too.
-	parts := append(values(r, p.Key), p.id, r.Scheme, strconv.FormatBool(r.Method == http.MethodPost))
+	parts := append(values(r, p.Key), p.id, r.Scheme, strconv.FormatBool(r.Method == http.MethodPost && slices.Contains(p.Methods, r.Method)))
+	for _, text := range p.Key {
+		if name, is := strings.CutPrefix(text, "$http_"); is {
+			for _, sent := range slices.Sorted(maps.Keys(r.Header)) {
+				if catalog.SameHeader(sent, name) { // upstreams differ in the spellings that they read
+					parts = append(parts, sent+":"+strings.Join(r.Header[sent], "\n"))
+				}
+			}
+		}
+	}
 	if p.Isolate {
 		parts = append(parts, r.Consumer())
 		for _, name := range identifying(r) {
@@ -109,71 +152,89 @@ func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 
 // identifying lists the headers that tell who the caller is.
 func identifying(r *extension.Request) []string {
-	lists := slices.Concat([]string{"Authorization"}, r.Identifying, r.Header.Values(wire.AskHeader))
+	lists := slices.Concat([]string{"Authorization", wire.CallerHeader}, r.Identifying, r.Header.Values(wire.AskHeader))
 	names := strings.Split(strings.ToLower(strings.Join(lists, ",")), ",")
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-func (p *proxyCache) keep(key storeKey, asked http.Header, resp *extension.Response) {
-	h := resp.Header.Clone()
-	length, _ := strconv.Atoi(h.Get("Content-Length"))
-	c := &cached{status: resp.Status, header: h, variant: variantOf(asked, h), at: time.Now(), ttl: p.lifetime(h)}
-	if c.ttl <= 0 || length > maxCached || !slices.Contains(p.Statuses, c.status) || c.status == http.StatusPartialContent || c.status == http.StatusNotModified {
+func (p *proxyCache) keep(key storeKey, asked *extension.Request, began time.Time, resp *extension.Response) {
+	h, now := resp.Header.Clone(), time.Now()
+	if h["Date"] == nil {
+		h.Set("Date", now.UTC().Format(http.TimeFormat))
+	}
+	age := initialAge(h, began, now)
+	left := p.freshness(h, age)
+	length, err := strconv.Atoi(h.Get("Content-Length"))
+	if left <= 0 || length > maxCached || !slices.Contains(p.Statuses, resp.Status) || resp.Status == http.StatusPartialContent || resp.Status == http.StatusNotModified {
 		return
 	}
+	c := &cached{status: resp.Status, header: h, born: now.Add(-inSeconds(age)), until: now.Add(inSeconds(left))}
 	removeFraming(h)
-	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, "X-Ratelimit-") })
+	maps.DeleteFunc(h, func(name string, _ []string) bool {
+		return strings.HasPrefix(name, "X-Ratelimit-") || strings.HasPrefix(name, "Proxy-Authentic") || strings.EqualFold(name, wire.MethodHeader)
+	})
 	resp.CopyBody(func(body []byte) {
-		if len(body) <= maxCached {
+		if complete := err != nil || len(body) == length; complete && len(body) <= maxCached {
 			c.body = bytes.Clone(body)
-			p.responses.put(key, c, len(body)+len(textOf(h)), c.ttl)
+			p.responses.add(key, asked, c)
 		}
 	})
 }
 
-// lifetime returns for how many seconds a response is kept.
-func (p *proxyCache) lifetime(h http.Header) float64 {
+// initialAge returns the age in seconds of a response that has just arrived (RFC 9111, section 4.2.3).
+func initialAge(h http.Header, began, now time.Time) float64 {
+	first, _, _ := strings.Cut(h.Get("Age"), ",")
+	declared, _ := strconv.ParseUint(strings.TrimSpace(first), 10, 31) // 0 if malformed, the maximum if too large
+	age := float64(declared) + now.Sub(began).Seconds()
+	if date, err := http.ParseTime(h.Get("Date")); err == nil {
+		age = max(age, float64(now.Unix()-date.Unix()-1)) // both are truncated to seconds
+	}
+	return age
+}
+
+// freshness returns for how many more seconds a response may be served. Its age counts against the
+// lifetime that the upstream states, not against the one that is configured.
+func (p *proxyCache) freshness(h http.Header, age float64) float64 {
 	d := directivesOf(h)
+	accel, absolute := strings.CutPrefix(h.Get(accelExpires), "@")
+	accelSeconds, notAccel := strconv.Atoi(accel)
 	switch {
-	case d.has("private", "no-store", "no-cache"), h["Set-Cookie"] != nil && !p.Cookies, strings.Contains(strings.Join(h["Vary"], ""), "*"):
+	case d.has("private", "no-store", "no-cache"), h["Set-Cookie"] != nil && !p.Cookies, strings.Contains(strings.Join(h["Vary"], ""), "*"), accel == "0":
 		return 0
 	case h["Grpc-Status"] != nil: // by its Content-Type any client can have a refusal say 200
 		return 0
 	case p.Strategy == "memory" && !p.Control:
 		return cmp.Or(p.TTL, 300)
+	case p.Strategy != "memory" && notAccel == nil:
+		if absolute {
+			return float64(accelSeconds) - float64(time.Now().Unix())
+		}
+		return float64(accelSeconds)
 	case d.has("s-maxage"):
-		return d.seconds("s-maxage")
+		return d.seconds("s-maxage") - age
 	case d.has("max-age"):
-		return d.seconds("max-age")
+		return d.seconds("max-age") - age
 	case h["Expires"] != nil || p.Control:
 		until, _ := http.ParseTime(h.Get("Expires")) // a bad one is in the past
-		return time.Until(until).Seconds()
+		date, err := http.ParseTime(h.Get("Date"))
+		if err != nil {
+			date = time.Now()
+		}
+		return until.Sub(date).Seconds() - age
 	}
 	return cmp.Or(p.TTL, 10)
-}
-
-func (c *cached) freshFor(wishes directives) bool {
-	age := time.Since(c.at).Seconds()
-	return (!wishes.has("max-age") || age <= wishes.seconds("max-age")) && c.ttl-age >= wishes.seconds("min-fresh")
-}
-
-// variantOf sums up the headers of a request on which a response depends.
-func variantOf(request, response http.Header) storeKey {
-	names := strings.Split(strings.Join(response["Vary"], ","), ",")
-	if response["Content-Encoding"] != nil {
-		names = append(names, "Accept-Encoding")
-	}
-	for i, name := range names {
-		names[i] = strings.Join(request.Values(strings.TrimSpace(name)), ",")
-	}
-	return keyOf(names...)
 }
 
 // directives are those of Cache-Control.
 type directives map[string]string
 
-func directivesOf(h http.Header) directives { return parameters(strings.Join(h["Cache-Control"], ",")) }
+// directivesOf takes the first of a directive that is repeated (RFC 9111, section 4.2.1).
+func directivesOf(h http.Header) directives {
+	all := strings.Split(strings.Join(h["Cache-Control"], ","), ",")
+	slices.Reverse(all)
+	return parameters(strings.Join(all, ","))
+}
 
 func (d directives) has(anyOf ...string) bool {
 	return slices.ContainsFunc(anyOf, func(name string) bool { _, ok := d[name]; return ok })

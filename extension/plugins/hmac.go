@@ -35,27 +35,38 @@ var hashes = map[string]func() hash.Hash{"hmac-sha1": sha1.New, "hmac-sha256": s
 // maxSigned bounds the headers of a signature, which could name a long one thousands of times.
 const maxSigned = 64
 
+// maxGuessed bounds the bytes that are hashed for guesses at the target of one request.
+const maxGuessed = 128 << 10
+
 func (p *hmacAuth) Request(_ context.Context, r *extension.Request) *extension.Response {
-	consumer := p.Anonymous
-	switch fields, signed := strings.CutPrefix(r.Header.Get("Authorization"), "Signature"); {
-	case signed:
-		if consumer = p.signer(r, fields); consumer == "" {
-			return p.refuse("")
-		}
-		if refusal := p.checkDigest(r); refusal != nil {
+	consumer, refusal := p.identify(r)
+	if refusal != nil {
+		if p.Anonymous == "" || refusal.Status != http.StatusUnauthorized {
 			return refusal
 		}
-	case consumer != "":
-	case fields == "":
-		return p.refuse(": missing Authorization header")
-	default:
-		return p.refuse(": Authorization header does not start with 'Signature'")
+		consumer = p.Anonymous
 	}
 	if p.Hide {
 		r.Header.Del("Authorization")
 	}
 	r.Header.Set(extension.ConsumerHeader, consumer)
 	return nil
+}
+
+// identify returns the consumer who has signed the request, or else the response to it.
+func (p *hmacAuth) identify(r *extension.Request) (string, *extension.Response) {
+	fields, signed := strings.CutPrefix(r.Header.Get("Authorization"), "Signature")
+	switch {
+	case !signed && fields == "":
+		return "", p.refuse(": missing Authorization header")
+	case !signed:
+		return "", p.refuse(": Authorization header does not start with 'Signature'")
+	}
+	consumer := p.signer(r, fields)
+	if consumer == "" {
+		return "", p.refuse("")
+	}
+	return consumer, p.checkDigest(r)
 }
 
 func (p *hmacAuth) refuse(why string) *extension.Response {
@@ -78,22 +89,36 @@ func (p *hmacAuth) signer(r *extension.Request, authorization string) string {
 			return ""
 		}
 	}
+	signature, err := base64.StdEncoding.DecodeString(fields["signature"])
+	if err != nil {
+		return ""
+	}
 	mac := hmac.New(hashes[fields["algorithm"]], []byte(key.Secret))
-	fmt.Fprintln(mac, fields["keyid"])
+	length := len(signingString(r, fields["keyid"], names, r.URI())) + len(r.Path) + len(authorization)
+	for target := range signedTargets(r, 1+maxGuessed/length) {
+		mac.Reset()
+		mac.Write(signingString(r, fields["keyid"], names, target))
+		if hmac.Equal(signature, mac.Sum(nil)) {
+			return key.Consumer
+		}
+	}
+	return ""
+}
+
+// signingString is what a client signs for a request with a target.
+func signingString(r *extension.Request, keyID string, names []string, target string) []byte {
+	text := fmt.Appendln(nil, keyID)
 	for _, name := range names {
 		switch values := r.Header.Values(name); {
 		case strings.EqualFold(name, "@request-target"):
-			fmt.Fprintln(mac, r.Method, r.URI())
+			text = fmt.Appendln(text, r.Method, target)
 		case strings.EqualFold(name, "host"):
-			fmt.Fprintln(mac, name+":", r.Host)
+			text = fmt.Appendln(text, name+":", r.Host)
 		case len(values) > 0: // all of them, or anybody could add one
-			fmt.Fprintln(mac, name+":", strings.Join(values, ","))
+			text = fmt.Appendln(text, name+":", strings.Join(values, ","))
 		}
 	}
-	if signature, err := base64.StdEncoding.DecodeString(fields["signature"]); err != nil || !hmac.Equal(signature, mac.Sum(nil)) {
-		return ""
-	}
-	return key.Consumer
+	return text
 }
 
 func (p *hmacAuth) checkDigest(r *extension.Request) *extension.Response {

@@ -9,7 +9,10 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/openid"
 )
+
+const keycloakPlugin = "authz-keycloak"
 
 type keycloak struct {
 	provider
@@ -34,13 +37,12 @@ func (p *keycloak) Request(ctx context.Context, r *extension.Request) *extension
 		return extension.JSON(http.StatusUnauthorized, "message", "Missing JWT token in request")
 	}
 	var answer *extension.Response
-	tokens, err := p.endpoint(ctx, p.Tokens, "token_endpoint")
+	tokens, err := p.endpoint(ctx, keycloakPlugin, p.Tokens, "token_endpoint")
 	if err == nil {
 		answer, err = ask(ctx, r, tokens)
 	}
 	switch {
 	case err != nil:
-		p.warn("authz-keycloak", err)
 		return extension.Text(http.StatusServiceUnavailable, "")
 	case answer != nil && answer.Status == http.StatusForbidden && p.DeniedURI != "":
 		return &extension.Response{Status: http.StatusTemporaryRedirect, Header: http.Header{"Location": {p.DeniedURI}}}
@@ -53,7 +55,7 @@ func (p *keycloak) decide(ctx context.Context, r *extension.Request, tokens stri
 	permissions := p.Permissions
 	if p.ByPath {
 		if permissions, err = p.resourcesAt(ctx, r.Var("uri"), tokens); err != nil {
-			return nil, fmt.Errorf("resources of a path: %w", err)
+			return nil, err
 		}
 	}
 	denied := extension.Text(http.StatusForbidden, `{"error":"access_denied","error_description":"not_authorized"}`)
@@ -72,18 +74,35 @@ func (p *keycloak) decide(ctx context.Context, r *extension.Request, tokens stri
 	token, _ := bearerToken(r)
 	resp, err := p.post(ctx, tokens, http.Header{"Authorization": {"Bearer " + token}}, form)
 	if err != nil || resp.Status >= 400 && resp.Status < 600 {
-		return resp, err
+		return p.relay(tokens, resp, err)
 	}
 	// A redirect, or the page of a wrong URL, is no permission.
-	if decision, err := decoded[struct{ Result bool }](resp, nil); err != nil || !decision.Result {
+	decision, err := decoded[struct {
+		Result bool `json:"result"`
+	}](resp, nil)
+	p.report(keycloakPlugin, tokens, err)
+	if err != nil || !decision.Result {
 		return denied, err
 	}
 	return nil, nil
 }
 
+// relay returns a response of the token endpoint for the client. A refusal of the client's token or
+// password is not a failure of Keycloak.
+func (p *keycloak) relay(tokens string, resp *extension.Response, err error) (*extension.Response, error) {
+	failure := err
+	if err == nil && resp.Status >= 400 {
+		if status := openid.NewStatusError(resp.Status, resp.Body); !openid.Final(status) || resp.Status == http.StatusNotFound || status.Code == "unauthorized_client" {
+			failure = status
+		}
+	}
+	p.report(keycloakPlugin, tokens, failure)
+	return resp, err
+}
+
 // resourcesAt returns the ids of the resources with a path.
 func (p *keycloak) resourcesAt(ctx context.Context, path, tokens string) ([]string, error) {
-	resources, err := p.endpoint(ctx, p.Resources, "resource_registration_endpoint")
+	resources, err := p.endpoint(ctx, keycloakPlugin, p.Resources, "resource_registration_endpoint")
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +114,8 @@ func (p *keycloak) resourcesAt(ctx context.Context, path, tokens string) ([]stri
 			Lifetime float64 `json:"expires_in"`
 		}](p.post(ctx, tokens, http.Header{}, url.Values{"grant_type": {"client_credentials"}}))
 		if err != nil {
-			return nil, fmt.Errorf("the client's token: %w", err)
+			p.report(keycloakPlugin, tokens, fmt.Errorf("the client's token: %w", err))
+			return nil, err
 		}
 		token = granted.Token
 		p.answers.put(key, token, len(token), cmp.Or(granted.Lifetime, p.Lifetime)-1-p.Leeway)
@@ -104,7 +124,12 @@ func (p *keycloak) resourcesAt(ctx context.Context, path, tokens string) ([]stri
 	if err == nil && resp.Status != http.StatusOK {
 		p.answers.remove(key) // Keycloak may have revoked it
 	}
-	return decoded[[]string](resp, err)
+	ids, err := decoded[[]string](resp, err)
+	if err != nil {
+		err = fmt.Errorf("resources of a path: %w", err)
+	}
+	p.report(keycloakPlugin, resources, openid.Fault(err))
+	return ids, err
 }
 
 // logIn exchanges a password for tokens.
@@ -121,5 +146,6 @@ func (p *keycloak) logIn(ctx context.Context, r *extension.Request, tokens strin
 		}
 		form.Set(name, value)
 	}
-	return p.post(ctx, tokens, http.Header{}, form)
+	resp, err := p.post(ctx, tokens, http.Header{}, form)
+	return p.relay(tokens, resp, err)
 }

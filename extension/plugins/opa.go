@@ -3,6 +3,7 @@ package plugins
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -23,27 +24,56 @@ type opa struct {
 	Objects map[string]json.RawMessage
 }
 
+// maxOPAResponse bounds a response of OPA, in bytes. It has all rules and data of the policy's package.
+const maxOPAResponse = 32 << 20
+
 // decision is the result of a policy.
 type decision struct {
 	Allow   bool
-	Status  int `json:"status_code"`
+	Status  int
 	Reason  any
 	Headers map[string]any
 }
 
+// decisionOf reads a response of OPA. Names are case-sensitive, unlike the fields of a struct in
+// encoding/json. Rules other than allow may be unrelated, so those of an unexpected type are ignored.
+func decisionOf(resp *extension.Response) (d decision, err error) {
+	var body, result map[string]json.RawMessage
+	if json.Unmarshal(resp.Body, &body) != nil {
+		return d, fmt.Errorf("status %d, and the response is not a JSON object", resp.Status)
+	}
+	switch {
+	case body["result"] == nil && body["code"] != nil:
+		return d, fmt.Errorf("status %d: %.50s: %.200s", resp.Status, body["code"], body["message"])
+	case body["result"] == nil:
+		return d, fmt.Errorf("status %d without a result: the policy is not loaded, or is undefined for the request", resp.Status)
+	case json.Unmarshal(body["result"], &result) != nil || result == nil:
+		return d, errors.New("the result is not an object: policy must name a package, or a rule whose value has allow")
+	case result["allow"] != nil && json.Unmarshal(result["allow"], &d.Allow) != nil:
+		return d, errors.New("allow is not a boolean")
+	}
+	for name, to := range map[string]any{"status_code": &d.Status, "reason": &d.Reason, "headers": &d.Headers} {
+		_ = json.Unmarshal(result[name], to)
+	}
+	if given, isBool := d.Reason.(bool); isBool && !given {
+		d.Reason = nil
+	}
+	return d, nil
+}
+
 func (p *opa) Request(ctx context.Context, r *extension.Request) *extension.Response {
 	url := strings.TrimSuffix(p.Host, "/") + "/v1/data/" + strings.TrimPrefix(p.Policy, "/")
-	resp, err := p.ask(ctx, url, http.Header{"Content-Type": {"application/json"}}, p.input(r))
+	resp, err := p.askUpTo(ctx, maxOPAResponse, url, http.Header{"Content-Type": {"application/json"}}, p.input(r))
 	if err != nil {
-		p.warn("opa", err)
+		p.report("opa", url, err)
 		return extension.Text(http.StatusForbidden, "")
 	}
-	var answer struct{ Result *decision }
-	if json.Unmarshal(resp.Body, &answer) != nil || answer.Result == nil {
-		p.warn("opa", fmt.Errorf("status %d without a decision of the policy %s", resp.Status, p.Policy))
+	d, err := decisionOf(resp)
+	if err != nil {
+		p.report("opa", url, fmt.Errorf("policy %s: %w", p.Policy, err))
 		return extension.Text(http.StatusServiceUnavailable, "")
 	}
-	d := answer.Result
+	p.report("opa", url, nil)
 	header := d.header()
 	if !d.Allow {
 		if d.Status < 200 || d.Status > 599 {
@@ -51,13 +81,7 @@ func (p *opa) Request(ctx context.Context, r *extension.Request) *extension.Resp
 		}
 		return &extension.Response{Status: d.Status, Header: header, Body: []byte(textOf(d.Reason))}
 	}
-	r.Identifying = append(append(r.Identifying, "Cookie"), p.Upstream...)
-	for _, name := range p.Upstream {
-		r.Header.Del(name)
-		for _, v := range header.Values(name) {
-			r.Header.Add(name, v)
-		}
-	}
+	vouch(r, p.Upstream, header)
 	return nil
 }
 

@@ -3,7 +3,6 @@ package plugins
 import (
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -11,11 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-jose/go-jose/v4/jwt"
+	"github.com/go-jose/go-jose/v4/json"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/openid"
 )
 
 // openID is what Envoy lacks of openid-connect. Logins and signatures are its own filters' work.
@@ -52,11 +52,11 @@ type openID struct {
 }
 
 type claims struct {
-	Active bool
-	Scope  any
-	Iss    string
-	Aud    jwt.Audience
-	Exp    float64
+	Active bool    `json:"active"`
+	Scope  any     `json:"scope"`
+	Iss    string  `json:"iss"`
+	Aud    any     `json:"aud"` // a string, a list, or null
+	Exp    float64 `json:"exp"`
 }
 
 func (p *openID) prepare() (err error) {
@@ -78,7 +78,6 @@ func (p *openID) Request(ctx context.Context, r *extension.Request) *extension.R
 	if p.Introspect {
 		var err error
 		if ofToken, err = p.introspect(ctx, r, token); err != nil {
-			p.warn("openid-connect", fmt.Errorf("introspection: %w", err))
 			return p.unauthorized(invalidToken)
 		}
 		if p.BearerOnly {
@@ -118,7 +117,7 @@ func (p *openID) check(text []byte) *extension.Response {
 		if valid := p.Validator.Issuer.Valid; valid != nil && !slices.Contains(valid, c.Iss) {
 			return p.unauthorized(invalidToken)
 		}
-		if p.Validator.Audience.Match && !c.Aud.Contains(p.ClientID) {
+		if list, _ := c.Aud.([]any); p.Validator.Audience.Match && c.Aud != p.ClientID && !slices.Contains(list, any(p.ClientID)) {
 			return extension.JSON(http.StatusForbidden, "error", "mismatched audience")
 		}
 	}
@@ -146,7 +145,7 @@ func (p *openID) suitsSchema(user []byte, token string) bool {
 
 // introspect returns what the provider says of a token (RFC 7662).
 func (p *openID) introspect(ctx context.Context, r *extension.Request, token string) ([]byte, error) {
-	endpoint, err := p.endpoint(ctx, p.Endpoint, "introspection_endpoint")
+	endpoint, err := p.endpoint(ctx, openid.Plugin, p.Endpoint, "introspection_endpoint")
 	if err != nil {
 		return nil, err
 	}
@@ -165,6 +164,10 @@ func (p *openID) introspect(ctx context.Context, r *extension.Request, token str
 	}
 	resp, err := p.post(ctx, endpoint, header, url.Values{"token": {token}})
 	c, err := decoded[claims](resp, err)
+	if err != nil {
+		err = fmt.Errorf("introspection: %w", err)
+	}
+	p.report(openid.Plugin, endpoint, openid.Fault(err))
 	if err != nil {
 		return nil, err
 	}

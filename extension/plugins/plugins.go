@@ -1,23 +1,31 @@
 package plugins
 
 import (
+	"context"
+	"net/http"
 	"strings"
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/wire"
 )
 
 // Checks returns the plugins that decide whether a request may pass, in order.
 func Checks(h *extension.Host) []extension.Plugin {
-	web := newWeb(h.Logger)
+	web := newWeb(h)
 	oauth := provider{service: service{web: web}, DiscoveryTTL: 3600}
 	return []extension.Plugin{
 		{Name: settings.HMACKeys, New: decode(settings.HMACKey{})},
-		{Name: "openid-connect", New: decode(openID{provider: oauth}, strings.Fields(openIDElsewhere)...), Authenticates: true},
-		{Name: "hmac-auth", New: decode(hmacAuth{host: h}), Authenticates: true},
+		{Name: "openid-connect", New: decode(openID{provider: oauth}, strings.Fields(openIDElsewhere)...)},
+		{Name: "hmac-auth", New: decode(hmacAuth{host: h})},
+		{Name: "jwt-auth", New: decode(struct{}{}), Register: registerTokens},
 		{Name: "request-validation", New: decode(validation{})},
+		{Name: "client-control", New: decode(clientControl{})},
+		{Name: "client-cert-auth", New: decode(clientCertAuth{})},
+		{Name: "htpasswd-auth", New: decode(htpasswdAuth{passwords: newPasswords()})},
+		{Name: "auth-request", New: decode(authRequest{service: service{web: web}})},
 		{Name: "opa", New: decode(opa{service: service{web: web}}, "with_route", "with_service"), Run: web.run},
 		{Name: "authz-keycloak", New: decode(keycloak{provider: oauth})},
 	}
@@ -27,7 +35,7 @@ func Checks(h *extension.Host) []extension.Plugin {
 func Content() []extension.Plugin {
 	return []extension.Plugin{
 		{Name: "response-rewrite", New: decode(responseFilters{})},
-		{Name: "proxy-cache", New: decode(proxyCache{responses: newStore[*cached](cacheBytes)})},
+		{Name: "proxy-cache", New: decode(proxyCache{responses: responses{newStore[any](cacheBytes)}})},
 		{Name: "degraphql", New: decode(degraphql{})},
 	}
 }
@@ -80,11 +88,42 @@ func oneOrList(values []string) any {
 func headersOf(r *extension.Request) map[string]any {
 	all := map[string]any{"host": r.Host}
 	for name, values := range r.Header {
-		if name = strings.ToLower(name); !strings.HasPrefix(name, wire.PrivateHeaderPrefix) && !strings.HasPrefix(name, "x-envoy-") {
-			all[name] = oneOrList(values)
+		if !isInternal(name) {
+			all[strings.ToLower(name)] = oneOrList(values)
 		}
 	}
 	return all
+}
+
+// isInternal reports whether a header is for data planes only.
+func isInternal(header string) bool {
+	header = strings.ToLower(header)
+	return strings.HasPrefix(header, wire.PrivateHeaderPrefix) || strings.HasPrefix(header, "x-envoy-")
+}
+
+// vouch replaces the named request headers, in every spelling, by those of an authorization service. The
+// cache then keeps callers apart by them and by their cookies.
+func vouch(r *extension.Request, names []string, from http.Header) {
+	r.Identifying = append(append(r.Identifying, "Cookie"), names...)
+	r.Header.Add(wire.AskHeader, strings.Join(r.Identifying, ",")) // the cache may run in a later call
+	for _, name := range names {
+		catalog.RemoveHeader(r.Header, name)
+	}
+	for _, name := range names {
+		if values := from.Values(name); len(values) > 0 {
+			r.Header[http.CanonicalHeaderKey(name)] = values
+		}
+	}
+}
+
+// clientControl limits a body of unknown length.
+type clientControl struct {
+	MaxBody int64 `json:"max_body_size"`
+}
+
+func (p *clientControl) Request(_ context.Context, r *extension.Request) *extension.Response {
+	r.MaxBody = p.MaxBody
+	return nil
 }
 
 // argumentsOf reads a query or a form.

@@ -2,14 +2,16 @@ package plugins
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 
+	"github.com/go-jose/go-jose/v4/json" // matches names exactly, unlike encoding/json
+
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/openid"
 )
 
 // provider is part of the configurations that ask an OAuth server.
@@ -27,7 +29,7 @@ func (p *provider) key(parts ...string) storeKey {
 }
 
 // endpoint returns the given URL, or else the one of a name in the discovery document.
-func (p *provider) endpoint(ctx context.Context, given, name string) (string, error) {
+func (p *provider) endpoint(ctx context.Context, plugin, given, name string) (string, error) {
 	if given != "" {
 		return given, nil
 	}
@@ -36,12 +38,15 @@ func (p *provider) endpoint(ctx context.Context, given, name string) (string, er
 		return found, nil
 	}
 	document, err := decoded[map[string]any](p.ask(ctx, p.Discovery, http.Header{}, ""))
-	if err != nil {
-		return "", fmt.Errorf("discovery: %w", err)
-	}
 	found, _ := document[name].(string)
-	if found == "" {
-		return "", fmt.Errorf("the discovery document has no %s", name)
+	if err != nil {
+		err = fmt.Errorf("discovery document: %w", err)
+	} else if found == "" {
+		err = fmt.Errorf("the discovery document has no %s", name)
+	}
+	p.report(plugin, p.Discovery, err)
+	if err != nil {
+		return "", err
 	}
 	p.answers.put(key, found, len(found), p.DiscoveryTTL)
 	return found, nil
@@ -63,7 +68,7 @@ func decoded[T any](resp *extension.Response, err error) (value T, _ error) {
 		return value, err
 	}
 	if resp.Status != http.StatusOK {
-		return value, fmt.Errorf("status %d", resp.Status)
+		return value, openid.NewStatusError(resp.Status, resp.Body)
 	}
 	err = json.Unmarshal(resp.Body, &value)
 	return value, err

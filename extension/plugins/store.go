@@ -44,14 +44,29 @@ func (s *store[V]) get(key storeKey) (V, bool) {
 	return e.value, time.Now().Before(e.until)
 }
 
-func (s *store[V]) put(key storeKey, value V, size int, seconds float64) {
-	if !(seconds > 0) {
+func (s *store[V]) put(key storeKey, value V, size int, ttl float64) {
+	if !(ttl > 0) {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.add(key, value, size, ttl)
+}
+
+// update atomically replaces a value, or the zero value, with one that does not expire, and returns that.
+func (s *store[V]) update(key storeKey, size int, next func(V) V) V {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old, _ := s.entries.Peek(key)
+	value := next(old.value)
+	s.add(key, value, size, math.MaxInt32)
+	return value
+}
+
+// add needs the lock.
+func (s *store[V]) add(key storeKey, value V, size int, ttl float64) {
 	s.entries.Remove(key)
-	s.entries.Add(key, stored[V]{value, size + entryBytes, time.Now().Add(time.Duration(min(seconds, math.MaxInt32) * float64(time.Second)))})
+	s.entries.Add(key, stored[V]{value, size + entryBytes, time.Now().Add(inSeconds(ttl))})
 	for s.room -= size + entryBytes; s.room < 0; {
 		s.entries.RemoveOldest()
 	}
@@ -62,4 +77,9 @@ func (s *store[V]) remove(key storeKey) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.entries.Remove(key)
+}
+
+// inSeconds converts a number, limited to what every duration can hold.
+func inSeconds(n float64) time.Duration {
+	return time.Duration(min(n, math.MaxInt32) * float64(time.Second))
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"crypto/tls"
 	"io"
-	"log/slog"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 // maxAnswer bounds what a service answers, in bytes.
@@ -20,12 +21,13 @@ const maxAnswer = 1 << 20
 type web struct {
 	verified, unverified *http.Transport
 	answers              *store[string] // that need not be asked for again
-	log                  *slog.Logger
+	host                 *extension.Host
 	warned               atomic.Int64 // Unix seconds
 }
 
-func newWeb(log *slog.Logger) *web {
-	w := &web{log: log, verified: &http.Transport{MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: time.Minute}}
+func newWeb(host *extension.Host) *web {
+	w := &web{host: host, verified: &http.Transport{MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: time.Minute}}
+	w.verified.DialContext, w.verified.ForceAttemptHTTP2 = (&net.Dialer{Control: ttlguard.Lower}).DialContext, true
 	w.answers = newStore[string](16 * maxAnswer)
 	w.unverified = w.verified.Clone()
 	w.unverified.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} // for ssl_verify: false
@@ -38,10 +40,18 @@ func (w *web) run(ctx context.Context) {
 	w.unverified.CloseIdleConnections()
 }
 
+// report records the outcome of a call to a service, and logs a failure. err is nil after a success.
+func (w *web) report(plugin, url string, err error) {
+	w.host.ReportDependency(plugin, url, err)
+	if err != nil {
+		w.warn(plugin, err)
+	}
+}
+
 // warn logs the failure of a service, at most once a second.
 func (w *web) warn(plugin string, err error) {
 	if now := time.Now().Unix(); w.warned.Swap(now) != now {
-		w.log.Warn("a plugin's external service is failing", "plugin", plugin, "error", err)
+		w.host.Logger.Warn("a plugin's external service is failing", "plugin", plugin, "error", err)
 	}
 }
 
@@ -54,26 +64,38 @@ type service struct {
 
 // ask sends a POST, or a GET if there is no body. It follows no redirect.
 func (s service) ask(ctx context.Context, url string, header http.Header, body string) (*extension.Response, error) {
+	return s.askUpTo(ctx, maxAnswer, url, header, body)
+}
+
+// askUpTo is ask with a limit on the size of the response, in bytes.
+func (s service) askUpTo(ctx context.Context, limit int64, url string, header http.Header, body string) (*extension.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(s.Timeout)*time.Millisecond)
 	defer cancel()
-	method, transport := http.MethodPost, s.verified
+	method := http.MethodPost
 	if body == "" {
 		method = http.MethodGet
-	}
-	if !s.Verify {
-		transport = s.unverified
 	}
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	req.Header = header
-	header["Idempotency-Key"] = nil // has net/http ask again if an idle connection was closed
-	resp, err := transport.RoundTrip(req)
+	resp, err := s.send(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxAnswer))
+	text, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, limit))
 	return &extension.Response{Status: resp.StatusCode, Body: text}, err
+}
+
+// send makes a request that may be repeated without harm.
+func (s service) send(req *http.Request) (*http.Response, error) {
+	if req.Header["Idempotency-Key"] == nil {
+		req.Header["Idempotency-Key"] = nil // has net/http ask again if an idle connection was closed
+	}
+	if s.Verify {
+		return s.verified.RoundTrip(req)
+	}
+	return s.unverified.RoundTrip(req)
 }

@@ -29,6 +29,8 @@ const (
 	// retryPeriod is how often it offers the server again what that refused: a certificate may
 	// have become valid.
 	retryPeriod = 30 * time.Second
+	// quotaPeriod is how often it offers the changes that did not fit: the quota may have been raised.
+	quotaPeriod = 5 * time.Second
 	// callTimeout bounds a call of the API server.
 	callTimeout = 30 * time.Second
 	// fieldManager is the controller's name in writes to Kubernetes.
@@ -47,6 +49,12 @@ type Config struct {
 	Namespace, Service string
 	// Workloads are deployment/NAME or daemonset/NAME.
 	Workloads []string
+	// DefaultCertificate is NAMESPACE/NAME of the Secret for hosts without a certificate, if any.
+	DefaultCertificate string
+	// TrustedProxies and ProxyProtocol, if not nil, replace those of the group's settings. Trusted
+	// proxies without addresses remove them.
+	TrustedProxies *musterv1.TrustedProxies
+	ProxyProtocol  *bool
 }
 
 // Controller is one replica.
@@ -55,6 +63,8 @@ type Controller struct {
 	options translate.Options
 	watcher *watcher
 	cluster translate.Cluster // as of the watcher's last take
+	health  health
+	metrics *metrics
 }
 
 // New checks the configuration.
@@ -64,28 +74,42 @@ func New(cfg Config) (*Controller, error) {
 			return nil, fmt.Errorf("the workload %q is neither deployment/NAME nor daemonset/NAME", w)
 		}
 	}
-	return &Controller{cfg: cfg, watcher: newWatcher(cfg.Kube, cfg.Logger), cluster: translate.Cluster{}, options: translate.Options{
+	if problems, _ := resource.Validate(cfg.settings(nil)).Warnings(); len(problems) > 0 {
+		return nil, fmt.Errorf("%s: %s", problems[0].Path, problems[0].Message)
+	}
+	fallback, err := selfSigned()
+	if err != nil {
+		return nil, fmt.Errorf("make a self-signed certificate: %w", err)
+	}
+	c := &Controller{cfg: cfg, watcher: newWatcher(cfg.Kube, cfg.Logger), cluster: translate.Cluster{}, options: translate.Options{
 		Controller: "github.com/musterhq/muster/" + cfg.Group,
 		Service:    translate.Key{Kind: "Service", Namespace: cfg.Namespace, Name: cfg.Service},
-		Plugins:    plugin.Set(),
-	}}, nil
+		Plugins:    plugin.Set(), FallbackCertificate: fallback,
+	}}
+	if cfg.DefaultCertificate != "" {
+		namespace, name, _ := strings.Cut(cfg.DefaultCertificate, "/")
+		if namespace == "" || name == "" || strings.Contains(name, "/") {
+			return nil, fmt.Errorf("the default certificate %q is not NAMESPACE/NAME of a Secret", cfg.DefaultCertificate)
+		}
+		c.options.DefaultCertificate = translate.Key{Kind: "Secret", Namespace: namespace, Name: name}
+	}
+	c.metrics = newMetrics(c.Ready)
+	return c, nil
 }
-
-// Ready reports whether the replica could lead. It may be called concurrently.
-func (c *Controller) Ready() bool { return c.watcher.complete() }
 
 // Run works until ctx ends. It logs what fails, and tries again.
 func (c *Controller) Run(ctx context.Context) {
-	var informers sync.WaitGroup
-	defer informers.Wait()
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
 	for _, kind := range translate.Kinds() {
-		informers.Go(func() { c.watcher.follow(ctx, kind) })
+		tasks.Go(func() { c.watcher.follow(ctx, kind) })
 	}
-	for !c.Ready() {
+	for !c.watcher.complete() {
 		if !sleep(ctx, 50*time.Millisecond) {
 			return
 		}
 	}
+	tasks.Go(func() { c.probe(ctx) })
 	host, _ := os.Hostname() // for people only
 	l := &lease{
 		leases: c.cfg.Kube.Resource(schema.GroupVersionResource{Group: "coordination.k8s.io", Version: "v1", Resource: "leases"}).Namespace(c.cfg.Namespace),
@@ -100,71 +124,6 @@ func (c *Controller) Run(ctx context.Context) {
 func (c *Controller) manager() string {
 	system := cmp.Or(c.watcher.get(translate.Key{Kind: "Namespace", Name: "kube-system"}), &translate.Object{})
 	return fmt.Sprintf("kubernetes/%.8s/%s", system.UID, c.cfg.Namespace)
-}
-
-func (c *Controller) lead(ctx context.Context) {
-	g := &group{admin: musterv1.NewAdminServiceClient(c.cfg.Admin), id: c.cfg.Group, manager: c.manager(), log: c.cfg.Logger}
-	r := newReporter(c)
-	var tasks sync.WaitGroup
-	defer tasks.Wait()
-	tasks.Go(func() { r.run(ctx) })
-	tasks.Go(func() { c.roll(ctx) })
-	tick := time.NewTicker(checkPeriod)
-	defer tick.Stop()
-	var plan *translate.Plan
-	failures := changedErrors{log: c.cfg.Logger}
-	var batchEnd time.Time
-	for check := true; ctx.Err() == nil; {
-		var keys, more []resource.Key
-		// Most changes come alone, so the window is used to translate the first.
-		plan, keys = c.replan(plan)
-		sleep(ctx, time.Until(batchEnd))
-		plan, more = c.replan(plan)
-		keys = append(keys, more...)
-		err := g.sync(ctx, plan, keys, check)
-		failures.note(ctx, "cannot write the group", err)
-		r.publish(outcome{g.written, plan, err})
-		if err != nil {
-			sleep(ctx, checkPeriod/2)
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-			check = true
-		case <-c.watcher.changed:
-			check, batchEnd = false, time.Now().Add(batchWindow)
-		}
-	}
-}
-
-// replan takes the changes of the cluster. It returns a new plan or, if only endpoints changed, the
-// same one and the items that may differ now.
-func (c *Controller) replan(plan *translate.Plan) (*translate.Plan, []resource.Key) {
-	services, stale := map[translate.Key]bool{}, plan == nil
-	for _, change := range c.watcher.take() {
-		if change.before != nil {
-			c.cluster.Remove(change.before)
-		}
-		if change.after != nil {
-			c.cluster.Add(change.after)
-		}
-		switch o := cmp.Or(change.after, change.before); {
-		case stale, change.before != nil && change.after != nil && change.before.SameIntent(change.after):
-		case o.Kind == "EndpointSlice":
-			services[translate.ServiceOf(o)], services[translate.ServiceOf(cmp.Or(change.before, o))] = true, true
-		case plan.Reads(o.Key()):
-			stale = true
-		}
-	}
-	if stale {
-		return translate.Translate(c.cluster, c.options, plan), nil
-	}
-	var keys []resource.Key
-	for service := range services {
-		keys = append(keys, plan.Refresh(c.cluster, service)...)
-	}
-	return plan, keys
 }
 
 // changedErrors logs the error of a repeated step unless it is the same as before.

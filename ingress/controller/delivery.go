@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/musterhq/muster/ingress/translate"
@@ -8,41 +9,65 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// deliveries says of each object of Kubernetes why the connected data planes do not serve it.
-func (w *written) deliveries(planes []*musterv1.DataPlane) map[translate.Key]translate.Delivery {
-	out := map[translate.Key]translate.Delivery{}
-	acknowledged := func(dp *musterv1.DataPlane) uint64 {
-		if dp.GetEpoch() != w.epoch {
-			return 0
-		}
-		return dp.GetRevision()
+// fleet is what the connected data planes have acknowledged or refused.
+type fleet struct {
+	// err says why that is not known.
+	err error
+	// slowest has acknowledged the lowest revision. It is nil if none is connected.
+	slowest      *musterv1.DataPlane
+	acknowledged uint64
+	refused      map[translate.Key]string
+}
+
+func (r *reporter) readFleet(ctx context.Context) fleet {
+	if r.last.err != nil {
+		return fleet{err: r.last.err}
 	}
-	var slowest *musterv1.DataPlane
-	for _, dp := range planes {
+	list, err := musterv1.NewFleetServiceClient(r.cfg.Admin).ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: r.cfg.Group})
+	if err != nil {
+		return fleet{err: fmt.Errorf("list the data planes: %w", err)}
+	}
+	f := fleet{refused: map[translate.Key]string{}}
+	for _, dp := range list.GetDataPlanes() {
 		if dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
 			continue
 		}
-		if slowest == nil || acknowledged(dp) < acknowledged(slowest) {
-			slowest = dp
+		acknowledged := dp.GetRevision()
+		if dp.GetEpoch() != r.last.epoch {
+			acknowledged = 0
+		}
+		if f.slowest == nil || acknowledged < f.acknowledged {
+			f.slowest, f.acknowledged = dp, acknowledged
 		}
 		for _, refusal := range dp.GetRefusals() {
 			for _, key := range refusal.GetObjects() {
-				for _, owner := range w.plan.Owners(resource.KeyFromProto(key)) {
-					out[owner] = translate.Delivery{Reason: translate.Invalid, Message: fmt.Sprintf("the data plane %s refused it: %s", dp.GetId(), refusal.GetDetail())}
+				for _, owner := range r.owners(resource.KeyFromProto(key)) {
+					f.refused[owner] = fmt.Sprintf("the data plane %s refused it: %s", dp.GetId(), refusal.GetDetail())
 				}
 			}
 		}
 	}
-	for owner, revision := range w.revisions {
-		switch {
-		case w.refused[owner] != "":
-			out[owner] = translate.Delivery{Reason: translate.Invalid, Message: "muster refused it: " + w.refused[owner]}
-		case out[owner].Reason != "":
-		case slowest == nil:
-			out[owner] = translate.Delivery{Reason: translate.Pending, Message: "no data plane is connected"}
-		case acknowledged(slowest) < revision:
-			out[owner] = translate.Delivery{Reason: translate.Pending, Message: fmt.Sprintf("the data plane %s has not acknowledged revision %d", slowest.GetId(), revision)}
-		}
+	return f
+}
+
+// concernsAll reports whether the status of objects that were not pending may have changed.
+func (f fleet) concernsAll(before fleet) bool {
+	return (f.err == nil) != (before.err == nil) || (f.slowest == nil) != (before.slowest == nil) || f.acknowledged < before.acknowledged
+}
+
+// delivery says why the data planes do not serve an object, which a revision last changed. refused is
+// what the server did not take of it.
+func (f fleet) delivery(key translate.Key, revision uint64, refused string) translate.Delivery {
+	switch {
+	case refused != "":
+		return translate.Delivery{Reason: translate.Invalid, Message: "muster refused it: " + refused}
+	case f.refused[key] != "":
+		return translate.Delivery{Reason: translate.Invalid, Message: f.refused[key]}
+	case revision == 0: // nothing is made of it
+	case f.slowest == nil:
+		return translate.Delivery{Reason: translate.Pending, Message: "no data plane is connected"}
+	case f.acknowledged < revision:
+		return translate.Delivery{Reason: translate.Pending, Message: fmt.Sprintf("the data plane %s has not acknowledged revision %d", f.slowest.GetId(), revision)}
 	}
-	return out
+	return translate.Delivery{}
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -14,11 +15,12 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/ingress/translate"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/server/admin"
 )
 
 // managedKinds are those that Kubernetes objects can become. The group's others stay as they are.
@@ -29,63 +31,93 @@ var managedKinds = []musterv1.Kind{
 
 // group writes plans to a muster group.
 type group struct {
+	client      *client.Client
 	admin       musterv1.AdminServiceClient
 	id, manager string
 	log         *slog.Logger
+	// settings returns the group's settings with those of the controller.
+	settings func(stored *musterv1.Settings) *musterv1.Resource
 
 	// digests are those of the group's objects at the revision; nil when they are not known.
 	digests         map[resource.Key]string
 	epoch, revision uint64
-	written         *written
+	level           uint32
+	// listed is set from when the group is listed until it has been compared with a whole plan.
+	listed bool
+	// newSettings replace the group's in the next transaction; nil if those need no change.
+	newSettings *musterv1.Resource
+	// refusals are those of the objects that the group does not have as planned.
+	refusals map[resource.Key][]refusal
+	retried  time.Time
+	// namespaces are those for which objects were last planned, so that removed ones have one too.
+	namespaces map[resource.Key]string
+	// waiting are the namespaces whose changes do not fit into the group, and why says so.
+	waiting []string
+	why     string
 }
 
-// written says how a plan went into the group. It is immutable.
-type written struct {
-	plan  *translate.Plan
-	at    time.Time
-	epoch uint64
-	// revisions are those that last changed what an object of Kubernetes is made into.
-	revisions map[translate.Key]uint64
-	// refused says what the server did not take of an object.
-	refused map[translate.Key]string
-}
-
-// sync makes the group what the plan says. If the plan was written before, only the keys may differ.
-// With check it first looks whether the group is still as it was left.
-func (g *group) sync(ctx context.Context, plan *translate.Plan, keys []resource.Key, check bool) (err error) {
-	defer func() {
-		if err != nil {
-			g.digests = nil
-		}
-	}()
-	if check || g.digests == nil {
-		if err := g.read(ctx); err != nil {
-			return err
+// write makes the group what the plan says. Unless the group was just listed, only the keys may differ.
+func (g *group) write(ctx context.Context, plan *translate.Plan, keys []resource.Key) error {
+	if g.listed {
+		keys = slices.AppendSeq(slices.Collect(maps.Keys(plan.Items)), maps.Keys(g.digests))
+	}
+	for _, key := range keys {
+		if owners := plan.Owners(key); len(owners) > 0 {
+			g.namespaces[key] = owners[0].Namespace
+		} else if g.digests[key] == "" {
+			delete(g.namespaces, key)
 		}
 	}
-	if w := g.written; w != nil && w.plan == plan && (len(w.refused) == 0 || time.Since(w.at) < retryPeriod) {
-		tx := newTransaction(plan, g.digests, keys)
-		if _, err := g.commit(ctx, tx); err != nil || len(tx.refusals) == 0 {
-			return err
-		}
+	// While namespaces wait, any other change may depend on theirs.
+	endpoints := !slices.ContainsFunc(keys, func(key resource.Key) bool { return !g.hasEndpoints(plan, key) })
+	full := len(g.waiting) > 0 && (!endpoints || time.Since(g.retried) > quotaPeriod)
+	// What was refused is offered again if it changed, or if something that was in its way may be gone.
+	retry := full || g.listed || time.Since(g.retried) > retryPeriod ||
+		slices.ContainsFunc(keys, func(key resource.Key) bool { return g.refusals[key] != nil || plan.Items[key] == nil })
+	if retry {
+		keys, g.refusals, g.retried = slices.AppendSeq(keys, maps.Keys(g.refusals)), nil, time.Now()
 	}
-	tx := newTransaction(plan, g.digests, slices.AppendSeq(slices.Collect(maps.Keys(plan.Items)), maps.Keys(g.digests)))
-	changed, err := g.commit(ctx, tx)
+	tx := newTransaction(plan, g.digests, keys)
+	if len(g.waiting) > 0 && !retry { // only endpoints, which close no route
+		maps.Copy(tx.refusals, g.refusals)
+		tx.waiting, tx.why = g.waiting, g.why
+	} else {
+		tx.inherit(g.refusals)
+	}
+	if g.newSettings != nil {
+		tx.settings, tx.keys[resource.SettingsKey()] = g.newSettings, true
+	}
+	err := g.commit(ctx, tx)
+	if tooMuch(err) && len(tx.waiting) == 0 {
+		tx, err = g.commitWhatFits(ctx, tx, err)
+	}
 	switch status.Code(err) {
 	case codes.OK:
-		g.written = g.record(tx, changed)
+		for key := range tx.held {
+			tx.refusals[key] = []refusal{{message: tx.why}}
+		}
+		g.listed, g.newSettings, g.refusals, g.waiting, g.why = false, nil, tx.refusals, tx.waiting, tx.why
+		return nil
 	case codes.ResourceExhausted, codes.InvalidArgument: // too much as a whole: what is served must still follow its pods
-		upstreams := slices.DeleteFunc(sortedKeys(g.digests), func(key resource.Key) bool {
-			return key.Kind != musterv1.Kind_KIND_UPSTREAM && key.Kind != musterv1.Kind_KIND_STREAM_ROUTE || plan.Items[key] == nil
-		})
-		_, also := g.commit(ctx, newTransaction(plan, g.digests, upstreams))
-		err = errors.Join(err, also)
+		upstreams := slices.DeleteFunc(sortedKeys(g.digests), func(key resource.Key) bool { return !g.hasEndpoints(plan, key) })
+		err = errors.Join(err, g.commit(ctx, newTransaction(plan, g.digests, upstreams)))
 	}
+	g.digests = nil
 	return err
+}
+
+// behind returns an error while the changes of namespaces do not fit.
+func (g *group) behind() error {
+	if len(g.waiting) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the namespaces %v wait; their objects report: %s", g.waiting, g.why)
 }
 
 // read claims the group, and lists its objects unless they are known.
 func (g *group) read(ctx context.Context) error {
+	known := g.digests
+	g.digests = nil // until the group is known to be as it was left
 	got, err := g.admin.GetGroup(ctx, &musterv1.GetGroupRequest{Group: g.id})
 	if err != nil {
 		return fmt.Errorf("read the group %s: %w", g.id, err)
@@ -94,28 +126,54 @@ func (g *group) read(ctx context.Context) error {
 	if err := g.claim(ctx, meta); err != nil {
 		return err
 	}
-	if g.digests != nil && meta.GetEpoch() == g.epoch && meta.GetRevision() == g.revision {
+	if known != nil && meta.GetEpoch() == g.epoch && meta.GetRevision() == g.revision {
+		g.digests = known
 		return nil
 	}
 	list, err := g.admin.ListResources(ctx, &musterv1.ListResourcesRequest{Group: g.id, Kinds: managedKinds, Digests: true})
 	if err != nil {
 		return fmt.Errorf("list the group %s: %w", g.id, err)
 	}
-	g.digests, g.epoch, g.revision, g.written = map[resource.Key]string{}, meta.GetEpoch(), list.GetRevision(), nil
+	if err := g.readSettings(ctx, list.GetRevision()); err != nil {
+		return err
+	}
+	g.digests, g.listed = map[resource.Key]string{}, true
+	g.epoch, g.revision, g.level = meta.GetEpoch(), list.GetRevision(), uint32(level.OrOldest(meta.GetLevel()))
 	for _, stored := range list.GetResources() {
 		g.digests[resource.KeyOf(stored.GetResource())] = string(stored.GetDigest())
 	}
 	return nil
 }
 
-func (g *group) claim(ctx context.Context, meta *musterv1.Group) error {
-	switch by := meta.GetManagedBy(); {
-	case by == g.manager:
-		return nil
+// readSettings finds out whether the settings need a change. The first transaction always writes them:
+// data planes may wait for a revision, and the cluster may have nothing else to write.
+func (g *group) readSettings(ctx context.Context, revision uint64) error {
+	got, err := g.admin.GetResource(ctx, &musterv1.GetResourceRequest{Group: g.id, Key: resource.SettingsKey().Proto()})
+	if err != nil && status.Code(err) != codes.NotFound {
+		return fmt.Errorf("read the settings of the group %s: %w", g.id, err)
+	}
+	stored := cmp.Or(got.GetResource().GetResource().GetSettings(), &musterv1.Settings{})
+	if g.newSettings = g.settings(stored); revision > 0 && proto.Equal(g.newSettings.GetSettings(), stored) {
+		g.newSettings = nil
+	}
+	return nil
+}
+
+// claimable returns why a manager can neither write nor claim a group.
+func claimable(meta *musterv1.Group, manager string) error {
+	switch id, by := meta.GetId(), meta.GetManagedBy(); {
+	case by == manager:
 	case meta.GetType() != state.TypeIngressController:
-		return fmt.Errorf("the group %s is of type %s: create one with --type %s", g.id, meta.GetType(), state.TypeIngressController)
+		return fmt.Errorf("the group %s is of type %s: create one with --type %s", id, meta.GetType(), state.TypeIngressController)
 	case by != "":
-		return fmt.Errorf("the group %s is managed by %s; `muster group update %[1]s --managed-by ''` hands it over to this controller", g.id, by)
+		return fmt.Errorf("the group %s is managed by %s; `muster group update %[1]s --managed-by ''` hands it over to this controller", id, by)
+	}
+	return nil
+}
+
+func (g *group) claim(ctx context.Context, meta *musterv1.Group) error {
+	if err := claimable(meta, g.manager); err != nil || meta.GetManagedBy() == g.manager {
+		return err
 	}
 	_, err := g.admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{
 		Group: &musterv1.Group{Id: meta.GetId(), ManagedBy: &g.manager}, UpdateMask: []string{state.FieldManagedBy}, RequestId: rand.Text(),
@@ -127,71 +185,30 @@ func (g *group) claim(ctx context.Context, meta *musterv1.Group) error {
 	return nil
 }
 
-// commit repeats a transaction without what the server refuses, and returns the changes that it took.
-func (g *group) commit(ctx context.Context, tx *transaction) ([]*musterv1.Change, error) {
+// commit repeats a transaction without what the server refuses.
+func (g *group) commit(ctx context.Context, tx *transaction) error {
 	for {
 		changes := tx.changes()
 		if len(changes) == 0 {
-			return nil, nil
+			return nil
 		}
-		resp, err := g.send(ctx, &musterv1.CommitRequest{
-			Group: g.id, Manager: g.manager, Changes: changes, ExpectedRevision: &g.revision, RequestId: rand.Text(), Message: tx.message(changes),
+		resp, err := g.client.Commit(ctx, &musterv1.CommitRequest{
+			Group: g.id, Manager: g.manager, Changes: changes, ExpectedRevision: &g.revision, Message: tx.message(changes),
 		})
 		if err != nil && tx.learn(err, changes) {
 			continue
 		} else if err != nil {
-			return nil, fmt.Errorf("commit to the group %s: %w", g.id, err)
+			return fmt.Errorf("commit to the group %s: %w", g.id, err)
 		}
 		g.revision = resp.GetRevision()
 		for _, c := range changes {
 			if delete(g.digests, keyOf(c)); c.GetPut() != nil {
 				g.digests[keyOf(c)] = string(resource.Digest(c.GetPut()))
+			} else if tx.plan.Items[keyOf(c)] == nil {
+				delete(g.namespaces, keyOf(c))
 			}
 		}
 		g.log.Debug("committed", "revision", g.revision, "changes", len(changes))
-		return changes, nil
+		return nil
 	}
-}
-
-func (g *group) send(ctx context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
-	if proto.Size(req) <= admin.MaxRequest {
-		return g.admin.Commit(ctx, req)
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	stream, err := g.admin.CommitInParts(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for part := range slices.Chunk(req.Changes, 1) { // two objects may be too large for one message
-		req.Changes = part
-		if stream.Send(&musterv1.CommitInPartsRequest{Part: req}) != nil {
-			break // CloseAndRecv says why
-		}
-		req = &musterv1.CommitRequest{}
-	}
-	resp, err := stream.CloseAndRecv()
-	return resp.GetCommit(), err
-}
-
-// record returns how a transaction over the whole plan went.
-func (g *group) record(tx *transaction, changes []*musterv1.Change) *written {
-	w := &written{plan: tx.plan, at: time.Now(), epoch: g.epoch, revisions: map[translate.Key]uint64{}, refused: tx.refusedOwners()}
-	before := g.written
-	if before == nil {
-		before = &written{plan: tx.plan}
-	}
-	for _, item := range tx.plan.Items {
-		for _, owner := range item.Owners {
-			if w.revisions[owner] = before.revisions[owner]; w.revisions[owner] == 0 {
-				w.revisions[owner] = g.revision
-			}
-		}
-	}
-	for _, c := range changes {
-		for _, owner := range slices.Concat(tx.plan.Owners(keyOf(c)), before.plan.Owners(keyOf(c))) {
-			w.revisions[owner] = g.revision
-		}
-	}
-	return w
 }

@@ -1,16 +1,19 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -19,7 +22,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/musterhq/muster/ingress/translate"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 const (
@@ -32,25 +35,50 @@ const (
 	eventPeriod = 10 * time.Minute
 )
 
-// outcome is how the newest plan was written, or why it was not.
+// outcome is what became of the changes of a cluster.
 type outcome struct {
-	written *written
-	plan    *translate.Plan
+	// reports are those that changed, or whose objects did; nil for one that is gone.
+	reports map[translate.Key]*translate.Report
+	// revisions are those that changed what objects are made into.
+	revisions map[translate.Key]uint64
+	// services is nil unless the Services of Gateways were planned again.
+	services *services
+	// The other fields are the whole state. refused says what the server did not take of an object, and
+	// err why the group is not as planned.
+	refused map[translate.Key]string
+	epoch   uint64
 	err     error
 }
 
-// reporter does the writes to Kubernetes that follow from outcomes.
+// services are the Services of Gateways to write, and the names of those to delete.
+type services struct {
+	wanted   map[translate.Key]*corev1.Service
+	obsolete []string
+}
+
+// reporter does the writes to Kubernetes that follow from outcomes. A round visits only the objects that
+// are due, unless something changed that concerns all.
 type reporter struct {
 	*Controller
-	newest  atomic.Pointer[outcome]
+	// owners returns the objects behind an object of the group.
+	owners  func(resource.Key) []translate.Key
 	changed chan struct{}
 
+	mu    sync.Mutex
+	inbox *outcome // since the last round
+
+	last    outcome // with the services that are not written yet
 	objects map[translate.Key]*reported
-	exposed *translate.Plan // whose Services are written
+	due     map[translate.Key]bool
+	fleet   fleet
+	scanned time.Time
 }
 
 // reported is what the reporter knows of an object.
 type reported struct {
+	report   *translate.Report
+	revision uint64
+
 	pendingSince time.Time
 	// settled needed no write, or got it, at that time.
 	settled   subject
@@ -66,13 +94,64 @@ type subject struct {
 	delivery translate.Delivery
 }
 
-func newReporter(c *Controller) *reporter {
-	return &reporter{Controller: c, changed: make(chan struct{}, 1)}
+func newReporter(c *Controller, owners func(resource.Key) []translate.Key) *reporter {
+	return &reporter{Controller: c, owners: owners, changed: make(chan struct{}, 1), objects: map[translate.Key]*reported{}, due: map[translate.Key]bool{}}
 }
 
+// publish passes an outcome on. The reporter keeps its maps.
 func (r *reporter) publish(o outcome) {
-	if old := r.newest.Swap(&o); old == nil || old.written != o.written || old.plan != o.plan {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(o.reports)+len(o.revisions) > 0 || o.services != nil {
 		signal(r.changed)
+	}
+	if old := r.inbox; old != nil {
+		maps.Copy(old.reports, o.reports)
+		maps.Copy(old.revisions, o.revisions)
+		o.reports, o.revisions, o.services = old.reports, old.revisions, cmp.Or(o.services, old.services)
+	}
+	r.inbox = &o
+}
+
+// take applies the outcomes since the last round.
+func (r *reporter) take() {
+	r.mu.Lock()
+	o := r.inbox
+	r.inbox = nil
+	r.mu.Unlock()
+	if o == nil {
+		return
+	}
+	for key, report := range o.reports {
+		if report == nil {
+			delete(r.objects, key)
+			continue
+		}
+		r.objects[key], r.due[key] = cmp.Or(r.objects[key], &reported{}), true
+		r.objects[key].report = report
+	}
+	if o.epoch != r.last.epoch { // revisions of another epoch cannot be compared
+		for _, known := range r.objects {
+			known.revision = 0
+		}
+	}
+	for key, revision := range o.revisions {
+		if known := r.objects[key]; known != nil {
+			known.revision, r.due[key] = revision, true
+		}
+	}
+	r.markDifferences(r.last.refused, o.refused)
+	r.last = outcome{services: cmp.Or(o.services, r.last.services), refused: o.refused, epoch: o.epoch, err: o.err}
+}
+
+// markDifferences makes the objects due whose texts differ.
+func (r *reporter) markDifferences(a, b map[translate.Key]string) {
+	for _, texts := range []map[translate.Key]string{a, b} {
+		for key := range texts {
+			if a[key] != b[key] {
+				r.due[key] = true
+			}
+		}
 	}
 }
 
@@ -88,59 +167,72 @@ func (r *reporter) run(ctx context.Context) {
 		case <-timer.C:
 		}
 		timer.Reset(checkPeriod)
-		if o := r.newest.Load(); o != nil {
-			ctx, cancel := context.WithTimeout(ctx, callTimeout) // the next round does the rest
-			exposeErr := r.expose(ctx, o)
-			waiting, err := r.report(ctx, o)
-			failures.note(ctx, "cannot write to Kubernetes", errors.Join(exposeErr, err))
-			if cancel(); waiting {
-				timer.Reset(pollPeriod)
-			}
+		waiting, err := r.round(ctx)
+		if failures.note(ctx, "cannot write to Kubernetes", err); waiting {
+			timer.Reset(pollPeriod)
 		}
 	}
 }
 
-// report writes each status that differs, and reports whether some wait for data planes.
-func (r *reporter) report(ctx context.Context, o *outcome) (waiting bool, _ error) {
-	deliveries, unknown := r.deliveries(ctx, o)
+// round does the writes that are due, and reports whether some wait for data planes.
+func (r *reporter) round(ctx context.Context) (waiting bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout) // the next round does the rest
+	defer cancel()
+	r.take()
+	exposeErr := r.expose(ctx)
+	before := r.fleet
+	r.fleet = r.readFleet(ctx)
+	r.markDifferences(before.refused, r.fleet.refused)
+	if r.fleet.concernsAll(before) || time.Since(r.scanned) > eventPeriod/10 {
+		for key := range r.objects {
+			r.due[key] = true
+		}
+		r.scanned = time.Now()
+	}
+	waiting, err := r.report(ctx)
+	return waiting, errors.Join(exposeErr, err)
+}
+
+// report writes the status of each due object if it differs. Pending and failed ones stay due.
+func (r *reporter) report(ctx context.Context) (waiting bool, _ error) {
 	var writes errgroup.Group
 	writes.SetLimit(4)
-	before, now := r.objects, time.Now()
-	r.objects = make(map[translate.Key]*reported, len(before))
-	for key, report := range o.plan.Reports {
-		s, known := subject{r.watcher.get(key), report, deliveries[key]}, before[key]
-		if known == nil {
-			known = &reported{}
+	due, now := r.due, time.Now()
+	r.due = map[translate.Key]bool{}
+	written := map[translate.Key]subject{}
+	for key := range due {
+		known, current := r.objects[key], r.watcher.get(key)
+		if known == nil || current == nil || !current.SameIntent(known.report.Object) && current != known.report.Object {
+			continue // a newer report is on its way
 		}
-		if r.objects[key] = known; s.object == nil || !s.object.SameIntent(report.Object) {
-			continue // a newer plan is on its way
-		}
-		if unknown != nil && s.differs() { // data planes go on serving the others
-			s.delivery = translate.Delivery{Reason: translate.Pending, Message: unknown.Error()}
+		s := subject{object: current, report: known.report}
+		if r.fleet.err == nil {
+			s.delivery = r.fleet.delivery(key, known.revision, r.last.refused[key])
+		} else if s.differs() { // data planes go on serving the others
+			s.delivery = translate.Delivery{Reason: translate.Pending, Message: r.fleet.err.Error()}
 		}
 		if s.delivery.Reason != translate.Pending {
 			known.pendingSince = time.Time{}
-		} else if known.pendingSince.IsZero() {
+		} else if r.due[key] = true; known.pendingSince.IsZero() {
 			known.pendingSince = now
 		}
 		if now.Sub(known.pendingSince) < patience {
 			waiting = true
 		} else if known.settled != s || now.Sub(known.settledAt) > eventPeriod {
+			written[key] = s
 			writes.Go(func() error { return r.settle(ctx, s, known) })
 		}
 	}
-	return waiting, writes.Wait()
-}
-
-func (r *reporter) deliveries(ctx context.Context, o *outcome) (map[translate.Key]translate.Delivery, error) {
-	if o.err != nil {
-		return nil, o.err
+	r.metrics.objects.Set(float64(len(r.objects)))
+	r.metrics.pending.Set(float64(len(r.due)))
+	r.metrics.refused.Set(float64(len(r.last.refused) + len(r.fleet.refused)))
+	err := writes.Wait()
+	for key, s := range written {
+		if r.objects[key].settled != s {
+			r.due[key] = true
+		}
 	}
-	fleet, err := musterv1.NewFleetServiceClient(r.cfg.Admin).ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: r.cfg.Group})
-	if err != nil {
-		return nil, fmt.Errorf("list the data planes: %w", err)
-	}
-	return o.written.deliveries(fleet.GetDataPlanes()), nil
+	return waiting, err
 }
 
 func (s subject) status() translate.Status {
@@ -187,31 +279,34 @@ func (r *reporter) warn(ctx context.Context, o *translate.Object, message string
 		"source": object{"component": fieldManager}, "firstTimestamp": now, "lastTimestamp": now,
 	}
 	events := r.cfg.Kube.Resource(schema.GroupVersionResource{Version: "v1", Resource: "events"}).Namespace(o.Namespace)
-	if _, err := events.Create(ctx, &unstructured.Unstructured{Object: event}, metav1.CreateOptions{}); !apierrors.IsAlreadyExists(err) {
+	_, err := events.Create(ctx, &unstructured.Unstructured{Object: event}, metav1.CreateOptions{})
+	if err == nil {
+		r.metrics.events.Inc()
+	} else if !apierrors.IsAlreadyExists(err) {
 		return err
 	}
 	return nil
 }
 
 // expose writes the Services of Gateways, once the group has their listeners.
-func (r *reporter) expose(ctx context.Context, o *outcome) (failed error) {
-	if o.err != nil || o.plan == r.exposed {
+func (r *reporter) expose(ctx context.Context) (failed error) {
+	if r.last.err != nil || r.last.services == nil {
 		return nil
 	}
-	services := r.watcher.client(r.options.Service)
-	for gateway, s := range o.plan.Services {
+	client := r.watcher.client(r.options.Service)
+	for gateway, s := range r.last.services.wanted {
 		data, _ := json.Marshal(s) // a type of the API
-		if _, err := services.Patch(ctx, s.Name, types.ApplyPatchType, data, metav1.PatchOptions{FieldManager: fieldManager, Force: new(true)}); err != nil {
-			failed = errors.Join(failed, err, r.warn(ctx, o.plan.Reports[gateway].Object, "its Service cannot be written: "+err.Error()))
+		if _, err := client.Patch(ctx, s.Name, types.ApplyPatchType, data, metav1.PatchOptions{FieldManager: fieldManager, Force: new(true)}); err != nil {
+			failed = errors.Join(failed, err, r.warn(ctx, r.objects[gateway].report.Object, "its Service cannot be written: "+err.Error()))
 		}
 	}
-	for _, name := range o.plan.Obsolete {
-		if err := services.Delete(ctx, name, metav1.DeleteOptions{}); !apierrors.IsNotFound(err) {
+	for _, name := range r.last.services.obsolete {
+		if err := client.Delete(ctx, name, metav1.DeleteOptions{}); !apierrors.IsNotFound(err) {
 			failed = errors.Join(failed, err)
 		}
 	}
 	if failed == nil {
-		r.exposed = o.plan
+		r.last.services = nil
 	}
 	return failed
 }

@@ -4,14 +4,17 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/ingress/translate"
+	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -22,15 +25,27 @@ type transaction struct {
 	plan    *translate.Plan
 	digests map[resource.Key]string // of what the group has
 	keys    map[resource.Key]bool   // of what may differ
+	// settings are offered under their key, which no plan has.
+	settings *musterv1.Resource
 	// refusals say why each offer of an object was refused.
-	refusals map[resource.Key][]string
+	refusals map[resource.Key][]refusal
+	// waiting are the namespaces whose changes do not fit into the group, and why says so. held are the
+	// objects that stay as they are for that reason (nil), or are replaced by a closed route.
+	waiting []string
+	why     string
+	held    map[resource.Key]*musterv1.Resource
 }
 
+// refusal says what is wrong with an object, and with which field if that is known.
+type refusal struct{ field, message string }
+
+func (r refusal) String() string { return strings.TrimPrefix(r.field+": "+r.message, ": ") }
+
 // maxOffers is the number of refusals after which every object stays as it is.
-const maxOffers = 3
+const maxOffers = 5
 
 func newTransaction(plan *translate.Plan, digests map[resource.Key]string, keys []resource.Key) *transaction {
-	tx := &transaction{plan: plan, digests: digests, keys: map[resource.Key]bool{}, refusals: map[resource.Key][]string{}}
+	tx := &transaction{plan: plan, digests: digests, keys: map[resource.Key]bool{}, refusals: map[resource.Key][]refusal{}, held: map[resource.Key]*musterv1.Resource{}}
 	for _, key := range keys {
 		item := plan.Items[key]
 		if tx.keys[key] || item != nil && item.Digest == digests[key] {
@@ -40,26 +55,54 @@ func newTransaction(plan *translate.Plan, digests map[resource.Key]string, keys 
 			continue
 		}
 		if len(resource.SecretRefs(item.Resource)) > 0 { // a namespace could have them sent to itself
-			tx.refuse(key, "Kubernetes objects cannot refer to the secrets of muster's servers")
+			tx.refuse(key, refusal{message: "Kubernetes objects cannot refer to the secrets of muster's servers"})
 		} else if _, err := proto.Marshal(item.Resource); err != nil {
-			tx.refuse(key, "a Secret contains data that is not valid UTF-8")
+			tx.refuse(key, refusal{message: "a Secret contains data that is not valid UTF-8"})
 		}
 	}
 	tx.closeGuarded(sortedKeys(tx.refusals))
 	return tx
 }
 
+// inherit takes over the refusals of objects that have not changed, and closes the changed routes that
+// they guard.
+func (tx *transaction) inherit(refusals map[resource.Key][]refusal) {
+	for _, guard := range sortedKeys(refusals) {
+		tx.refusals[guard] = refusals[guard]
+		if guard.Kind == musterv1.Kind_KIND_ROUTE || !tx.lacks(guard) {
+			continue
+		}
+		for key := range tx.keys {
+			if tx.refusals[key] == nil && tx.plan.Guards(guard, key) {
+				tx.refuse(key, refusals[guard][0])
+			}
+		}
+	}
+}
+
+// lacks reports whether the plan has an object that the group does not have as planned.
+func (tx *transaction) lacks(key resource.Key) bool {
+	item := tx.plan.Items[key]
+	return item != nil && item.Digest != tx.digests[key]
+}
+
 // offer returns what the group shall have under a key, nil for nothing, unless it keeps what it has.
 func (tx *transaction) offer(key resource.Key) (r *musterv1.Resource, keep bool) {
+	if closed, held := tx.held[key]; held {
+		return closed, closed == nil
+	}
 	if item := tx.plan.Items[key]; item != nil {
 		r = item.Resource
+	} else if key == resource.SettingsKey() {
+		r = tx.settings
 	}
 	switch refused := len(tx.refusals[key]); {
 	case refused == 0:
 		return r, false
-	case refused == 1 && r.GetRoute() != nil:
-		return translate.Closed(r.GetRoute()), false
-	case refused == 2 && r.GetRoute() != nil:
+	case refused < maxOffers && r.GetRoute() != nil:
+		return closedAfter(r.GetRoute(), tx.refusals[key]), false
+	case refused == 1 && r.GetConsumer() != nil && tx.lacks(key), // the old version may admit more
+		refused == 1 && r.GetCredential() != nil && (tx.lacks(key) || tx.lacks(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: r.GetCredential().Consumer})):
 		return nil, false
 	case refused == 1 && r.GetListener() != nil: // the hosts with valid certificates are served
 		r = proto.CloneOf(r)
@@ -71,6 +114,51 @@ func (tx *transaction) offer(key resource.Key) (r *musterv1.Resource, keep bool)
 		return r, len(l.SslIds) == 0
 	}
 	return nil, true
+}
+
+// closedAfter returns what replaces a refused route, so that no wider route takes its requests: a closed
+// one with the same match, then with ever less of it. It returns nil if no request can reach the route.
+func closedAfter(r *musterv1.Route, refusals []refusal) *musterv1.Resource {
+	var problems []resource.Problem
+	switch len(refusals) {
+	case 1:
+		return translate.Closed(r)
+	case 2:
+		if narrow := withLiteralPath(r); !proto.Equal(narrow, r) {
+			return translate.Closed(narrow)
+		}
+		problems = []resource.Problem{{Path: strings.TrimPrefix(refusals[1].field, "route.")}}
+	case 3:
+		problems = []resource.Problem{{Path: "vars"}, {Path: "methods"}, {Path: "remote_addrs"}}
+	default:
+		return nil
+	}
+	wider := closed.Route(r, nil, "", problems...)[0]
+	// Wider hosts or listeners would be those of other namespaces.
+	wider.ListenerIds = r.ListenerIds
+	wider.Hosts = slices.DeleteFunc(wider.Hosts, func(host string) bool {
+		return strings.HasPrefix(host, "*") && !slices.ContainsFunc(r.Hosts, func(own string) bool { return strings.EqualFold(own, host) })
+	})
+	if len(wider.Hosts) == 0 && len(r.Hosts) > 0 {
+		return nil
+	}
+	return translate.Closed(wider)
+}
+
+// withLiteralPath cuts the regular expressions for a route's path to their literal start. Without them
+// the route could take all paths of a host that it shares with others.
+func withLiteralPath(r *musterv1.Route) *musterv1.Route {
+	r = proto.CloneOf(r)
+	for _, condition := range r.GetVars().GetValues() {
+		parts := condition.GetListValue().GetValues()
+		if len(parts) != 3 || parts[0].GetStringValue() != "uri" || !slices.Contains([]string{"~~", "~*"}, parts[1].GetStringValue()) {
+			continue
+		}
+		if regex := parts[2].GetStringValue(); strings.HasPrefix(regex, "^") {
+			parts[2] = structpb.NewStringValue("^" + regexp.QuoteMeta(strings.TrimSuffix(closed.Prefix(regex), "*")))
+		}
+	}
+	return r
 }
 
 // changes returns the puts first, so that deleting a service takes no route that has left it.
@@ -110,12 +198,12 @@ func (tx *transaction) message(changes []*musterv1.Change) string {
 
 // learn notes what the server refused, and reports whether another attempt would differ.
 func (tx *transaction) learn(err error, changes []*musterv1.Change) bool {
-	blamed := map[resource.Key]string{}
+	blamed := map[resource.Key]refusal{}
 	for _, detail := range status.Convert(err).Details() {
 		bad, _ := detail.(*errdetails.BadRequest)
 		for _, v := range bad.GetFieldViolations() {
-			if key, field := tx.objectOf(v.GetField(), changes); field != "" && blamed[key] == "" && len(tx.refusals[key]) < maxOffers {
-				blamed[key] = field + ": " + v.GetDescription()
+			if key, field := tx.objectOf(v.GetField(), changes); field != "" && blamed[key].field == "" && len(tx.refusals[key]) < maxOffers {
+				blamed[key] = refusal{field, v.GetDescription()}
 			}
 		}
 	}
@@ -140,31 +228,44 @@ func (tx *transaction) objectOf(path string, changes []*musterv1.Change) (key re
 	return key, ""
 }
 
-func (tx *transaction) refuse(key resource.Key, why string) {
+func (tx *transaction) refuse(key resource.Key, why refusal) {
 	tx.keys[key], tx.refusals[key] = true, append(tx.refusals[key], why)
 }
 
 // closeGuarded closes the routes that would be served without the guards of refused objects. It comes
-// after the refusals of routes themselves, as a second one deletes a route.
+// after the refusals of routes themselves, as a second one widens a route.
 func (tx *transaction) closeGuarded(refused []resource.Key) {
 	for _, key := range refused {
-		if item := tx.plan.Items[key]; item == nil || item.Digest == tx.digests[key] { // the group has it as planned
+		if !tx.lacks(key) {
 			continue
 		}
-		for _, route := range tx.plan.Guarded(key) {
-			if tx.refusals[route] == nil {
-				tx.refuse(route, tx.refusals[key][0])
+		for _, dependent := range append(tx.plan.Guarded(key), tx.credentialsOf(key)...) {
+			if tx.refusals[dependent] == nil {
+				tx.refuse(dependent, tx.refusals[key][0])
 			}
 		}
 	}
 }
 
+// credentialsOf returns those of a consumer, which are removed with it.
+func (tx *transaction) credentialsOf(consumer resource.Key) (keys []resource.Key) {
+	if consumer.Kind != musterv1.Kind_KIND_CONSUMER {
+		return nil
+	}
+	for key, item := range tx.plan.Items {
+		if item.Resource.GetCredential().GetConsumer() == consumer.ID {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
 // refusedOwners returns the refusals by object of Kubernetes.
-func (tx *transaction) refusedOwners() map[translate.Key]string {
+func refusedOwners(plan *translate.Plan, refusals map[resource.Key][]refusal) map[translate.Key]string {
 	out := map[translate.Key]string{}
-	for _, key := range sortedKeys(tx.refusals) {
-		for _, owner := range tx.plan.Owners(key) {
-			if why := tx.refusals[key][0]; !strings.Contains(out[owner], why) {
+	for _, key := range sortedKeys(refusals) {
+		for _, owner := range plan.Owners(key) {
+			if why := refusals[key][0].String(); !strings.Contains(out[owner], why) {
 				out[owner] = strings.TrimPrefix(out[owner]+"; "+why, "; ")
 			}
 		}

@@ -27,7 +27,10 @@ func TestTransaction_OffersLessOfWhatIsRefused(t *testing.T) {
 	)
 	for _, c := range []struct{ name, plan, stored, refused, want string }{
 		{"a route is closed", route, "route/r", "route/r", "closed route/r"},
-		{"and then deleted", route, "route/r", "route/r route/r", "delete route/r"},
+		{"also if its match is refused", `routes: [{id: r, host: a.test, uri: /*, vars: [[uri, "~~", "(?!x)"]]}]`, "route/r", "route/r route/r", "closed route/r"},
+		{"but never for the hosts of others", `routes: [{id: r, host: "a b.test", uri: /*}]`, "route/r", "route/r route/r", "delete route/r"},
+		{"and is deleted if no match is accepted", route, "route/r", "route/r route/r route/r route/r", "delete route/r"},
+		{"a consumer does not stay as it was", "consumers: [{username: ann}]", "consumer/ann", "consumer/ann", "delete consumer/ann"},
 		{"what cannot be deleted stays", route, "upstream/u", "upstream/u", "route/r"},
 		{"a certificate stays as it was", listener, "ssl/a", "ssl/a", "ssl/b, listener/l a b"},
 		{"a listener does without a new one", listener, "", "ssl/a listener/l", "ssl/b, listener/l b"},
@@ -74,5 +77,13 @@ func TestTransaction_OffersLessOfWhatIsRefused(t *testing.T) {
 		if strings.Join(got, ", ") != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
+	}
+}
+
+func TestClosedAfter_KeepsTheLiteralStartOfAPath(t *testing.T) {
+	file, _ := resource.DecodeFile("plan.yaml", []byte(`routes: [{id: r, host: a.test, uri: /*, vars: [[uri, "~*", "^/admin/(a$|b)"]]}]`))
+	r := closedAfter(file.Resources[0].GetRoute(), make([]refusal, 2)).GetRoute()
+	if got := fmt.Sprint(r.Hosts, r.Vars.AsSlice()); got != "[a.test] [[uri ~* ^/admin/]]" || r.Plugins["mocking"] == nil {
+		t.Errorf("got %s, %v", got, r.Plugins)
 	}
 }

@@ -18,6 +18,13 @@ import (
 	"github.com/musterhq/muster/ingress/translate"
 )
 
+// versionPeriod is how long an older version of a kind is watched before the newer ones are tried again.
+const versionPeriod = 10 * time.Minute
+
+// classGrace is how long a deleted IngressClass or GatewayClass still counts. Uninstalling deletes them
+// just before the controller, which would otherwise empty the group that a reinstall serves.
+const classGrace = 30 * time.Second
+
 // watcher holds the objects of the cluster. While the API server is away they stay as they were.
 type watcher struct {
 	kube dynamic.Interface
@@ -29,6 +36,8 @@ type watcher struct {
 	objects map[translate.Key]*translate.Object
 	// before holds the changed objects as take last returned them, nil for new ones.
 	before map[translate.Key]*translate.Object
+	// expiring holds the deleted classes that are still among the objects, and until when.
+	expiring map[translate.Key]time.Time
 	// kinds are those that have been listed, or that the cluster does not have.
 	kinds map[string]schema.GroupVersionResource
 }
@@ -36,7 +45,7 @@ type watcher struct {
 func newWatcher(kube dynamic.Interface, log *slog.Logger) *watcher {
 	return &watcher{
 		kube: kube, log: log, changed: make(chan struct{}, 1), kinds: map[string]schema.GroupVersionResource{},
-		objects: map[translate.Key]*translate.Object{}, before: map[translate.Key]*translate.Object{},
+		objects: map[translate.Key]*translate.Object{}, before: map[translate.Key]*translate.Object{}, expiring: map[translate.Key]time.Time{},
 	}
 }
 
@@ -47,6 +56,7 @@ func (w *watcher) follow(ctx context.Context, kind translate.Kind) {
 		switch {
 		case err == nil:
 			w.inform(ctx, kind, served)
+			pause = 100 * time.Millisecond
 		case apierrors.IsNotFound(err):
 			w.listed(kind, served)
 			pause = 10 * time.Second
@@ -70,21 +80,36 @@ func (w *watcher) find(ctx context.Context, kind translate.Kind) (served schema.
 	return served, err
 }
 
+// inform watches a version of a kind until the cluster stops serving it, as after an upgrade of its
+// CRD, or until it is time to look for a newer one.
 func (w *watcher) inform(ctx context.Context, kind translate.Kind, served schema.GroupVersionResource) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	if served.Version != kind.Versions[0] {
+		defer time.AfterFunc(versionPeriod, stop).Stop()
+	}
+	stopIfGone := func(err error) error {
+		if apierrors.IsNotFound(err) {
+			stop()
+		}
+		return err
+	}
 	selected := func(o metav1.ListOptions) metav1.ListOptions {
 		if kind.Name == "Secret" {
 			o.FieldSelector = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token"
 		}
 		return o
 	}
-	_, informer := cache.NewInformerWithOptions(cache.InformerOptions{
+	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{
 		ObjectType: &unstructured.Unstructured{},
 		ListerWatcher: &cache.ListWatch{
 			ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-				return w.kube.Resource(served).List(ctx, selected(o))
+				list, err := w.kube.Resource(served).List(ctx, selected(o))
+				return list, stopIfGone(err)
 			},
 			WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-				return w.kube.Resource(served).Watch(ctx, selected(o))
+				events, err := w.kube.Resource(served).Watch(ctx, selected(o))
+				return events, stopIfGone(err)
 			},
 		},
 		Transform: func(o any) (any, error) { return w.decode(kind, o), nil },
@@ -94,12 +119,30 @@ func (w *watcher) inform(ctx context.Context, kind translate.Kind, served schema
 			DeleteFunc: func(o any) { w.set(kind, o, nil) },
 		},
 	})
+	w.switchVersion(kind, served)
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { informer.RunWithContext(ctx) })
 	if cache.WaitForCacheSync(ctx.Done(), informer.HasSynced) {
+		w.adopt(kind, served.Version, store)
 		w.listed(kind, served)
 	}
+}
+
+// adopt records the version of a new informer, and removes the objects that were deleted before it began.
+func (w *watcher) adopt(kind translate.Kind, version string, store cache.Store) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for key := range w.objects {
+		if key.Kind != kind.Name {
+			continue
+		}
+		if _, exists, _ := store.GetByKey(cache.NewObjectName(key.Namespace, key.Name).String()); !exists { // a store in memory does not fail
+			w.store(key, nil)
+		}
+	}
+	served := kind.Served(version)
+	w.store(served.Key(), served)
 }
 
 // decode leaves an object that cannot be read as it is: an error would stop the list of all others.
@@ -120,6 +163,17 @@ func (w *watcher) set(kind translate.Kind, named, version any) {
 	key := translate.Key{Kind: kind.Name, Namespace: name.Namespace, Name: name.Name}
 	o, _ := version.(*translate.Object)
 	w.mu.Lock()
+	defer w.mu.Unlock()
+	if o == nil && (kind.Name == "IngressClass" || kind.Name == "GatewayClass") {
+		w.expiring[key] = time.Now().Add(classGrace)
+		return
+	}
+	delete(w.expiring, key)
+	w.store(key, o)
+}
+
+// store needs the lock.
+func (w *watcher) store(key translate.Key, o *translate.Object) {
 	if _, noted := w.before[key]; !noted {
 		w.before[key] = w.objects[key]
 	}
@@ -129,7 +183,6 @@ func (w *watcher) set(kind translate.Kind, named, version any) {
 	if w.before[key] == o { // it came and went
 		delete(w.before, key)
 	}
-	w.mu.Unlock()
 	signal(w.changed)
 }
 
@@ -140,11 +193,17 @@ type change struct{ before, after *translate.Object }
 func (w *watcher) take() []change {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	for key, end := range w.expiring {
+		if time.Now().After(end) {
+			delete(w.expiring, key)
+			w.store(key, nil)
+		}
+	}
 	var changes []change
 	for key, before := range w.before {
 		changes = append(changes, change{before, w.objects[key]})
 	}
-	clear(w.before)
+	w.before = map[translate.Key]*translate.Object{} // a cleared map would keep the size of the first list
 	return changes
 }
 
@@ -152,6 +211,16 @@ func (w *watcher) listed(kind translate.Kind, served schema.GroupVersionResource
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.kinds[kind.Name] = served
+}
+
+// switchVersion changes the version of a kind that counts as listed. It must precede the informer's first object,
+// whose status would otherwise be written to a version that is not served, and never again.
+func (w *watcher) switchVersion(kind translate.Kind, served schema.GroupVersionResource) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if _, listed := w.kinds[kind.Name]; listed {
+		w.kinds[kind.Name] = served
+	}
 }
 
 // complete reports whether all kinds have been listed. A plan of fewer would delete what is in use.

@@ -3,88 +3,347 @@
 package test
 
 import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
+const (
+	chartDir = "deploy/helm/muster"
+	chart    = "../../" + chartDir
+	// releasedChart is the commit of the chart that is upgraded. It runs the current programs.
+	releasedChart = "4413781"
+	// smallValues are valid for both charts.
+	smallValues = ` --set image=muster,controller.replicas=1,groupDefaults.replicas=1,groupDefaults.concurrency=1,groupDefaults.service.type=ClusterIP
+		--set-json server={"settings":{"min_free_bytes":100000000},"oidc":{"issuer":"http://127.0.0.1:5556","client_id":"muster"}}`
+	quickStop = " --set groupDefaults.preStopSeconds=1"
+	complete  = " --wait --wait-for-jobs"
+)
+
+// release is the Helm release muster in the namespace muster.
+type release struct{ *cluster }
+
 func TestChart(t *testing.T) {
-	const chart = "../../deploy/helm/muster"
-	c := newCluster(t)
-	c.kubelet = startKubelet(c)
+	c := release{newCluster(t)}
+	c.kubelet = startKubelet(c.cluster)
 	c.serveNames()
 	c.start("manager", `kube-controller-manager --kubeconfig admin.yaml --leader-elect=false --secure-port 0
 		--controllers deployment,replicaset,statefulset,job,endpointslice,garbagecollector`)
 	c.apply(t, `{apiVersion: v1, kind: Namespace, metadata: {name: muster, labels: {pod-security.kubernetes.io/enforce: restricted}}}`)
 	t.Setenv("XDG_CONFIG_HOME", c.dir)
 	t.Setenv("XDG_CACHE_HOME", c.dir)
-	helm := func(args string) string { return must(t, "", "helm", strings.Fields(args+" -n muster")...) }
-	pod := func(component string) string {
-		return c.await(t, "-n muster endpointslices -l kubernetes.io/service-name=muster-"+component, "{.items[0].endpoints[?(@.conditions.ready==true)].addresses[0]}", ".")
-	}
-	muster := func(args, want string) {
-		t.Helper()
-		eventually(t, "muster "+args+" says "+want, func() error {
-			got, err := run("", "muster", append(strings.Fields(args), "--addr", strings.ReplaceAll(pod("admin"), " ", ","))...)
-			return holds(strings.Join(strings.Fields(got), " "), err, want)
-		})
-	}
-	serves := func() {
-		t.Helper()
-		eventually(t, "an Envoy serves the Ingress", func() error { return answered(strings.Fields(pod("envoy-default"))[0], "shop.test/", "200 OK") })
-	}
-
-	t.Log("The API server accepts the other values, too.")
-	other := helm("template other " + chart + " -f " + chart + "/ci/other-values.yaml --set certManager.enabled=false")
-	c.kubectl(t, other, "create", "--dry-run=server", "--validate=strict", "-f", "-")
-
-	t.Log("From an empty cluster to a served request.")
-	helm("install muster " + chart + ` --wait --set image=muster,controller.replicas=1,groupDefaults.replicas=1,groupDefaults.service.type=ClusterIP
-		--set-json server={"settings":{"min_free_bytes":100000000},"oidc":{"issuer":"http://127.0.0.1:5556","client_id":"muster"}}`)
 	c.kubectl(t, "", "create", "-f", "testdata/shop.yaml")
-	c.kubectl(t, "", "create", "ingress", "shop", "--class", "muster", "--rule", "shop.test/*=shop:80")
-	c.await(t, "-n muster jobs", "{.items[0].status.succeeded}", "1")
-	serves()
-	c.await(t, "gatewayclass/muster", `{.status.conditions[?(@.type=="Accepted")].status}`, "True")
-	ca, err := c.secret(t.Context(), "muster", "muster-authority", "tls.crt")
-	check(t, err)
-	c.write("ca.pem", ca)
-	key, err := c.secret(t.Context(), "muster", "muster-keys", "api-key")
-	check(t, err)
-	t.Setenv("MUSTER_CA_FILE", filepath.Join(c.dir, "ca.pem"))
-	t.Setenv("MUSTER_API_KEY", key)
-	muster("cluster status -o json", `"voters": 3`)
-	muster("dp status --state synced", "muster-envoy-default-")
 
-	t.Log("The group's image tag rolls the Envoys.")
-	muster("group update default --image-tag v1.37.0", "updated")
-	muster("dp status --state synced", "envoy/1.37.0")
-	serves()
-
-	t.Log("All servers come back at other addresses, and an upgrade adds a group and keeps keys and tag.")
-	servers := func(args string) string {
-		return c.kubectl(t, "", strings.Fields(args+" pods -n muster -l app.kubernetes.io/component=server")...)
+	// Each step starts from the result of the one before.
+	for _, step := range []struct {
+		name string
+		run  func()
+	}{
+		{"the API server accepts the other values", c.acceptsOtherValues},
+		{"an upgrade from the released chart keeps the keys", c.upgradeFromRelease},
+		{"Prometheus can scrape all components", c.scrape},
+		{"a roll of the Envoys fails no request", c.rollUnderLoad},
+		{"an upgrade to a bad tag fails, and is rolled back", c.rollBack},
+		{"a server that has lost its volume joins again", c.loseVolume},
+		{"a reinstall keeps the data", c.reinstall},
+		{"a reinstall without volumes is ready once it serves", c.reinstallWithoutVolumes},
+	} {
+		began := time.Now()
+		t.Log(step.name)
+		step.run()
+		t.Log("took", time.Since(began).Round(time.Second))
 	}
-	const uids = "get -o jsonpath={.items[*].metadata.uid}"
-	old := strings.Fields(servers(uids))
-	servers("delete --wait=false") // kubectl may wait for ever for a pod that has come back under its name
-	for _, uid := range old {
-		eventually(t, "the servers are replaced", func() error {
-			if strings.Contains(servers(uids), uid) {
-				return errors.New("an old pod is still there")
-			}
-			return nil
+}
+
+func (c release) acceptsOtherValues() {
+	other := c.helm("template other " + chart + " -f " + chart + "/ci/other-values.yaml --set certManager.enabled=false,metrics.podMonitor.enabled=false")
+	c.kubectl(c.t, other, "create", "--dry-run=server", "--validate=strict", "-f", "-")
+}
+
+func (c release) upgradeFromRelease() {
+	t, old := c.t, filepath.Join(c.dir, "released.tgz")
+	must(t, "", "git", "-C", "../..", "archive", "--prefix=muster/", "--output", old, releasedChart+":"+chartDir)
+	c.helm("install muster " + old + smallValues + complete)
+	keys := c.keys()
+	c.write("ca.pem", c.entry("authority", "tls.crt"))
+	t.Setenv("MUSTER_CA_FILE", filepath.Join(c.dir, "ca.pem"))
+	t.Setenv("MUSTER_API_KEY", c.entry("keys", "api-key"))
+	// This makes the controller a field manager of the image, which later steps change with Helm.
+	c.muster("group update default --image-tag v1.37.0", "updated")
+	c.await(t, "-n muster deployment/muster-envoy-default", "{.spec.template.spec.containers[0].image}", "v1.37.0")
+
+	// There is no Ingress yet, and the group files has no route, but their Envoys become ready.
+	c.helm("upgrade muster " + chart + " --reuse-values --set groups.default.imageTag=v1.37.0,groups.files.replicas=1" + quickStop + complete)
+	if c.keys() != keys {
+		t.Error("the upgrade has changed a key")
+	}
+	c.muster("dp status --state synced", "envoy/1.37.0")
+	c.muster("dp status -g files --state synced", "envoy/1.40.0")
+	c.kubectl(t, "", "create", "ingress", "shop", "--class", "muster", "--rule", "shop.test/*=shop:80")
+	c.await(t, "deployment/shop", "{.status.readyReplicas}", "3")
+	c.await(t, "gatewayclass/muster", `{.status.conditions[?(@.type=="Accepted")].status}`, "True")
+	c.serves()
+}
+
+func (c release) scrape() {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(c.entry("metrics", "ca.crt")))
+	client := http.Client{Timeout: time.Minute, Transport: &http.Transport{
+		TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "muster-admin"}, DisableKeepAlives: true,
+	}}
+	for _, target := range []struct{ component, url, key, metric string }{
+		{"envoy-default", "http://%s:9902/stats/prometheus", "", "envoy_server_live"},
+		{"envoy-default", "http://%s:9902/metrics", "", "muster_agent_envoy_exits_total"},
+		{"ingress-default", "http://%s:7086/metrics", "", "muster_"},
+		{"server", "https://%s:7443/metrics", c.entry("metrics", "api-key"), "muster_build_info"},
+	} {
+		eventually(c.t, target.component+" exports "+target.metric, func() error {
+			req, _ := http.NewRequest(http.MethodGet, fmt.Sprintf(target.url, c.ready(target.component)[0]), nil)
+			req.Header.Set("Authorization", "Bearer "+target.key)
+			body, err := fetch(&client, req)
+			return holds(body, err, target.metric)
 		})
 	}
-	helm("upgrade muster " + chart + " --reuse-values --set groups.files.concurrency=1")
-	muster("dp status -g files --state synced", "envoy/1.40.0")
-	pod("envoy-files") // is ready without a route
-	muster("group get default", "v1.37.0")
-	const image = "{.spec.template.spec.containers[0].image} {.metadata.generation}"
-	c.await(t, "-n muster deployment/muster-envoy-default", image, "v1.37.0 2")
+}
 
-	t.Log("Another tag in the values becomes the group's.")
-	helm("upgrade muster " + chart + " --reuse-values --set groups.files.imageTag=v1.37.0")
-	muster("group get files", "v1.37.0")
+func (c release) rollUnderLoad() {
+	ctx, stop := context.WithCancel(c.t.Context())
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer stop()
+	var sent, dialed atomic.Int64
+	// Like a load balancer, it sends new connections to a ready pod and leaves open ones alone.
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		dialed.Add(1)
+		ips, err := c.readyNow("envoy-default")
+		if err != nil {
+			return nil, err
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", ips[0]+":80")
+	}
+	old := c.ready("envoy-default")[0]
+	eventually(c.t, "only the newest Envoy runs", func() error { return c.count("envoy-default", 1) })
+	for _, path := range []string{"/", "/", "/?delay=1s"} {
+		clients.Go(func() {
+			client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{DialContext: dial}}
+			defer client.CloseIdleConnections()
+			for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+				req, _ := http.NewRequest(http.MethodPost, "http://shop.test"+path, strings.NewReader("not repeated by the client"))
+				if _, err := fetch(client, req); err != nil {
+					c.t.Errorf("request %d: %v", sent.Load(), err)
+					return
+				}
+				sent.Add(1)
+			}
+		})
+	}
+	c.helm("upgrade muster " + chart + " --reuse-values --set groups.default.imageTag=v1.40.0" + complete)
+	eventually(c.t, "the old Envoy has stopped", func() error { return c.count("envoy-default", 1) })
+	if c.ready("envoy-default")[0] == old {
+		c.t.Error("the Envoy was not replaced")
+	}
+	c.muster("dp status --state synced", "envoy/1.40.0")
+	c.t.Logf("%d requests on %d connections", sent.Load(), dialed.Load())
+	if sent.Load() <= dialed.Load() {
+		c.t.Error("no connection was kept alive")
+	}
+}
+
+func (c release) rollBack() {
+	_, err := run("", "helm", strings.Fields("upgrade muster "+chart+` -n muster --reuse-values --wait --timeout 5s
+		--set groups.default.imageTag=v0.0.0,groups.default.trustedProxies.addresses={192.0.2.0/24}`)...)
+	if err == nil || !strings.Contains(err.Error(), "deadline exceeded") {
+		c.t.Fatalf("helm upgrade --wait with a tag that does not exist: %v", err)
+	}
+	c.muster("dump", "192.0.2.0/24")
+	c.serves()
+	c.helm("rollback muster" + complete)
+	c.await(c.t, "-n muster deployment/muster-envoy-default", "{.spec.template.spec.containers[0].image}", "v1.40.0")
+	c.muster("group get default", "v1.40.0")
+	eventually(c.t, "the proxies are no longer trusted", func() error {
+		dump, err := c.tryMuster("dump")
+		if strings.Contains(dump, "192.0.2.0/24") {
+			return errors.New(dump)
+		}
+		return err
+	})
+	c.serves()
+}
+
+func (c release) loseVolume() {
+	const pod = "muster-server-0"
+	uid := c.await(c.t, "-n muster pod/"+pod, "{.metadata.uid}", "-")
+	c.deleteVolume(pod)
+	c.kubectl(c.t, "", "delete", "pod", pod, "-n", "muster", "--wait=false") // kubectl may wait for ever for a pod that is back under its name
+	runs := 0
+	eventually(c.t, "the server is ready again", func() error {
+		now, err := c.kube.CoreV1().Pods("muster").Get(c.t.Context(), pod, metav1.GetOptions{})
+		if err != nil || string(now.UID) == uid {
+			return cmp.Or(err, errors.New("the old pod is still there"))
+		} else if isReady(*now) {
+			return nil
+		}
+		runs++ // in place of the schedule
+		job := fmt.Sprint("check-", runs)
+		c.kubectl(c.t, "", "create", "job", job, "-n", "muster", "--from", "cronjob/muster-setup")
+		c.await(c.t, "-n muster job/"+job, "{.status.succeeded}", "1")
+		c.kubectl(c.t, "", "delete", "job", job, "-n", "muster")
+		return fmt.Errorf("not after %d runs of the job", runs)
+	})
+	c.muster("cluster status -o json", `"voters": 3`)
+	c.serves()
+}
+
+// reinstall also gives every server another address.
+func (c release) reinstall() {
+	keys := c.keys()
+	c.uninstall()
+	c.helm("install muster " + chart + smallValues + quickStop + complete)
+	check(c.t, answered(c.ready("envoy-default")[0], "shop.test/", "200 OK")) // at once: the uninstall left the group intact
+	c.muster("group get files", "api7_gateway")
+	if c.keys() != keys {
+		c.t.Error("the reinstall has changed a key")
+	}
+}
+
+func (c release) reinstallWithoutVolumes() {
+	c.uninstall()
+	for i := range 3 {
+		c.deleteVolume(fmt.Sprint("muster-server-", i))
+	}
+	c.kubelet.restarts.Store(true) // an agent that starts before the job has the old join token
+	c.helm("install muster " + chart + smallValues + quickStop + " --set controller.replicas=0")
+	envoy := c.await(c.t, "-n muster pods -l app.kubernetes.io/component=envoy-default", "{.items[*].status.podIP}", ".")
+	answers(c.t, envoy, "shop.test/", "404")
+	eventually(c.t, "the Envoy says why it is not ready", func() error {
+		req, _ := http.NewRequest(http.MethodGet, "http://"+envoy+":9902/readyz", nil)
+		body, err := fetch(&http.Client{Timeout: time.Minute}, req)
+		if err == nil {
+			c.t.Fatal("an Envoy without routes is ready")
+		}
+		return holds(body, nil, "nothing has been written")
+	})
+	c.helm("upgrade muster " + chart + " --reuse-values --set controller.replicas=1" + complete)
+	check(c.t, answered(c.ready("envoy-default")[0], "shop.test/", "200 OK"))
+}
+
+func (c release) helm(args string) string {
+	c.t.Helper()
+	return must(c.t, "", "helm", strings.Fields(args+" -n muster")...)
+}
+
+func (c release) uninstall() {
+	c.helm("uninstall muster")
+	eventually(c.t, "all pods have ended", func() error { return c.count("", 0) })
+}
+
+// deleteVolume deletes a server's claim. No controller runs that would remove its finalizer.
+func (c release) deleteVolume(pod string) {
+	c.kubectl(c.t, "", "patch", "pvc", "data-"+pod, "-n", "muster", "-p", `{"metadata": {"finalizers": null}}`)
+	c.kubectl(c.t, "", "delete", "pvc", "data-"+pod, "-n", "muster")
+}
+
+func (c release) entry(secret, key string) string {
+	value, err := c.secret(c.t.Context(), "muster", "muster-"+secret, key)
+	check(c.t, err)
+	return value
+}
+
+func (c release) keys() [4]string {
+	return [...]string{c.entry("authority", "tls.key"), c.entry("keys", "at-rest.key"), c.entry("keys", "api-key"), c.entry("group-default", "api-key")}
+}
+
+// pods returns those of a component, or all of the release.
+func (c release) pods(component string) ([]corev1.Pod, error) {
+	selector := "app.kubernetes.io/instance=muster"
+	if component != "" {
+		selector += ",app.kubernetes.io/component=" + component
+	}
+	list, err := c.kube.CoreV1().Pods("muster").List(c.t.Context(), metav1.ListOptions{LabelSelector: selector})
+	return list.Items, err
+}
+
+func (c release) count(component string, want int) error {
+	pods, err := c.pods(component)
+	if err == nil && len(pods) != want {
+		return fmt.Errorf("%d pods", len(pods))
+	}
+	return err
+}
+
+func isReady(pod corev1.Pod) bool {
+	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+	})
+}
+
+// readyNow returns the addresses of a component's ready pods: at least one, or an error.
+func (c release) readyNow(component string) (ips []string, err error) {
+	pods, err := c.pods(component)
+	for _, pod := range pods {
+		if isReady(pod) {
+			ips = append(ips, pod.Status.PodIP)
+		}
+	}
+	if len(ips) == 0 {
+		return nil, cmp.Or(err, fmt.Errorf("no pod of %s is ready", component))
+	}
+	return ips, nil
+}
+
+func (c release) ready(component string) (ips []string) {
+	c.t.Helper()
+	eventually(c.t, component+" is ready", func() (err error) {
+		ips, err = c.readyNow(component)
+		return err
+	})
+	return ips
+}
+
+func (c release) tryMuster(args string) (string, error) {
+	got, err := run("", "muster", append(strings.Fields(args), "--addr", strings.Join(c.ready("server"), ","))...)
+	return strings.Join(strings.Fields(got), " "), err
+}
+
+func (c release) muster(args, want string) {
+	c.t.Helper()
+	eventually(c.t, "muster "+args+" prints "+want, func() error {
+		got, err := c.tryMuster(args)
+		return holds(got, err, want)
+	})
+}
+
+func (c release) serves() {
+	c.t.Helper()
+	eventually(c.t, "an Envoy serves the Ingress", func() error { return answered(c.ready("envoy-default")[0], "shop.test/", "200 OK") })
+}
+
+// fetch returns the body of a response, with an error unless its status is 200.
+func fetch(client *http.Client, req *http.Request) (string, error) {
+	resp, err := client.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", resp.Status, body)
+	}
+	return string(body), err
 }

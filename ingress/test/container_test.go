@@ -26,8 +26,8 @@ import (
 )
 
 // runChartPod runs a pod of the chart as its spec says: each container as its user, with a network
-// and a root directory of its own, in which only volumes can be written. Nothing is restarted: a
-// container that fails, fails the test.
+// and a root directory of its own, in which only volumes can be written. A container that fails,
+// fails the test, unless k.restarts is set.
 func (k *kubelet) runChartPod(life context.Context, pod *corev1.Pod, ip string) error {
 	report := func(phase corev1.PodPhase, ready corev1.ConditionStatus) error {
 		_, err := k.kube.CoreV1().Pods(pod.Namespace).Patch(life, pod.Name, types.MergePatchType, fmt.Appendf(nil,
@@ -40,52 +40,80 @@ func (k *kubelet) runChartPod(life context.Context, pod *corev1.Pod, ip string) 
 	defer readiness.Wait()
 	life, end := context.WithCancel(life)
 	defer end()
-	for _, c := range append(slices.Clone(pod.Spec.InitContainers), main) {
-		var script string
-		var env []string
-		if err := until(life, func() bool { // as a kubelet waits for Secrets
-			var err error
-			if script, env, err = k.prepare(life, pod, c); err != nil {
-				time.Sleep(time.Second)
-			}
-			return err == nil
-		}); err != nil {
+	for _, c := range pod.Spec.InitContainers {
+		if err := k.runContainer(life, pod, c, ip, log, func() error { return nil }); err != nil {
 			return err
 		}
-		if c.Name == main.Name {
-			script = strings.TrimSuffix(joinBridge, "exec echo-basic") + "ip link set lo up\n" + script
-			if err := report("Running", "False"); err != nil {
-				return err
+	}
+	started := sync.OnceValue(func() error {
+		if err := report("Running", "False"); err != nil {
+			return err
+		}
+		readiness.Go(func() {
+			if until(life, func() bool {
+				return passes(ip, main.StartupProbe) && passes(ip, main.LivenessProbe) && passes(ip, main.ReadinessProbe)
+			}) == nil && main.ReadinessProbe != nil {
+				_ = report("Running", "True") // it may be gone
 			}
-			readiness.Go(func() {
-				if until(life, func() bool {
-					return passes(ip, c.StartupProbe) && passes(ip, c.LivenessProbe) && passes(ip, c.ReadinessProbe)
-				}) == nil && c.ReadinessProbe != nil {
-					_ = report("Running", "True") // it may be gone
-				}
-			})
+		})
+		return nil
+	})
+	for {
+		err := k.runContainer(life, pod, main, ip, log, started)
+		if err == nil {
+			break
+		} else if life.Err() != nil || !k.restarts.Load() {
+			return err
 		}
-		if c.Command == nil {
-			c.Command = []string{"/muster"}
-		}
-		cmd := exec.CommandContext(life, "sh", "-ec", script, "pod", ip)
-		for _, arg := range slices.Concat(c.Command, c.Args) {
-			for _, variable := range env {
-				name, value, _ := strings.Cut(variable, "=")
-				arg = strings.ReplaceAll(arg, "$("+name+")", value)
-			}
-			cmd.Args = append(cmd.Args, arg)
-		}
-		cmd.Env, cmd.Stdout, cmd.Stderr = env, log, log
-		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS, Unshareflags: syscall.CLONE_NEWNS}
-		cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, 30*time.Second
-		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("container %s: %w", c.Name, err)
-		}
+		time.Sleep(2 * time.Second)
 	}
 	err := report("Succeeded", "False")
 	<-life.Done()
 	return err
+}
+
+// runContainer waits for a container's image and Secrets, calls starting, and runs the container until it
+// exits. The end of life starts its preStop hook.
+func (k *kubelet) runContainer(life context.Context, pod *corev1.Pod, c corev1.Container, ip string, log *os.File, starting func() error) error {
+	var script string
+	var env []string
+	if err := until(life, func() bool {
+		var err error
+		if script, env, err = k.prepare(life, pod, c); err != nil {
+			time.Sleep(time.Second)
+		}
+		return err == nil
+	}); err != nil {
+		return err
+	}
+	if c.Name == pod.Spec.Containers[0].Name {
+		script = strings.TrimSuffix(joinBridge, "exec echo-basic") + "ip link set lo up\n" + script
+	}
+	if err := starting(); err != nil {
+		return err
+	}
+	if c.Command == nil {
+		c.Command = []string{"/muster"}
+	}
+	cmd := exec.CommandContext(life, "sh", "-ec", script, "pod", ip)
+	for _, arg := range slices.Concat(c.Command, c.Args) {
+		for _, variable := range env {
+			name, value, _ := strings.Cut(variable, "=")
+			arg = strings.ReplaceAll(arg, "$("+name+")", value)
+		}
+		cmd.Args = append(cmd.Args, arg)
+	}
+	cmd.Env, cmd.Stdout, cmd.Stderr = env, log, log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS, Unshareflags: syscall.CLONE_NEWNS}
+	cmd.WaitDelay = time.Duration(*pod.Spec.TerminationGracePeriodSeconds) * time.Second
+	cmd.Cancel = func() error {
+		k.preStop(c)
+		return cmd.Process.Signal(syscall.SIGTERM)
+	}
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("container %s: %w", c.Name, err)
+	}
+	return nil
 }
 
 // prepare fills a container's volumes. It returns its variables, and a script that runs its
@@ -93,11 +121,14 @@ func (k *kubelet) runChartPod(life context.Context, pod *corev1.Pod, ip string) 
 func (k *kubelet) prepare(ctx context.Context, pod *corev1.Pod, c corev1.Container) (script string, env []string, err error) {
 	dir, security := filepath.Join(k.dir, string(pod.UID)), pod.Spec.SecurityContext
 	add := func(format string, args ...any) { script += fmt.Sprintf(format+"\n", args...) }
-	add(`bind() { mkdir -p "$(dirname ".$2")"; if [ -d "$1" ]; then mkdir ".$2"; else touch ".$2"; fi; mount --bind -o "${3:-ro}" "$1" ".$2"; }
+	add(`bind() { mkdir -p "$(dirname ".$2")"; if [ -d "$1" ]; then mkdir -p ".$2"; else touch ".$2"; fi; mount --bind -o "${3:-ro}" "$1" ".$2"; }
 		umask 022; mkdir -p %[1]q; cd %[1]q; mkdir -p proc dev/shm; chmod 1777 dev/shm; mount -t proc proc proc; hostname %s
 		for path in /lib /lib64 /dev/null; do [ ! -e $path ] || bind $path $path; done; bind %q /etc/hosts`, dir+"/root-"+c.Name, pod.Name, k.dir+"/hosts")
 	if version, is := strings.CutPrefix(c.Image, "envoyproxy/envoy:v"); is {
 		envoy, _ := filepath.Abs(filepath.Join(*envoys, version, "envoy"))
+		if _, err := os.Stat(envoy); err != nil { // the image cannot be pulled
+			return "", nil, err
+		}
 		add("bind %q /usr/local/bin/envoy", envoy)
 	} else {
 		add(`for program in muster muster-ingress; do bind "$(command -v $program)" /$program; done`)
@@ -106,7 +137,11 @@ func (k *kubelet) prepare(ctx context.Context, pod *corev1.Pod, c corev1.Contain
 		volume := pod.Spec.Volumes[slices.IndexFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == mount.Name })]
 		from, mode := filepath.Join(dir, volume.Name), "rw"
 		if claim := volume.PersistentVolumeClaim; claim != nil {
-			from = filepath.Join(k.dir, claim.ClaimName)
+			bound, err := k.kube.CoreV1().PersistentVolumeClaims(pod.Namespace).Get(ctx, claim.ClaimName, metav1.GetOptions{})
+			if err != nil {
+				return "", nil, err
+			}
+			from = filepath.Join(k.dir, string(bound.UID))
 		}
 		err = errors.Join(err, k.mount(ctx, pod.Namespace, volume, from))
 		if volume.Secret != nil || volume.ConfigMap != nil {

@@ -113,21 +113,26 @@ func TestController(t *testing.T) {
 	c := newShop(t)
 	t.Run("Ingress", c.ingress)
 	t.Run("IngressFollowsItsSecret", c.ingressSecret)
+	t.Run("OlderNamespaceKeepsItsHost", c.sharedHost)
+	t.Run("OlderLevelClosesWhatItLacks", c.olderLevel)
 	t.Run("StatusWaitsForTheDataPlane", c.statusWaits)
 	t.Run("StatusNamesWhoRefused", c.statusNamesRefusal)
 	t.Run("RefusedRouteHoldsUpNoOther", c.refusedRoute)
 	t.Run("ClaimKeepsPeopleOut", c.claim)
 	t.Run("KindsInstalledLater", c.laterKinds)
+	t.Run("KindsFollowTheirVersions", c.upgradedKind)
 	t.Run("FullGroupFollowsEndpoints", c.fullGroup)
 	t.Run("RollingUpdateFailsNoRequest", c.rollingUpdate)
 	t.Run("NewLeaderChangesNothing", c.newLeader)
+	t.Run("ReadyOnlyIfItCanWrite", c.readiness)
+	t.Run("FlagsSetTheProxies", c.proxies)
 	t.Run("ImageTagRollsEnvoy", c.imageTag)
 	t.Run("LostAPIServerChangesNothing", c.lostAPIServer)
 }
 
 func (c *shop) ingress(t *testing.T) {
 	c.apply(t, `{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: old, annotations: {
-  nginx.ingress.kubernetes.io/rewrite-target: /$2, nginx.ingress.kubernetes.io/proxy-body-size: 1k, nginx.ingress.kubernetes.io/enable-modsecurity: "true"}},
+  nginx.ingress.kubernetes.io/rewrite-target: /$2, nginx.ingress.kubernetes.io/proxy-body-size: 1k, nginx.ingress.kubernetes.io/enable-opentelemetry: "true"}},
   spec: {ingressClassName: muster, rules: [{host: old.test, http: {paths: [
     {path: "/api(/|$)(.*)", pathType: ImplementationSpecific, backend: {service: {name: shop, port: {name: http}}}}]}}]}}`)
 	address := c.await(t, "ingress/old", "{.status.loadBalancer.ingress[0].ip}", ".")
@@ -136,7 +141,7 @@ func (c *shop) ingress(t *testing.T) {
 	check(t, holds(got, err, "413"))
 	check(t, answered(address, "shop.test/", "404")) // neither has the routes of the other
 	check(t, answered(c.address, "old.test/api", "404"))
-	c.await(t, "events", "{.items[*].message}", "enable-modsecurity")
+	c.await(t, "events", "{.items[*].message}", "enable-opentelemetry")
 	c.kubectl(t, "", "delete", "ingress/old")
 	answers(t, address, "old.test/api/orders", "404")
 }
@@ -163,6 +168,98 @@ func (c *shop) ingressSecret(t *testing.T) {
 				return err
 			}
 			return holds(resp.Request.URL.Scheme+" "+resp.Status, resp.Body.Close(), "https 200")
+		})
+	}
+}
+
+// ingressOf leads a host and path to the Service shop of a namespace. spec has further fields.
+func ingressOf(namespace, name, host, path, annotations, spec string) string {
+	return fmt.Sprintf(`{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {namespace: %s, name: %s, annotations: {%s}}, spec: {ingressClassName: muster,
+  rules: [{host: %s, http: {paths: [{path: %s, pathType: Prefix, backend: {service: {name: shop, port: {number: 80}}}}]}}], %s}}`, namespace, name, annotations, host, path, spec)
+}
+
+func (c *shop) sharedHost(t *testing.T) {
+	c.apply(t, `{apiVersion: v1, kind: Namespace, metadata: {name: other}}`, ingressOf("default", "first", "shared.test", "/", "", ""))
+	address := c.await(t, "ingress/first", "{.status.loadBalancer.ingress[0].ip}", ".")
+	c.apply(t,
+		ingressOf("other", "same", "shared.test", "/", "", ""),
+		ingressOf("other", "typo", "shared.test", "/typo", `nginx.ingress.kubernetes.io/auth-tls-secret: other/gone, nginx.ingress.kubernetes.io/ssl-redirect: "false"`, `tls: [{hosts: ["*.test"]}]`))
+	c.await(t, "events -n other", "{.items[*].message}", "shared.test/ is not served: Ingress/default/first is older")
+	answers(t, address, "shared.test/typo", "503")
+	check(t, answered(address, "shared.test/", "200 OK"))
+	c.kubectl(t, "", "delete", "ingress", "-n", "other", "--all")
+	c.kubectl(t, "", "delete", "ingress/first")
+}
+
+func (c *shop) olderLevel(t *testing.T) {
+	must(t, "", "muster", "group", "update", "edge", "--level", "2")
+	const basic = "nginx.ingress.kubernetes.io/auth-type: basic, nginx.ingress.kubernetes.io/auth-secret: users"
+	c.apply(t,
+		`{apiVersion: v1, kind: Secret, metadata: {name: users}, stringData: {auth: "ann:$apr1$OFG3Xybp$ckL0FHDAkoXYIlH9.cysT0"}}`,
+		ingressOf("default", "basic", "level.test", "/admin", basic, ""), ingressOf("default", "open", "level.test", "/", "", ""))
+	address := c.await(t, "ingress/open", "{.status.loadBalancer.ingress[0].ip}", ".")
+	c.await(t, "events", "{.items[*].message}", "needs feature level 3")
+	answers(t, address, "level.test/admin", "503")
+	check(t, answered(address, "level.test/", "200 OK"))
+	must(t, "", "muster", "group", "update", "edge", "--level", "3")
+	eventually(t, "the group has the plugin", func() error {
+		got, err := run("", "muster", "dump", "-g", "edge")
+		return holds(got, err, "htpasswd-auth")
+	})
+	c.kubectl(t, "", "delete", "ingress/basic", "ingress/open")
+}
+
+// upgradedKind serves ApisixRoute only in another version, as an upgrade of its CRD does.
+func (c *shop) upgradedKind(t *testing.T) {
+	const rest = "subresources: {status: {}}, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}"
+	for _, version := range []string{"v2beta3", "v2"} {
+		c.apply(t, fmt.Sprintf(`{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: apisixroutes.apisix.apache.org},
+  spec: {group: apisix.apache.org, scope: Namespaced, names: {kind: ApisixRoute, plural: apisixroutes}, versions: [
+    {name: v2, served: %t, storage: true, %s, {name: v2beta3, served: %t, storage: false, %[2]s]}}`, version == "v2", rest, version != "v2"))
+		eventually(t, version+" is served", func() error {
+			return c.put(t, "apis/apisix.apache.org/"+version, "apisixroutes/"+version, fmt.Sprintf(`{apiVersion: apisix.apache.org/%s, kind: ApisixRoute, metadata: {name: %[1]s},
+  spec: {ingressClassName: muster, http: [{name: all, match: {hosts: [%[1]s.test], paths: ["/*"]}, backends: [{serviceName: shop, servicePort: 80}]}]}}`, version))
+		})
+		answers(t, nodeIP+":9080", version+".test/", "200 OK")
+		check(t, answered(nodeIP+":9080", "api.test/", "200 OK"))
+	}
+}
+
+// shows waits until the response to a GET of a path of a controller's status address holds a text.
+func shows(t *testing.T, address, path, want string) {
+	t.Helper()
+	eventually(t, path+" shows "+want, func() error {
+		resp, err := http.Get("http://" + address + path)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		return holds(resp.Status+" "+string(text), err, want)
+	})
+}
+
+func (c *shop) readiness(t *testing.T) {
+	const standby = "127.0.0.1:7087"
+	c.write("viewer.key", must(t, "", "muster", "api-key", "create", "viewer", "--role", "viewer", "--group", "edge"))
+	viewer := c.startController("--status-addr", standby, "--api-key-file viewer.key")
+	shows(t, standby, "/readyz", "503 Service Unavailable try to write the group")
+	shows(t, standby, "/healthz", "200 OK")
+	shows(t, standby, "/metrics", "\nmuster_ingress_leader 0")
+	check(t, viewer.stop(syscall.SIGTERM))
+}
+
+func (c *shop) proxies(t *testing.T) {
+	for _, flag := range []string{"10.0.0.0/8", ""} {
+		check(t, c.controller.stop(syscall.SIGTERM))
+		c.controller = c.startController("--status-addr 127.0.0.1:7086 --trusted-proxies=" + flag)
+		shows(t, "127.0.0.1:7086", "/metrics", "\nmuster_ingress_leader 1")
+		eventually(t, "the group follows --trusted-proxies="+flag, func() error {
+			got, err := run("", "muster", "dump", "-g", "edge")
+			if err == nil && strings.Contains(got, "10.0.0.0/8") != (flag != "") {
+				return fmt.Errorf("it has:\n%s", got)
+			}
+			return err
 		})
 	}
 }
@@ -214,7 +311,7 @@ func (c *shop) refusedRoute(t *testing.T) {
 		httpRoute("good", "shop"))
 	c.await(t, "httproute/regex", routeProgrammed, "muster refused it")
 	answers(t, c.address, "good.test/", "200 OK")
-	check(t, answered(c.address, "regex.test/admin", "404"))
+	check(t, answered(c.address, "regex.test/admin", "500"))
 	check(t, answered(c.address, "guarded.test/", "500"))
 	c.apply(t, httpRoute("regex", "shop"), `{apiVersion: v1, kind: ConfigMap, metadata: {name: guard}, data: {plugins.yaml: "key-auth: {}"}}`)
 	c.await(t, "httproute/regex", routeProgrammed, "True")
@@ -271,13 +368,7 @@ func (c *shop) newLeader(t *testing.T) {
 	c.unchangedBy(t, "successor", func() {
 		leader := c.controller
 		c.controller = c.startController("--status-addr 127.0.0.1:7086")
-		eventually(t, "the second replica is ready", func() error {
-			resp, err := http.Get("http://127.0.0.1:7086/readyz")
-			if err != nil {
-				return err
-			}
-			return holds(resp.Status, resp.Body.Close(), "200")
-		})
+		shows(t, "127.0.0.1:7086", "/readyz", "200 OK")
 		check(t, leader.stop(syscall.SIGTERM))
 	})
 }

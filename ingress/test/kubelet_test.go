@@ -33,7 +33,8 @@ type kubelet struct {
 	*cluster
 	envoy    atomic.Pointer[os.Process] // the newest
 	envoyLog *os.File
-	logs     sync.Map // of *podLog, by the pod's name
+	logs     sync.Map    // of *podLog, by the pod's name
+	restarts atomic.Bool // whether the chart's containers may fail
 }
 
 func startKubelet(c *cluster) *kubelet {
@@ -115,10 +116,17 @@ func (k *kubelet) runPod(life context.Context, pod *corev1.Pod, ip string) error
 		return err
 	}
 	<-life.Done()
-	if container.Lifecycle != nil && k.t.Context().Err() == nil {
-		time.Sleep(time.Duration(container.Lifecycle.PreStop.Sleep.Seconds) * time.Second)
-	}
+	k.preStop(container)
 	return nil
+}
+
+// preStop sleeps for the time of a container's hook, or until the test ends.
+func (k *kubelet) preStop(c corev1.Container) {
+	if c.Lifecycle != nil {
+		ctx, cancel := context.WithTimeout(k.t.Context(), time.Duration(c.Lifecycle.PreStop.Sleep.Seconds)*time.Second)
+		defer cancel()
+		<-ctx.Done()
+	}
 }
 
 func until(ctx context.Context, holds func() bool) error {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -64,6 +65,30 @@ func TestScale(t *testing.T) {
 		})
 		check(t, churn.Wait())
 	})
+}
+
+// TestScaleOfIngresses measures one more Ingress beside 10 and beside 1,000 in its namespace.
+func TestScaleOfIngresses(t *testing.T) {
+	c := newShop(t)
+	add := func(name string) {
+		check(t, c.put(t, "apis/networking.k8s.io/v1", "ingresses/"+name, ingressOf("default", name, name+".test", "/", "", "")))
+	}
+	have := 0
+	for _, others := range []int{10, 1000} {
+		for ; have < others; have++ {
+			add(fmt.Sprint("i", have))
+		}
+		address := c.await(t, "ingress/i0", "{.status.loadBalancer.ingress[0].ip}", ".")
+		c.await(t, "ingresses", "{.items[*].status.loadBalancer.ingress[0].ip} ", strings.TrimSpace(strings.Repeat(address+" ", others)))
+		c.phase(t, fmt.Sprint("100 times one more Ingress beside ", others, ", served and deleted"), func() {
+			for range 100 {
+				add("more")
+				answers(t, address, "more.test/", "200 OK")
+				check(t, c.kube.NetworkingV1().Ingresses("default").Delete(t.Context(), "more", metav1.DeleteOptions{}))
+				answers(t, address, "more.test/", "404")
+			}
+		})
+	}
 }
 
 func (c *shop) put(t *testing.T, api, name, manifest string) error {

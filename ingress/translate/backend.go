@@ -76,6 +76,9 @@ func (t *translator) backendRef(from Key, ref gatewayv1.BackendRef) (backend, *f
 	if !t.permitted(from, to) {
 		return backend{}, notPermitted(to)
 	}
+	if why := unappliedGuard(t.get(to)); why != "" {
+		return backend{}, faultf("UnsupportedValue", "%s: %s", to, why)
+	}
 	return t.backend(to, strconv.Itoa(int(ptr.Deref(ref.Port, 0))))
 }
 
@@ -95,18 +98,20 @@ func (t *translator) upstream(owner Key, settings *musterv1.Upstream, backends .
 
 // Refresh gives the items that lead to a Service its endpoints of now, and returns their keys.
 func (p *Plan) Refresh(c Cluster, service Key) []resource.Key {
-	for _, key := range p.users[service] {
+	for key := range p.users[service] {
 		p.Items[key].refresh(c)
 	}
-	return p.users[service]
+	return slices.Collect(maps.Keys(p.users[service]))
 }
 
+// refresh gives the item the endpoints of its backends, in a copy of the resource, which steps share.
 func (i *Item) refresh(c Cluster) {
-	if len(i.backends) > 0 {
-		cmp.Or(i.Resource.GetUpstream(), i.Resource.GetStreamRoute().GetUpstream()).Nodes = c.nodes(i.backends)
-	}
-	i.Digest = string(resource.Digest(i.Resource))
+	r := proto.CloneOf(i.Resource)
+	cmp.Or(r.GetUpstream(), r.GetStreamRoute().GetUpstream()).Nodes = c.nodes(i.backends)
+	i.set(r)
 }
+
+func (i *Item) set(r *musterv1.Resource) { i.Resource, i.Digest = r, string(resource.Digest(r)) }
 
 type endpoint struct {
 	host string

@@ -7,5 +7,8 @@
 // All Gateways of a group share its data planes. Each port of a Gateway is a listener of the group on
 // a port of its own, to which the Gateway's Service leads. Ingresses have the listeners http and https.
 //
+// A host belongs to the namespace of the oldest object that names it (hosts.go, certificates.go). A
+// Plan is updated in steps that run only when what they read has changed (steps.go).
+//
 // The package is pure: no I/O, goroutines or clock.
 package translate

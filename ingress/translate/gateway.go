@@ -2,6 +2,7 @@ package translate
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,7 +72,7 @@ func (t *translator) gateways() {
 			f = faultf("InvalidParameters", "muster has no parameters: remove parametersRef from the GatewayClass")
 		}
 		classes[gatewayv1.ObjectName(o.Name)] = f
-		t.report(o).status = Status{Conditions: []metav1.Condition{condition("Accepted", f)}, SupportedFeatures: features()}
+		t.report(o).status = Status{Conditions: []metav1.Condition{condition("Accepted", f), t.supportedVersion()}, SupportedFeatures: features()}
 	}
 	services, sets := t.ownServices(), t.all("ListenerSet")
 	for _, o := range t.all("Gateway") {
@@ -91,9 +92,7 @@ func (t *translator) gateways() {
 		t.gatewayStatus(g, addressesOf(services[name]))
 		delete(services, name)
 	}
-	for name := range services {
-		t.Obsolete = append(t.Obsolete, name)
-	}
+	t.Obsolete = slices.Sorted(maps.Keys(services))
 }
 
 func unsupported(spec *gatewayv1.GatewaySpec) *fault {
@@ -108,22 +107,33 @@ func unsupported(spec *gatewayv1.GatewaySpec) *fault {
 
 // listenerSet adds the listeners of a ListenerSet, if it is for the Gateway.
 func (t *translator) listenerSet(g *gateway, o *Object) {
-	spec := body[gatewayv1.ListenerSet](o).Spec
-	if ref := spec.ParentRef; g.Key() != (Key{text(ref.Kind, "Gateway"), text(ref.Namespace, o.Namespace), string(ref.Name)}) {
+	if g.Key() != gatewayOf(o) {
 		return
 	}
-	allowed := g.spec.AllowedListeners
-	if allowed == nil || allowed.Namespaces == nil || !t.selects(text(allowed.Namespaces.From, "None"), allowed.Namespaces.Selector, g.Namespace, o.Namespace) {
+	if !t.allowsSet(g.Object, o) {
 		f := faultf("NotAllowed", "the Gateway's allowedListeners do not include the namespace %s", o.Namespace)
 		t.report(o).status.Conditions = []metav1.Condition{condition("Accepted", f), condition("Programmed", f)}
 		t.parents[o.Key()] = &parent{Object: o}
 		return
 	}
-	var listeners []gatewayv1.Listener
-	for _, l := range spec.Listeners {
+	t.addParent(g, o, listenersOf(o))
+}
+
+func gatewayOf(set *Object) Key {
+	ref := body[gatewayv1.ListenerSet](set).Spec.ParentRef
+	return Key{text(ref.Kind, "Gateway"), text(ref.Namespace, set.Namespace), string(ref.Name)}
+}
+
+func listenersOf(set *Object) (listeners []gatewayv1.Listener) {
+	for _, l := range body[gatewayv1.ListenerSet](set).Spec.Listeners {
 		listeners = append(listeners, gatewayv1.Listener(l))
 	}
-	t.addParent(g, o, listeners)
+	return listeners
+}
+
+func (t *translator) allowsSet(g, set *Object) bool {
+	allowed := body[gatewayv1.Gateway](g).Spec.AllowedListeners
+	return allowed != nil && allowed.Namespaces != nil && t.selects(text(allowed.Namespaces.From, "None"), allowed.Namespaces.Selector, g.Namespace, set.Namespace)
 }
 
 // selects reports whether an object in the namespace own accepts those of another.

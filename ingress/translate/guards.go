@@ -2,7 +2,9 @@ package translate
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -11,35 +13,75 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// guard is one of an ApisixGlobalRule.
+// guard is one of an ApisixGlobalRule, which every route gets.
 type guard struct {
 	convert.Guard
 	owner Key
 }
 
-// guardAll gives every route a guard, and closes those that cannot have it.
-func (t *translator) guardAll(g guard) {
-	for _, item := range t.Items {
-		r := item.Resource.GetRoute()
-		if r == nil {
-			continue
-		}
-		own := cmp.Or(r.Plugins[g.Plugin],
-			t.planned(musterv1.Kind_KIND_PLUGIN_CONFIG, r.PluginConfigId).GetPluginConfig().GetPlugins()[g.Plugin],
-			t.planned(musterv1.Kind_KIND_SERVICE, r.ServiceId).GetService().GetPlugins()[g.Plugin])
-		switch {
-		case g.Config == nil:
-			t.close(item, "the "+g.Plugin+" of "+g.owner.String()+" is not valid")
-		case own == nil:
-			r = proto.CloneOf(r) // the next plan may start from it
-			proto.Merge(r, &musterv1.Route{Plugins: plugins{g.Plugin: g.Config}})
-			item.Resource = routeResource(r)
-			item.refresh(t.cluster)
-		case !proto.Equal(own, g.Config): // one would replace the other
-			t.close(item, "its "+g.Plugin+" differs from that of "+g.owner.String())
-		}
-		item.Owners = append(slices.Clip(item.Owners), g.owner) // the rule is programmed when the routes are
+// unappliedGuard names the annotations of other gateways on a route of the Gateway API or on its Service,
+// if one of them may restrict access. It is empty otherwise, and for nil.
+func unappliedGuard(o *Object) string {
+	if o == nil {
+		return ""
 	}
+	closes, problems := convert.Cluster{}.Annotations(o.Kind, o.Annotations)
+	if !closes {
+		return ""
+	}
+	return strings.Join(textsOf(problems), "; ")
+}
+
+func textsOf(problems resource.Problems) (texts []string) {
+	for _, p := range problems {
+		texts = append(texts, strings.TrimPrefix(p.Path+": "+p.Message, ": "))
+	}
+	return texts
+}
+
+// routes returns those of the step, by id.
+func (t *translator) routes() []*Item {
+	routes := slices.DeleteFunc(slices.Collect(maps.Values(t.items)), func(item *Item) bool { return item.Resource.GetRoute() == nil })
+	slices.SortFunc(routes, func(a, b *Item) int { return cmp.Compare(a.Resource.GetRoute().Id, b.Resource.GetRoute().Id) })
+	return routes
+}
+
+// guardRoutes applies the guards of other objects to the routes of the step.
+func (t *translator) guardRoutes() {
+	for _, item := range t.routes() {
+		for _, f := range t.stated(Key{Kind: globalGuards}) {
+			t.guard(item, f.value.(*guard))
+		}
+		namespace := item.Owners[0].Namespace
+		for _, f := range t.stated(Key{Kind: unmetDemands, Namespace: namespace}) {
+			if d := (demand{namespace, f.value.(string)}); d.guards(item) {
+				t.close(item, d.unmet())
+			}
+		}
+	}
+}
+
+// guard gives a route a guard, or closes it if it cannot have that.
+func (t *translator) guard(item *Item, g *guard) {
+	r := item.Resource.GetRoute()
+	own := r.Plugins[g.Plugin]
+	if configs := t.stated(Key{Kind: pluginConfigs, Name: r.PluginConfigId}); len(configs) > 0 {
+		own = cmp.Or(own, configs[0].value.(*musterv1.PluginConfig).Plugins[g.Plugin])
+	}
+	if service := t.items[resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.ServiceId}]; service != nil {
+		own = cmp.Or(own, service.Resource.GetService().Plugins[g.Plugin])
+	}
+	switch {
+	case g.Config == nil:
+		t.close(item, "the "+g.Plugin+" of "+g.owner.String()+" is not valid")
+	case own == nil:
+		r = proto.CloneOf(r) // the next run may start from it
+		proto.Merge(r, &musterv1.Route{Plugins: plugins{g.Plugin: g.Config}})
+		item.set(routeResource(r))
+	case !proto.Equal(own, g.Config): // one would replace the other
+		t.close(item, "its "+g.Plugin+" differs from that of "+g.owner.String())
+	}
+	item.own(g.owner) // the rule is programmed when the routes are
 }
 
 // demand is that of a namespace for certificates from the clients of a server name.
@@ -49,19 +91,14 @@ type demand struct{ namespace, sni string }
 // namespaces only Ingresses and ApisixRoutes that name the host are: wider ones are open under other names.
 func (d demand) guards(item *Item) bool {
 	r, own := item.Resource.GetRoute(), item.Owners[0].Namespace == d.namespace
+	if r != nil && d.sni == "*" { // servers refuse it with client certificates
+		return own && convert.NeedsClientCertificate(&musterv1.Route{Uris: r.Uris}, d.sni, true)
+	}
 	return r != nil && (own || slices.Contains(r.ListenerIds, "https")) && convert.NeedsClientCertificate(r, d.sni, own)
 }
 
-// closeUnverified closes the routes of a demand, unless a certificate of another namespace makes it, too.
-func (t *translator) closeUnverified(d demand, served []certificate) {
-	if slices.ContainsFunc(served, func(c certificate) bool { return c.Client != nil && slices.Contains(c.Snis, d.sni) }) {
-		return
-	}
-	for _, item := range t.Items {
-		if d.guards(item) {
-			t.close(item, "the namespace "+d.namespace+" requires client certificates for "+d.sni+", but has no Secret for that")
-		}
-	}
+func (d demand) unmet() string {
+	return "the namespace " + d.namespace + " requires client certificates for " + d.sni + ", and they cannot be verified"
 }
 
 // Guarded returns the routes that an item of the plan may keep callers out of.
@@ -69,13 +106,17 @@ func (p *Plan) Guarded(key resource.Key) (routes []resource.Key) {
 	if key.Kind == musterv1.Kind_KIND_ROUTE { // many may be refused at once
 		return nil
 	}
-	by := p.Items[key]
-	for at, item := range p.Items {
-		if item.Resource.GetRoute() != nil && p.guards(by, item) {
+	for at := range p.Items {
+		if p.Guards(key, at) {
 			routes = append(routes, at)
 		}
 	}
 	return routes
+}
+
+// Guards reports whether [Plan.Guarded] of an item includes a route.
+func (p *Plan) Guards(by, route resource.Key) bool {
+	return route.Kind == musterv1.Kind_KIND_ROUTE && p.Items[by] != nil && p.Items[route] != nil && p.guards(p.Items[by], p.Items[route])
 }
 
 func (p *Plan) guards(by, route *Item) bool {
@@ -93,8 +134,21 @@ func (p *Plan) guards(by, route *Item) bool {
 			return slices.Contains(p.planned(musterv1.Kind_KIND_LISTENER, id).GetListener().GetSslIds(), ssl.Id)
 		}) && (len(ssl.Snis) == 0 || convert.NeedsClientCertificate(r, ssl.Snis[0], true))
 	default:
-		return slices.ContainsFunc(ssl.Snis, func(sni string) bool { return demand{by.Owners[0].Namespace, sni}.guards(route) })
+		namespace := by.Owners[0].Namespace
+		return slices.ContainsFunc(ssl.Snis, func(sni string) bool {
+			return demand{namespace, sni}.guards(route) && (route.Owners[0].Namespace == namespace || slices.ContainsFunc(r.Hosts, func(host string) bool {
+				return p.servedAs(strings.ToLower(host), strings.ToLower(sni))
+			}))
+		})
 	}
+}
+
+// servedAs reports whether a server name covers a host, and the plan has no ssl for a closer name.
+func (p *Plan) servedAs(host, sni string) bool {
+	for host != "" && host != sni && p.planned(musterv1.Kind_KIND_SSL, hostID("tls", host)) == nil {
+		host = wildcardAbove(host)
+	}
+	return host == sni
 }
 
 // planned returns an object of the plan, nil if there is none.
@@ -107,9 +161,10 @@ func (p *Plan) planned(kind musterv1.Kind, id string) *musterv1.Resource {
 
 // close closes a route, and tells its owner why.
 func (t *translator) close(route *Item, why string) {
-	route.Resource = Closed(route.Resource.GetRoute())
-	route.refresh(t.cluster)
-	if r, warning := t.report(t.get(route.Owners[0])), "a route responds with 500: "+why; !slices.Contains(r.Warnings, warning) {
-		r.Warnings = append(r.Warnings, warning)
+	route.set(Closed(route.Resource.GetRoute()))
+	owner := route.Owners[0]
+	if t.origin != (origin{}) { // the routes of a canary are part of its main Ingress's step
+		owner = t.origin.Key
 	}
+	t.report(t.get(owner)).warn("a route responds with 500: " + why)
 }

@@ -49,9 +49,18 @@ func TestTranslate_ARuleThatLacksSomethingIsClosed(t *testing.T) {
 		toOrders + ", plugins: [{name: key-auth, secretRef: gone}]",
 		"upstreams: [{name: gone}]",
 		"backends: []",
+		toOrders + ", plugins: [{name: acl, config: {allow_labels: {team: [a]}}}]",
+		toOrders + ", plugins: [{name: company-sso}]",
 	} {
 		wantGuards(t, translate.Translate(load(apisixRoute("shop", "a", "", rule)), options(), nil), "a closed")
 	}
+}
+
+func TestTranslate_GuardsOfOtherGatewaysCloseHTTPRoutes(t *testing.T) {
+	const guarded = "annotations: {konghq.com/plugins: key-auth}, name: "
+	wantGuards(t, translate.Translate(load(strings.Replace(routes(2), "name: r0", guarded+"r0", 1)), options(), nil), "HTTPRoute/shop/r0/0 closed, HTTPRoute/shop/r1/0")
+	service := "- {kind: Service, metadata: {namespace: shop, " + guarded + "orders}, spec: {ports: [{name: http, port: 80}]}}"
+	wantGuards(t, translate.Translate(load(routes(1)+service), options(), nil), "HTTPRoute/shop/r0/0 closed")
 }
 
 func TestTranslate_AGlobalGuardHoldsForAllRoutes(t *testing.T) {
@@ -79,9 +88,13 @@ func TestTranslate_AGlobalGuardHoldsForAllRoutes(t *testing.T) {
 func TestTranslate_HostsThatCannotVerifyClientsAreClosed(t *testing.T) {
 	cluster := load(classed("ApisixTls", "shop", "tls", `hosts: ["*.A.test"], secret: {name: tls}, client: {caSecret: {name: gone}}`) +
 		apisixRoute("shop", "a", "x.a.test", toOrders) + apisixRoute("shop", "all", "", toOrders) + apisixRoute("shop", "b", "b.test", toOrders) +
-		apisixRoute("team", "team-a", "y.a.test", toOrders) + apisixRoute("team", "team-all", "", toOrders) +
+		apisixRoute("team", "team-a", "y.a.test", toOrders) + strings.Replace(apisixRoute("team", "team-all", "", toOrders), "/*", "/team/*", 1) +
 		classed("ApisixRoute", "shop", "acme", "http: [{name: acme, match: {paths: [/.well-known/acme-challenge/x]}, "+toOrders+"}]"))
 	wantGuards(t, translate.Translate(cluster, options(), nil), "a closed, acme, all closed, b, team-a closed, team-all")
+
+	cluster = load(classed("ApisixTls", "shop", "tls", `hosts: ["*"], secret: {name: tls}, client: {caSecret: {name: gone}}`) +
+		apisixRoute("shop", "a", "a.test", toOrders) + apisixRoute("team", "b", "b.test", toOrders))
+	wantGuards(t, translate.Translate(cluster, options(), nil), "a closed, b")
 
 	cluster = load(`- kind: Ingress
   metadata: {namespace: shop, name: web, annotations: {nginx.ingress.kubernetes.io/auth-tls-secret: shop/tls}}
@@ -92,5 +105,5 @@ func TestTranslate_HostsThatCannotVerifyClientsAreClosed(t *testing.T) {
       - {host: a.test, http: &http {paths: [{path: /, backend: {service: {name: orders, port: {number: 80}}}}]}}
       - {host: b.test, http: *http}
       - {host: c.test, http: *http}`)
-	wantGuards(t, translate.Translate(cluster, options(), nil), "a.test /*, b.test /* closed, c.test /* closed")
+	wantGuards(t, translate.Translate(cluster, options(), nil), "a.test /* client-cert-auth, b.test /* closed, c.test /* closed")
 }

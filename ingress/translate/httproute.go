@@ -33,11 +33,14 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string) (
 	converter := t.converter(o.Namespace, func(namespace, name, port string) (*musterv1.Node, error) {
 		return t.mirror(o.Key(), Key{"Service", namespace, name}, port), nil
 	})
+	guard := unappliedGuard(o)
 	for i, rule := range body[route](o).Spec.Rules {
 		converted := converter.Rule(o.Kind, rule.json, convert.Listener{Scheme: strings.ToLower(string(l.Protocol)), Port: l.Port})
 		unresolved, problem := t.missingExtension(o, rule) != nil, rule.problem(converted)
 		if problem != "" && !unresolved {
 			invalid = append(invalid, fmt.Sprintf("rules[%d].%s", i, problem))
+		} else if guard != "" {
+			invalid = append(invalid, fmt.Sprintf("rules[%d]: %s", i, guard))
 		}
 		upstream, more := t.forward(o, l.gateway, rule, converted.Headers)
 		for j, r := range converted.Routes {
@@ -54,7 +57,7 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string) (
 				r.EnableWebsocket = new(o.Kind == "HTTPRoute" && r.Plugins["client-control"] == nil)
 				forwardPort(r, l.Port)
 			}
-			if unresolved || problem != "" {
+			if unresolved || problem != "" || guard != "" {
 				t.put(o.Key(), Closed(r))
 			} else {
 				t.put(o.Key(), routeResource(r))

@@ -3,12 +3,12 @@ package translate
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
@@ -17,99 +17,32 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// certificate is one that an Ingress or ApisixTls wants to have served.
-type certificate struct {
-	*musterv1.Ssl
-	owner *Object
-}
+// The priorities that package convert gives to the routes for what no path of a host matches.
+const defaultBackendPriority, notFoundPriority = -1, -2
 
-// ingresses translates Ingresses and APISIX's kinds. Each namespace is converted by itself, so that
-// none can use the Secrets of another or be its canary.
-func (t *translator) ingresses() {
-	objects := t.classedObjects()
-	var certificates []certificate
-	var guards []guard
-	var unverified []demand
-	for _, namespace := range slices.Sorted(maps.Keys(objects)) {
-		var keys []Key
-		for _, o := range objects[namespace] {
-			keys = append(keys, o.Key())
-		}
-		rest := remember(t, fmt.Sprint(keys), func() converted { return t.namespace(namespace, keys) })
-		certificates = append(certificates, rest.certificates...)
-		guards = append(guards, rest.guards...)
-		for _, sni := range rest.unverified {
-			unverified = append(unverified, demand{namespace, sni})
-		}
-		for key, warnings := range rest.warnings {
-			t.report(t.get(key)).Warnings = slices.Clone(warnings)
-		}
-	}
-	t.serve(certificates)
-	for _, g := range guards {
-		t.guardAll(g)
-	}
-	for _, d := range unverified {
-		t.closeUnverified(d, certificates)
-	}
-	for _, o := range slices.Concat(slices.Collect(maps.Values(objects))...) {
-		r := t.report(o)
-		if o.Kind == "Ingress" {
-			r.status.LoadBalancer.Ingress = addressesOf(t.get(t.options.Service))
-			continue
-		}
-		var f *fault
-		if len(r.Warnings) > 0 {
-			f = faultf("InvalidSpec", "%s", strings.Join(r.Warnings, "; "))
-		}
-		r.Warnings, r.status.Conditions = nil, []metav1.Condition{condition("Accepted", f), condition("Programmed", f)}
-	}
-}
-
-// classedObjects returns the objects of this controller's IngressClasses, by namespace.
-func (t *translator) classedObjects() map[string][]*Object {
-	classes, objects := map[string]bool{}, map[string][]*Object{}
-	for _, o := range t.all("IngressClass") {
-		if body[classed](o).Spec.Controller == t.options.Controller {
-			classes[o.Name] = true
-			classes[""] = classes[""] || o.Annotations["ingressclass.kubernetes.io/is-default-class"] == "true"
-		}
-	}
-	for _, kind := range []string{"Ingress", "ApisixRoute", "ApisixTls", "ApisixConsumer", "ApisixPluginConfig", "ApisixGlobalRule"} {
-		for _, o := range t.all(kind) {
-			switch own := t.options.Service.Namespace; {
-			case !classes[cmp.Or(body[classed](o).Spec.IngressClassName, o.Annotations["kubernetes.io/ingress.class"])]:
-			case kind == "ApisixGlobalRule" && o.Namespace != own:
-				f := faultf("InvalidSpec", "a global rule applies to the requests of all namespaces: put it in the namespace %s", own)
-				t.report(o).status.Conditions = []metav1.Condition{condition("Accepted", f)}
-			default:
-				objects[o.Namespace] = append(objects[o.Namespace], o)
-			}
-		}
-	}
-	return objects
-}
-
-// converted is what the objects of a namespace convert to, beside items.
+// converted is what an Ingress or APISIX object converts to.
 type converted struct {
-	certificates []certificate
-	guards       []guard
-	unverified   []string
-	warnings     map[Key][]string
+	items        map[resource.Key]*Item
+	certificates map[string]certificate // by host
+	// contested are the matches and usernames that an older object may have too, with their descriptions.
+	contested map[Key]string
+	warnings  []string
 }
 
-// namespace adds what the objects of a namespace convert to.
-func (t *translator) namespace(namespace string, keys []Key) converted {
-	rest := converted{warnings: map[Key][]string{}}
-	owners, backends := map[string]*Object{}, map[string]backend{}
-	var files []convert.File
-	for _, key := range keys {
-		o := t.get(key)
-		owners[o.Key().String()] = o
-		files = append(files, convert.File{Name: o.Key().String(), Data: o.json})
+// misplaced reports whether an object is a global rule outside the controller's namespace.
+func (t *translator) misplaced(u *unit) bool {
+	return u.Kind == "ApisixGlobalRule" && u.Namespace != t.options.Service.Namespace
+}
+
+// convert converts an object. It can use only the Secrets, Services and canaries of its namespace.
+func (t *translator) convert(u *unit) {
+	u.converted = converted{certificates: map[string]certificate{}, contested: map[Key]string{}}
+	if t.misplaced(u) {
+		return
 	}
-	result := t.converter(namespace, func(of, name, port string) (*musterv1.Node, error) {
-		if of != namespace {
+	backends := map[string]backend{}
+	converter := t.converter(u.Namespace, func(namespace, name, port string) (*musterv1.Node, error) {
+		if namespace != u.Namespace {
 			return nil, errors.New("the Service " + name + " is in another namespace")
 		}
 		b, f := t.backend(Key{"Service", namespace, name}, port)
@@ -118,43 +51,84 @@ func (t *translator) namespace(namespace string, keys []Key) converted {
 		}
 		backends[name+":"+port] = b
 		return &musterv1.Node{Host: name + ":" + port}, nil
-	}).Objects(files)
-	for _, p := range result.Problems {
-		if o := owners[p.File]; o != nil {
-			rest.warnings[o.Key()] = append(rest.warnings[o.Key()], strings.TrimPrefix(p.Path+": "+p.Message, ": "))
+	})
+	converter.Host = func(name string) convert.Host { return t.settings(u, name) }
+	converter.DefaultCertificate = placeholderCertificate()
+	if u.Kind == "Ingress" {
+		converter.Plugins = levelPlugins{t.options}
+	}
+	var files []convert.File
+	sources := map[string]*unit{}
+	for _, o := range t.companions(u) {
+		files, sources[o.Key().String()] = append(files, fileOf(o)), t.units[o.Key()]
+	}
+	result := converter.Objects(files)
+
+	own := u.Key().String()
+	u.warnings = append(u.warnings, textsOf(slices.DeleteFunc(result.Problems, func(p resource.Problem) bool { return p.File != own }))...)
+	for _, g := range result.Guards {
+		if g.File == own {
+			t.state(Key{Kind: globalGuards}, &guard{g, u.Key()})
 		}
 	}
-	rest.unverified = result.Unverified
-	for _, g := range result.Guards {
-		rest.guards = append(rest.guards, guard{g, owners[g.File].Key()})
-	}
-	var service *musterv1.Service // its routes follow it
-	for _, r := range result.Resources {
-		o := owners[result.Places[resource.KeyOf(r)].File]
-		switch {
+	var ssls []*musterv1.Ssl
+	services := map[string]*musterv1.Service{}
+	for _, r := range result.Resources { // parents first
+		place := result.Places[resource.KeyOf(r)]
+		switch route := r.GetRoute(); {
+		case route != nil && (place.File == own && route.ServiceId == "" || services[route.ServiceId] != nil):
+			source := cmp.Or(sources[place.File], u) // a canary has routes in the service of its main Ingress
+			t.ingressRoute(u, source.Key(), source.paths[place.Path], services[route.ServiceId], route, backends)
+			continue
+		case route != nil || place.File != own:
+			continue
 		case r.GetSsl() != nil:
-			rest.certificates = append(rest.certificates, certificate{r.GetSsl(), o})
+			ssls = append(ssls, r.GetSsl())
 			continue
 		case r.GetService() != nil:
-			service = proto.CloneOf(r.GetService())
+			services[r.GetService().Id] = proto.CloneOf(r.GetService())
 			r.GetService().Upstream = nil
-		case r.GetRoute() != nil:
-			t.ingressRoute(o, service, r.GetRoute(), backends)
+		case r.GetPluginConfig() != nil:
+			t.state(Key{Kind: pluginConfigs, Name: r.GetPluginConfig().Id}, r.GetPluginConfig())
+		case r.GetConsumer() != nil:
+			t.contest(u, Key{Kind: consumers, Name: r.GetConsumer().Username}, "the username "+r.GetConsumer().Username)
 		}
-		t.put(o.Key(), r)
+		t.put(u.Key(), r)
 	}
-	return rest
+	if !u.canary { // the unverified hosts would be those of its main Ingress
+		t.claim(u, ssls, result.Unverified)
+	}
+	u.items, t.items = t.items, nil // serve adds them to the plan
 }
 
-// ingressRoute puts a converted route on the listeners http and https, and gives it endpoints.
-func (t *translator) ingressRoute(o *Object, s *musterv1.Service, r *musterv1.Route, known map[string]backend) {
-	t.putListener(Key{}, &musterv1.Listener{Id: "http", Port: 9080})
-	t.putListener(Key{}, &musterv1.Listener{Id: "https", Port: 9443, Protocol: "https"})
-	r.Id, r.ListenerIds = routeID(o, "path", r.Id), []string{"http", "https"}
+// contest states that an object wants something that only the oldest gets.
+func (t *translator) contest(u *unit, about Key, what string) {
+	t.state(about, nil)
+	u.contested[about] = what
+}
+
+// ingressRoute puts a converted route on the listeners http and https, and gives it endpoints. from is
+// the path of an Ingress that it is made of, if any.
+func (t *translator) ingressRoute(u *unit, owner Key, from path, s *musterv1.Service, r *musterv1.Route, known map[string]backend) {
+	r.Id, r.ListenerIds = routeID(u.Object, "path", r.Id), []string{"http", "https"}
 	if len(r.Hosts) == 0 {
-		r.Hosts = s.Hosts // for Closed, which has no service
+		r.Hosts = s.GetHosts() // for Closed, which has no service
 	}
-	r.Upstream = proto.CloneOf(cmp.Or(r.Upstream, s.Upstream))
+	if t.loses(u, from, r) {
+		return
+	}
+	if from != (path{}) || u.Kind != "Ingress" || r.GetPriority() == defaultBackendPriority {
+		match := digest(24, r.Uris, r.Methods, r.RemoteAddrs, r.GetVars().AsSlice(), r.GetPriority())
+		for _, host := range hostsOf(r) {
+			name, what := strings.ToLower(host)+" "+match, host+strings.Join(r.Uris[:min(1, len(r.Uris))], "")
+			if t.contest(u, Key{matches, u.Namespace, name}, what); u.Kind == "Ingress" {
+				t.contest(u, Key{Kind: matches, Name: name}, what)
+			}
+		}
+	}
+	t.stateURIs(u, from, r)
+	t.putIngressListeners()
+	r.Upstream = proto.CloneOf(cmp.Or(r.Upstream, s.GetUpstream()))
 	var backends []backend
 	for _, n := range r.Upstream.GetNodes() {
 		b, found := known[n.Host]
@@ -166,31 +140,148 @@ func (t *translator) ingressRoute(o *Object, s *musterv1.Service, r *musterv1.Ro
 	}
 	if len(backends) > 0 {
 		r.Upstream.Nodes = nil
-		r.UpstreamId, r.Upstream = t.upstream(o.Key(), r.Upstream, backends...), nil
+		r.UpstreamId, r.Upstream = t.upstream(owner, r.Upstream, backends...), nil
 	}
+	t.put(owner, routeResource(r))
 }
 
-// serve gives each host one certificate: one that demands a certificate of clients, else the oldest.
-func (t *translator) serve(certificates []certificate) {
-	slices.SortStableFunc(certificates, func(a, b certificate) int {
-		return cmp.Or(min(1, len(b.Client.GetCa()))-min(1, len(a.Client.GetCa())), byAge(a.owner, b.owner))
-	})
-	served := map[string]certificate{}
-	for _, c := range certificates {
-		c.Ssl = proto.CloneOf(c.Ssl) // the next plan may start from it
-		c.Id = id(c.owner.Key(), "tls", c.Id)
-		c.Snis = slices.DeleteFunc(c.Snis, func(host string) bool {
-			first, taken := served[host]
-			if !taken {
-				served[host] = c
-			} else if first.Cert != c.Cert || !proto.Equal(first.Client, c.Client) {
-				r := t.report(c.owner)
-				r.Warnings = append(r.Warnings, host+" is served with the TLS settings of "+first.owner.Key().String())
+func (t *translator) putIngressListeners() {
+	t.putListener(Key{}, &musterv1.Listener{Id: "http", Port: 9080})
+	t.putListener(Key{}, &musterv1.Listener{Id: "https", Port: 9443, Protocol: "https"})
+}
+
+// hostsOf returns the hosts of a route, and an empty one if it has none.
+func hostsOf(r *musterv1.Route) []string {
+	if len(r.Hosts) == 0 {
+		return []string{""}
+	}
+	return r.Hosts
+}
+
+// loses reports whether a route is left out in favour of another object. Where an older Ingress has the
+// same path, the routes with more conditions, such as a canary's, would win otherwise.
+func (t *translator) loses(u *unit, from path, r *musterv1.Route) bool {
+	if from != (path{}) {
+		first, found := t.oldest(from.topic(pathUsers, ""))
+		for _, p := range displaced(from.host, r) {
+			if other, taken := t.oldest(p.topic(pathUsers, "")); taken && other.Namespace != u.Namespace && other.compare(first) < 0 {
+				first = other
 			}
-			return taken
-		})
-		if len(c.Snis) > 0 {
-			t.put(c.owner.Key(), sslResource(c.Ssl))
+		}
+		lost := found && first.compare(t.origin) < 0
+		if lost {
+			u.warnings = append(u.warnings, lostTo(from.host+from.text, first))
+		}
+		return lost
+	}
+	if u.Kind != "Ingress" || len(r.Hosts) == 0 {
+		return false
+	}
+	switch owner, named := t.owner(r.Hosts[0]); {
+	case !named:
+	case r.GetPriority() == notFoundPriority: // the rest of a host is up to its own namespace
+		return owner.Namespace != u.Namespace
+	case r.GetPriority() == defaultBackendPriority && r.Plugins["redirect"].GetFields()["uri"] != nil: // from-to-www-redirect
+		u.warnings = append(u.warnings, r.Hosts[0]+" is not redirected: it is a host of "+owner.String())
+		return true
+	}
+	return false
+}
+
+// matchesByRegex reports whether a route has a condition on the path.
+func matchesByRegex(r *musterv1.Route) bool {
+	return slices.ContainsFunc(r.GetVars().GetValues(), func(condition *structpb.Value) bool {
+		parts := condition.GetListValue().GetValues()
+		return len(parts) > 0 && parts[0].GetStringValue() == "uri"
+	})
+}
+
+// displaced returns the literal paths all of whose subpaths a route takes, as /(.*) takes those of /.
+func displaced(host string, r *musterv1.Route) []path {
+	switch {
+	case matchesByRegex(r):
+	case slices.Contains(r.Uris, "/*"):
+		return []path{{host, "/", "Prefix"}}
+	case len(r.Uris) == 1 && strings.HasSuffix(r.Uris[0], "*"):
+		start := strings.TrimSuffix(r.Uris[0], "*")
+		paths := []path{{host, start, "ImplementationSpecific"}}
+		if parent, found := strings.CutSuffix(start, "/"); found {
+			paths = append(paths, path{host, parent, "Prefix"})
+		}
+		return paths
+	}
+	return nil
+}
+
+func lostTo(what string, winner origin) string {
+	return what + " is not served: " + winner.String() + " is older and has it too"
+}
+
+// serve adds what an object converts to, with the guards that other objects require, and its report.
+func (t *translator) serve(u *unit) {
+	report := t.report(u.Object)
+	if t.misplaced(u) {
+		f := faultf("InvalidSpec", "a global rule applies to the requests of all namespaces: put it in the namespace %s", t.options.Service.Namespace)
+		report.status.Conditions = []metav1.Condition{condition("Accepted", f)}
+		return
+	}
+	report.warn(u.warnings...)
+	report.warn(u.conflicts...)
+	items := u.items
+	for _, about := range slices.SortedFunc(maps.Keys(u.contested), func(a, b Key) int { return cmp.Compare(a.Name+a.Namespace, b.Name+b.Namespace) }) {
+		if first, _ := t.oldest(about); first != t.origin {
+			report.warn(lostTo(u.contested[about], first))
+			if about.Kind == consumers { // its credentials would be those of the other consumer
+				items = nil
+			}
+		}
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(items), func(a, b resource.Key) int { return cmp.Compare(a.ID, b.ID) }) {
+		if key.Kind == musterv1.Kind_KIND_ROUTE {
+			t.yield(u, *items[key])
+		} else {
+			t.add(*items[key])
+		}
+	}
+	t.guardRoutes()
+	t.guardHosts(u)
+	if u.Kind == "Ingress" {
+		report.status.LoadBalancer.Ingress = addressesOf(t.get(t.options.Service))
+		return
+	}
+	var f *fault
+	if len(report.Warnings) > 0 {
+		f = faultf("InvalidSpec", "%s", strings.Join(report.Warnings, "; "))
+	}
+	report.Warnings, report.status.Conditions = nil, []metav1.Condition{condition("Accepted", f), condition("Programmed", f)}
+}
+
+// guardHosts closes the routes of an object that would bypass a guard of one of their hosts.
+func (t *translator) guardHosts(u *unit) {
+	for _, item := range t.routes() {
+		r := item.Resource.GetRoute()
+		for _, host := range r.Hosts {
+			host = strings.ToLower(host)
+			owner, named := t.owner(host)
+			s, own, wanted := t.served(host), u.certificates[host], t.demanded(u.Namespace, host)
+			if imposed := t.demanded(owner.Namespace, host); !wanted.demands() && imposed.host == host {
+				wanted = imposed
+			}
+			switch {
+			case !convert.NeedsClientCertificate(r, host, false): // a certificate authority's challenge
+			case s.rank == unverified:
+				t.close(item, demand{s.Namespace, s.host}.unmet())
+			case own.rank == verified && s.demands() && own.client != s.client:
+				t.close(item, "it requires other client certificates for "+host+" than "+s.String())
+			case wanted.demands() && (!s.demands() || s.Namespace != wanted.Namespace && s.client != wanted.client):
+				t.close(item, demand{wanted.Namespace, host}.unmet())
+			}
+			// Package convert applies the settings of a host to Ingresses only.
+			if named && u.Kind != "Ingress" {
+				if h := t.imposed(owner, host); h.Closed != "" || h.Client.Subject != "" {
+					t.close(item, "an Ingress in the namespace "+owner.Namespace+" restricts all of "+host+" with annotations, which apply only to Ingresses")
+				}
+			}
 		}
 	}
 }

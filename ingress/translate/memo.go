@@ -1,6 +1,6 @@
 package translate
 
-// memo is a step of a translation: what it read, and what came of it.
+// memo is the translation of a route at a listener: what it read, and what came of it.
 type memo struct {
 	reads  map[Key]*Object
 	puts   []Item // each with one owner
@@ -19,9 +19,9 @@ func remember[T any](t *translator, key string, step func() T) T {
 		}
 	} else {
 		m = &memo{reads: map[Key]*Object{}}
-		t.step = m
+		t.memo = m
 		m.result = step()
-		t.step = nil
+		t.memo = nil
 	}
 	t.memos[key] = m
 	return m.result.(T)

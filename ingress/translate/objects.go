@@ -1,12 +1,10 @@
 package translate
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -21,7 +19,7 @@ const apisixGroup = "apisix.apache.org"
 // Kind is a kind of object that the translation reads.
 type Kind struct {
 	Name, Group, Resource string
-	// Versions are those that have the same shape, the best first.
+	// Versions are those that Decode reads, the best first.
 	Versions []string
 	// body returns what an object is decoded into; nil if its metadata or its JSON will do.
 	body func() any
@@ -39,24 +37,25 @@ type classed struct {
 // Kinds returns all that the translation reads.
 func Kinds() []Kind {
 	const gateway = gatewayv1.GroupName
-	v1, v2 := []string{"v1"}, []string{"v2"}
+	v1, v2, beta := []string{"v1"}, []string{"v2", "v2beta3"}, []string{"v1", "v1beta1", "v1alpha2"}
+	alpha := []string{"v1", "v1alpha3", "v1alpha2"}
 	return []Kind{
 		{"Namespace", "", "namespaces", v1, nil, false},
-		{"Service", "", "services", v1, of[corev1.Service], false},
+		{"Service", "", "services", v1, of[corev1.Service], true},
 		{"Secret", "", "secrets", v1, of[corev1.Secret], true},
 		{"ConfigMap", "", "configmaps", v1, of[corev1.ConfigMap], true},
 		{"EndpointSlice", "discovery.k8s.io", "endpointslices", v1, of[discoveryv1.EndpointSlice], false},
 		{"IngressClass", "networking.k8s.io", "ingressclasses", v1, of[classed], false},
 		{"Ingress", "networking.k8s.io", "ingresses", v1, of[classed], true},
-		{"GatewayClass", gateway, "gatewayclasses", v1, of[gatewayv1.GatewayClass], false},
-		{"Gateway", gateway, "gateways", v1, of[gatewayv1.Gateway], false},
+		{"GatewayClass", gateway, "gatewayclasses", beta, of[gatewayv1.GatewayClass], false},
+		{"Gateway", gateway, "gateways", beta, of[gatewayv1.Gateway], false},
 		{"ListenerSet", gateway, "listenersets", v1, of[gatewayv1.ListenerSet], false},
-		{"HTTPRoute", gateway, "httproutes", v1, of[route], false},
-		{"GRPCRoute", gateway, "grpcroutes", v1, of[route], false},
-		{"TLSRoute", gateway, "tlsroutes", []string{"v1", "v1alpha2"}, of[route], false},
+		{"HTTPRoute", gateway, "httproutes", beta, of[route], false},
+		{"GRPCRoute", gateway, "grpcroutes", []string{"v1", "v1alpha2"}, of[route], false},
+		{"TLSRoute", gateway, "tlsroutes", alpha, of[route], false},
 		{"TCPRoute", gateway, "tcproutes", []string{"v1", "v1alpha2"}, of[route], false},
-		{"ReferenceGrant", gateway, "referencegrants", []string{"v1", "v1beta1"}, of[gatewayv1.ReferenceGrant], false},
-		{"BackendTLSPolicy", gateway, "backendtlspolicies", v1, of[gatewayv1.BackendTLSPolicy], false},
+		{"ReferenceGrant", gateway, "referencegrants", beta, of[gatewayv1.ReferenceGrant], false},
+		{"BackendTLSPolicy", gateway, "backendtlspolicies", alpha, of[gatewayv1.BackendTLSPolicy], false},
 		{"ApisixRoute", apisixGroup, "apisixroutes", v2, of[classed], true},
 		{"ApisixTls", apisixGroup, "apisixtlses", v2, of[classed], true},
 		{"ApisixConsumer", apisixGroup, "apisixconsumers", v2, of[classed], true},
@@ -95,6 +94,9 @@ func (k Kind) Decode(fields map[string]any) (*Object, error) {
 		entries, _ := fields["data"].(map[string]any)
 		maps.DeleteFunc(entries, func(name string, _ any) bool { return name != caKey && name != convert.PluginsKey })
 		delete(fields, "binaryData")
+	}
+	if k.Name == "BackendTLSPolicy" {
+		upgradePolicy(fields)
 	}
 	o := &Object{}
 	data, err := json.Marshal(fields)
@@ -154,9 +156,7 @@ func (c Cluster) Remove(o *Object) {
 func (c Cluster) get(k Key) *Object { return c[Key{Kind: k.Kind}][k] }
 
 // byAge puts the object first that wins a conflict: the older, else the first by name.
-func byAge(a, b *Object) int {
-	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
-}
+func byAge(a, b *Object) int { return originOf(a).compare(originOf(b)) }
 
 // all returns the objects of a kind by age.
 func (t *translator) all(kind string) []*Object {
@@ -168,8 +168,8 @@ func (t *translator) all(kind string) []*Object {
 func (t *translator) get(k Key) *Object {
 	t.reads[k] = true
 	o := t.cluster.get(k)
-	if t.step != nil {
-		t.step.reads[k] = o
+	if t.memo != nil {
+		t.memo.reads[k] = o
 	}
 	return o
 }

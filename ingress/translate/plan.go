@@ -23,6 +23,12 @@ type Options struct {
 	Service Key
 	// Plugins are those that objects may have.
 	Plugins resource.PluginSet
+	// Level is the group's feature level, 0 for the newest.
+	Level uint32
+	// DefaultCertificate is the Secret for the hosts of Ingresses that have no certificate, if any.
+	DefaultCertificate Key
+	// FallbackCertificate, with Cert and Key, takes its place for the hosts that must have one.
+	FallbackCertificate *musterv1.Ssl
 }
 
 // Plan is what a cluster asks for.
@@ -37,9 +43,13 @@ type Plan struct {
 	Obsolete []string
 
 	options Options
-	reads   map[Key]bool           // without a name: the whole kind
-	users   map[Key][]resource.Key // by Service: the items with its endpoints
-	// memos hold while the grants and policies do, which steps read without get.
+	steps   map[stepID]*step
+	readers map[Key]map[stepID]bool // by topic
+	topics  map[Key]topic
+	holders map[resource.Key][]holder     // by age
+	users   map[Key]map[resource.Key]bool // by Service: the items with its endpoints
+	units   map[Key]*unit
+	// memos hold while the grants and policies do, which routes read without get.
 	memos map[string]*memo
 	rules []*Object
 }
@@ -54,41 +64,83 @@ type Item struct {
 	backends []backend
 }
 
-// Reads reports whether a change of an object needs a new plan. For EndpointSlices there is Refresh.
-func (p *Plan) Reads(k Key) bool {
-	return p.reads[k] || p.reads[Key{Kind: k.Kind}] || k.Kind == "Service" && k.Namespace == p.options.Service.Namespace
+// own adds owners. Those of one step are adjacent, so only the last can be a repetition.
+func (i *Item) own(owners ...Key) {
+	for _, owner := range owners {
+		if n := len(i.Owners); n == 0 || i.Owners[n-1] != owner {
+			i.Owners = append(i.Owners, owner)
+		}
+	}
 }
 
+// translator runs one step.
 type translator struct {
 	*Plan
-	cluster  Cluster
+	*step
+	cluster Cluster
+
+	// The other fields are those of the step for the Gateway API.
 	parents  map[Key]*parent
 	grants   map[string][]*gatewayv1.ReferenceGrant // by namespace
 	policies map[servicePort][]*policy              // by age
 	// ports are those of the data planes that Gateways have.
 	ports map[int32]bool
-	// earlier are the steps of the plan before; step is the one that runs.
+	// earlier are the memos of the run before; memo is the one being recorded.
 	earlier map[string]*memo
-	step    *memo
+	memo    *memo
+}
+
+func newTranslator(p *Plan, c Cluster) *translator {
+	return &translator{Plan: p, cluster: c, step: &step{
+		reads: map[Key]bool{}, facts: map[Key][]any{}, items: map[resource.Key]*Item{}, reports: map[Key]*Report{},
+	}}
 }
 
 // Translate makes the plan for a cluster. What is wrong with an object is in its report, and does not
-// affect the others. before, if not nil, is a plan with the same options. It saves work, and its items
-// must not be used afterwards.
+// affect the others. before, if not nil, is a plan with the same options, and saves some work;
+// [Plan.Update] saves more.
 func Translate(c Cluster, o Options, before *Plan) *Plan {
 	before = cmp.Or(before, &Plan{})
-	t := &translator{
-		Plan: &Plan{
-			Items: make(map[resource.Key]*Item, len(before.Items)), Reports: make(map[Key]*Report, len(before.Reports)), Services: map[Key]*corev1.Service{},
-			options: o, reads: make(map[Key]bool, len(before.reads)), users: map[Key][]resource.Key{}, memos: make(map[string]*memo, len(before.memos)),
-		},
-		cluster: c, parents: map[Key]*parent{}, grants: map[string][]*gatewayv1.ReferenceGrant{},
-		policies: map[servicePort][]*policy{}, ports: map[int32]bool{},
+	p := &Plan{
+		Items: map[resource.Key]*Item{}, Reports: map[Key]*Report{},
+		options: o, steps: map[stepID]*step{}, readers: map[Key]map[stepID]bool{}, topics: map[Key]topic{},
+		holders: map[resource.Key][]holder{}, users: map[Key]map[resource.Key]bool{}, units: map[Key]*unit{},
+		memos: before.memos, rules: before.rules,
 	}
-	t.rules = append(t.all("ReferenceGrant"), t.all("BackendTLSPolicy")...)
-	if slices.EqualFunc(t.rules, before.rules, same) {
-		t.earlier = before.memos
+	u := p.newUpdate(c)
+	for _, kind := range indexedKinds {
+		for key := range c[Key{Kind: kind}] {
+			u.dirty[indexing][key] = true
+		}
 	}
+	u.dirty[gatewayAPI][Key{}], u.dirty[certifying][Key{}] = true, true
+	u.run()
+	return p
+}
+
+func (t *translator) run(phase phase, key Key) {
+	switch u := t.units[key]; {
+	case phase == gatewayAPI:
+		t.gatewayAPI()
+	case phase == indexing:
+		t.index(key)
+	case phase == certifying && key == Key{}:
+		t.serveDefaultCertificate()
+	case u != nil && (phase == certifying || !slices.Contains(httpKinds, key.Kind)):
+		t.origin = originOf(u.Object)
+		[...]func(*unit){converting: t.convert, certifying: t.certify, serving: t.serve}[phase](u)
+	}
+}
+
+// gatewayAPI translates all Gateways and their routes.
+func (t *translator) gatewayAPI() {
+	t.parents, t.grants, t.policies, t.ports = map[Key]*parent{}, map[string][]*gatewayv1.ReferenceGrant{}, map[servicePort][]*policy{}, map[int32]bool{}
+	t.Services, t.Obsolete = map[Key]*corev1.Service{}, nil
+	rules := append(t.all("ReferenceGrant"), t.all("BackendTLSPolicy")...)
+	if slices.EqualFunc(rules, t.rules, same) {
+		t.earlier = t.memos
+	}
+	t.rules, t.memos = rules, make(map[string]*memo, len(t.memos))
 	for _, grant := range t.all("ReferenceGrant") {
 		t.grants[grant.Namespace] = append(t.grants[grant.Namespace], body[gatewayv1.ReferenceGrant](grant))
 	}
@@ -101,43 +153,33 @@ func Translate(c Cluster, o Options, before *Plan) *Plan {
 			routes = append(routes, r)
 		}
 	}
-	t.ingresses() // may add warnings to routes
+	t.guardRoutes() // may add warnings
 	for _, r := range routes {
 		// The controller does not look at the status of a report that it knows.
-		if old := before.Reports[r.Key()]; old != nil && sameOfRoute(old, t.report(r)) {
-			t.Reports[r.Key()] = old
+		if old := t.Reports[r.Key()]; old != nil && sameOfRoute(old, t.report(r)) {
+			t.reports[r.Key()] = old
 		}
 	}
-	return t.Plan
 }
 
 // put adds an object to the group, or an owner to the object. Its upstream gets the endpoints of the
 // backends.
 func (t *translator) put(owner Key, r *musterv1.Resource, backends ...backend) {
-	item := Item{Resource: r, Owners: []Key{owner}, backends: backends}
-	if len(backends) == 0 {
-		item.refresh(t.cluster)
-	}
-	if t.add(item); t.step != nil {
-		t.step.puts = append(t.step.puts, item)
+	item := Item{Resource: r, Digest: string(resource.Digest(r)), Owners: []Key{owner}, backends: backends}
+	if t.add(item); t.memo != nil {
+		t.memo.puts = append(t.memo.puts, item)
 	}
 }
 
-func (t *translator) add(given Item) {
-	key, owner := resource.KeyOf(given.Resource), given.Owners[0]
-	item := t.Items[key]
-	if item == nil {
-		if item = new(given); len(item.backends) > 0 {
-			item.refresh(t.cluster)
-		}
-		t.Items[key] = item
-		for _, b := range item.backends {
-			t.users[b.service] = append(t.users[b.service], key)
-		}
+// add adds a copy of an item to the step.
+func (t *translator) add(item Item) {
+	key := resource.KeyOf(item.Resource)
+	if known := t.items[key]; known != nil {
+		known.own(item.Owners...)
+		return
 	}
-	if n := len(item.Owners); n == 0 || item.Owners[n-1] != owner {
-		item.Owners = append(item.Owners, owner)
-	}
+	item.Owners = slices.Clip(item.Owners)
+	t.items[key] = &item
 }
 
 // permitted reports whether an object may refer to one of the core group.

@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
+	"github.com/musterhq/muster/convert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -52,7 +53,7 @@ func (t *translator) route(o *Object) {
 	spec, status := body[route](o).Spec, &t.report(o).status
 	done := map[*listener]attachment{}
 	for at, ref := range spec.ParentRefs {
-		p := t.parents[Key{text(ref.Kind, "Gateway"), text(ref.Namespace, o.Namespace), string(ref.Name)}]
+		p := t.parents[parentKey(o, ref)]
 		if p == nil || text(ref.Group, gatewayv1.GroupName) != gatewayv1.GroupName {
 			continue
 		}
@@ -76,6 +77,14 @@ func (t *translator) route(o *Object) {
 			condition("Accepted", refused), condition("ResolvedRefs", t.unresolved(o)), condition("Programmed", cmp.Or(refused, best.unserved)),
 		}, partial...)})
 	}
+	if len(status.Parents) > 0 {
+		_, problems := convert.Cluster{}.Annotations(o.Kind, o.Annotations)
+		t.report(o).warn(textsOf(problems)...)
+	}
+}
+
+func parentKey(o *Object, ref gatewayv1.ParentReference) Key {
+	return Key{text(ref.Kind, "Gateway"), text(ref.Namespace, o.Namespace), string(ref.Name)}
 }
 
 // sameOfRoute reports whether two reports say the same of one version of a route.
@@ -155,9 +164,10 @@ func (t *translator) attach(o *Object, l *listener) attachment {
 	case l.Protocol == "TLS" || l.Protocol == "TCP":
 		return attachment{unserved: t.streamRoute(o, l, hosts)}
 	}
-	return remember(t, fmt.Sprintln(o.Key(), l.id, l.host, hosts, except), func() attachment {
-		return attachment{invalid: t.httpRoute(t.get(o.Key()), l, hosts, except)}
+	invalid := remember(t, fmt.Sprintln(o.Key(), l.id, l.host, hosts, except), func() []string {
+		return t.httpRoute(t.get(o.Key()), l, hosts, except)
 	})
+	return attachment{unserved: t.blocked(o, hosts), invalid: invalid}
 }
 
 // unresolved returns the first reference of a route that leads nowhere.
@@ -210,6 +220,9 @@ func (t *translator) streamRoute(o *Object, l *listener, hosts []string) *fault 
 		}
 	}
 	var lost *fault
+	if guard := unappliedGuard(o); guard != "" {
+		backends, lost = nil, faultf(Invalid, "%s", guard)
+	}
 	for _, host := range hosts {
 		if older, taken := l.taken[host]; taken {
 			lost = faultf("Conflicted", "%s is older and matches the same connections", older)

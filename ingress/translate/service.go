@@ -24,6 +24,7 @@ const (
 // ownServices returns the Services that were made for Gateways, by name, and reserves their ports.
 func (t *translator) ownServices() map[string]*Object {
 	own := map[string]*Object{}
+	t.reads[Key{Kind: "Service", Namespace: t.options.Service.Namespace}] = true
 	for key, o := range t.cluster[Key{Kind: "Service"}] {
 		if key.Namespace == t.options.Service.Namespace && o.Annotations[controllerNote] == t.options.Controller {
 			own[key.Name] = o

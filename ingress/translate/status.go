@@ -53,10 +53,19 @@ type Report struct {
 }
 
 func (t *translator) report(o *Object) *Report {
-	if t.Reports[o.Key()] == nil {
-		t.Reports[o.Key()] = &Report{Object: o, controller: t.options.Controller}
+	if t.reports[o.Key()] == nil {
+		t.reports[o.Key()] = &Report{Object: o, controller: t.options.Controller}
 	}
-	return t.Reports[o.Key()]
+	return t.reports[o.Key()]
+}
+
+// warn adds a warning, unless the report has it.
+func (r *Report) warn(warnings ...string) {
+	for _, warning := range warnings {
+		if !slices.Contains(r.Warnings, warning) {
+			r.Warnings = append(r.Warnings, warning)
+		}
+	}
 }
 
 // fault is why a condition is false.

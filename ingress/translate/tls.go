@@ -163,7 +163,7 @@ func (t *translator) policyFor(port servicePort, g *gateway) *policy {
 	var winner *policy
 	for _, rivals := range [][]*policy{t.policies[port], t.policies[servicePort{service: port.service}]} {
 		for i, p := range rivals {
-			winner, t.step.volatile = cmp.Or(winner, p), true
+			winner, t.memo.volatile = cmp.Or(winner, p), true
 			refused, status := p.refused, &p.report.status
 			if i > 0 {
 				refused = faultf("Conflicted", "%s is older and has the same target", rivals[0].report.Object.Key())

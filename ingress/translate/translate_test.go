@@ -5,6 +5,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
@@ -45,23 +46,45 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// load reads testdata/base.yaml and further objects. $cert and $key are entries of a Secret.
-func load(list string) translate.Cluster {
-	key, template := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), &x509.Certificate{DNSNames: []string{"test"}}
+// keyPair returns a new certificate and its key as entries of a Secret.
+func keyPair(name string) (cert, key string) {
+	private, template := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), &x509.Certificate{Subject: pkix.Name{CommonName: name}, DNSNames: []string{"test"}}
 	entry := func(kind string, der []byte) string {
 		return base64.StdEncoding.EncodeToString(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 	}
-	list = strings.NewReplacer(
-		"$cert", entry("CERTIFICATE", must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))),
-		"$key", entry("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key))),
-	).Replace(string(must(os.ReadFile("testdata/base.yaml"))) + list)
-	var objects []map[string]any
-	must(0, yaml.Unmarshal([]byte(list), &objects))
-	cluster, kinds := translate.Cluster{}, translate.Kinds()
-	for _, fields := range objects {
+	return entry("CERTIFICATE", must(x509.CreateCertificate(rand.Reader, template, template, private.Public(), private))),
+		entry("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(private)))
+}
+
+func decoded(entry string) string { return string(must(base64.StdEncoding.DecodeString(entry))) }
+
+// subject returns the name of a certificate in PEM, empty for none.
+func subject(cert string) string {
+	block, _ := pem.Decode([]byte(cert))
+	if block == nil {
+		return ""
+	}
+	return must(x509.ParseCertificate(block.Bytes)).Subject.CommonName
+}
+
+func decode(list string) (objects []*translate.Object) {
+	var all []map[string]any
+	must(0, yaml.Unmarshal([]byte(list), &all))
+	kinds := translate.Kinds()
+	for _, fields := range all {
 		kind := kinds[slices.IndexFunc(kinds, func(k translate.Kind) bool { return k.Name == fields["kind"] })]
 		fields["apiVersion"] = strings.TrimPrefix(kind.Group+"/"+kind.Versions[0], "/")
-		cluster.Add(must(kind.Decode(fields)))
+		objects = append(objects, must(kind.Decode(fields)))
+	}
+	return objects
+}
+
+// load reads testdata/base.yaml and further objects. $cert and $key are entries of a Secret.
+func load(list string) translate.Cluster {
+	cert, key := keyPair("base")
+	cluster := translate.Cluster{}
+	for _, o := range decode(strings.NewReplacer("$cert", cert, "$key", key).Replace(string(must(os.ReadFile("testdata/base.yaml"))) + list)) {
+		cluster.Add(o)
 	}
 	return cluster
 }
@@ -85,25 +108,18 @@ func TestTranslate(t *testing.T) {
 // Each object of each case goes and comes back.
 func TestTranslate_ThePlanBeforeMakesNoDifference(t *testing.T) {
 	o := options()
-	summary := func(plan *translate.Plan) map[string]string {
-		all := map[string]string{"status": string(statusOf(plan))}
-		for key, item := range plan.Items {
-			all[key.String()] = fmt.Sprintf("%x %x %v", item.Digest, resource.Digest(item.Resource), item.Owners)
-		}
-		return all
-	}
 	for _, name := range must(filepath.Glob("testdata/*.txtar")) {
 		cluster := load(string(must(txtar.ParseFile(name)).Files[0].Data))
-		plan := translate.Translate(cluster, o, nil)
-		var objects []*translate.Object
-		for _, shelf := range cluster {
-			objects = slices.AppendSeq(objects, maps.Values(shelf))
-		}
-		for _, object := range objects {
+		plan, updated := translate.Translate(cluster, o, nil), translate.Translate(cluster, o, nil)
+		for _, object := range objectsOf(cluster) {
 			for _, change := range []func(*translate.Object){cluster.Remove, cluster.Add} {
 				change(object)
 				plan = translate.Translate(cluster, o, plan)
-				if diff := cmp.Diff(summary(translate.Translate(cluster, o, nil)), summary(plan)); diff != "" {
+				if updated.Update(cluster, []translate.Key{object.Key()}); object.Kind == "EndpointSlice" {
+					updated.Refresh(cluster, translate.ServiceOf(object))
+				}
+				want := summary(translate.Translate(cluster, o, nil))
+				if diff := cmp.Diff(want, summary(plan)) + cmp.Diff(want, summary(updated)); diff != "" {
 					t.Fatalf("%s, %s:\n%s", name, object.Key(), diff)
 				}
 			}
@@ -117,12 +133,12 @@ func groupOf(t *testing.T, plan *translate.Plan) []byte {
 	commit := &musterv1.CommitCommand{Group: "g"}
 	for key, item := range plan.Items {
 		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: item.Resource}})
-		if problems := (resource.Validator{Plugins: plugin.Set()}).Resource(item.Resource); len(problems) > 0 {
+		if problems, _ := (resource.Validator{Plugins: plugin.Set()}).Resource(item.Resource).Warnings(); len(problems) > 0 {
 			t.Error(problems)
 		}
 		lines = append(lines, resource.KindName(key.Kind)+" "+string(must(json.Marshal(json.RawMessage(must(resource.EncodeObject(item.Resource)))))))
 	}
-	s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}}})
+	s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 3}}})
 	s, result := s.Apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
 	group, _ := s.Group("g")
 	if _, _, problems := compile.Full(group.View()); result.Err != nil || len(problems) > 0 {
@@ -185,6 +201,27 @@ func TestPlan_EndpointsChangeOneItemAsANewPlanWould(t *testing.T) {
 	}
 	if plan.Reads(translate.Key{Kind: "Secret", Namespace: "shop", Name: "tls"}) {
 		t.Error("a Secret that nothing names needs a new plan")
+	}
+}
+
+func TestTranslate_OlderBackendTLSPoliciesAreHonoured(t *testing.T) {
+	const target = `{group: "", kind: Service, name: orders}`
+	kinds := translate.Kinds()
+	kind := kinds[slices.IndexFunc(kinds, func(k translate.Kind) bool { return k.Name == "BackendTLSPolicy" })]
+	for version, spec := range map[string]string{
+		"v1":       "targetRefs: [" + target + "], validation: {hostname: orders.test, caCertificateRefs: [{group: '', kind: Secret, name: tls}]}",
+		"v1alpha3": "targetRefs: [" + target + "], validation: {hostname: orders.test, caCertificateRefs: [{group: '', kind: Secret, name: tls}]}",
+		"v1alpha2": "targetRef: " + target + ", tls: {hostname: orders.test, caCertRefs: [{group: '', kind: Secret, name: tls}]}",
+	} {
+		cluster := load(routes(1) + "- {kind: BackendTLSPolicy, metadata: {namespace: shop, name: orders}, spec: {" + spec + "}}")
+		cluster.Add(kind.Served(version))
+		plan := translate.Translate(cluster, options(), nil)
+		if group := string(groupOf(t, plan)); !slices.Contains(kind.Versions, version) || !strings.Contains(group, `"sni":"orders.test"`) || !strings.Contains(group, `"ca":`) {
+			t.Errorf("%s is not honoured:\n%s", version, group)
+		}
+		if status := string(statusOf(plan)); strings.Contains(status, "UnsupportedVersion") != (version != "v1") {
+			t.Errorf("%s:\n%s", version, status)
+		}
 	}
 }
 

@@ -31,8 +31,17 @@ func (l Level) Lacks(r *musterv1.Resource) string {
 	if path := w.message(r.ProtoReflect()); path != "" {
 		return path[1:]
 	}
+	if path := limitBeyondLevel2(r); path != "" {
+		return w.kind + path
+	}
+	if s := r.GetUpstream().GetScheme(); s == "tcp" || s == "tls" {
+		return "upstream.scheme"
+	}
 	if l <= First {
 		return lacksAtFirst(r, w.kind)
+	}
+	if s := r.GetService(); s.GetType() == "stream" && s.GetUpstreamId() != "" {
+		return "service.upstream_id"
 	}
 	return ""
 }

@@ -31,11 +31,11 @@ func (l *List) With(more ...*musterv1.Revocation) *List {
 	}
 	all := slices.Concat(l.All(), more)
 	slices.SortStableFunc(all, func(a, b *musterv1.Revocation) int {
-		return cmp.Or(byHolder(a, b), b.GetAt().AsTime().Compare(a.GetAt().AsTime()))
+		return cmp.Or(byHolder(a, b), b.GetAt().AsTime().Compare(a.GetAt().AsTime()), a.GetSince().AsTime().Compare(b.GetSince().AsTime()))
 	})
 	next := &List{}
 	for _, r := range all { // those that cover others come first
-		if next.Covering(r.GetRole(), r.GetGroup(), r.GetId(), r.GetAt().AsTime()) == nil {
+		if next.covering(r.GetRole(), r.GetGroup(), r.GetId(), r.GetSince().AsTime(), r.GetAt().AsTime()) == nil {
 			next.sorted = append(next.sorted, r)
 		}
 	}
@@ -47,12 +47,20 @@ func (l *List) With(more ...*musterv1.Revocation) *List {
 
 // Covering returns the revocation of a holder who was admitted at a time; nil if there is none.
 func (l *List) Covering(role musterv1.JoinRole, group, id string, admitted time.Time) *musterv1.Revocation {
+	return l.covering(role, group, id, admitted, admitted)
+}
+
+// covering returns a revocation that covers every admission of a holder in a period.
+func (l *List) covering(role musterv1.JoinRole, group, id string, from, to time.Time) *musterv1.Revocation {
 	if l == nil {
 		return nil
 	}
 	for _, key := range []*musterv1.Revocation{{Group: group, Role: role, Id: id}, {Group: group}, {Role: role, Id: id}} {
-		if i, found := slices.BinarySearchFunc(l.sorted, key, byHolder); found && !admitted.After(l.sorted[i].GetAt().AsTime()) {
-			return l.sorted[i]
+		i, _ := slices.BinarySearchFunc(l.sorted, key, byHolder)
+		for ; i < len(l.sorted) && byHolder(l.sorted[i], key) == 0; i++ {
+			if r := l.sorted[i]; !to.After(r.GetAt().AsTime()) && (r.Since == nil || !from.Before(r.GetSince().AsTime())) {
+				return r
+			}
 		}
 	}
 	return nil

@@ -19,6 +19,9 @@ func TestList_CoversWhatAnyRevocationCovers(t *testing.T) {
 			{Group: "a", Role: relay, Id: "x"}, {Role: relay, Id: "x"},
 		}).Draw(t, "holder"))
 		r.At = &timestamppb.Timestamp{Seconds: rapid.Int64Range(0, 5).Draw(t, "at")}
+		if since := rapid.Int64Range(0, r.At.Seconds).Draw(t, "since"); since > 0 {
+			r.Since = &timestamppb.Timestamp{Seconds: since}
+		}
 		return r
 	})
 	rapid.Check(t, func(t *rapid.T) {
@@ -31,7 +34,7 @@ func TestList_CoversWhatAnyRevocationCovers(t *testing.T) {
 		}
 		h := revocation.Draw(t, "admitted")
 		want := slices.ContainsFunc(all, func(r *musterv1.Revocation) bool {
-			return r.At.Seconds >= h.At.Seconds && (r.Group == "" || r.Group == h.Group) && (r.Id == "" || r.Id == h.Id && r.Role == h.Role)
+			return r.At.Seconds >= h.At.Seconds && r.Since.GetSeconds() <= h.At.Seconds && (r.Group == "" || r.Group == h.Group) && (r.Id == "" || r.Id == h.Id && r.Role == h.Role)
 		})
 		if got := l.Covering(h.Role, h.Group, h.Id, h.At.AsTime()); (got != nil) != want {
 			t.Fatalf("covered by %v, want %v", got, want)

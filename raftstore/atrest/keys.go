@@ -109,6 +109,3 @@ func keyError(err error) error {
 	}
 	return err
 }
-
-// only returns the first key, without the older ones.
-func (k *Keys) only() *Keys { return &Keys{k.identities[:1], k.recipient} }

@@ -40,7 +40,7 @@ func (k *Keys) OpenSealer(wrapped []byte) (_ *Sealer, rewrapped []byte, err erro
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, err := k.only().Unwrap(wrapped); errors.Is(err, ErrKey) {
+	if _, err := k.First().Unwrap(wrapped); errors.Is(err, ErrKey) {
 		if rewrapped, err = k.Wrap(key); err != nil {
 			return nil, nil, err
 		}

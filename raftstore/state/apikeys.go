@@ -122,9 +122,14 @@ func (t keysTxn) revoke(c *musterv1.RevokeApiKeysCommand) error {
 			t.Delete(k.GetSha256())
 			continue
 		}
-		t.Insert(k.GetSha256(), &musterv1.ApiKey{Name: k.GetName(), Sha256: k.GetSha256(), InFiles: true, Revoked: true})
+		t.Insert(k.GetSha256(), revokedInFiles(k))
 	}
 	return nil
+}
+
+// revokedInFiles returns the record that makes servers refuse the copies of a key in their files.
+func revokedInFiles(k *musterv1.ApiKey) *musterv1.ApiKey {
+	return &musterv1.ApiKey{Name: k.GetName(), Sha256: k.GetSha256(), InFiles: true, Revoked: true}
 }
 
 func (t keysTxn) rotate(c *musterv1.RotateApiKeyCommand, cmd *musterv1.Command) error {

@@ -11,8 +11,8 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// The audit records that are kept; the oldest go first. The limits are part of the state machine: they
-// must be the same on every server.
+// The audit records that are kept. The limits are part of the state machine: they must be the same on
+// every server.
 const (
 	MaxAuditAge   = 90 * 24 * time.Hour
 	MaxAuditBytes = 16 << 20
@@ -28,10 +28,13 @@ const (
 // auditLog holds the audit records in batches, by position.
 type auditLog struct {
 	batches *iradix.Tree[*musterv1.AuditBatch]
+	shares  *iradix.Tree[auditShare] // by AuditOwner
 	bytes   int
 }
 
-func newAuditLog() auditLog { return auditLog{batches: iradix.New[*musterv1.AuditBatch]()} }
+func newAuditLog() auditLog {
+	return auditLog{batches: iradix.New[*musterv1.AuditBatch](), shares: iradix.New[auditShare]()}
+}
 
 // Audit yields the batches of audit records, the newest first. They are shared; do not modify them.
 func (s *State) Audit() iter.Seq[*musterv1.AuditBatch] {
@@ -70,22 +73,26 @@ func (s *State) addAudit(b *musterv1.AuditBatch, at time.Time) *State {
 		}
 	}
 	next := *s
-	next.audit = s.audit.with(b)
+	next.audit = s.audit.with(b, s.limitsPerGroup())
 	return &next
 }
 
-// with adds a batch and drops the oldest ones beyond the limits.
-func (l auditLog) with(b *musterv1.AuditBatch) auditLog {
-	tx, size := l.batches.Txn(), l.bytes+sizeOfBatch(b)
-	tx.Insert(sequenceKey(b.GetPosition()), b)
+// with adds a batch and drops records beyond the limits: the oldest, or for lack of space with
+// perOwner the oldest of the owner that has the most.
+func (l auditLog) with(b *musterv1.AuditBatch, perOwner bool) auditLog {
+	t := &auditTxn{l.batches.Txn(), l.shares.Txn(), l.bytes}
+	t.insert(b)
 	for {
-		key, oldest, _ := tx.Root().Minimum()
+		_, oldest, found := t.batches.Root().Minimum()
 		expired := oldest.GetPosition()+uint64(MaxAuditAge) < b.GetPosition()
-		if oldest == b || size <= MaxAuditBytes && !expired {
-			return auditLog{tx.CommitOnly(), size}
+		excess := t.bytes - MaxAuditBytes
+		if !expired && excess > 0 && perOwner && t.dropOfLargest(excess) {
+			continue
 		}
-		tx.Delete(key)
-		size -= sizeOfBatch(oldest)
+		if !found || oldest == b || excess <= 0 && !expired {
+			return auditLog{t.batches.CommitOnly(), t.shares.CommitOnly(), t.bytes}
+		}
+		t.delete(oldest)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -37,7 +38,7 @@ func Preview(g *Group, cmd *musterv1.CommitCommand, author string, at *timestamp
 	return Outcome{
 		Group:   tx.commit(g, cmd, at),
 		Changes: tx.differ,
-		Answer:  &musterv1.CommitResponse{Revision: g.Revision(), Epoch: g.Epoch(), Changes: tx.answer(true)},
+		Answer:  &musterv1.CommitResponse{Revision: g.Revision(), Epoch: g.Epoch(), Changes: tx.answer(true), Rollout: tx.started()},
 	}, nil
 }
 
@@ -58,6 +59,10 @@ type transaction struct {
 	// finished.
 	order  []resource.Key
 	differ []Change
+
+	// staging is the group's rollout afterwards, and event its transition, if there is one.
+	staging *staging
+	event   *musterv1.RolloutEvent
 }
 
 // stamp is recorded with each changed resource.
@@ -86,28 +91,43 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 			return nil, err
 		}
 	}
-	tx := &transaction{
-		base:    g.view,
-		edit:    g.view.txn(),
-		stamp:   stamp{g.Revision() + 1, author, at.GetSeconds()},
-		touched: map[resource.Key]bool{},
+	secrets := secretsOf(cmd)
+	if reverts(cmd) && g.staging != nil {
+		changes, secrets = g.withStable(changes, secrets)
 	}
+	tx := newTransaction(g.view, stamp{g.Revision() + 1, author, at.GetSeconds()})
 	if l := cmd.GetLevel(); l != 0 {
 		if err := checkLevel(l); err != nil {
 			return nil, err
 		}
 		tx.edit.level = storedLevel(l)
+		tx.dropDocuments()
 	}
-	tx.learn(cmd.GetSecrets())
-	for i, c := range changes {
-		if err := tx.apply(g.ID(), i, c); err != nil {
-			return nil, err
-		}
-	}
-	if err := tx.finish(cmd.GetSecrets()); err != nil {
+	if err := g.checkTransition(cmd); err != nil {
 		return nil, err
 	}
-	return tx, nil
+	if err := tx.run(g.ID(), changes, secrets); err != nil {
+		return nil, err
+	}
+	if g.staging == nil && cmd.GetRollout() == nil {
+		return tx, nil
+	}
+	return tx, tx.stage(g, cmd, at)
+}
+
+func newTransaction(base View, s stamp) *transaction {
+	return &transaction{base: base, edit: base.txn(), stamp: s, touched: map[resource.Key]bool{}}
+}
+
+// run stores the secrets, applies the changes and checks the result.
+func (t *transaction) run(group string, changes []*musterv1.Change, secrets map[string]string) error {
+	t.learn(secrets)
+	for i, c := range changes {
+		if err := t.apply(group, i, c); err != nil {
+			return err
+		}
+	}
+	return t.finish(secrets)
 }
 
 // changesBackTo returns the changes that restore a kept revision. Puts come first, so that no
@@ -329,7 +349,7 @@ func (t *transaction) answer(bodies bool) []*musterv1.ResourceChange {
 
 // commit returns the group with the transaction as its next revision, or g if nothing changed.
 func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) *Group {
-	if len(t.differ) == 0 && t.view.level == g.view.level {
+	if len(t.differ) == 0 && t.view.level == g.view.level && t.staging == g.staging {
 		return g
 	}
 	info := &musterv1.Revision{
@@ -339,15 +359,25 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 		Message:     cmd.GetMessage(),
 		CommittedAt: at,
 		RollbackTo:  cmd.GetRollbackTo(),
+		Rollout:     t.event,
 	}
 	if t.view.level != g.view.level {
 		info.Level = cmd.GetLevel()
 	}
+	if t.view.Level() > level.Oldest {
+		info.SeriesBase = cmd.GetSeriesBase()
+	}
 	for _, c := range t.differ {
 		info.Changes = append(info.Changes, c.committed(true))
 	}
-	next := &Group{meta: proto.CloneOf(g.meta), view: t.view}
+	next := &Group{meta: proto.CloneOf(g.meta), view: t.view, staging: t.staging}
 	next.meta.Revision, next.meta.Level = t.stamp.revision, t.view.level
+	switch {
+	case t.view.Level() == level.Oldest:
+		next.meta.KeyShards = nil
+	case cmd.GetKeyShards():
+		next.meta.KeyShards = new(true)
+	}
 	next.meta.Resources = uint64(t.view.Len())
 	next.bytes = g.bytesAfter(t.differ)
 	next.history = g.history.with(newRecord(info, t.view, cmd.GetMark()), g.meta.GetHistoryLimit())

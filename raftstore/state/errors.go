@@ -99,6 +99,9 @@ type TrimmedError struct {
 }
 
 func (e *TrimmedError) Error() string {
+	if e.Revision > e.Oldest {
+		return fmt.Sprintf("revision %d of group %q is no longer retained; `muster history` lists those that are", e.Revision, e.Group)
+	}
 	return fmt.Sprintf("revision %d of group %q is no longer retained; the oldest is %d", e.Revision, e.Group, e.Oldest)
 }
 

@@ -22,6 +22,8 @@ type Group struct {
 	history history
 	// bytes is the size of the resources. Only a group with a quota of bytes pays for counting them; else it is 0.
 	bytes uint64
+	// staging is nil without a running rollout.
+	staging *staging
 }
 
 // Change is one resource's difference between two revisions. Before is nil
@@ -86,9 +88,13 @@ func (g *Group) Mark() uint64 {
 }
 
 // View is the group at its current revision.
-func (g *Group) View() View { return g.view }
+func (g *Group) View() View {
+	v := g.view
+	v.keyShards = g.meta.GetKeyShards()
+	return v
+}
 
-// At returns the group at a kept revision; false if it was trimmed or does not exist yet.
+// At returns the group at a kept revision or just before one; false if it was dropped or does not exist yet.
 // Revision 0 is always the empty group. An old revision may have to be rebuilt, which costs
 // O(changes since the oldest one).
 func (g *Group) At(revision uint64) (View, bool) {
@@ -96,17 +102,19 @@ func (g *Group) At(revision uint64) (View, bool) {
 	case revision == 0:
 		return View{}, true
 	case revision == g.Revision():
-		return g.view, true
+		return g.View(), true
 	}
-	return g.history.at(revision)
+	v, found := g.history.at(revision)
+	v.keyShards = found && g.meta.GetKeyShards()
+	return v, found
 }
 
 // Oldest is the oldest revision, apart from 0, that At knows.
 func (g *Group) Oldest() uint64 { return max(g.history.baseRev, min(1, g.Revision())) }
 
 // Changes returns the differences between two revisions, merged per key and in key order; from
-// may be newer than to. It costs O(changes between), and O(resources) if either is 0. It is
-// false unless At knows both.
+// may be newer than to. It costs O(changes between), and O(resources) if some of the revisions
+// between are not kept. It is false unless At knows both.
 func (g *Group) Changes(from, to uint64) ([]Change, bool) {
 	before, ok := g.At(from)
 	if !ok {
@@ -130,14 +138,14 @@ func (g *Group) Changes(from, to uint64) ([]Change, bool) {
 // touchedBetween lists, in key order, the keys that may differ between two views.
 func (g *Group) touchedBetween(low, high uint64, views ...View) []resource.Key {
 	set := map[resource.Key]struct{}{}
-	if low >= g.history.baseRev {
-		for r := range g.history.between(low+1, high) {
+	if between := g.history.between(low, high); uint64(len(between)) == high-low {
+		for _, r := range between {
 			for _, c := range r.info.GetChanges() {
 				set[resource.KeyFromProto(c.GetKey())] = struct{}{}
 			}
 		}
 	} else {
-		// Revision 0 of a trimmed history: everything in either view.
+		// Not every revision between is kept: everything in either view.
 		for _, v := range views {
 			for e := range v.Entries() {
 				set[e.Key] = struct{}{}

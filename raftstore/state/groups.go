@@ -61,7 +61,7 @@ func (s *State) createGroup(in *musterv1.Group, at *timestamppb.Timestamp) (*Sta
 		return s, Result{Err: err}
 	}
 	meta.CreatedAt, meta.UpdatedAt = at, at
-	meta.Epoch, meta.Resources, meta.Revision = s.epoch, 0, 0
+	meta.Epoch, meta.Resources, meta.Revision, meta.KeyShards = s.epoch, 0, 0, nil
 	next := *s
 	if last, found := s.graves.Get([]byte(meta.GetId())); found {
 		// The id was used before, and data planes may hold its last revision: the new
@@ -89,6 +89,12 @@ var groupFields = map[string]func(dst, src *musterv1.Group){
 // FieldManagedBy may change too, but only by a command that names it.
 const FieldManagedBy = "managed_by"
 
+// FieldMinDataPlanes changes in the same way, and needs servers of level 3.
+const FieldMinDataPlanes = "min_data_planes"
+
+// FieldRollout changes in the same way, and needs servers of level 3.
+const FieldRollout = "rollout"
+
 // ManagedManually is the managed_by of a group that people write and no controller may claim.
 const ManagedManually = "manual"
 
@@ -103,7 +109,18 @@ func (s *State) changeGroup(in *musterv1.Group, fields []string, at *timestamppb
 	meta := proto.CloneOf(g.meta)
 	for _, name := range fields {
 		if name == FieldManagedBy {
+			if by := in.GetManagedBy(); g.staging != nil && by != "" && by != ManagedManually {
+				return s, Result{Err: &RolloutError{g.ID(), fmt.Sprintf("a controller cannot claim it during rollout %d; wait for that, or abort it", g.Rollout().GetId())}}
+			}
 			meta.ManagedBy = in.ManagedBy
+			continue
+		}
+		if name == FieldMinDataPlanes {
+			meta.MinDataPlanes = in.GetMinDataPlanes()
+			continue
+		}
+		if name == FieldRollout {
+			meta.Rollout = in.GetRollout()
 			continue
 		}
 		set, known := groupFields[name]
@@ -142,6 +159,15 @@ func (s *State) changeGroup(in *musterv1.Group, fields []string, at *timestamppb
 	return &next, Result{Group: meta}
 }
 
+// changeGroupIfUnchanged is changeGroup with the command's precondition.
+func (s *State) changeGroupIfUnchanged(c *musterv1.ChangeGroupCommand, at *timestamppb.Timestamp) (*State, Result) {
+	g, found := s.groups.Get([]byte(c.GetGroup().GetId()))
+	if expected := c.GetExpectedUpdatedAt(); found && expected != nil && !proto.Equal(expected, g.meta.GetUpdatedAt()) {
+		return s, Result{Err: &RevisionConflict{Group: g.ID(), Expected: g.Revision(), Actual: g.Revision()}}
+	}
+	return s.changeGroup(c.GetGroup(), c.GetFields(), at)
+}
+
 func (s *State) deleteGroup(c *musterv1.DeleteGroupCommand) (*State, Result) {
 	g, found := s.groups.Get([]byte(c.GetId()))
 	if !found {
@@ -158,6 +184,7 @@ func (s *State) deleteGroup(c *musterv1.DeleteGroupCommand) (*State, Result) {
 		next.graves, _, _ = s.graves.Insert([]byte(g.ID()), g.Revision())
 	}
 	next.requests = s.requests.forget(g.ID())
+	next.joining.readmitted = new(s.joining.readmittedWithout(g.ID()))
 	next.joining.tokens = s.joining.withoutGroup(g.ID())
 	return &next, Result{Group: g.meta}
 }
@@ -224,6 +251,8 @@ func checkGroup(meta *musterv1.Group) error {
 		return &InvalidError{FieldManagedBy, "is longer than 256 bytes or contains a control character"}
 	case meta.GetManagedBy() != "" && meta.GetType() != TypeIngressController:
 		return &InvalidError{FieldManagedBy, "applies only to groups of type api7_ingress_controller"}
+	case len(meta.GetRollout()) > MaxDescription || strings.ContainsFunc(meta.GetRollout(), unicode.IsControl):
+		return &InvalidError{FieldRollout, "is longer than 4096 bytes or contains a control character"}
 	case meta.GetHistoryLimit() > MaxHistoryLimit:
 		return &InvalidError{"history_limit", "must be at most 10000"}
 	case len(meta.GetLabels()) > MaxLabels:

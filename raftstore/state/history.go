@@ -1,12 +1,13 @@
 package state
 
 import (
-	"iter"
+	"cmp"
 	"slices"
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -15,8 +16,8 @@ import (
 // object of a few megabytes that changes all day would take hundreds of megabytes.
 const maxOpenHistory = 16 << 20
 
-// history holds the kept revisions, which are consecutive, and the view before the oldest of
-// them. It is immutable.
+// history holds the kept revisions, oldest first, and the view before the oldest. Below level 3 they are
+// consecutive; retention.go says which are missing otherwise. It is immutable.
 type history struct {
 	base    View
 	baseRev uint64
@@ -34,10 +35,16 @@ type record struct {
 	size   int
 	view   View
 	packed []byte
+	// before is the group at the previous revision if that was dropped and an earlier one is kept.
+	before *View
+	// endpoints is set if the revision changed nothing but the nodes of upstreams.
+	endpoints bool
 }
 
+func (r *record) revision() uint64 { return r.info.GetRevision() }
+
 func newRecord(whole *musterv1.Revision, view View, mark uint64) *record {
-	return &record{info: withoutBodies(whole), mark: mark, whole: whole, size: proto.Size(whole), view: view}
+	return &record{info: withoutBodies(whole), mark: mark, whole: whole, size: proto.Size(whole), view: view, endpoints: onlyEndpoints(whole)}
 }
 
 // withoutBodies copies a revision without the objects before and after.
@@ -50,6 +57,8 @@ func withoutBodies(rev *musterv1.Revision) *musterv1.Revision {
 		CommittedAt: rev.GetCommittedAt(),
 		RollbackTo:  rev.GetRollbackTo(),
 		Level:       rev.GetLevel(),
+		SeriesBase:  rev.GetSeriesBase(),
+		Rollout:     rev.GetRollout(),
 		Changes:     make([]*musterv1.ResourceChange, len(rev.GetChanges())),
 	}
 	for i, c := range rev.GetChanges() {
@@ -58,41 +67,49 @@ func withoutBodies(rev *musterv1.Revision) *musterv1.Revision {
 	return out
 }
 
+// search returns the index of the oldest kept revision that is not before the given one.
+func (h history) search(revision uint64) (index int, found bool) {
+	return slices.BinarySearchFunc(h.records, revision, func(r *record, revision uint64) int { return cmp.Compare(r.revision(), revision) })
+}
+
 func (h history) get(revision uint64) (*record, bool) {
-	if revision <= h.baseRev || revision-h.baseRev > uint64(len(h.records)) {
-		return nil, false
+	if i, found := h.search(revision); found {
+		return h.records[i], true
 	}
-	return h.records[revision-h.baseRev-1], true
+	return nil, false
 }
 
-// between yields the kept revisions from..to, oldest first.
-func (h history) between(from, to uint64) iter.Seq[*record] {
-	return func(yield func(*record) bool) {
-		for revision := max(from, h.baseRev+1); revision <= to; revision++ {
-			r, found := h.get(revision)
-			if !found || !yield(r) {
-				return
-			}
-		}
-	}
+// between returns the kept revisions after from and up to to, oldest first.
+func (h history) between(from, to uint64) []*record {
+	first, _ := h.search(from + 1)
+	end, _ := h.search(to + 1)
+	return h.records[first:end]
 }
 
-// at returns the group at a revision. For a packed one it replays the changes since the base.
+// at returns the group at a kept revision, or just before one. For a packed one it replays the changes
+// since the base or the last gap.
 func (h history) at(revision uint64) (View, bool) {
-	if revision == h.baseRev {
+	i, found := h.search(revision)
+	switch {
+	case revision == h.baseRev:
 		return h.base, true
-	}
-	r, found := h.get(revision)
-	if !found {
+	case !found && i < len(h.records) && h.records[i].before != nil && h.records[i].revision() == revision+1:
+		return *h.records[i].before, true
+	case !found:
 		return View{}, false
-	}
-	if r.packed == nil {
-		return r.view, true
+	case h.records[i].packed == nil:
+		return h.records[i].view, true
 	}
 	// The newest is never packed.
 	open := h.records[slices.IndexFunc(h.records, func(r *record) bool { return r.packed == nil })].view
-	tx := h.base.txn()
-	for r := range h.between(h.baseRev+1, revision) {
+	start, replay := h.base, h.records[:i+1]
+	for j, r := range replay {
+		if r.before != nil {
+			start, replay = *r.before, h.records[j:i+1]
+		}
+	}
+	tx := start.txn()
+	for _, r := range replay {
 		info := r.open()
 		for _, c := range info.GetChanges() {
 			redo(tx, c, info, open)
@@ -103,22 +120,42 @@ func (h history) at(revision uint64) (View, bool) {
 
 // with returns the history with one more revision, trimmed to the limit.
 func (h history) with(r *record, limit uint32) history {
-	h = h.trimmed(max(limit, 1) - 1)
+	if r.info.GetLevel() == uint32(level.Oldest) {
+		h = h.consecutive()
+	}
 	records := make([]*record, len(h.records)+1)
 	copy(records, h.records)
 	records[len(h.records)] = r
-	h.records = records
+	h.records, limit = records, max(limit, 1)
+	if len(h.records) > int(limit) && r.view.Level() > level.Oldest {
+		h = h.thinned()
+	}
+	if excess := len(h.records) - int(limit); excess > 0 {
+		h = h.from(excess)
+		clear(records[:excess]) // the array must not keep them in memory
+	}
 	h.pack(maxOpenHistory)
 	return h
 }
 
-// trimmed drops the oldest revisions above the limit; the view of the last one
-// dropped becomes the base.
+// trimmed drops the oldest revisions above the limit, which must be at least 1.
 func (h history) trimmed(limit uint32) history {
-	if excess := len(h.records) - int(limit); excess > 0 {
-		revision := h.baseRev + uint64(excess)
-		h.base, _ = h.at(revision)
-		h.baseRev, h.records = revision, h.records[excess:]
+	excess := len(h.records) - int(limit)
+	if excess <= 0 {
+		return h
+	}
+	return h.from(excess)
+}
+
+// from returns the history that begins with the record at an index, on the view before that record.
+func (h history) from(index int) history {
+	first := h.records[index]
+	h.base, _ = h.at(first.revision() - 1)
+	h.baseRev, h.records = first.revision()-1, h.records[index:]
+	if first.before != nil {
+		whole := *first
+		whole.before = nil
+		h.records = slices.Concat([]*record{&whole}, h.records[1:])
 	}
 	return h
 }
@@ -146,7 +183,7 @@ var (
 func (r *record) pack() *record {
 	// Marshalling cannot fail: the message came from the log or a snapshot.
 	encoded, _ := marshal.Marshal(r.whole)
-	return &record{info: r.info, mark: r.mark, packed: packer.EncodeAll(encoded, nil)}
+	return &record{info: r.info, mark: r.mark, before: r.before, endpoints: r.endpoints, packed: packer.EncodeAll(encoded, nil)}
 }
 
 // open returns the revision with the objects before and after.

@@ -15,16 +15,17 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// maxJoinTokens bounds the join tokens. It is part of the state machine: it must be the same on
-// every server.
+// maxJoinTokens bounds the join tokens of the cluster, or with limitsPerGroup those of each group and
+// those without one. It is part of the state machine: it must be the same on every server.
 const maxJoinTokens = 10_000
 
 // joining is how processes join the cluster.
 type joining struct {
 	// authority signs their certificates; nil until the cluster has one.
-	authority *musterv1.ClusterAuthority
-	tokens    *iradix.Tree[*musterv1.JoinToken] // by SHA-256
-	revoked   *revoked.List
+	authority  *musterv1.ClusterAuthority
+	tokens     *iradix.Tree[*musterv1.JoinToken] // by SHA-256
+	revoked    *revoked.List
+	readmitted *[]*musterv1.Readmission // immutable; a pointer keeps State comparable
 }
 
 // Authority returns the cluster's certificate authority; nil if it has none. It is shared; do not
@@ -61,13 +62,16 @@ func (s *State) changeJoining(c *musterv1.ChangeJoiningCommand, cmd *musterv1.Co
 	var err error
 	switch change := c.GetChange().(type) {
 	case *musterv1.ChangeJoiningCommand_Authority:
+		if change.Authority.GetVersion() != 0 {
+			return s.replaceAuthority(change.Authority)
+		}
 		if s.joining.authority != nil {
 			err = &ExistsError{Field: "certificate authority", Value: "of the cluster"}
 		}
 		next.joining.authority = change.Authority
 	case *musterv1.ChangeJoiningCommand_CreateToken:
 		change.CreateToken.CreatedAt, change.CreateToken.CreatedBy = cmd.GetTime(), cmd.GetAuthor()
-		next.joining.tokens, err = s.joining.withToken(change.CreateToken, cmd.GetTime().AsTime())
+		next.joining.tokens, err = s.joining.withToken(change.CreateToken, cmd.GetTime().AsTime(), s.limitsPerGroup())
 	case *musterv1.ChangeJoiningCommand_UseToken:
 		t, works := s.JoinToken(hashOf(change.UseToken), cmd.GetTime().AsTime())
 		if !works {
@@ -101,23 +105,25 @@ func hashOf(b []byte) (hash [sha256.Size]byte) {
 }
 
 // withToken returns the tokens with a new one, and without those that no longer work.
-func (j joining) withToken(t *musterv1.JoinToken, now time.Time) (*iradix.Tree[*musterv1.JoinToken], error) {
+func (j joining) withToken(t *musterv1.JoinToken, now time.Time, perGroup bool) (*iradix.Tree[*musterv1.JoinToken], error) {
 	if len(t.GetSha256()) != sha256.Size || t.ExpiresAt == nil {
 		return nil, &InvalidError{"token", "has no hash or no expiry time"}
 	}
 	if _, known := j.tokens.Get(t.GetSha256()); known {
 		return nil, &ExistsError{Field: "join token", Value: fmt.Sprintf("%x", t.GetSha256()[:4])}
 	}
-	txn := j.tokens.Txn()
+	txn, counted := j.tokens.Txn(), 0
 	j.tokens.Root().Walk(func(hash []byte, old *musterv1.JoinToken) bool {
 		if !JoinTokenWorks(old, now) {
 			txn.Delete(hash)
+		} else if !perGroup || old.GetGroup() == t.GetGroup() {
+			counted++
 		}
 		return false
 	})
 	txn.Insert(t.GetSha256(), t)
 	tokens := txn.CommitOnly()
-	if tokens.Len() > maxJoinTokens {
+	if counted >= maxJoinTokens {
 		return nil, &InvalidError{"token", fmt.Sprintf("there are already %d join tokens: revoke some", maxJoinTokens)}
 	}
 	return tokens, nil
@@ -146,6 +152,11 @@ func (j joining) records() iter.Seq[*musterv1.SnapshotRecord] {
 		if j.revoked != nil && !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Revocations{Revocations: all}}) {
 			return
 		}
+		for _, r := range j.readmissions() {
+			if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Readmission{Readmission: r}}) {
+				return
+			}
+		}
 		j.tokens.Root().Walk(func(_ []byte, t *musterv1.JoinToken) bool {
 			return !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_JoinToken{JoinToken: t}})
 		})
@@ -163,6 +174,10 @@ func (j joining) restored(r *musterv1.SnapshotRecord) (joining, error) {
 	}
 	if all := r.GetRevocations(); all != nil {
 		j.revoked = j.revoked.With(all.GetRevocations()...)
+		return j, nil
+	}
+	if one := r.GetReadmission(); one != nil {
+		j.readmitted = new(append(j.readmissions(), one))
 		return j, nil
 	}
 	t := r.GetJoinToken()

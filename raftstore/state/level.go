@@ -32,6 +32,9 @@ func checkLevel(l uint32) error {
 // visit every kept object.
 func (s *State) Level() level.Level {
 	l := level.First
+	if s.Authority().GetVersion() != 0 {
+		l = level.Newest
+	}
 	for g := range s.Groups() {
 		l = max(l, level.Level(g.view.level))
 	}
@@ -40,12 +43,18 @@ func (s *State) Level() level.Level {
 
 // contentLevel is Level without the levels of the groups themselves, and at least l.
 func (s *State) contentLevel(l level.Level) level.Level {
+	if len(s.joining.readmissions()) > 0 || slices.ContainsFunc(s.Revoked().All(), func(r *musterv1.Revocation) bool { return r.Since != nil }) {
+		return level.Newest
+	}
 	if s.apiKeys.Len() > 0 || s.joining.authority != nil || s.joining.revoked != nil || s.joining.tokens.Len() > 0 {
 		l = max(l, level.Oldest)
 	}
 	for g := range s.Groups() {
 		if g.meta.GetQuota() != nil || g.meta.GetManagedBy() != "" {
-			l = max(l, level.Oldest)
+			l = max(l, QuotaLevel(g.meta.GetQuota()))
+		}
+		if g.meta.GetMinDataPlanes() > 0 || g.view.hasDeletedSecrets() || g.meta.GetRollout() != "" || g.staging != nil {
+			l = level.Newest
 		}
 		most := g.view.Level()
 		if slices.ContainsFunc(g.history.records, func(r *record) bool { return r.info.GetLevel() != 0 }) {
@@ -61,15 +70,16 @@ func (s *State) contentLevel(l level.Level) level.Level {
 	return l
 }
 
-// keptObjects yields the objects of all kept revisions.
+// keptObjects yields the objects of the kept revisions that a snapshot for level 2 would contain.
 func (g *Group) keptObjects() iter.Seq[*musterv1.Resource] {
 	return func(yield func(*musterv1.Resource) bool) {
-		for e := range g.history.base.Entries() {
+		h := g.history.consecutive()
+		for e := range h.base.Entries() {
 			if !yield(e.Resource) {
 				return
 			}
 		}
-		for _, r := range g.history.records {
+		for _, r := range h.records {
 			for _, c := range r.open().GetChanges() {
 				if c.GetAfter() != nil && !yield(c.GetAfter()) {
 					return

@@ -138,3 +138,43 @@ func TestRestore_DistinguishesNewerFromDamaged(t *testing.T) {
 		}
 	}
 }
+
+func TestCommit_KeyShardsStayUntilTheLevelIsLowered(t *testing.T) {
+	keep := func(id string) *musterv1.CommitCommand {
+		c := commit("g", put(consumer(id)))
+		c.KeyShards = true
+		return c
+	}
+	s, before := New(), View{}
+	for _, step := range []struct {
+		name    string
+		command any
+		want    bool
+	}{
+		{"a new group", &musterv1.Group{Id: "g", KeyShards: new(true)}, false},
+		{"set at level 2", keep("a"), false},
+		{"the level raised", setLevel(3), false},
+		{"set at level 3", keep("b"), true},
+		{"another commit", commit("g", del("consumer/b")), true},
+		{"a rollback", &musterv1.CommitCommand{Group: "g", RollbackTo: 3}, true},
+		{"the level lowered", setLevel(2), false},
+	} {
+		s = do(t, s, step.command)
+		restored, err := RestoreEncoded(s.Encoded())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, after := group(t, s, "g").View().KeyShards(), group(t, restored, "g").View().KeyShards(); got != step.want || after != step.want {
+			t.Errorf("%s: KeyShards = %t, from a snapshot %t, want %t", step.name, got, after, step.want)
+		}
+		// The publisher compares views to find out whether it can use the history.
+		g := group(t, s, "g")
+		if v, _ := g.At(g.Revision()); g.Revision() > 0 && v != g.View() {
+			t.Errorf("%s: At differs from View", step.name)
+		}
+		if v, _ := g.At(g.Revision() - 1); step.want && before.KeyShards() && v != before {
+			t.Errorf("%s: At differs from the previous View", step.name)
+		}
+		before = g.View()
+	}
+}

@@ -145,6 +145,7 @@ func TestApply_AgreesWithModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, model := New(), naive{map[string]*naiveGroup{}, map[string]uint64{}}
 		restored := s // a second server, which starts over from snapshots
+		var incremental Digester
 		for range rapid.IntRange(1, 50).Draw(t, "steps") {
 			id := rapid.SampledFrom([]string{"g", "h"}).Draw(t, "group")
 			m := model.groups[id]
@@ -205,6 +206,9 @@ func TestApply_AgreesWithModel(t *testing.T) {
 			}
 			if !bytes.Equal(encoded(t, s), encoded(t, restored)) {
 				t.Fatal("a server that restored a snapshot differs from one that did not")
+			}
+			if incremental.Of(s) != new(Digester).Of(restored) {
+				t.Fatal("the incremental digest differs from a new one of a restored state")
 			}
 		}
 	})

@@ -3,6 +3,7 @@ package state
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -15,11 +16,26 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 	changed := *g
 	changed.meta = proto.CloneOf(g.meta)
 	proto.Merge(changed.meta, &musterv1.Group{Quota: c.GetQuota()})
-	if q := changed.meta.GetQuota(); q.GetObjects() == 0 && q.GetBytes() == 0 && q.GetChangesPerMinute() == 0 {
+	if q := changed.meta.GetQuota(); q.GetObjects() == 0 && q.GetBytes() == 0 && q.GetChangesPerMinute() == 0 && q.GetCompiledBytes() == 0 && !q.GetDenyXdsResources() {
 		changed.meta.Quota = nil
+	} else { // absent, so that a quota without them needs no newer level
+		if q.GetCompiledBytes() == 0 {
+			q.CompiledBytes = nil
+		}
+		if !q.GetDenyXdsResources() {
+			q.DenyXdsResources = nil
+		}
 	}
 	changed.bytes = changed.bytesAfter(nil)
 	return s.withGroup(&changed), Result{Group: changed.meta}
+}
+
+// QuotaLevel returns the lowest feature level whose servers understand a quota or a change of one.
+func QuotaLevel(q *musterv1.Quota) level.Level {
+	if q != nil && (q.CompiledBytes != nil || q.DenyXdsResources != nil) {
+		return level.Newest
+	}
+	return level.Oldest
 }
 
 // Bytes returns the size of the group's encoded resources. It costs O(resources) unless the group
@@ -51,4 +67,16 @@ func (e *Entry) size() uint64 {
 		return 0
 	}
 	return uint64(proto.Size(e.Resource))
+}
+
+// limitsPerGroup reports whether audit records and join tokens are limited for each group, and not
+// only for the cluster. Servers of level 2 have no such rule, and cannot hold a state for which
+// this is true: one with a group of a higher level.
+func (s *State) limitsPerGroup() bool {
+	for g := range s.Groups() {
+		if g.view.Level() > level.Oldest {
+			return true
+		}
+	}
+	return false
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -91,7 +92,10 @@ type builder struct {
 	edit   viewTxn
 	newest uint64 // the newest revision of a resource record of the group
 	from   uint64 // the revision of the last revision record, 0 before the first
+	gap    bool   // resource records have followed that record
 	tail   bool   // only deleted groups, API keys and requests may follow
+	// stable is the stable side of the group, once its rollout record was read.
+	stable *viewTxn
 }
 
 func (b *builder) add(data []byte) error {
@@ -116,6 +120,10 @@ func (b *builder) add(data []byte) error {
 		err = b.beginGroup(r.GetGroup())
 	case r.GetGroup() != nil:
 		err = b.grave(r.GetGroup())
+	case r.GetRollout() != nil:
+		err = b.rollout(r.GetRollout())
+	case b.stable != nil && (r.GetSecret() != nil || r.GetResource() != nil || r.GetRevision() != nil):
+		err = b.stableRecord(&r)
 	case r.GetSecret() != nil:
 		err = b.secret(r.GetSecret())
 	case r.GetResource() != nil:
@@ -124,7 +132,7 @@ func (b *builder) add(data []byte) error {
 		err = b.revision(r.GetRevision())
 	case r.GetApiKey() != nil:
 		err = b.apiKey(r.GetApiKey())
-	case r.GetAuthority() != nil || r.GetJoinToken() != nil || r.GetRevocations() != nil:
+	case r.GetAuthority() != nil || r.GetJoinToken() != nil || r.GetRevocations() != nil || r.GetReadmission() != nil:
 		if err = b.endGroup(); err == nil {
 			b.tail = true
 			b.state.joining, err = b.state.joining.restored(&r)
@@ -154,8 +162,9 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 	}
 	b.header, b.format = true, h.GetFormat()
 	b.state.epoch, b.state.index, b.state.term = h.GetEpoch(), h.GetIndex(), h.GetTerm()
+	b.state.stale = h.GetStale()
 	for _, batch := range h.GetAudit() {
-		b.state.audit = b.state.audit.with(batch)
+		b.state.audit = b.state.audit.with(batch, false)
 	}
 	return nil
 }
@@ -175,7 +184,10 @@ func (b *builder) beginGroup(meta *musterv1.Group) error {
 		return errors.New("is a group after the last one")
 	}
 	if b.format < formatLevel3 {
-		meta.Level = 0 // older servers and command lines carry the field along without acting on it
+		meta.Level, meta.MinDataPlanes, meta.Rollout, meta.KeyShards = 0, 0, "", nil // older servers and command lines carry the fields along without acting on them
+		if q := meta.GetQuota(); q != nil {
+			q.CompiledBytes, q.DenyXdsResources = nil, nil
+		}
 	}
 	if err := checkGroup(meta); err != nil {
 		return fmt.Errorf("group %q: %w", meta.GetId(), err)
@@ -199,7 +211,14 @@ func (b *builder) secret(s *musterv1.SnapshotSecret) error {
 	if b.group == nil || s.GetGroup() != b.group.ID() || b.newest != 0 || b.from != 0 {
 		return fmt.Errorf("is a secret of group %q, out of place", s.GetGroup())
 	}
-	b.edit.secrets.Insert([]byte(s.GetReference()), s.GetSecret())
+	if b.edit.refusesDocument(s.GetReference()) {
+		return nil // the group is restored at a lower level
+	}
+	stored := s.GetSecret()
+	if s.GetDeleted() {
+		stored = tombstone
+	}
+	b.edit.secrets.Insert([]byte(s.GetReference()), stored)
 	return nil
 }
 
@@ -208,20 +227,24 @@ func (b *builder) resource(r *musterv1.SnapshotResource) error {
 	switch {
 	case b.group == nil || r.GetGroup() != b.group.ID():
 		return fmt.Errorf("is a resource of group %q, out of place", r.GetGroup())
-	case b.from != 0:
+	case b.from != 0 && !b.allowsGaps():
 		return errors.New("is a resource after revisions")
+	case b.from != 0 && r.GetStored() == nil:
+		b.gap = true
+		b.edit.remove(resource.KeyFromProto(r.GetKey()))
+		return nil
 	case key != resource.KeyFromProto(r.GetKey()):
 		return fmt.Errorf("stores %s under the key %s", key, resource.KeyFromProto(r.GetKey()))
 	case checkKey(key) != "":
 		return fmt.Errorf("%s: %s", key, checkKey(key))
-	case b.edit.get(key) != nil:
+	case b.from == 0 && b.edit.get(key) != nil:
 		return fmt.Errorf("duplicates %s", key)
 	}
 	stored := r.GetStored()
 	if stored.GetRevision() == 0 || stored.GetCreatedRevision() > stored.GetRevision() {
 		return fmt.Errorf("%s has revision %d, but was created in %d", key, stored.GetRevision(), stored.GetCreatedRevision())
 	}
-	b.newest = max(b.newest, stored.GetRevision())
+	b.newest, b.gap = max(b.newest, stored.GetRevision()), b.from != 0
 	b.edit.set(b.edit.withSecrets(&Entry{
 		Key: key, Resource: stored.GetResource(), Revision: stored.GetRevision(),
 		Author: stored.GetAuthor(), Created: stored.GetCreatedRevision(),
@@ -235,17 +258,21 @@ func (b *builder) revision(r *musterv1.SnapshotRevision) error {
 	if b.group == nil || r.GetGroup() != b.group.ID() {
 		return fmt.Errorf("is a revision of group %q, out of place", r.GetGroup())
 	}
-	if b.from == 0 {
-		if info.GetRevision() == 0 {
-			return errors.New("is a revision 0")
-		}
-		if err := b.setBase(info.GetRevision() - 1); err != nil {
+	var before *View
+	switch n := info.GetRevision(); {
+	case n == 0:
+		return errors.New("is a revision 0")
+	case b.from == 0:
+		if err := b.setBase(n - 1); err != nil {
 			return err
 		}
-	} else if info.GetRevision() != b.from+1 {
-		return fmt.Errorf("is revision %d after %d", info.GetRevision(), b.from)
+	case n > b.from+1 && n > b.newest && b.allowsGaps():
+		b.group.view = b.edit.commit()
+		before = new(b.group.view)
+	case n != b.from+1 || b.gap:
+		return fmt.Errorf("is revision %d after %d", n, b.from)
 	}
-	b.from = info.GetRevision()
+	b.from, b.gap = info.GetRevision(), false
 	tx := b.group.view.txn()
 	for _, c := range info.GetChanges() {
 		if err := replay(tx, c, info); err != nil {
@@ -253,11 +280,18 @@ func (b *builder) revision(r *musterv1.SnapshotRevision) error {
 		}
 	}
 	b.group.view = tx.commit()
+	b.edit = b.group.view.txn()
+	kept := newRecord(info, b.group.view, r.GetMark())
+	kept.before = before
 	// The builder alone holds the history, so it may grow in place.
-	b.group.history.records = append(b.group.history.records, newRecord(info, b.group.view, r.GetMark()))
+	b.group.history.records = append(b.group.history.records, kept)
 	b.group.history.pack(maxOpenHistory)
 	return nil
 }
+
+// allowsGaps reports whether revisions may be missing from the group's history. Resource records between two
+// revisions then hold what the missing ones changed.
+func (b *builder) allowsGaps() bool { return level.OrOldest(b.group.meta.GetLevel()) > level.Oldest }
 
 // setBase ends the resource records: they are the group at a revision.
 func (b *builder) setBase(revision uint64) error {
@@ -301,7 +335,7 @@ func (b *builder) endGroup() error {
 		if err := b.setBase(g.Revision()); err != nil {
 			return err
 		}
-	} else if b.from != g.Revision() {
+	} else if b.from != g.Revision() || b.gap {
 		return fmt.Errorf("ends group %q at revision %d, which should be at %d", g.ID(), b.from, g.Revision())
 	}
 	if uint64(g.view.Len()) != g.meta.GetResources() {
@@ -313,6 +347,9 @@ func (b *builder) endGroup() error {
 				return fmt.Errorf("ends group %q, where %s lacks %s", g.ID(), e.Key, parent)
 			}
 		}
+	}
+	if b.stable != nil {
+		g.staging.stable, b.stable = b.stable.commit(), nil
 	}
 	g.bytes = g.bytesAfter(nil)
 	s := b.state

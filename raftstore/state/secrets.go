@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -13,15 +14,22 @@ import (
 // learn stores secrets and touches the resources that refer to those that changed.
 func (t *transaction) learn(secrets map[string]string) {
 	for _, ref := range slices.Sorted(maps.Keys(secrets)) {
-		if old, known := t.edit.secrets.Insert([]byte(ref), secrets[ref]); known && old == secrets[ref] {
+		if t.edit.refusesDocument(ref) {
 			continue
 		}
-		for _, e := range t.edit.referrers(secretPrefix(ref)) {
-			renewed := *e
-			renewed.Revision, renewed.Author = t.stamp.revision, t.stamp.author
-			t.edit.set(t.edit.withSecrets(&renewed))
-			t.touched[e.Key] = false
+		if old, known := t.edit.secrets.Insert([]byte(ref), secrets[ref]); !known || old != secrets[ref] {
+			t.renew(ref)
 		}
+	}
+}
+
+// renew touches the resources that refer to a secret.
+func (t *transaction) renew(ref string) {
+	for _, e := range t.edit.referrers(secretPrefix(ref)) {
+		renewed := *e
+		renewed.Revision, renewed.Author = t.stamp.revision, t.stamp.author
+		t.edit.set(t.edit.withSecrets(&renewed))
+		t.touched[e.Key] = false
 	}
 }
 
@@ -30,7 +38,7 @@ func (t *transaction) forget(learned map[string]string) {
 	refs := slices.Collect(maps.Keys(learned))
 	for _, key := range t.order {
 		if before, existed := t.base.Get(key); existed && before.served != nil {
-			refs = append(refs, resource.SecretRefs(before.Resource)...)
+			refs = append(append(refs, resource.SecretRefs(before.Resource)...), openid.DocumentURL(before.Resource))
 		}
 	}
 	for _, ref := range refs {
@@ -44,7 +52,11 @@ func (t *transaction) forget(learned map[string]string) {
 func (t viewTxn) withSecrets(e *Entry) *Entry {
 	e.served = nil
 	if len(resource.SecretRefs(e.Resource)) > 0 {
-		e.served = resource.WithSecrets(e.Resource, func(ref string) (string, bool) { return t.secrets.Get([]byte(ref)) })
+		e.served = resource.WithSecrets(t.withoutDeleted(e.Resource), func(ref string) (string, bool) {
+			stored, known := t.secrets.Get([]byte(ref))
+			return stored, known && stored != tombstone
+		})
 	}
+	t.withDocument(e)
 	return e
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -71,10 +72,24 @@ func TestSecrets_StandBesideTheHistory(t *testing.T) {
 		t.Errorf("after a restore the key is %q", got)
 	}
 	was, _ := st.Checksum()
-	if is, _ := restored.Checksum(); is != was {
+	if is, _ := restored.Checksum(); is != was || new(Digester).Of(st) != new(Digester).Of(restored) {
 		t.Error("the restored state differs")
 	}
+	st = do(t, restored, &musterv1.CommitCommand{Group: "g", DeletedSecrets: []string{ref}})
+	if restored, err = Restore(st.Snapshot()); err != nil {
+		t.Fatal(err)
+	}
+	g, _ = restored.Group("g")
+	if _, known := g.View().Secret(ref); known || !g.View().SecretDeleted(ref) || served(st) != "" || served(restored) != "" {
+		t.Errorf("after the deletion the key is %q, and after a restore %q", served(st), served(restored))
+	}
+	if st.Level() != level.Newest || new(Digester).Of(st) != new(Digester).Of(restored) {
+		t.Errorf("with a deleted secret the state has level %s, or is restored differently", st.Level())
+	}
 	st = do(t, restored, secrets(nil, credential("written out")))
+	if st.Level() == level.Newest {
+		t.Error("a deleted secret is remembered that nothing refers to")
+	}
 	g, _ = st.Group("g")
 	if _, known := g.View().Secret(ref); known || served(st) != "written out" {
 		t.Errorf("the key is %q, and the secret kept: %v", served(st), known)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // SnapshotFormat is the format of a state that servers of level 2 understand.
@@ -26,7 +27,7 @@ const formatLevel3 = 2
 func (s *State) Snapshot() iter.Seq2[*musterv1.SnapshotRecord, error] {
 	return func(yield func(*musterv1.SnapshotRecord, error) bool) {
 		sum := newChecksum()
-		for r := range s.records(s.Level()) {
+		for r := range s.records(s.Level(), true) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -57,7 +58,7 @@ func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 			needs = level.First
 		}
 		sum := newChecksum()
-		for r := range s.records(needs) {
+		for r := range s.records(needs, needs > level.Oldest) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -76,9 +77,9 @@ func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 // on all servers with the same content.
 func (s *State) Checksum() ([sha256.Size]byte, error) {
 	sum := newChecksum()
-	bare := s.At(0, 0)
+	bare := s.At(0, 0).WithStale(false)
 	bare.audit = newAuditLog()
-	for r := range bare.records(level.First) {
+	for r := range bare.records(level.First, true) {
 		data, err := marshal.Marshal(r)
 		if err != nil {
 			return [sha256.Size]byte{}, err
@@ -115,10 +116,11 @@ func (c *checksum) trailer() *musterv1.SnapshotRecord {
 	}}
 }
 
-// records yields everything but the trailer, marked so that servers below a level refuse it.
-func (s *State) records(needs level.Level) iter.Seq[*musterv1.SnapshotRecord] {
+// records yields everything but the trailer, marked so that servers below a level refuse it. Without gaps,
+// each history begins after its last gap.
+func (s *State) records(needs level.Level, gaps bool) iter.Seq[*musterv1.SnapshotRecord] {
 	return func(yield func(*musterv1.SnapshotRecord) bool) {
-		header := &musterv1.SnapshotHeader{Format: SnapshotFormat, Epoch: s.epoch, Index: s.index, Term: s.term, Audit: s.audit.all()}
+		header := &musterv1.SnapshotHeader{Format: SnapshotFormat, Epoch: s.epoch, Index: s.index, Term: s.term, Stale: s.stale, Audit: s.audit.all()}
 		if needs > level.Oldest {
 			header.Format = formatLevel3
 		}
@@ -126,7 +128,7 @@ func (s *State) records(needs level.Level) iter.Seq[*musterv1.SnapshotRecord] {
 			return
 		}
 		for g := range s.Groups() {
-			if !g.yieldRecords(yield) {
+			if !g.yieldRecords(gaps, yield) {
 				return
 			}
 		}
@@ -160,34 +162,66 @@ func (s *State) records(needs level.Level) iter.Seq[*musterv1.SnapshotRecord] {
 	}
 }
 
-func (g *Group) yieldRecords(yield func(*musterv1.SnapshotRecord) bool) bool {
+func (g *Group) yieldRecords(gaps bool, yield func(*musterv1.SnapshotRecord) bool) bool {
 	if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Group{Group: g.meta}}) {
 		return false
 	}
-	for ref := range g.view.SecretRefs() {
-		secret, known := g.view.Secret(ref)
-		r := &musterv1.SnapshotSecret{Group: g.ID(), Reference: ref, Secret: secret}
-		if known && !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Secret{Secret: r}}) {
+	if !g.yieldSecrets(g.view, yield) {
+		return false
+	}
+	h := g.history
+	if !gaps {
+		h = h.consecutive()
+	}
+	for e := range h.base.Entries() {
+		if !yield(g.resourceRecord(e.Key, e)) {
 			return false
 		}
 	}
-	for e := range g.history.base.Entries() {
-		r := &musterv1.SnapshotResource{
-			Group:  g.ID(),
-			Key:    e.Key.Proto(),
-			Stored: &musterv1.StoredResource{Resource: e.Resource, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created},
+	previous := h.baseRev
+	for _, r := range h.records {
+		if r.before != nil {
+			kept, _ := h.at(previous)
+			for c := range differences(kept, *r.before) {
+				// Replaying packed revisions makes new entries, so the pointers of equal ones can differ.
+				same := c.Before != nil && c.After != nil && c.Before.Revision == c.After.Revision
+				if !same && !yield(g.resourceRecord(c.Key, c.After)) {
+					return false
+				}
+			}
 		}
-		if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Resource{Resource: r}}) {
-			return false
-		}
-	}
-	for _, r := range g.history.records {
 		rev := &musterv1.SnapshotRevision{Group: g.ID(), Revision: r.open(), Mark: r.mark}
 		if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Revision{Revision: rev}}) {
 			return false
 		}
+		previous = r.revision()
+	}
+	for r := range g.stagingRecords() {
+		if !yield(r) {
+			return false
+		}
 	}
 	return true
+}
+
+func (g *Group) yieldSecrets(v View, yield func(*musterv1.SnapshotRecord) bool) bool {
+	for ref := range v.references("") {
+		secret, known := v.Secret(ref)
+		r := &musterv1.SnapshotSecret{Group: g.ID(), Reference: ref, Secret: secret, Deleted: v.SecretDeleted(ref)}
+		if (known || r.GetDeleted()) && !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Secret{Secret: r}}) {
+			return false
+		}
+	}
+	return true
+}
+
+// resourceRecord returns the record of an entry, or for nil that of a deletion in a gap of the history.
+func (g *Group) resourceRecord(key resource.Key, e *Entry) *musterv1.SnapshotRecord {
+	r := &musterv1.SnapshotResource{Group: g.ID(), Key: key.Proto()}
+	if e != nil {
+		r.Stored = &musterv1.StoredResource{Resource: e.Resource, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created}
+	}
+	return &musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Resource{Resource: r}}
 }
 
 // record encodes a remembered request. The first byte of its result says whether that is a

@@ -135,7 +135,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 	forge := func(change func(*musterv1.SnapshotRecord) *musterv1.SnapshotRecord) [][]byte {
 		sum := newChecksum()
 		var out [][]byte
-		for r := range rich(t).records(0) {
+		for r := range rich(t).records(0, false) {
 			r = change(proto.CloneOf(r))
 			if r == nil {
 				continue

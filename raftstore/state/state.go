@@ -13,6 +13,8 @@ import (
 // State is the whole store at one log index.
 type State struct {
 	epoch, index, term uint64
+	// stale is set only in backups; see Stale.
+	stale bool
 	// groups holds the groups by id, names their ids by name, and prefixes
 	// their ids by `<control_plane_key_prefix>/`.
 	groups   *iradix.Tree[*Group]
@@ -37,7 +39,7 @@ type Result struct {
 	// Commit is a transaction's answer, without bodies.
 	Commit *musterv1.CommitResponse
 	// Err is nil, *NotFoundError, *ExistsError, *RevisionConflict, *InvalidError,
-	// *TrimmedError, resource.Problems or ErrGroupNotEmpty.
+	// *TrimmedError, *RolloutError, resource.Problems or ErrGroupNotEmpty.
 	Err error
 	// Replayed says that request_id was known and this is the first answer.
 	Replayed bool
@@ -71,6 +73,16 @@ func (s *State) Term() uint64 { return s.term }
 func (s *State) At(index, term uint64) *State {
 	next := *s
 	next.index, next.term = index, term
+	return &next
+}
+
+// Stale reports whether the state is that of a backup that was saved without asking a quorum.
+func (s *State) Stale() bool { return s.stale }
+
+// WithStale returns the state with or without the mark that Stale reports.
+func (s *State) WithStale(stale bool) *State {
+	next := *s
+	next.stale = stale
 	return &next
 }
 
@@ -170,7 +182,7 @@ func (s *State) apply(cmd *musterv1.Command) (*State, Result) {
 	case *musterv1.Command_UpdateGroup:
 		return s.changeGroup(c.UpdateGroup, GroupFields(), cmd.GetTime())
 	case *musterv1.Command_ChangeGroup:
-		return s.changeGroup(c.ChangeGroup.GetGroup(), c.ChangeGroup.GetFields(), cmd.GetTime())
+		return s.changeGroupIfUnchanged(c.ChangeGroup, cmd.GetTime())
 	case *musterv1.Command_SetQuota:
 		return s.setQuota(c.SetQuota)
 	case *musterv1.Command_DeleteGroup:
@@ -188,6 +200,8 @@ func (s *State) apply(cmd *musterv1.Command) (*State, Result) {
 		return s.addAudit(c.AddAudit, cmd.GetTime().AsTime()), Result{}
 	case *musterv1.Command_RevokeCertificates:
 		return s.revoke(c.RevokeCertificates, cmd)
+	case *musterv1.Command_Readmit:
+		return s.readmit(c.Readmit, cmd.GetTime().AsTime())
 	case *musterv1.Command_ChangeJoining:
 		return s.changeJoining(c.ChangeJoining, cmd)
 	}
@@ -208,7 +222,7 @@ func (s *State) commit(c *musterv1.CommitCommand, cmd *musterv1.Command) (*State
 	if after != g {
 		next = s.withGroup(after)
 	}
-	answer := &musterv1.CommitResponse{Revision: after.Revision(), Epoch: s.epoch, Changes: tx.answer(false)}
+	answer := &musterv1.CommitResponse{Revision: after.Revision(), Epoch: s.epoch, Changes: tx.answer(false), Rollout: tx.started()}
 	return next, Result{Group: after.meta, Commit: answer}
 }
 

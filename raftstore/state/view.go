@@ -6,6 +6,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
+	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -48,7 +49,12 @@ type View struct {
 	secrets *iradix.Tree[string]
 	// level is the group's, as storedLevel returns it.
 	level uint32
+	// keyShards is the group's current one. Only the results of Group.View and Group.At have it.
+	keyShards bool
 }
+
+// KeyShards reports whether API keys are compiled into shards, however few they are.
+func (v View) KeyShards() bool { return v.keyShards }
 
 // Get returns the resource under a key.
 func (v View) Get(key resource.Key) (*Entry, bool) {
@@ -86,20 +92,23 @@ func (v View) Referrers(key resource.Key) iter.Seq[*Entry] {
 
 // Secret returns what a reference to a secret stands for.
 func (v View) Secret(ref string) (string, bool) {
-	if v.secrets == nil {
-		return "", false
+	if stored, known := v.storedSecret(ref); stored != tombstone {
+		return stored, known
 	}
-	return v.secrets.Get([]byte(ref))
+	return "", false
 }
 
 // SecretRefs yields the references to secrets in the group's resources.
-func (v View) SecretRefs() iter.Seq[string] {
+func (v View) SecretRefs() iter.Seq[string] { return v.references("$") }
+
+// references yields the references to secrets and discovery documents that begin with a prefix.
+func (v View) references(prefix string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if v.members == nil {
 			return
 		}
 		last := ""
-		v.members.Root().WalkPrefix([]byte(secretMembers), func(key []byte, _ *Entry) bool {
+		v.members.Root().WalkPrefix([]byte(secretMembers+prefix), func(key []byte, _ *Entry) bool {
 			ref, _, _ := strings.Cut(string(key[len(secretMembers):]), "\x00")
 			if ref == last {
 				return false
@@ -178,6 +187,9 @@ func memberKeys(e *Entry) [][]byte {
 			keys = append(keys, append(referrerPrefix(ref.To), e.Key.String()...))
 		}
 	}
+	if at := openid.DocumentURL(e.Resource); at != "" {
+		keys = append(keys, append(secretPrefix(at), e.Key.String()...))
+	}
 	if e.served != nil {
 		for _, ref := range resource.SecretRefs(e.Resource) {
 			keys = append(keys, append(secretPrefix(ref), e.Key.String()...))
@@ -222,7 +234,7 @@ type viewTxn struct {
 
 func (v View) txn() viewTxn {
 	if v.entries == nil {
-		v = View{iradix.New[*Entry](), iradix.New[*Entry](), iradix.New[string](), v.level}
+		v = View{entries: iradix.New[*Entry](), members: iradix.New[*Entry](), secrets: iradix.New[string](), level: v.level}
 	}
 	return viewTxn{v.entries.Txn(), v.members.Txn(), v.secrets.Txn(), v.level}
 }
@@ -279,5 +291,5 @@ func (t viewTxn) children(key resource.Key) []resource.Key {
 }
 
 func (t viewTxn) commit() View {
-	return View{t.entries.CommitOnly(), t.members.CommitOnly(), t.secrets.CommitOnly(), t.level}
+	return View{entries: t.entries.CommitOnly(), members: t.members.CommitOnly(), secrets: t.secrets.CommitOnly(), level: t.level}
 }

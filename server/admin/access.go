@@ -236,6 +236,12 @@ func (s *Service) GetIdentityProvider(context.Context, *musterv1.GetIdentityProv
 	return s.cfg.Provider(), nil
 }
 
+// WhoAmI implements AccessService.
+func (s *Service) WhoAmI(ctx context.Context, _ *musterv1.WhoAmIRequest) (*musterv1.WhoAmIResponse, error) {
+	caller, _ := auth.FromContext(ctx)
+	return &musterv1.WhoAmIResponse{Name: caller.Name, Grants: caller.Grants()}, nil
+}
+
 // SignIn implements AccessService.
 func (s *Service) SignIn(ctx context.Context, _ *musterv1.SignInRequest) (*musterv1.SignInResponse, error) {
 	caller, _ := auth.FromContext(ctx)

@@ -28,6 +28,13 @@ func (s *Service) ListAuditRecords(ctx context.Context, req *musterv1.ListAuditR
 			}
 		}
 	}
+	// A page starts at this record of this batch, and goes back.
+	position, index := uint64(math.MaxUint64), 0
+	if token := req.GetPageToken(); token != "" {
+		if _, err := fmt.Sscanf(token, "%d-%d", &position, &index); err != nil {
+			return nil, toStatus(errPageToken())
+		}
+	}
 	st, err := s.read(ctx, false)
 	if err != nil {
 		return nil, toStatus(err)
@@ -44,17 +51,23 @@ func (s *Service) ListAuditRecords(ctx context.Context, req *musterv1.ListAuditR
 			break
 		}
 		resp.Position = max(resp.Position, batch.GetPosition())
+		if batch.GetPosition() > position {
+			continue
+		}
 		records := &musterv1.AuditRecords{}
 		if err := proto.Unmarshal(batch.GetRecords(), records); err != nil {
 			return nil, toStatus(fmt.Errorf("audit records: %w", err))
 		}
-		for _, r := range slices.Backward(records.GetRecords()) {
+		for i, r := range slices.Backward(records.GetRecords()) {
+			if batch.GetPosition() == position && i > index {
+				continue
+			}
 			if !oneOf(groups, r.GetGroup()) || !oneOf(req.GetAuthors(), r.GetAuthor()) || !oneOf(req.GetActions(), r.GetAction()) ||
 				!oneOf(req.GetResults(), r.GetResult()) || req.Since != nil && r.GetAt().AsTime().Before(since) || !sees(r) {
 				continue
 			}
 			if n := int(req.GetLimit()); n > 0 && len(resp.Records) == n {
-				resp.More = true
+				resp.More, resp.NextPageToken = true, fmt.Sprintf("%d-%d", batch.GetPosition(), i)
 				break
 			}
 			resp.Records = append(resp.Records, r)
@@ -105,6 +118,7 @@ func (s *Service) noteCommit(ctx context.Context, tx *transaction, resp *musterv
 		return
 	}
 	change := auth.Change{Group: s.groupID(tx.group), Revision: resp.GetRevision()}
+	change.Routine = err == nil && tx.forward.GetCommit().GetManager() != "" && s.onlyEndpoints(ctx, change.Group, change.Revision)
 	objects := objectList{}
 	for _, c := range resp.GetChanges() {
 		objects.add(c.GetResult(), resource.KeyFromProto(c.GetKey()))
@@ -112,6 +126,17 @@ func (s *Service) noteCommit(ctx context.Context, tx *transaction, resp *musterv
 	if change.Objects = objects.String(); change.Objects != "" || err != nil {
 		auth.NoteChange(ctx, change)
 	}
+}
+
+// onlyEndpoints reports whether a committed revision is known to have changed nothing but endpoints.
+func (s *Service) onlyEndpoints(ctx context.Context, group string, revision uint64) bool {
+	g, err := s.groupOf(group)
+	if err == nil && g.Revision() < revision { // a follower gets the leader's response before the log entry
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		g, err = s.readGroup(ctx, group, false)
+	}
+	return err == nil && g.OnlyEndpoints(revision)
 }
 
 // objectsOf lists the objects of a group that is deleted.

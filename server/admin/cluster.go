@@ -46,7 +46,15 @@ type Cluster interface {
 	RestoreSnapshot(ctx context.Context, r io.Reader) (raftstore.SnapshotInfo, error)
 }
 
-var _ Cluster = (*raftstore.Store)(nil)
+// staleSaver is a Cluster that can save a snapshot without a quorum.
+type staleSaver interface {
+	SaveStaleSnapshot(ctx context.Context, w io.Writer) (raftstore.SnapshotInfo, error)
+}
+
+var (
+	_ Cluster    = (*raftstore.Store)(nil)
+	_ staleSaver = (*raftstore.Store)(nil)
+)
 
 // PeerInfo returns what another server reported about itself; empty while unknown.
 type PeerInfo func(id string) (version, adminAddress string)
@@ -69,6 +77,7 @@ func (s *Service) ListPeers(ctx context.Context, _ *musterv1.ListPeersRequest) (
 		m := &musterv1.Peer{
 			Id: p.ID, Address: p.Address, Leader: p.Leader, Voter: p.Voter, Self: p.Self, Reachable: p.Reachable,
 			Role: p.Role, Ready: p.Ready, LastIndex: p.LastIndex, AppliedIndex: p.AppliedIndex,
+			NotReadyReason: p.NotReady, DiskFull: p.DiskFull, Behind: p.Behind, Diverged: p.Diverged,
 		}
 		if p.Reachable && p.LastContact >= 0 {
 			m.LastContact = durationpb.New(p.LastContact)
@@ -100,6 +109,11 @@ func (s *Service) GetClusterStatus(ctx context.Context, _ *musterv1.GetClusterSt
 	}
 	if err := s.cfg.Cluster.Ready(); err != nil {
 		resp.Ready, resp.NotReadyReason = false, err.Error()
+	} else if st.NotReady != "" {
+		resp.Ready, resp.NotReadyReason = false, st.NotReady
+	}
+	if keys, ok := s.cfg.Cluster.(keyRotator); ok {
+		resp.AtRestKey = keys.AtRestKey()
 	}
 	if st.LastContact >= 0 {
 		resp.LastContact = durationpb.New(st.LastContact)
@@ -166,14 +180,18 @@ func (s *Service) TransferLeader(ctx context.Context, req *musterv1.TransferLead
 }
 
 // SaveSnapshot implements ClusterService.
-func (s *Service) SaveSnapshot(_ *musterv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[musterv1.SaveSnapshotResponse]) error {
+func (s *Service) SaveSnapshot(req *musterv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[musterv1.SaveSnapshotResponse]) error {
 	ctx, cancel := withDeadline(stream.Context(), transferTimeout)
 	defer cancel()
 	s.noteOperation(ctx, "save a snapshot")
+	save := s.cfg.Cluster.SaveSnapshot
+	if saver, ok := s.cfg.Cluster.(staleSaver); ok && req.GetStale() {
+		save = saver.SaveStaleSnapshot
+	}
 	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
 		return len(p), stream.Send(&musterv1.SaveSnapshotResponse{Part: &musterv1.SaveSnapshotResponse_Chunk{Chunk: p}})
 	}), snapshotChunk)
-	info, err := s.cfg.Cluster.SaveSnapshot(level.WithReader(ctx, s.clientLevel(ctx)), w)
+	info, err := save(level.WithReader(ctx, s.clientLevel(ctx)), w)
 	if err == nil {
 		err = w.Flush()
 	}
@@ -204,23 +222,44 @@ func (s *Service) RestoreSnapshot(stream grpc.ClientStreamingServer[musterv1.Res
 	defer cancel()
 	s.noteOperation(ctx, "restore a snapshot")
 	has, who := s.oldestServer(ctx, level.Newest)
-	info, err := s.cfg.Cluster.RestoreSnapshot(level.WithReader(ctx, has), &chunkReader{next: func() ([]byte, error) {
+	first, err := stream.Recv()
+	if err != nil && !errors.Is(err, io.EOF) {
+		return toStatus(fmt.Errorf("receive snapshot: %w", err))
+	}
+	file := &chunkReader{rest: first.GetChunk(), next: func() ([]byte, error) {
 		m, err := stream.Recv()
 		return m.GetChunk(), err
-	}})
+	}}
+	var info raftstore.SnapshotInfo
+	var warnings []string
+	switch c, ok := s.cfg.Cluster.(epochRestorer); {
+	case ok:
+		info, warnings, err = c.RestoreSnapshotAt(level.WithReader(ctx, has), file, first.GetMinEpoch())
+	case first.GetMinEpoch() != 0:
+		err = fmt.Errorf("%w: this server's store does not support min_epoch", raftstore.ErrRefused)
+	default:
+		info, err = s.cfg.Cluster.RestoreSnapshot(level.WithReader(ctx, has), file)
+	}
 	if errors.Is(err, raftstore.ErrRefused) && who != "" {
 		err = fmt.Errorf("%w; %s", err, who)
 	}
 	if err != nil {
 		return toStatus(err)
 	}
-	return stream.SendAndClose(&musterv1.RestoreSnapshotResponse{Info: infoMessage(info)})
+	return stream.SendAndClose(&musterv1.RestoreSnapshotResponse{Info: infoMessage(info), Warnings: warnings})
 }
+
+// epochRestorer is a Cluster whose restores take a minimum epoch and return warnings.
+type epochRestorer interface {
+	RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uint64) (raftstore.SnapshotInfo, []string, error)
+}
+
+var _ epochRestorer = (*raftstore.Store)(nil)
 
 func infoMessage(i raftstore.SnapshotInfo) *musterv1.SnapshotInfo {
 	return &musterv1.SnapshotInfo{
 		Epoch: i.Epoch, Index: i.Index, Term: i.Term, Groups: uint64(i.Groups), Resources: uint64(i.Resources),
-		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:],
+		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:], Stale: i.Stale,
 	}
 }
 

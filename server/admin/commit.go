@@ -19,12 +19,18 @@ func (s *Service) Commit(ctx context.Context, req *musterv1.CommitRequest) (*mus
 	if err == nil {
 		err = s.checkWriter(ctx, req)
 	}
+	if err == nil {
+		err = s.checkServersKnow(ctx, req)
+	}
+	if err == nil {
+		err = s.checkRolloutRequest(ctx, req)
+	}
 	if err != nil {
 		return nil, toStatus(err)
 	}
 	resp, err := s.write(ctx, tx)
 	s.noteCommit(ctx, tx, resp, err)
-	return resp, toStatus(err)
+	return s.withOverlaps(req, resp), toStatus(err)
 }
 
 // CommitInParts implements AdminService.
@@ -59,19 +65,29 @@ func (s *Service) commitOf(req *musterv1.CommitRequest) (*transaction, error) {
 	if err := checkShape(req); err != nil {
 		return nil, err
 	}
-	return &transaction{
+	tx := &transaction{}
+	*tx = transaction{
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Commit{Commit: req}},
 		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
 			if err := checkManager(g.Meta(), req.GetManager()); err != nil && !req.GetDryRun() {
 				return nil, nil, err
 			}
+			if err := checkPreconditions(g, req.GetPreconditions()); err != nil {
+				return nil, nil, err
+			}
+			transition, refusal := s.transitionFor(g, req)
+			if transition == nil && refusal != nil {
+				return nil, nil, refusal
+			}
+			tx.startRefusal = refusal
 			changes, warnings, err := s.prepareObjects(g, req.GetChanges())
 			planes := func() []*musterv1.DataPlane { return s.planesOf(g, fleet.ListOptions{}) }
 			warnings = append(warnings, fixWarnings(fixes(), g, changes, planes)...)
-			return &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes}, warnings, err
+			return &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase(), Rollout: transition}, warnings, err
 		},
-	}, nil
+	}
+	return tx, nil
 }
 
 // Rollback implements AdminService.

@@ -272,7 +272,7 @@ func consumerOf(name string) *musterv1.Resource {
 	return &musterv1.Resource{Kind: &musterv1.Resource_Consumer{Consumer: &musterv1.Consumer{Username: name}}}
 }
 
-func secretOf(r *musterv1.Resource) string {
+func storedSecretOf(r *musterv1.Resource) string {
 	return r.GetCredential().GetPlugins()["key-auth"].GetFields()["key"].GetStringValue()
 }
 
@@ -286,14 +286,14 @@ func TestCommit_RestoresMaskedSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	edited := read.GetResource().GetResource()
-	if secretOf(edited) != mask {
-		t.Fatalf("a viewer reads %q", secretOf(edited))
+	if storedSecretOf(edited) != mask {
+		t.Fatalf("a viewer reads %q", storedSecretOf(edited))
 	}
 	edited.GetCredential().Desc = "edited"
 	h.commit(put(edited))
 	g, _ := h.store.State().Group("g")
 	e, _ := g.View().Get(resource.KeyFromProto(key))
-	if secretOf(e.Resource) != "very-secret-key" || e.Resource.GetCredential().GetDesc() != "edited" {
+	if storedSecretOf(e.Resource) != "very-secret-key" || e.Resource.GetCredential().GetDesc() != "edited" {
 		t.Fatalf("stored = %v", e.Resource)
 	}
 }
@@ -326,7 +326,7 @@ func TestCommit_MaskKeepsNewestSecret(t *testing.T) {
 	}
 	g, _ := h.store.State().Group("g")
 	e, _ := g.View().Get(resource.CredentialKey("ann", "k"))
-	if secretOf(e.Resource) != "new-secret-key" || e.Resource.GetCredential().GetDesc() != "edited" {
+	if storedSecretOf(e.Resource) != "new-secret-key" || e.Resource.GetCredential().GetDesc() != "edited" {
 		t.Fatalf("stored = %v", e.Resource)
 	}
 }
@@ -339,12 +339,12 @@ func TestListResources_RevealSecretsNeedsEditor(t *testing.T) {
 	_, err := h.admin.ListResources(h.as(viewerKey), req)
 	wantCode(t, err, codes.PermissionDenied, ReasonSecretsNotReadable)
 	resp, err := h.admin.ListResources(h.as(editorKey), req)
-	if err != nil || secretOf(resp.GetResources()[0].GetResource()) != "very-secret-key" {
+	if err != nil || storedSecretOf(resp.GetResources()[0].GetResource()) != "very-secret-key" {
 		t.Fatalf("resources = %v, %v", resp, err)
 	}
 	req.RevealSecrets = false
 	resp, err = h.admin.ListResources(h.as(editorKey), req)
-	if err != nil || secretOf(resp.GetResources()[0].GetResource()) != mask {
+	if err != nil || storedSecretOf(resp.GetResources()[0].GetResource()) != mask {
 		t.Fatalf("resources = %v, %v", resp, err)
 	}
 }

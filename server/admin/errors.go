@@ -48,6 +48,7 @@ const (
 	ReasonSecretsNotReadable = auth.ReasonSecretsNotReadable
 	ReasonKeyNotFound        = "API_KEY_NOT_FOUND"
 	ReasonQuotaExceeded      = "QUOTA_EXCEEDED"
+	ReasonRollout            = "ROLLOUT"
 	ReasonInternal           = "INTERNAL"
 )
 
@@ -137,6 +138,7 @@ func classify(err error) mapped {
 		exists   *state.ExistsError
 		conflict *state.RevisionConflict
 		trimmed  *state.TrimmedError
+		rollout  *state.RolloutError
 		live     *dataPlanesError
 		older    *olderPlanesError
 		quota    *quotaError
@@ -172,16 +174,22 @@ func classify(err error) mapped {
 			"actual":   strconv.FormatUint(conflict.Actual, 10),
 			"author":   conflict.Author,
 		}, nil}
+	case errors.Is(err, errPrecondition):
+		return mapped{codes.Aborted, ReasonRevisionConflict, msg, nil, nil}
 	case errors.As(err, &trimmed):
 		return mapped{codes.OutOfRange, ReasonRevisionNotKept, msg, map[string]string{
 			"group":    trimmed.Group,
 			"revision": strconv.FormatUint(trimmed.Revision, 10),
 			"oldest":   strconv.FormatUint(trimmed.Oldest, 10),
 		}, nil}
+	case errors.Is(err, errGroupChanged):
+		return mapped{codes.Aborted, ReasonRevisionConflict, msg, nil, nil}
 	case errors.Is(err, state.ErrGroupNotEmpty):
 		return mapped{codes.FailedPrecondition, ReasonGroupNotEmpty, msg, nil, nil}
 	case errors.Is(err, errManaged):
 		return mapped{codes.FailedPrecondition, ReasonGroupManaged, msg, nil, nil}
+	case errors.As(err, &rollout):
+		return mapped{codes.FailedPrecondition, ReasonRollout, msg, map[string]string{"group": rollout.Group}, nil}
 	case errors.As(err, &live):
 		return mapped{codes.FailedPrecondition, ReasonDataPlanesLive, msg,
 			map[string]string{"group": live.group, "connected": strconv.Itoa(live.n)}, nil}

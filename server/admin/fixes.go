@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -24,7 +26,9 @@ type fix struct {
 	fault string
 }
 
-func fixes() []fix {
+func fixes() []fix { return append(generalFixes(), addressFixes()...) }
+
+func generalFixes() []fix {
 	return []fix{{
 		level: 3,
 		field: func(r *musterv1.Resource) string {
@@ -34,7 +38,32 @@ func fixes() []fix {
 			return "client.ca"
 		},
 		fault: "connections that were opened before this CA was set are served without a client certificate",
+	}, {
+		level: 3,
+		field: requiredClaims,
+		fault: "tokens are accepted without these claims, or with claims that are not numbers",
+	}, {
+		level: 3, compiled: true, field: unverifiedProvider,
+		fault: "the identity provider's certificate is not verified; from level 3 it is, unless ssl_verify is false",
 	}}
+}
+
+// requiredClaims returns the field claims_to_verify of an object's jwt-auth, also within multi-auth.
+func requiredClaims(r *musterv1.Resource) string {
+	requires := func(jwt *structpb.Struct) bool {
+		return len(jwt.GetFields()["claims_to_verify"].GetListValue().GetValues()) > 0
+	}
+	for _, plugins := range [...]map[string]*structpb.Struct{r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins()} {
+		if requires(plugins["jwt-auth"]) {
+			return "plugins.jwt-auth.claims_to_verify"
+		}
+		for i, one := range plugins["multi-auth"].GetFields()["auth_plugins"].GetListValue().GetValues() {
+			if requires(one.GetStructValue().GetFields()["jwt-auth"].GetStructValue()) {
+				return fmt.Sprintf("plugins.multi-auth.auth_plugins[%d].jwt-auth.claims_to_verify", i)
+			}
+		}
+	}
+	return ""
 }
 
 // missingAt returns who lacks the fix and what to do; both are empty if nobody does.

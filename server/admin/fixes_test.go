@@ -4,9 +4,27 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
+
+func TestRequiredClaims(t *testing.T) {
+	for plugins, want := range map[string]string{
+		`{"jwt-auth": {"claims_to_verify": []}}`:                                                            "",
+		`{"jwt-auth": {"claims_to_verify": ["exp"]}}`:                                                       "plugins.jwt-auth.claims_to_verify",
+		`{"multi-auth": {"auth_plugins": [{"key-auth": {}}, {"jwt-auth": {"claims_to_verify": ["nbf"]}}]}}`: "plugins.multi-auth.auth_plugins[1].jwt-auth.claims_to_verify",
+	} {
+		r := &musterv1.Resource{}
+		if err := protojson.Unmarshal([]byte(`{"route": {"plugins": `+plugins+`}}`), r); err != nil {
+			t.Fatal(err)
+		}
+		if got := requiredClaims(r); got != want {
+			t.Errorf("%s: field %q, want %q", plugins, got, want)
+		}
+	}
+}
 
 func TestFixes_NameWhatTheyDoNotReach(t *testing.T) {
 	ssl := func(id string, client *musterv1.SslClient) *musterv1.Change {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +10,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
@@ -26,6 +29,9 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 	if len(req.GetIds()) > maxIDs {
 		return nil, toStatus(&state.InvalidError{Field: "ids", Reason: fmt.Sprintf("must have at most %d entries", maxIDs)})
 	}
+	if err := cmp.Or(checkPlaneList(req), s.checkCurrent()); err != nil {
+		return nil, toStatus(err)
+	}
 	opts := fleet.ListOptions{IDs: req.GetIds(), Types: req.GetTypes()}
 	if req.GetAllGroups() {
 		if req.GetGroup() != "" {
@@ -38,12 +44,18 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		s.cfg.Refresh(ctx)
 		resp := &musterv1.ListDataPlanesResponse{TurnedAway: s.turnedAway(ctx, nil)}
 		resp.CompileReports = s.compileReports(visible(ctx, st))
+		failing, relaysOf := s.failingDependencies(), s.relayLister()
 		for g := range visible(ctx, st) {
-			planes := s.planesOf(g, opts)
+			resp.FailingDependencies = append(resp.FailingDependencies, failing[g.ID()]...)
+			planes, relays := s.planesOf(g, opts), relaysOf(g)
 			resp.DataPlanes = append(resp.DataPlanes, planes...)
-			resp.Upgrades = append(resp.Upgrades, upgradesOf(g, planes, s.relaysOf(g))...)
+			resp.Upgrades = append(resp.Upgrades, upgradesOf(g, planes, relays)...)
+			resp.Shortfalls = append(resp.Shortfalls, s.shortfalls(g)...)
+			if req.GetFacets() || req.GetCompact() {
+				resp.Relays = append(resp.Relays, labelRelays(g, relays)...)
+			}
 		}
-		return resp, nil
+		return s.narrowPlanes(req, resp)
 	}
 	g, err := s.readGroup(ctx, req.GetGroup(), true)
 	if err != nil {
@@ -51,16 +63,51 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 	}
 	s.cfg.Refresh(ctx)
 	planes, relays := s.planesOf(g, opts), s.relaysOf(g)
-	return &musterv1.ListDataPlanesResponse{
+	return s.narrowPlanes(req, &musterv1.ListDataPlanesResponse{
 		DataPlanes:    planes,
 		Upgrades:      upgradesOf(g, planes, relays),
 		GroupRevision: g.Revision(),
 		Relays:        relays,
 		Withheld:      s.cfg.Compiler.Withheld(g.ID()),
 		TurnedAway:    s.turnedAway(ctx, g),
+		Shortfalls:    s.shortfalls(g),
 
-		CompileReports: s.compileReports(slices.Values([]*state.Group{g})),
-	}, nil
+		CompileReports:      s.compileReports(slices.Values([]*state.Group{g})),
+		FailingDependencies: s.failingDependencies()[g.ID()],
+	})
+}
+
+// selfChecker is a Store that knows when its state is not the cluster's.
+type selfChecker interface {
+	Behind() bool
+	Diverged() error
+}
+
+var _ selfChecker = (*raftstore.Store)(nil)
+
+// checkCurrent fails at a server that would call data planes synced with an outdated or wrong revision.
+// Otherwise it needs no quorum.
+func (s *Service) checkCurrent() error {
+	store, ok := s.cfg.Store.(selfChecker)
+	if !ok {
+		return nil
+	}
+	if store.Behind() {
+		return fmt.Errorf("%w: it is behind its cluster, and cannot tell which data planes are synced; ask another server", raftstore.ErrNotReady)
+	}
+	return store.Diverged()
+}
+
+// shortfalls returns the group if it has fewer connected data planes than it requires.
+func (s *Service) shortfalls(g *state.Group) []*musterv1.Shortfall {
+	least := g.Meta().GetMinDataPlanes()
+	if least == 0 {
+		return nil
+	}
+	if live := uint32(s.cfg.Fleet.Live(g.ID())); live < least {
+		return []*musterv1.Shortfall{{Group: g.ID(), Connected: live, MinDataPlanes: least}}
+	}
+	return nil
 }
 
 // turnedAway returns the refused data planes that named the group, with nil any group, or one that
@@ -84,6 +131,9 @@ func (s *Service) ForgetDataPlane(ctx context.Context, req *musterv1.ForgetDataP
 	if err != nil {
 		return nil, toStatus(err)
 	}
+	if req.GetAllStopped() || req.GetAllOffline() {
+		return s.forgetOffline(ctx, g, req)
+	}
 	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Objects: "data plane " + req.GetId()})
 	s.cfg.Refresh(ctx) // it may be connected to another server
 	switch known, connected := s.cfg.Fleet.Forget(g.ID(), req.GetId()); {
@@ -93,7 +143,23 @@ func (s *Service) ForgetDataPlane(ctx context.Context, req *musterv1.ForgetDataP
 		return nil, status.Errorf(codes.FailedPrecondition, "data plane %q is connected: only an offline one can be forgotten", req.GetId())
 	}
 	s.cfg.Refresh(ctx) // reports it to the other servers
-	return &musterv1.ForgetDataPlaneResponse{}, nil
+	return &musterv1.ForgetDataPlaneResponse{Removed: 1}, nil
+}
+
+// forgetOffline removes all stopped or all offline data planes and relays of a group.
+func (s *Service) forgetOffline(ctx context.Context, g *state.Group, req *musterv1.ForgetDataPlaneRequest) (*musterv1.ForgetDataPlaneResponse, error) {
+	if req.GetId() != "" {
+		return nil, toStatus(&state.InvalidError{Field: "id", Reason: "must be empty with all_stopped or all_offline"})
+	}
+	registry, ok := s.cfg.Fleet.(*fleet.Registry) // the interface Fleet is released, and lacks the method
+	if !ok {
+		return nil, status.Error(codes.Unimplemented, "this server removes data planes only by id")
+	}
+	s.cfg.Refresh(ctx)
+	removed := registry.ForgetOffline(g.ID(), !req.GetAllOffline())
+	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Objects: fmt.Sprintf("offline data planes and relays: %d", removed)})
+	s.cfg.Refresh(ctx) // reports it to the other servers
+	return &musterv1.ForgetDataPlaneResponse{Removed: uint32(removed)}, nil
 }
 
 // Wait implements FleetService.
@@ -125,14 +191,29 @@ func (s *Service) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingSer
 		ctx, cancel = context.WithTimeout(ctx, req.GetTimeout().AsDuration())
 		defer cancel()
 	}
+	s.cfg.Refresh(ctx) // else a data plane that has just connected to another server is not waited for
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.draining, func() { cancel(errStopping) })()
-	err = s.cfg.Fleet.Wait(ctx, g.ID(), fleet.WaitSpec{Version: target, Percent: percent, Min: least}, stream.Send)
+	err = s.cfg.Fleet.Wait(ctx, g.ID(), fleet.WaitSpec{Version: target, Percent: percent, Min: max(least, g.Meta().GetMinDataPlanes())}, stream.Send)
 	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
 		err = errStopping
 	}
 	return toStatus(err)
+}
+
+// xdsPort describes this server's xDS port, with the addresses of all servers.
+func (s *Service) xdsPort() *musterv1.XDSPort {
+	if s.cfg.XDS == nil || s.cfg.Servers == nil {
+		return s.cfg.XDS
+	}
+	port := proto.CloneOf(s.cfg.XDS)
+	for _, server := range s.cfg.Servers() {
+		if address := server.GetXdsAddress(); address != "" {
+			port.ClusterAddresses = append(port.ClusterAddresses, address)
+		}
+	}
+	return port
 }
 
 // GetServerInfo implements AdminService.
@@ -144,7 +225,7 @@ func (s *Service) GetServerInfo(context.Context, *musterv1.GetServerInfoRequest)
 		Leader:        self,
 		LeaderAddress: addr,
 		Epoch:         s.cfg.Store.State().Epoch(),
-		Xds:           s.cfg.XDS,
+		Xds:           s.xdsPort(),
 		Level:         uint32(level.Newest),
 	}, nil
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,6 +28,14 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 	g.ChangedAt, g.DataPlanes, g.Quota, g.ManagedBy = nil, nil, nil, nil
 	state.NormalizeGroup(g)
 	if err := s.checkKeysOfEarlier(ctx, g.GetId()); err != nil {
+		return nil, toStatus(err)
+	}
+	if g.GetMinDataPlanes() > 0 {
+		if err := s.requireServers(ctx, level.Newest, "group."+state.FieldMinDataPlanes); err != nil {
+			return nil, toStatus(err)
+		}
+	}
+	if err := s.checkDefaultPlan(ctx, g.GetRollout()); err != nil {
 		return nil, toStatus(err)
 	}
 	l, err := s.levelOfNewGroup(ctx, g.GetLevel())
@@ -61,8 +70,12 @@ func (s *Service) ListGroups(ctx context.Context, req *musterv1.ListGroupsReques
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	resp := &musterv1.ListGroupsResponse{}
-	for g := range visible(ctx, st) {
+	groups, next, total, err := pageOfGroups(ctx, st, req)
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	resp := &musterv1.ListGroupsResponse{NextPageToken: next, Total: total}
+	for _, g := range groups {
 		resp.Groups = append(resp.Groups, s.described(g))
 	}
 	return resp, nil
@@ -79,6 +92,8 @@ func (s *Service) described(g *state.Group) *musterv1.Group {
 	return meta
 }
 
+var errGroupChanged = errors.New("its settings were changed after they were read; read them again")
+
 // UpdateGroup implements AdminService.
 func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequest) (*musterv1.UpdateGroupResponse, error) {
 	if req.GetGroup().GetId() == "" {
@@ -90,6 +105,20 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	}
 	if err == nil && slices.Contains(fields, state.FieldManagedBy) {
 		err = s.requireServers(ctx, level.Oldest, "group.managed_by")
+	}
+	if err == nil && slices.Contains(fields, state.FieldMinDataPlanes) {
+		err = s.requireServers(ctx, level.Newest, "group."+state.FieldMinDataPlanes)
+	}
+	if err == nil && slices.Contains(fields, state.FieldRollout) {
+		if err = s.requireServers(ctx, level.Newest, "group."+state.FieldRollout); err == nil {
+			err = s.checkDefaultPlan(ctx, req.GetGroup().GetRollout())
+		}
+	}
+	if err == nil && req.GetExpectedUpdatedAt() != nil {
+		err = s.requireServers(ctx, level.Newest, "expected_updated_at")
+		if slices.Contains(fields, fieldLevel) {
+			err = &state.InvalidError{Field: "expected_updated_at", Reason: "does not apply to a change of the level"}
+		}
 	}
 	if err == nil && slices.Contains(fields, fieldLevel) {
 		if err = s.setLevel(ctx, req); err == nil {
@@ -109,9 +138,14 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 			return nil, toStatus(err)
 		}
 	}
-	cmd.Command = &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{Group: g, Fields: fields}}
+	cmd.Command = &musterv1.Command_ChangeGroup{ChangeGroup: &musterv1.ChangeGroupCommand{
+		Group: g, Fields: fields, ExpectedUpdatedAt: req.GetExpectedUpdatedAt(),
+	}}
 	res, err := s.apply(ctx, cmd)
 	auth.NoteChange(ctx, auth.Change{Group: g.GetId(), Objects: "fields " + strings.Join(fields, ", ")})
+	if _, changed := errors.AsType[*state.RevisionConflict](err); changed {
+		err = fmt.Errorf("group %q: %w", g.GetId(), errGroupChanged)
+	}
 	if err != nil {
 		return nil, toStatus(underGroup(err))
 	}
@@ -136,7 +170,7 @@ func changedFields(mask []string) ([]string, error) {
 	if len(mask) == 0 {
 		return names, nil
 	}
-	names = append(names, state.FieldManagedBy, fieldLevel)
+	names = append(names, state.FieldManagedBy, fieldLevel, state.FieldMinDataPlanes, state.FieldRollout)
 	var vs []violation
 	for i, name := range mask {
 		if !slices.Contains(names, name) {

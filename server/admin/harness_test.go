@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -258,7 +259,7 @@ func newHarness(t *testing.T) *harness {
 	t.Cleanup(func() {
 		conn.Close()
 		srv.Stop()
-		if err := <-done; err != nil {
+		if err := <-done; err != nil && !errors.Is(err, grpc.ErrServerStopped) { // a short test can end before Serve begins
 			t.Error(err)
 		}
 	})

@@ -2,25 +2,62 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
 
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/musterhq/muster/internal/listing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
 // ListRevisions implements AdminService.
 func (s *Service) ListRevisions(ctx context.Context, req *musterv1.ListRevisionsRequest) (*musterv1.ListRevisionsResponse, error) {
+	if err := checkList(req.GetSearch(), 0); err != nil {
+		return nil, toStatus(err)
+	}
+	newest, err := strconv.ParseUint(req.GetPageToken(), 10, 64) // the first revision of the page
+	if req.GetPageToken() == "" {
+		newest = math.MaxUint64
+	} else if err != nil {
+		return nil, toStatus(errPageToken())
+	}
 	g, err := s.readGroup(ctx, req.GetGroup(), req.GetStale())
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	resp := &musterv1.ListRevisionsResponse{}
+	resp := &musterv1.ListRevisionsResponse{OmittedChanges: map[uint64]uint32{}}
+	search := listing.NewSearch(req.GetSearch())
 	for rev := range g.Revisions() {
+		if rev.GetRevision() > newest || !search.Revision(rev) {
+			continue
+		}
 		if n := req.GetLimit(); n > 0 && len(resp.Revisions) == int(n) {
+			resp.NextPageToken = strconv.FormatUint(rev.GetRevision(), 10)
 			break
+		}
+		if n := uint32(len(rev.GetChanges())); req.MaxChanges != nil && n > req.GetMaxChanges() {
+			resp.OmittedChanges[rev.GetRevision()] = n - req.GetMaxChanges()
+			rev = withFirstChanges(rev, int(req.GetMaxChanges()))
 		}
 		resp.Revisions = append(resp.Revisions, rev)
 	}
 	return resp, nil
+}
+
+// withFirstChanges returns a shallow copy of a revision with at most n changes.
+func withFirstChanges(rev *musterv1.Revision, n int) *musterv1.Revision {
+	short := &musterv1.Revision{}
+	rev.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		short.ProtoReflect().Set(f, v)
+		return true
+	})
+	short.Changes = rev.GetChanges()[:min(n, len(rev.GetChanges()))]
+	return short
 }
 
 // DiffRevisions implements AdminService.
@@ -30,11 +67,21 @@ func (s *Service) DiffRevisions(ctx context.Context, req *musterv1.DiffRevisions
 }
 
 func (s *Service) diffRevisions(ctx context.Context, req *musterv1.DiffRevisionsRequest) (*musterv1.DiffRevisionsResponse, error) {
-	g, err := s.readGroup(ctx, req.GetGroup(), false)
+	if err := checkList("", req.GetPageSize()); err != nil {
+		return nil, err
+	}
+	g, err := s.readGroup(ctx, req.GetGroup(), req.GetStale())
 	if err != nil {
 		return nil, err
 	}
-	to := req.GetTo()
+	to, token := req.GetTo(), req.GetPageToken()
+	if token != "" { // later pages compare with the revision of the first
+		var first string
+		first, token, _ = strings.Cut(token, ".")
+		if to, err = strconv.ParseUint(first, 10, 64); err != nil || token == "" {
+			return nil, errPageToken()
+		}
+	}
 	if to == 0 {
 		to = g.Revision()
 	}
@@ -49,11 +96,17 @@ func (s *Service) diffRevisions(ctx context.Context, req *musterv1.DiffRevisions
 	if !ok {
 		return nil, &state.TrimmedError{Group: g.ID(), Revision: min(req.GetFrom(), to), Oldest: g.Oldest()}
 	}
-	resp := &musterv1.DiffRevisionsResponse{From: req.GetFrom(), To: to}
+	changes = slices.DeleteFunc(changes, func(c state.Change) bool { return c.Result() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED })
+	resp := &musterv1.DiffRevisionsResponse{From: req.GetFrom(), To: to, Total: uint32(len(changes))}
+	key := func(c state.Change) string { return fmt.Sprintf("%03d%s", c.Key.Kind, c.Key.ID) }
+	if changes, resp.NextPageToken, err = listing.Page(changes, key, req.GetPageSize(), token); err != nil {
+		return nil, errPageToken()
+	}
+	if resp.GetNextPageToken() != "" {
+		resp.NextPageToken = fmt.Sprint(to, ".", resp.GetNextPageToken())
+	}
 	for _, c := range changes {
-		if c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
-			resp.Changes = append(resp.Changes, c.Proto(true))
-		}
+		resp.Changes = append(resp.Changes, c.Proto(true))
 	}
 	redactAll(resp.Changes)
 	return resp, nil

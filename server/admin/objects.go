@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"bytes"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -22,7 +25,7 @@ func (s *Service) prepareObjects(g *state.Group, changes []*musterv1.Change) ([]
 		}
 		at := putPath(i, resource.KeyOf(c.GetPut()))
 		put, restored, missing := c.GetPut(), []string(nil), []string(nil)
-		if resource.HasMask(put) {
+		if hasMask(put) {
 			put, restored, missing = resource.Unmask(put, stored.before(put))
 			out[i] = &musterv1.Change{Action: &musterv1.Change_Put{Put: put}}
 		}
@@ -57,6 +60,14 @@ func (s *Service) prepareObjects(g *state.Group, changes []*musterv1.Change) ([]
 		return nil, nil, &invalidError{bounded(vs)}
 	}
 	return out, warnings, nil
+}
+
+// hasMask is resource.HasMask with a shortcut: encoding an object costs a fraction of visiting its texts.
+func hasMask(r *musterv1.Resource) bool {
+	if encoded, err := proto.Marshal(r); err == nil && !bytes.Contains(encoded, []byte("***")) {
+		return false
+	}
+	return resource.HasMask(r)
 }
 
 func hasProblem(problems resource.Problems, p resource.Problem) bool {

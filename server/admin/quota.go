@@ -1,16 +1,20 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/compile"
 )
 
 // GetQuota implements AccessService.
@@ -19,7 +23,18 @@ func (s *Service) GetQuota(ctx context.Context, req *musterv1.GetQuotaRequest) (
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &musterv1.GetQuotaResponse{Quota: g.Meta().GetQuota(), UsedObjects: g.Meta().GetResources(), UsedBytes: g.Bytes()}, nil
+	resp := &musterv1.GetQuotaResponse{Quota: g.Meta().GetQuota(), UsedObjects: g.Meta().GetResources(), UsedBytes: g.Bytes()}
+	var raw uint64
+	for range g.View().All(musterv1.Kind_KIND_XDS_RESOURCE) {
+		raw++
+	}
+	resp.UsedXdsResources = &raw
+	if limited, ok := s.cfg.Compiler.(limitedCompiler); ok {
+		compiled := cmp.Or(limited.Compiled(g.ID()), compile.Empty())
+		resp.UsedCompiledBytes = proto.Uint64(compiled.Size())
+		resp.MaxCompiledBytes = proto.Uint64(cmp.Or(resp.GetQuota().GetCompiledBytes(), compiled.DefaultLimit()))
+	}
+	return resp, nil
 }
 
 // SetQuota implements AccessService.
@@ -27,6 +42,9 @@ func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (
 	g, err := s.readGroup(ctx, req.GetGroup(), false)
 	if err == nil && g.Meta().GetQuota() == nil { // else the log has such entries already
 		err = s.requireServers(ctx, level.Oldest, "a quota")
+	}
+	if err == nil && state.QuotaLevel(req.GetQuota()) > level.Oldest {
+		err = s.requireServers(ctx, level.Newest, "a quota of compiled_bytes or deny_xds_resources")
 	}
 	if err != nil {
 		return nil, toStatus(err)
@@ -39,23 +57,28 @@ func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (
 		return nil, toStatus(err)
 	}
 	q := res.Group.GetQuota()
-	auth.Note(ctx, "objects", q.GetObjects(), "bytes", q.GetBytes(), "changes_per_minute", q.GetChangesPerMinute())
+	auth.Note(ctx, "objects", q.GetObjects(), "bytes", q.GetBytes(), "changes_per_minute", q.GetChangesPerMinute(),
+		"compiled_bytes", q.GetCompiledBytes(), "deny_xds_resources", q.GetDenyXdsResources())
 	return &musterv1.SetQuotaResponse{}, nil
 }
 
 // quotaError refuses a change beyond a group's quota.
 type quotaError struct {
-	group, unit  string
-	limit, asked uint64
-	wait         time.Duration // until the next change is free; 0 if waiting does not help
+	group string
+	text  string        // follows the group's name
+	wait  time.Duration // until the next change is free; 0 if waiting does not help
 }
 
-func (e *quotaError) Error() string {
-	text := fmt.Sprintf("group %q has a quota of %d %s", e.group, e.limit, e.unit)
-	if e.wait > 0 {
-		return text + ", which is currently exhausted"
-	}
-	return fmt.Sprintf("%s, and would have %d", text, e.asked)
+func (e *quotaError) Error() string { return fmt.Sprintf("group %q %s", e.group, e.text) }
+
+func overQuota(group, unit string, limit, asked uint64) error {
+	return &quotaError{group: group, text: fmt.Sprintf("has a quota of %d %s, and would have %d", limit, unit, asked)}
+}
+
+func sizeRefusal(group string, size *compile.SizeError) error {
+	return &quotaError{group: group, text: fmt.Sprintf("is too large: %v. Each route is compiled once for each of its hosts and URIs, "+
+		"with the plugins of its service, and routes without an exact host are copied to all hosts that they serve. "+
+		"Use fewer or wildcard hosts, split the group, or raise the limit with `muster group quota %s --compiled-bytes SIZE`", size, group)}
 }
 
 // quotaOf returns the committed quota: pending commits build on each other, and would not see a new one.
@@ -69,11 +92,26 @@ func (s *Service) quotaOf(group string) *musterv1.Quota {
 // checkRoom refuses a transaction that makes a group larger, and larger than its quota.
 func (s *Service) checkRoom(before, after *state.Group) error {
 	q := s.quotaOf(after.ID())
-	if limit, n := q.GetObjects(), after.Meta().GetResources(); limit > 0 && n > max(limit, before.Meta().GetResources()) {
-		return &quotaError{group: after.ID(), unit: "objects", limit: limit, asked: n}
+	if limit, n := q.GetObjects(), uint64(after.View().Len()); limit > 0 && n > max(limit, uint64(before.View().Len())) {
+		return overQuota(after.ID(), "objects", limit, n)
 	}
 	if limit := q.GetBytes(); limit > 0 && after.Bytes() > max(limit, before.Bytes()) {
-		return &quotaError{group: after.ID(), unit: "bytes", limit: limit, asked: after.Bytes()}
+		return overQuota(after.ID(), "bytes", limit, after.Bytes())
+	}
+	return nil
+}
+
+// checkRawResources refuses a transaction that creates or changes an xds_resource in a group that is
+// denied them. Stored ones stay served, and can be deleted.
+func (s *Service) checkRawResources(group string, changes []state.Change) error {
+	if !s.quotaOf(group).GetDenyXdsResources() {
+		return nil
+	}
+	for _, c := range changes {
+		if c.Key.Kind == musterv1.Kind_KIND_XDS_RESOURCE && c.After != nil && c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
+			return &quotaError{group: group, text: fmt.Sprintf("is denied xds_resources, and the transaction creates or changes %s; "+
+				"leave it out, or allow them with `muster group quota %s --deny-xds-resources=false`", c.Key, group)}
+		}
 	}
 	return nil
 }
@@ -82,7 +120,7 @@ func (s *Service) checkRoom(before, after *state.Group) error {
 func (s *Service) countChange(group string) error {
 	if limit := s.quotaOf(group).GetChangesPerMinute(); limit > 0 {
 		if wait := s.rates.take(group, limit, s.cfg.Now()); wait > 0 {
-			return &quotaError{group: group, unit: "changes per minute", limit: uint64(limit), wait: wait}
+			return &quotaError{group: group, text: fmt.Sprintf("has a quota of %d changes per minute, which is currently exhausted", limit), wait: wait}
 		}
 	}
 	return nil

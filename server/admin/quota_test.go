@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -42,6 +43,28 @@ func TestQuota_HoldsForConcurrentWritersAndAfterARestore(t *testing.T) {
 		if g.View().Len() != 10 || g.Bytes() != uint64(size) || !proto.Equal(g.Meta().GetQuota(), quota) {
 			t.Errorf("%d objects, %d bytes counted of %d, quota %v", g.View().Len(), g.Bytes(), size, g.Meta().GetQuota())
 		}
+	}
+}
+
+// An abort checks no quota, so the stable side must stay within it.
+func TestQuota_HoldsForTheStableSideOfARollout(t *testing.T) {
+	h := newHarness(t)
+	h.group("g")
+	h.commit(put(serviceOf("a", "a.example.com")))
+	if _, err := h.svc.SetQuota(t.Context(), &musterv1.SetQuotaRequest{Group: "g", Quota: &musterv1.Quota{Objects: proto.Uint64(1)}}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := h.svc.commit(t.Context(), &transaction{group: "g", command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+		return &musterv1.CommitCommand{Changes: []*musterv1.Change{del(musterv1.Kind_KIND_SERVICE, "a")}, Rollout: &musterv1.RolloutTransition{
+			Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: &musterv1.RolloutPlan{Steps: []*musterv1.RolloutStep{{Percent: 5}}},
+		}}, nil, nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{put(serviceOf("b", "b.example.com"))}})
+	if err == nil || !strings.Contains(err.Error(), "quota") {
+		t.Errorf("a second object on the stable side: %v", err)
 	}
 }
 

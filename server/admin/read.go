@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/musterhq/muster/internal/listing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -86,7 +87,7 @@ func (s *Service) getResource(ctx context.Context, req *musterv1.GetResourceRequ
 	if err := checkReader(s.clientLevel(ctx), e.Resource); err != nil {
 		return nil, err
 	}
-	return &musterv1.GetResourceResponse{Resource: stored(e, req.GetRevealSecrets()), Revision: revision}, nil
+	return &musterv1.GetResourceResponse{Resource: stored(e, req.GetRevealSecrets()), Revision: revision, Epoch: g.Epoch()}, nil
 }
 
 // ListResources implements AdminService.
@@ -101,8 +102,8 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 		return nil, err
 	}
 	noteReveal(ctx, req.GetRevealSecrets(), kindNames(req.GetKinds()))
-	if req.GetPageSize() > maxPageSize {
-		return nil, &state.InvalidError{Field: "page_size", Reason: fmt.Sprintf("must be at most %d", maxPageSize)}
+	if err := checkList(req.GetSearch(), req.GetPageSize()); err != nil {
+		return nil, err
 	}
 	page, err := parsePageToken(req.GetPageToken())
 	if err != nil {
@@ -126,6 +127,10 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 	}
 	client := s.clientLevel(ctx)
 	resp := &musterv1.ListResourcesResponse{Revision: revision}
+	search := listing.NewSearch(req.GetSearch())
+	if req.GetCounts() {
+		resp.Counts = countResources(view, search)
+	}
 	caller, _ := auth.FromContext(ctx)
 	var last resource.Key
 	for _, kind := range kinds {
@@ -133,8 +138,8 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 			continue
 		}
 		secrets := req.GetDigests() && caller.Allows(auth.Action{Verb: auth.Reveal, Kind: resource.KindName(kind)}, g.Meta())
-		for e := range view.All(kind) {
-			if kind == page.after.Kind && e.Key.ID <= page.after.ID {
+		for e := range listed(view, kind, req.GetParent()) {
+			if kind == page.after.Kind && e.Key.ID <= page.after.ID || !search.Resource(e.Resource) {
 				continue
 			}
 			if n := req.GetPageSize(); n > 0 && len(resp.Resources) == int(n) {
@@ -189,7 +194,7 @@ func parsePageToken(s string) (t pageToken, err error) {
 	if s == "" {
 		return t, nil
 	}
-	bad := &state.InvalidError{Field: "page_token", Reason: "did not come from a previous page"}
+	bad := errPageToken()
 	b, err := base64.RawURLEncoding.DecodeString(s)
 	if err != nil {
 		return t, bad

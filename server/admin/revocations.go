@@ -14,7 +14,7 @@ import (
 
 // RevokeCertificates implements JoinTokenService.
 func (s *Service) RevokeCertificates(ctx context.Context, req *musterv1.RevokeCertificatesRequest) (*musterv1.RevokeCertificatesResponse, error) {
-	r, err := s.newRevocation(ctx, req)
+	r, err := s.holderOf(ctx, auth.KindRevocation, req)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -32,13 +32,13 @@ func (s *Service) RevokeCertificates(ctx context.Context, req *musterv1.RevokeCe
 	return &musterv1.RevokeCertificatesResponse{}, nil
 }
 
-// newRevocation checks a request.
-func (s *Service) newRevocation(ctx context.Context, req *musterv1.RevokeCertificatesRequest) (*musterv1.Revocation, error) {
+// holderOf checks whom a request names, and that the caller may write a kind for them.
+func (s *Service) holderOf(ctx context.Context, kind string, req *musterv1.RevokeCertificatesRequest) (*musterv1.Revocation, error) {
 	group, err := s.groupOrNone(ctx, req.GetGroup())
 	if err != nil {
 		return nil, err
 	}
-	if err := may(ctx, auth.Action{Verb: auth.Write, Kind: auth.KindRevocation}, group); err != nil {
+	if err := may(ctx, auth.Action{Verb: auth.Write, Kind: kind}, group); err != nil {
 		return nil, err
 	}
 	r := &musterv1.Revocation{Role: req.GetRole(), Group: group.GetId(), Id: req.GetId()}

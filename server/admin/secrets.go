@@ -2,9 +2,7 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,17 +15,18 @@ import (
 // Secrets looks up the secrets to which a group's resources refer.
 type Secrets interface {
 	// Lookup returns the secrets that were found, by reference, and for each of the others
-	// the reason, without the secret.
+	// the reason, without the secret. A reason that matches secrets.ErrNotFound means that the
+	// secret was deleted, so that it must stop working.
 	Lookup(ctx context.Context, group string, refs []string) (found map[string]string, failed map[string]error)
 }
 
 const (
-	// secretsTimeout bounds the lookup for a transaction, whose caller waits, and refreshTimeout
-	// that of all secrets of a group.
-	secretsTimeout = 5 * time.Second
+	// refreshTimeout bounds a lookup of secrets.
 	refreshTimeout = time.Minute
 	// secretsAuthor is recorded with revisions in which only secrets changed.
 	secretsAuthor = "muster"
+	// secretsSlack lets a group at its limit on the compiled size take renewed secrets that are longer.
+	secretsSlack = 1 << 20
 )
 
 // unknownSecrets are references of a transaction whose secrets the group does not have yet.
@@ -40,8 +39,9 @@ func (e *unknownSecrets) Error() string {
 	return "cannot resolve the secrets: " + strings.Join(e.refs, ", ")
 }
 
-// checkSecrets checks the changed resources with the secrets that they refer to.
-func (s *Service) checkSecrets(after *state.Group, changes []state.Change) (resource.Problems, error) {
+// checkSecrets checks the changed resources with the secrets that they refer to. Deleted secrets
+// count as unknown unless tolerateDeleted is set.
+func (s *Service) checkSecrets(after *state.Group, changes []state.Change, tolerateDeleted bool) (resource.Problems, error) {
 	unknown := &unknownSecrets{of: map[string]resource.Key{}}
 	validator := resource.Validator{Plugins: s.cfg.Plugins, Now: s.cfg.Now()}
 	var problems resource.Problems
@@ -50,9 +50,15 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change) (reso
 			continue
 		}
 		for _, ref := range resource.SecretRefs(c.After.Resource) {
+			if tolerateDeleted && after.View().SecretDeleted(ref) {
+				continue
+			}
 			if _, known := after.View().Secret(ref); !known && unknown.of[ref] == (resource.Key{}) {
 				unknown.refs, unknown.of[ref] = append(unknown.refs, ref), c.Key
 			}
+		}
+		if tolerateDeleted && len(after.View().DeletedSecrets(c.After)) > 0 {
+			continue // it is closed, and is checked when it gets its last secret back
 		}
 		var old resource.Problems // tolerated, as in prepareObjects
 		if c.Before != nil {
@@ -74,7 +80,11 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change) (reso
 // lookUp adds the secrets to a transaction that it lacks. It is called while other
 // transactions of the group can go on.
 func (s *Service) lookUp(ctx context.Context, tx *transaction, group string, unknown *unknownSecrets) error {
-	ctx, cancel := context.WithTimeout(ctx, secretsTimeout)
+	timeout := refreshTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)*3/4) // leaves time to commit, or to return the reasons
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, failed := s.cfg.Secrets.Lookup(ctx, group, unknown.refs)
 	var problems resource.Problems
@@ -97,55 +107,12 @@ func (s *Service) lookUp(ctx context.Context, tx *transaction, group string, unk
 	return nil
 }
 
-// RefreshSecrets looks up the secrets of all groups again and commits those that changed. Only
-// the leader does. It returns what failed; those groups keep the secrets that they have.
-func (s *Service) RefreshSecrets(ctx context.Context) error {
-	var errs []error
-	for g := range s.cfg.Store.State().Groups() {
-		if _, _, leader := s.cfg.Store.Leader(); !leader || ctx.Err() != nil {
-			break
-		}
-		if refs := slices.Collect(g.View().SecretRefs()); len(refs) > 0 {
-			errs = append(errs, s.refreshGroup(ctx, g, refs))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-func (s *Service) refreshGroup(ctx context.Context, g *state.Group, refs []string) error {
-	lookup, cancel := context.WithTimeout(ctx, refreshTimeout)
-	defer cancel()
-	found, failed := s.cfg.Secrets.Lookup(lookup, g.ID(), refs)
-	var errs []error
-	changed := map[string]string{}
-	for _, ref := range refs {
-		if err := failed[ref]; err != nil {
-			errs = append(errs, fmt.Errorf("group %q: %s: %w", g.ID(), ref, err))
-		} else if old, known := g.View().Secret(ref); !known || old != found[ref] {
-			changed[ref] = found[ref]
-		}
-	}
-	if len(changed) > 0 {
-		errs = append(errs, s.commitSecrets(ctx, g.ID(), changed))
-	}
-	return errors.Join(errs...)
-}
-
-// commitSecrets commits new secrets; if one of several is faulty, each by itself.
-func (s *Service) commitSecrets(ctx context.Context, group string, secrets map[string]string) error {
-	refs := make([]string, 0, len(secrets))
-	for ref := range secrets {
-		refs = append(refs, ref)
-	}
-	slices.Sort(refs)
-	message := "new secrets: " + strings.Join(refs, ", ")
-	if len(message) > state.MaxMessage {
-		message = fmt.Sprintf("%d new secrets", len(refs))
-	}
+// commitLearned commits secrets or discovery documents, and deleted secrets, in the name of the servers.
+func (s *Service) commitLearned(ctx context.Context, group, message string, secrets map[string]string, deleted ...string) error {
 	tx := &transaction{
-		group: group, secrets: secrets, counted: true,
+		group: group, secrets: secrets, counted: true, slack: secretsSlack,
 		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
-			return &musterv1.CommitCommand{Message: message}, nil, nil
+			return &musterv1.CommitCommand{Message: message, DeletedSecrets: deleted}, nil, nil
 		},
 	}
 	ctx, cancel := context.WithTimeout(auth.WithIdentity(ctx, auth.Identity{Name: secretsAuthor}), commitTimeout)
@@ -157,17 +124,5 @@ func (s *Service) commitSecrets(ctx context.Context, group string, secrets map[s
 			Change: &auth.Change{Group: group, Revision: resp.GetRevision(), Objects: message},
 		})
 	}
-	var invalid *invalidError
-	if !errors.As(err, &invalid) {
-		return err
-	}
-	if len(refs) == 1 {
-		// A message may quote the secret, and this one is logged.
-		return fmt.Errorf("group %q: %s: the new secret is not valid for %s, keeping the old one", group, refs[0], invalid.violations[0].field)
-	}
-	var errs []error
-	for _, ref := range refs {
-		errs = append(errs, s.commitSecrets(ctx, group, map[string]string{ref: secrets[ref]}))
-	}
-	return errors.Join(errs...)
+	return err
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -47,6 +48,15 @@ type Compiler interface {
 	Withheld(group string) string
 }
 
+// limitedCompiler is a Compiler that can enforce the limit on the compiled size, as the publisher
+// does.
+type limitedCompiler interface {
+	// TrialWithin is Trial. It stops with a *compile.SizeError or the error of ctx.
+	TrialWithin(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error)
+	// Compiled returns what this server serves for a group, or nil.
+	Compiled(group string) *compile.Compiled
+}
+
 // Fleet is the registry of data planes.
 type Fleet interface {
 	List(group string, opts fleet.ListOptions) []*musterv1.DataPlane
@@ -78,15 +88,27 @@ type Config struct {
 	Forward func(ctx context.Context, repeatable bool, req *musterv1.WriteRequest) (*musterv1.WriteResponse, error)
 	// Plugins checks plugin configurations.
 	Plugins resource.PluginSet
+	// Matcher finds the routes of requests for TraceRequest, which is unimplemented if it is nil.
+	Matcher routing.Matcher
 	// Secrets looks up what references to secrets stand for.
 	Secrets Secrets
+	// DiscoveryHosts are the hosts from which the leader may read OpenID Connect discovery documents. It may be nil.
+	DiscoveryHosts []string
+	// RolloutWebhookHosts are the hosts that the webhooks of rollout plans may name. It may be nil.
+	RolloutWebhookHosts []string
+	// RolloutProgress returns the leader's view of a group's rollout, or nil. It may be nil.
+	RolloutProgress func(ctx context.Context, group string) *musterv1.RolloutProgress
 	// Now is the clock for revisions and for the validity of certificates.
 	Now func() time.Time
 	// ServerID, Version and XDS are returned by GetServerInfo.
 	ServerID, Version string
 	XDS               *musterv1.XDSPort
+	// Servers, if set, returns the members of the cluster, whose addresses GetServerInfo adds to XDS.
+	Servers func() []*musterv1.ClusterServer
 	// OwnAuthority says that the cluster has a certificate authority, or makes one at its start.
 	OwnAuthority bool
+	// CertificateLifetime is how long its certificates are valid.
+	CertificateLifetime time.Duration
 	// Member reports whether a server is in the cluster. Nil means that none is.
 	Member func(id string) bool
 	// Keys are the API keys in this server's key file. Nil means none.
@@ -118,12 +140,18 @@ type Config struct {
 type Service struct {
 	musterv1.UnimplementedAccessServiceServer
 	musterv1.UnimplementedAdminServiceServer
+	musterv1.UnimplementedAuthorityServiceServer
 	musterv1.UnimplementedFleetServiceServer
 	musterv1.UnimplementedClusterServiceServer
+	musterv1.UnimplementedConsoleServiceServer
 	musterv1.UnimplementedJoinTokenServiceServer
+	musterv1.UnimplementedRolloutServiceServer
 	cfg       Config
 	pipelines pipelines
-	rates     changeRates
+	// dryRuns lets a group have one dry run at a time. Its pipelines never have pending commits.
+	dryRuns pipelines
+	rates   changeRates
+	watches watches
 	// level2 holds the connections that noteLevel2 recorded.
 	level2 *lru.Cache[net.Addr, struct{}]
 
@@ -147,7 +175,7 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// Drain ends current and later calls of Wait with UNAVAILABLE, so that their callers ask
+// Drain ends current and later waits and watches with UNAVAILABLE, so that their callers ask
 // another server.
 func (s *Service) Drain() { s.drain() }
 
@@ -155,9 +183,13 @@ func (s *Service) Drain() { s.drain() }
 func (s *Service) Register(r grpc.ServiceRegistrar) {
 	musterv1.RegisterAdminServiceServer(r, s)
 	musterv1.RegisterFleetServiceServer(r, s)
+	musterv1.RegisterInspectServiceServer(r, &inspector{Service: s})
 	musterv1.RegisterClusterServiceServer(r, s)
+	musterv1.RegisterConsoleServiceServer(r, s)
 	musterv1.RegisterAccessServiceServer(r, s)
 	musterv1.RegisterJoinTokenServiceServer(r, s)
+	musterv1.RegisterAuthorityServiceServer(r, s)
+	musterv1.RegisterRolloutServiceServer(r, s)
 }
 
 // command returns an empty command of the caller.

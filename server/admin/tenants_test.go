@@ -164,7 +164,7 @@ func fill(t *rapid.T, m protoreflect.Message, depth int) {
 
 // call calls any method and returns all that the caller gets to see.
 func (h *harness) call(key string, d protoreflect.MethodDescriptor, request proto.Message) string {
-	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(h.t.Context(), "x-api-key", key), 5*time.Second)
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(h.t.Context(), "x-api-key", key), time.Minute)
 	defer cancel()
 	stream, err := h.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+string(d.Parent().FullName())+"/"+string(d.Name()))
 	if err != nil {
@@ -184,7 +184,9 @@ func (h *harness) call(key string, d protoreflect.MethodDescriptor, request prot
 		} else if err != nil {
 			return seen.String() + protojson.Format(status.Convert(err).Proto())
 		}
-		seen.WriteString(protojson.Format(answer))
+		if seen.WriteString(protojson.Format(answer)); strings.HasPrefix(string(d.Name()), "Watch") {
+			return seen.String() // it has no end
+		}
 	}
 }
 
@@ -193,7 +195,7 @@ var spaces = regexp.MustCompile(`\s+`) // protojson varies its spaces
 func TestTenants_NoCallReadsOrChangesAnotherGroup(t *testing.T) {
 	h := tenants(t)
 	var methods []protoreflect.MethodDescriptor
-	for _, name := range []string{"AdminService", "FleetService", "ClusterService", "AccessService", "JoinTokenService"} {
+	for _, name := range []string{"AdminService", "FleetService", "ClusterService", "AccessService", "JoinTokenService", "AuthorityService", "ConsoleService"} {
 		d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName("muster.v1." + name))
 		if err != nil {
 			t.Fatal(err)
@@ -216,6 +218,9 @@ func TestTenants_NoCallReadsOrChangesAnotherGroup(t *testing.T) {
 		{"DiffRevisions", &musterv1.DiffRevisionsRequest{Group: "alpha"}, "route"},
 		{"ListDataPlanes", &musterv1.ListDataPlanesRequest{Group: "alpha"}, "al-turned-away"},
 		{"ListDataPlanes", &musterv1.ListDataPlanesRequest{AllGroups: true}, "al-gateway"},
+		{"ListDataPlanes", &musterv1.ListDataPlanesRequest{AllGroups: true, Compact: true, Facets: true}, `"total":2`},
+		{"ListGroupSummaries", &musterv1.ListGroupSummariesRequest{}, `"total":1`},
+		{"WatchGroupSummaries", &musterv1.WatchGroupSummariesRequest{}, "al-admin"},
 		{"GetClusterStatus", &musterv1.GetClusterStatusRequest{}, `"groups":1`},
 		{"ListPeers", &musterv1.ListPeersRequest{}, "srv-1"},
 		{"GetServerInfo", &musterv1.GetServerInfoRequest{}, "srv-1"},

@@ -25,7 +25,10 @@ func (s *Service) planesOf(g *state.Group, opts fleet.ListOptions) []*musterv1.D
 
 // relaysOf returns the relays and agents of a group with their levels.
 func (s *Service) relaysOf(g *state.Group) []*musterv1.Relay {
-	relays := s.cfg.Fleet.Relays(g.ID())
+	return withRelayLevels(s.cfg.Fleet.Relays(g.ID()))
+}
+
+func withRelayLevels(relays []*musterv1.Relay) []*musterv1.Relay {
 	for _, r := range relays {
 		if r.Level = uint32(level.OrOldest(r.GetLevel())); strings.Contains(r.GetVersion(), firstRelease) {
 			r.Level = uint32(level.First)

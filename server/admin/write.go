@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -29,10 +30,18 @@ type transaction struct {
 	requestID string
 	dryRun    bool
 	counted   bool // against the quota of changes, or need not be
+	// slack is compile.Limit.Slack.
+	slack uint32
+	// keyShards is CommitCommand.key_shards. It is set only while evaluate repeats itself.
+	keyShards bool
 	// command returns the command for the group as it is, and warnings about its objects.
 	command func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error)
 	// secrets are those that the transaction needs and the group may not have, by reference.
 	secrets map[string]string
+	// documents holds the discovery documents that it has tried to read, by URL, with nil or the error.
+	documents map[string]error
+	// startRefusal, which command sets, is returned if the transaction would start a rollout.
+	startRefusal error
 	// forward is the request as another server gets it, without the author.
 	forward *musterv1.WriteRequest
 }
@@ -49,14 +58,32 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 	if err := s.checkServers(ctx, tx.forward.GetCommit().GetChanges()); err != nil {
 		return nil, err
 	}
+	run := s.commit
 	if tx.dryRun {
-		return s.dryRun(ctx, tx)
+		run = s.dryRun
+		s.refreshForCohort(ctx, tx)
 	}
-	resp, err := s.commit(ctx, tx)
-	if errors.Is(err, raftstore.ErrNotLeader) {
-		return s.forward(ctx, tx)
+	resp, err := run(ctx, tx)
+	if !tx.dryRun && errors.Is(err, raftstore.ErrNotLeader) {
+		resp, err = s.forward(ctx, tx)
 	}
-	return resp, err
+	return resp, s.blameTimeout(ctx, tx, err)
+}
+
+// blameTimeout corrects the error of a transaction that ran out of time although there is a leader.
+// The store reports every command that it could not propose in time as ErrNoLeader.
+func (s *Service) blameTimeout(ctx context.Context, tx *transaction, err error) error {
+	if leader, _, _ := s.cfg.Store.Leader(); leader == "" || ctx.Err() == nil ||
+		!errors.Is(err, raftstore.ErrNoLeader) || errors.Is(err, raftstore.ErrUnknown) {
+		return err
+	}
+	return tx.timedOut(ctx)
+}
+
+// timedOut is the error of a transaction whose context ended before it was proposed.
+func (tx *transaction) timedOut(ctx context.Context) error {
+	return fmt.Errorf("group %q: the transaction was not validated and proposed in time, and nothing was changed; "+
+		"allow a longer timeout, or split it: %w", tx.group, ctx.Err())
 }
 
 // commit validates a transaction on the group as it will be after all pending commits, and
@@ -67,6 +94,9 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 // done then.
 func (s *Service) commit(ctx context.Context, tx *transaction) (*musterv1.CommitResponse, error) {
 	fresh := false // whether the state is known to be as new as this call
+	if _, _, leader := s.cfg.Store.Leader(); leader {
+		s.refreshForCohort(ctx, tx)
+	}
 	for ctx.Err() == nil {
 		if _, _, leader := s.cfg.Store.Leader(); !leader {
 			return nil, &raftstore.NotLeaderError{}
@@ -76,7 +106,7 @@ func (s *Service) commit(ctx context.Context, tx *transaction) (*musterv1.Commit
 		}
 		p, err := s.propose(ctx, tx)
 		if err != nil {
-			break // ctx ended
+			return nil, err
 		}
 		if p.result != nil {
 			res, err := p.result()
@@ -94,6 +124,10 @@ func (s *Service) commit(ctx context.Context, tx *transaction) (*musterv1.Commit
 			if err := s.lookUp(ctx, tx, p.group.ID(), unknown); err != nil {
 				return nil, err
 			}
+			continue
+		}
+		if unread, ok := errors.AsType[*unreadDocuments](p.invalid); ok {
+			s.readDocuments(ctx, tx, unread)
 			continue
 		}
 		// Nothing was proposed: the transaction is invalid or changes nothing. That is the
@@ -134,7 +168,7 @@ type proposal struct {
 func (s *Service) propose(ctx context.Context, tx *transaction) (*proposal, error) {
 	pipeline, base, err := s.pipelines.begin(ctx, s.groupID(tx.group))
 	if err != nil {
-		return nil, err
+		return nil, tx.timedOut(ctx)
 	}
 	defer pipeline.end()
 	p := &proposal{base: base}
@@ -145,6 +179,9 @@ func (s *Service) propose(ctx context.Context, tx *transaction) (*proposal, erro
 		return p, nil
 	}
 	p.evaluation, p.invalid = s.evaluate(ctx, tx, p.group, compiled)
+	if ctx.Err() != nil {
+		return nil, tx.timedOut(ctx)
+	}
 	if p.invalid != nil {
 		return p, nil
 	}
@@ -176,23 +213,41 @@ func (s *Service) propose(ctx context.Context, tx *transaction) (*proposal, erro
 
 // dryRun validates a transaction on the newest committed state and commits nothing.
 func (s *Service) dryRun(ctx context.Context, tx *transaction) (*musterv1.CommitResponse, error) {
-	g, err := s.readGroup(ctx, tx.group, false)
-	if err != nil {
-		return nil, err
-	}
-	e, err := s.evaluate(ctx, tx, g, nil)
-	var unknown *unknownSecrets
-	if errors.As(err, &unknown) {
-		if err := s.lookUp(ctx, tx, g.ID(), unknown); err != nil {
-			return nil, err
-		}
-		e, err = s.evaluate(ctx, tx, g, nil)
-	}
+	e, err := s.preview(ctx, tx)
 	if err != nil {
 		return nil, err
 	}
 	redactAll(e.outcome.Answer.GetChanges())
 	return e.answer(e.outcome.Answer), nil
+}
+
+// preview returns what a dry run makes of its group.
+func (s *Service) preview(ctx context.Context, tx *transaction) (*evaluation, error) {
+	g, err := s.readGroup(ctx, tx.group, false)
+	if err != nil {
+		return nil, err
+	}
+	evaluate := func() (*evaluation, error) {
+		turn, _, err := s.dryRuns.begin(ctx, g.ID())
+		if err != nil {
+			return nil, tx.timedOut(ctx)
+		}
+		defer turn.end()
+		return s.evaluate(ctx, tx, g, nil)
+	}
+	e, err := evaluate()
+	if unread, ok := errors.AsType[*unreadDocuments](err); ok {
+		s.readDocuments(ctx, tx, unread)
+		e, err = evaluate()
+	}
+	var unknown *unknownSecrets
+	if errors.As(err, &unknown) {
+		if err := s.lookUp(ctx, tx, g.ID(), unknown); err != nil {
+			return nil, err
+		}
+		e, err = evaluate()
+	}
+	return e, err
 }
 
 // evaluation is what a valid transaction makes of a group.
@@ -210,7 +265,7 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 	if err != nil {
 		return nil, err
 	}
-	commit.Group, commit.Secrets = g.ID(), tx.secrets
+	commit.Group, commit.Secrets, commit.KeyShards = g.ID(), tx.secrets, tx.keyShards
 	if !tx.dryRun {
 		commit.Mark = 1 + rand.Uint64N(math.MaxUint64)
 	}
@@ -224,8 +279,15 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 	if err != nil && !errors.As(err, &problems) {
 		return nil, err
 	}
+	if e.outcome.Answer.GetRollout() != 0 && tx.startRefusal != nil {
+		return nil, tx.startRefusal
+	}
 	if err == nil {
 		problems = checkGroupLevel(g.View().Level(), e.outcome.Group.View().Level(), e.outcome)
+	}
+	if err == nil && (len(commit.GetDeletedSecrets()) > 0 || onlyTransition(commit)) {
+		e.compiled = nil
+		return e, nil // nothing may keep a deleted secret in use; the compiler closes what needs it
 	}
 	if commit.GetLevel() != 0 {
 		e.compiled = nil // the publisher compiles the whole group again
@@ -234,18 +296,64 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 		if err := s.checkRoom(g, e.outcome.Group); err != nil {
 			return nil, err
 		}
-		if problems, err = s.checkSecrets(e.outcome.Group, e.outcome.Changes); err != nil {
+		if err := s.checkRawResources(g.ID(), e.outcome.Changes); err != nil {
+			return nil, err
+		}
+		if err := s.checkDocuments(tx, e.outcome); err != nil {
+			return nil, err
+		}
+		if problems, err = s.checkSecrets(e.outcome.Group, e.outcome.Changes, onlyLearns(commit)); err != nil {
 			return nil, err
 		}
 		problems = append(problems, s.checkReferences(e.outcome.Group.View(), e.outcome.Changes)...)
 		if len(problems) == 0 { // else the compiler would repeat them
-			e.compiled, problems = s.cfg.Compiler.Trial(compiled, g, e.outcome.Group, e.outcome.Changes)
+			if e.compiled, problems, err = s.trial(ctx, tx, compiled, g, e.outcome); err != nil {
+				return nil, err
+			}
+			if e.compiled != nil {
+				if e.compiled.LeftShards() && g.View().Level() > level.Oldest && !tx.keyShards {
+					tx.keyShards = true // Envoy can crash when a group stops using shards
+					defer func() { tx.keyShards = false }()
+					return s.evaluate(ctx, tx, g, compiled)
+				}
+				for _, v := range violationsOf(e.compiled.Warnings(), commit.GetChanges()) {
+					e.warnings = append(e.warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
+				}
+			}
+		}
+	}
+	if len(problems) == 0 {
+		if problems, err = s.checkStable(ctx, tx, g, e.outcome.Group, onlyLearns(commit)); err != nil {
+			return nil, err
 		}
 	}
 	if len(problems) > 0 {
 		return nil, &invalidError{violationsOf(problems, commit.GetChanges())}
 	}
+	if req := tx.forward.GetCommit(); req != nil {
+		e.warnings = append(e.warnings, unstagedWarnings(g, req, e.outcome)...)
+	}
+	e.warnings = append(e.warnings, s.openIDWarnings(tx, e.outcome.Group.View(), commit.GetChanges())...)
 	return e, nil
+}
+
+// trial compiles the outcome of a transaction within the group's limit on the compiled size.
+func (s *Service) trial(ctx context.Context, tx *transaction, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, resource.Problems, error) {
+	limited, ok := s.cfg.Compiler.(limitedCompiler)
+	if !ok {
+		compiled, problems := s.cfg.Compiler.Trial(base, before, after.Group, after.Changes)
+		return compiled, problems, nil
+	}
+	limit := compile.Limit{Bytes: s.quotaOf(before.ID()).GetCompiledBytes(), Slack: tx.slack}
+	compiled, problems, err := limited.TrialWithin(ctx, limit, base, before, after.Group, after.Changes)
+	var size *compile.SizeError
+	switch {
+	case errors.As(err, &size):
+		return nil, nil, sizeRefusal(before.ID(), size)
+	case err != nil:
+		return nil, nil, tx.timedOut(ctx)
+	}
+	return compiled, problems, nil
 }
 
 // answer adds the warnings to an answer, which the store may share.
@@ -288,6 +396,8 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 		}
 	case *musterv1.WriteRequest_SetLevel:
 		tx = levelTransaction(w.SetLevel)
+	case *musterv1.WriteRequest_ChangeRollout:
+		tx, err = changeRolloutOf(w.ChangeRollout)
 	case *musterv1.WriteRequest_Rollback:
 		tx, err = s.rollbackOf(w.Rollback)
 	default:
@@ -296,6 +406,7 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 	var resp *musterv1.CommitResponse
 	if err == nil {
 		resp, err = s.commit(ctx, tx)
+		err = s.blameTimeout(ctx, tx, err)
 	}
 	if errors.Is(err, raftstore.ErrNotLeader) {
 		return nil, err

@@ -29,7 +29,8 @@ const (
 	writeInterval = time.Second
 	// lastWrite bounds the write at the end.
 	lastWrite = time.Second
-	// maxWaiting bounds the records that wait for the log; newer ones are counted and lost.
+	// maxWaiting bounds the records that wait for the log; newer ones are counted and lost,
+	// except for some of each owner.
 	maxWaiting = 10_000
 	// maxDetail and maxGroup bound the texts of a record, in bytes.
 	maxDetail, maxGroup = 1024, state.MaxGroupName
@@ -69,12 +70,12 @@ type Log struct {
 	signIns *lru.Cache[signIn, time.Time]
 
 	mu      sync.Mutex
-	fresh   []*musterv1.AuditRecord
+	fresh   queue
 	lost    uint32 // records for which there was no room
 	repeats repeats
 
 	writing sync.Mutex // guards the rest
-	waiting []*musterv1.AuditRecord
+	waiting queue
 	batch   *musterv1.AuditBatch // proposed, with an outcome that is not known; nil if there is none
 	failing bool
 }
@@ -109,7 +110,7 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 	}
 	if call.Caller.Name == "" {
 		if call.Refusal != "" {
-			l.add(now, record(auth.ActionSignIn, auth.ResultRefused, call.Refusal))
+			l.add(record(auth.ActionSignIn, auth.ResultRefused, call.Refusal), false)
 		}
 		return
 	}
@@ -120,7 +121,7 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 	case call.Method != musterv1.AccessService_SignIn_FullMethodName:
 		if !known || now.Sub(last) >= signInInterval {
 			l.signIns.Add(by, now)
-			l.add(now, record(auth.ActionSignIn, auth.ResultOK, ""))
+			l.add(record(auth.ActionSignIn, auth.ResultOK, ""), false)
 		}
 	case call.Refusal == "":
 		if known && now.Sub(last) < loginInterval {
@@ -152,7 +153,7 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 	case call.Code != codes.OK:
 		r.Result, r.Detail = auth.ResultFailed, cut(strings.TrimSpace(call.Code.String()+" "+r.Detail), maxDetail)
 	}
-	l.add(now, r)
+	l.add(r, call.Change != nil && call.Change.Routine)
 }
 
 func (l *Log) groupID(idOrName string) string {
@@ -173,10 +174,11 @@ func inWords(notes []any) string {
 	return strings.Join(parts, ", ")
 }
 
-func (l *Log) add(now time.Time, r *musterv1.AuditRecord) {
+// add keeps a record. Repetitions of a routine change, or of a call that did not succeed, are only counted.
+func (l *Log) add(r *musterv1.AuditRecord, routine bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.GetResult() != auth.ResultOK {
+	if routine || r.GetResult() != auth.ResultOK {
 		if r = l.repeats.first(r); r == nil {
 			return
 		}
@@ -185,11 +187,9 @@ func (l *Log) add(now time.Time, r *musterv1.AuditRecord) {
 }
 
 func (l *Log) keep(r *musterv1.AuditRecord) {
-	if len(l.fresh) == maxWaiting {
+	if !l.fresh.add(r) {
 		l.lost++
-		return
 	}
-	l.fresh = append(l.fresh, r)
 }
 
 // take returns the records since the last call; at the end with those that sum up others early.
@@ -200,14 +200,14 @@ func (l *Log) take(end bool) []*musterv1.AuditRecord {
 	for _, r := range l.repeats.sums(now, end) {
 		l.keep(r)
 	}
-	records := l.fresh
+	records := l.fresh.take()
 	if l.lost > 0 {
 		records = append(records, &musterv1.AuditRecord{
 			At: timestamppb.New(now), Action: auth.ActionLost, Result: auth.ResultFailed, Times: l.lost, Server: l.cfg.ServerID,
 			Detail: "too many records at once, or no leader for too long",
 		})
 	}
-	l.fresh, l.lost = nil, 0
+	l.lost = 0
 	return records
 }
 
@@ -226,7 +226,7 @@ func (l *Log) Run(ctx context.Context) error {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWrite) // without a leader the first has run out
 		defer cancel()
 		l.export.flush(last)
-		l.export.client.CloseIdleConnections()
+		l.export.transport.CloseIdleConnections()
 	}
 	return nil
 }
@@ -260,16 +260,15 @@ func (l *Log) write(ctx context.Context, end bool) {
 			l.cfg.Logger.Error("audit records are missing from the audit file", "records", len(fresh), "error", err)
 		}
 	}
-	l.waiting = append(l.waiting, fresh...)
-	if over := len(l.waiting) - maxWaiting; over > 0 {
-		l.waiting = l.waiting[:maxWaiting]
-		l.mu.Lock()
-		l.lost += uint32(over)
-		l.mu.Unlock()
+	for _, r := range fresh {
+		if !l.waiting.add(r) {
+			l.mu.Lock()
+			l.lost += max(1, r.GetTimes())
+			l.mu.Unlock()
+		}
 	}
-	if l.batch == nil && len(l.waiting) > 0 {
-		records, err := proto.Marshal(&musterv1.AuditRecords{Records: l.waiting})
-		l.waiting = nil
+	if l.batch == nil && len(l.waiting.records) > 0 {
+		records, err := proto.Marshal(&musterv1.AuditRecords{Records: l.waiting.take()})
 		if err != nil {
 			l.cfg.Logger.Error("audit records cannot be encoded", "error", err)
 			return

@@ -192,3 +192,43 @@ func TestNew_FileThatCannotBeWritten(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestLog_AFloodLeavesRoomForOthers(t *testing.T) {
+	h := newHarness(t, "")
+	add := func(author, group, refusal string) {
+		call := calls(author, "AdminService/Commit", group)
+		call.Change, call.Refusal = &auth.Change{Group: group}, refusal
+		h.Add(from(t, "10.0.0.1"), call)
+	}
+	for i := range 2 * maxKinds {
+		add("eve", fmt.Sprint("g", i), "may not")
+	}
+	for range 2 * maxWaiting {
+		add("eve", "shop", "")
+	}
+	add("bob", "bank", "")
+	add("bob", "bank", "may not")
+	h.Write(t.Context())
+	all := strings.Join(h.store.records(t), "\n")
+	for _, want := range []string{"bob 10.0.0.1 commit bank ok", "bob 10.0.0.1 commit bank refused"} {
+		if !strings.Contains(all, want) {
+			t.Errorf("no record %q", want)
+		}
+	}
+}
+
+func TestLog_RoutineChangesAreSummarized(t *testing.T) {
+	h := newHarness(t, "")
+	for i := range 50 {
+		commit := calls("controller", "AdminService/Commit", "g")
+		commit.Change = &auth.Change{Group: "g", Objects: fmt.Sprint("updated upstream/", i), Routine: i != 20}
+		h.Add(t.Context(), commit)
+	}
+	h.now = h.now.Add(sumInterval)
+	h.Write(t.Context())
+	wantLines(t, h.store.records(t),
+		"controller commit g ok 0 updated upstream/0",
+		"controller commit g ok 0 updated upstream/20",
+		"controller commit g ok 48 updated upstream/49",
+	)
+}

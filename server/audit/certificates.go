@@ -21,8 +21,8 @@ func (l *Log) AddCertificate(ctx context.Context, holder, group, detail string, 
 	if status.Code(err) == codes.PermissionDenied {
 		result = auth.ResultRefused
 	}
-	l.add(now, &musterv1.AuditRecord{
+	l.add(&musterv1.AuditRecord{
 		At: timestamppb.New(now), Author: holder, Address: textOf(addressOf(ctx)), Action: auth.ActionSignCertificate,
 		Group: group, Result: result, Detail: cut(detail, maxDetail), Server: l.cfg.ServerID,
-	})
+	}, false)
 }

@@ -11,11 +11,10 @@ import (
 	"strings"
 	"time"
 
-	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
 	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
-	resourcev1 "go.opentelemetry.io/proto/otlp/resource/v1"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/otlp"
+	"github.com/musterhq/muster/internal/push"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
@@ -29,13 +28,15 @@ const (
 // exporter sends records to an OpenTelemetry collector. It has its own queue and goroutine, so that a
 // slow collector does not hold up the replicated state.
 type exporter struct {
-	cfg    Config
-	url    string
-	client *http.Client
-	queue  chan *musterv1.AuditRecord
+	cfg       Config
+	url       string
+	transport *http.Transport
+	queue     chan *musterv1.AuditRecord
 
-	batch   []*logsv1.LogRecord // taken from the queue and not delivered yet
-	failing bool
+	batch     []byte // taken from the queue and not delivered yet
+	records   int    // in batch
+	failing   bool
+	notBefore time.Time // as the collector's Retry-After asks
 }
 
 func newExporter(cfg Config) (*exporter, error) {
@@ -46,12 +47,7 @@ func newExporter(cfg Config) (*exporter, error) {
 	if strings.Trim(u.Path, "/") == "" {
 		u.Path = "/v1/logs"
 	}
-	e := &exporter{cfg: cfg, url: u.String(), queue: make(chan *musterv1.AuditRecord, maxWaiting), client: &http.Client{
-		Timeout:   exportTimeout,
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment},
-		// A login page that answers 200 has not taken the records.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	e := &exporter{cfg: cfg, url: u.String(), queue: make(chan *musterv1.AuditRecord, maxWaiting), transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
 	_, err = e.header()
 	return e, err
 }
@@ -69,9 +65,9 @@ func (e *exporter) add(records []*musterv1.AuditRecord) {
 
 // flush sends the queue, up to the first request that fails; the next call repeats that.
 func (e *exporter) flush(ctx context.Context) {
-	for len(e.batch)+len(e.queue) > 0 {
-		for len(e.batch) < exportRecords && len(e.queue) > 0 {
-			e.batch = append(e.batch, logRecord(<-e.queue))
+	for e.records+len(e.queue) > 0 && !time.Now().Before(e.notBefore) {
+		for ; e.records < exportRecords && len(e.queue) > 0; e.records++ {
+			e.batch = otlp.Append(e.batch, logRecord(<-e.queue))
 		}
 		err := e.send(ctx)
 		if err != nil && !e.failing && !errors.Is(err, context.Canceled) {
@@ -80,43 +76,36 @@ func (e *exporter) flush(ctx context.Context) {
 		if e.failing = err != nil; e.failing {
 			return
 		}
-		e.batch = nil
+		e.batch, e.records = nil, 0
 	}
 }
 
+// send returns an error if the batch should be sent again. Records that the collector rejects are
+// dropped, because they would block all later ones.
 func (e *exporter) send(ctx context.Context) error {
-	// LogsData is encoded like ExportLogsServiceRequest, whose package would bring a gRPC gateway.
-	body, err := proto.Marshal(&logsv1.LogsData{ResourceLogs: []*logsv1.ResourceLogs{{
-		Resource:  &resourcev1.Resource{Attributes: attributes("service.name", "muster", "service.instance.id", e.cfg.ServerID)},
-		ScopeLogs: []*logsv1.ScopeLogs{{Scope: &commonv1.InstrumentationScope{Name: "muster.audit"}, LogRecords: e.batch}},
-	}}})
+	header, err := e.header()
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url, bytes.NewReader(body))
-	if err != nil {
+	err = otlp.Export(ctx, push.Target{Transport: e.transport, URL: e.url, Header: header, Timeout: exportTimeout},
+		otlp.NewSource(map[string]string{"service.name": "muster", "service.instance.id": e.cfg.ServerID}, "muster.audit"), e.batch)
+	lost := int64(e.records)
+	if rejected, is := errors.AsType[*otlp.Rejected](err); is {
+		lost = rejected.Items
+	} else if response, is := errors.AsType[*push.Error](err); !is {
+		return err
+	} else if !response.Final() {
+		e.notBefore = time.Now().Add(response.RetryAfter)
+		e.transport.CloseIdleConnections() // the name may have a new address
 		return err
 	}
-	if req.Header, err = e.header(); err != nil {
-		return err
-	}
-	resp, err := e.client.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	switch code := resp.StatusCode; {
-	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge: // they would block all later ones
-		e.cfg.Logger.Error("audit records are missing at the collector", "records", len(e.batch), "status", code)
-	case code >= 300:
-		return fmt.Errorf("the collector responded with %s", resp.Status)
-	}
+	e.cfg.Logger.Error("audit records are missing at the collector", "records", lost, "error", err)
 	return nil
 }
 
 // header reads the file for each request, so that a token in it can be replaced.
 func (e *exporter) header() (http.Header, error) {
-	header := http.Header{"Content-Type": {"application/x-protobuf"}}
+	header := http.Header{}
 	if e.cfg.OTLPHeadersFile == "" {
 		return header, nil
 	}
@@ -138,18 +127,7 @@ func logRecord(r *musterv1.AuditRecord) *logsv1.LogRecord {
 	}
 	return &logsv1.LogRecord{
 		TimeUnixNano: uint64(r.GetAt().AsTime().UnixNano()), SeverityNumber: severity,
-		Body:       textValue(string(bytes.TrimSpace(Line(r)))),
-		Attributes: attributes("author", r.GetAuthor(), "action", r.GetAction(), "group", r.GetGroup(), "result", r.GetResult()),
+		Body:       otlp.Value(string(bytes.TrimSpace(Line(r)))),
+		Attributes: otlp.Attributes(map[string]string{"author": r.GetAuthor(), "action": r.GetAction(), "group": r.GetGroup(), "result": r.GetResult()}),
 	}
-}
-
-func attributes(namesAndValues ...string) (all []*commonv1.KeyValue) {
-	for i := 0; i < len(namesAndValues); i += 2 {
-		all = append(all, &commonv1.KeyValue{Key: namesAndValues[i], Value: textValue(namesAndValues[i+1])})
-	}
-	return all
-}
-
-func textValue(s string) *commonv1.AnyValue {
-	return &commonv1.AnyValue{Value: &commonv1.AnyValue_StringValue{StringValue: s}}
 }

@@ -3,16 +3,19 @@ package audit
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
 	"google.golang.org/protobuf/proto"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
 
@@ -64,5 +67,33 @@ func TestLog_RecordsWaitForTheCollector(t *testing.T) {
 	}
 	if first := <-got; !strings.Contains(first, `"group":"shop","revision":1,`) {
 		t.Error(first)
+	}
+}
+
+func TestExporter_DropsRejectedRecordsAndObeysRetryAfter(t *testing.T) {
+	var requests atomic.Int32
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		switch requests.Add(1) {
+		case 1:
+			http.Error(w, "malformed", http.StatusBadRequest)
+		case 2:
+			_, _ = io.WriteString(w, "\x0a\x0b\x08\x01\x12\x07too old") // partial_success
+		default:
+			w.Header().Set("Retry-After", "300")
+			w.WriteHeader(http.StatusTooManyRequests)
+		}
+	}))
+	defer collector.Close()
+	var said strings.Builder
+	e, err := newExporter(Config{OTLP: collector.URL, Logger: slog.New(slog.NewTextHandler(&said, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 4 {
+		e.add([]*musterv1.AuditRecord{{Author: "ann"}})
+		e.flush(t.Context())
+	}
+	if kept := e.records + len(e.queue); requests.Load() != 3 || kept != 2 || !strings.Contains(said.String(), "malformed") || !strings.Contains(said.String(), "too old") {
+		t.Errorf("%d requests, %d records kept; want 3 and 2, and both causes in:\n%s", requests.Load(), kept, &said)
 	}
 }

@@ -34,11 +34,12 @@ const (
 	KindRevocation = "revocation" // of certificates
 	KindConnection = "connection"
 	KindQuota      = "quota"
+	kindCA         = "ca"
 )
 
 var (
 	verbs      = []string{Read, Write, Delete, Reveal}
-	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindRevocation, KindConnection, KindQuota}
+	otherKinds = []string{KindGroup, KindDataPlane, KindServer, KindSnapshot, KindAPIKey, KindJoinToken, KindRevocation, KindConnection, KindQuota, kindCA}
 )
 
 // ParseAction reads a verb and a kind, which may be in the plural.
@@ -119,7 +120,7 @@ func (a Action) ofObjects() bool { return !slices.Contains(otherKinds, a.Kind) }
 // role returns the weakest role that may do it.
 func (a Action) role() Role {
 	switch {
-	case a.Kind == KindSnapshot, a.Kind == KindAPIKey, a.Kind == KindJoinToken, a.Kind == KindRevocation, a.Kind == KindConnection, (a.Kind == KindServer || a.Kind == KindQuota) && a.Verb != Read:
+	case a.Kind == KindSnapshot, a.Kind == kindCA, a.Kind == KindAPIKey, a.Kind == KindJoinToken, a.Kind == KindRevocation, a.Kind == KindConnection, (a.Kind == KindServer || a.Kind == KindQuota) && a.Verb != Read:
 		return RoleAdmin // a snapshot holds every secret of every group
 	case a.Verb == Read:
 		return RoleViewer

@@ -130,20 +130,34 @@ AdminService/DiffRevisions     viewer  viewer
 AdminService/GetServerInfo     viewer  viewer
 FleetService/ListDataPlanes    viewer  viewer
 FleetService/Wait              viewer  viewer
+FleetService/ListGroupSummaries  viewer viewer
+FleetService/WatchGroupSummaries viewer viewer
 FleetService/ForgetDataPlane   editor  editor
 ClusterService/ListPeers       viewer  viewer
 ClusterService/GetClusterStatus viewer viewer
 ClusterService/JoinCluster     admin   -
 ClusterService/RemovePeer      admin   -
 ClusterService/TransferLeader  admin   -
+ClusterService/RotateAtRestKey admin   -
 ClusterService/SaveSnapshot    admin   -
 ClusterService/InspectSnapshot admin   -
 ClusterService/RestoreSnapshot admin   -
+AuthorityService/GetAuthorityStatus admin -
+AuthorityService/RotateAuthority admin -
+AuthorityService/RetireAuthority admin -
 AccessService/CreateApiKey     admin   -
 AccessService/ListApiKeys      admin   -
 AccessService/RevokeApiKey     admin   -
 AccessService/RotateApiKey     admin   -
 AccessService/SignIn           viewer  viewer
+AccessService/WhoAmI           viewer  viewer
+RolloutService/GetRollout      viewer  viewer
+RolloutService/ChangeRollout   editor  editor
+DoctorService/Diagnose         viewer  viewer
+DoctorService/GetDebugInfo     admin   -
+ConsoleService/GetObjectText   viewer  viewer
+ConsoleService/CheckText       viewer  viewer
+ConsoleService/DescribeChanges viewer  viewer
 AccessService/GetQuota         viewer  viewer
 AccessService/SetQuota         admin   -
 AccessService/CanI             viewer  viewer
@@ -152,7 +166,11 @@ JoinTokenService/CreateJoinToken  admin admin
 JoinTokenService/ListJoinTokens   admin admin
 JoinTokenService/RevokeJoinToken  admin admin
 JoinTokenService/RevokeCertificates admin admin
+JoinTokenService/ReadmitCertificates admin admin
 JoinTokenService/ListRevocations  admin admin
+InspectService/TraceRequest       viewer viewer
+InspectService/GetDataPlane       viewer viewer
+InspectService/GetUpstreamStatus  viewer viewer
 `
 
 func TestAuthenticator_EveryMethodRoleAndGroup(t *testing.T) {
@@ -268,6 +286,8 @@ func TestAuthenticator_RequestsThatNeedMore(t *testing.T) {
 		{"delete a route", "Commit", commit(del(musterv1.Kind_KIND_ROUTE)), "editor all labelled"},
 		{"commit nothing", "Commit", commit(), "editor all labelled"},
 		{"roll back", "Rollback", &musterv1.RollbackRequest{Group: "shop"}, "editor all labelled"},
+		{"write a route and abort a rollout", "Commit", &musterv1.CommitRequest{Group: "shop", Now: true, Changes: commit(route).GetChanges()}, "editor all labelled"},
+		{"the same in parts", "CommitInParts", &musterv1.CommitInPartsRequest{Part: &musterv1.CommitRequest{Group: "shop", Now: true, Changes: commit(route).GetChanges()}}, "editor all labelled"},
 		{"write a route in parts", "CommitInParts", &musterv1.CommitInPartsRequest{Part: commit(route)}, "rules editor all labelled"},
 		{"write a service in parts", "CommitInParts", &musterv1.CommitInPartsRequest{Part: commit(service)}, "editor all labelled"},
 		{"reveal everything", "ListResources", reveal(), "reader editor all labelled"},

@@ -41,6 +41,8 @@ type Change struct {
 	Revision uint64
 	// Objects are the keys of created, updated and deleted objects, in words.
 	Objects string
+	// Routine marks a controller's change of endpoints, which the audit log summarizes.
+	Routine bool
 }
 
 type recordKey struct{}

@@ -102,7 +102,7 @@ func TestAuthenticator_AuditRecordsPanicAsInternal(t *testing.T) {
 
 // A request whose group is not recognised would escape a policy by group.
 func TestGroupOf_KnowsEveryRequestWithAGroup(t *testing.T) {
-	for _, service := range []string{"AdminService", "FleetService", "ClusterService", "AccessService"} {
+	for _, service := range []string{"AdminService", "FleetService", "ClusterService", "AccessService", "InspectService"} {
 		d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName("muster.v1." + service))
 		if err != nil {
 			t.Fatal(err)

@@ -3,7 +3,9 @@ package auth
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"maps"
 	"net/url"
 	"regexp"
 	"slices"
@@ -86,6 +88,34 @@ func (s RelayScope) AllowsGroup(group string) bool { return s.all || s.groups[gr
 
 // AllowsNode reports whether the relay may report on a data plane.
 func (s RelayScope) AllowsNode(node string) bool { return s.node == "" || s.node == node }
+
+// IsAgent reports whether the certificate is a data plane's.
+func (s RelayScope) IsAgent() bool { return s.node != "" }
+
+// Groups returns the allowed groups, sorted and joined by slashes; empty for all groups.
+func (s RelayScope) Groups() string {
+	if s.all {
+		return ""
+	}
+	return strings.Join(slices.Sorted(maps.Keys(s.groups)), "/")
+}
+
+// Holder returns the first data plane or relay that a certificate names, without verifying it. A
+// relay's groups are joined by slashes. The id is empty if it names neither.
+func (d DataPlanes) Holder(cert *x509.Certificate) (group, id string, relay bool) {
+	for _, uri := range cert.URIs {
+		group, id, ok := d.parse(uri)
+		rest, relay := strings.CutPrefix(uri.Path, "/relay/")
+		if relay {
+			id, group, _ = strings.Cut(rest, "/group/")
+			ok = d.plain(uri)
+		}
+		if ok && CheckNodeID(id) == nil {
+			return group, id, relay
+		}
+	}
+	return "", "", false
+}
 
 // AuthorizeRelay checks that the peer is the relay with this id, and returns its scope. The
 // certificate has one or more of these URIs, whose groups add up; the id holds no slash:

@@ -84,7 +84,7 @@ func (a *Authenticator) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	if err := c.authorize(nil); err != nil {
 		return err
 	}
-	return c.unhide(next(srv, &authorizedStream{ServerStream: ss, call: c}))
+	return c.unhide(next(srv, &authorizedStream{ServerStream: ss, call: c, responds: info.IsServerStream}))
 }
 
 // authorizedStream authorises what the messages ask for, in the group that the first one names.
@@ -92,9 +92,19 @@ type authorizedStream struct {
 	grpc.ServerStream
 	call     *call
 	received bool
+	responds bool // with a stream, not with the outcome of something that has happened
 }
 
 func (s *authorizedStream) Context() context.Context { return s.call.ctx }
+
+func (s *authorizedStream) SendMsg(m any) error {
+	if s.responds {
+		if err := s.call.recheck(); err != nil {
+			return err
+		}
+	}
+	return s.ServerStream.SendMsg(m)
+}
 
 func (s *authorizedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
@@ -115,6 +125,7 @@ type call struct {
 	*Authenticator
 	ctx    context.Context // carries the caller and the record
 	record *Record
+	secret string          // the caller's key or token
 	keyErr error           // why there is no caller
 	group  *musterv1.Group // that the request names; nil for callers with a role for all groups
 	held   *musterv1.Grant // the caller's role and rules for this call
@@ -130,7 +141,7 @@ func (a *Authenticator) begin(ctx context.Context, method string) *call {
 	} else if id, err := a.identify(ctx, secret); err != nil {
 		c.keyErr = err
 	} else {
-		c.record.Caller = id
+		c.record.Caller, c.secret = id, secret
 		c.ctx = WithIdentity(c.ctx, id)
 	}
 	return c

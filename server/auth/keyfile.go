@@ -17,6 +17,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/musterhq/muster/internal/atomicfile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -136,25 +137,14 @@ func WriteKeys(path string, keys []Key) error {
 	if err != nil {
 		return fmt.Errorf("write API keys: %w", err)
 	}
-	// CreateTemp creates the file with mode 0600.
-	tmp, err := os.CreateTemp(filepath.Dir(path), ".keys-*")
-	if err != nil {
-		return fmt.Errorf("write API keys: %w", err)
-	}
-	defer os.Remove(tmp.Name())
-	// If root edits the file, the server's own user must still be able to read it.
-	if err = giveTo(tmp, ownerOf(path)); err == nil {
-		_, err = tmp.Write(append(data, '\n'))
-	}
-	if err == nil {
-		err = tmp.Sync()
-	}
-	if cerr := tmp.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = os.Rename(tmp.Name(), path)
-	}
+	err = atomicfile.WriteFunc(path, 0o600, func(f *os.File) error {
+		// If root edits the file, the server's own user must still be able to read it.
+		if err := giveTo(f, ownerOf(path)); err != nil {
+			return err
+		}
+		_, err := f.Write(append(data, '\n'))
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("write API keys: %w", err)
 	}

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -19,7 +20,11 @@ func Listen(addr string, files TLSFiles, log *slog.Logger) (ln net.Listener, cer
 			return nil, nil, err
 		}
 	}
-	if ln, err = net.Listen("tcp", addr); err != nil {
+	var config net.ListenConfig
+	if certs == nil {
+		config.SetMultipathTCP(false) // it lacks the socket option of an agent's TTL guard
+	}
+	if ln, err = config.Listen(context.Background(), "tcp", addr); err != nil {
 		return nil, nil, err
 	}
 	if err := CheckListen(ln.Addr(), certs != nil); err != nil {

@@ -50,11 +50,18 @@ var needs = map[string]need{
 	"/muster.v1.FleetService/Wait":            {inGroup, Action{Read, KindDataPlane}},
 	"/muster.v1.FleetService/ForgetDataPlane": {inGroup, Action{Write, KindDataPlane}},
 
+	"/muster.v1.FleetService/ListGroupSummaries":  {inAny, Action{Read, KindGroup}},
+	"/muster.v1.FleetService/WatchGroupSummaries": {inAny, Action{Read, KindGroup}},
+	"/muster.v1.InspectService/TraceRequest":      {inGroup, Action{Read, KindAny}},
+	"/muster.v1.InspectService/GetDataPlane":      {inGroup, Action{Read, KindAny}},
+	"/muster.v1.InspectService/GetUpstreamStatus": {inGroup, Action{Read, KindDataPlane}},
+
 	"/muster.v1.ClusterService/ListPeers":        {inAny, Action{Read, KindServer}},
 	"/muster.v1.ClusterService/GetClusterStatus": {inAny, Action{Read, KindServer}},
 	"/muster.v1.ClusterService/JoinCluster":      {inAll, Action{Write, KindServer}},
 	"/muster.v1.ClusterService/RemovePeer":       {inAll, Action{Delete, KindServer}},
 	"/muster.v1.ClusterService/TransferLeader":   {inAll, Action{Write, KindServer}},
+	"/muster.v1.ClusterService/RotateAtRestKey":  {inAll, Action{Write, KindServer}},
 	"/muster.v1.ClusterService/SaveSnapshot":     {inAll, Action{Read, KindSnapshot}},
 	"/muster.v1.ClusterService/InspectSnapshot":  {inAll, Action{Read, KindSnapshot}},
 	"/muster.v1.ClusterService/RestoreSnapshot":  {inAll, Action{Write, KindSnapshot}},
@@ -68,6 +75,7 @@ var needs = map[string]need{
 	"/muster.v1.AccessService/ListAuditRecords": {inAny, Action{Read, KindGroup}},
 
 	"/muster.v1.AccessService/GetIdentityProvider": {scope: public},
+	"/muster.v1.AccessService/WhoAmI":              {inAny, Action{Read, KindGroup}},
 	"/muster.v1.AccessService/SignIn":              {inAny, Action{Read, KindGroup}},
 
 	"/muster.v1.AccessService/GetQuota": {inGroup, Action{Read, KindQuota}},
@@ -78,8 +86,24 @@ var needs = map[string]need{
 	"/muster.v1.JoinTokenService/ListJoinTokens":  {inGroup, Action{Read, KindJoinToken}},
 	"/muster.v1.JoinTokenService/RevokeJoinToken": {inAny, Action{Delete, KindJoinToken}},
 
+	"/muster.v1.JoinTokenService/ReadmitCertificates": {inGroup, Action{Write, KindJoinToken}},
+
 	"/muster.v1.JoinTokenService/RevokeCertificates": {inGroup, Action{Write, KindRevocation}},
 	"/muster.v1.JoinTokenService/ListRevocations":    {inGroup, Action{Read, KindRevocation}},
+
+	"/muster.v1.ConsoleService/GetObjectText":   {inGroup, Action{Read, KindAny}},
+	"/muster.v1.ConsoleService/CheckText":       {inGroup, Action{Read, KindAny}},
+	"/muster.v1.ConsoleService/DescribeChanges": {inGroup, Action{Read, KindAny}},
+
+	"/muster.v1.AuthorityService/GetAuthorityStatus": {inAll, Action{Read, kindCA}},
+	"/muster.v1.AuthorityService/RotateAuthority":    {inAll, Action{Write, kindCA}},
+	"/muster.v1.AuthorityService/RetireAuthority":    {inAll, Action{Delete, kindCA}},
+
+	"/muster.v1.RolloutService/GetRollout":    {inGroup, Action{Read, KindAny}},
+	"/muster.v1.RolloutService/ChangeRollout": {inGroup, Action{Write, KindAny}},
+
+	"/muster.v1.DoctorService/Diagnose":     {inAny, Action{Read, KindDataPlane}},
+	"/muster.v1.DoctorService/GetDebugInfo": {inAll, Action{Read, KindConnection}},
 
 	// Load balancers have no key, and health reveals nothing about the configuration.
 	"/grpc.health.v1.Health/Check": {scope: public},
@@ -119,8 +143,10 @@ func (n need) refused(g *musterv1.Grant, request any) (Action, bool) {
 			return n.Action, true
 		}
 	}
-	if _, back := request.(*musterv1.RollbackRequest); back && !may(Action{Delete, KindAny}) {
-		return Action{Delete, KindAny}, true // what was created since
+	for _, a := range []Action{{Write, KindAny}, {Delete, KindAny}} {
+		if putsBack(request) && !may(a) {
+			return a, true
+		}
 	}
 	for _, c := range changes {
 		a := Action{Write, resource.KindName(resource.KeyOf(c.GetPut()).Kind)}
@@ -139,6 +165,22 @@ func (n need) refused(g *musterv1.Grant, request any) (Action, bool) {
 	return Action{}, false
 }
 
+// putsBack reports whether a request may write and delete objects that it does not list: a rollback, or the
+// abort of a rollout.
+func putsBack(request any) bool {
+	switch r := request.(type) {
+	case *musterv1.RollbackRequest:
+		return true
+	case *musterv1.ChangeRolloutRequest:
+		return r.GetAction() == musterv1.RolloutAction_ROLLOUT_ACTION_ABORT
+	case *musterv1.CommitRequest:
+		return r.GetNow()
+	case *musterv1.CommitInPartsRequest:
+		return r.GetPart().GetNow()
+	}
+	return false
+}
+
 // changesOf returns the changes of a request that has some.
 func changesOf(request any) ([]*musterv1.Change, bool) {
 	switch r := request.(type) {
@@ -146,6 +188,8 @@ func changesOf(request any) ([]*musterv1.Change, bool) {
 		return r.GetChanges(), true
 	case *musterv1.CommitInPartsRequest:
 		return r.GetPart().GetChanges(), true
+	case *musterv1.TraceRequestRequest:
+		return r.GetChanges(), true
 	}
 	return nil, false
 }

@@ -5,6 +5,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // Permission is what an HTTP handler requires of its caller, for all groups.
@@ -60,9 +62,9 @@ func DefaultPolicy() Policy {
 		switch {
 		case n.scope == public:
 			p[method] = PermissionPublic
-		case n.role() == RoleViewer:
+		case n.role() == RoleViewer && method != musterv1.InspectService_TraceRequest_FullMethodName: // it may carry a dry run
 			p[method] = PermissionRead
-		case n.role() == RoleEditor:
+		case n.role() == RoleEditor, n.role() == RoleViewer:
 			p[method] = PermissionWrite
 		default:
 			p[method] = PermissionOperate

@@ -93,6 +93,14 @@ func (t *TLS) Expires() time.Time {
 	return t.loaded.Load().leaf().NotAfter
 }
 
+// Certificate returns the certificate in use; nil for a nil TLS. Do not modify it.
+func (t *TLS) Certificate() *x509.Certificate {
+	if t == nil {
+		return nil
+	}
+	return t.loaded.Load().leaf()
+}
+
 // Run reloads changed files, every interval until ctx ends. Files that do not load, and a
 // certificate that is expired or another server's, are logged, and the last good ones stay
 // in use.

@@ -131,8 +131,10 @@ func (t *txn) fileLoggers() []*accesslogv3.AccessLog {
 		if l.Mark != "" {
 			log.Filter = detailed(fmt.Sprintf(wire.LoggedExpression, l.Mark))
 		}
+		t.meter.planMessage(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_METADATA, ID: plugin.FileLogger}, log)
 		logs = append(logs, log)
 	}
+	t.meter.discard() // the listeners count them
 	return logs
 }
 

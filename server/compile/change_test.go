@@ -65,9 +65,9 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limit-count", "+VirtualHost muster/api.example.com|svc7"}, 500},
 		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth", "+TypedExtensionConfig few-keys"}, 3800},
 		{"a rotated certificate", []*musterv1.Resource{certificate("one", "c2")}, nil, []string{"+Secret ssl/one"}, 60},
-		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 25000}, // the chain of filters grows with each plugin
-		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 1900},
-		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 2100},
+		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 28000}, // the chain of filters grows with each plugin
+		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 2000},
+		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 2200},
 		{"the first logger", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://a"})}, nil, []string{
 			"+Secret secret/extension/http-logger/global_rule/http-logger", "+TypedExtensionConfig muster.logs", "+RouteConfiguration muster",
 		}, 5000},
@@ -171,6 +171,38 @@ func TestNext_FewAndManyKeys(t *testing.T) {
 				t.Errorf("%s: %d shards and %v", step.name, len(shards), others)
 			}
 		}
+	}
+}
+
+// A publisher may skip the revision with many keys, and another server may start after it.
+func TestNext_KeyShardsEqualsFull(t *testing.T) {
+	st := newStore(t)
+	st.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 3}}})
+	view, _ := st.commit([]*musterv1.Resource{consumer(t, "alice")})
+	few, _, _ := compile.Full(view)
+	revision := st.group().Revision()
+	other := &musterv1.Change{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_ConsumerGroup{ConsumerGroup: &musterv1.ConsumerGroup{Id: "c"}}}}}
+	st.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{other}, KeyShards: true}}})
+	changes, _ := st.group().Changes(revision, revision+1)
+	kept, delta, _ := few.Next(st.group().View(), changes)
+	_, full, _ := compile.Full(st.group().View())
+	bodies := map[compile.Key]string{}
+	for _, r := range delta.Upsert {
+		bodies[r.Key] = string(r.Body)
+	}
+	compared := 0
+	for _, r := range full.Upsert {
+		if plugin.IsKeyShard(r.Name) || r.Name == plugin.KeyFilter {
+			if compared++; bodies[r.Key] != string(r.Body) {
+				t.Errorf("%s differs from a full compilation", r.Name)
+			}
+		}
+	}
+	if compared != 65 {
+		t.Errorf("compared %d resources, want the filter and 64 shards", compared)
+	}
+	if last, delta, _ := kept.Next(st.commit(nil, resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: "alice"})); last.LeftShards() || len(delta.Remove) > 0 {
+		t.Errorf("deleting the last key: LeftShards = %t, removed %v", last.LeftShards(), delta.Remove)
 	}
 }
 

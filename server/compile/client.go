@@ -7,6 +7,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
+	levels "github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -24,7 +25,7 @@ const (
 // earlyMutations remove what a client may not say about itself and write what the gateway
 // knows, before the request is routed. proxies are those that the connection comes from, nil for
 // clients. Every request pays for each mutation, and most for those with CEL.
-func earlyMutations(proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderMutation {
+func earlyMutations(at levels.Level, proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderMutation {
 	all := []*mutationrulesv3.HeaderMutation{removeForged(proxies != nil), removeHeader("forwarded")}
 	if proxies == nil {
 		all = append(all, setHeader(forwardedProto, wire.SchemeFormat)) // Envoy writes it where it is still missing
@@ -35,15 +36,23 @@ func earlyMutations(proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderM
 		// proxy.
 		all = append(all, setHeader(scratchHeader, peer), appendHeader(forwardedFor, "%REQ("+header+"?"+scratchHeader+")%"), removeHeader(scratchHeader))
 	}
-	return append(all,
-		setHeader(wire.HostHeader, "%CEL("+wire.HostExpression+")%"),
-		setHeader(wire.PathHeader, "%CEL("+wire.PathExpression+")%"),
+	if proxies != nil && at > levels.Oldest { // older gateways do not know the expression
+		all = append(all, setHeader(forwardedFor, plugin.WithoutClientPort(max(uint32(proxies.GetHops()), 1)-1)))
+	}
+	host, path := targetExpressionsAt(at)
+	all = append(all,
+		setHeader(wire.HostHeader, "%CEL("+host+")%"),
+		setHeader(wire.PathHeader, "%CEL("+path+")%"),
 		setHeader(wire.RouteKeyHeader, "%REQ("+wire.HostHeader+")%%REQ("+wire.PathHeader+")%"),
 		addHeader(forwardedHost, "%REQ(:AUTHORITY)%"),
-		addHeader(forwardedPort, "%CEL("+wire.PortExpression+")%"),
-		addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%"),
-		appendHeader(forwardedFor, peer),
 	)
+	local := addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%")
+	if proxies == nil && at > levels.Oldest { // a direct client usually names the local port, which needs no regex
+		all = append(all, local, setHeader(forwardedPort, "%CEL("+wire.OtherPortExpression+")%"))
+	} else {
+		all = append(all, addHeader(forwardedPort, "%CEL("+wire.PortExpression+")%"), local)
+	}
+	return append(all, appendHeader(forwardedFor, peer), addHeader(wire.ChunkedHeader, "%REQ(transfer-encoding)%"))
 }
 
 // scratchHeader holds a value between two mutations.

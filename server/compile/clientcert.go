@@ -32,7 +32,7 @@ const clientCertificatesType = "type.googleapis.com/envoy.extensions.filters.htt
 // clientCertificates configures the filter of that name. A request may name another host than
 // the handshake did. If the request's host demands client certificates, the handshake must
 // have been with the same certificate object.
-func clientCertificates(owners map[string]resource.Key, demanding map[string][]string) Resource {
+func clientCertificates(owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
 	config := &rbacv3.RBAC{}
 	var origins []resource.Key
 	for _, id := range slices.Sorted(maps.Keys(demanding)) {
@@ -42,6 +42,7 @@ func clientCertificates(owners map[string]resource.Key, demanding map[string][]s
 		var rules []*rbacconfigv3.Permission
 		for _, name := range demanding[id] {
 			rules = append(rules, hostIn(name, owners))
+			m.planMessage(owners[name], rules[len(rules)-1])
 			origins = append(origins, owners[name])
 		}
 		config.Rules.Policies[sslSecret(id)] = &rbacconfigv3.Policy{

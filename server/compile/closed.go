@@ -29,16 +29,22 @@ func (c *routeCompiler) closed(conditions *conditions) []*placement {
 	var placements []*placement
 	for _, uri := range c.route.GetUris() {
 		p, priority := coveringPattern(c.service, uri, c.route.GetPriority())
-		route := &routev3.Route{
-			Name:     cmp.Or(c.route.GetName(), c.route.GetId()),
-			Match:    p.match(),
-			Action:   &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 503}},
-			Metadata: routeMetadata(c.service, c.route, nil),
+		c.expected = 0
+		routes := c.unclearRoutes(p)
+		for _, one := range conditions.each() {
+			route := &routev3.Route{
+				Name:     cmp.Or(c.route.GetName(), c.route.GetId()),
+				Match:    p.match(),
+				Action:   &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 503}},
+				Metadata: routeMetadata(c.service, c.route, nil),
+			}
+			one.apply(route.Match)
+			if routes = append(routes, route); p != (pattern{literal: "/"}) {
+				routes = append(routes, guard(p, one))
+			}
 		}
-		conditions.apply(route.Match)
-		routes := []*routev3.Route{route}
-		if p != (pattern{literal: "/"}) {
-			routes = append(routes, guard(p, conditions))
+		for _, one := range c.unclearConditions() {
+			routes = append(routes, guard(p, one))
 		}
 		placements = append(placements, c.placed(hosts, p, priority, conditions, routes)...)
 	}

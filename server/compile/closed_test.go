@@ -118,7 +118,7 @@ func TestClosed_RouteNeverFallsThrough(t *testing.T) {
 		{"own upstream", `upstream: {nodes: [], type: newest}`, ``, ``, "upstream.type: "},
 		{"unknown operator", `vars: [[arg_a, "<=>", 1]]`, ``, ``, "vars[0][1]: "},
 		{"unknown variable", `vars: [[request_method, ==, GET], [geo_country, ==, x]]`, ``, ``, "vars[1][0]: "},
-		{"alternatives", `vars: [[OR, [arg_a, ==, "1"], [arg_b, ==, "1"]]]`, ``, ``, "vars[0][0]: "},
+		{"alternatives", `vars: [[OR, [geo_a, ==, "1"], [request_method, ==, POST]]]`, ``, ``, "vars[0][1][0]: "},
 		{"unknown address", `remote_addrs: [10.0.0.1, office]`, ``, ``, "remote_addrs[1]: "},
 		{"filter", `plugins: {key-auth: {_meta: {filter: [[geo_country, ==, x]]}}}`, ``, ``, "plugins.key-auth._meta.filter[0][0]: "},
 		{"URI with braces", `uris: ["/admin/{id}"]`, ``, ``, "uris[0]: "},
@@ -155,7 +155,7 @@ func TestClosed_RouteKeepsItsOtherConditions(t *testing.T) {
 
 // A condition that cannot be compiled still counts for precedence.
 func TestClosed_RoutePrecedesItsFallback(t *testing.T) {
-	for _, fields := range []string{newer, `vars: [[geo_country, ==, x]]`, `vars: [[arg_a, "<=>", 1]]`, `vars: [[OR, [arg_a, ==, "1"]]]`} {
+	for _, fields := range []string{newer, `vars: [[geo_country, ==, x]]`, `vars: [[arg_a, "<=>", 1]]`, `vars: [["!OR", [arg_a, has, "1"]]]`} {
 		s := serve(t, guarded(fields, ``, `routes: [{id: a, uris: [/admin/*], upstream: {nodes: []}}]`))
 		if got := s.status(t, request{"GET", "a.test", "/admin/x"}); got != 503 {
 			t.Errorf("%s: got %d", fields, got)
@@ -253,7 +253,7 @@ func TestClosed_StreamRouteNeverFallsThrough(t *testing.T) {
 }
 
 func TestClosed_ProxylessRouteNeverFallsThrough(t *testing.T) {
-	for _, fields := range []string{newer, `plugins: {new-auth: {}}`, `vars: [[OR, [http_a, ==, "1"], [http_b, ==, "1"]]]`, `upstream: {nodes: [], type: newest}`} {
+	for _, fields := range []string{newer, `plugins: {new-auth: {}}`, `vars: [["!OR", [http_a, has, "1"]]]`, `upstream: {nodes: [], type: newest}`} {
 		s := serve(t, `services: [{id: s, name: s, upstream: {nodes: {"10.0.0.1:1": 1}}, routes: [{id: all, name: all, uris: [/*]}, {id: r, name: r, uris: [/a.B/*], `+fields+`}]}]`)
 		compiled, delta := compile.FullProxyless(s.view)
 		routes := message(t, byKey(delta)[compile.Key{TypeURL: wire.RouteConfigurationType, Name: "grpc/service/s"}]).(*routev3.RouteConfiguration).GetVirtualHosts()[0].GetRoutes()
@@ -335,7 +335,8 @@ func TestStored_RegularExpressionsMatchAsBefore(t *testing.T) {
 			t.Errorf("%s: %s", c.condition, s.report())
 			continue
 		}
-		m := message(t, s.resources[compile.Key{TypeURL: wire.VirtualHostType, Name: compile.CatchAll}]).(*routev3.VirtualHost).GetRoutes()[0].GetMatch()
+		routes := message(t, s.resources[compile.Key{TypeURL: wire.VirtualHostType, Name: compile.CatchAll}]).(*routev3.VirtualHost).GetRoutes()
+		m := routes[slices.IndexFunc(routes, func(r *routev3.Route) bool { return r.GetName() == "r" })].GetMatch()
 		var regex string
 		var inverted bool
 		switch {

@@ -1,6 +1,8 @@
 package compile
 
 import (
+	"context"
+
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -37,6 +39,11 @@ type Resource struct {
 	Origins []resource.Key
 	// View says which clients the resource is for.
 	View View
+
+	// hidden counts the routes that a virtual host leaves out because others take their requests.
+	hidden int
+	// expansion is how many bytes the listener https grows by for Envoys with an older bootstrap.
+	expansion int
 }
 
 // Delta is what differs between two compilations.
@@ -56,9 +63,11 @@ type Compiled struct {
 	started bool
 	// level is that of the view that it was compiled from.
 	level uint32
-	tree  tree
+	// manyKeys says whether API keys are spread over shards.
+	manyKeys bool
+	tree     tree
 	// routes holds the placements of each route, by id.
-	routes *iradix.Tree[[]*placement]
+	routes *iradix.Tree[placedRoute]
 	// owned lists the xDS resources that an object has to itself, by key.
 	owned *iradix.Tree[[]Key]
 	// parts holds what objects add to configurations that plugins share (see partAt),
@@ -68,6 +77,7 @@ type Compiled struct {
 	// out holds what was compiled, raw the xds_resources also by their ids.
 	out, raw  *iradix.Tree[*Resource]
 	*findings // a pointer keeps Compiled comparable
+	usage     usage
 }
 
 // findings is what is wrong with a compilation.
@@ -77,7 +87,15 @@ type findings struct {
 	// problems are all that the compilation has, and large the resources above their size limit.
 	problems resource.Problems
 	large    []Key
+	// warnings are those of the last transaction.
+	warnings resource.Problems
+	// leftShards says whether the last transaction ended the use of shards for API keys.
+	leftShards bool
 }
+
+// Warnings returns where the objects that Next or Full was given behave differently from APISIX because
+// of other plugins or the group's level. They refuse nothing.
+func (c *Compiled) Warnings() resource.Problems { return c.warnings }
 
 // fixed is what all compilations of a group share.
 type fixed struct {
@@ -92,7 +110,7 @@ func Empty() *Compiled {
 		findings: &findings{},
 		fixed:    &fixed{plugin.Set(), notFound()},
 		tree:     newTree(),
-		routes:   iradix.New[[]*placement](),
+		routes:   iradix.New[placedRoute](),
 		owned:    iradix.New[[]Key](),
 		parts:    iradix.New[part](),
 		partsOf:  iradix.New[[]string](),
@@ -103,11 +121,16 @@ func Empty() *Compiled {
 
 // Full compiles a whole view; the Delta holds everything.
 func Full(v state.View) (*Compiled, Delta, resource.Problems) {
+	return Empty().Next(v, allOf(v))
+}
+
+// allOf returns the changes that create a view.
+func allOf(v state.View) []state.Change {
 	changes := make([]state.Change, 0, v.Len())
 	for e := range v.Entries() {
 		changes = append(changes, state.Change{Key: e.Key, After: e})
 	}
-	return Empty().Next(v, changes)
+	return changes
 }
 
 // Guards reports whether an object keeps requests out, so that leaving it out because it
@@ -125,7 +148,25 @@ func (c *Compiled) Next(v state.View, changes []state.Change) (*Compiled, Delta,
 		return c.recompile(v)
 	}
 	t := c.txn(v)
-	if !c.started {
+	t.countObjects(changes)
+	t.compile(changes)
+	return t.commit()
+}
+
+// NextWithin is Next for changes that may be refused. It stops with a *SizeError before it has
+// built more than the limit, or with the error of ctx. The view must have the level of c's.
+func (c *Compiled) NextWithin(ctx context.Context, v state.View, changes []state.Change, limit Limit) (*Compiled, Delta, resource.Problems, error) {
+	t := c.txn(v)
+	t.countObjects(changes)
+	if err := t.within(ctx, limit, func() { t.compile(changes) }); err != nil {
+		return nil, Delta{}, nil, err
+	}
+	next, delta, problems := t.commit()
+	return next, delta, problems, nil
+}
+
+func (t *txn) compile(changes []state.Change) {
+	if !t.from.started {
 		t.begin()
 	}
 	for _, change := range changes {
@@ -135,13 +176,15 @@ func (c *Compiled) Next(v state.View, changes []state.Change) (*Compiled, Delta,
 		}
 		t.object(change.Key)
 	}
-	for _, f := range c.faults {
+	for _, f := range t.from.faults {
 		if _, done := t.changed[f.object]; !done {
 			t.object(f.object)
 		}
 	}
+	t.anonymousChanged()
+	t.closeRoutesOfRules()
 	t.compileRoutes()
+	t.warnOfRewrites()
 	t.compileTree()
 	t.compileShared()
-	return t.commit()
 }

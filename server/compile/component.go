@@ -3,6 +3,7 @@ package compile
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"regexp/syntax"
 	"slices"
 	"strconv"
@@ -37,6 +38,50 @@ func upTo(separator rune, values func([]string) string) component {
 
 // queryValue is the value of a query parameter. Regexes see its raw text.
 func queryValue() component { return upTo('&', written) }
+
+// decodedQueryValue is queryValue for regexes that, as in APISIX, see the decoded value.
+func decodedQueryValue() component {
+	c := queryValue()
+	c.characters = queryCharacters
+	return c
+}
+
+// queryCharacters writes characters as requests carry them in a query.
+func queryCharacters(re *syntax.Regexp) (string, error) {
+	switch {
+	case re.Op == syntax.OpLiteral && re.Flags&syntax.FoldCase != 0:
+		return "(?i:" + written([]string{string(re.Rune)}) + ")", nil
+	case re.Op == syntax.OpLiteral:
+		return written([]string{string(re.Rune)}), nil
+	case re.Op == syntax.OpNoMatch:
+		return "", errors.New("it matches nothing")
+	case re.Op != syntax.OpCharClass:
+		return `(?:[^&]|%[0-9A-Fa-f]{2})`, nil
+	}
+	class, err := regexp.Compile(re.String())
+	if err != nil {
+		return "", err
+	}
+	var forms []string
+	if raw := classWithout(classWithout(classWithout(re.Rune, '&'), '%'), '+'); len(raw) > 0 {
+		forms = append(forms, (&syntax.Regexp{Op: syntax.OpCharClass, Rune: raw}).String())
+	}
+	if class.MatchString(" ") {
+		forms = append(forms, `\+`)
+	}
+	var lows [16]string
+	for c := range rune(0x100) {
+		if isPlain := c < 0x80 && (unicode.IsLetter(c) || unicode.IsDigit(c)); !isPlain && class.MatchString(string(min(c, 0x80))) {
+			lows[c>>4] += hexDigits[c&15 : c&15+1]
+		}
+	}
+	for high, low := range lows {
+		if low != "" {
+			forms = append(forms, "(?i:%"+hexDigits[high:high+1]+"["+low+"])")
+		}
+	}
+	return group(forms), nil
+}
 
 // hostBeforePath is the Host without its port, as the route key begins with it.
 func hostBeforePath() component { return upTo('/', alternatives) }

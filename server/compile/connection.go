@@ -16,10 +16,12 @@ import (
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	setfilterstatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/set_filter_state/v3"
 	earlyheadersv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	levels "github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -28,13 +30,13 @@ import (
 // networkFilters are the network filters of a listener's chain for connections from trusted proxies, nil
 // for others. Changes of routes and certificates leave them as they are, and so drain no
 // connection.
-func networkFilters(l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) []*listenerv3.Filter {
+func networkFilters(at levels.Level, l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) []*listenerv3.Filter {
 	filter := func(name string, config *anypb.Any) *listenerv3.Filter {
 		return &listenerv3.Filter{Name: name, ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: config}}
 	}
 	return []*listenerv3.Filter{
 		filter("state", packed(connectionState(l, httpFilters))),
-		filter("http", packed(connectionManager(httpFilters, seen, proxies))),
+		filter("http", packed(connectionManager(at, httpFilters, seen, proxies))),
 	}
 }
 
@@ -68,7 +70,7 @@ func stateValue(key, kind, format string) *filterstatev3.FilterStateValue {
 	}
 }
 
-func connectionManager(httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
+func connectionManager(at levels.Level, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
 	hops := uint32(1) // the connection itself
 	if proxies != nil {
 		hops += max(uint32(proxies.GetHops()), 1)
@@ -92,25 +94,49 @@ func connectionManager(httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies 
 		UpgradeConfigs:             []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket", Enabled: wrapperspb.Bool(false)}},
 		EarlyHeaderMutationExtensions: []*corev3.TypedExtensionConfig{{
 			Name:        wire.RouteKeyHeader,
-			TypedConfig: packed(&earlyheadersv3.HeaderMutation{Mutations: earlyMutations(proxies)}),
+			TypedConfig: packed(&earlyheadersv3.HeaderMutation{Mutations: earlyMutations(at, proxies)}),
 		}},
 		HttpFilters:      httpFilters,
 		AccessLog:        seen.logs,
-		LocalReplyConfig: &hcmv3.LocalReplyConfig{Mappers: append([]*hcmv3.ResponseMapper{notFoundReply(), misdirected()}, refusals()...)},
+		LocalReplyConfig: &hcmv3.LocalReplyConfig{Mappers: append([]*hcmv3.ResponseMapper{brokenReply(), notFoundReply(), misdirected(), tooLargeReply()}, refusals()...)},
 		// Limits for unknown clients, wide enough for what API7 accepts.
 		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{
 			IdleTimeout:     durationpb.New(clientIdle),
 			MaxHeadersCount: wrapperspb.UInt32(1000),
 		},
 		RequestHeadersTimeout: durationpb.New(time.Minute),
-		HttpProtocolOptions:   &corev3.Http1ProtocolOptions{AcceptHttp_10: true, DefaultHostForHttp_10: "localhost"},
+		HttpProtocolOptions: &corev3.Http1ProtocolOptions{
+			AcceptHttp_10: true, DefaultHostForHttp_10: "localhost",
+			AllowCustomMethods: true, // wire.CheckedPathExpression refuses those that nginx refuses
+			// Envoy would answer 403 to other offers, which a server may ignore (RFC 9110, 7.8).
+			IgnoreHttp_11Upgrade: []*matcherv3.StringMatcher{otherThan("websocket")},
+		},
 		Http2ProtocolOptions: &corev3.Http2ProtocolOptions{
 			MaxConcurrentStreams:        wrapperspb.UInt32(100),
 			InitialStreamWindowSize:     wrapperspb.UInt32(64 << 10),
 			InitialConnectionWindowSize: wrapperspb.UInt32(1 << 20),
 		},
 	}
+	if at > levels.Oldest && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
+		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginAgain())
+	}
 	seen.trace(m)
+	return managerAt(at, m)
+}
+
+// otherThan matches every string but a word of letters, in any case. RE2 has no negation.
+func otherThan(word string) *matcherv3.StringMatcher {
+	rest := ".+"
+	for _, c := range slices.Backward([]byte(word)) {
+		rest = fmt.Sprintf("(?:[^%c].*|%[1]c%s)?", c, rest)
+	}
+	return &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: "(?i)" + rest}}}
+}
+
+// brokenReply gives the status 502 to requests that find no node, on routes whose api-breaker asks for it.
+func brokenReply() *hcmv3.ResponseMapper {
+	m := refusal(wire.BreakerExpression)
+	m.StatusCode = wrapperspb.UInt32(502)
 	return m
 }
 

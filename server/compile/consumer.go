@@ -12,6 +12,8 @@ import (
 // missing part may be a limit or a restriction.
 func (t *txn) consumer(key resource.Key) {
 	parts, causes := t.consumerParts(key)
+	_, found := t.view.Get(key)
+	t.consumers[key.ID] = found && len(causes) == 0
 	if t.fail(key, closedConsumer, causes) {
 		parts = []plugin.Part{plugin.Refused(key.ID)}
 		for e := range t.view.Credentials(key.ID) {
@@ -40,6 +42,12 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 		}
 	}
 	parts, problems := t.identify(key, c.GetUsername(), plugins)
+	if c.GetLabels()["custom_id"] != "" {
+		t.warn(key, resource.Problems{{
+			Object: key, Path: "labels.custom_id", Code: resource.CodeUnsupported, Warning: true,
+			Message: "is not sent upstream; API7 sends it in X-Consumer-Custom-ID", Hint: "set that header with proxy-rewrite on the consumer",
+		}})
+	}
 	if c.GetGroupId() != "" {
 		parts = append(parts, plugin.InGroup(c.GetUsername(), c.GetGroupId()))
 	}
@@ -69,6 +77,7 @@ func (t *txn) credential(key resource.Key, c *musterv1.Credential) {
 func (t *txn) identify(key resource.Key, username string, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
 	output, problems := t.plugins.Identify(key, username, plugins)
 	t.problem(key, problems...)
+	t.warn(key, output.Warnings)
 	t.fail(key, withoutPlugin, output.Skipped)
-	return output.Parts, problems
+	return append(output.Parts, established(key, plugins)...), problems
 }

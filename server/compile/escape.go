@@ -88,30 +88,57 @@ func withoutParameters(path string) string {
 }
 
 // written is a regex of the ways in which clients may write one of the values in a
-// query. Letters, digits and `-._~` need no escape, and have none here: each
-// would make the regex five times as long, and Envoy's default limit is low.
+// query. Letters and digits have no escape here, since each would make the regex
+// five times as long: see conditions.addUnclear.
 func written(values []string) string {
 	forms := make([]string, len(values))
 	for i, v := range values {
 		var b strings.Builder
-		for _, c := range []byte(v) {
-			raw := regexp.QuoteMeta(string(rune(c)))
+		for _, c := range v {
+			raw := regexp.QuoteMeta(string(c))
 			switch {
-			case wire.Unreserved(c):
+			case c < 0x80 && wire.Unreserved(byte(c)) && !strings.ContainsRune("-._~", c):
 				b.WriteString(raw)
 				continue
-			case c >= 0x80 || strings.IndexByte("&+%", c) >= 0: // raw they mean something else
+			case strings.ContainsRune("&+%", c): // raw they mean something else
 				raw = ""
 			case c == ' ':
 				raw = `\+|`
 			default:
 				raw += "|"
 			}
-			b.WriteString("(?:" + raw + escaped(c) + ")")
+			b.WriteString("(?:" + raw)
+			for _, part := range []byte(string(c)) {
+				b.WriteString(escaped(part))
+			}
+			b.WriteString(")")
 		}
 		forms[i] = b.String()
 	}
 	return strings.Join(forms, "|")
+}
+
+// disguised is a regex of the spellings of a query parameter's name that have an escape where none
+// is needed. It also matches other names of that length with the same beginning.
+func disguised(name string) string {
+	regex := "#" // no request has one
+	for i := len(name) - 1; i >= 0; i-- {
+		regex = written([]string{name[i : i+1]}) + regex
+		if wire.Unreserved(name[i]) {
+			regex = "(?:" + regex + "|" + escaped(name[i]) + "(?:[^%=&]|%..){" + strconv.Itoa(len(name)-i-1) + "})"
+		}
+	}
+	return regex
+}
+
+// beforeFirst is a regex of what precedes the first parameter with a name in a query.
+func beforeFirst(name string) string {
+	other := `[^=&][^&]*` // a longer name
+	for i := len(name) - 1; i >= 0; i-- {
+		c := regexp.QuoteMeta(name[i : i+1])
+		other = "(?:[^&" + c + "][^&]*|" + c + other + ")?"
+	}
+	return "(?:" + other + "&)*"
 }
 
 // escaped is a regex of a byte's escape, with hex digits in either case.

@@ -29,7 +29,7 @@ func TestQueryValue_AnyEscaping(t *testing.T) {
 		value := rapid.StringMatching(`[a-c &=+%/é.~#]{0,6}`).Draw(t, "value")
 		other := rapid.StringMatching(`[a-c &=+%/é.~#]{0,6}`).Draw(t, "other")
 		re := regexp.MustCompile(`^(?:` + written([]string{value}) + `)$`)
-		for _, form := range []string{url.QueryEscape(value), strings.ReplaceAll(url.QueryEscape(value), "+", "%20")} {
+		for _, form := range []string{url.QueryEscape(value), strings.ReplaceAll(url.QueryEscape(value), "%C3%A9", "é"), strings.ReplaceAll(url.QueryEscape(value), "+", "%20")} {
 			if !re.MatchString(form) {
 				t.Errorf("%q as %s is not found by %s", value, form, re)
 			}

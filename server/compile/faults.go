@@ -99,6 +99,9 @@ func (t *txn) obstacles(key resource.Key) resource.Problems {
 	}
 	if e, found := t.view.Get(key); found {
 		problems = append(resource.Unreadable(e.Resource), t.missingSecrets(e)...)
+		if key.Kind != musterv1.Kind_KIND_GLOBAL_RULE { // see closeRoutesOfRules
+			problems = append(problems, t.deletedSecrets(key)...)
+		}
 	}
 	t.checked[key] = problems
 	return problems
@@ -110,7 +113,7 @@ func (t *txn) missingSecrets(e *state.Entry) resource.Problems {
 	}
 	var problems resource.Problems
 	for _, ref := range resource.SecretRefs(withoutLevel1Plugins(e.Resource)) {
-		if _, known := t.view.Secret(ref); !known {
+		if _, known := t.view.Secret(ref); !known && !t.view.SecretDeleted(ref) {
 			problems = append(problems, resource.Problem{Object: e.Key, Code: resource.CodeReference, Message: "the secret " + ref + " is not available"})
 		}
 	}

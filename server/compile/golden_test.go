@@ -97,7 +97,7 @@ func commitText(t *testing.T, file string, data []byte) (state.View, []state.Cha
 	}
 	validator := resource.Validator{Plugins: plugin.Set()}
 	for _, r := range decoded.Resources {
-		if problems := validator.Resource(r); len(problems) > 0 {
+		if problems, _ := validator.Resource(r).Warnings(); len(problems) > 0 {
 			t.Fatalf("%s: %v", resource.KeyOf(r), problems)
 		}
 	}

@@ -2,26 +2,21 @@ package compile
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/catalog"
+	levels "github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
-	"github.com/musterhq/muster/wire"
 )
-
-// combined finds the variables of hash_on vars_combinations.
-var combined = regexp.MustCompile(`\$(\w+|\{\w+\})`)
 
 // hashPolicy says what chash hashes. A request that has nothing to hash goes to
 // any node.
 func (u *upstream) hashPolicy() []*routev3.RouteAction_HashPolicy {
-	one := func(p *routev3.RouteAction_HashPolicy) []*routev3.RouteAction_HashPolicy {
-		return []*routev3.RouteAction_HashPolicy{p}
-	}
 	key := u.GetKey()
 	if key == "" && u.GetHashOn() != "consumer" && u.GetHashOn() != "" && u.GetHashOn() != "vars" {
 		u.problem(resource.CodeRequired, "key", "chash needs a key", "")
@@ -32,34 +27,24 @@ func (u *upstream) hashPolicy() []*routev3.RouteAction_HashPolicy {
 		if key == "" {
 			key = "remote_addr"
 		}
-		p, ok := hashVariable(key)
-		if !ok {
-			u.problem(resource.CodeUnsupported, "key", fmt.Sprintf("Envoy cannot hash the variable %q", key), hashHint)
-			return nil
-		}
-		return one(p)
+		return u.hashVariable(key)
 	case "header":
-		return one(hashHeader(strings.ReplaceAll(lower(strings.TrimPrefix(key, "http_")), "_", "-")))
+		return u.hashVariable("http_" + strings.TrimPrefix(key, "http_"))
 	case "cookie":
-		return one(hashCookie(strings.TrimPrefix(key, "cookie_")))
+		return u.hashVariable("cookie_" + strings.TrimPrefix(key, "cookie_"))
 	case "consumer":
-		return one(hashHeader(plugin.ConsumerHeader))
+		return []*routev3.RouteAction_HashPolicy{hashHeader(plugin.ConsumerHeader)}
 	case "vars_combinations":
 		var policies []*routev3.RouteAction_HashPolicy
-		if rest := combined.ReplaceAllString(key, ""); strings.Contains(rest, "$") {
+		if rest := catalog.Expand(key, func(string) string { return "" }); strings.Contains(rest, "$") {
 			u.problem(resource.CodeInvalid, "key", fmt.Sprintf("%q is not a combination of variables", key), "for example $remote_addr$http_x_tenant")
 			return nil
 		}
-		for _, v := range combined.FindAllString(key, -1) {
-			v = strings.Trim(v, "${}")
-			p, ok := hashVariable(v)
-			if !ok {
-				u.problem(resource.CodeUnsupported, "key", fmt.Sprintf("Envoy cannot hash the variable %q", v), hashHint)
-				return nil
-			}
-			policies = append(policies, p)
+		names := catalog.References(key)
+		for _, name := range names {
+			policies = append(policies, u.hashVariable(name)...)
 		}
-		if len(policies) == 0 {
+		if len(names) == 0 {
 			u.problem(resource.CodeInvalid, "key", "the combination names no variable", "for example $remote_addr$http_x_tenant")
 		}
 		return policies
@@ -68,38 +53,47 @@ func (u *upstream) hashPolicy() []*routev3.RouteAction_HashPolicy {
 	return nil
 }
 
-const hashHint = "supported variables are remote_addr, uri, request_uri, query_string, host, arg_<query parameter>, http_<header> and cookie_<name>"
-
-func hashVariable(name string) (*routev3.RouteAction_HashPolicy, bool) {
-	switch name {
+// hashVariable returns the policies for a variable. One that finds no value adds nothing to the
+// hash, so all spellings of a header hash alike.
+func (u *upstream) hashVariable(name string) []*routev3.RouteAction_HashPolicy {
+	v := catalog.VariableNamed(name)
+	if !v.UsableIn(catalog.InHashKeys) {
+		u.problem(resource.CodeUnsupported, "key", fmt.Sprintf("Envoy cannot hash the variable %q", name), "supported variables are "+catalog.VariablesIn(catalog.InHashKeys))
+		return nil
+	}
+	if v.Added&catalog.InHashKeys != 0 && u.level <= levels.Oldest {
+		u.problem(resource.CodeUnsupported, "key", "hashing by "+name+" needs level 3", "raise the group's level")
+	}
+	pathWithout := func(regex string) *routev3.RouteAction_HashPolicy {
+		p := hashHeader(":path")
+		p.GetHeader().RegexRewrite = &matcherv3.RegexMatchAndSubstitute{Pattern: &matcherv3.RegexMatcher{Regex: regex}}
+		return p
+	}
+	var policies []*routev3.RouteAction_HashPolicy
+	switch v.Name {
 	case "remote_addr":
-		return &routev3.RouteAction_HashPolicy{PolicySpecifier: &routev3.RouteAction_HashPolicy_ConnectionProperties_{
+		return append(policies, &routev3.RouteAction_HashPolicy{PolicySpecifier: &routev3.RouteAction_HashPolicy_ConnectionProperties_{
 			ConnectionProperties: &routev3.RouteAction_HashPolicy_ConnectionProperties{SourceIp: true},
-		}}, true
+		}})
 	case "uri":
-		p := hashHeader(":path")
-		p.GetHeader().RegexRewrite = &matcherv3.RegexMatchAndSubstitute{Pattern: &matcherv3.RegexMatcher{Regex: `\?.*`}}
-		return p, true
-	case "query_string":
-		p := hashHeader(":path")
-		p.GetHeader().RegexRewrite = &matcherv3.RegexMatchAndSubstitute{Pattern: &matcherv3.RegexMatcher{Regex: `^[^?]*\??`}}
-		return p, true
+		return append(policies, pathWithout(`\?.*`))
+	case "args", "query_string":
+		return append(policies, pathWithout(`^[^?]*\??`))
+	case "arg_":
+		return append(policies, &routev3.RouteAction_HashPolicy{PolicySpecifier: &routev3.RouteAction_HashPolicy_QueryParameter_{
+			QueryParameter: &routev3.RouteAction_HashPolicy_QueryParameter{Name: v.Param},
+		}})
+	case "cookie_":
+		p := hashCookie(v.Param)
+		if u.tuning.Cookie != nil {
+			proto.Merge(p.GetCookie(), u.tuning.Cookie)
+		}
+		return append(policies, p)
 	}
-	if param, found := strings.CutPrefix(name, "arg_"); found && param != "" {
-		return &routev3.RouteAction_HashPolicy{PolicySpecifier: &routev3.RouteAction_HashPolicy_QueryParameter_{
-			QueryParameter: &routev3.RouteAction_HashPolicy_QueryParameter{Name: param},
-		}}, true
+	for _, header := range catalog.Spellings(v.Header()) {
+		policies = append(policies, hashHeader(header))
 	}
-	if cookie, found := strings.CutPrefix(name, "cookie_"); found && cookie != "" {
-		return hashCookie(cookie), true
-	}
-	if name == "host" || name == "http_host" {
-		return hashHeader(wire.HostHeader), true
-	}
-	if header, ok := headerOf(name); ok {
-		return hashHeader(header), true
-	}
-	return nil, false
+	return policies
 }
 
 func hashHeader(name string) *routev3.RouteAction_HashPolicy {

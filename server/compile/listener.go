@@ -14,12 +14,13 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	levels "github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // httpListener is a listener without TLS.
-func httpListener(object *musterv1.Listener, settings *musterv1.Settings, chain []plugin.ChainFilter, seen telemetry) *listenerv3.Listener {
+func httpListener(at levels.Level, object *musterv1.Listener, settings *musterv1.Settings, chain []plugin.ChainFilter, seen telemetry) *listenerv3.Listener {
 	l := listener(object)
 	l.ListenerFilters, l.Metadata = listenerFilters(settings), listenerMetadata(settings, seen)
 	proxies := settings.GetTrustedProxies()
@@ -27,36 +28,37 @@ func httpListener(object *musterv1.Listener, settings *musterv1.Settings, chain 
 		chain = withoutAnchors(chain)
 	}
 	filters := httpFilters(chain)
-	chains := []*listenerv3.FilterChain{{Filters: networkFilters(object, filters, seen, nil)}}
+	chains := []*listenerv3.FilterChain{{Filters: networkFilters(at, object, filters, seen, nil)}}
 	if proxies != nil {
-		chains = append(chains, chainsForProxies(proxies, networkFilters(object, filters, seen, proxies), chains)...)
+		chains = append(chains, chainsForProxies(proxies, networkFilters(at, object, filters, seen, proxies), chains)...)
 	}
 	l.FilterChains = chains
 	return l
 }
 
-// httpsListener is a listener with TLS and a filter chain for each certificate object that it
-// offers, nil without one.
-func httpsListener(object *musterv1.Listener, settings *musterv1.Settings, plugins []plugin.ChainFilter, seen telemetry, offers []offer) *listenerv3.Listener {
+// httpsListener is a listener with TLS and a filter chain for each offer, nil without one.
+func httpsListener(at levels.Level, object *musterv1.Listener, settings *musterv1.Settings, plugins []plugin.ChainFilter, seen telemetry, offers []offer) *listenerv3.Listener {
 	httpFilters := httpsFilters(plugins)
-	filters := networkFilters(object, httpFilters, seen, nil)
+	filters := networkFilters(at, object, httpFilters, seen, nil)
 	var chains []*listenerv3.FilterChain
 	for _, o := range offers {
-		if offered(object, o.ssl.GetId()) {
-			c := chainOf(o.ssl, o.names)
-			c.Filters = filters
-			chains = append(chains, c)
-		}
+		c := chainOf(o.ssl, o.names)
+		c.Filters = filters
+		chains = append(chains, c)
 	}
 	if len(chains) == 0 {
 		return nil
 	}
+	metadata := listenerMetadata(settings, seen)
+	if at > levels.Oldest && isDefault(object) { // older gateways reject it
+		chains, metadata = compact(chains, offers), withMetadata(metadata, compactMetadata, &structpb.Struct{})
+	}
 	if proxies := settings.GetTrustedProxies(); proxies != nil {
-		chains = append(chains, chainsForProxies(proxies, networkFilters(object, httpFilters, seen, proxies), chains)...)
+		chains = append(chains, chainsForProxies(proxies, networkFilters(at, object, httpFilters, seen, proxies), chains)...)
 	}
 	l := listener(object)
 	l.ListenerFilters = append(listenerFilters(settings), listenerFilter("envoy.filters.listener.tls_inspector", &tlsinspectorv3.TlsInspector{}))
-	l.FilterChains, l.Metadata = chains, listenerMetadata(settings, seen)
+	l.FilterChains, l.Metadata = chains, metadata
 	return l
 }
 
@@ -66,13 +68,23 @@ func httpsListener(object *musterv1.Listener, settings *musterv1.Settings, plugi
 func listenerMetadata(settings *musterv1.Settings, seen telemetry) *corev3.Metadata {
 	m := seen.metadata()
 	if proxies := settings.GetTrustedProxies(); proxies != nil {
-		if m == nil {
-			m = &corev3.Metadata{FilterMetadata: map[string]*structpb.Struct{}}
-		}
-		digest := sha256.Sum256(marshal(proxies))
-		m.FilterMetadata["muster.proxies"] = &structpb.Struct{Fields: map[string]*structpb.Value{"digest": structpb.NewStringValue(hex.EncodeToString(digest[:8]))}}
+		m = withMetadata(m, "muster.proxies", digestOf(proxies))
 	}
 	return m
+}
+
+// withMetadata sets an entry of m, which may be nil.
+func withMetadata(m *corev3.Metadata, key string, value *structpb.Struct) *corev3.Metadata {
+	if m == nil {
+		m = &corev3.Metadata{FilterMetadata: map[string]*structpb.Struct{}}
+	}
+	m.FilterMetadata[key] = value
+	return m
+}
+
+func digestOf(m proto.Message) *structpb.Struct {
+	digest := sha256.Sum256(marshal(m))
+	return &structpb.Struct{Fields: map[string]*structpb.Value{"digest": structpb.NewStringValue(hex.EncodeToString(digest[:8]))}}
 }
 
 // offered reports whether a listener offers the certificates of an ssl.
@@ -115,6 +127,9 @@ func chainsForProxies(proxies *musterv1.TrustedProxies, filters []*listenerv3.Fi
 		out[i] = &listenerv3.FilterChain{
 			Name: c.GetName(), TransportSocket: c.GetTransportSocket(), Filters: filters,
 			FilterChainMatch: &listenerv3.FilterChainMatch{ServerNames: c.GetFilterChainMatch().GetServerNames(), SourcePrefixRanges: from},
+		}
+		if sharesFilters(c) {
+			out[i].Filters = c.GetFilters()
 		}
 	}
 	return out

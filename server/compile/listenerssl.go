@@ -46,7 +46,7 @@ func (t *txn) offersOf(l *musterv1.Listener, group []offer) []offer {
 				return refuse(other.ssl.GetId(), id, " differ in their client certificate settings", "give them the same `client`, or use a separate listener for each")
 			}
 		}
-		offers = append(offers, offer{s, names})
+		offers = append(offers, offer{s, names, e.Created})
 	}
 	return offers
 }

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -25,6 +26,10 @@ type conditions struct {
 	n int
 	// vars are the comparisons that were compiled.
 	vars []resource.Condition
+	// choices are further conditions, of which one must hold: see each.
+	choices []*conditions
+	// unclear are the requests that cannot be judged: see addUnclear.
+	unclear []*conditions
 }
 
 // apply writes the conditions into a match.
@@ -165,6 +170,15 @@ func (c *conditions) onListeners(ids []string) {
 // addAddresses matches the client's address as text. Envoy's matchers of addresses see only
 // connections, and the address may come from a header.
 func (c *conditions) addAddresses(path string, addrs []string) resource.Problems {
+	regex, problems := addressesPattern(path, addrs)
+	if len(problems) == 0 {
+		c.header(externalAddress, matching(regex), false)
+	}
+	return problems
+}
+
+// addressesPattern returns a regex of addresses and ranges.
+func addressesPattern(path string, addrs []string) (string, resource.Problems) {
 	var problems resource.Problems
 	patterns := make([]string, 0, len(addrs))
 	for i, a := range addrs {
@@ -178,16 +192,17 @@ func (c *conditions) addAddresses(path string, addrs []string) resource.Problems
 		}
 		patterns = append(patterns, addressPattern(p))
 	}
-	if len(problems) == 0 {
-		c.header(externalAddress, matching(strings.Join(patterns, "|")), false)
-	}
-	return problems
+	return strings.Join(patterns, "|"), problems
 }
 
 // matcher demands that a value is one of strings, or that a regex finds something in it.
 type matcher struct {
 	values []string
 	regex  string
+	// entire, if set, is regex without its anchors.
+	entire string
+	// numeric is set if regex compares numbers.
+	numeric bool
 }
 
 // whole is a matcher of the complete value.
@@ -195,7 +210,7 @@ func (m matcher) whole() *matcherv3.StringMatcher {
 	if m.values != nil {
 		return oneOf(m.values)
 	}
-	return matching(containing(m.regex))
+	return matching(cmp.Or(m.entire, containing(m.regex)))
 }
 
 // hostOf matches a Host, whatever its port, by a name that may begin with `*`.

@@ -60,6 +60,9 @@ func draw(t *rapid.T, tb testing.TB) *musterv1.Resource {
 				out[name] = object(tb, map[string]any{"rules": []any{map[string]any{"weighted_upstreams": shares[rapid.IntRange(0, 2).Draw(t, "first share"):]}}})
 			case "key-auth":
 				out[name] = object(tb, map[string]any{"hide_credentials": rapid.Bool().Draw(t, "hide")})
+				if guest := pick([]string{"", "1", "2"}, "anonymous"); guest != "" {
+					out[name].Fields["anonymous_consumer"] = structpb.NewStringValue(guest)
+				}
 			case "openid-connect":
 				out[name] = object(tb, map[string]any{"bearer_only": true, "discovery": pick([]string{"https://a.test", "https://a.test/b", "https://b.test"}, "provider")})
 			default:
@@ -217,6 +220,9 @@ func TestNext_EqualsFull(t *testing.T) {
 		compiled, delta, problems := compile.Full(view)
 		if want, got := closedObjects(compiled), closedObjects(w.compiled); !slices.Equal(want, got) {
 			rt.Fatalf("closed by steps: %v\nby Full: %v", got, want)
+		}
+		if w.compiled.Size() != compiled.Size() || w.compiled.DefaultLimit() != compiled.DefaultLimit() {
+			rt.Fatalf("size and limit by steps: %d, %d; by Full: %d, %d", w.compiled.Size(), w.compiled.DefaultLimit(), compiled.Size(), compiled.DefaultLimit())
 		}
 		full := map[compile.Key]compile.Resource{}
 		for _, r := range delta.Upsert {

@@ -45,7 +45,7 @@ func (t *txn) share(owner resource.Key, parts []plugin.Part) {
 		return
 	}
 	var have []string
-	for _, p := range parts {
+	for _, p := range t.withAnonymous(parts) {
 		at := partAt(p, owner)
 		origin := owner
 		if p.Unique != "" && p.Field == "" {
@@ -59,6 +59,10 @@ func (t *txn) share(owner resource.Key, parts []plugin.Part) {
 		}
 		if old, found := t.parts.Get([]byte(at)); !found || string(old.config) != string(p.Config) || old.created != created {
 			t.parts.Insert([]byte(at), part{p.Config, origin, created})
+			if found {
+				t.meter.replace(partSize(at, old.config), 0)
+			}
+			t.meter.replace(0, partSize(at, p.Config))
 			t.stale[p.Name] = struct{}{}
 		}
 		if p.Field != "" {
@@ -68,7 +72,9 @@ func (t *txn) share(owner resource.Key, parts []plugin.Part) {
 	}
 	for _, at := range had {
 		if !slices.Contains(have, at) {
-			t.parts.Delete([]byte(at))
+			if old, found := t.parts.Delete([]byte(at)); found {
+				t.meter.replace(partSize(at, old.config), 0)
+			}
 			t.stale[strings.Split(at, "\x00")[1]] = struct{}{}
 		}
 	}
@@ -107,6 +113,7 @@ func (t *txn) checkUnique() {
 				}
 				p.Message, p.Hint = "the "+name+" has a different configuration in "+other.origin.String(), "use the same configuration in both"
 			}
+			p.Warning = c.Tolerated
 			t.problem(c.owner, p)
 			return true
 		})
@@ -150,16 +157,14 @@ func (t *txn) compileParts() {
 	t.filterSecrets()
 	t.fewKeys()
 	parts := t.parts.Root()
-	if t.start {
-		for _, f := range t.plugins.Chain() {
-			if f.Fixed != nil {
-				t.put(extension(f.Name, f.Fixed, nil))
-			}
+	for _, f := range t.plugins.Chain() {
+		if _, stale := t.stale[f.Name]; f.Fixed != nil && (stale || t.start) {
+			t.put(extension(f.Name, compressorAt(t.view.Level(), f.Fixed), partsAt(parts, plugin.FixedPart+"\x00"+f.Name+"\x00")))
 		}
 	}
 	for _, p := range t.plugins.All() {
-		used, few := use(parts, &p)
-		usedBefore, fewBefore := use(t.from.parts.Root(), &p)
+		used, few := use(parts, &p, t.manyKeys)
+		usedBefore, fewBefore := use(t.from.parts.Root(), &p, t.from.manyKeys)
 		all := t.start || used != usedBefore || !slices.EqualFunc(few, fewBefore, part.equal)
 		for _, s := range p.Shared {
 			if _, stale := t.stale[s.Name]; !stale && !all {
@@ -178,14 +183,14 @@ func (t *txn) compileParts() {
 	}
 }
 
-// use reports whether objects add to a plugin's shared configurations. If that is few, and the plugin
-// has another form for it, it returns the parts instead.
-func use(parts *iradix.Node[part], p *plugin.Plugin) (used bool, few []part) {
+// use reports whether objects add to a plugin's shared configurations. For the plugin that has
+// another form for few keys, it returns the parts instead, unless manyKeys is set.
+func use(parts *iradix.Node[part], p *plugin.Plugin, manyKeys bool) (used bool, few []part) {
 	prefix := p.Name + "\x00"
 	if !slices.ContainsFunc(p.Shared, func(s plugin.Shared) bool { return s.Few != nil }) {
 		return holds(parts, prefix), nil
 	}
-	if exceedsFew(parts, prefix) {
+	if manyKeys {
 		return true, nil
 	}
 	return false, partsAt(parts, prefix)

@@ -33,22 +33,26 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		}
 	}
 	checkPinned(t, texts, map[string]string{
-		"csrf.lua":                       "db0cba4c24d0ff6b",
-		"forward_auth.lua":               "934190247b2a8fd9",
-		"jwt_base64.lua":                 "54d432136802d039",
-		"jwt_signature.lua":              "cfa356cd26b0d0f5",
-		"jwt_token.lua":                  "eb3ccb87d7e03f6e",
+		"cookie.lua":                     "c2f025833cdab2cb",
+		"csrf.lua":                       "2956ce85a7a45c90",
+		"forward_auth.lua":               "e802ad73c1c65adc",
+		"json.lua":                       "352077f0eca4082e",
+		"jwt_base64.lua":                 "847a9bcc78879ebb",
+		"jwt_signature.lua":              "5b0e185d9086e37f",
+		"jwt_token.lua":                  "4da491dfbd474ab0",
 		"key_auth_hide.lua":              "7fe3e2c338d80cc5",
 		"limit_text.lua":                 "5ebc46d43f23c304",
 		"loggers.lua":                    "d9181951707c30ec",
-		"responses.lua":                  "79fff0ff8d23a7c0",
+		"new_method.lua":                 "6d535d81e2cba8eb",
+		"responses.lua":                  "860ad680bf861d48",
 		"sha256.lua":                     "9fdb8b02ad334bb9",
 		"the filter for untraced routes": "4efe128a58287b6f",
 		"the trace sampler":              "a9fa3280195544fc",
 	}, `The embedded gateway runs no Lua and no CEL. A gateway of feature level 2 recognizes a script by its first
 line, and a sampler or filter by its name. It would acknowledge the changed text and run its own, unchanged copy.
 Keep this text for level 2 (in legacy.go). Give the new one another first line or name, implement it in
-dataplane/gateway, and add it to scriptDigests there. If the change is a security fix, make apply warn at level 2.`)
+dataplane/gateway, and add it to scriptDigests there. A security fix keeps the first line instead, so that it
+reaches the Envoys of level 2: add its digest, and have apply warn of older gateways (server/admin/fixes.go).`)
 }
 
 func TestPinned_Expressions(t *testing.T) {
@@ -56,7 +60,15 @@ func TestPinned_Expressions(t *testing.T) {
 	for name, text := range map[string]string{
 		"AddressExpression":          wire.AddressExpression,
 		"AnsweredExpression":         wire.AnsweredExpression,
+		"AnyCaseBasicExpression":     wire.AnyCaseBasicExpression,
 		"BasicExpression":            wire.BasicExpression,
+		"BytewiseHostExpression":     wire.BytewiseHostExpression,
+		"BytewiseRefusalText":        wire.BytewiseRefusalText,
+		"CheckedPathExpression":      wire.CheckedPathExpression,
+		"OtherPortExpression":        wire.OtherPortExpression,
+		"RouteChallengeExpression":   wire.RouteChallengeExpression,
+		"RouteBasicExpression":       wire.RouteBasicExpression,
+		"RouteAddressExpression":     wire.RouteAddressExpression,
 		"ChallengeExpression":        wire.ChallengeExpression,
 		"CookieExpression":           wire.CookieExpression,
 		"FormatNodeStatus":           wire.FormatNodeStatus,
@@ -80,7 +92,15 @@ func TestPinned_Expressions(t *testing.T) {
 	checkPinned(t, texts, map[string]string{
 		"AddressExpression":          "0c1f27778a0da8dc",
 		"AnsweredExpression":         "6c446c59f1d7869f",
+		"AnyCaseBasicExpression":     "428f83c83e1ecdb4",
 		"BasicExpression":            "c8f5f9a5a3ae6db9",
+		"BytewiseHostExpression":     "328318fe2dd3e270",
+		"BytewiseRefusalText":        "e11143ca3b978612",
+		"OtherPortExpression":        "eae67b6f4b98a889",
+		"CheckedPathExpression":      "85203327b27c5302",
+		"RouteChallengeExpression":   "f2b9947e691a5eaf",
+		"RouteBasicExpression":       "f2bb002a9c599950",
+		"RouteAddressExpression":     "b8cc0b6c3a50daa8",
 		"ChallengeExpression":        "be8c257f4f579c59",
 		"CookieExpression":           "63345b389865accf",
 		"FormatNodeStatus":           "1449f21a0b2c653d",

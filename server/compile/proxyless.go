@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"context"
 	"regexp"
 	"slices"
 
@@ -46,23 +47,38 @@ func EmptyProxyless() *Proxyless {
 
 // FullProxyless compiles a whole view; the Delta holds everything.
 func FullProxyless(v state.View) (*Proxyless, Delta) {
-	changes := make([]state.Change, 0, v.Len())
-	for e := range v.Entries() {
-		changes = append(changes, state.Change{Key: e.Key, After: e})
-	}
-	return EmptyProxyless().Next(v, changes)
+	return EmptyProxyless().Next(v, allOf(v))
 }
 
 // Next compiles the view that differs from the one p was compiled from by the
 // changes. It costs O(the services touched, with their routes).
 func (p *Proxyless) Next(v state.View, changes []state.Change) (*Proxyless, Delta) {
+	t := p.txn(v)
+	t.compile(changes)
+	return t.finish()
+}
+
+// NextWithin is to Next what Compiled.NextWithin is. The limit's Bytes must be set.
+func (p *Proxyless) NextWithin(ctx context.Context, v state.View, changes []state.Change, limit Limit) (*Proxyless, Delta, error) {
+	t := p.txn(v)
+	if err := t.within(ctx, limit, func() { t.compile(changes) }); err != nil {
+		return nil, Delta{}, err
+	}
+	next, delta := t.finish()
+	return next, delta, nil
+}
+
+func (p *Proxyless) txn(v state.View) *grpcTxn {
 	t := &grpcTxn{
 		txn: p.base.txn(v), services: p.services.Txn(), serviceOf: p.serviceOf.Txn(), named: p.named.Txn(),
-		dirty: map[string]struct{}{}, names: map[string]struct{}{},
+		dirty: map[string]struct{}{}, names: map[string]struct{}{}, rules: p.rules,
 	}
 	t.after = p.base.tree
-	next := &Proxyless{rules: p.rules}
-	if !p.base.started {
+	return t
+}
+
+func (t *grpcTxn) compile(changes []state.Change) {
+	if !t.from.started {
 		t.fixed()
 	}
 	rules := false
@@ -77,12 +93,13 @@ func (p *Proxyless) Next(v state.View, changes []state.Change) (*Proxyless, Delt
 		t.alias(name)
 	}
 	if rules {
-		next.rules = t.globalRules()
+		t.rules = t.globalRules()
 	}
+}
+
+func (t *grpcTxn) finish() (*Proxyless, Delta) {
 	base, delta, _ := t.commit()
-	next.base, next.services = base, t.services.CommitOnly()
-	next.serviceOf, next.named = t.serviceOf.CommitOnly(), t.named.CommitOnly()
-	return next, delta
+	return &Proxyless{base, t.services.CommitOnly(), t.serviceOf.CommitOnly(), t.named.CommitOnly(), t.rules}, delta
 }
 
 // Warnings returns what gRPC clients cannot honour of the service with a listener's name and
@@ -122,6 +139,7 @@ type grpcTxn struct {
 	// dirty are the services to compile, by id, and names the listener names that
 	// may stand for another service.
 	dirty, names map[string]struct{}
+	rules        resource.Problems
 }
 
 // fixed compiles what every group has.
@@ -185,7 +203,7 @@ func (t *grpcTxn) service(id string) {
 		}
 		return
 	}
-	c := &grpcCompiler{plugins: t.plugins, view: t.view, service: e, obstacles: t.routeObstacles}
+	c := &grpcCompiler{plugins: t.plugins, view: t.view, service: e, obstacles: t.routeObstacles, meter: t.meter}
 	resources := c.compile()
 	name := e.Served().GetService().GetName()
 	t.services.Insert([]byte(id), &grpcService{name, sortedProblems(c.warnings)})

@@ -9,26 +9,32 @@ import (
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
 const (
-	// maxAlternatives bounds the routes that one route becomes because of negated
-	// conditions: two for each.
-	maxAlternatives = 16
+	// maxNegated bounds the negated conditions of a route, each of which doubles its routes.
+	maxNegated = 4
+	// maxSpelled bounds the conditions that also match a header's spelling with underscores.
+	maxSpelled = 3
 	// maxGRPCRegex bounds a regular expression as it is sent. RE2 bounds the memory
 	// of one, Go's regexp does not, and what RE2 refuses ends a grpc-js process.
 	maxGRPCRegex = 1000
 )
 
-// grpcMatch collects the conditions of one route. Each of any is a choice of which
-// at least one header matcher must hold.
+// grpcMatch collects the conditions of one route. Each of any is a choice of which at least one
+// list of header matchers must hold.
 type grpcMatch struct {
 	c   *grpcCompiler
 	key resource.Key
-	any [][]*routev3.HeaderMatcher
+	any [][][]*routev3.HeaderMatcher
+	// negated counts the negated conditions on headers.
+	negated int
 	// never is set when no call can fulfil the conditions, or one of them cannot be
 	// judged by a client.
 	never bool
@@ -36,37 +42,45 @@ type grpcMatch struct {
 
 // conditions returns the conditions of a route as alternatives, each a list of
 // header matchers that must all hold; false when the route must be left out.
-func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route, vars []resource.Condition) ([][]*routev3.HeaderMatcher, bool) {
-	m := &grpcMatch{c: c, key: key}
+func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route, all *conditions) ([][]*routev3.HeaderMatcher, bool) {
+	route := &grpcMatch{c: c, key: key}
 	if methods := r.GetMethods(); len(methods) > 0 && !slices.Contains(methods, "POST") {
-		m.leaveOut("methods", "gRPC calls use POST, so the route matches none")
+		route.leaveOut("methods", "gRPC calls use POST, so the route matches none")
 	}
 	if len(r.GetRemoteAddrs()) > 0 {
-		m.leaveOut("remote_addrs", "a proxyless gRPC client does not know its own remote address: the route is omitted")
+		route.leaveOut("remote_addrs", "a proxyless gRPC client does not know its own remote address: the route is omitted")
 	}
 	if len(listenersOf(c.service.Served().GetService(), r)) > 0 {
-		m.leaveOut("listener_ids", "a proxyless gRPC client does not connect through a listener: the route is omitted")
+		route.leaveOut("listener_ids", "a proxyless gRPC client does not connect through a listener: the route is omitted")
 	}
-	for _, v := range vars {
-		m.one(v)
+	var alternatives [][]*routev3.HeaderMatcher
+	for _, one := range all.each() {
+		m := *route
+		for _, v := range one.vars {
+			m.one(v)
+		}
+		if !m.never && m.negated > maxNegated {
+			m.leaveOut("vars", fmt.Sprintf("more than %d negated conditions would become too many routes for gRPC clients: the route is omitted", maxNegated))
+		}
+		if !m.never {
+			alternatives = append(alternatives, m.alternatives()...)
+		}
 	}
-	if n := 1 << min(len(m.any), 30); !m.never && n > maxAlternatives {
-		m.leaveOut("vars", fmt.Sprintf("more than %d negated conditions would become too many routes for gRPC clients: the route is omitted", 4))
-	}
-	if m.never {
-		return nil, false
-	}
+	return alternatives, alternatives != nil
+}
+
+func (m *grpcMatch) alternatives() [][]*routev3.HeaderMatcher {
 	alternatives := [][]*routev3.HeaderMatcher{nil}
 	for _, choice := range m.any {
 		var next [][]*routev3.HeaderMatcher
 		for _, a := range alternatives {
-			for _, h := range choice {
-				next = append(next, append(slices.Clone(a), h))
+			for _, more := range choice {
+				next = append(next, slices.Concat(a, more))
 			}
 		}
 		alternatives = next
 	}
-	return alternatives, true
+	return alternatives
 }
 
 func (m *grpcMatch) leaveOut(path, message string) {
@@ -77,26 +91,12 @@ func (m *grpcMatch) leaveOut(path, message string) {
 // one adds one comparison.
 func (m *grpcMatch) one(v resource.Condition) {
 	path := "vars" + v.Path
-	value, negated := matcher{}, v.Negated
-	switch v.Op {
-	case "==":
-		value.values = []string{text(v.Value)}
-	case "~=":
-		value.values, negated = []string{text(v.Value)}, !negated
-	case "in":
-		for _, one := range v.Value.GetListValue().GetValues() {
-			value.values = append(value.values, text(one))
-		}
-	case "~~":
-		value.regex = v.Value.GetStringValue()
-	case "~*":
-		value.regex = "(?i)" + v.Value.GetStringValue()
-	default: // ipmatch: others have no compiled route
-		m.leaveOut(path, "a proxyless gRPC client does not know its own remote address: the route is omitted")
-		return
-	}
-	header, isHeader := headerOf(v.Var)
+	value, negated, _ := comparisonOf(v) // it was compiled
+	variable := catalog.VariableNamed(v.Var)
+	header := variable.Header()
 	switch {
+	case variable.Name == "remote_addr":
+		m.leaveOut(path, "a proxyless gRPC client does not know its own remote address: the route is omitted")
 	case header == ":method":
 		if value.matches("POST") == negated {
 			m.leaveOut(path, "gRPC calls use POST, so the route matches none")
@@ -107,7 +107,7 @@ func (m *grpcMatch) one(v resource.Condition) {
 		if !negated {
 			m.leaveOut(path, "gRPC calls have no query string, so the route matches none")
 		}
-	case !isHeader || strings.HasPrefix(header, ":"):
+	case header == "" || header == wire.HostHeader || strings.HasPrefix(header, ":"):
 		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the variable %q: the route is omitted", v.Var))
 	case hiddenHeader(header):
 		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the header %s, which is binary or reserved by gRPC: the route is omitted", header))
@@ -139,12 +139,24 @@ func (m *grpcMatch) header(path, name string, value matcher, negated bool) {
 		//lint:ignore SA1019 older clients refuse string_match
 		h.HeaderMatchSpecifier = &routev3.HeaderMatcher_SafeRegexMatch{SafeRegexMatch: &matcherv3.RegexMatcher{Regex: regex}}
 	}
-	choice := []*routev3.HeaderMatcher{h}
-	if negated {
-		choice = append(choice, &routev3.HeaderMatcher{
-			Name: name, InvertMatch: true,
+	spellings := catalog.Spellings(name)
+	if spellings = spellings[:min(2, len(spellings))]; len(m.any) >= maxSpelled {
+		spellings = spellings[:1]
+	}
+	var choice [][]*routev3.HeaderMatcher
+	var missing []*routev3.HeaderMatcher
+	for _, spelling := range spellings {
+		one := proto.CloneOf(h)
+		one.Name = spelling
+		choice = append(choice, append(slices.Clip(missing), one))
+		missing = append(missing, &routev3.HeaderMatcher{
+			Name: spelling, InvertMatch: true,
 			HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
 		})
+	}
+	if negated {
+		choice = append(choice, missing)
+		m.negated++
 	}
 	m.any = append(m.any, choice)
 }

@@ -36,6 +36,7 @@ type grpcCompiler struct {
 	// actions are the upstreams that were compiled, by the name of their cluster;
 	// nil for one that cannot be.
 	actions map[string]*routev3.RouteAction
+	meter   *meter
 }
 
 // grpcRoute is a compiled route and what it is sorted by.
@@ -101,7 +102,7 @@ func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 	if len(r.GetHosts()) > 0 {
 		c.warn(e.Key, "hosts", "a proxyless gRPC client ignores hosts: it addresses the service by name", "")
 	}
-	alternatives, ok := c.conditions(e.Key, r, all.vars)
+	alternatives, ok := c.conditions(e.Key, r, all)
 	if !ok {
 		return nil
 	}
@@ -139,6 +140,7 @@ func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 				m.PathSpecifier = &routev3.RouteMatch_Path{Path: p.literal}
 			}
 			out = append(out, grpcRoute{order, i, &routev3.Route{Name: r.GetId(), Match: m, Action: &routev3.Route_Route{Route: action}}})
+			c.meter.planMessage(e.Key, out[len(out)-1].route)
 		}
 	}
 	return out
@@ -174,8 +176,10 @@ func (c *grpcCompiler) action(e *state.Entry) *routev3.RouteAction {
 	action, done := c.actions[u.name]
 	if !done {
 		// Gateways do not get it either.
-		if _, problems := clusterOf(u.name, "upstream", u.Upstream, connectTimeout(u.Upstream), plugin.Tuning{}); len(problems) == 0 {
-			c.clusters[u.owner.Key] = append(c.clusters[u.owner.Key], u.compile()...)
+		if _, problems := clusterOf(c.view.Level(), u.name, "upstream", u.Upstream, connectTimeout(u.Upstream), plugin.Tuning{}); len(problems) == 0 {
+			clusters := u.compile()
+			c.meter.planResources(u.owner.Key, clusters)
+			c.clusters[u.owner.Key] = append(c.clusters[u.owner.Key], clusters...)
 			c.warnings = append(c.warnings, u.warnings...)
 			action = u.action
 		}

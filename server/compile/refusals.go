@@ -6,9 +6,12 @@ import (
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	celv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/filters/cel/v3"
+	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -28,11 +31,30 @@ func refusals() []*hcmv3.ResponseMapper {
 	return all
 }
 
+// hasLogins reports whether a filter is plugin.Logins with at least one login.
+func hasLogins(f *hcmv3.HttpFilter) bool {
+	return f.GetName() == plugin.LoginFilter && f.GetTypedConfig().MessageIs((*matchingv3.ExtensionWithMatcher)(nil))
+}
+
+// loginAgain ends a session that a refresh left without an ID token (OpenID Connect Core, section 12.2),
+// and has the browser repeat its request, which starts a new login.
+func loginAgain() *hcmv3.ResponseMapper {
+	const add = corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD
+	m := &hcmv3.ResponseMapper{
+		Filter: detailed(openid.NoIDTokenExpression), StatusCode: wrapperspb.UInt32(302),
+		HeadersToAdd: []*corev3.HeaderValueOption{headerOption("location", "%REQ(:SCHEME)%://%REQ(:AUTHORITY)%%REQ(:PATH)%", add)},
+	}
+	for _, cookie := range []string{"session", "refresh"} {
+		m.HeadersToAdd = append(m.HeadersToAdd, headerOption("set-cookie", "%REQ("+openid.CookiesHeader+")%"+cookie+openid.Deleted, add))
+	}
+	return m
+}
+
 func refusal(expression string) *hcmv3.ResponseMapper {
 	return &hcmv3.ResponseMapper{
 		Filter: detailed(expression),
 		BodyFormatOverride: &corev3.SubstitutionFormatString{
-			Format:          &corev3.SubstitutionFormatString_TextFormatSource{TextFormatSource: inline(wire.RefusalText)},
+			Format:          &corev3.SubstitutionFormatString_TextFormatSource{TextFormatSource: inline(wire.BytewiseRefusalText)},
 			OmitEmptyValues: true,
 		},
 	}

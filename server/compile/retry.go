@@ -1,34 +1,109 @@
 package compile
 
 import (
+	"math"
+	"slices"
 	"strconv"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	previoushostsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/retry/host/previous_hosts/v3"
+	previousprioritiesv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/retry/priority/previous_priorities/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// defaultRetries is how many further tries a request may have. In API7 it is every node
-// but one. That would change the cluster, and with it every connection, whenever a node
-// comes or goes.
-const defaultRetries = 3
+const (
+	// defaultRetries and mostDefaultRetries bound the retries of an upstream that sets none.
+	defaultRetries     = 3
+	mostDefaultRetries = 31
+	// retryBuffer is how much of a request's body a data plane keeps to send it again.
+	retryBuffer = 8 << 20
+)
 
+// retriesOf returns how many retries a request may have. APISIX's default is enough to try every
+// node. Here it grows in steps, so that routes seldom change when a node comes or goes.
 func retriesOf(u *musterv1.Upstream) uint32 {
-	if u.Retries == nil {
-		return defaultRetries
+	if u.Retries != nil {
+		return uint32(max(0, u.GetRetries()))
 	}
-	return uint32(max(0, u.GetRetries()))
+	retries := uint32(defaultRetries)
+	if sizes := tierSizes(u); len(sizes) > 0 {
+		// Envoy gives each priority as many tries as the first has nodes, then starts over.
+		rounds := (slices.Max(sizes) + sizes[0] - 1) / sizes[0]
+		for int(retries) < rounds*sizes[0]*len(sizes)-1 && retries < mostDefaultRetries {
+			retries = 2*retries + 1
+		}
+	}
+	return retries
+}
+
+// tierSizes returns how many nodes get requests at each priority, highest first.
+func tierSizes(u *musterv1.Upstream) []int {
+	counts := map[int32]int{}
+	for _, n := range u.GetNodes() {
+		if weight(n) > 0 {
+			counts[n.GetPriority()]++
+		}
+	}
+	var sizes []int
+	for _, priority := range priorities(u.GetNodes()) {
+		if counts[priority] > 0 {
+			sizes = append(sizes, counts[priority])
+		}
+	}
+	return sizes
+}
+
+// picksOf returns how often Envoy may ask its balancer for a node that the request has not tried.
+// A light node's turn comes only after many turns of the heavy ones. The number is the same for
+// usual weights, because a change of it replaces the cluster.
+func picksOf(u *musterv1.Upstream) int64 {
+	lightest, heaviest := int64(math.MaxInt64), int64(0)
+	for _, n := range u.GetNodes() {
+		if w := int64(weight(n)); w > 0 {
+			lightest, heaviest = min(lightest, w), max(heaviest, w)
+		}
+	}
+	picks := int64(2048)
+	for picks < 16*(heaviest/lightest) && picks < 1<<16 {
+		picks *= 2
+	}
+	return picks
+}
+
+// backupsOf makes retries move to the next priority, nil for an upstream with one priority.
+func backupsOf(u *musterv1.Upstream) *routev3.RetryPolicy_RetryPriority {
+	sizes := tierSizes(u)
+	if len(sizes) < 2 {
+		return nil
+	}
+	return &routev3.RetryPolicy_RetryPriority{
+		Name: "envoy.retry_priorities.previous_priorities",
+		ConfigType: &routev3.RetryPolicy_RetryPriority_TypedConfig{
+			TypedConfig: packed(&previousprioritiesv3.PreviousPrioritiesConfig{UpdateFrequency: int32(sizes[0])}),
+		},
+	}
+}
+
+// bodyBufferOf returns how much of a body a route keeps, nil for Envoy's default of 1 MiB. needed is
+// set by plugins that refuse longer bodies. A single IP address has no other node to retry on.
+func bodyBufferOf(u *musterv1.Upstream, needed *wrapperspb.UInt64Value) *wrapperspb.UInt64Value {
+	named := func(n *musterv1.Node) bool { _, ip := ipOf(n); return !ip }
+	if needed != nil || retriesOf(u) == 0 || len(u.GetNodes()) < 2 && !slices.ContainsFunc(u.GetNodes(), named) {
+		return needed
+	}
+	return wrapperspb.UInt64(retryBuffer)
 }
 
 // retryPolicy sends a request to another node if it surely did not reach the first, or got one of
-// the statuses. It does not hold the number of retries: Envoy replaces a changed cluster, whose
-// connections and resolved names are lost.
-func retryPolicy(statuses []int32) *routev3.RetryPolicy {
+// the upstream's retry_statuses. It does not hold the number of retries: Envoy replaces a changed
+// cluster, whose connections and resolved names are lost.
+func retryPolicy(u *musterv1.Upstream) *routev3.RetryPolicy {
+	statuses := u.GetRetryStatuses()
 	policy := &routev3.RetryPolicy{
 		RetryOn:    "connect-failure,refused-stream,reset-before-request",
 		NumRetries: wrapperspb.UInt32(defaultRetries),
@@ -36,7 +111,8 @@ func retryPolicy(statuses []int32) *routev3.RetryPolicy {
 			Name:       "envoy.retry_host_predicates.previous_hosts",
 			ConfigType: &routev3.RetryPolicy_RetryHostPredicate_TypedConfig{TypedConfig: packed(&previoushostsv3.PreviousHostsPredicate{})},
 		}},
-		HostSelectionRetryMaxAttempts: 5,
+		HostSelectionRetryMaxAttempts: picksOf(u),
+		RetryPriority:                 backupsOf(u),
 	}
 	if len(statuses) > 0 {
 		policy.RetryOn += ",retriable-status-codes"

@@ -12,12 +12,14 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	levels "github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -25,9 +27,16 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
+// placedRoute is what a compilation keeps of a route.
+type placedRoute struct {
+	placements []*placement
+	// size is the route's part of the compiled size, without its resources and parts.
+	size int64
+}
+
 // compiledRoute is what a route is compiled to.
 type compiledRoute struct {
-	placements []*placement
+	placedRoute
 	// resources are those of its own clusters.
 	resources []Resource
 	// parts are what it adds to shared configurations.
@@ -44,10 +53,20 @@ type routeCompiler struct {
 	route    *musterv1.Route
 	key      resource.Key
 	problems resource.Problems
+	warnings resource.Problems
 	// resources are those of the route's own cluster.
 	resources []Resource
 	// clusters are the names of all that it sends requests to.
 	clusters []string
+	// unclear are the requests that its conditions, and those of its plugins, cannot judge.
+	unclear map[string]*conditions
+
+	// index holds what global rules and consumers say about routes: see established.go.
+	index *iradix.Txn[part]
+
+	meter *meter
+	// size is what has been counted, and expected the size of Envoy routes that are not placed yet.
+	size, expected int64
 }
 
 func (c *routeCompiler) problem(path, code, message, hint string) {
@@ -62,6 +81,11 @@ func (c *routeCompiler) failed() bool {
 // conditions returns those of the route's conditions that can be compiled.
 func (c *routeCompiler) conditions() *conditions {
 	conditions, problems := conditionsOf(c.route)
+	if refused, _ := problems.Warnings(); len(refused) == 0 {
+		vars, _ := resource.ParseVars(c.route.GetVars())
+		problems = append(problems, c.newerVars("vars", vars)...)
+	}
+	c.noteUnclear(conditions)
 	for _, p := range problems {
 		p.Object = c.key
 		c.problems = append(c.problems, p)
@@ -72,14 +96,25 @@ func (c *routeCompiler) conditions() *conditions {
 
 // compile compiles the route. The result is of no use if the route has failed.
 func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
-	variants := c.variants(pluginsOf(c.view, c.service, c.route))
+	configs := pluginsOf(c.view, c.service, c.route)
+	variants := c.variants(configs)
 	all := variants[0].output
-	brought, problems := clustersOf(all)
+	c.warnings = append(c.warnings, all.Warnings...)
+	brought, problems := clustersOf(c.view.Level(), all, c.meter, c.key)
 	c.problems = append(c.problems, problems...)
+	reads := slices.Concat(c.checkConditions(configs), c.checkRewrites(configs), c.checkCombinations(configs, all))
 	if c.failed() {
 		return compiledRoute{}
 	}
-	return compiledRoute{c.place(variants, conditions), append(c.resources, brought...), all.Parts, all.Skipped}
+	placements := c.place(variants, conditions)
+	// Each route reads the plugins that it inherits, even those that compile to little.
+	var inherited int64
+	for _, p := range configs {
+		if p.Origin != c.key {
+			inherited += int64(proto.Size(p.Config))
+		}
+	}
+	return compiledRoute{placedRoute{placements, max(c.size, inherited)}, append(c.resources, brought...), append(all.Parts, reads...), all.Skipped}
 }
 
 // listenersOf lists the listeners whose requests a route takes, none for all.
@@ -153,11 +188,16 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 	if owner.Kind == musterv1.Kind_KIND_UPSTREAM {
 		cluster, path = upstreamCluster(owner.ID), ""
 	}
+	c.warnings = append(c.warnings, upstreamDifferences(c.view.Level(), up, owner, path, output)...)
+	c.checkReadTimeout(up, owner, path)
+	if output.Tuning.Cookie != nil && (up.GetType() != "chash" || up.GetHashOn() != "cookie") {
+		c.problem("plugins.affinity-cookie", resource.CodeConflict, "the upstream does not choose its nodes by a cookie", "give it type: chash, hash_on: cookie, and the cookie's name as key")
+	}
 	connect := seconds(c.route.GetTimeout().GetConnect(), connectTimeout(up))
 	if cluster != "" && connect == connectTimeout(up) && output.Tuning == (plugin.Tuning{}) {
 		return up, cluster, nil
 	}
-	resources, problems := clusterOf(routeCluster(c.route.GetId()), path, up, connect, output.Tuning)
+	resources, problems := clusterOf(c.view.Level(), routeCluster(c.route.GetId()), path, up, connect, output.Tuning)
 	for _, p := range problems {
 		p.Object = owner
 		c.problems = append(c.problems, p)
@@ -188,8 +228,8 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	}
 	if c.route.GetEnableWebsocket() || c.route.EnableWebsocket == nil && c.service.GetEnableWebsocket() {
 		action.UpgradeConfigs = []*routev3.RouteAction_UpgradeConfig{{UpgradeType: "websocket"}}
-		if o.PerFilter[plugin.BodyLimit] != nil {
-			c.problem("enable_websocket", resource.CodeConflict, "client-control buffers the whole request, which is impossible for a WebSocket", "use a separate route without the plugin for WebSockets")
+		if o.MaxBody > 0 && c.view.Level() <= levels.Oldest { // servers of that level close the route
+			c.problem("enable_websocket", resource.CodeConflict, "client-control on a route for WebSockets needs level 3", "raise the group's level, or use a separate route without the plugin for WebSockets")
 		}
 	}
 	var tracing *routev3.Tracing
@@ -202,25 +242,30 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 		Action:                 &routev3.Route_Route{Route: action},
 		Metadata:               routeMetadata(c.service, c.route, o.Metadata),
 		TypedPerFilterConfig:   o.PerFilter,
-		RequestBodyBufferLimit: o.BodyBuffer,
+		RequestBodyBufferLimit: bodyBufferOf(up, o.BodyBuffer),
 		RequestHeadersToAdd:    append(retriesHeader(up), o.RequestHeaders...),
-		RequestHeadersToRemove: []string{wire.RouteKeyHeader},
+		RequestHeadersToRemove: append(removedByRoute(c.view.Level()), o.PrivateHeaders...),
 		ResponseHeadersToAdd:   o.ResponseHeaders,
 	}
 }
 
 // answers are the routes that answer a route's requests in place of its upstream.
-func (c *routeCompiler) answers(route *routev3.Route, list []plugin.Answer) []*routev3.Route {
+func (c *routeCompiler) answers(route *routev3.Route, list []plugin.Answer, origins *plugin.Origins) []*routev3.Route {
 	var out []*routev3.Route
 	for _, a := range list {
+		c.expect(route)
 		one := proto.CloneOf(route)
 		one.Match.Headers = append(one.Match.Headers, a.Match...)
+		if a.Filters != nil {
+			one.TypedPerFilterConfig = a.Filters
+			delete(one.GetMetadata().GetFilterMetadata(), wire.CSRF) // its script needs no entry in the filters
+		}
 		if a.Path != "" {
 			one.Match.Headers = append(one.Match.Headers, c.pathWith(a.Path, "plugins.redirect.regex_uri[0]")...)
 		}
 		if a.Redirect != nil {
 			one.Action = &routev3.Route_Redirect{Redirect: a.Redirect}
-			out = append(out, one)
+			out = append(out, forOrigins(one, origins)...)
 			continue
 		}
 		response := &routev3.DirectResponseAction{Status: a.Status}
@@ -235,20 +280,35 @@ func (c *routeCompiler) answers(route *routev3.Route, list []plugin.Answer) []*r
 			}
 			one.ResponseHeadersToAdd = append(one.ResponseHeadersToAdd, headerOption(name, a.Headers[name], corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		}
-		out = append(out, one)
+		out = append(out, forOrigins(one, origins)...)
 	}
 	return out
 }
 
+// forOrigins returns a route that answers itself, after a copy with CORS headers for the allowed
+// origins, if any. Envoy's cors filter ignores such routes.
+func forOrigins(route *routev3.Route, origins *plugin.Origins) []*routev3.Route {
+	if origins == nil {
+		return []*routev3.Route{route}
+	}
+	allowed := proto.CloneOf(route)
+	allowed.Match.Headers = append(allowed.Match.Headers, origins.Match)
+	allowed.ResponseHeadersToAdd = append(allowed.ResponseHeadersToAdd, origins.Headers...)
+	return []*routev3.Route{allowed, route}
+}
+
 // preflight is the route for preflight requests to a route with conditions, which they need
 // not meet.
-func preflight(route *routev3.Route, filter string, p pattern, conditions *conditions) *routev3.Route {
+func preflight(route *routev3.Route, o *plugin.Output, p pattern, conditions *conditions) *routev3.Route {
 	before := &routev3.Route{
 		Name:                 route.Name,
 		Match:                p.match(),
 		Action:               notFoundAction(), // the filter answers every one
 		Metadata:             route.Metadata,
-		TypedPerFilterConfig: map[string]*anypb.Any{filter: route.TypedPerFilterConfig[filter]},
+		TypedPerFilterConfig: map[string]*anypb.Any{o.Preflight: route.TypedPerFilterConfig[o.Preflight]},
+	}
+	if o.PreflightHeaders != "" {
+		before.TypedPerFilterConfig[o.PreflightHeaders] = o.PerFilter[o.PreflightHeaders]
 	}
 	conditions.preflight().apply(before.Match)
 	return before
@@ -288,29 +348,35 @@ func (c *routeCompiler) hosts() []string {
 // place makes a placement of each host and URI.
 func (c *routeCompiler) place(variants []variant, conditions *conditions) []*placement {
 	all := variants[0].output
-	once := len(c.route.GetUris()) == 1 && len(variants) == 1 && len(variants[0].list) == 1
+	choices := conditions.each()
+	once := len(c.route.GetUris()) == 1 && len(choices) == 1 && len(variants) == 1 && len(variants[0].list) == 1
 	var placements []*placement
 	for i, uri := range c.route.GetUris() {
 		p := parsePattern(trimmedPrefix(c.service), uri)
+		c.expected = 0
 		var routes []*routev3.Route
 		var problem string
-		for _, v := range variants {
-			var more []*routev3.Route
-			if more, problem = c.routes(v.list, p, conditions, v.output, once); problem != "" {
-				break
+		for _, one := range choices {
+			for _, v := range variants {
+				more, found := c.routes(v.list, p, one, v.output, once)
+				routes, problem = append(routes, more...), cmp.Or(problem, found)
 			}
-			routes = append(routes, more...)
 		}
 		if problem != "" {
 			c.problem(fmt.Sprintf("uris[%d]", i), resource.CodeUnsupported, problem, "")
 			continue
 		}
 		first := routes[0]
-		if all.Guards && p != (pattern{literal: "/"}) {
-			routes = append(routes, guard(p, conditions))
+		routes = append(c.unclearRoutes(p), routes...)
+		for _, one := range slices.Concat(choices, c.unclearConditions()) {
+			if all.Guards && p != (pattern{literal: "/"}) {
+				routes = append(routes, guard(p, one))
+			}
 		}
-		if conditions.n > 0 && all.Preflight != "" {
-			routes = append(routes, preflight(first, all.Preflight, p, conditions))
+		for _, one := range choices {
+			if conditions.n > 0 && all.Preflight != "" {
+				routes = append(routes, preflight(first, all, p, one))
+			}
 		}
 		placements = append(placements, c.placed(c.hosts(), p, c.route.GetPriority(), conditions, routes)...)
 	}
@@ -323,8 +389,11 @@ func (c *routeCompiler) placed(hosts []string, p pattern, priority int32, condit
 	if c.service != nil {
 		service = resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}
 	}
+	routes = c.spelled(routes)
 	body := encodedRoutes(routes...)
 	order := orderOf(p, priority, conditions.n, c.route.GetId())
+	c.count(len(body) + routeOverhead*len(routes))
+	c.count(len(hosts) * (placementOverhead + 2*len(order)))
 	placements := make([]*placement, len(hosts))
 	for i, h := range hosts {
 		one := &placement{
@@ -333,6 +402,7 @@ func (c *routeCompiler) placed(hosts []string, p pattern, priority int32, condit
 		}
 		if isWildcard(one.level) {
 			one.open = openBody(routes, one.level)
+			c.count(len(one.open))
 		}
 		placements[i] = one
 	}
@@ -368,10 +438,12 @@ func (c *routeCompiler) routes(list []alternative, p pattern, conditions *condit
 			}
 			a.apply(route.Match)
 			route.Match.Headers = slices.Concat(route.Match.Headers, r.when)
-			routes = append(routes, route)
+			c.expect(route)
+			routes = append(append(routes, unbuffered(route)...), route)
 		}
 	}
-	before := c.answers(routes[len(routes)-1], output.Answers)
+	last := routes[len(routes)-1]
+	before := append(c.tooLarge(last, output), c.answers(last, output.Answers, output.Origins)...)
 	if output.Answered() {
 		return before, ""
 	}
@@ -430,6 +502,9 @@ func openBody(routes []*routev3.Route, l level) []byte {
 // any.
 func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *conditions, rewrite plugin.Rewrite) string {
 	route.Match = p.match()
+	if route.Match.GetPath() == "/" { // Envoy merges a path of nothing but slashes into two
+		route.Match.PathSpecifier = &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: "//?"}}
+	}
 	conditions.apply(route.Match)
 	if traced := route.GetMetadata().GetFilterMetadata()[wire.TraceMetadata]; traced != nil {
 		traced.Fields[wire.TraceURI] = structpb.NewStringValue(p.String())

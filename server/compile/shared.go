@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -33,6 +35,9 @@ func (t *txn) ssl(key resource.Key, s *musterv1.Ssl) {
 			resources = append(resources, Resource{Key: Key{wire.SecretType, secret.GetName()}, Body: marshal(secret)})
 		}
 	}
+	if len(t.deletedSecrets(key)) > 0 {
+		resources = nil // data planes would refuse them, and keep the old key
+	}
 	t.own(key, resources)
 }
 
@@ -49,6 +54,7 @@ func realIPFormat(parts *iradix.Node[part]) string {
 // compileShared compiles resources that many objects share.
 func (t *txn) compileShared() {
 	t.checkUnique()
+	t.chooseKeyForm()
 	now, before := t.parts.Root(), t.from.parts.Root()
 	if t.ruleSet || len(t.stale) > 0 && (!slices.Equal(t.common(now), t.common(before)) || realIPFormat(now) != realIPFormat(before)) {
 		t.globalRules()
@@ -69,6 +75,7 @@ func (t *txn) compileShared() {
 		t.streamListeners(listeners, taken)
 	}
 	t.compileParts()
+	t.warnOfCounters()
 }
 
 // globalRules compiles all global rules into the route configuration. Of rules with the same
@@ -79,6 +86,7 @@ func (t *txn) globalRules() {
 	var headers []*corev3.HeaderValueOption
 	toUpstream := []*corev3.HeaderValueOption{resendHeader()}
 	var origins []resource.Key
+	var private []string
 	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
 		origins = append(origins, e.Key)
 		var configs []plugin.Configured
@@ -95,11 +103,13 @@ func (t *txn) globalRules() {
 		}
 		output, problems := t.plugins.Compile(e.Key, configs)
 		t.problem(e.Key, problems...)
+		t.warn(e.Key, output.Warnings)
 		t.fail(e.Key, withoutPlugin, output.Skipped)
 		plugin.AddFilters(perFilter, output.PerFilter)
 		toUpstream = append(toUpstream, output.RequestHeaders...)
 		headers = append(headers, output.ResponseHeaders...)
-		t.share(e.Key, output.Parts)
+		private = append(private, output.PrivateHeaders...)
+		t.share(e.Key, append(output.Parts, t.establishedByRule(e.Key, e.Served().GetGlobalRule())...))
 	}
 	if format := realIPFormat(t.parts.Root()); format != "" {
 		toUpstream = slices.Insert(toUpstream, 1, headerOption(realIP, format, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
@@ -107,12 +117,18 @@ func (t *txn) globalRules() {
 	for _, f := range t.common(t.parts.Root()) {
 		if perFilter[f.Name] == nil { // a global rule may have added its settings
 			perFilter[f.Name] = packed(f.Common)
-		} else if f.Name == wire.ExtensionFilter { // the steps add up
+		} else if f.Name == wire.ExtensionFilter || f.Name == wire.AccessFilter { // the steps add up
 			plugin.AddFilters(perFilter, map[string]*anypb.Any{f.Name: packed(f.Common)})
 		}
+		beside := f.Beside()
+		plugin.AddFilters(perFilter, beside.PerFilter)
+		private = append(private, beside.PrivateHeaders...)
 		if f.Name == plugin.RealIP {
 			toUpstream = append(toUpstream, headerOption(realIP, wire.RealClientFormat, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		}
+	}
+	if removedByRoute(t.view.Level()) == nil {
+		private = append(private, wire.RouteKeyHeader)
 	}
 	t.put(Resource{
 		Key:     Key{wire.RouteConfigurationType, RouteConfig},
@@ -123,7 +139,7 @@ func (t *txn) globalRules() {
 			VhostHeader:            wire.RouteKeyHeader,
 			TypedPerFilterConfig:   perFilter,
 			RequestHeadersToAdd:    toUpstream,
-			RequestHeadersToRemove: []string{wire.HostHeader, wire.PathHeader, wire.LoginHeader, wire.ReturnHeader, wire.ClientHeader, wire.TokenHeader, wire.AskHeader, wire.RandomHeader},
+			RequestHeadersToRemove: append(private, wire.HostHeader, wire.PathHeader, wire.LoginHeader, openid.CookiesHeader, wire.ReturnHeader, wire.ClientHeader, wire.TokenHeader, wire.AskHeader, wire.RandomHeader, wire.ChunkedHeader),
 			ResponseHeadersToAdd:   headers,
 		}),
 	})
@@ -156,29 +172,35 @@ func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 		case resource.ForConnections(object):
 			continue
 		case object.GetProtocol() != ListenerHTTPS:
-			l = httpListener(object, settings, plain, seen)
+			l = httpListener(t.view.Level(), object, settings, plain, seen)
 		default:
 			offers := t.offersOf(object, offers)
-			if l = httpsListener(object, settings, encrypted, seen, offers); l == nil {
+			if l = httpsListener(t.view.Level(), object, settings, encrypted, seen, offers); l == nil {
 				continue
 			}
 			var ssls []resource.Key
 			for _, o := range offers {
-				if offered(object, o.ssl.GetId()) {
-					ssls = append(ssls, resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: o.ssl.GetId()})
-				}
+				ssls = append(ssls, resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: o.ssl.GetId()})
 			}
-			origins = append(ssls, origins...)
+			origins = append(slices.Compact(ssls), origins...)
 		}
-		resources = append(resources, Resource{Key: Key{wire.ListenerType, l.GetName()}, Body: marshal(l), Origins: origins})
+		for _, chain := range l.GetFilterChains() { // they share their filters until they are encoded
+			t.meter.planMessage(listenerKey(id), chain)
+		}
+		r := Resource{Key: Key{wire.ListenerType, l.GetName()}, Body: marshal(l), Origins: origins}
+		if r.Name == ListenerHTTPS {
+			r.expansion = min(expansionOf(l), maxListener)
+		}
+		resources = append(resources, r)
 	}
 	t.hold(resource.Key{Kind: musterv1.Kind_KIND_LISTENER}, resources)
 }
 
-// offer is a certificate object with those of its names that it serves.
+// offer is a certificate object with those of its names that it serves, none for the default.
 type offer struct {
-	ssl   *musterv1.Ssl
-	names []string
+	ssl     *musterv1.Ssl
+	names   []string
+	created uint64 // the ssl's first revision
 }
 
 // offers lists the certificates for listeners with TLS. Envoy takes a name only once: of several
@@ -206,11 +228,14 @@ func (t *txn) offers() []offer {
 				})
 				continue
 			}
-			taken[sni] = e.Key
-			own = append(own, sni)
+			if taken[sni] = e.Key; sni == defaultSNI {
+				out = append(out, offer{s, nil, e.Created})
+			} else {
+				own = append(own, sni)
+			}
 		}
 		if len(own) > 0 {
-			out = append(out, offer{s, own})
+			out = append(out, offer{s, own, e.Created})
 			if s.GetClient().GetCa() != "" {
 				demanding[s.GetId()] = own
 			}
@@ -227,7 +252,7 @@ func (t *txn) offers() []offer {
 			demanding[s.GetId()] = append(demanding[s.GetId()], name)
 		}
 	}
-	t.put(clientCertificates(taken, demanding))
+	t.put(clientCertificates(taken, demanding, t.meter))
 	return out
 }
 
@@ -286,6 +311,7 @@ func rawName(x *musterv1.XdsResource) string {
 // clashes reports raw messages under a name that is taken.
 func (t *txn) clashes(next *Compiled, k Key) {
 	_, compiled := next.out.Get(outKey(k))
+	compiled = compiled || k == Key{wire.ListenerType, wire.InternalTLS} && t.view.Level() > levels.Oldest // in the view for Envoys
 	var first *Resource
 	next.raw.Root().WalkPrefix(append(outKey(k), 0), func(_ []byte, r *Resource) bool {
 		switch {

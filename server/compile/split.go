@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -9,6 +10,8 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/proto"
 
+	levels "github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -51,7 +54,7 @@ func (c *routeCompiler) alternatives(o *plugin.Output) []alternative {
 		}
 		return c.template(up, cluster, o)
 	})
-	if len(o.Splits) > 0 && o.Tuning != (plugin.Tuning{}) {
+	if len(o.Splits) > 0 && o.Tuning != (plugin.Tuning{Cookie: o.Tuning.Cookie}) {
 		c.problem("plugins.traffic-split", resource.CodeConflict, "limit-conn and api-breaker support only one upstream", "use a separate route for each upstream")
 	}
 	for _, split := range o.Splits {
@@ -60,6 +63,7 @@ func (c *routeCompiler) alternatives(o *plugin.Output) []alternative {
 			whens = c.whens(split)
 		}
 		shares := c.shares(split, o, own)
+		c.meter.expect(c.key, routeOverhead*(int64(len(list))+int64(len(whens))*int64(len(shares))))
 		for _, when := range whens {
 			for _, a := range shares {
 				a.when = when
@@ -75,16 +79,34 @@ func (c *routeCompiler) alternatives(o *plugin.Output) []alternative {
 
 // whens translates the conditions of a split, of which one must hold.
 func (c *routeCompiler) whens(split plugin.Split) [][]*conditions {
-	out := make([][]*conditions, len(split.Match))
-	for i, vars := range split.Match {
+	var out [][]*conditions
+	for _, vars := range split.Match {
 		when := &conditions{}
-		out[i] = []*conditions{when}
-		for _, p := range when.addAll(vars.All) {
-			p.Object, p.Path = split.Origin, vars.Path+p.Path
-			c.problems = append(c.problems, p)
+		c.when(when, vars.All, split.Origin, vars.Path)
+		for _, one := range when.each() {
+			out = append(out, []*conditions{one})
 		}
 	}
 	return out
+}
+
+// splitUpstream returns the group's upstream with an id and its cluster, or else that of the route's service.
+func (c *routeCompiler) splitUpstream(id string) (*musterv1.Upstream, string) {
+	up, _ := upstreamOf(c.view, nil, id)
+	if named := c.serviceUpstream(id); up == nil && named != nil && c.view.Level() > levels.Oldest { // servers of that level close the route
+		return named, namedCluster(c.service.GetId(), id)
+	}
+	return up, upstreamCluster(id)
+}
+
+// serviceUpstream returns the upstream of the route's service with an id, or nil.
+func (c *routeCompiler) serviceUpstream(id string) *musterv1.Upstream {
+	for _, named := range c.service.GetUpstreams() {
+		if cmp.Or(named.GetId(), named.GetName()) == id {
+			return named
+		}
+	}
+	return nil
 }
 
 // shares makes a route for each upstream of a split.
@@ -102,35 +124,44 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 		if sum += uint64(to.Weight); sum < total {
 			a.below = uint32(max(1, sum*1e6/total))
 		}
-		switch up, _ := upstreamOf(c.view, nil, to.ID); {
+		switch up, cluster := c.splitUpstream(to.ID); {
 		case to.Upstream != nil:
 			a.route = c.template(to.Upstream.Upstream, to.Upstream.Cluster, o)
 		case to.ID == "":
 			a.route = own()
 		case up == nil:
+			hint := "create it, or refer to another"
+			if c.view.Level() == levels.Oldest && len(c.service.GetUpstreams()) > 0 {
+				hint += "; those of the service need level 3"
+			}
 			c.problems = append(c.problems, resource.Problem{
 				Object: split.Origin, Path: to.Path + ".upstream_id", Code: resource.CodeReference,
-				Message: "there is no upstream " + to.ID, Hint: "create it, or refer to another",
+				Message: "there is no upstream " + to.ID, Hint: hint,
 			})
 		default:
-			a.route = c.template(up, upstreamCluster(to.ID), o)
+			if cluster == upstreamCluster(to.ID) && c.serviceUpstream(to.ID) != nil {
+				c.warn(split.Origin, to.Path+".upstream_id", "the group's upstream "+to.ID+" takes precedence over that of the service", "give one of them another id")
+			}
+			a.route = c.template(up, cluster, o)
 		}
 		if a.route != nil && len(to.Add)+len(to.Remove) > 0 {
 			a.route = proto.CloneOf(a.route)
 			a.route.RequestHeadersToAdd = append(a.route.RequestHeadersToAdd, to.Add...)
 			a.route.RequestHeadersToRemove = append(a.route.RequestHeadersToRemove, to.Remove...)
 		}
+		c.expect(a.route)
 		out = append(out, a)
 	}
 	return out
 }
 
 // clustersOf compiles the upstreams that an object's own plugins need.
-func clustersOf(o *plugin.Output) ([]Resource, resource.Problems) {
+func clustersOf(at levels.Level, o *plugin.Output, m *meter, object resource.Key) ([]Resource, resource.Problems) {
 	var out []Resource
 	var problems resource.Problems
 	for _, u := range o.Upstreams {
-		resources, found := clusterOf(u.Cluster, u.Path, u.Upstream, connectTimeout(u.Upstream), u.Tuning)
+		resources, found := clusterOf(at, u.Cluster, u.Path, u.Upstream, connectTimeout(u.Upstream), u.Tuning)
+		m.planResources(object, resources)
 		out = append(out, resources...)
 		problems = append(problems, found...)
 	}

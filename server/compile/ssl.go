@@ -13,6 +13,9 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
+// defaultSNI is the name of the certificate for handshakes that no other name matches.
+const defaultSNI = "*"
+
 // Names of secrets. An ssl's further certificates count from 2.
 func sslSecret(id string) string { return "ssl/" + id }
 
@@ -91,10 +94,10 @@ func refuseSsl(s *musterv1.Ssl) resource.Problems {
 		})
 	}
 	for i, n := range s.GetSnis() {
-		if n == "*" {
+		if n == defaultSNI && (s.GetClient() != nil || ofListeners(s)) {
 			problems = append(problems, resource.Problem{
 				Path: "snis[" + strconv.Itoa(i) + "]", Code: resource.CodeUnsupported,
-				Message: "a certificate for all names is not supported", Hint: "specify a domain, such as *.example.com",
+				Message: "the default certificate must have the type server, and no client", Hint: "specify a domain, such as *.example.com",
 			})
 		}
 	}

@@ -30,7 +30,7 @@ func (t *txn) streamRoute(key resource.Key, r *musterv1.StreamRoute) {
 	var resources []Resource
 	if r.GetUpstream() != nil {
 		var problems resource.Problems
-		resources, problems = clusterOf(streamCluster(r.GetId()), "upstream", r.GetUpstream(), connectTimeout(r.GetUpstream()), noTuning)
+		resources, problems = clusterOf(t.view.Level(), streamCluster(r.GetId()), "upstream", r.GetUpstream(), connectTimeout(r.GetUpstream()), noTuning)
 		t.problem(key, problems...)
 	}
 	t.own(key, resources)
@@ -105,6 +105,7 @@ func (t *txn) streamChains(objects map[string]*musterv1.Listener, ports ports) [
 		if t.fail(e.Key, closedStream, append(causes, more...)) {
 			closed = append(closed, streamChain{e.Key, l, closedChain(r)})
 		} else {
+			t.meter.planMessage(e.Key, chain)
 			open = append(open, streamChain{e.Key, l, chain})
 		}
 	}
@@ -175,11 +176,19 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	if e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()}); found {
 		service = e.Served().GetService()
 	}
-	up, cluster := r.GetUpstream(), streamCluster(r.GetId())
+	up, shared := upstreamOf(t.view, r.GetUpstream(), r.GetUpstreamId())
+	cluster := streamCluster(r.GetId())
 	if up == nil {
-		up, cluster = service.GetUpstream(), serviceCluster(r.GetServiceId())
-		if up == nil {
-			return nil, nil, &resource.Problem{Code: resource.CodeRequired, Message: "neither the route nor its service has an upstream", Hint: "give one of them an upstream with nodes"}
+		up, shared = upstreamOf(t.view, service.GetUpstream(), service.GetUpstreamId())
+		cluster = serviceCluster(r.GetServiceId())
+	}
+	if up == nil {
+		return nil, nil, &resource.Problem{Code: resource.CodeRequired, Message: "neither the route nor its service has an upstream", Hint: "give one of them an upstream with nodes"}
+	}
+	if shared.ID != "" {
+		cluster = upstreamCluster(shared.ID)
+		if !slices.Contains([]string{"", "http", "tcp", "tls"}, up.GetScheme()) {
+			return nil, nil, unsupported("upstream_id", shared.String()+" has the scheme "+up.GetScheme()+", which is for HTTP requests", "use an upstream with the scheme tcp or tls")
 		}
 	}
 	if up.GetType() == "chash" {
@@ -199,10 +208,10 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 			StatPrefix:         "stream",
 			ClusterSpecifier:   &tcpproxyv3.TcpProxy_Cluster{Cluster: cluster},
 			IdleTimeout:        durationpb.New(idle),
-			MaxConnectAttempts: wrapperspb.UInt32(retriesOf(up) + 1),
+			MaxConnectAttempts: wrapperspb.UInt32(connectAttempts(up)),
 		})}}),
 	}
-	missing := t.missingClusters([]string{cluster}, nil)
+	missing := append(t.missingClusters([]string{cluster}, nil), t.obstacles(shared)...)
 	if r.GetTlsPassthrough() {
 		return chain, missing, nil
 	}
@@ -214,6 +223,11 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	context.CommonTlsContext.AlpnProtocols = nil
 	chain.TransportSocket = tlsSocketOf(context)
 	return chain, append(missing, t.sslProblems(ssl)...), nil
+}
+
+// connectAttempts does not grow with the nodes, because a changed filter chain drains its connections.
+func connectAttempts(u *musterv1.Upstream) uint32 {
+	return count(u.Retries, defaultRetries) + 1
 }
 
 // streamSsl returns the ssl that serves a server name, which is empty for all. It returns nil for plaintext.

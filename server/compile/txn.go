@@ -3,6 +3,7 @@ package compile
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -24,7 +25,7 @@ type txn struct {
 
 	tree    *treeTxn
 	after   tree
-	routes  *iradix.Txn[[]*placement]
+	routes  *iradix.Txn[placedRoute]
 	owned   *iradix.Txn[[]Key]
 	parts   *iradix.Txn[part]
 	partsOf *iradix.Txn[[]string]
@@ -44,37 +45,62 @@ type txn struct {
 	// the global rules, everything.
 	stale                             map[string]struct{}
 	listener, ruleSet, start, streams bool
+	// manyKeys is that of the result. It is set when all parts are known.
+	manyKeys bool
 
 	problems resource.Problems
+	warnings resource.Problems
 	faults   []fault
 	// checked holds the results of obstacles.
 	checked map[resource.Key]resource.Problems
+	// closedByRules is why all routes are closed, if they are.
+	closedByRules resource.Problems
+	// consumers says whether the consumers that were compiled are served, by username.
+	consumers map[string]bool
+
+	meter *meter
+	// stored is the size of the view's encoded objects.
+	stored int64
 }
 
 func (c *Compiled) txn(v state.View) *txn {
 	return &txn{
-		from: c, view: v, plugins: c.fixed.plugins,
+		from: c, view: v, plugins: c.fixed.plugins.AtLevel(v.Level()),
 		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(),
 		out: c.out.Txn(), raw: c.raw.Txn(),
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
-		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{},
+		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{}, consumers: map[string]bool{},
+		meter: &meter{size: c.usage.size}, stored: c.usage.stored,
 	}
 }
 
 // outKey is where an xDS resource stands; no name holds a NUL.
 func outKey(k Key) []byte { return []byte(k.TypeURL + "\x00" + k.Name) }
 
-// put sets a compiled resource.
+// put sets a compiled resource. An equal one stays, as it may share its body.
 func (t *txn) put(r Resource) {
-	t.out.Insert(outKey(r.Key), &r)
-	t.touched[r.Key] = &r
+	at := outKey(r.Key)
+	old, found := t.out.Get(at)
+	if found && string(old.Body) == string(r.Body) && reflect.DeepEqual(old, &r) {
+		t.touch(r.Key, old, old)
+		return
+	}
+	t.out.Insert(at, &r)
+	t.touch(r.Key, old, &r)
 }
 
 // drop removes a compiled resource.
 func (t *txn) drop(k Key) {
-	if _, found := t.out.Delete(outKey(k)); found {
-		t.touched[k] = nil
+	if old, found := t.out.Delete(outKey(k)); found {
+		t.touch(k, old, nil)
 	}
+}
+
+// touch records that a compiled resource was replaced. Either may be nil.
+func (t *txn) touch(k Key, before, after *Resource) {
+	t.meter.built -= t.touched[k].size() // if it is built twice
+	t.touched[k] = after
+	t.meter.replace(before.size(), after.size())
 }
 
 // own replaces the resources that only this object has.
@@ -101,7 +127,7 @@ func (t *txn) hold(object resource.Key, resources []Resource) {
 	}
 	if len(have) == 0 {
 		t.owned.Delete(at)
-	} else {
+	} else if !slices.Equal(have, had) {
 		t.owned.Insert(at, have)
 	}
 }
@@ -112,6 +138,16 @@ func (t *txn) problem(object resource.Key, problems ...resource.Problem) {
 			p.Object = object
 		}
 		t.problems = append(t.problems, p)
+	}
+}
+
+// warn keeps the warnings from compiling an object if the object, or the one with the plugin, has changed.
+func (t *txn) warn(object resource.Key, warnings resource.Problems) {
+	_, changed := t.changed[object]
+	for _, w := range warnings {
+		if _, ownerChanged := t.changed[w.Object]; changed || ownerChanged {
+			t.warnings = append(t.warnings, w)
+		}
 	}
 }
 
@@ -155,7 +191,7 @@ func (t *txn) object(key resource.Key) {
 	case musterv1.Kind_KIND_GLOBAL_RULE:
 		t.fail(key, withholds, t.obstacles(key))
 		t.ruleSet = true
-		t.share(key, nil) // those that there are get theirs again
+		t.share(key, t.establishedByRule(key, r.GetGlobalRule())) // those that there are get their other parts again
 	case musterv1.Kind_KIND_SETTINGS:
 		t.fail(key, withholds, t.obstacles(key))
 		t.share(key, collector(r.GetSettings()))
@@ -210,7 +246,7 @@ func (t *txn) service(key resource.Key, s *musterv1.Service) {
 
 // brought compiles the upstreams that an object's plugins need.
 func (t *txn) brought(key resource.Key, output *plugin.Output) []Resource {
-	resources, problems := clustersOf(output)
+	resources, problems := clustersOf(t.view.Level(), output, t.meter, key)
 	t.problem(key, problems...)
 	return resources
 }
@@ -220,7 +256,7 @@ func (t *txn) upstream(key resource.Key, u *musterv1.Upstream) {
 	var resources []Resource
 	if u != nil && len(t.obstacles(key)) == 0 {
 		var problems resource.Problems
-		resources, problems = clusterOf(upstreamCluster(key.ID), "", u, connectTimeout(u), plugin.Tuning{})
+		resources, problems = clusterOf(t.view.Level(), upstreamCluster(key.ID), "", u, connectTimeout(u), plugin.Tuning{})
 		t.problem(key, problems...)
 	}
 	t.own(key, resources)
@@ -233,6 +269,10 @@ func (t *txn) referrers(key resource.Key) {
 		switch e.Key.Kind {
 		case musterv1.Kind_KIND_ROUTE:
 			t.todo[e.Key.ID] = struct{}{}
+		case musterv1.Kind_KIND_STREAM_ROUTE:
+			t.streams = true
+		case musterv1.Kind_KIND_SERVICE:
+			t.streams = t.streams || e.Resource.GetService().GetType() == "stream"
 		case musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_UPSTREAM:
 			t.referrers(e.Key)
 		}
@@ -247,8 +287,9 @@ func (t *txn) referrers(key resource.Key) {
 func (t *txn) clusters(key resource.Key, s *musterv1.Service) []Resource {
 	var out []Resource
 	add := func(name, path string, u *musterv1.Upstream) {
-		resources, problems := clusterOf(name, path, u, connectTimeout(u), plugin.Tuning{})
+		resources, problems := clusterOf(t.view.Level(), name, path, u, connectTimeout(u), plugin.Tuning{})
 		t.problem(key, problems...)
+		t.meter.planResources(key, resources)
 		out = append(out, resources...)
 	}
 	if s.GetUpstream() != nil {
@@ -266,6 +307,7 @@ func (t *txn) clusters(key resource.Key, s *musterv1.Service) []Resource {
 
 // compileRoutes compiles the scheduled routes and edits the tree.
 func (t *txn) compileRoutes() {
+	t.scheduleReaders()
 	// In order, here and below: writing neighbours of the trees together takes a third less
 	// time.
 	for _, id := range slices.Sorted(maps.Keys(t.todo)) {
@@ -273,13 +315,14 @@ func (t *txn) compileRoutes() {
 		old, _ := t.routes.Get([]byte(id))
 		r := t.route(key)
 		t.own(key, r.resources)
-		t.place(old, r.placements)
+		t.place(old.placements, r.placements)
 		t.share(key, r.parts)
-		if len(r.placements) == 0 {
+		if r.size == 0 {
 			t.routes.Delete([]byte(id))
 		} else {
-			t.routes.Insert([]byte(id), r.placements)
+			t.routes.Insert([]byte(id), r.placedRoute)
 		}
+		t.meter.replace(old.size, r.size)
 	}
 }
 
@@ -289,7 +332,7 @@ func (t *txn) route(key resource.Key) compiledRoute {
 	if !found || !enabled(e.Served().GetRoute().Status) {
 		return compiledRoute{}
 	}
-	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: key}
+	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: key, index: t.parts, meter: t.meter}
 	if id := c.route.GetServiceId(); id != "" {
 		if s, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}); found {
 			c.service = s.Served().GetService()
@@ -300,12 +343,14 @@ func (t *txn) route(key resource.Key) compiledRoute {
 	conditions := c.conditions()
 	r := c.compile(conditions)
 	t.problem(key, c.problems...)
+	t.warn(key, c.warnings)
 	if len(t.obstacles(key)) > 0 {
 		conditions.n = unknownConditions
 	}
 	refused, _ := c.problems.Warnings()
-	if t.fail(key, closedRoute, slices.Concat(t.routeObstacles(c.service, c.route), refused, t.missingClusters(c.clusters, r.resources))) {
-		return compiledRoute{placements: c.closed(conditions)}
+	if t.fail(key, closedRoute, slices.Concat(t.routeObstacles(c.service, c.route), t.closedByRules, refused, t.missingClusters(c.clusters, r.resources))) {
+		placements := c.closed(conditions)
+		return compiledRoute{placedRoute: placedRoute{placements, c.size}}
 	}
 	t.fail(key, withoutPlugin, r.skipped)
 	return r
@@ -356,9 +401,11 @@ func (t *txn) compileTree() {
 // commit finds out what differs.
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
-		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), tree: t.after, routes: t.routes.CommitOnly(), owned: t.owned.CommitOnly(),
+		fixed: t.from.fixed, started: true, level: uint32(t.view.Level()), manyKeys: t.manyKeys,
+		tree: t.after, routes: t.routes.CommitOnly(), owned: t.owned.CommitOnly(),
 		parts: t.parts.CommitOnly(), partsOf: t.partsOf.CommitOnly(),
-		out: t.out.CommitOnly(), raw: t.raw.CommitOnly(), findings: &findings{},
+		out: t.out.CommitOnly(), raw: t.raw.CommitOnly(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
+		usage: usage{t.view, t.stored, t.meter.size, t.expansion()},
 	}
 	for _, key := range t.from.large {
 		if _, touched := t.touched[key]; !touched {
@@ -388,6 +435,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	slices.SortFunc(delta.Upsert, func(a, b Resource) int { return compareKeys(a.Key, b.Key) })
 	slices.SortFunc(delta.Remove, compareKeys)
 	next.faults, next.problems = t.settle()
+	next.warnings = sortedProblems(t.warnings)
 	return next, delta, t.caused(next.faults, next.problems)
 }
 
@@ -396,9 +444,9 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 // cannot be split.
 const MaxResource = 4<<20 - 128<<10
 
-// maxListener is how large listeners may be, which gRPC clients do not get. Those with TLS
-// have a filter chain of 10 KB for each ssl.
-const maxListener = 59 << 20
+// maxListener is how large listeners may be, which gRPC clients do not get. A filter chain with its
+// own filters takes 13 KB. The limit grows with the chain, so that 5,000 of them still fit.
+const maxListener = 66 << 20
 
 // isListener reports whether the resource is a listener of data planes other than gRPC clients.
 func (r *Resource) isListener() bool {
@@ -427,7 +475,7 @@ func (t *txn) tooLarge(before, after *Resource) {
 	}
 	hint := "make the object smaller, or spread such objects over several groups"
 	if after.isListener() {
-		hint = "a group can hold about 10,000 ssls: combine several certificates in one, or spread them over several groups"
+		hint = "a listener can hold about 5,000 ssls with filter chains of their own (docs/capacity.md): combine several certificates in one, or spread them over several groups"
 	}
 	problem := resource.Problem{
 		Code: resource.CodeInvalid,

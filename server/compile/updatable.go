@@ -12,6 +12,9 @@ import (
 // Envoy never starts such a subscription, and it crashes if a filter chain with that filter has
 // outlived an update of its listener, as those of TLS listeners do when a certificate is added.
 // Logins and the shards of API keys need subscriptions, so they come with new filter chains.
+//
+// Nor should an update replace a filter that has subscriptions. The last request that uses the old
+// filter frees them on its worker thread, and Envoy crashes if it updates one of them at that moment.
 
 // Prefixes of the parts of logins and of API keys.
 const (
@@ -29,7 +32,7 @@ func (t *txn) chains() (plain, encrypted []plugin.ChainFilter, origins []resourc
 		}
 	}
 	encrypted = slices.Clone(plain)
-	if !t.manyKeys() {
+	if !t.manyKeys {
 		for i, f := range encrypted {
 			if f.Name == plugin.KeyFilter || f.Name == plugin.GlobalPrefix+plugin.KeyFilter {
 				encrypted[i] = plugin.WithFewKeys(f.Name)
@@ -39,15 +42,24 @@ func (t *txn) chains() (plain, encrypted []plugin.ChainFilter, origins []resourc
 	return plain, encrypted, originsOf(logins)
 }
 
-// manyKeys reports whether the group's API keys are spread over shards.
-func (t *txn) manyKeys() bool { return exceedsFew(t.parts.Root(), keyParts) }
+// LeftShards reports whether the changes that led to c replace the filter that subscribes to the
+// shards of API keys. A view with KeyShards prevents that.
+func (c *Compiled) LeftShards() bool { return c.leftShards }
+
+// chooseKeyForm decides whether the group's API keys are spread over shards.
+func (t *txn) chooseKeyForm() {
+	t.manyKeys = t.view.KeyShards() || exceedsFew(t.parts.Root(), keyParts)
+	if t.manyKeys != t.from.manyKeys {
+		t.stale[plugin.KeyFilter] = struct{}{}
+	}
+}
 
 // chainsChanged reports whether the transaction changes what chains returns.
 func (t *txn) chainsChanged() bool {
 	if _, stale := t.stale[plugin.LoginFilter]; stale && !slices.EqualFunc(partsAt(t.parts.Root(), loginParts), partsAt(t.from.parts.Root(), loginParts), part.equal) {
 		return true
 	}
-	return t.keysChanged() && t.manyKeys() != exceedsFew(t.from.parts.Root(), keyParts)
+	return t.manyKeys != t.from.manyKeys
 }
 
 func (t *txn) keysChanged() bool {

@@ -1,9 +1,14 @@
 package compile
 
 import (
+	"maps"
 	"math/bits"
 	"slices"
 
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/internal/catalog"
+	levels "github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -53,6 +58,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 	}
 	slices.SortStableFunc(sets, func(a, b uint) int { return bits.OnesCount(b) - bits.OnesCount(a) })
 	var out []variant
+	var routes int64 // for each URI
 	for _, set := range sets {
 		var seen []plugin.Configured
 		for j, p := range configs {
@@ -62,10 +68,12 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 		}
 		output, problems := c.plugins.CompileRoute(c.service, c.route, seen)
 		c.problems = append(c.problems, problems...)
+		c.announce(output)
+		c.redirectEarly(output, seen)
 		list := c.alternatives(output)
 		combinations := [][]*conditions{nil}
 		for k, when := range whens {
-			if set&(1<<k) != 0 {
+			if set&(1<<k) != 0 && len(combinations) <= maxVariants {
 				combinations = withEach(combinations, when)
 			}
 		}
@@ -73,6 +81,8 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 			c.problem("plugins", resource.CodeUnsupported, "the plugins have too many alternatives in their vars", "use separate routes with their own vars")
 			return append(out, variant{output: output, list: list})
 		}
+		routes += int64(len(combinations) * len(list))
+		c.meter.expect(c.key, routeOverhead*routes)
 		for _, when := range combinations {
 			one := variant{output: output, list: slices.Clone(list)}
 			for j := range one.list {
@@ -82,6 +92,26 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 		}
 	}
 	return out
+}
+
+// redirectEarly keeps the plugins of APISIX's access phase from the requests that are redirected,
+// which it does in the phase before. Otherwise forward-auth would send a request that came without
+// TLS to its service.
+func (c *routeCompiler) redirectEarly(output *plugin.Output, configs []plugin.Configured) {
+	if len(output.Answers) == 0 || c.view.Level() <= levels.Oldest {
+		return
+	}
+	earlier := slices.DeleteFunc(slices.Clone(configs), func(p plugin.Configured) bool { return catalog.PluginNamed(p.Name).Phase == catalog.Access })
+	early := output
+	if len(earlier) < len(configs) {
+		early, _ = c.plugins.CompileRoute(c.service, c.route, earlier) // all of them were compiled for output
+		c.announce(early)
+	}
+	for i := range min(len(early.Answers), len(output.Answers)) {
+		output.Answers[i].Filters = map[string]*anypb.Any{}
+		maps.Copy(output.Answers[i].Filters, early.PerFilter)
+		plugin.SkipServices(output.Answers[i].Filters)
+	}
 }
 
 // withEach adds each of the conditions to each combination.
@@ -99,14 +129,14 @@ func withEach(combinations [][]*conditions, more []*conditions) [][]*conditions 
 func (c *routeCompiler) filter(p plugin.Configured) []*conditions {
 	var out []*conditions
 	for _, all := range p.When() {
+		if len(out) > maxVariants {
+			break // the route is refused
+		}
 		when := &conditions{}
 		for _, vars := range all {
-			for _, problem := range when.addAll(vars.All) {
-				problem.Object, problem.Path = p.Origin, "plugins."+p.Name+"."+vars.Path+problem.Path
-				c.problems = append(c.problems, problem)
-			}
+			c.when(when, vars.All, p.Origin, "plugins."+p.Name+"."+vars.Path)
 		}
-		out = append(out, when)
+		out = append(out, when.each()...)
 	}
 	return out
 }

@@ -3,7 +3,10 @@ package compile
 import (
 	"cmp"
 	"fmt"
+	"net/url"
+	"regexp"
 	"regexp/syntax"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -11,53 +14,36 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
 
-// addAll adds conditions that must all hold.
-func (c *conditions) addAll(vars []resource.Condition) resource.Problems {
-	var problems resource.Problems
-	for _, v := range vars {
-		switch v.Logic {
-		case "":
-			c.n++
-			p := c.add(v)
-			if p == nil || p.Warning {
-				c.vars = append(c.vars, v)
-			}
-			if p != nil {
-				problems = append(problems, *p)
-			}
-		case "AND":
-			problems = append(problems, c.addAll(v.All)...)
-		default:
-			c.n += len(v.All)
-			problems = append(problems, resource.Problem{
-				Path: v.Path + "[0]", Code: resource.CodeUnsupported,
-				Message: v.Logic + " is not supported: all of Envoy's route matchers must match",
-				Hint:    "use a separate route for each alternative",
-			})
-		}
+// operandPath is the path of a comparison's value; offset -1 gives that of its operator.
+func operandPath(v resource.Condition, offset int) string {
+	if v.Negated {
+		offset++
 	}
-	return problems
+	return fmt.Sprintf("%s[%d]", v.Path, 2+offset)
 }
 
-// add adds one comparison. If the problem is a warning, the comparison was added in the way of
-// level 1, which stored routes depend on.
-func (c *conditions) add(v resource.Condition) *resource.Problem {
-	at := 2
-	if v.Negated {
-		at = 3
-	}
-	valuePath := fmt.Sprintf("%s[%d]", v.Path, at)
-	negated := v.Negated
-	var m matcher
+// comparisonOf translates the operator and value of a comparison.
+func comparisonOf(v resource.Condition) (m matcher, negated bool, problem *resource.Problem) {
+	negated = v.Negated != (v.Op == "~=")
 	switch v.Op {
-	case "==":
-		m.values = []string{text(v.Value)}
-	case "~=":
-		m.values, negated = []string{text(v.Value)}, !negated
+	case "==", "~=":
+		// APISIX compares numerically with a number: 02 equals 2.
+		if n, is := v.Value.GetKind().(*structpb.Value_NumberValue); is && catalog.VariableNamed(v.Var).IsFamily() {
+			m.regex = numberPattern("==", n.NumberValue)
+		}
+		if m.numeric = m.regex != ""; !m.numeric {
+			m.values = []string{text(v.Value)}
+		}
+	case ">", ">=", "<", "<=":
+		bound, _ := strconv.ParseFloat(text(v.Value), 64) // ParseVars has checked it
+		if m.regex, m.numeric = numberPattern(v.Op, bound), true; m.regex == "" {
+			problem = unsupported(operandPath(v, 0), fmt.Sprintf("numbers with more than %d digits cannot be compared", maxDigits), "")
+		}
 	case "in":
 		for _, one := range v.Value.GetListValue().GetValues() {
 			m.values = append(m.values, text(one))
@@ -67,11 +53,34 @@ func (c *conditions) add(v resource.Condition) *resource.Problem {
 	case "~*":
 		m.regex = "(?i)" + v.Value.GetStringValue()
 	case "ipmatch":
-		return c.addIPMatch(v, valuePath, negated)
+		values := v.Value.GetListValue().GetValues()
+		if values == nil {
+			values = []*structpb.Value{v.Value}
+		}
+		addrs := make([]string, len(values))
+		for i, one := range values {
+			addrs[i] = one.GetStringValue()
+		}
+		regex, problems := addressesPattern(operandPath(v, 0), addrs)
+		if m.regex, m.entire = "^(?:"+regex+")$", regex; len(problems) > 0 {
+			problem = &problems[0]
+		}
 	default:
-		return unsupported(fmt.Sprintf("%s[%d]", v.Path, at-1), fmt.Sprintf("the operator %s is not supported by Envoy's route matchers", v.Op),
-			"supported operators are == ~= ~~ ~* in and, for remote_addr, ipmatch; all but ipmatch can be negated with !")
+		problem = unsupported(operandPath(v, -1), "the operator "+v.Op+" is not supported: it needs a list, which only variables of the request body are",
+			"use ~~ to search a value")
 	}
+	return m, negated, problem
+}
+
+// add adds one comparison, or with not its opposite. If the problem is a warning, it was added in
+// the way of level 1, which stored routes depend on.
+func (c *conditions) add(v resource.Condition, not bool) *resource.Problem {
+	valuePath := operandPath(v, 0)
+	m, negated, problem := comparisonOf(v)
+	if problem != nil {
+		return problem
+	}
+	negated = negated != not
 	var tolerated *resource.Problem
 	if re, err := syntax.Parse(m.regex, syntax.Perl); err == nil && needsCharacters(re) && v.Var != "uri" {
 		if bytewise, problem := m.inside(headerValue(), valuePath); problem == nil {
@@ -80,13 +89,25 @@ func (c *conditions) add(v resource.Condition) *resource.Problem {
 			tolerated, problem.Warning = problem, true
 		}
 	}
-	problem := c.compare(v, m, negated, valuePath)
+	if v.Var == "http_host" && slices.ContainsFunc(m.values, hasPort) {
+		tolerated = unsupported(valuePath, "never equals http_host, which is compared without its port", "remove the port, and compare server_port if it matters")
+		tolerated.Warning = true
+	}
+	problem = c.compare(v, m, negated, valuePath)
 	if re, err := syntax.Parse(m.regex, syntax.Perl); problem != nil && !problem.Warning && err == nil && m.values == nil {
 		m.regex = re.Simplify().String() // an anchor may be inside a redundant group
 		again := c.compare(v, m, negated, valuePath)
 		problem.Warning = again == nil || again.Warning
 	}
+	if problem == nil || problem.Warning {
+		c.addUnclear(v, m)
+		c.addUnreadable(v, m)
+	}
 	return cmp.Or(problem, tolerated)
+}
+
+func hasPort(host string) bool {
+	return strings.LastIndexByte(host, ':') > strings.LastIndexByte(host, ']')
 }
 
 func unsupported(path, message, hint string) *resource.Problem {
@@ -95,30 +116,105 @@ func unsupported(path, message, hint string) *resource.Problem {
 
 // compare adds a matcher for the variable of a comparison.
 func (c *conditions) compare(v resource.Condition, m matcher, negated bool, valuePath string) *resource.Problem {
-	switch name, value, _ := strings.Cut(v.Var, "_"); {
-	case name == "arg" && value != "":
-		return c.addQuery(value, m, negated, valuePath)
-	case name == "cookie" && value != "":
-		c.cookies = append(c.cookies, &routev3.CookieMatcher{Name: value, StringMatch: m.whole(), InvertMatch: negated})
-		return nil
-	case v.Var == "uri":
-		return c.addPath(m, negated, valuePath)
-	case v.Var == "server_port" && negated:
-		return unsupported(v.Path, "server_port cannot be negated: Envoy has no such matcher", "list the other ports with in")
-	case v.Var == "server_port":
-		c.inState(portKey, m.whole())
-		return nil
-	}
-	header, ok := headerOf(v.Var)
-	if !ok {
+	variable := catalog.VariableNamed(v.Var)
+	if !variable.UsableIn(catalog.InConditions) {
 		return unsupported(v.Path+"[0]", fmt.Sprintf("the variable %q cannot be matched by Envoy's routes", v.Var),
-			"supported variables are http_<header>, arg_<query parameter>, cookie_<name>, uri, request_uri, host, scheme, server_port and request_method, and remote_addr with ipmatch")
+			"supported variables are "+catalog.VariablesIn(catalog.InConditions))
 	}
-	if header == ":authority" {
+	switch variable.Name {
+	case "arg_":
+		return c.addQuery(variable.Param, m, negated, valuePath)
+	case "args", "query_string":
+		value, problem := m.inside(headerValue(), valuePath)
+		if problem == nil {
+			c.header(":path", matching(`[^?]*\?(?:`+value+`)`), negated)
+		}
+		return problem
+	case "cookie_":
+		c.cookies = append(c.cookies, &routev3.CookieMatcher{Name: variable.Param, StringMatch: m.whole(), InvertMatch: negated})
+	case "host", "http_host":
 		return c.addHost(m, negated, valuePath)
+	case "http_":
+		return c.addHeader(variable.Header(), m, negated, v.Path)
+	case "remote_addr":
+		c.header(externalAddress, m.whole(), negated)
+	case "server_port":
+		if negated {
+			return unsupported(v.Path, "server_port cannot be negated: Envoy has no such matcher", "list the other ports with in")
+		}
+		c.inState(portKey, m.whole())
+	case "uri":
+		return c.addPath(m, negated, valuePath)
+	default:
+		c.header(variable.Header(), m.whole(), negated)
 	}
-	c.header(header, m.whole(), negated)
 	return nil
+}
+
+// addHeader matches a header in any spelling. A missing one differs from the empty string, too.
+func (c *conditions) addHeader(name string, m matcher, negated bool, path string) *resource.Problem {
+	name = inAnySpelling(name)
+	if !negated || !m.matches("") {
+		c.header(name, m.whole(), negated)
+		return nil
+	}
+	present := &conditions{}
+	present.header(name, m.whole(), true)
+	return c.addChoice(path, present, &conditions{headers: []*routev3.HeaderMatcher{absent(name)}})
+}
+
+// addUnclear notes the requests for which APISIX could judge a comparison differently, because it
+// decodes what Envoy's matchers cannot. The route responds to them with 400: they could otherwise
+// bypass its plugins. Ordinary clients send none.
+func (c *conditions) addUnclear(v resource.Condition, m matcher) {
+	variable := catalog.VariableNamed(v.Var)
+	one := &conditions{}
+	switch {
+	case variable.Name == "arg_":
+		values := `[^&]*%(?:3[0-9]|[46][1-9A-Fa-f]|[57][0-9Aa])[^&]*` // an escaped letter or digit
+		if m.numeric {
+			// Both are constant, and have anchors at their ends only.
+			other, _ := queryValue().within(otherNumber)
+			padded, _ := queryValue().within(`(?i)^[0-9a-fx.+-]*(?:[0-9.]\+|\+[+-]|%2[0bde]|%0[9a-d])(?:[0-9a-fx.+-]|%[02].)*$`)
+			values += "|" + other + "|" + padded
+		}
+		name := variable.Param
+		one.header(":path", matching(`[^?]*\?(?:.*&)?(?:`+written([]string{name})+`=(?:`+values+`)|`+disguised(name)+`=[^&]*)(?:&.*)?`), false)
+	case m.numeric && variable.IsFamily():
+		one.compare(v, matcher{regex: otherNumber}, false, "") // any regex can be matched in a header or cookie
+	default:
+		return
+	}
+	c.unclear = append(c.unclear, one)
+}
+
+// addUnreadable adds to the unclear requests those in which a regular expression would have to read
+// text that is not UTF-8. Envoy 1.37 finds nothing in such text; other data planes match bytes.
+func (c *conditions) addUnreadable(v resource.Condition, m matcher) {
+	const anything = `(?s:.*)`
+	one := &conditions{}
+	switch variable := catalog.VariableNamed(v.Var); {
+	case variable.Name == "arg_" || variable.Name == "uri" || variable.Name == "args" || variable.Name == "query_string" || variable.Name == "request_uri":
+		one.header(":path", matching(anything), true)
+	case m.regex == "" || m.numeric:
+		return
+	case variable.Name == "cookie_":
+		one.header("cookie", matching(anything), true)
+		one.cookies = []*routev3.CookieMatcher{{Name: variable.Param, StringMatch: matching(anything), InvertMatch: true}}
+	case variable.Name == "http_":
+		one.header(inAnySpelling(variable.Header()), matching(anything), true)
+	default:
+		return
+	}
+	c.unclear = append(c.unclear, one)
+}
+
+// inAnySpelling returns the name by which conditions match all spellings of a header.
+func inAnySpelling(header string) string {
+	if len(catalog.Spellings(header)) > 1 {
+		return anySpelling + header
+	}
+	return header
 }
 
 // inState adds a matcher of what the listener noted about the connection.
@@ -136,27 +232,6 @@ func (c *conditions) header(name string, m *matcherv3.StringMatcher, negated boo
 	})
 }
 
-func (c *conditions) addIPMatch(v resource.Condition, valuePath string, negated bool) *resource.Problem {
-	if v.Var != "remote_addr" || negated {
-		return &resource.Problem{
-			Path: v.Path, Code: resource.CodeUnsupported,
-			Message: "ipmatch is supported only for remote_addr, and cannot be negated", Hint: "use the blacklist of the plugin ip-restriction",
-		}
-	}
-	values := v.Value.GetListValue().GetValues()
-	if values == nil {
-		values = []*structpb.Value{v.Value}
-	}
-	addrs := make([]string, len(values))
-	for i, one := range values {
-		addrs[i] = one.GetStringValue()
-	}
-	if problems := c.addAddresses(valuePath, addrs); len(problems) > 0 {
-		return &problems[0]
-	}
-	return nil
-}
-
 // text is a scalar as a request carries it.
 func text(v *structpb.Value) string {
 	switch k := v.GetKind().(type) {
@@ -170,32 +245,22 @@ func text(v *structpb.Value) string {
 	return ""
 }
 
-// headerOf returns the header with the value of one of nginx's variables.
-func headerOf(variable string) (string, bool) {
-	switch variable {
-	case "host", "http_host":
-		return ":authority", true
-	case "request_method":
-		return ":method", true
-	case "scheme":
-		return "x-forwarded-proto", true
-	case "request_uri":
-		return ":path", true
-	}
-	name, found := strings.CutPrefix(variable, "http_")
-	if !found || name == "" {
-		return "", false
-	}
-	return strings.ReplaceAll(lower(name), "_", "-"), true
-}
-
 // addQuery matches a query parameter. Envoy has no inverted query matcher, so a negated
 // condition searches the whole path.
 func (c *conditions) addQuery(name string, m matcher, negated bool, valuePath string) *resource.Problem {
-	if !negated {
+	in := decodedQueryValue()
+	if m.numeric || strings.Contains(m.regex, "%") { // with a % it may be written for the raw text, as level 2 matched it
+		in = queryValue()
+	}
+	value, problem := m.inside(in, valuePath)
+	if _, raw := m.inside(queryValue(), valuePath); negated && raw != nil { // servers of level 2 refuse it
+		return raw
+	}
+	// Envoy compares a parameter's name with its raw text, and clients may escape brackets.
+	if !negated && (problem != nil || url.QueryEscape(name) == name) {
 		match := m.whole()
-		if forms := written(m.values); m.values != nil && forms != alternatives(m.values) {
-			match = matching(forms)
+		if problem == nil && (m.values == nil || value != alternatives(m.values)) {
+			match = matching(value)
 		}
 		c.query = append(c.query, &routev3.QueryParameterMatcher{
 			Name:                         name,
@@ -203,14 +268,13 @@ func (c *conditions) addQuery(name string, m matcher, negated bool, valuePath st
 		})
 		return nil
 	}
-	value, problem := m.inside(queryValue(), valuePath)
 	if problem == nil {
 		c.headers = append(c.headers, &routev3.HeaderMatcher{
 			Name: ":path",
 			HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{
-				StringMatch: matching(`[^?]*\?(?:.*&)?` + written([]string{name}) + `=(?:` + value + `)(?:&.*)?`),
+				StringMatch: matching(`[^?]*\?` + beforeFirst(name) + written([]string{name}) + `=(?:` + value + `)(?:&.*)?`),
 			},
-			InvertMatch: true,
+			InvertMatch: negated,
 		})
 	}
 	return problem
@@ -240,6 +304,10 @@ func (c *conditions) addPath(m matcher, negated bool, valuePath string) *resourc
 		default:
 			value += "|" + escaped
 		}
+	}
+	// Envoy merges a path of nothing but slashes into two.
+	if re, err := regexp.Compile(`^(?:` + value + `)$`); err == nil && re.MatchString("/") && !re.MatchString("//") {
+		value += "|//"
 	}
 	if problem == nil || problem.Warning {
 		c.header(":path", matching(`(?:`+value+`)(?:\?.*)?`), negated)

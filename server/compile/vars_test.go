@@ -52,6 +52,8 @@ func TestConditions_URI(t *testing.T) {
 		{"==", "/a", "/a", true},
 		{"==", "/a", "/a?x=1", true},
 		{"==", "/a", "/ab", false},
+		{"==", "/", "//", true},
+		{"~~", "^/$", "//?x", true},
 		{"==", "/a.c", "/abc", false},
 		{"==", "/a b/é", "/a%20b/%C3%A9?x=1", true},
 		{"==", "/a%20b", "/a%20b", true},

@@ -56,6 +56,7 @@ type virtualHost struct {
 	origins  []resource.Key
 	seen     map[resource.Key]struct{}
 	shadow   shadow
+	hidden   int
 }
 
 func newVirtualHost(name string, notFound []byte, size, routes int, domains ...string) *virtualHost {
@@ -86,6 +87,7 @@ func encodedRoutes(routes ...*routev3.Route) []byte {
 // add appends a placement, encoded as body, unless earlier ones take all its requests.
 func (v *virtualHost) add(p *placement, body []byte) {
 	if v.shadow.hides(p.pattern) {
+		v.hidden++
 		return
 	}
 	if !p.conditional {
@@ -110,7 +112,7 @@ func (v *virtualHost) finish() Resource {
 	if !v.shadow.hides(pattern{literal: "/"}) {
 		v.body = append(v.body, v.notFound...)
 	}
-	return Resource{Body: v.body, Origins: v.origins}
+	return Resource{Body: v.body, Origins: v.origins, hidden: v.hidden}
 }
 
 // shadow knows which patterns are hidden by routes without conditions. Placements are added

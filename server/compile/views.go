@@ -56,6 +56,8 @@ type ListenOptions struct {
 	// LogDir is the directory for the files of the plugin file-logger, as an absolute path.
 	// Without one they go to stdout.
 	LogDir string
+	// Traffic adds the loggers that count requests during rollouts.
+	Traffic bool
 }
 
 // NoIPv6 is the refusal of an Envoy that shall listen on all addresses of a machine without
@@ -90,14 +92,14 @@ func ListenerFor(base []byte, opts ListenOptions) ([]byte, error) {
 	if port != 0 {
 		socket.PortSpecifier = &corev3.SocketAddress_PortValue{PortValue: port}
 	}
-	if opts.LogDir != "" {
-		logToFiles(l, opts.LogDir)
+	if opts.LogDir != "" || opts.Traffic {
+		changeLoggers(l, opts)
 	}
 	return marshal(l), nil
 }
 
-// logToFiles gives the loggers that are named after files these files.
-func logToFiles(l *listenerv3.Listener, dir string) {
+// changeLoggers gives the loggers that are named after files these files, and adds those for rollouts.
+func changeLoggers(l *listenerv3.Listener, opts ListenOptions) {
 	done := map[string]*anypb.Any{} // equal connection managers are rewritten once
 	for _, chain := range l.GetFilterChains() {
 		for _, f := range chain.GetFilters() {
@@ -108,7 +110,10 @@ func logToFiles(l *listenerv3.Listener, dir string) {
 			}
 			if done[string(config.GetValue())] == nil {
 				done[string(config.GetValue())] = config
-				if config.UnmarshalTo(m) == nil && logsToFiles(m, dir) {
+				if config.UnmarshalTo(m) == nil && (opts.LogDir != "" && logsToFiles(m, opts.LogDir) || opts.Traffic) {
+					if opts.Traffic {
+						addTrafficLoggers(m)
+					}
 					done[string(config.GetValue())] = packed(m)
 				}
 			}

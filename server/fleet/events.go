@@ -18,7 +18,7 @@ var _ xds.Observer = (*Registry)(nil)
 // Connected implements xds.Observer.
 func (r *Registry) Connected(s *xds.Stream) {
 	if s.Relay {
-		return // RelayJoined records relays
+		return // RelayConnected records relays
 	}
 	now := r.cfg.Now()
 	g := r.find(s.Group)
@@ -50,33 +50,43 @@ func (r *Registry) Connected(s *xds.Stream) {
 		p.refusals = nil
 	}
 	// These came with a report; the data plane is connected here now.
-	p.hops, p.warnings = nil, nil
+	p.hops, p.warnings, p.agent = nil, nil, false
+	p.dependencies, p.hostname, p.health = nil, "", nil // reported again for each stream
+	p.stopped, p.certificate = false, Presented(s.Certificate, now)
 	if len(p.streams) < streamLimit {
 		p.streams = append(p.streams, &stream{id: s.ID, typeURL: s.TypeURL})
 	}
 	p.info, p.seen, p.server = s, now, r.cfg.Server
+	r.enroll(g, p)
 	r.markChanged(g, p)
 	g.wakeWaiters()
 }
 
+// Stopped records that a data plane closed a stream on purpose. Disconnected must follow.
+func (r *Registry) Stopped(s *xds.Stream) {
+	r.event(s, r.markChanged, func(_ *group, p *plane, _ *stream, _ time.Time) bool {
+		p.stopped = len(p.streams) == 1
+		return false
+	})
+}
+
 // Disconnected implements xds.Observer.
 func (r *Registry) Disconnected(s *xds.Stream, _ error) {
-	r.event(s, func(g *group, p *plane, _ *stream, now time.Time) bool {
+	r.event(s, r.markChanged, func(g *group, p *plane, _ *stream, now time.Time) bool {
 		p.removeStream(s.ID)
 		if p.live() {
 			return p.updateAcked()
 		}
 		g.live--
-		if len(g.planes)-g.live > r.cfg.RememberOffline+r.cfg.slack() {
-			g.removeExpired(now, r.cfg)
-		}
+		g.unenroll(p)
+		g.boundOffline(now, r.cfg)
 		return true
 	})
 }
 
 // Subscribed implements xds.Observer.
 func (r *Registry) Subscribed(s *xds.Stream, e xds.Subscribed) {
-	r.event(s, func(_ *group, p *plane, st *stream, _ time.Time) bool {
+	r.event(s, r.markProgressed, func(_ *group, p *plane, st *stream, _ time.Time) bool {
 		t := st.findOrAddType(e.TypeURL)
 		if t == nil {
 			return false
@@ -91,7 +101,7 @@ func (r *Registry) Subscribed(s *xds.Stream, e xds.Subscribed) {
 
 // Sent implements xds.Observer.
 func (r *Registry) Sent(s *xds.Stream, e xds.Sent) {
-	r.event(s, func(_ *group, p *plane, st *stream, _ time.Time) bool {
+	r.event(s, r.markProgressed, func(_ *group, p *plane, st *stream, _ time.Time) bool {
 		if t := st.findOrAddType(e.TypeURL); t != nil {
 			t.sent = e.To
 		}
@@ -101,7 +111,11 @@ func (r *Registry) Sent(s *xds.Stream, e xds.Sent) {
 
 // Acked implements xds.Observer.
 func (r *Registry) Acked(s *xds.Stream, e xds.Acked) {
-	r.event(s, func(_ *group, p *plane, st *stream, _ time.Time) bool {
+	mark := r.markProgressed
+	if len(e.Cleared) > 0 {
+		mark = r.markChanged
+	}
+	r.event(s, mark, func(_ *group, p *plane, st *stream, _ time.Time) bool {
 		t := st.findOrAddType(e.TypeURL)
 		if t == nil {
 			return false
@@ -118,7 +132,7 @@ func (r *Registry) Acked(s *xds.Stream, e xds.Acked) {
 
 // Cleared implements xds.Observer.
 func (r *Registry) Cleared(s *xds.Stream, e xds.Cleared) {
-	r.event(s, func(_ *group, p *plane, _ *stream, _ time.Time) (changed bool) {
+	r.event(s, r.markChanged, func(_ *group, p *plane, _ *stream, _ time.Time) (changed bool) {
 		for _, name := range e.Names {
 			changed = p.removeRefusal(e.TypeURL, name) || changed
 		}
@@ -128,7 +142,7 @@ func (r *Registry) Cleared(s *xds.Stream, e xds.Cleared) {
 
 // Synced implements xds.Observer.
 func (r *Registry) Synced(s *xds.Stream, v Version) {
-	r.event(s, func(_ *group, p *plane, st *stream, _ time.Time) bool {
+	r.event(s, r.markProgressed, func(_ *group, p *plane, st *stream, _ time.Time) bool {
 		for i := range st.types {
 			st.types[i].acknowledge(v)
 		}
@@ -139,7 +153,7 @@ func (r *Registry) Synced(s *xds.Stream, v Version) {
 
 // Ahead implements xds.Observer.
 func (r *Registry) Ahead(s *xds.Stream, v Version) {
-	r.event(s, func(_ *group, p *plane, _ *stream, _ time.Time) bool {
+	r.event(s, r.markChanged, func(_ *group, p *plane, _ *stream, _ time.Time) bool {
 		p.ahead = v
 		return true
 	})
@@ -160,9 +174,9 @@ func (r *Registry) Nacked(s *xds.Stream, e xds.Nacked) {
 	// TraceRefusal is called without the lock.
 	msgs := make([]*musterv1.Refusal, len(e.Refused))
 	for i, x := range e.Refused {
-		msgs[i] = r.newRefusal(s.Group, e, x)
+		msgs[i] = r.newRefusal(s.Group, s.Node, e, x)
 	}
-	r.event(s, func(_ *group, p *plane, st *stream, now time.Time) bool {
+	r.event(s, r.markChanged, func(_ *group, p *plane, st *stream, now time.Time) bool {
 		for i, m := range msgs {
 			m.At = timestamppb.New(now)
 			p.addRefusal(refusal{typeURL: e.TypeURL, name: e.Refused[i].Name, stream: st.id, msg: m})
@@ -171,7 +185,7 @@ func (r *Registry) Nacked(s *xds.Stream, e xds.Nacked) {
 	})
 }
 
-func (r *Registry) newRefusal(groupID string, e xds.Nacked, x xds.Refused) *musterv1.Refusal {
+func (r *Registry) newRefusal(groupID, node string, e xds.Nacked, x xds.Refused) *musterv1.Refusal {
 	detail := x.Detail
 	if detail == "" {
 		detail = e.Detail
@@ -183,18 +197,18 @@ func (r *Registry) newRefusal(groupID string, e xds.Nacked, x xds.Refused) *must
 		Revision:       x.Rev,
 		ServingVersion: x.Serving,
 	}
-	r.trace(groupID, m, x.Origins)
+	r.trace(groupID, node, m, x.Origins)
 	m.ResourceName = xds.Printable(m.GetResourceName(), nameLimit)
 	return m
 }
 
 // trace adds the objects behind a refusal, and the revision that changed them. origins are the
 // objects that are known already.
-func (r *Registry) trace(groupID string, m *musterv1.Refusal, origins []resource.Key) {
-	if r.cfg.TraceRefusal != nil {
+func (r *Registry) trace(groupID, node string, m *musterv1.Refusal, origins []resource.Key) {
+	if r.cfg.TraceRefusalOf != nil {
 		// The objects have the exact revision and author. The revision of the resource may be
 		// that of this server's start.
-		if described, rev, ok := r.cfg.TraceRefusal(groupID, m); ok {
+		if described, rev, ok := r.cfg.TraceRefusalOf(groupID, node, m); ok {
 			m.Author, m.Revision, origins = rev.GetAuthor(), rev.GetRevision(), described
 		}
 	}
@@ -206,9 +220,9 @@ func (r *Registry) trace(groupID string, m *musterv1.Refusal, origins []resource
 	}
 }
 
-// event runs f with the group's lock if the stream is open. If f returns true, waiters check
-// their condition again.
-func (r *Registry) event(s *xds.Stream, f func(g *group, p *plane, st *stream, now time.Time) bool) {
+// event runs mark and f with the group's lock if the stream is open. If f returns true, waiters
+// check their condition again.
+func (r *Registry) event(s *xds.Stream, mark func(*group, *plane), f func(g *group, p *plane, st *stream, now time.Time) bool) {
 	g := r.find(s.Group)
 	if g == nil {
 		return
@@ -225,7 +239,7 @@ func (r *Registry) event(s *xds.Stream, f func(g *group, p *plane, st *stream, n
 		return
 	}
 	p.seen = now
-	r.markChanged(g, p)
+	mark(g, p)
 	if f(g, p, st, now) {
 		g.wakeWaiters()
 	}

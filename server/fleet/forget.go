@@ -17,20 +17,58 @@ type planeKey struct{ group, id string }
 // no server or relay that still has them adds them again.
 const forgottenLimit = 200
 
-// Forget removes a data plane unless it is connected.
+// These ids stand for many data planes in a removal. No data plane has them, and older servers
+// pass them on.
+const (
+	everyStopped = "*stopped"
+	everyOffline = "*offline"
+)
+
+// Forget removes a data plane, with its agent, or a relay from a group, unless it is connected.
 func (r *Registry) Forget(groupID, id string) (known, connected bool) {
-	g := r.find(groupID)
-	if g == nil {
-		return false, false
+	for _, p := range r.List(groupID, ListOptions{IDs: []string{id}}) {
+		known, connected = true, p.GetState() != offline
 	}
-	g.mu.Lock()
-	p := g.find(id)
-	known, connected = p != nil, p != nil && p.live()
-	g.mu.Unlock()
+	if !known {
+		for _, x := range r.Relays(groupID) {
+			if x.GetId() == id {
+				known, connected = true, connected || x.GetConnected()
+			}
+		}
+	}
 	if known && !connected {
-		r.MergeForgotten([]*musterv1.DataPlane{{Group: groupID, Id: id, LastSeen: timestamppb.New(r.cfg.Now())}})
+		r.forget(groupID, id)
 	}
 	return known, connected
+}
+
+// ForgetOffline removes the offline data planes and relays of a group, or only those that stopped
+// cleanly, and returns their number.
+func (r *Registry) ForgetOffline(groupID string, onlyStopped bool) (removed int) {
+	before := r.listedIDs(groupID)
+	if onlyStopped {
+		r.forget(groupID, everyStopped)
+	} else {
+		r.forget(groupID, everyOffline)
+	}
+	after := r.listedIDs(groupID)
+	maps.DeleteFunc(before, func(id string, _ bool) bool { return after[id] })
+	return len(before)
+}
+
+func (r *Registry) listedIDs(groupID string) map[string]bool {
+	ids := map[string]bool{}
+	for _, p := range r.List(groupID, ListOptions{}) {
+		ids[p.GetId()] = true
+	}
+	for _, x := range r.Relays(groupID) {
+		ids[x.GetId()] = true
+	}
+	return ids
+}
+
+func (r *Registry) forget(groupID, id string) {
+	r.MergeForgotten([]*musterv1.DataPlane{{Group: groupID, Id: id, LastSeen: timestamppb.New(r.cfg.Now())}})
 }
 
 // Forgotten returns the data planes that operators removed, for the other servers, with the
@@ -53,6 +91,8 @@ func (r *Registry) MergeForgotten(planes []*musterv1.DataPlane) {
 		fresh := r.forgotten[key].Before(at)
 		if fresh {
 			r.forgotten[key] = at
+			r.relays.sweepBy(time.Time{})
+			r.seq.Add(1)
 			if len(r.forgotten) > forgottenLimit {
 				delete(r.forgotten, oldest(r.forgotten))
 			}
@@ -74,18 +114,33 @@ func oldest(of map[planeKey]time.Time) planeKey {
 func (r *Registry) isForgotten(m *musterv1.DataPlane) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	at, ok := r.forgotten[planeKey{m.GetGroup(), m.GetId()}]
-	return ok && m.GetState() == offline && !m.GetLastSeen().AsTime().After(at)
+	return m.GetState() == offline && r.forgot(m.GetGroup(), m.GetId(), m.GetOfflineReason() == reasonStopped, m.GetLastSeen().AsTime())
 }
 
-// removeOffline removes all reports of a data plane that was not seen since a time.
+// forgot reports whether an offline data plane or relay was removed after it was last seen. The
+// caller holds r.mu.
+func (r *Registry) forgot(group, id string, stopped bool, seen time.Time) bool {
+	removed := func(id string) bool {
+		at, ok := r.forgotten[planeKey{group, id}]
+		return ok && !seen.After(at)
+	}
+	return removed(id) || removed(everyOffline) || stopped && removed(everyStopped)
+}
+
+// removeOffline removes all reports of the data planes that id stands for and that were not seen
+// since a time.
 func (g *group) removeOffline(id string, since time.Time) {
+	best := maps.Clone(g.all())
 	all := append(slices.Collect(maps.Values(g.viaRelays)), g.planes)
 	for _, planes := range append(all, slices.Collect(maps.Values(g.remote))...) {
-		if p := planes[id]; p != nil && !p.live() && !p.seen.After(since) {
-			delete(planes, id)
-			if p.element != nil {
-				g.changes.Remove(p.element)
+		for _, p := range planes {
+			// A data plane that stopped may also have older reports as lost.
+			meant := p.id == id || id == everyOffline || id == everyStopped && best[p.id].stopped
+			if meant && !p.live() && !p.seen.After(since) {
+				delete(planes, p.id)
+				if p.element != nil {
+					g.changes.Remove(p.element)
+				}
 			}
 		}
 	}

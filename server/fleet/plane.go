@@ -45,12 +45,23 @@ type plane struct {
 	info    *xds.Stream // the newest one
 	// elsewhere is set while it is connected to another server or a relay.
 	elsewhere bool
+	// stopped is set when it announced its stop, agent when the last hop is its own agent.
+	stopped, agent bool
+	certificate    *musterv1.ClientCertificate // immutable; nil when unknown
+	// dependencies are those that fail for it; immutable.
+	dependencies []*musterv1.FailingDependency
+	// hostname and health are what it reports about itself; health is immutable, and nil when unknown.
+	hostname string
+	health   *musterv1.UpstreamHealth
 	// warnings are set when another server reports the data plane.
 	warnings    []string
 	hops        []hop         // the relays between the server and the data plane
 	relayStream uint64        // the stream on which a relay last reported it
 	seq         uint64        // number of its last change
+	described   uint64        // number of its last change that was more than progress
 	element     *list.Element // in group.changes
+	roster      *roster       // nil while it is offline, or reported without a number
+	place       int           // in roster
 
 	lastTypes []typeState // of the last stream that ended, or as reported
 	refusals  []refusal   // by type URL and name
@@ -60,6 +71,7 @@ type plane struct {
 	ahead     Version
 	connected time.Time
 	seen      time.Time
+	ackedAt   time.Time // when acked last increased; zero when unknown
 }
 
 // stream is a live stream. Most data planes have one, of ADS; gRPC has one per target, Envoy
@@ -122,6 +134,14 @@ func (p *plane) state(g *group) musterv1.DataPlaneState {
 	default:
 		return stale
 	}
+}
+
+// offlineReason returns why the data plane is offline; unspecified if it is not.
+func (p *plane) offlineReason(g *group, rejected rejections) musterv1.OfflineReason {
+	if p.live() {
+		return musterv1.OfflineReason_OFFLINE_REASON_UNSPECIFIED
+	}
+	return rejected.reason(holderKey{false, g.id, p.id}, p.stopped, p.seen)
 }
 
 // startedUp reports whether the acknowledged version covers the whole configuration. A
@@ -211,6 +231,9 @@ func (p *plane) updateAcked() bool {
 			}
 		}
 	}
+	if before.Less(p.acked) {
+		p.ackedAt = p.seen
+	}
 	return before != p.acked
 }
 
@@ -255,7 +278,7 @@ func (p *plane) refusesContentOf(target Version) bool {
 // closesPort reports whether one of the group's own listeners was refused and the data plane
 // has no earlier version of it, for example because the port is in use.
 func (r refusal) closesPort() bool {
-	own := r.name == compile.ListenerHTTP || r.name == compile.ListenerHTTPS
+	own := r.name == compile.ListenerHTTP || r.name == compile.ListenerHTTPS || r.name == wire.InternalTLS
 	return r.typeURL == wire.ListenerType && own && r.msg.GetServingVersion() == ""
 }
 
@@ -275,9 +298,16 @@ func (p *plane) message(g *group, now time.Time, types bool) *musterv1.DataPlane
 		Address:        p.info.Address,
 		ConnectedAt:    stamp(p.connected),
 		LastSeen:       stamp(p.seen),
+		AckedAt:        stamp(p.ackedAt),
 		Server:         p.server,
 		Lag:            g.lag(p.acked, now),
 		Hops:           p.hopMessages(g, now),
+		OfflineReason:  p.offlineReason(g, nil),
+		Certificate:    p.certificate,
+		Agent:          p.agent,
+		Hostname:       p.hostname,
+		Labels:         p.info.Labels,
+		Stageable:      p.info.Stageable,
 	}
 	if n := len(m.Hops); n > 0 {
 		m.Relay = m.Hops[n-1].Relay
@@ -291,22 +321,29 @@ func (p *plane) message(g *group, now time.Time, types bool) *musterv1.DataPlane
 			aheadOfCluster, has, g.current))
 	}
 	if p.live() {
+		m.FailingDependencies = p.dependencies
 		m.Warnings = append(m.Warnings[:len(m.Warnings):len(m.Warnings)], vulnerabilities(p.info.UserAgent)...)
 	}
 	if !types {
 		return m
 	}
 	for _, t := range p.types() {
-		m.Types = append(m.Types, &musterv1.TypeStatus{
-			TypeUrl:       t.url,
-			State:         p.typeState(t, g.current),
-			AckedRevision: t.acked.Revision,
-			SentRevision:  t.sent.Revision,
-			Subscriptions: uint32(t.subscriptions),
-			Wildcard:      t.wildcard,
-		})
+		status := t.message()
+		status.State = p.typeState(t, g.current)
+		m.Types = append(m.Types, status)
 	}
 	return m
+}
+
+// message leaves out the state, which follows from the data plane and the group.
+func (t typeState) message() *musterv1.TypeStatus {
+	return &musterv1.TypeStatus{
+		TypeUrl:       t.url,
+		AckedRevision: t.acked.Revision,
+		SentRevision:  t.sent.Revision,
+		Subscriptions: uint32(t.subscriptions),
+		Wildcard:      t.wildcard,
+	}
 }
 
 const aheadOfCluster = "ahead of the control plane"

@@ -1,83 +1,49 @@
 package fleet
 
 import (
-	"cmp"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/dependency"
+	"github.com/musterhq/muster/internal/nodehealth"
+	"github.com/musterhq/muster/internal/nodelabel"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
 )
 
-// presenceBytes bounds one answer of Presence, which is one message.
-const presenceBytes = 1 << 20
-
-// Presence returns the data planes of this server and its relays that changed after since,
-// in the order of their changes, for another server. The next call passes until; 0 requests
-// all. more is true when the answer is cut and the next call should follow at once. The cost
-// is O(groups + changes).
+// Presence is Report without cohorts.
 func (r *Registry) Presence(since uint64) (planes []*musterv1.DataPlane, until uint64, more bool) {
-	r.expireRelays(r.cfg.Now())
-	// Read first: a change during this call is then reported twice, not missed.
-	until = r.seq.Load()
-	type change struct {
-		seq uint64
-		g   *group
-		p   *plane
-	}
-	var changes []change
-	for _, g := range r.allGroups() {
-		g.mu.Lock()
-		for e := g.changes.Back(); e != nil; e = e.Prev() {
-			p := e.Value.(*plane)
-			if p.seq <= since {
-				break
-			}
-			changes = append(changes, change{p.seq, g, p})
-		}
-		g.mu.Unlock()
-	}
-	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.seq, b.seq) })
-	now := r.cfg.Now()
-	size := 0
-	for i, c := range changes {
-		c.g.mu.Lock()
-		// It may have moved to another relay or to this server.
-		p := c.g.findLocal(c.p.id)
-		if p == nil {
-			p = c.p // removed meanwhile
-		}
-		m := p.message(c.g, now, true)
-		c.g.mu.Unlock()
-		planes = append(planes, m)
-		if size += proto.Size(m); size > presenceBytes && i < len(changes)-1 {
-			return planes, c.seq, true
-		}
-	}
-	return planes, until, false
+	report := r.Report(since, false)
+	return report.DataPlanes, report.Until, report.More
 }
 
-// MergePeer merges the data planes that another server reported. instance changes when that
-// server restarts, which invalidates its earlier reports. MergePeer returns false when it
-// skipped data planes, because this server does not have their group yet: the caller should
-// then request everything again.
+// MergePeer is MergePeerReport without cohorts.
 func (r *Registry) MergePeer(server, instance string, planes []*musterv1.DataPlane) (complete bool) {
+	complete, _ = r.MergePeerReport(server, instance, planes, nil)
+	return complete
+}
+
+// MergePeerReport merges the data planes that another server reported. instance changes when that
+// server restarts, which invalidates its earlier reports. complete is false when data planes were
+// skipped, because this server does not have their group yet: the caller should then request
+// everything again. unknown is for the other server's ReportSingly.
+func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.DataPlane, cohorts *musterv1.Cohorts) (complete bool, unknown []*musterv1.DataPlaneSet) {
+	from := reporter{server: server}
 	r.mu.Lock()
 	was, known := r.instances[server]
 	fresh := was != instance
-	r.instances[server] = instance
+	r.instances[server], r.heard[server] = instance, r.cfg.Now()
 	r.mu.Unlock()
 	if fresh {
 		for _, g := range r.allGroups() {
 			g.mu.Lock()
-			delete(g.remote, server)
+			g.removePeer(server)
 			g.mu.Unlock()
 		}
 	}
 	complete = !known || was != "" // an empty instance: Created removed earlier reports
-	for id, reported := range byGroup(planes) {
+	for id, reported := range splitReport(planes, cohorts) {
 		g := r.find(id)
 		if g == nil {
 			complete = false
@@ -89,16 +55,20 @@ func (r *Registry) MergePeer(server, instance string, planes []*musterv1.DataPla
 			of = map[string]*plane{}
 			g.remote[server] = of
 		}
-		for _, m := range reported {
+		r.mergeCohorts(g, from, reported.cohorts)
+		for _, m := range reported.planes {
 			if !g.isSameGroup(m) {
 				complete = false
 				continue
 			}
+			g.unenroll(of[m.GetId()])
 			if r.isForgotten(m) {
 				delete(of, m.GetId())
 				continue
 			}
-			of[m.GetId()] = planeOf(m, m.GetState() != offline)
+			p := planeOf(m, m.GetState() != offline)
+			of[p.id] = p
+			r.enrollReported(g, p, from, reported.numbers[m])
 			if m.GetState() == offline {
 				g.newlyOffline++
 			}
@@ -110,7 +80,15 @@ func (r *Registry) MergePeer(server, instance string, planes []*musterv1.DataPla
 		g.wakeWaiters()
 		g.mu.Unlock()
 	}
-	return complete
+	return complete, r.unknownMembers(from, cohorts.GetCohorts())
+}
+
+// removePeer removes the data planes that another server reported.
+func (g *group) removePeer(server string) {
+	for _, p := range g.remote[server] {
+		g.unenroll(p)
+	}
+	delete(g.remote, server)
 }
 
 // isSameGroup reports whether a data plane belongs to this group, not to a deleted one with
@@ -119,19 +97,28 @@ func (g *group) isSameGroup(m *musterv1.DataPlane) bool {
 	return m.GetGroupCreatedAt() == nil || g.created.IsZero() || m.GetGroupCreatedAt().AsTime().Equal(g.created)
 }
 
-// PeerLost marks the data planes of an unreachable server as offline.
+// PeerLost marks the data planes and relays of an unreachable server as offline. This server
+// remembers them from then on, as that one may never come back.
 func (r *Registry) PeerLost(server string) {
+	now := r.cfg.Now()
 	r.mu.Lock()
+	heard := r.heard[server]
+	r.relays.gone = append(r.relays.gone, disconnected(r.relays.ofPeers[server]...)...)
+	r.relays.sweepBy(now)
 	delete(r.instances, server) // request everything when it is back
+	delete(r.heard, server)
 	delete(r.relays.ofPeers, server)
+	delete(r.peerDependencies, server)
 	r.mu.Unlock()
+	r.seq.Add(1)
 	r.turnedAway.replace(source{id: server}, nil)
 	for _, g := range r.allGroups() {
 		g.mu.Lock()
 		for _, p := range g.remote[server] {
-			p.elsewhere = false
+			r.adopt(g, p, heard)
 		}
-		g.removeExpiredFrom(g.remote[server], r.cfg.Now(), r.cfg)
+		delete(g.remote, server)
+		g.removeExpired(now, r.cfg)
 		g.wakeWaiters()
 		g.mu.Unlock()
 	}
@@ -143,15 +130,18 @@ func (r *Registry) Waiting() bool { return r.waiting.Load() > 0 || r.upstreamWai
 // SetUpstreamWaiting records, at a relay, whether somebody waits at its upstream.
 func (r *Registry) SetUpstreamWaiting(is bool) { r.upstreamWaiting.Store(is) }
 
-// Export returns the data planes of this server and its relays, to save them on disk.
+// Export returns the data planes and relays below this server, to save them on disk.
 func (r *Registry) Export() *musterv1.RememberedFleet {
 	now := r.cfg.Now()
-	f := &musterv1.RememberedFleet{At: timestamppb.New(now)}
+	f := &musterv1.RememberedFleet{At: timestamppb.New(now), Relays: r.RelayStates()}
 	for _, g := range r.allGroups() {
 		g.mu.Lock()
 		for _, p := range g.local() {
 			m := p.message(g, now, false)
-			m.Refusals, m.Lag, m.Warnings = nil, nil, nil
+			m.Refusals, m.Lag, m.Warnings, m.FailingDependencies = nil, nil, nil, nil
+			if p.live() {
+				m.LastSeen = f.GetAt()
+			}
 			f.DataPlanes = append(f.DataPlanes, m)
 		}
 		g.mu.Unlock()
@@ -159,12 +149,18 @@ func (r *Registry) Export() *musterv1.RememberedFleet {
 	return f
 }
 
-// Changes returns a number that rises with every change of this server's data planes.
-func (r *Registry) Changes() uint64 { return r.seq.Load() }
+// Changes returns a number that rises with every change of this server's data planes and relays.
+func (r *Registry) Changes() uint64 {
+	r.expireRelays(r.cfg.Now())
+	return r.seq.Load()
+}
 
-// Import adds the data planes that an earlier process exported, as offline. It skips those
+// Import adds the data planes and relays that an earlier process exported, as offline. It skips those
 // that have reconnected, and those of groups that are not published.
 func (r *Registry) Import(f *musterv1.RememberedFleet) {
+	r.mu.Lock()
+	r.relays.gone = append(r.relays.gone, disconnected(f.GetRelays()...)...)
+	r.mu.Unlock()
 	for id, planes := range byGroup(f.GetDataPlanes()) {
 		g := r.find(id)
 		if g == nil {
@@ -194,20 +190,30 @@ func byGroup(planes []*musterv1.DataPlane) map[string][]*musterv1.DataPlane {
 // planeOf is the inverse of plane.message.
 func planeOf(m *musterv1.DataPlane, away bool) *plane {
 	p := &plane{
-		id:        m.GetId(),
-		server:    m.GetServer(),
-		elsewhere: away,
+		id:          m.GetId(),
+		server:      m.GetServer(),
+		elsewhere:   away,
+		stopped:     m.GetOfflineReason() == reasonStopped,
+		agent:       m.GetAgent(),
+		certificate: wellFormed(m.GetCertificate()),
+
+		dependencies: dependency.Sanitize(m.GetFailingDependencies()),
+		hostname:     xds.Printable(m.GetHostname(), hostnameLimit),
+		health:       nodehealth.Sanitize(m.GetUpstreamHealth()),
 
 		// The receiver adds these warnings itself.
 		warnings: slices.DeleteFunc(slices.Clone(m.GetWarnings()), func(w string) bool { return isAheadWarning(w) || isVulnerability(w) }),
 		hops:     hopsOf(m),
 		info: &xds.Stream{
 			Group: m.GetGroup(), Node: m.GetId(), UserAgent: xds.Printable(m.GetUserAgent(), 100), Protocol: m.GetProtocol(), Address: m.GetAddress(),
-			Level: m.GetLevel(),
+			Level: m.GetLevel(), Labels: nodelabel.Sanitize(m.GetLabels()), Stageable: m.GetStageable(),
 		},
 		acked:     Version{Epoch: m.GetEpoch(), Revision: m.GetRevision()},
 		connected: m.GetConnectedAt().AsTime(),
 		seen:      m.GetLastSeen().AsTime(),
+	}
+	if m.GetAckedAt() != nil {
+		p.ackedAt = m.GetAckedAt().AsTime()
 	}
 	for _, t := range m.GetTypes() {
 		p.lastTypes = append(p.lastTypes, typeState{

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/musterhq/muster/internal/dependency"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -29,6 +30,8 @@ type Config struct {
 	Now func() time.Time
 	// TraceRefusal may be nil. It is called without a lock and must not block.
 	TraceRefusal TraceRefusal
+	// TraceRefusalOf takes precedence. It also gets the data plane's id, which decides its side in a rollout.
+	TraceRefusalOf func(group, node string, refused *musterv1.Refusal) (objects []resource.Key, rev *musterv1.Revision, ok bool)
 	// Warnings returns which settings behind these listeners a proxyless gRPC client cannot
 	// honour. It may be nil. It is called with locks held and must not block.
 	Warnings func(group string, listeners []string) []string
@@ -37,10 +40,11 @@ type Config struct {
 	// plane, and the lag of those that were behind before this process started. It is called
 	// with locks held and must not block. A relay leaves it nil.
 	CommittedAt func(group string, v Version) (at time.Time, ok bool)
-	// RememberOffline bounds the offline data planes of a group; the oldest are removed
-	// first. Default 1000.
+	// RememberOffline bounds the offline data planes of a group; those that stopped cleanly,
+	// then the oldest, are removed first. Default 1000.
 	RememberOffline int
-	// ForgetAfter is how long an offline data plane is remembered. Default seven days.
+	// ForgetAfter is how long an offline data plane is remembered, or longer while its certificate
+	// is valid. Default seven days.
 	ForgetAfter time.Duration
 
 	// Deprecated: use TraceRefusal.
@@ -55,16 +59,21 @@ type Config struct {
 type Registry struct {
 	cfg             Config
 	seq             atomic.Uint64 // number of the last change of a data plane
-	waiting         atomic.Int64  // calls of Wait
-	upstreamWaiting atomic.Bool   // somebody waits at a relay's upstream
+	lastRoster      atomic.Uint64
+	waiting         atomic.Int64 // calls of Wait
+	upstreamWaiting atomic.Bool  // somebody waits at a relay's upstream
 
 	mu        sync.RWMutex
 	groups    map[string]*group
-	instances map[string]string // of the other servers; changes when one restarts
+	instances map[string]string    // of the other servers; changes when one restarts
+	heard     map[string]time.Time // when each of them last reported
 	relays    relays
 	forgotten map[planeKey]time.Time // when operators removed data planes
+	// peerDependencies are the failing dependencies of the other servers.
+	peerDependencies map[string][]*musterv1.FailingDependency
 
-	turnedAway turnedAway
+	turnedAway   turnedAway
+	dependencies *dependency.Tracker
 }
 
 // group holds one group's data planes.
@@ -80,7 +89,8 @@ type group struct {
 	planes   map[string]*plane // connected to this server, now or last
 	live     int               // those with a stream
 	changes  *list.List        // of *plane of this server and its relays, in the order of their changes
-	// viaRelays holds the data planes that relays of this server report, by relay and id.
+	// viaRelays holds the data planes that relays of this server report, by the relay's identity
+	// and id.
 	viaRelays map[string]map[string]*plane
 	// relayVersions holds the version that each relay serves, at any server.
 	relayVersions map[string]Version
@@ -89,11 +99,21 @@ type group struct {
 	newlyOffline int // reported offline by others since removeExpired
 	waiters      map[chan struct{}]struct{}
 	dropped      bool
+
+	rosters   map[uint64]*roster    // of this server and its relays, by id
+	reported  map[rosterKey]*roster // of relays and other servers
+	open      *roster               // for the next data plane that connects here; may be nil
+	nextPlace int                   // in open
 }
 
 // New returns an empty Registry.
 func New(cfg Config) *Registry {
 	cfg.useOldFields()
+	if cfg.TraceRefusalOf == nil && cfg.TraceRefusal != nil {
+		cfg.TraceRefusalOf = func(group, _ string, refused *musterv1.Refusal) ([]resource.Key, *musterv1.Revision, bool) {
+			return cfg.TraceRefusal(group, refused)
+		}
+	}
 	if cfg.RememberOffline == 0 {
 		cfg.RememberOffline = 1000
 	}
@@ -102,7 +122,10 @@ func New(cfg Config) *Registry {
 	}
 	return &Registry{
 		cfg: cfg, groups: map[string]*group{}, instances: map[string]string{}, forgotten: map[planeKey]time.Time{},
-		relays: relays{streams: map[string]relayStream{}, below: map[string]*relay{}, ofPeers: map[string][]*musterv1.RelayState{}},
+		heard:  map[string]time.Time{},
+		relays: relays{attached: map[string]*relay{}, streams: map[uint64]*relay{}, ofPeers: map[string][]*musterv1.RelayState{}},
+
+		dependencies: dependency.New(cfg.Now), peerDependencies: map[string][]*musterv1.FailingDependency{},
 	}
 }
 
@@ -130,10 +153,13 @@ func (r *Registry) Created(groupID string, at time.Time) {
 		for _, of := range g.viaRelays {
 			for _, p := range of {
 				g.changes.Remove(p.element)
+				g.unenroll(p)
 			}
 		}
 		clear(g.viaRelays)
-		clear(g.remote)
+		for server := range g.remote {
+			g.removePeer(server)
+		}
 	}
 	g.mu.Unlock()
 	if !again {
@@ -199,6 +225,7 @@ func (r *Registry) Live(groupID string) int {
 	if g == nil {
 		return 0
 	}
+	r.expireRelays(r.cfg.Now())
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	n := 0
@@ -216,6 +243,10 @@ type ListOptions struct {
 	IDs []string
 	// Types includes the state of each xDS type.
 	Types bool
+	// Health includes the upstream health, which must not be modified.
+	Health bool
+	// Served reports revision 0 for an Envoy that is still starting, and so serves none of what it has acknowledged.
+	Served bool
 }
 
 // List returns a group's data planes by id.
@@ -226,6 +257,7 @@ func (r *Registry) List(groupID string, opts ListOptions) []*musterv1.DataPlane 
 	}
 	now := r.cfg.Now()
 	r.expireRelays(now)
+	rejected := r.rejections()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.removeExpired(now, r.cfg)
@@ -240,7 +272,15 @@ func (r *Registry) List(groupID string, opts ListOptions) []*musterv1.DataPlane 
 	}
 	out := make([]*musterv1.DataPlane, 0, len(planes))
 	for _, p := range planes {
-		out = append(out, p.message(g, now, opts.Types))
+		m := p.message(g, now, opts.Types)
+		m.OfflineReason = p.offlineReason(g, rejected)
+		if opts.Served && p.live() && !p.startedUp() {
+			m.Revision = 0
+		}
+		if opts.Health {
+			m.UpstreamHealth = p.currentHealth()
+		}
+		out = append(out, m)
 	}
 	slices.SortFunc(out, func(a, b *musterv1.DataPlane) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	return out
@@ -259,9 +299,15 @@ func merge(planes map[string]*plane, others map[string]map[string]*plane) map[st
 	if len(others) == 0 {
 		return planes
 	}
-	all := maps.Clone(planes)
+	n := len(planes)
+	for _, from := range others {
+		n += len(from)
+	}
+	all := make(map[string]*plane, n)
+	maps.Copy(all, planes)
 	for _, from := range others {
 		for id, p := range from {
+			p.catchUp()
 			if mine, ok := all[id]; !ok || p.preferredTo(mine) {
 				all[id] = p
 			}
@@ -275,8 +321,10 @@ func (g *group) findLocal(id string) *plane { return preferred(g.planes[id], g.v
 
 func preferred(p *plane, others map[string]map[string]*plane, id string) *plane {
 	for _, planes := range others {
-		if o := planes[id]; o != nil && (p == nil || o.preferredTo(p)) {
-			p = o
+		if o := planes[id]; o != nil {
+			if o.catchUp(); p == nil || o.preferredTo(p) {
+				p = o
+			}
 		}
 	}
 	return p
@@ -290,17 +338,13 @@ func (g *group) find(id string) *plane {
 // Counts are the data planes of a group by state.
 type Counts struct{ Synced, Stale, Nacked, Offline int }
 
-// Counts returns, by group, the data planes of this server and its relays in each state.
+// Counts returns, by group, the data planes of this server and its relays in each state, and those
+// that were last connected to a server that is lost.
 func (r *Registry) Counts() map[string]Counts {
-	r.expireRelays(r.cfg.Now())
 	all := map[string]Counts{}
-	for _, g := range r.allGroups() {
-		g.mu.Lock()
+	r.count(func(g *group, planes []*plane) {
 		var c Counts
-		for _, p := range g.local() {
-			if !p.live() && g.find(p.id).live() {
-				continue // another server counts it
-			}
+		for _, p := range planes {
 			switch p.state(g) {
 			case synced:
 				c.Synced++
@@ -312,10 +356,42 @@ func (r *Registry) Counts() map[string]Counts {
 				c.Stale++
 			}
 		}
-		g.mu.Unlock()
 		all[g.id] = c
-	}
+	})
 	return all
+}
+
+// OfflineCounts returns the offline data planes of Counts by group and reason.
+func (r *Registry) OfflineCounts() map[string]map[musterv1.OfflineReason]int {
+	all, rejected := map[string]map[musterv1.OfflineReason]int{}, r.rejections()
+	r.count(func(g *group, planes []*plane) {
+		all[g.id] = map[musterv1.OfflineReason]int{}
+		for _, p := range planes {
+			if !p.live() {
+				all[g.id][p.offlineReason(g, rejected)]++
+			}
+		}
+	})
+	return all
+}
+
+// count calls f for each group, with its lock, with the data planes that this server counts.
+func (r *Registry) count(f func(*group, []*plane)) {
+	r.expireRelays(r.cfg.Now())
+	for _, g := range r.allGroups() {
+		g.mu.Lock()
+		var planes []*plane
+		everywhere := g.all()
+		for id, p := range g.local() {
+			if best := everywhere[id]; p.live() {
+				planes = append(planes, p)
+			} else if g.remote[best.server][id] == nil { // else that server counts it
+				planes = append(planes, best)
+			}
+		}
+		f(g, planes)
+		g.mu.Unlock()
+	}
 }
 
 func (r *Registry) allGroups() []*group {
@@ -346,6 +422,7 @@ func (r *Registry) findOrAdd(id string) *group {
 			id: id, warnings: r.cfg.Warnings, committedAt: r.cfg.CommittedAt, planes: map[string]*plane{}, changes: list.New(),
 			viaRelays: map[string]map[string]*plane{}, relayVersions: map[string]Version{},
 			remote: map[string]map[string]*plane{}, waiters: map[chan struct{}]struct{}{},
+			rosters: map[uint64]*roster{}, reported: map[rosterKey]*roster{},
 		}
 		r.groups[id] = g
 	}
@@ -362,37 +439,16 @@ func (g *group) wakeWaiters() {
 	}
 }
 
-// removeExpired removes offline data planes that are too old or too many.
-func (g *group) removeExpired(now time.Time, cfg Config) {
-	g.removeExpiredFrom(g.planes, now, cfg)
-	for _, planes := range g.viaRelays {
-		g.removeExpiredFrom(planes, now, cfg)
-	}
-	for _, planes := range g.remote {
-		g.removeExpiredFrom(planes, now, cfg)
-	}
-}
-
-func (g *group) removeExpiredFrom(planes map[string]*plane, now time.Time, cfg Config) {
-	var gone []*plane
-	for _, p := range planes {
-		if !p.live() {
-			gone = append(gone, p)
-		}
-	}
-	slices.SortFunc(gone, func(a, b *plane) int { return a.seen.Compare(b.seen) })
-	for i, p := range gone {
-		if now.Sub(p.seen) > cfg.ForgetAfter || len(gone)-i > cfg.RememberOffline {
-			delete(planes, p.id)
-			if p.element != nil {
-				g.changes.Remove(p.element)
-			}
-		}
-	}
-}
-
-// markChanged gives a changed data plane of this server or its relays the next number.
+// markChanged gives a changed data plane of this server or its relays the next number. It will be
+// reported singly.
 func (r *Registry) markChanged(g *group, p *plane) {
+	r.markProgressed(g, p)
+	p.described = p.seq
+}
+
+// markProgressed is markChanged for a change that a cohort can report, of a data plane that is
+// connected here.
+func (r *Registry) markProgressed(g *group, p *plane) {
 	p.seq = r.seq.Add(1)
 	if p.element == nil {
 		p.element = g.changes.PushBack(p)

@@ -154,10 +154,15 @@ func TestState_EnvoyNeedsListener(t *testing.T) {
 	r, _ := newRegistry(t)
 	r.Published("g", rev(3))
 	envoy := func(s *xds.Stream) { s.UserAgent = "envoy/1.40.0" }
-	d := connect(r, 1, "a", envoy).subscribe(wire.ClusterType).ack(wire.ClusterType, 3)
+	d := connect(r, 1, "a", envoy).subscribe(wire.RuntimeType, wire.ClusterType).ack(wire.RuntimeType, 3).ack(wire.ClusterType, 3)
+	served := func() uint64 { return r.List("g", ListOptions{Served: true})[0].GetRevision() }
 	wantState(t, r, "a", stale, 3)
+	starting := served()
 	d.subscribe(wire.ListenerType).ack(wire.ListenerType, 3)
 	wantState(t, r, "a", synced, 3)
+	if starting != 0 || served() != 3 {
+		t.Errorf("it serves revision %d before its listeners and %d with them", starting, served())
+	}
 }
 
 func TestNacked_TracesRefusal(t *testing.T) {

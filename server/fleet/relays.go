@@ -1,12 +1,11 @@
 package fleet
 
 import (
-	"cmp"
-	"maps"
 	"slices"
+	"strconv"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -15,8 +14,11 @@ import (
 
 const (
 	// relayLostAfter is how long a relay may be disconnected before its data planes count as
-	// offline.
+	// offline. An agent's data plane usually ends with it, so agentLostAfter covers only a reconnect.
 	relayLostAfter = 10 * time.Second
+	agentLostAfter = 2 * time.Second
+	// sweepInterval is the longest time between two removals of expired relays.
+	sweepInterval = time.Minute
 	// relayPlaneLimit bounds the data planes of one group that a relay reports, relayLimit
 	// the relays.
 	relayPlaneLimit = 50_000
@@ -27,187 +29,254 @@ const (
 	hopLimit = 16
 )
 
-// relay is a relay below this server, at any depth.
+// relay is a relay or agent with a stream here, or one whose stream ended a moment ago. What it
+// reports is kept with it, so that it cannot replace the reports of another.
 type relay struct {
-	state          *musterv1.RelayState
-	reporter       string    // the relay whose stream reports it; itself if it has one
-	disconnectedAt time.Time // when that stream ended; zero while it is open
-	lost           bool      // its data planes count as offline
-	// connectedAt is when its own stream began. It is cleared after relayLostAfter, when the
-	// relay has reported all of its data planes.
-	connectedAt time.Time
+	state *musterv1.RelayState   // immutable, as are those below
+	below []*musterv1.RelayState // the relays that it reported
+
+	stream     uint64        // 0 after the stream has ended
+	lastStream uint64        // as stream, but it stays
+	replaced   chan struct{} // closed when a newer stream replaces this one
+	// settleAt is when its data planes are offline unless it reported them on the open stream;
+	// zero afterwards.
+	settleAt time.Time
 }
 
 // relays holds the relays of all servers. Registry.mu guards it.
 type relays struct {
-	streams    map[string]relayStream // the streams, by relay
-	lastStream uint64                 // of the last stream
-	below      map[string]*relay      // below this server, by id
-	ofPeers    map[string][]*musterv1.RelayState
+	attached   map[string]*relay // by identity
+	streams    map[uint64]*relay
+	lastStream uint64
+	// gone are disconnected relays: former ones of attached and below them, those of lost servers,
+	// and those from disk.
+	gone    []*musterv1.RelayState
+	ofPeers map[string][]*musterv1.RelayState
+	sweepAt time.Time // when expireRelays has work
 }
 
-// relayStream is the open stream of a relay.
-type relayStream struct {
-	id       uint64
-	replaced chan struct{} // closed when a newer stream replaces this one
+// identityOf returns the whole identity of a relay. Ids alone are unique only within a group.
+func identityOf(s *musterv1.RelayState) string {
+	if !s.GetAgent() && s.GetScope() == "" {
+		return s.GetId()
+	}
+	return s.GetId() + "\x00" + s.GetScope() + "\x00" + strconv.FormatBool(s.GetAgent())
 }
 
-// RelayJoined records the new stream of a relay, which will report all of its data planes.
-// Those that it reported on an earlier stream, and not on this one within relayLostAfter, are
-// offline. replaced is closed when the relay opens another stream.
+// sweepBy makes expireRelays run at a time, or earlier.
+func (rs *relays) sweepBy(at time.Time) {
+	if at.Before(rs.sweepAt) {
+		rs.sweepAt = at
+	}
+}
+
+// RelayJoined is RelayConnected for a relay of all groups, without a certificate.
 func (r *Registry) RelayJoined(id, version, address string) (number uint64, replaced <-chan struct{}) {
+	return r.RelayConnected(&musterv1.RelayState{Id: id, Version: version, Address: address})
+}
+
+// RelayConnected records the new stream of a relay or agent, which will report all of its data
+// planes. Those that it reported on an earlier stream, and not on this one within relayLostAfter,
+// are offline. replaced is closed when one with the same id, scope and kind opens another stream.
+// The registry takes over s.
+func (r *Registry) RelayConnected(s *musterv1.RelayState) (number uint64, replaced <-chan struct{}) {
 	now := r.cfg.Now()
+	s.Connected, s.ConnectedAt, s.LastSeen = true, timestamppb.New(now), timestamppb.New(now)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if before, ok := r.relays.streams[id]; ok {
-		close(before.replaced)
-	}
 	r.relays.lastStream++
-	a := relayStream{r.relays.lastStream, make(chan struct{})}
-	r.relays.streams[id] = a
-	maps.DeleteFunc(r.relays.below, func(_ string, x *relay) bool { return x.reporter == id })
-	r.relays.below[id] = &relay{reporter: id, connectedAt: now, state: &musterv1.RelayState{
-		Id: id, Connected: true, Version: version, Address: address, ConnectedAt: timestamppb.New(now), LastSeen: timestamppb.New(now),
-	}}
-	return a.id, a.replaced
+	x := &relay{state: s, stream: r.relays.lastStream, lastStream: r.relays.lastStream, replaced: make(chan struct{}), settleAt: now.Add(relayLostAfter)}
+	if before := r.relays.attached[identityOf(s)]; before != nil {
+		if before.stream != 0 {
+			close(before.replaced)
+			delete(r.relays.streams, before.stream)
+		}
+		s.Groups, s.Level, x.below = before.state.GetGroups(), before.state.GetLevel(), disconnected(before.below...)
+	}
+	r.relays.attached[identityOf(s)], r.relays.streams[x.stream] = x, x
+	r.relays.sweepBy(x.settleAt)
+	r.seq.Add(1)
+	return x.stream, x.replaced
 }
 
-// RelayLeft records the end of a relay's stream. Its data planes count as connected for
-// relayLostAfter, as the relay serves them without this server.
-func (r *Registry) RelayLeft(id string, number uint64) {
+// RelayLeft records the end of the stream with a number. Unless the relay announced its stop, its
+// data planes count as connected for a while, as it serves them without this server.
+func (r *Registry) RelayLeft(_ string, number uint64) {
 	now := r.cfg.Now()
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.relays.streams[id].id != number {
-		return
-	}
-	delete(r.relays.streams, id)
-	r.turnedAway.replace(source{true, id}, nil)
-	for _, x := range r.relays.below {
-		if x.reporter == id {
-			x.disconnectedAt = now
+	if x := r.relays.streams[number]; x != nil {
+		delete(r.relays.streams, number)
+		r.turnedAway.replace(source{true, identityOf(x.state)}, nil)
+		x.stream, x.state, x.below = 0, disconnected(x.state)[0], disconnected(x.below...)
+		x.state.LastSeen = timestamppb.New(now)
+		switch {
+		case x.state.GetStopped():
+			x.settleAt = now
+		case x.state.GetAgent():
+			x.settleAt = now.Add(agentLostAfter)
+		default:
+			x.settleAt = now.Add(relayLostAfter)
 		}
+		r.relays.sweepBy(x.settleAt)
+		r.seq.Add(1)
 	}
+	r.mu.Unlock()
+	r.expireRelays(now)
 }
 
-// RelayReported merges a report of a relay. allowed returns whether the relay may report on
-// a data plane, or with an empty node on the group at all.
-func (r *Registry) RelayReported(id string, number uint64, report *musterv1.RelayReport, allowed func(group, node string) bool) {
+// RelayReported is MergeRelayReport for a caller that does not accept cohorts.
+func (r *Registry) RelayReported(_ string, number uint64, report *musterv1.RelayReport, allowed func(group, node string) bool) {
+	r.MergeRelayReport(number, report, allowed)
+}
+
+// MergeRelayReport merges a report on the stream with a number. allowed returns whether the relay may
+// report on a data plane, or with an empty node on the group at all. unknown is for the relay's
+// ReportSingly.
+func (r *Registry) MergeRelayReport(number uint64, report *musterv1.RelayReport, allowed func(group, node string) bool) (unknown []*musterv1.DataPlaneSet) {
 	now := r.cfg.Now()
-	versions, ok := r.mergeRelays(id, number, report.GetRelays(), allowed, now)
-	if !ok {
-		return
+	self, serving := r.mergeRelays(number, report.GetRelays(), allowed, now)
+	if self == nil {
+		return nil
 	}
-	r.turnedAway.replace(source{true, id}, report.GetTurnedAway())
-	for _, v := range versions {
-		if g := r.find(v.group); g != nil {
-			g.mu.Lock()
-			g.setRelayVersion(v.relay, v.version)
-			g.mu.Unlock()
+	r.turnedAway.replace(source{true, identityOf(self)}, turnedAwayBelow(self, report.GetTurnedAway(), allowed))
+	r.setRelayVersions(serving)
+	parts := splitReport(report.GetDataPlanes(), report.GetCohorts())
+	if self.GetAgent() {
+		for _, v := range self.GetGroups() {
+			if _, ok := parts[v.GetGroup()]; !ok {
+				parts[v.GetGroup()] = groupReport{} // its certificate may have changed
+			}
 		}
 	}
-	for groupID, reported := range byGroup(report.GetDataPlanes()) {
+	for groupID, reported := range parts {
 		g := r.find(groupID)
 		if g == nil || !allowed(groupID, "") {
 			continue
 		}
-		for _, m := range reported {
+		reported.planes = slices.DeleteFunc(reported.planes, func(m *musterv1.DataPlane) bool { return !validNodeID(m.GetId()) || !allowed(groupID, m.GetId()) })
+		for _, m := range reported.planes {
 			r.traceReported(groupID, m)
 		}
-		g.mu.Lock()
-		of := g.viaRelays[id]
-		if of == nil {
-			of = map[string]*plane{}
-			g.viaRelays[id] = of
+		r.mergePlanes(g, self, number, reported, now)
+	}
+	return r.unknownMembers(reporter{stream: number}, report.GetCohorts().GetCohorts())
+}
+
+// mergePlanes merges the data planes of a group that a relay reported.
+func (r *Registry) mergePlanes(g *group, via *musterv1.RelayState, stream uint64, reported groupReport, now time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	of := g.viaRelays[identityOf(via)]
+	if of == nil {
+		of = map[string]*plane{}
+		g.viaRelays[identityOf(via)] = of
+	}
+	from := reporter{stream: stream}
+	r.mergeCohorts(g, from, reported.cohorts)
+	for _, m := range reported.planes {
+		before := of[m.GetId()]
+		if before == nil && len(of) >= relayPlaneLimit || !g.isSameGroup(m) || (before == nil || !before.live()) && r.isForgotten(m) {
+			continue
 		}
-		for _, m := range reported {
-			before := of[m.GetId()]
-			if before == nil && len(of) >= relayPlaneLimit || !validNodeID(m.GetId()) || !g.isSameGroup(m) || !allowed(groupID, m.GetId()) || r.isForgotten(m) {
-				continue
-			}
-			p := planeOf(m, m.GetState() != offline)
-			p.server = r.cfg.Server
-			p.hops = append([]hop{{relay: id}}, p.hops...)
-			p.relayStream = number
-			if before != nil {
-				p.element, p.seq = before.element, before.seq
-				p.element.Value = p
-			}
-			of[m.GetId()] = p
-			r.markChanged(g, p)
-			if !p.live() {
-				g.newlyOffline++
-			}
+		p := planeOf(m, m.GetState() != offline)
+		p.server, p.relayStream = r.cfg.Server, stream
+		if via.GetAgent() && p.id == via.GetId() {
+			p.agent, p.info.Address, p.certificate = true, via.GetAddress(), via.GetCertificate()
 		}
-		if g.newlyOffline > r.cfg.slack() {
-			g.newlyOffline = 0
-			g.removeExpired(now, r.cfg)
+		p.hops = append([]hop{{relay: via.GetId()}}, p.hops...)
+		if before != nil {
+			p.element, p.seq = before.element, before.seq
+			p.element.Value = p
+			g.unenroll(before)
 		}
+		of[p.id] = p
+		r.enrollReported(g, p, from, reported.numbers[m])
+		r.markChanged(g, p)
+		if !p.live() {
+			g.newlyOffline++
+		}
+	}
+	if p := of[via.GetId()]; via.GetAgent() && p != nil && !proto.Equal(p.certificate, via.GetCertificate()) {
+		p.certificate = via.GetCertificate()
+		r.markChanged(g, p)
+	}
+	if g.newlyOffline > r.cfg.slack() {
+		g.newlyOffline = 0
+		g.removeExpired(now, r.cfg)
+	}
+	if len(reported.planes)+len(reported.cohorts) > 0 {
 		g.wakeWaiters()
-		g.mu.Unlock()
 	}
 }
 
 // validNodeID checks the length of an id that a relay reports.
 func validNodeID(id string) bool { return id != "" && len(id) <= 256 }
 
-// setRelayVersion records which version a relay serves. Relays may report any names: when
-// there are too many, all are removed, and the existing relays are reported again.
-func (g *group) setRelayVersion(relay string, v Version) {
-	if _, known := g.relayVersions[relay]; !known && len(g.relayVersions) >= servedLimit {
-		clear(g.relayVersions)
-	}
-	g.relayVersions[relay] = v
-}
-
-type servedVersion struct {
-	relay, group string
-	version      Version
-}
-
-// mergeRelays merges the relays of a report. It returns false when the relay has a newer
-// stream.
-func (r *Registry) mergeRelays(id string, number uint64, reported []*musterv1.RelayState, allowed func(group, node string) bool, now time.Time) (versions []servedVersion, ok bool) {
+// mergeRelays merges the relays of a report, of which the first with the reporter's id is the
+// reporter. It returns the reporter, or nil if that has a newer stream, and the relays whose
+// versions are current.
+func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, allowed func(group, node string) bool, now time.Time) (self *musterv1.RelayState, serving []*musterv1.RelayState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	self := r.relays.below[id]
-	if r.relays.streams[id].id != number || self == nil {
-		return nil, false
+	x := r.relays.streams[number]
+	if x == nil {
+		return nil, nil
 	}
-	self.state.LastSeen = timestamppb.New(now)
-	seen := map[string]bool{}
+	self = proto.CloneOf(x.state)
+	var below []*musterv1.RelayState
+	seenSelf := false
 	for _, s := range reported[:min(len(reported), relayLimit)] {
-		// A relay with a stream of its own here reports itself; other reports of it are older.
-		// The first relay of a report is the reporter.
-		if s.GetId() == "" || seen[s.GetId()] || s.GetId() != id && r.relays.streams[s.GetId()].id != 0 {
-			continue
-		}
-		foreign := func(v *musterv1.RelayedVersion) bool { return !allowed(v.GetGroup(), "") }
-		if had := r.relays.below[s.GetId()]; had != nil && had.reporter != id &&
-			(!s.GetConnected() || slices.ContainsFunc(had.state.GetGroups(), foreign)) {
-			continue // the report of another relay is newer or more complete
-		}
-		if len(s.GetGroups()) > 0 {
-			s.Groups = slices.DeleteFunc(s.GetGroups(), foreign)
-			if len(s.GetGroups()) == 0 && s.GetId() != id {
-				continue // it serves no group that the reporter may report on
+		served := len(s.GetGroups())
+		s.Groups = slices.DeleteFunc(s.GetGroups(), func(v *musterv1.RelayedVersion) bool { return !allowed(v.GetGroup(), "") })
+		s.Certificate = wellFormed(s.GetCertificate())
+		switch {
+		case !seenSelf && s.GetId() == self.GetId():
+			seenSelf = true
+			self.Groups, self.Level, self.Stopped = s.GetGroups(), s.GetLevel(), s.GetStopped()
+			if self.GetCertificate() != nil && s.GetCertificate() != nil {
+				self.Certificate = s.GetCertificate()
+			}
+		case self.GetAgent(), !validNodeID(s.GetId()), len(s.GetGroups()) == 0 && (served > 0 || self.GetScope() != ""):
+			// The reporter may not report on this relay.
+		default:
+			if s.GetScope() == "" || !scopeWithin(s.GetScope(), self.GetScope()) {
+				s.Scope = self.GetScope()
+			}
+			below = append(below, s)
+			if own := r.relays.attached[identityOf(s)]; s.GetConnected() && (own == nil || own.stream == 0) {
+				serving = append(serving, s)
 			}
 		}
-		seen[s.GetId()] = true
-		if s.GetId() == id || s.GetConnected() {
-			for _, g := range s.GetGroups() {
-				versions = append(versions, servedVersion{s.GetId(), g.GetGroup(), Version{Epoch: g.GetEpoch(), Revision: g.GetRevision()}})
-			}
-		}
-		if s.GetId() == id {
-			self.state.Groups, self.state.Level = s.GetGroups(), s.GetLevel()
-			continue
-		}
-		r.relays.below[s.GetId()] = &relay{state: s, reporter: id}
 	}
-	seen[id] = true
-	maps.DeleteFunc(r.relays.below, func(other string, x *relay) bool { return x.reporter == id && !seen[other] })
-	return versions, true
+	// A relay that restarts forgets those that were below it.
+	below = append(below, disconnected(missingFrom(below, x.below)...)...)
+	below = below[:min(len(below), relayLimit-1)]
+	if !proto.Equal(self.GetCertificate(), x.state.GetCertificate()) || !slices.EqualFunc(below, x.below, sameStanding) {
+		r.seq.Add(1)
+	}
+	self.LastSeen = timestamppb.New(now)
+	x.state, x.below = self, below
+	return self, append(serving, self)
+}
+
+// sameStanding reports whether two reports of a relay agree in what must be saved and passed on
+// promptly.
+func sameStanding(a, b *musterv1.RelayState) bool {
+	return a.GetId() == b.GetId() && a.GetConnected() == b.GetConnected() && proto.Equal(a.GetCertificate(), b.GetCertificate())
+}
+
+// setRelayVersions records which versions the connected ones of these relays serve. The others may
+// serve newer ones, connected elsewhere.
+func (r *Registry) setRelayVersions(states []*musterv1.RelayState) {
+	for _, s := range states {
+		for _, v := range s.GetGroups() {
+			if g := r.find(v.GetGroup()); g != nil && s.GetConnected() {
+				g.mu.Lock()
+				g.setRelayVersion(s.GetId(), Version{Epoch: v.GetEpoch(), Revision: v.GetRevision()})
+				g.mu.Unlock()
+			}
+		}
+	}
 }
 
 // traceReported bounds a reported data plane and traces its refusals, as for one that is
@@ -219,174 +288,73 @@ func (r *Registry) traceReported(groupID string, m *musterv1.DataPlane) {
 	for _, x := range m.GetRefusals() {
 		x.Detail = cleanDetail(x.GetDetail())
 		if len(x.GetObjects()) == 0 {
-			r.trace(groupID, x, nil)
+			r.trace(groupID, m.GetId(), x, nil)
 		}
 		x.ResourceName = xds.Printable(x.GetResourceName(), nameLimit)
 	}
 }
 
-// RelayStates returns the relays below this server, to report them upstream or to the other
-// servers.
-func (r *Registry) RelayStates() []*musterv1.RelayState {
-	r.expireRelays(r.cfg.Now())
+// expireRelays marks the data planes that their relays no longer vouch for as offline, and removes
+// expired relays. It returns at once when neither is due.
+func (r *Registry) expireRelays(now time.Time) {
 	r.mu.RLock()
-	defer r.mu.RUnlock()
-	out := make([]*musterv1.RelayState, 0, len(r.relays.below))
-	for _, x := range r.relays.below {
-		out = append(out, &musterv1.RelayState{
-			Id: x.state.GetId(), Relay: x.state.GetRelay(), Connected: x.state.GetConnected() && x.disconnectedAt.IsZero(),
-			Version: x.state.GetVersion(), Level: x.state.GetLevel(), Address: x.state.GetAddress(),
-			ConnectedAt: x.state.GetConnectedAt(), LastSeen: x.state.GetLastSeen(), Groups: x.state.GetGroups(),
-		})
+	due := !now.Before(r.relays.sweepAt)
+	r.mu.RUnlock()
+	if !due {
+		return
 	}
-	slices.SortFunc(out, func(a, b *musterv1.RelayState) int { return cmp.Compare(a.GetId(), b.GetId()) })
-	return out
-}
-
-// MergePeerRelays replaces the relays that another server reported.
-func (r *Registry) MergePeerRelays(server string, states []*musterv1.RelayState) {
+	var settled []relay
 	r.mu.Lock()
-	r.relays.ofPeers[server] = states
-	r.mu.Unlock()
-	for _, s := range states {
-		if !s.GetConnected() {
-			continue // it may serve a newer version, connected to another server
-		}
-		for _, v := range s.GetGroups() {
-			if g := r.find(v.GetGroup()); g != nil {
-				g.mu.Lock()
-				g.setRelayVersion(s.GetId(), Version{Epoch: v.GetEpoch(), Revision: v.GetRevision()})
-				g.mu.Unlock()
+	r.relays.sweepAt = now.Add(sweepInterval)
+	for identity, x := range r.relays.attached {
+		switch {
+		case x.settleAt.IsZero():
+		case now.Before(x.settleAt):
+			r.relays.sweepBy(x.settleAt)
+		default:
+			x.settleAt = time.Time{}
+			settled = append(settled, *x)
+			if x.stream == 0 {
+				delete(r.relays.attached, identity)
+				r.relays.gone = append(append(r.relays.gone, x.state), x.below...)
 			}
 		}
 	}
+	r.pruneGone(now)
+	r.mu.Unlock()
+	for _, x := range settled {
+		for _, g := range r.allGroups() {
+			r.settle(g, &x, now)
+		}
+	}
 }
 
-// Relays returns the relays of all servers that serve a group, by id.
-func (r *Registry) Relays(groupID string) []*musterv1.Relay {
-	g := r.find(groupID)
-	if g == nil {
-		return nil
-	}
-	byID := map[string]*musterv1.Relay{}
-	add := func(server string, s *musterv1.RelayState) {
-		i := slices.IndexFunc(s.GetGroups(), func(v *musterv1.RelayedVersion) bool { return v.GetGroup() == groupID })
-		if i < 0 {
-			return
-		}
-		v := s.GetGroups()[i]
-		if had := byID[s.GetId()]; had != nil && (had.GetConnected() && !s.GetConnected() ||
-			had.GetConnected() == s.GetConnected() && !had.GetLastSeen().AsTime().Before(s.GetLastSeen().AsTime())) {
-			return
-		}
-		byID[s.GetId()] = &musterv1.Relay{
-			Id: s.GetId(), Server: server, Relay: s.GetRelay(), Connected: s.GetConnected(), Version: s.GetVersion(), Level: s.GetLevel(),
-			Address: s.GetAddress(), ConnectedAt: s.GetConnectedAt(), LastSeen: s.GetLastSeen(),
-			ServedEpoch: v.GetEpoch(), ServedRevision: v.GetRevision(),
-		}
-	}
-	for _, s := range r.RelayStates() {
-		add(r.cfg.Server, s)
-	}
-	r.mu.RLock()
-	for server, states := range r.relays.ofPeers {
-		for _, s := range states {
-			add(server, s)
-		}
-	}
-	r.mu.RUnlock()
-
-	now := r.cfg.Now()
+// settle marks the data planes that a relay did not report on its open stream as offline.
+func (r *Registry) settle(g *group, x *relay, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, p := range g.all() {
-		if p.live() && len(p.hops) > 0 {
-			if x := byID[p.hops[len(p.hops)-1].relay]; x != nil {
-				x.DataPlanes++
-			}
+	identity, lastSeen := identityOf(x.state), x.state.GetLastSeen().AsTime()
+	if x.stream != 0 {
+		lastSeen = x.state.GetConnectedAt().AsTime()
+	}
+	of := g.viaRelays[identity]
+	for id, p := range of {
+		// The relay may have reconnected since x was copied.
+		if x.stream != 0 && p.relayStream >= x.stream || x.stream == 0 && p.relayStream > x.lastStream {
+			continue
 		}
-	}
-	out := slices.Collect(maps.Values(byID))
-	for _, x := range out {
-		x.Lag = g.lag(Version{Epoch: x.GetServedEpoch(), Revision: x.GetServedRevision()}, now)
-	}
-	slices.SortFunc(out, func(a, b *musterv1.Relay) int { return cmp.Compare(a.GetId(), b.GetId()) })
-	return out
-}
-
-// lag returns how long a version newer than v has been published; nil when there is none.
-func (g *group) lag(v Version, now time.Time) *durationpb.Duration {
-	at, first, ok := g.timeline.since(v)
-	if !ok {
-		return nil
-	}
-	if first && g.committedAt != nil && v.Epoch == g.current.Epoch {
-		// The version may be older than this process.
-		if then, known := g.committedAt(g.id, Version{Epoch: v.Epoch, Revision: v.Revision + 1}); known && then.Before(at) {
-			at = then
+		if x.state.GetAgent() && x.state.GetStopped() {
+			p.stopped, p.seen = true, lastSeen
 		}
+		delete(of, id)
+		r.adopt(g, p, lastSeen)
 	}
-	return durationpb.New(max(0, now.Sub(at)))
-}
-
-// expireRelays marks the data planes of relays that were disconnected for too long as offline.
-func (r *Registry) expireRelays(now time.Time) {
-	r.mu.Lock()
-	// The value is the stream whose data planes stay connected; 0 for none.
-	lost := map[string]uint64{}
-	for id, x := range r.relays.below {
-		if !x.disconnectedAt.IsZero() && !x.lost && now.Sub(x.disconnectedAt) >= relayLostAfter {
-			x.lost = true
-			if x.reporter == id {
-				lost[id] = 0
-			}
-		}
-		if x.disconnectedAt.IsZero() && !x.connectedAt.IsZero() && now.Sub(x.connectedAt) >= relayLostAfter {
-			x.connectedAt = time.Time{}
-			lost[id] = r.relays.streams[id].id
-		}
-		if x.lost && now.Sub(x.disconnectedAt) > r.cfg.ForgetAfter {
-			delete(r.relays.below, id)
-		}
+	if of == nil {
+		return
 	}
-	r.mu.Unlock()
-	for id, number := range lost {
-		for _, g := range r.allGroups() {
-			g.mu.Lock()
-			for _, p := range g.viaRelays[id] {
-				if p.elsewhere && (number == 0 || p.relayStream != number) {
-					p.elsewhere = false
-					r.markChanged(g, p)
-				}
-			}
-			g.wakeWaiters()
-			g.mu.Unlock()
-		}
+	if len(of) == 0 {
+		delete(g.viaRelays, identity)
 	}
-}
-
-// hop is a relay between a server and a data plane.
-type hop struct {
-	relay   string
-	version Version // as reported with the data plane; group.relayVersions is newer
-}
-
-func (p *plane) hopMessages(g *group, now time.Time) []*musterv1.RelayHop {
-	var out []*musterv1.RelayHop
-	for _, h := range p.hops {
-		v, ok := g.relayVersions[h.relay]
-		if !ok {
-			v = h.version
-		}
-		out = append(out, &musterv1.RelayHop{Relay: h.relay, Epoch: v.Epoch, Revision: v.Revision, Lag: g.lag(v, now)})
-	}
-	return out
-}
-
-func hopsOf(m *musterv1.DataPlane) []hop {
-	var out []hop
-	for _, h := range m.GetHops() {
-		out = append(out, hop{h.GetRelay(), Version{Epoch: h.GetEpoch(), Revision: h.GetRevision()}})
-	}
-	return out
+	g.boundOffline(now, r.cfg)
+	g.wakeWaiters()
 }

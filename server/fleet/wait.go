@@ -18,6 +18,14 @@ const missingLimit = 20
 // and thousands of data planes acknowledge in a burst.
 const progressInterval = 20 * time.Millisecond
 
+// progressPerPlane lengthens progressInterval in large groups, whose checks would otherwise hold
+// the group's lock most of the time.
+const progressPerPlane = 2 * time.Microsecond
+
+// recheckInterval is the longest time between two checks of one wait. The data planes of a lost
+// relay go offline without an event.
+const recheckInterval = time.Second
+
 // ErrGroupDropped ends a wait whose group was deleted.
 var ErrGroupDropped = errors.New("the group was deleted")
 
@@ -66,15 +74,17 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	<-pause.C
+	recheck := time.NewTicker(recheckInterval)
+	defer recheck.Stop()
 	var last *musterv1.WaitResponse
 	for {
 		r.expireRelays(r.cfg.Now())
-		now, dropped := g.progress(spec, r.cfg.Now())
+		now, dropped := g.progress(spec, r.rejections(), r.cfg.Now())
 		if dropped {
 			return ErrGroupDropped
 		}
 		if last == nil || now.GetAcked() != last.GetAcked() || now.GetConnected() != last.GetConnected() || now.GetRefused() != last.GetRefused() ||
-			now.GetDone() || !sameMissing(now, last) {
+			now.GetOffline() != last.GetOffline() || now.GetDone() || !sameMissing(now, last) {
 			if err := progress(now); err != nil {
 				return err
 			}
@@ -87,12 +97,13 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 		case <-ctx.Done():
 			return &NotReachedError{Last: last, cause: ctx.Err()}
 		case <-wake:
+		case <-recheck.C:
 		}
-		pause.Reset(progressInterval)
+		pause.Reset(max(progressInterval, time.Duration(now.GetConnected())*progressPerPlane))
 		select {
 		case <-ctx.Done():
 			// Check once more: the pause may have hidden an acknowledgement.
-			if now, _ := g.progress(spec, r.cfg.Now()); now.GetDone() {
+			if now, _ := g.progress(spec, r.rejections(), r.cfg.Now()); now.GetDone() {
 				return progress(now)
 			}
 			return &NotReachedError{Last: last, cause: ctx.Err()}
@@ -101,13 +112,18 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 	}
 }
 
-func (g *group) progress(spec WaitSpec, now time.Time) (*musterv1.WaitResponse, bool) {
+func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (*musterv1.WaitResponse, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	resp := &musterv1.WaitResponse{Revision: spec.Version.Revision}
+	resp := &musterv1.WaitResponse{Revision: spec.Version.Revision, MinDataPlanes: spec.Min}
 	var missing []*plane
 	for _, p := range g.all() {
 		if !p.live() {
+			if p.offlineReason(g, rejected) == reasonStopped {
+				resp.Stopped++
+			} else {
+				resp.Offline++
+			}
 			continue
 		}
 		resp.Connected++
@@ -117,21 +133,24 @@ func (g *group) progress(spec WaitSpec, now time.Time) (*musterv1.WaitResponse, 
 				resp.AckedRefusing++
 			}
 		} else {
-			missing = append(missing, p)
+			if i, _ := slices.BinarySearchFunc(missing, p, refusingFirst); i < missingLimit {
+				missing = slices.Insert(missing[:min(len(missing), missingLimit-1)], i, p)
+			}
 			if p.refusesContentOf(spec.Version) {
 				resp.Refused++
 			}
 		}
 	}
 	resp.Done = resp.Connected >= spec.Min && uint64(resp.Acked)*100 >= uint64(resp.Connected)*uint64(spec.Percent)
-	// Those that refuse come first: waiting does not help them.
-	slices.SortFunc(missing, func(a, b *plane) int {
-		return cmp.Or(cmp.Compare(len(b.refusals), len(a.refusals)), cmp.Compare(a.id, b.id))
-	})
-	for _, p := range missing[:min(len(missing), missingLimit)] {
+	for _, p := range missing {
 		resp.Missing = append(resp.Missing, p.message(g, now, false))
 	}
 	return resp, g.dropped
+}
+
+// refusingFirst orders missing data planes. Those that refuse come first: waiting does not help them.
+func refusingFirst(a, b *plane) int {
+	return cmp.Or(cmp.Compare(len(b.refusals), len(a.refusals)), cmp.Compare(a.id, b.id))
 }
 
 func sameMissing(a, b *musterv1.WaitResponse) bool {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -31,6 +30,8 @@ type file struct {
 	GroupsClaim  string            `yaml:"groups_claim"`
 	Roles        []binding         `yaml:"roles"`
 	Blocked      []string          `yaml:"blocked"`
+	// AssumeVerified is for providers that send no email_verified, and whose users cannot choose their address.
+	AssumeVerified bool `yaml:"assume_email_verified"`
 
 	ca string // the certificates of CAFile
 }
@@ -126,30 +127,4 @@ func (b *binding) prepare() error {
 		b.grant.Rules = append(b.grant.Rules, rule)
 	}
 	return auth.CheckGrant(b.grant)
-}
-
-// person returns whom the claims of a verified token name, with their roles.
-func (f *file) person(claims map[string]any) (auth.Identity, error) {
-	name, _ := claims[f.NameClaim].(string)
-	if err := auth.CheckKeyName(name); err != nil {
-		return auth.Identity{}, fmt.Errorf("claim %q of the ID token: %w; see name_claim and scopes in the servers' oidc_file", f.NameClaim, err)
-	}
-	if verified, said := claims["email_verified"]; f.NameClaim == "email" && said && verified != true && verified != "true" {
-		return auth.Identity{}, fmt.Errorf("the identity provider has not verified the email address %s", name)
-	}
-	if slices.Contains(f.Blocked, name) || slices.Contains(f.Blocked, namePrefix+name) {
-		return auth.Person(namePrefix + name), nil
-	}
-	groups, isList := claims[f.GroupsClaim].([]any)
-	if !isList { // some providers write a single group as a text
-		groups = []any{claims[f.GroupsClaim]}
-	}
-	member := func(of string) bool { return slices.Contains(groups, any(of)) }
-	var grants []*musterv1.Grant
-	for _, b := range f.Roles {
-		if slices.Contains(b.People, name) || slices.ContainsFunc(b.MembersOf, member) {
-			grants = append(grants, b.grant)
-		}
-	}
-	return auth.Person(namePrefix+name, grants...), nil
 }

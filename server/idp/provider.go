@@ -2,9 +2,9 @@ package idp
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"sync"
@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
-	"github.com/go-jose/go-jose/v4"
 	"golang.org/x/sync/singleflight"
 
+	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
@@ -180,14 +180,17 @@ func fetchKeys(ctx context.Context, f *file) (*oidc.StaticKeySet, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	var listed struct{ Keys []json.RawMessage }
-	if err := json.NewDecoder(resp.Body).Decode(&listed); err != nil || listed.Keys == nil {
-		return nil, fmt.Errorf("%s responded with %s and no key set", at.JWKSURL, resp.Status)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
+	if err != nil {
+		return nil, err
+	}
+	listed, err := openid.ParseKeys(body)
+	if err != nil {
+		return nil, fmt.Errorf("%s responded with %s: %w", at.JWKSURL, resp.Status, err)
 	}
 	set := &oidc.StaticKeySet{}
-	for _, text := range listed.Keys {
-		// One key of an unknown type must not cost the others.
-		if key := (jose.JSONWebKey{}); key.UnmarshalJSON(text) == nil && key.IsPublic() && key.Use != "enc" {
+	for _, key := range listed {
+		if key.IsPublic() {
 			set.PublicKeys = append(set.PublicKeys, key.Key)
 		}
 	}

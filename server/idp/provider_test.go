@@ -109,7 +109,7 @@ func TestIdentify(t *testing.T) {
 		{"a member", h.token(nil), ann},
 		{"two groups", h.token(claims{"groups": []any{"shop", claims{}, "staff"}}), "(viewer of all groups; viewer+write:route of team=a)"},
 		{"one group as a text", h.token(claims{"groups": "staff"}), ann},
-		{"by name", h.token(claims{"email": "bob@example.org", "groups": nil}), "(viewer+write:route of team=a)"},
+		{"by name", h.token(claims{"email": "bob@example.org", "email_verified": true, "groups": nil}), "(viewer+write:route of team=a)"},
 		{"no role", h.token(claims{"groups": []string{"Staff"}}), "()"},
 		{"blocked", h.token(claims{"email": "eve@example.org"}), "()"},
 		{"unverified", h.token(claims{"email_verified": false}), "not verified"},

@@ -30,11 +30,13 @@ type Store interface {
 	ReadIndex(ctx context.Context) error
 }
 
-// Config configures a Service. All fields but Audit are required.
+// Config configures a Service. All fields but Audit and Servers are required.
 type Config struct {
 	Store Store
 	// Member reports whether a server is in the cluster.
 	Member func(id string) bool
+	// Servers returns the members of the cluster, which the holders of certificates learn.
+	Servers func() []*musterv1.ClusterServer
 	// Audit records that a certificate was signed, or why not.
 	Audit func(ctx context.Context, holder, group, detail string, err error)
 	// Lifetime is how long certificates are valid.
@@ -90,13 +92,8 @@ func New(cfg Config) *Service {
 // Join implements JoinService. It is for callers without a certificate: what it does before it has
 // seen a token or a certificate is cheap.
 func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv1.JoinResponse, error) {
-	kept := s.cfg.Store.State().Authority()
-	if kept == nil {
-		return nil, status.Error(codes.FailedPrecondition, "this cluster has no built-in CA: it uses certificate files")
-	}
-	authority, err := join.LoadAuthority(kept)
-	if err != nil {
-		return nil, status.Error(codes.Internal, err.Error())
+	if s.cfg.Store.State().Authority() == nil {
+		return nil, status.Error(codes.FailedPrecondition, "this server does not have the cluster's CA: it has not joined the cluster yet, or uses certificate files")
 	}
 	signing, err := x509.ParseCertificateRequest(req.GetSigningRequest())
 	if err != nil || signing.PublicKeyAlgorithm != x509.ECDSA || signing.CheckSignature() != nil {
@@ -105,8 +102,7 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 	var to join.Subject
 	var by string
 	if r := req.GetRenewal(); r != nil {
-		to, err = s.renewed(authority, r, req)
-		by = "its certificate"
+		to, by, err = s.renewing(ctx, r, req)
 	} else {
 		to, by, err = s.joining(ctx, req)
 	}
@@ -120,13 +116,39 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
 		to.Hosts = req.GetHosts()
 	}
+	kept := s.cfg.Store.State().Authority() // after the checks, during which the store may have caught up
+	authority, err := join.LoadAuthority(kept)
+	if err != nil {
+		return nil, status.Error(codes.Internal, err.Error())
+	}
 	cert, err := authority.Issue(to, signing.PublicKey, s.cfg.Now(), s.cfg.Lifetime)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	s.cfg.Logger.Info("audit", "action", "sign a certificate", "role", join.RoleName(to.Role), "id", to.ID, "group", to.Group, "by", by)
 	s.audit(ctx, to, by, nil)
-	return &musterv1.JoinResponse{Certificate: cert, Authorities: authority.PEM()}, nil
+	return &musterv1.JoinResponse{Certificate: cert, Authorities: authority.PEM(), Cluster: s.cluster(kept)}, nil
+}
+
+// cluster describes the cluster, except for the CAs themselves.
+func (s *Service) cluster(kept *musterv1.ClusterAuthority) *musterv1.ClusterInfo {
+	info := &musterv1.ClusterInfo{AuthoritiesVersion: kept.GetVersion()}
+	if s.cfg.Servers != nil {
+		info.Servers = s.cfg.Servers()
+	}
+	return info
+}
+
+// Cluster returns what watchers of the cluster receive; nil while this server has no CA.
+func (s *Service) Cluster() *musterv1.WatchClusterResponse {
+	kept := s.cfg.Store.State().Authority()
+	authority, err := join.LoadAuthority(kept)
+	if err != nil {
+		return nil
+	}
+	info := s.cluster(kept)
+	info.Authorities = authority.PEM()
+	return &musterv1.WatchClusterResponse{Cluster: info}
 }
 
 // audit records the outcome of a request. It leaves out certificates that come far too often, with which
@@ -169,32 +191,65 @@ func (s *Service) count(h holder, now time.Time) (record, last bool) {
 	return true, t.records == maxDaily
 }
 
-// renewed returns whom the certificate names that a request renews.
-func (s *Service) renewed(authority *join.Authority, r *musterv1.JoinRenewal, req *musterv1.JoinRequest) (join.Subject, error) {
+// renewing returns whom the certificate names that a request renews. A refusal is final for the caller, so
+// a server that may be behind the leader reports Unavailable instead, except for a revocation.
+func (s *Service) renewing(ctx context.Context, r *musterv1.JoinRenewal, req *musterv1.JoinRequest) (to join.Subject, by string, err error) {
 	cert, err := join.CheckRenewal(r, req.GetSigningRequest())
-	var to join.Subject
 	if err == nil {
-		to, err = authority.SubjectOf(cert, s.cfg.Now())
+		to, by, err = s.renewed(cert, req)
 	}
-	if err == nil && (to.Role != req.GetRole() || to.ID != req.GetId()) {
-		err = errors.New("the certificate belongs to another identity")
-	}
-	if err == nil && to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
-		err = errors.New("cluster members renew their own certificates, and other servers cannot get one")
-	}
-	if _, found := s.cfg.Store.State().Group(to.Group); err == nil && to.Group != "" && !found {
-		err = fmt.Errorf("group %q was deleted", to.Group)
-	}
-	if err == nil {
-		err = CheckRevoked(s.cfg.Store.State(), cert)
-	}
-	if revoked, ok := errors.AsType[*join.RevokedError](err); ok {
-		to = revoked.Holder
+	if _, revoked := errors.AsType[*join.RevokedError](err); err != nil && cert != nil && !revoked {
+		if behind := s.readIndex(ctx); behind != nil {
+			return to, "", status.Errorf(codes.Unavailable, "the certificate cannot be renewed at this server: %v (%v)", err, behind)
+		}
+		to, by, err = s.renewed(cert, req)
 	}
 	if err != nil {
-		return to, status.Errorf(codes.PermissionDenied, "the certificate cannot be renewed: %v", err)
+		return to, "", status.Errorf(codes.PermissionDenied, "the certificate cannot be renewed: %v", err)
 	}
-	return to, nil
+	return to, by, nil
+}
+
+// renewed decides on the renewal of a certificate whose key the caller has.
+func (s *Service) renewed(cert *x509.Certificate, req *musterv1.JoinRequest) (to join.Subject, by string, err error) {
+	st, now := s.cfg.Store.State(), s.cfg.Now()
+	authority, err := join.LoadAuthority(st.Authority())
+	if err != nil {
+		return to, "", err
+	}
+	expired, at := now.After(cert.NotAfter), now
+	if expired {
+		at = cert.NotAfter
+	}
+	if to, err = authority.SubjectOf(cert, at); err != nil {
+		return to, "", err
+	}
+	if to.Role != req.GetRole() || to.ID != req.GetId() {
+		return to, "", errors.New("the certificate belongs to another identity")
+	}
+	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
+		return to, "", errors.New("cluster members renew their own certificates, and other servers cannot get one")
+	}
+	if _, found := st.Group(to.Group); to.Group != "" && !found {
+		return to, "", fmt.Errorf("group %q was deleted", to.Group)
+	}
+	if err := CheckRevoked(st, cert); err != nil {
+		if revoked, ok := errors.AsType[*join.RevokedError](err); ok {
+			to = revoked.Holder
+		}
+		return to, "", err
+	}
+	switch {
+	case !expired:
+		return to, "its certificate", nil
+	case st.Readmitted(to.Role, to.Group, to.ID, now):
+		return to, "its expired certificate, readmitted", nil
+	}
+	command := "muster certificate readmit " + to.Name()
+	if to.Group != "" {
+		command += " -g " + to.Group
+	}
+	return to, "", fmt.Errorf("it expired on %s: run `%s`, or use a valid join token", cert.NotAfter.Format(time.RFC3339), command)
 }
 
 // joining returns whom to name in a certificate for a token, and uses the token.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -48,7 +49,10 @@ type cluster struct {
 	*store
 	authority *join.Authority
 	addr      string
+	slow      atomic.Int64 // how far the server's clock is behind
 }
+
+func (c *cluster) now() time.Time { return time.Now().Add(-time.Duration(c.slow.Load())) }
 
 // newCluster returns a cluster with a CA and group g. It does not listen.
 func newCluster(t *testing.T) *cluster {
@@ -69,7 +73,7 @@ func newCluster(t *testing.T) *cluster {
 	return c
 }
 
-func start(t *testing.T, lifetime time.Duration) *cluster {
+func start(t *testing.T) *cluster {
 	t.Helper()
 	c, dir := newCluster(t), t.TempDir()
 	if _, err := c.authority.Provide(dir, join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: "a"}, time.Now(), time.Hour); err != nil {
@@ -87,7 +91,7 @@ func start(t *testing.T, lifetime time.Duration) *cluster {
 	c.addr = ln.Addr().String()
 	srv := grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(&cert)))
 	musterv1.RegisterJoinServiceServer(srv, joinapi.New(joinapi.Config{
-		Store: c, Member: func(id string) bool { return id == "a" }, Lifetime: lifetime, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Store: c, Member: func(id string) bool { return id == "a" }, Lifetime: time.Hour, Now: c.now, Logger: slog.New(slog.DiscardHandler),
 	}))
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(ln) }()
@@ -134,7 +138,7 @@ const (
 )
 
 func TestJoin_GivesACertificateForAToken(t *testing.T) {
-	c := start(t, time.Hour)
+	c := start(t)
 	for _, role := range []musterv1.JoinRole{dataPlane, relay, server} {
 		token, dir := c.token(t, role, proto.Uint32(1)), t.TempDir()
 		k, err := keeper(t, role, "x", token, dir)
@@ -157,7 +161,7 @@ func TestJoin_GivesACertificateForAToken(t *testing.T) {
 }
 
 func TestJoin_Refuses(t *testing.T) {
-	c, other := start(t, time.Hour), start(t, time.Hour)
+	c, other := start(t), start(t)
 	used := c.token(t, dataPlane, proto.Uint32(1))
 	if _, err := keeper(t, dataPlane, "x", used, t.TempDir()); err != nil {
 		t.Fatal(err)
@@ -186,16 +190,18 @@ func TestJoin_Refuses(t *testing.T) {
 }
 
 func TestKeeper_RenewsInTime(t *testing.T) {
-	c := start(t, 2*time.Second)
+	c := start(t)
+	c.slow.Store(int64(30*time.Minute - 2*time.Second)) // half of the certificate's lifetime is about to end
 	k, err := keeper(t, relay, "r", c.token(t, relay, proto.Uint32(1)), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	first := k.Identity().Expires()
+	c.slow.Store(0)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- k.Run(ctx) }()
-	for deadline := time.Now().Add(10 * time.Second); !k.Identity().Expires().After(first); {
+	for deadline := time.Now().Add(time.Minute); !k.Identity().Expires().After(first); {
 		if time.Now().After(deadline) {
 			t.Fatal("the certificate was not renewed")
 		}
@@ -211,7 +217,7 @@ func TestKeeper_RenewsInTime(t *testing.T) {
 }
 
 func TestKeeper_RevokedIsNotRenewed(t *testing.T) {
-	c, dir := start(t, time.Hour), t.TempDir()
+	c, dir := start(t), t.TempDir()
 	k, err := keeper(t, dataPlane, "x", c.token(t, dataPlane, nil), dir)
 	if err != nil {
 		t.Fatal(err)

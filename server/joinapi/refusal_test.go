@@ -87,6 +87,14 @@ func (a *attempt) revoke() {
 	a.apply(&musterv1.Command{Command: &musterv1.Command_RevokeCertificates{RevokeCertificates: &musterv1.Revocation{Role: dataPlane, Group: "g", Id: "x"}}})
 }
 
+// readmit lets the certificate expire, and readmits a holder for an hour from then on.
+func (a *attempt) readmit(role musterv1.JoinRole, group, id string) {
+	a.now = a.now.Add(2 * time.Hour)
+	a.apply(&musterv1.Command{Command: &musterv1.Command_Readmit{Readmit: &musterv1.Readmission{
+		Role: role, Group: group, Id: id, Until: timestamppb.New(a.now.Add(time.Hour)),
+	}}})
+}
+
 func (a *attempt) deleteGroup() {
 	a.apply(&musterv1.Command{Command: &musterv1.Command_DeleteGroup{DeleteGroup: &musterv1.DeleteGroupCommand{Id: "g"}}})
 }
@@ -167,5 +175,43 @@ func TestJoin_Renewal(t *testing.T) {
 			a.deleteGroup()
 			a.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}}})
 		}, codes.PermissionDenied},
+	})
+}
+
+func TestJoin_Readmission(t *testing.T) {
+	holder := join.Subject{Role: dataPlane, ID: "x", Group: "g"}
+	itself := func(a *attempt) { a.readmit(dataPlane, "g", "x") }
+	all := func(a *attempt) { a.readmit(0, "g", "") }
+	noLeader := errors.New("no leader")
+	testRefusals(t, func(a *attempt) { a.renewing(a.authority, holder) }, []refusal{
+		{"of the holder", itself, codes.OK},
+		{"of the group", all, codes.OK},
+		{"of another holder", func(a *attempt) { a.readmit(dataPlane, "g", "y") }, codes.PermissionDenied},
+		{"of a relay with the same id", func(a *attempt) { a.readmit(relay, "", "x") }, codes.PermissionDenied},
+		{"ended", func(a *attempt) { itself(a); a.now = a.now.Add(time.Hour) }, codes.PermissionDenied},
+		{"without the key", func(a *attempt) { itself(a); a.req.SigningRequest = signingRequest(newKey()) }, codes.PermissionDenied},
+		{"another CA", func(a *attempt) { a.renewing(must(join.NewAuthority("example.com", a.now)), holder); itself(a) }, codes.PermissionDenied},
+		{"revoked before", func(a *attempt) { a.revoke(); itself(a) }, codes.PermissionDenied},
+		{"revoked after", func(a *attempt) { all(a); a.revoke() }, codes.PermissionDenied},
+		{"of a later group with the same id", func(a *attempt) {
+			a.deleteGroup()
+			a.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}}})
+			all(a)
+		}, codes.PermissionDenied},
+		{"of a shared relay", func(a *attempt) {
+			a.renewing(a.authority, join.Subject{Role: relay, ID: "r"})
+			a.readmit(relay, "", "r")
+		}, codes.OK},
+		{"of a shared relay with the id of a group's relay", func(a *attempt) {
+			a.renewing(a.authority, join.Subject{Role: relay, ID: "r", Group: "g"})
+			a.readmit(relay, "", "r")
+		}, codes.PermissionDenied},
+		{"of a shared relay by a group", func(a *attempt) {
+			a.renewing(a.authority, join.Subject{Role: relay, ID: "r"})
+			a.readmit(relay, "g", "r")
+			all(a)
+		}, codes.PermissionDenied},
+		{"unknown to a server that may be behind", func(a *attempt) { a.now, a.store.readErr = a.now.Add(2*time.Hour), noLeader }, codes.Unavailable},
+		{"revoked at a server that may be behind", func(a *attempt) { a.revoke(); a.store.readErr = noLeader }, codes.PermissionDenied},
 	})
 }

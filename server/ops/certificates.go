@@ -8,6 +8,8 @@ import (
 
 // Certificates exports when the certificates of ports expire. The time is zero for a port
 // without one.
+//
+// Deprecated: servers and relays export these times themselves, with the times for warnings.
 func Certificates(expires map[string]func() time.Time) prometheus.Collector {
 	return certificates{expires, prometheus.NewDesc("muster_certificate_expiry_timestamp_seconds",
 		"Expiry time of a port's certificate, in seconds since the Unix epoch.", []string{"port"}, nil)}

@@ -62,7 +62,11 @@ func benchmarkCommit(b *testing.B, size int) {
 		}
 		store.st = next
 	}
-	pub.publishAll(store.State())
+	publish := func() {
+		g, _ := store.State().Group("g")
+		pub.publishGroup("g", g)
+	}
+	publish()
 	svc := admin.New(admin.Config{
 		Store: applyStore{store}, Compiler: pub, Fleet: sink, Plugins: plugin.Set(), Now: time.Now,
 		Refresh: func(context.Context) {},
@@ -79,6 +83,6 @@ func benchmarkCommit(b *testing.B, size int) {
 		if _, err := svc.Commit(ctx, &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{put(r)}}); err != nil {
 			b.Fatal(err)
 		}
-		pub.publishAll(store.State())
+		publish()
 	}
 }

@@ -123,11 +123,13 @@ func (p *harness) snap(group string, epoch, revision uint64) *snapshot.Snapshot 
 	p.t.Helper()
 	var found *snapshot.Snapshot
 	eventually(p.t, fmt.Sprintf("%s is published at %d.%d", group, epoch, revision), func() bool {
-		if pg := p.pub.group(group); pg != nil && pg.current.Load() != nil {
-			found = pg.current.Load().snap
-			return found.Version() == wire.Version{Epoch: epoch, Revision: revision}
+		feed, err := p.pub.hub.Subscribe(group, nil, func() {}) // the hub is the last to receive a snapshot
+		if err != nil {
+			return false
 		}
-		return false
+		defer feed.Close()
+		found = feed.Current()
+		return found != nil && found.Version() == wire.Version{Epoch: epoch, Revision: revision}
 	})
 	return found
 }
@@ -182,4 +184,13 @@ func eventually(t *testing.T, what string, ok func() bool) {
 			t.Fatalf("timed out: %s", what)
 		}
 	}
+}
+
+// resource finds a resource of the current publication.
+func (pg *proxylessGroup) resource(typeURL, name string) (*snapshot.Resource, bool) {
+	current := pg.current.Load()
+	if current == nil {
+		return nil, false
+	}
+	return current.snap.Set(typeURL, snapshot.View{Client: compile.ViewGRPC}).Get(name)
 }

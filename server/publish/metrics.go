@@ -1,6 +1,11 @@
 package publish
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/compile"
+)
 
 type metrics struct {
 	seconds  prometheus.Histogram
@@ -8,6 +13,9 @@ type metrics struct {
 	problems *prometheus.CounterVec
 	faults   *prometheus.GaugeVec
 	revision *prometheus.GaugeVec
+
+	compiling   *prometheus.CounterVec
+	size, limit *prometheus.GaugeVec
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
@@ -33,9 +41,27 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "muster_group_revision",
 			Help: "The revision of the group that this server serves.",
 		}, []string{"group"}),
+		compiling: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "muster_group_compile_seconds_total",
+			Help: "Time that this server spent compiling the group, including dry runs and refused transactions.",
+		}, []string{"group"}),
+		size: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "muster_group_compiled_bytes",
+			Help: "The compiled size of the revision that this server serves.",
+		}, []string{"group"}),
+		limit: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "muster_group_compiled_limit_bytes",
+			Help: "The limit on the group's compiled size: its quota, or the default.",
+		}, []string{"group"}),
 	}
-	r.MustRegister(m.seconds, m.failures, m.problems, m.faults, m.revision)
+	r.MustRegister(m.seconds, m.failures, m.problems, m.faults, m.revision, m.compiling, m.size, m.limit)
 	return m
+}
+
+// sized records the size of a group's compilation.
+func (m *metrics) sized(g *state.Group, compiled *compile.Compiled) {
+	m.size.WithLabelValues(g.ID()).Set(float64(compiled.Size()))
+	m.limit.WithLabelValues(g.ID()).Set(float64(sizeLimit(g, compiled)))
 }
 
 // add starts the counters of a group at 0: an alert on their increase misses the first
@@ -51,4 +77,7 @@ func (m *metrics) remove(group string) {
 	m.problems.DeleteLabelValues(group)
 	m.faults.DeleteLabelValues(group)
 	m.revision.DeleteLabelValues(group)
+	m.compiling.DeleteLabelValues(group)
+	m.size.DeleteLabelValues(group)
+	m.limit.DeleteLabelValues(group)
 }

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,8 +46,8 @@ type Config struct {
 	Now     func() time.Time
 }
 
-// Publisher follows the store and publishes each group's snapshot. One goroutine, Run,
-// publishes, so a group's revisions come in order. All other methods are safe for
+// Publisher follows the store and publishes each group's snapshot. Groups are published
+// concurrently, and each group's revisions in order. All methods but Run are safe for
 // concurrent use.
 type Publisher struct {
 	cfg     Config
@@ -54,6 +55,8 @@ type Publisher struct {
 	hub     *xds.Hub // snapshots for Envoy, the embedded gateway and relays
 	grpcHub *xds.Hub // snapshots for proxyless gRPC clients
 	ready   atomic.Bool
+	trials  chan struct{} // holds a token for each running trial
+	blanks  blanks
 
 	mu     sync.RWMutex
 	groups map[string]*group // by id
@@ -67,23 +70,22 @@ type group struct {
 	trial     atomic.Pointer[trial]                  // the latest trial that is not published yet
 	report    atomic.Pointer[musterv1.CompileReport] // of the newest state; nil without faults
 	proxyless proxylessGroup
+	compiling prometheus.Counter // kept here, so that a late trial does not revive a deleted group's series
 
 	mu     sync.Mutex
-	recent []*publication // oldest first, the current one last
+	recent []*publication // without snapshots, which trials do not need; oldest first, the current one last
 }
 
 // publication is one group at one revision. It is immutable.
 type publication struct {
 	group    *state.Group
-	compiled *compile.Compiled
+	compiled *compile.Compiled // during a rollout, of the candidate
 	snap     *snapshot.Snapshot
+	staged   *staged // nil without a rollout
 }
 
-// withheld is a state of a group that is not served, and why.
-type withheld struct {
-	group  *state.Group
-	reason error
-}
+// withheld says why the newest state of a group is not served.
+type withheld struct{ reason error }
 
 const (
 	// readyPoll is the interval of checks whether the store and the groups are ready.
@@ -91,11 +93,16 @@ const (
 	// recentPublications is how many publications of a group are kept as bases for trial
 	// compilations. Each keeps an old state of the group in memory.
 	recentPublications = 4
+	// largeBody is the size from which sharing a body saves more than the index nodes that it takes.
+	largeBody = 2 << 10
 )
 
 // New returns a Publisher that serves nothing before Run.
 func New(cfg Config) *Publisher {
-	return &Publisher{cfg: cfg, metrics: newMetrics(cfg.Metrics), hub: xds.NewHub(), grpcHub: xds.NewHub(), groups: map[string]*group{}}
+	return &Publisher{
+		cfg: cfg, metrics: newMetrics(cfg.Metrics), hub: xds.NewHub(), grpcHub: xds.NewHub(),
+		trials: make(chan struct{}, maxCompilations()), blanks: newBlanks(), groups: map[string]*group{},
+	}
 }
 
 // Run publishes until ctx ends.
@@ -107,15 +114,9 @@ func (p *Publisher) Run(ctx context.Context) error {
 	if !poll(ctx, readyPoll, func() bool { return p.cfg.Store.Ready() == nil }) {
 		return nil
 	}
-	for {
-		p.publishAll(p.cfg.Store.State())
-		p.ready.Store(true)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-wake:
-		}
-	}
+	s := &scheduler{publish: p.publishGroup}
+	s.run(ctx, p.cfg.Store, wake, func() { p.ready.Store(true) })
+	return nil
 }
 
 // Ready reports whether Run has published every group of a store that caught up.
@@ -146,33 +147,36 @@ func poll(ctx context.Context, interval time.Duration, ok func() bool) bool {
 	return true
 }
 
-// publishAll publishes every group that differs from the state. An unchanged group costs
-// one comparison of pointers.
-func (p *Publisher) publishAll(st *state.State) {
-	n := 0
-	for next := range st.Groups() {
-		n++
-		g := p.group(next.ID())
-		if g == nil {
-			g = p.add(next.ID())
+// publishGroup makes next the served state of a group, or removes the group if next is nil. Calls
+// for one id must not overlap.
+func (p *Publisher) publishGroup(id string, next *state.Group) {
+	g := p.group(id)
+	if next == nil {
+		if g != nil {
+			p.remove(g)
 		}
-		if last := g.current.Load(); (last == nil || last.group != next) && !g.withholds(next) {
-			p.publish(g, last, next)
+		return
+	}
+	if g != nil && g.current.Load() != nil && Uncommitted(next) {
+		// The deletion was skipped, and its data planes must not get the empty successor.
+		if last := g.current.Load().group; !last.Meta().GetCreatedAt().AsTime().Equal(next.Meta().GetCreatedAt().AsTime()) {
+			p.remove(g)
+			g = nil
 		}
 	}
-	p.mu.RLock()
-	known := len(p.groups)
-	p.mu.RUnlock()
-	if known > n {
-		p.removeDeleted(st)
+	if g == nil {
+		g = p.add(id)
 	}
+	p.publish(g, g.current.Load(), next)
 }
 
 // publish makes the state next the publication of g that follows last.
 func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 	v := wire.Version{Epoch: next.Epoch(), Revision: next.Revision()}
 	if last != nil && last.snap.Version() == v && last.group.View() == next.View() {
-		g.set(&publication{next, last.compiled, last.snap}) // only metadata changed
+		g.set(&publication{next, last.compiled, last.snap, last.staged}) // only metadata changed
+		p.publishProxyless(g, false)                                     // a higher quota may admit it
+		p.metrics.sized(next, last.compiled)
 		return
 	}
 	created := next.Meta().GetCreatedAt().AsTime()
@@ -182,10 +186,11 @@ func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 		return
 	}
 	began := p.cfg.Now()
+	defer p.timed(g, began)
 	pub, report, err := p.compile(g, last, next, v)
 	p.report(g, next, report)
 	if err != nil {
-		g.withheld.Store(&withheld{next, err})
+		g.withheld.Store(&withheld{err})
 		p.metrics.failures.WithLabelValues(g.id).Inc()
 		p.cfg.Logger.Error("revision not served, the group stays at its last good one",
 			"group", g.id, "revision", next.Revision(), "error", err)
@@ -199,6 +204,7 @@ func (p *Publisher) publish(g *group, last *publication, next *state.Group) {
 	p.hub.Publish(pub.snap)
 	p.publishProxyless(g, false)
 	p.metrics.seconds.Observe(p.cfg.Now().Sub(began).Seconds())
+	p.metrics.sized(next, pub.compiled)
 	p.metrics.revision.WithLabelValues(g.id).Set(float64(v.Revision))
 }
 
@@ -226,13 +232,16 @@ func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wi
 			report = &musterv1.CompileReport{Withheld: err.Error(), Total: 1}
 		}
 	}()
+	if next.Rollout() != nil || last != nil && last.staged != nil {
+		return p.compileStaged(g, last, next, v)
+	}
 	var (
 		compiled *compile.Compiled
 		delta    compile.Delta
 		snap     *snapshot.Snapshot
 	)
 	if last == nil {
-		compiled, delta, _ = compile.Full(next.View())
+		compiled, delta = p.blanks.full(next.View())
 		snap = snapshot.Empty(g.id, v.Epoch).Signed(p.cfg.Sign)
 	} else {
 		if t := g.takeTrial(last, next); t != nil {
@@ -246,7 +255,25 @@ func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wi
 	if why := report.GetWithheld(); why != "" {
 		return nil, report, errors.New(why)
 	}
-	return &publication{next, compiled, snap.Next(v, delta).Published(p.cfg.Now())}, report, nil
+	snap = snap.Next(v, delta).WithGroupCreated(next.Meta().GetCreatedAt()).Published(p.cfg.Now())
+	if next.View().Len() > 0 { // else all groups share the blank's bodies
+		compiled = compiled.WithBodies(largeBodies(snap, delta))
+	}
+	return &publication{next, compiled, snap, nil}, report, nil
+}
+
+// largeBodies returns the snapshot's copies of the large resources of a delta.
+func largeBodies(snap *snapshot.Snapshot, delta compile.Delta) map[compile.Key][]byte {
+	bodies := map[compile.Key][]byte{}
+	for _, r := range delta.Upsert {
+		if len(r.Body) < largeBody || r.View == compile.ViewSotW { // that view is built on demand
+			continue
+		}
+		if served, ok := snap.Set(r.TypeURL, snapshot.View{Client: r.View}).Get(r.Name); ok {
+			bodies[r.Key] = served.Body
+		}
+	}
+	return bodies
 }
 
 // changesBetween returns the differences between two states of a group. The group's own
@@ -276,24 +303,21 @@ func compareViews(from, to state.View) []state.Change {
 	return changes
 }
 
-// removeDeleted ends the groups that the state no longer has.
-func (p *Publisher) removeDeleted(st *state.State) {
+// timed adds the time since began to what a group's compilations took.
+func (p *Publisher) timed(g *group, began time.Time) {
+	g.compiling.Add(max(0, p.cfg.Now().Sub(began).Seconds()))
+}
+
+// remove ends a group that the state no longer has.
+func (p *Publisher) remove(g *group) {
 	p.mu.Lock()
-	var deleted []*group
-	for id, g := range p.groups {
-		if found, ok := st.Group(id); !ok || found.ID() != id {
-			delete(p.groups, id)
-			deleted = append(deleted, g)
-		}
-	}
+	delete(p.groups, g.id)
 	p.mu.Unlock()
-	for _, g := range deleted {
-		p.hub.Remove(g.id)
-		p.removeProxyless(g)
-		p.cfg.Fleet.Dropped(g.id)
-		p.metrics.remove(g.id)
-		p.cfg.Logger.Info("group deleted, closing its streams", "group", g.id)
-	}
+	p.hub.Remove(g.id)
+	p.removeProxyless(g)
+	p.cfg.Fleet.Dropped(g.id)
+	p.metrics.remove(g.id)
+	p.cfg.Logger.Info("group deleted, closing its streams", "group", g.id)
 }
 
 func (p *Publisher) group(id string) *group {
@@ -304,7 +328,7 @@ func (p *Publisher) group(id string) *group {
 
 func (p *Publisher) add(id string) *group {
 	p.metrics.add(id)
-	g := &group{id: id}
+	g := &group{id: id, compiling: p.metrics.compiling.WithLabelValues(id)}
 	p.mu.Lock()
 	p.groups[id] = g
 	p.mu.Unlock()
@@ -318,15 +342,9 @@ func (g *group) set(pub *publication) {
 		copy(g.recent, g.recent[1:])
 		g.recent = g.recent[:recentPublications-1]
 	}
-	g.recent = append(g.recent, pub)
+	g.recent = append(g.recent, &publication{group: pub.group, compiled: pub.compiled, staged: pub.staged})
 	g.current.Store(pub)
 	g.withheld.Store(nil)
-}
-
-// withholds reports whether next was compiled before and is not served.
-func (g *group) withholds(next *state.Group) bool {
-	w := g.withheld.Load()
-	return w != nil && w.group == next
 }
 
 // Withheld returns why the newest revision of a group is not served; empty when it is.
@@ -337,4 +355,19 @@ func (p *Publisher) Withheld(id string) string {
 		}
 	}
 	return ""
+}
+
+// Compiled returns the compilation that is served for a group, or nil if there is none.
+func (p *Publisher) Compiled(id string) *compile.Compiled {
+	if g := p.group(id); g != nil {
+		if pub := g.current.Load(); pub != nil {
+			return pub.compiled
+		}
+	}
+	return nil
+}
+
+// sizeLimit returns the limit on the size of a group's compilation.
+func sizeLimit(g *state.Group, compiled *compile.Compiled) uint64 {
+	return cmp.Or(g.Meta().GetQuota().GetCompiledBytes(), compiled.DefaultLimit())
 }

@@ -17,8 +17,15 @@ import (
 )
 
 // TraceRefusal traces an xDS resource that a data plane refused to the objects it was compiled
-// from, likeliest first, and to the newest revision that changed one of them.
+// from, likeliest first, and to the newest revision that changed one of them. During a
+// rollout it assumes the stable side; see TraceRefusalOf.
 func (p *Publisher) TraceRefusal(group string, refused *musterv1.Refusal) ([]resource.Key, *musterv1.Revision, bool) {
+	return p.TraceRefusalOf(group, "", refused)
+}
+
+// TraceRefusalOf is TraceRefusal on the side of a data plane. A resource that only the candidate has in this
+// form is traced to the revision that started the rollout.
+func (p *Publisher) TraceRefusalOf(group, node string, refused *musterv1.Refusal) ([]resource.Key, *musterv1.Revision, bool) {
 	g := p.group(group)
 	if g == nil {
 		return nil, nil, false
@@ -28,13 +35,18 @@ func (p *Publisher) TraceRefusal(group string, refused *musterv1.Refusal) ([]res
 		return nil, nil, false
 	}
 	typeURL, name := refused.GetTypeUrl(), refused.GetResourceName()
-	r, ok := pub.resource(typeURL, name)
-	if !ok {
-		if r, ok = g.proxyless.resource(typeURL, name); !ok {
-			return nil, nil, false
-		}
+	r, differs := findResource(pub.snap, node, typeURL, name)
+	if proxyless := g.proxyless.current.Load(); r == nil && proxyless != nil {
+		r, differs = findResource(proxyless.snap, node, typeURL, name)
 	}
-	view, rev, origins := pub.group.View(), &musterv1.Revision{}, r.Origins
+	if r == nil {
+		return nil, nil, false
+	}
+	if differs && pub.group.Rollout() != nil {
+		objects, rev := traceStaged(pub.group, r, refused.GetDetail())
+		return objects, rev, true
+	}
+	view, rev, origins := pub.group.Stable().View(), &musterv1.Revision{}, r.Origins
 	for _, key := range origins {
 		if e, ok := view.Get(key); ok && e.Revision >= rev.GetRevision() {
 			rev.Revision, rev.Author = e.Revision, e.Author
@@ -63,14 +75,38 @@ func (p *Publisher) TraceRefusal(group string, refused *musterv1.Refusal) ([]res
 	return likeliest(view, origins, refused.GetDetail()), rev, true
 }
 
-// resource finds an xDS resource in any view.
-func (pub *publication) resource(typeURL, name string) (*snapshot.Resource, bool) {
-	for _, view := range []compile.View{compile.ViewDelta, compile.ViewSotW, compile.ViewGRPC} {
-		if r, ok := pub.snap.Set(typeURL, snapshot.View{Client: view}).Get(name); ok {
-			return r, true
+// findResource finds an xDS resource in any view of a data plane's side, or else of the stable side. differs
+// is set if it is not the same on both.
+func findResource(snap *snapshot.Snapshot, node, typeURL, name string) (r *snapshot.Resource, differs bool) {
+	for _, client := range []compile.View{compile.ViewDelta, compile.ViewSotW, compile.ViewGRPC} {
+		view := snapshot.View{Client: client}
+		own, _ := snap.For(node).Set(typeURL, view).Get(name)
+		stable, _ := snap.Set(typeURL, view).Get(name)
+		r, differs = cmp.Or(r, own, stable), differs || !own.SameContent(stable)
+		if r != nil && snap.For(node) == snap {
+			break
 		}
 	}
-	return nil, false
+	return r, differs
+}
+
+// traceStaged returns the staged objects behind a resource of the candidate, or all if none is among its
+// origins, and the revision that started the rollout.
+func traceStaged(g *state.Group, r *snapshot.Resource, detail string) ([]resource.Key, *musterv1.Revision) {
+	rollout := g.Rollout()
+	var all []resource.Key
+	staged := map[resource.Key]bool{}
+	for _, k := range rollout.GetStaged() {
+		key := resource.KeyFromProto(k)
+		all, staged[key] = append(all, key), true
+	}
+	objects := slices.DeleteFunc(slices.Clone(r.Origins), func(k resource.Key) bool { return !staged[k] })
+	if len(objects) == 0 || r.TypeURL == wire.RouteConfigurationType { // which may have the virtual hosts inline
+		objects = all
+	}
+	return likeliest(g.View(), objects, detail), &musterv1.Revision{
+		Revision: rollout.GetId(), Epoch: rollout.GetEpoch(), Author: rollout.GetAuthor(), CommittedAt: rollout.GetStartedAt(), Message: rollout.GetMessage(),
+	}
 }
 
 // maxSuspects bounds the objects that are searched for the words of a refusal: a fleet may

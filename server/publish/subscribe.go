@@ -21,10 +21,8 @@ func (p *Publisher) Subscribe(group string, node *corev3.Node, wake func()) (xds
 	return feed, err
 }
 
-// snapshotsFor chooses the snapshots that a node of a group gets. Today all nodes get the
-// group's newest revision: proxyless gRPC clients from a hub of their own, as their
-// resources differ. A rollout that gives some nodes another revision chooses here, by the
-// node's id or labels.
+// snapshotsFor chooses the snapshots that a node of a group gets. Proxyless gRPC clients have
+// a hub of their own, as their resources differ.
 func (p *Publisher) snapshotsFor(group string, node *corev3.Node) *xds.Hub {
 	if !xds.Proxyless(node) {
 		return p.hub

@@ -1,7 +1,9 @@
 package publish
 
 import (
+	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/musterhq/muster/raftstore/state"
@@ -22,28 +24,52 @@ type trial struct {
 //
 // Once the transaction is committed, the publisher uses the result and does not compile it
 // again.
-func (p *Publisher) Trial(base *compile.Compiled, before, after *state.Group, changes []state.Change) (compiled *compile.Compiled, problems resource.Problems) {
+func (p *Publisher) Trial(base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems) {
+	compiled, problems, _ := p.TrialWithin(context.Background(), compile.Limit{Bytes: math.MaxUint64}, base, before, after, changes) // neither can end it
+	return compiled, problems
+}
+
+// TrialWithin is Trial with a limit on the compiled size. The error is a *compile.SizeError or
+// that of ctx.
+func (p *Publisher) TrialWithin(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (compiled *compile.Compiled, problems resource.Problems, err error) {
+	select {
+	case p.trials <- struct{}{}:
+		defer func() { <-p.trials }()
+	case <-ctx.Done():
+		return nil, nil, ctx.Err()
+	}
+	g := p.group(before.ID())
+	if g != nil {
+		defer p.timed(g, p.cfg.Now())
+	}
 	defer func() {
 		if r := recover(); r != nil {
 			compiled, problems = nil, resource.Problems{{Code: resource.CodeUnsupported, Message: fmt.Sprintf("the compiler failed on this transaction: %v", r)}}
 		}
 	}()
 	if base == nil {
-		pub := p.nearest(before)
-		if pub == nil {
-			compiled, _, problems = compile.Full(after.View())
-			return compiled, problemsOf(changes, problems)
-		}
-		base = pub.compiled
-		if pub.group != before {
-			base, _, _ = base.Next(before.View(), changesBetween(pub.group, before))
-		}
+		base = p.compiledOf(before)
 	}
-	compiled, delta, problems := base.Next(after.View(), changes)
-	if g := p.group(before.ID()); g != nil && after.Mark() != 0 && len(problems) == 0 {
+	compiled, delta, problems, err := base.NextWithin(ctx, after.View(), changes, limit)
+	if err == nil && g != nil && after.Mark() != 0 && len(problems) == 0 {
 		g.trial.Store(&trial{base, compiled, delta, after})
 	}
-	return compiled, problems
+	return compiled, problems, err
+}
+
+// compiledOf returns what a committed state compiles to.
+func (p *Publisher) compiledOf(st *state.Group) (compiled *compile.Compiled) {
+	switch pub := p.nearest(st); {
+	case pub == nil:
+		compiled, _, _ = compile.Full(st.View())
+	case pub.source() == st:
+		compiled = pub.compiled
+	case pub.staged != nil && pub.group.Stable().View() == st.View():
+		compiled = pub.stable()
+	default:
+		compiled, _, _ = pub.compiled.Next(st.View(), changesBetween(pub.source(), st))
+	}
+	return compiled
 }
 
 // takeTrial returns the trial of the transaction that leads from last to next, or nil. Equal
@@ -78,11 +104,4 @@ func (p *Publisher) nearest(st *state.Group) *publication {
 		return g.recent[0]
 	}
 	return nil
-}
-
-// problemsOf keeps the problems of changed objects: the transaction did not cause the others.
-func problemsOf(changes []state.Change, problems resource.Problems) resource.Problems {
-	return slices.DeleteFunc(problems, func(p resource.Problem) bool {
-		return !slices.ContainsFunc(changes, func(c state.Change) bool { return c.Key == p.Object })
-	})
 }

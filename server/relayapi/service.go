@@ -19,6 +19,8 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/xds"
+	"github.com/musterhq/muster/wire"
 )
 
 // Groups lists the groups that relays may follow.
@@ -31,7 +33,7 @@ type Groups interface {
 	Watch() (<-chan struct{}, func())
 }
 
-// Config configures a Service. All fields except Revoked and Logger are required.
+// Config configures a Service. All fields except Revoked, Served and Logger are required.
 type Config struct {
 	// Authorize checks that the peer is the relay, and returns what the relay may do.
 	Authorize func(ctx context.Context, relay string) (auth.RelayScope, error)
@@ -41,7 +43,9 @@ type Config struct {
 	Route func() *musterv1.RelayRoute
 	// Revoked returns whose certificates are revoked.
 	Revoked func() *revoked.List
-	Logger  *slog.Logger
+	// Served returns the version of a group that is served here.
+	Served func(group string) wire.Version
+	Logger *slog.Logger
 }
 
 // Limits of what a relay can ask for.
@@ -132,16 +136,18 @@ type control struct {
 	hello  *musterv1.RelayHello
 	scope  auth.RelayScope
 	number uint64 // of the stream, at the fleet
-	// replaced is closed when another relay with the same id connects.
+	// replaced is closed when another relay with the same id and scope connects.
 	replaced <-chan struct{}
 
-	groups  *musterv1.RelayedGroups // that the relay wants and may follow
-	unsent  bool                    // the relay does not have groups yet
-	allowed map[string]bool         // by id: whether the relay may report on a group
-	refusal error                   // why relays can follow no group
-	urgent  bool                    // as last sent
-	route   *musterv1.RelayRoute    // as last sent
-	revoked *revoked.List           // as last sent
+	groups  *musterv1.RelayedGroups    // that the relay wants and may follow
+	unsent  bool                       // the relay does not have groups yet
+	allowed map[string]bool            // by id: whether the relay may report on a group
+	newer   []*musterv1.RelayedVersion // than those of the last report, until they are sent
+	unknown []*musterv1.DataPlaneSet   // members of the last report's cohorts, until they are sent
+	refusal error                      // why relays can follow no group
+	urgent  bool                       // as last sent
+	route   *musterv1.RelayRoute       // as last sent
+	revoked *revoked.List              // as last sent
 }
 
 func (c *control) begin(hello *musterv1.RelayHello) (err error) {
@@ -156,13 +162,16 @@ func (c *control) begin(hello *musterv1.RelayHello) (err error) {
 	if c.scope, err = c.cfg.Authorize(c.stream.Context(), hello.GetRelay()); err != nil {
 		return err
 	}
-	address := ""
+	state := &musterv1.RelayState{Id: hello.GetRelay(), Version: hello.GetVersion(), Agent: c.scope.IsAgent(), Scope: c.scope.Groups()}
 	if p, ok := peer.FromContext(c.stream.Context()); ok {
-		address = p.Addr.String()
+		state.Address, state.Certificate = p.Addr.String(), fleet.Presented(xds.ClientCertificate(p.AuthInfo), time.Now())
+	}
+	if state.GetCertificate() == nil && hello.GetAgent() && len(hello.GetGroups()) == 1 {
+		state.Agent, state.Scope = true, xds.Printable(hello.GetGroups()[0], maxRelayID) // without TLS it says who it is
 	}
 	c.hello = hello
-	c.number, c.replaced = c.cfg.Fleet.RelayJoined(hello.GetRelay(), hello.GetVersion(), address)
-	c.cfg.Logger.Info("relay connected", "relay", hello.GetRelay(), "address", address, "version", hello.GetVersion())
+	c.number, c.replaced = c.cfg.Fleet.RelayConnected(state)
+	c.cfg.Logger.Info("relay connected", "relay", hello.GetRelay(), "scope", state.GetScope(), "address", state.GetAddress(), "version", hello.GetVersion())
 	return nil
 }
 
@@ -205,10 +214,10 @@ func (c *control) run(requests <-chan *musterv1.AttendRequest, ended <-chan erro
 			if changed {
 				changed = !c.updateGroups()
 			}
-			c.cfg.Fleet.RelayReported(c.hello.GetRelay(), c.number, report, func(group, node string) bool {
+			c.unknown = c.cfg.Fleet.MergeRelayReport(c.number, report, func(group, node string) bool {
 				return c.allowed[group] && (node == "" || c.scope.AllowsNode(node))
 			})
-			received = report.GetNumber()
+			received, c.newer = report.GetNumber(), c.newerThan(report)
 		case <-wake:
 			changed = true
 			continue // the next tick handles it: a busy store changes often
@@ -255,12 +264,31 @@ func (c *control) updateGroups() bool {
 	return true
 }
 
+// newerThan returns the versions served here of the groups for which the relay reports an older one.
+func (c *control) newerThan(report *musterv1.RelayReport) (newer []*musterv1.RelayedVersion) {
+	if c.cfg.Served == nil || len(report.GetRelays()) == 0 {
+		return nil
+	}
+	reported := map[string]wire.Version{}
+	for _, v := range report.GetRelays()[0].GetGroups() { // the sender is first
+		reported[v.GetGroup()] = wire.NewVersion(v.GetEpoch(), v.GetRevision())
+	}
+	for _, g := range c.groups.GetGroups() {
+		if v := c.cfg.Served(g.GetId()); reported[g.GetId()].Less(v) {
+			newer = append(newer, &musterv1.RelayedVersion{Group: g.GetId(), Epoch: v.Epoch, Revision: v.Revision})
+		}
+	}
+	return newer
+}
+
 // send sends what the relay does not have yet.
 func (c *control) send(received uint64) error {
 	if c.refusal != nil {
 		return c.refusal
 	}
-	resp := &musterv1.AttendResponse{Received: received, Urgent: c.cfg.Fleet.Waiting()}
+	resp := &musterv1.AttendResponse{Received: received, Urgent: c.cfg.Fleet.Waiting(), AcceptsCohorts: true}
+	resp.Unknown, c.unknown = c.unknown, nil
+	resp.Newer, c.newer = c.newer, nil
 	if c.unsent {
 		resp.Groups, c.unsent = c.groups, false
 	}
@@ -285,7 +313,7 @@ func (c *control) revocations(newGroups bool) (out []*musterv1.Revocation) {
 	for _, r := range c.revoked.All() {
 		ofRelay := r.GetGroup() == "" && r.GetRole() == musterv1.JoinRole_JOIN_ROLE_RELAY
 		if (ofRelay || c.allowed[r.GetGroup()]) && c.scope.AllowsNode(r.GetId()) {
-			out = append(out, &musterv1.Revocation{Role: r.GetRole(), Group: r.GetGroup(), Id: r.GetId(), At: r.GetAt()})
+			out = append(out, &musterv1.Revocation{Role: r.GetRole(), Group: r.GetGroup(), Id: r.GetId(), At: r.GetAt(), Since: r.GetSince()})
 		}
 	}
 	return out

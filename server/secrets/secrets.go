@@ -5,14 +5,37 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"slices"
 	"strings"
 	"sync"
+	"unicode/utf8"
+
+	"golang.org/x/sync/errgroup"
 )
 
-// maxSecret bounds a secret, in bytes: a chain of certificates fits.
-const maxSecret = 64 << 10
+const (
+	// maxSecret bounds a secret, in bytes: a chain of certificates fits.
+	maxSecret = 64 << 10
+	// concurrentReads bounds the secrets that one lookup reads from a manager at a time.
+	concurrentReads = 32
+)
+
+// ErrNotFound matches the error for a secret of which a working manager says that it does not exist.
+// An outage or a lack of permission is another error.
+var ErrNotFound = errors.New("the secret does not exist")
+
+type notFoundError string
+
+func (e notFoundError) Error() string      { return string(e) }
+func (notFoundError) Is(target error) bool { return target == ErrNotFound }
+
+// ManagerOf returns the name of the manager in a reference.
+func ManagerOf(ref string) string {
+	manager, _ := split(ref)
+	return manager
+}
 
 // Managers looks up secrets in the managers of a file, which it reads each time. The zero value
 // has none.
@@ -44,8 +67,7 @@ func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[
 	}
 	asked := map[string][]string{} // references by manager
 	for _, ref := range refs {
-		name, _ := split(ref)
-		asked[name] = append(asked[name], ref)
+		asked[ManagerOf(ref)] = append(asked[ManagerOf(ref)], ref)
 	}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -62,27 +84,35 @@ func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[
 		wg.Go(func() {
 			read, done := managers[i].reader(ctx)
 			defer done()
+			var reads errgroup.Group
+			reads.SetLimit(concurrentReads)
 			for _, ref := range refs {
-				_, key := split(ref)
-				secret, err := read(key)
-				if err == nil && len(secret) > maxSecret {
-					err = fmt.Errorf("it is longer than %d bytes", maxSecret)
-				}
-				mu.Lock()
-				if err != nil {
-					failed[ref] = err
-				} else {
-					found[ref] = secret
-				}
-				mu.Unlock()
+				reads.Go(func() error {
+					_, key := split(ref)
+					secret, err := read(key)
+					mu.Lock()
+					defer mu.Unlock()
+					switch {
+					case err != nil:
+						failed[ref] = err
+					case len(secret) > maxSecret:
+						failed[ref] = fmt.Errorf("it is longer than %d bytes", maxSecret)
+					case !utf8.ValidString(secret):
+						failed[ref] = errors.New("it is not valid UTF-8")
+					default:
+						found[ref] = secret
+					}
+					return nil
+				})
 			}
+			_ = reads.Wait()
 		})
 	}
 	wg.Wait()
 	return found, failed
 }
 
-// reader returns a function that reads secrets, and one that ends the lookup.
+// reader returns a function that reads secrets and is safe for concurrent use, and one that ends the lookup.
 func (m manager) reader(ctx context.Context) (read func(name string) (string, error), done func()) {
 	switch {
 	case m.Vault != nil:
@@ -99,7 +129,7 @@ func (m manager) readVariable(name string) (string, error) {
 	}
 	value, found := os.LookupEnv(name)
 	if !found {
-		return "", errors.New("the variable is not set on the leader")
+		return "", notFoundError("the variable is not set on the leader")
 	}
 	return value, nil
 }
@@ -112,6 +142,9 @@ func (m manager) readFile(name string) (_ string, err error) {
 	}
 	defer func() { err = errors.Join(err, root.Close()) }()
 	f, err := root.Open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", notFoundError("the file does not exist")
+	}
 	if err != nil {
 		return "", errors.New("the file does not exist, or the server cannot read it")
 	}

@@ -1,6 +1,7 @@
 package secrets
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -41,7 +42,11 @@ func TestLookup_InARealVault(t *testing.T) {
 		"kv put old/team/ann key=old",
 		"kv put old/others/bob key=canary",
 		"policy write shop shop.hcl",
-		"token create -policy shop -id the-token",
+		"kv put secret/shop/deleted key=k",
+		"kv delete secret/shop/deleted",
+		"token create -policy shop -id the-token -period 90s",
+		"token create -policy shop -id fixed -renewable=false",
+		"token create -policy shop -id bare -no-default-policy",
 	} {
 		for out, err := command(args).CombinedOutput(); err != nil; out, err = command(args).CombinedOutput() {
 			if time.Now().After(deadline) {
@@ -65,5 +70,42 @@ func TestLookup_InARealVault(t *testing.T) {
 		if found[ref] != want && !strings.Contains(fmt.Sprint(failed[ref]), want) {
 			t.Errorf("%s: %q, %v, want %q", ref, found[ref], failed[ref], want)
 		}
+	}
+	for ref, deleted := range map[string]bool{
+		"$secret://vault/2/deleted/key": true, "$secret://vault/2/bob/key": true, "$secret://vault/2/ann/other": true,
+		"$secret://vault/1/team/bob/key": true, "$secret://vault/1/others/bob/key": false,
+	} {
+		if _, failed := managers.Lookup(t.Context(), "shop", []string{ref}); errors.Is(failed[ref], ErrNotFound) != deleted {
+			t.Errorf("%s: %v; deleted: %v", ref, failed[ref], deleted)
+		}
+	}
+	for token, want := range map[string]time.Duration{
+		"the-token": 30 * time.Second, "root": maxRenewalInterval, "fixed": maxRenewalInterval, "bare": maxRenewalInterval, "unknown": renewalRetry,
+	} {
+		v := &vault{URL: "http://" + addr, Mount: "old", TokenFile: write(t, dir+"/renewed", token)}
+		if wait, err := v.renew(t.Context()); wait != want || (err != nil) != (token == "unknown") {
+			t.Errorf("renewing %s: again after %v, %v", token, wait, err)
+		}
+	}
+
+	must := func(args string) {
+		if out, err := command(args).CombinedOutput(); err != nil {
+			t.Fatalf("vault %s: %v\n%s", args, err, out)
+		}
+	}
+	must("write sys/quotas/rate-limit/old path=old/ rate=10")
+	var refs []string
+	for i := range 25 {
+		refs = append(refs, fmt.Sprintf("$secret://vault/1/team/%d/key", i))
+	}
+	_, failed := managers.Lookup(t.Context(), "shop", refs)
+	for _, ref := range refs {
+		if !errors.Is(failed[ref], ErrNotFound) {
+			t.Errorf("under a rate limit: %v", failed[ref])
+		}
+	}
+	must("operator seal")
+	if _, failed := managers.Lookup(t.Context(), "shop", refs); errors.Is(failed[refs[0]], ErrNotFound) || !strings.Contains(fmt.Sprint(failed[refs[0]]), "sealed") {
+		t.Errorf("while it is sealed: %v", failed[refs[0]])
 	}
 }

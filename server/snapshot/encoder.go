@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"container/list"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,7 +68,8 @@ type encodeKey struct {
 	typeURL string // types without resources share one empty set
 	to      *Set
 	from    uint64
-	first   bool // it starts from nothing
+	crossed crossingKey // replaces from for a set of another lineage
+	first   bool        // it starts from nothing
 	parts   Parts
 	form    form
 }
@@ -130,12 +132,15 @@ func (e *Encoder) Stats() (hits, misses uint64) { return e.hits.Load(), e.misses
 // Delta returns the DeltaDiscoveryResponses that lead from one set to another, or from
 // nothing if from is nil. There is always one, even without changes.
 func (e *Encoder) Delta(typeURL string, from, to *Set, parts Parts) []*Frame {
-	if from != nil && !from.ranges(to) {
-		return e.delta(typeURL, from, to, parts) // rare: not worth keeping
-	}
 	key := encodeKey{typeURL: typeURL, to: to, parts: parts, first: from == nil}
-	if from != nil {
+	switch {
+	case from == nil:
+	case from.lineage != to.lineage:
+		key.from, key.crossed = math.MaxUint64, crossingFrom(from)
+	case from.ranges(to):
 		key.from = from.version.Revision
+	default:
+		return e.delta(typeURL, from, to, parts) // rare: not worth keeping
 	}
 	return e.get(key, func() []*Frame { return e.delta(typeURL, from, to, parts) })
 }
@@ -259,12 +264,12 @@ const (
 )
 
 // EncodeChange is EncodeDelta for a client that has the set from, or nothing. Extension
-// configurations may refer to each other, so those that are new to the client go first, in
-// responses of their own.
+// configurations may refer to each other, so some go first, in responses of their own: see
+// Set.Prerequisites.
 func (e *Encoder) EncodeChange(typeURL string, from, to *Set, up []*Resource, removed []string) []*Frame {
 	if typeURL == wire.ExtensionConfigType && from != nil {
-		if added, known := from.Partition(up); len(added) > 0 && len(known) > 0 {
-			return append(e.EncodeDelta(typeURL, to.String(), added, nil), e.EncodeDelta(typeURL, to.String(), known, removed)...)
+		if first, rest := from.Prerequisites(up); len(first) > 0 && len(rest) > 0 {
+			return append(e.EncodeDelta(typeURL, to.String(), first, nil), e.EncodeDelta(typeURL, to.String(), rest, removed)...)
 		}
 	}
 	return e.EncodeDelta(typeURL, to.String(), up, removed)

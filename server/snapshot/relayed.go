@@ -177,25 +177,19 @@ func (t *Set) RevisionOf(d wire.Digest, at wire.Version) (rev uint64, ok bool) {
 // WithManifest returns the snapshot with a Manifest for relays: a relay passes on the one
 // that it received, with its signature.
 func (s *Snapshot) WithManifest(m *musterv1.Manifest) *Snapshot {
-	c := *s
-	c.upstreamManifest, c.manifests = m, &manifests{}
-	return &c
+	return s.with(func(c *Snapshot) { c.upstreamManifest, c.created, c.manifests = m, m.GetGroupCreatedAt(), &manifests{} })
 }
 
 // Partial returns the snapshot without a Manifest: its resources came from an upstream without
 // revisions.
 func (s *Snapshot) Partial() *Snapshot {
-	c := *s
-	c.partial, c.manifests = true, &manifests{}
-	return &c
+	return s.with(func(c *Snapshot) { c.partial, c.manifests = true, &manifests{} })
 }
 
 // Signed returns the snapshot with a function that signs its Manifests, and those of the
 // snapshots derived from it.
 func (s *Snapshot) Signed(sign func(*musterv1.Manifest)) *Snapshot {
-	c := *s
-	c.sign, c.manifests = sign, &manifests{}
-	return &c
+	return s.with(func(c *Snapshot) { c.sign, c.manifests = sign, &manifests{} })
 }
 
 // RelayNames returns the names that a resource may have in the set of wire.RelayedType, one

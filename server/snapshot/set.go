@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"iter"
+	"slices"
 	"strings"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
@@ -79,6 +80,22 @@ func newSet(l *lineage, epoch uint64) *Set {
 
 // Len returns the number of resources.
 func (t *Set) Len() int { return t.byName.Len() }
+
+// Prerequisites separates the extension configurations that a client with the set needs before the
+// others: new ones, and shards of API keys that come with their filter. A client that reconnects
+// counts as having those shards, but may lack them or hold deleted keys in them.
+func (t *Set) Prerequisites(up []*Resource) (first, rest []*Resource) {
+	first, known := t.Partition(up)
+	withFilter := slices.ContainsFunc(known, func(r *Resource) bool { return r.Name == wire.KeyFilter })
+	for _, r := range known {
+		if withFilter && strings.HasPrefix(r.Name, wire.KeyShardPrefix) {
+			first = append(first, r)
+		} else {
+			rest = append(rest, r)
+		}
+	}
+	return first, rest
+}
 
 // Partition separates the resources whose names the set lacks from the others.
 func (t *Set) Partition(up []*Resource) (added, known []*Resource) {
@@ -191,7 +208,16 @@ func (t *Set) Changes(from *Set) iter.Seq2[string, *Resource] {
 		seq, _ := t.ChangedSince(from.version.Revision)
 		return seq
 	}
-	return t.compare(from)
+	if from.lineage == t.lineage {
+		return t.compare(from)
+	}
+	return func(yield func(string, *Resource) bool) {
+		for _, c := range t.crossing(from) {
+			if !yield(c.name, c.resource) {
+				return
+			}
+		}
+	}
 }
 
 // ranges reports whether the changes from t to a later set are a range read.

@@ -1,9 +1,12 @@
 package snapshot
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -17,6 +20,7 @@ type Snapshot struct {
 	group   string
 	version wire.Version
 	at      time.Time
+	created *timestamppb.Timestamp // of the group; nil when unknown
 	types   map[string]*typeSets
 	empty   *Set // of every type that never had a resource
 	lineage *lineage
@@ -28,6 +32,10 @@ type Snapshot struct {
 	sign             func(*musterv1.Manifest) // nil: Manifests are not signed
 	upstreamManifest *musterv1.Manifest       // for relays; nil: compiled here
 	partial          bool                     // there is no Manifest
+
+	// During a rollout both sides have its cohort, and the stable side has the candidate; see staged.go.
+	cohort    *cohort
+	candidate *Snapshot
 }
 
 // typeSets are the sets of one type: base for all clients, and a whole set for each view
@@ -46,6 +54,8 @@ type View struct {
 	Client compile.View
 	// Listen is where the data plane listens, if not as compiled.
 	Listen compile.ListenOptions
+	// Draw is wire.Draw of an Envoy that can report the traffic of rollouts, and 0 for other clients.
+	Draw uint32
 	// Relay: the client is a relay, which gets the resources of all views as wire.RelayedType.
 	Relay bool
 	// Sources is where the data plane asks for resources that others refer to, if it does
@@ -54,6 +64,10 @@ type View struct {
 	// Roots is the file with the data plane's certificate authorities, if not
 	// compile.SystemRoots.
 	Roots string
+	// Envoy: the client is an Envoy, which gets rules that embedded gateways reject.
+	Envoy bool
+	// InternalTLS: the Envoy's bootstrap has wire.InternalTLSCluster.
+	InternalTLS bool
 }
 
 // Empty returns a group's snapshot without resources, at revision 0.
@@ -109,9 +123,22 @@ func (s *Snapshot) PublishedAt() time.Time { return s.at }
 
 // Published returns the snapshot with its time of publication, for metrics.
 func (s *Snapshot) Published(at time.Time) *Snapshot {
-	c := *s
-	c.at = at
-	return &c
+	return s.with(func(c *Snapshot) { c.at = at })
+}
+
+// GroupCreated returns when the group was created, which distinguishes it from others of the same id; zero
+// when unknown.
+func (s *Snapshot) GroupCreated() time.Time {
+	if s.created == nil {
+		return time.Time{}
+	}
+	return s.created.AsTime()
+}
+
+// WithGroupCreated returns the snapshot with the time at which its group was created, which may be nil.
+// Later snapshots do not inherit it.
+func (s *Snapshot) WithGroupCreated(at *timestamppb.Timestamp) *Snapshot {
+	return s.with(func(c *Snapshot) { c.created, c.manifests = at, &manifests{} })
 }
 
 // Types returns the type URLs that have or had resources, sorted.
@@ -121,11 +148,15 @@ func (s *Snapshot) Types() []string { return slices.Sorted(maps.Keys(s.types)) }
 // first, and apply to all views. It costs O(delta), or O(group) if v does not follow s in
 // the same epoch and a new lineage begins.
 func (s *Snapshot) Next(v wire.Version, d compile.Delta) *Snapshot {
+	return s.Apply(v, upsertsOf(d), d.Remove)
+}
+
+func upsertsOf(d compile.Delta) []Upsert {
 	up := make([]Upsert, len(d.Upsert))
 	for i, r := range d.Upsert {
 		up[i] = Upsert{Key: r.Key, Body: r.Body, Origins: r.Origins, View: r.View}
 	}
-	return s.Apply(v, up, d.Remove)
+	return up
 }
 
 // Upsert is a resource to add or replace.
@@ -141,9 +172,21 @@ type Upsert struct {
 
 // Apply is Next for resources that may have versions already.
 func (s *Snapshot) Apply(v wire.Version, upsert []Upsert, remove []compile.Key) *Snapshot {
+	return s.apply(v, upsert, remove, nil)
+}
+
+// apply is Apply that also bumps a version in the sets of touch, as if those resources were removed.
+func (s *Snapshot) apply(v wire.Version, upsert []Upsert, remove []compile.Key, touch []Upsert) *Snapshot {
 	if v.Epoch != s.version.Epoch || v.Revision <= s.version.Revision {
 		s = s.rebase(v)
 	}
+	n := s.edited(v, upsert, remove, touch)
+	n.deriveCandidate(s, upsert, remove)
+	return n
+}
+
+// edited returns the next snapshot of the lineage, without a candidate.
+func (s *Snapshot) edited(v wire.Version, upsert []Upsert, remove []compile.Key, touch []Upsert) *Snapshot {
 	n := &Snapshot{
 		group: s.group, version: v, types: s.types, empty: s.empty, lineage: s.lineage,
 		inline: s.inline, manifests: &manifests{}, relayed: &relayed{}, sign: s.sign, partial: s.partial,
@@ -168,6 +211,10 @@ func (s *Snapshot) Apply(v wire.Version, upsert []Upsert, remove []compile.Key) 
 		r := newResource(u.TypeURL, u.Name, u.Version, v, u.Body, u.Origins, u.View)
 		r.versionGiven = u.Version != ""
 		at(u.TypeURL).put(r)
+	}
+	for _, u := range touch {
+		e := at(u.TypeURL)
+		cmp.Or(e.viewEdit(u.View), e.baseEdit()).dirty = true
 	}
 	if len(edits) > 0 {
 		n.types = maps.Clone(s.types)
@@ -236,6 +283,10 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		return s.manifest(view)
 	case typeURL == wire.RelayedType && view.Relay:
 		return s.relayedSet()
+	case typeURL == wire.RuntimeType && view.Draw != 0:
+		return s.runtimeLayers(view)
+	case typeURL == wire.StagedType:
+		return s.empty
 	}
 	k := s.types[typeURL]
 	if k == nil {
@@ -247,8 +298,13 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		from := view.Sources
 		view.Sources = compile.Sources{}
 		return s.Set(typeURL, view).withSources(typeURL, from)
+	case typeURL == wire.ExtensionConfigType && view.Envoy:
+		return set.forEnvoy()
 	case typeURL == wire.ClusterType && view.Roots != "":
 		return set.withRoots(view.Roots)
+	case typeURL == wire.ListenerType && view.Envoy:
+		view.Envoy = false
+		return s.Set(typeURL, view).withHTTPS(view.InternalTLS)
 	case typeURL == wire.ListenerType && view.Listen != (compile.ListenOptions{}):
 		return set.withListen(view.Listen)
 	case typeURL == wire.RouteConfigurationType && view.Client == compile.ViewSotW:

@@ -22,9 +22,11 @@ const maxVariants = 64
 // elsewhere, have other files, or do not use ADS.
 type variants struct {
 	mu   sync.Mutex
-	sets map[any]*Set // by compile.ListenOptions, compile.Sources and file of roots
+	sets map[any]*Set // by compile.ListenOptions, compile.Sources, envoyVariant, httpsVariant, trafficVariant and file of roots
 	// newest is the result of Set.Newest; nil before the first call.
 	newest []*Resource
+	// crossings are results of Set.crossing.
+	crossings map[crossingKey][]change
 }
 
 // get returns the variant of a key, which it derives when it is first needed.
@@ -67,6 +69,29 @@ func (t *Set) withRoots(roots string) *Set {
 				return r.Body, r.Rev // a raw resource, for the data plane to judge
 			}
 			return body, r.Rev
+		})
+	})
+}
+
+// envoyVariant is the key of the result of forEnvoy.
+type envoyVariant struct{}
+
+// forEnvoy returns the set of extension configs for Envoys.
+func (t *Set) forEnvoy() *Set {
+	return t.variants.get(envoyVariant{}, func() *Set {
+		certificates, ok := t.Get(compile.ClientCertificates)
+		if !ok {
+			return t
+		}
+		body, changed := compile.ClientCertificatesForEnvoy(certificates.Body)
+		if !changed {
+			return t
+		}
+		return t.derive(t.version, func(r *Resource) ([]byte, uint64) {
+			if r.Name == certificates.Name {
+				return body, r.Rev
+			}
+			return r.Body, r.Rev
 		})
 	})
 }
@@ -186,7 +211,7 @@ func (s *Snapshot) Manifest(view View) *musterv1.Manifest {
 	if view.Relay && s.upstreamManifest != nil {
 		return s.upstreamManifest
 	}
-	m := &musterv1.Manifest{Epoch: s.version.Epoch, Revision: s.version.Revision, Group: s.group}
+	m := &musterv1.Manifest{Epoch: s.version.Epoch, Revision: s.version.Revision, Group: s.group, GroupCreatedAt: s.created}
 	types := s.Types()
 	if view.Relay {
 		types = []string{wire.RelayedType}
@@ -196,6 +221,12 @@ func (s *Snapshot) Manifest(view View) *musterv1.Manifest {
 			digest := set.Digest()
 			m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: typeURL, Count: uint64(set.Len()), Digest: digest.Bytes()})
 		}
+	}
+	if _, candidate := s.Side(); candidate {
+		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: wire.CandidateType})
+	}
+	if rollout, _ := s.Side(); rollout != 0 && !view.Relay {
+		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: wire.TrafficType, Count: rollout, Digest: s.sample().Bytes()})
 	}
 	if s.sign != nil {
 		s.sign(m)

@@ -1,6 +1,7 @@
 package xds
 
 import (
+	"crypto/x509"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -46,8 +47,14 @@ type Stream struct {
 	Relay bool
 	// Proxyless: the client is one of gRPC's own, which have a stream per target.
 	Proxyless bool
+	// Labels are those of the node's metadata. Stageable: it gets the candidate of a rollout when it is in
+	// the cohort.
+	Labels    map[string]string
+	Stageable bool
 	// Address is the peer's.
 	Address string
+	// Certificate is the peer's verified certificate; nil without one.
+	Certificate *x509.Certificate
 	// ConnectedAt is when the stream's first request was accepted.
 	ConnectedAt time.Time
 	// Warnings, if set, returns what the data plane cannot honour of the group's newest revision. It does
@@ -85,6 +92,12 @@ type Observer interface {
 	Ahead(*Stream, wire.Version)
 	// Disconnected: the stream ended; err is nil when the data plane ended it.
 	Disconnected(s *Stream, err error)
+}
+
+// stopObserver is an Observer that distinguishes a data plane that stops from one that is lost.
+type stopObserver interface {
+	// Stopped: the data plane closed its side of the stream. Disconnected follows.
+	Stopped(*Stream)
 }
 
 // The events of an Observer.

@@ -8,6 +8,7 @@ import (
 	runtimeservice "github.com/envoyproxy/go-control-plane/envoy/service/runtime/v3"
 
 	"github.com/musterhq/muster/server/xds/session"
+	"github.com/musterhq/muster/wire"
 )
 
 // Some clients in Rust send nothing before they have the headers of the stream.
@@ -25,7 +26,7 @@ func TestServer_HeadersBeforeFirstRequest(t *testing.T) {
 func TestServer_RuntimeAndScopedRoutes(t *testing.T) {
 	f := serve(t, Config{})
 	f.publish(session.ScopedRouteType, map[string]string{"a": "1"})
-	f.publish(runtimeType, map[string]string{"layer": "1"})
+	f.publish(wire.RuntimeType, map[string]string{"layer": "1"})
 	cc := f.dial()
 	scoped, runtime := routeservice.NewScopedRoutesDiscoveryServiceClient(cc), runtimeservice.NewRuntimeDiscoveryServiceClient(cc)
 	for _, open := range []func() (deltaStream, error){

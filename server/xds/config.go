@@ -20,6 +20,9 @@ type Config struct {
 	// Authorize returns the group of a data plane, given the peer in ctx and the node's own
 	// description, or the gRPC status with which it is refused. Required.
 	Authorize func(ctx context.Context, node *corev3.Node) (group string, err error)
+	// Admit is called before a data plane gets the first snapshot with another GroupCreated, and returns
+	// the gRPC status with which it is refused. It must not block. Default: all are admitted.
+	Admit func(ctx context.Context, snap *snapshot.Snapshot) error
 	// Observer receives events. Default: none.
 	Observer Observer
 	// TurnedAway is called for each data plane that is refused for a reason that somebody has

@@ -102,7 +102,7 @@ func TestListener_DisconnectReasons(t *testing.T) {
 		end    func(*fixture, *peerClient)
 	}{
 		disconnectPeer: {Limits{}, func(_ *fixture, c *peerClient) { _ = c.cc.Close() }},
-		disconnectAge: {Limits{ConnectionAge: 50 * time.Millisecond, ConnectionAgeGrace: 50 * time.Millisecond}, func(*fixture, *peerClient) {
+		disconnectAge: {Limits{ConnectionAge: time.Second, ConnectionAgeGrace: 50 * time.Millisecond}, func(*fixture, *peerClient) {
 		}},
 		disconnectShutdown: {Limits{}, func(f *fixture, _ *peerClient) {
 			go f.grpc.GracefulStop() // ends with the server, which the fixture awaits

@@ -420,7 +420,7 @@ func (a apart) Context() context.Context {
 type plainTransport struct{ grpc.ServerTransportStream }
 
 func TestServer_TransportWithoutWriteStatus(t *testing.T) {
-	f := serve(t, Config{Limits: Limits{FirstMessage: 50 * time.Millisecond}},
+	f := serve(t, Config{Limits: Limits{FirstMessage: 2 * time.Second}},
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
 			return h(srv, apart{ss})
 		}))
@@ -449,7 +449,7 @@ func TestServer_ShutdownSpreadsDisconnections(t *testing.T) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
 	defer cancel()
-	if err := f.srv.Shutdown(ctx); err != nil {
+	if err := f.srv.Shutdown(ctx); err != nil && ctx.Err() == nil { // TestDrain_TakesHalfOfTheTime has the upper bound
 		t.Fatal(err)
 	}
 	if took := time.Since(began); took < 2400*time.Millisecond {

@@ -1,6 +1,7 @@
 package xds
 
 import (
+	"crypto/x509"
 	"errors"
 	"io"
 	"net"
@@ -28,9 +29,28 @@ func (h handshakes) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthIn
 	out, info, err := h.TransportCredentials.ServerHandshake(conn)
 	// A probe that only opens the port and leaves is no failure.
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, net.ErrClosed) {
-		h.srv.cfg.TurnedAway(&Stream{Address: conn.RemoteAddr().String()}, status.Errorf(codes.Unauthenticated, "the TLS handshake failed: %v", err))
+		h.srv.cfg.TurnedAway(&Stream{Address: conn.RemoteAddr().String()}, handshakeError{err})
 	}
 	return out, info, err
+}
+
+// handshakeError is the status UNAUTHENTICATED with its cause.
+type handshakeError struct{ cause error }
+
+func (e handshakeError) Error() string { return e.GRPCStatus().Err().Error() }
+func (e handshakeError) Unwrap() error { return e.cause }
+
+// GRPCStatus returns the status.
+func (e handshakeError) GRPCStatus() *status.Status {
+	return status.Newf(codes.Unauthenticated, "the TLS handshake failed: %v", e.cause)
+}
+
+// ClientCertificate returns the verified certificate of a connection; nil if it has none.
+func ClientCertificate(info credentials.AuthInfo) *x509.Certificate {
+	if t, ok := info.(credentials.TLSInfo); ok && len(t.State.VerifiedChains) > 0 {
+		return t.State.VerifiedChains[0][0]
+	}
+	return nil
 }
 
 // Clone implements credentials.TransportCredentials.

@@ -73,7 +73,7 @@ func (h *Hub) group(name string) *hubGroup {
 }
 
 // Subscribe implements Source. It fails with NOT_FOUND for a group that the hub does not have.
-func (h *Hub) Subscribe(group string, _ *corev3.Node, wake func()) (Feed, error) {
+func (h *Hub) Subscribe(group string, node *corev3.Node, wake func()) (Feed, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	g := h.groups[group]
@@ -81,11 +81,25 @@ func (h *Hub) Subscribe(group string, _ *corev3.Node, wake func()) (Feed, error)
 		return nil, status.Errorf(codes.NotFound, "no group %q", group)
 	}
 	f := &hubFeed{group: g, wake: wake}
+	if stageable(node) {
+		f.node = node.GetId()
+	}
 	g.mu.Lock()
 	f.at = len(g.feeds)
 	g.feeds = append(g.feeds, f)
 	g.mu.Unlock()
 	return f, nil
+}
+
+// Side returns the id of a group's rollout, or 0, and whether a data plane is in its cohort.
+func (h *Hub) Side(group, node string) (rollout uint64, candidate bool) {
+	h.mu.Lock()
+	g := h.groups[group]
+	h.mu.Unlock()
+	if g == nil {
+		return 0, false
+	}
+	return g.current.Load().For(node).Side()
 }
 
 func (g *hubGroup) wake() {
@@ -99,10 +113,11 @@ func (g *hubGroup) wake() {
 type hubFeed struct {
 	group *hubGroup
 	wake  func()
-	at    int // in group.feeds, -1 when closed; guarded by group.mu
+	node  string // empty for a relay, which gets both sides of a rollout, and for a data plane that stays on the stable side
+	at    int    // in group.feeds, -1 when closed; guarded by group.mu
 }
 
-func (f *hubFeed) Current() *snapshot.Snapshot { return f.group.current.Load() }
+func (f *hubFeed) Current() *snapshot.Snapshot { return f.group.current.Load().For(f.node) }
 
 func (f *hubFeed) Close() {
 	g := f.group

@@ -249,7 +249,7 @@ func TestLimits_MinPing(t *testing.T) {
 }
 
 func TestLimits_ConnectionAge(t *testing.T) {
-	f := serve(t, Config{Limits: Limits{ConnectionAge: 50 * time.Millisecond, ConnectionAgeGrace: 50 * time.Millisecond}})
+	f := serve(t, Config{Limits: Limits{ConnectionAge: time.Second, ConnectionAgeGrace: 50 * time.Millisecond}})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	cc := f.dial()
 	for range 2 { // the client comes back by itself, on a new connection

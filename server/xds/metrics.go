@@ -84,6 +84,18 @@ func newMetrics(s *Server) *metrics {
 		encodeHits: prometheus.NewDesc("muster_xds_responses_shared_total",
 			"Responses served from the encode cache.", nil, nil),
 	}
+	// An alert on the increase of a counter misses the first event of a series that did not exist.
+	for _, why := range []reason{
+		reasonConnections, reasonAddress, reasonStreams, reasonFirstMessage, reasonDenied, reasonDuplicate, reasonNotReady, reasonMessageSize,
+		reason(session.LimitSubscriptions), reason(session.LimitTypes), reason(session.LimitWaiting),
+	} {
+		m.refusals.WithLabelValues(string(why))
+	}
+	for _, why := range []disconnectReason{disconnectPeer, disconnectAge, disconnectShutdown, disconnectDead, disconnectViolation} {
+		m.ended.WithLabelValues(string(why))
+	}
+	m.opened("delta", 0)
+	m.opened("sotw", 0)
 	vec := func(name, help string) *prometheus.CounterVec {
 		v := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_xds_" + name, Help: help}, []string{"type"})
 		m.vecs = append(m.vecs, v)

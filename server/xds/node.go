@@ -11,7 +11,9 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/nodelabel"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/xds/session"
 	"github.com/musterhq/muster/wire"
@@ -27,7 +29,8 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	c.Version, _ = wire.ParseRevision(metadata(node, wire.MetadataVersion))
 	switch name := node.GetUserAgentName(); {
 	case name == "envoy":
-		c.Family = session.Envoy
+		c.Family, c.View.Envoy = session.Envoy, true
+		c.View.InternalTLS = node.GetMetadata().GetFields()[wire.MetadataInternalTLS].GetBoolValue()
 		if v := node.GetUserAgentBuildVersion().GetVersion(); v != nil &&
 			(v.GetMajorNumber() < oldestMajor || v.GetMajorNumber() == oldestMajor && v.GetMinorNumber() < oldestMinor) {
 			return session.Client{}, status.Errorf(codes.FailedPrecondition,
@@ -58,6 +61,9 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	if c.View.Listen, err = listenOf(node); err != nil {
 		return c, err
 	}
+	if c.View.Envoy && node.GetMetadata().GetFields()[wire.MetadataTraffic].GetBoolValue() {
+		c.View.Listen.Traffic, c.View.Draw = true, wire.Draw(node.GetId())
+	}
 	c.View.Sources, err = sourcesOf(node, delta)
 	return c, err
 }
@@ -74,6 +80,32 @@ func Proxyless(node *corev3.Node) bool {
 		return metadata(node, wire.MetadataRelayedClients) == wire.ClientGRPC
 	}
 	return strings.HasPrefix(node.GetUserAgentName(), "gRPC") || metadata(node, wire.MetadataClient) == wire.ClientGRPC
+}
+
+// stageable reports whether a node gets the candidate of a rollout when it is in the cohort.
+func stageable(node *corev3.Node) bool {
+	features := node.GetClientFeatures()
+	return node.GetUserAgentName() != wire.RelayAgent && (!slices.Contains(features, wire.WholeRevisions) || slices.Contains(features, wire.Stageable))
+}
+
+// labelsOf reads node.metadata["muster.labels"].
+func labelsOf(node *corev3.Node) (map[string]string, error) {
+	value, ok := node.GetMetadata().GetFields()[wire.MetadataLabels]
+	if !ok {
+		return nil, nil
+	}
+	labels, texts := map[string]string{}, value.GetStructValue() != nil
+	for key, v := range value.GetStructValue().GetFields() {
+		_, text := v.GetKind().(*structpb.Value_StringValue)
+		labels[key], texts = v.GetStringValue(), texts && text
+	}
+	if !texts {
+		return nil, status.Error(codes.InvalidArgument, "node metadata muster.labels must be a map of strings")
+	}
+	if err := nodelabel.Check(labels); err != nil {
+		return nil, status.Errorf(codes.InvalidArgument, "node metadata muster.labels: %v", err)
+	}
+	return labels, nil
 }
 
 // maxClusterName bounds node.metadata["muster.xds_cluster"], in bytes.

@@ -14,7 +14,8 @@ import (
 type Rebalancing struct {
 	// CutOff reports whether this process receives no changes.
 	CutOff func() bool
-	// After is how long that must last before data planes are asked. It doubles each time.
+	// After is how long that must last before data planes are asked. It doubles each time, up to 32 times
+	// its value.
 	After time.Duration
 	// Times bounds how often they are asked while it lasts. They do not know which address is
 	// better, so those that come back are served.
@@ -44,7 +45,7 @@ func (s *Server) Rebalance(ctx context.Context, r Rebalancing) {
 		case since.IsZero():
 			since = now
 		case asked < r.Times && now.Sub(since) >= wait:
-			asked, wait, since = asked+1, 2*wait, now
+			asked, wait, since = asked+1, min(2*wait, 32*r.After), now
 			r.Asked()
 			spread, cancel := context.WithTimeout(ctx, 2*GoAwayTime(len(s.open())))
 			_ = s.drain(spread, r.Why) // at the end of the time the others are asked at once
@@ -56,8 +57,16 @@ func (s *Server) Rebalance(ctx context.Context, r Rebalancing) {
 // GoAwayTime returns over how long to spread the disconnection of data planes, so that
 // thousands do not arrive at the next server at once.
 func GoAwayTime(dataPlanes int) time.Duration {
-	const each = 4 * time.Millisecond
-	return 20*time.Millisecond + each*time.Duration(dataPlanes)
+	return 20*time.Millisecond + goAwayEach*time.Duration(dataPlanes)
+}
+
+const goAwayEach = 4 * time.Millisecond
+
+// MoveTime is GoAwayTime for the data planes that are connected now.
+func (s *Server) MoveTime() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return GoAwayTime(len(s.conns))
 }
 
 // drain asks every data plane to connect elsewhere, spread over half of the time that ctx has

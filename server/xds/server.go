@@ -36,6 +36,7 @@ type Server struct {
 	conns    map[string]*connection
 	nodes    map[nodeKey]*liveNode
 	stopping bool
+	stopped  chan struct{} // closed when stopping is set
 	idle     chan struct{} // closed when the server is stopping and the last stream has ended
 }
 
@@ -82,6 +83,7 @@ func NewServer(cfg Config) *Server {
 		streams: map[*stream]struct{}{},
 		conns:   map[string]*connection{},
 		nodes:   map[nodeKey]*liveNode{},
+		stopped: make(chan struct{}),
 		idle:    make(chan struct{}),
 	}
 	if cfg.Limits.ColdStarts < 0 {
@@ -137,7 +139,10 @@ const readBuffer = 1 << 10
 // server before it, so that no data plane comes back.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
-	s.stopping = true
+	if !s.stopping {
+		s.stopping = true
+		close(s.stopped)
+	}
 	s.closeIdle()
 	s.mu.Unlock()
 	err := s.drain(ctx, "this server is shutting down")

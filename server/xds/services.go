@@ -63,12 +63,10 @@ var services = []service{
 	},
 	{
 		name:  "envoy.service.runtime.v3.RuntimeDiscoveryService",
-		delta: "DeltaRuntime", sotw: "StreamRuntime", typeURL: runtimeType,
+		delta: "DeltaRuntime", sotw: "StreamRuntime", typeURL: wire.RuntimeType,
 		file: "envoy/service/runtime/v3/rtds.proto",
 	},
 }
-
-const runtimeType = "type.googleapis.com/envoy.service.runtime.v3.Runtime"
 
 // Register adds the discovery services to a gRPC server, which must be made with
 // the ServerOptions.

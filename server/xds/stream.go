@@ -2,9 +2,11 @@ package xds
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
 	"github.com/musterhq/muster/wire"
 )
@@ -29,10 +32,11 @@ type stream struct {
 	ss     grpc.ServerStream
 	method string
 	delta  bool
-	only   string      // the type of a per-type stream; empty on ADS
-	conn   string      // the peer's address and port
-	abort  func(error) // ends the stream with a status
-	key    nodeKey     // in Server.nodes; guarded by Server.mu
+	only   string            // the type of a per-type stream; empty on ADS
+	conn   string            // the peer's address and port
+	abort  func(error)       // ends the stream with a status
+	key    nodeKey           // in Server.nodes; guarded by Server.mu
+	cert   *x509.Certificate // the peer's; nil without one
 	// started is when the data plane's process started, in Unix seconds; 0 when it does not say.
 	started float64
 	claims  *Stream // who the client says it is; nil before its first request
@@ -41,6 +45,8 @@ type stream struct {
 	woken  atomic.Bool
 	reason atomic.Pointer[error]  // why the server ends the stream
 	client atomic.Pointer[Stream] // nil before the first request was accepted
+	// movable: Spread may ask the data plane to connect elsewhere.
+	movable atomic.Bool
 	// The group's revision and the synced one, for metrics.
 	newest, synced atomic.Uint64
 
@@ -50,6 +56,7 @@ type stream struct {
 	pending []session.Effect // those that wait for the data plane to read
 	feed    Feed
 	ended   bool
+	created time.Time // of the group whose snapshots the data plane may have
 	timer   *time.Timer
 	timerAt time.Time // when the timer fires; zero when it does not
 	out     outgoing  // reused by send
@@ -59,7 +66,7 @@ type stream struct {
 func (s *Server) serve(ss grpc.ServerStream, method string, delta bool, typeURL string) error {
 	st := &stream{srv: s, ss: ss, method: method, delta: delta, only: typeURL}
 	if p, ok := peer.FromContext(ss.Context()); ok {
-		st.conn = p.Addr.String()
+		st.conn, st.cert = p.Addr.String(), ClientCertificate(p.AuthInfo)
 	}
 	if err := s.admit(st); err != nil {
 		return err
@@ -111,6 +118,8 @@ func (st *stream) handle() error {
 			in.buffer.Free()
 		} else if status.Code(err) == codes.ResourceExhausted {
 			st.srv.metrics.refused(reasonMessageSize)
+		} else if o, ok := st.srv.cfg.Observer.(stopObserver); ok && !first && errors.Is(err, io.EOF) && st.reason.Load() == nil {
+			o.Stopped(st.client.Load())
 		}
 		if err != nil {
 			err = st.result(err)
@@ -181,12 +190,16 @@ func (st *stream) begin(b []byte) error {
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true, AllowPartial: true}).Unmarshal(r.Node, node); err != nil {
 		return status.Errorf(codes.InvalidArgument, "node: %v", err)
 	}
-	st.claims = &Stream{Group: wire.GroupOf(node), Node: node.GetId(), UserAgent: agentOf(node), Relay: node.GetUserAgentName() == wire.RelayAgent, Address: st.conn}
+	st.claims = &Stream{Group: wire.GroupOf(node), Node: node.GetId(), UserAgent: agentOf(node), Relay: node.GetUserAgentName() == wire.RelayAgent, Address: st.conn, Certificate: st.cert}
 	c, err := clientOf(node, st.delta)
 	if err != nil {
 		return err
 	}
 	c.OnlyType = st.only
+	labels, err := labelsOf(node)
+	if err != nil {
+		return err
+	}
 	group, err := st.srv.cfg.Authorize(st.ss.Context(), node)
 	if err != nil {
 		st.srv.metrics.refused(reasonDenied)
@@ -196,6 +209,7 @@ func (st *stream) begin(b []byte) error {
 	info := &Stream{
 		ID: st.srv.ids.Add(1), Group: group, Node: node.GetId(), UserAgent: c.Agent, Level: uint32(level.OfFeatures(node.GetClientFeatures())),
 		Protocol: "sotw", TypeURL: st.only, Relay: c.View.Relay, Proxyless: c.Family == session.GRPC, Address: st.conn, ConnectedAt: time.Now(),
+		Certificate: st.cert, Labels: labels, Stageable: stageable(node),
 	}
 	if st.delta {
 		info.Protocol = "delta"
@@ -216,6 +230,11 @@ func (st *stream) begin(b []byte) error {
 		st.srv.metrics.refused(reasonNotReady)
 		return session.ErrNotReady
 	}
+	if err := st.admit(feed.Current()); err != nil {
+		feed.Close()
+		st.srv.metrics.refused(reasonDenied)
+		return err
+	}
 	if info.Relay && Proxyless(node) {
 		st.method += " " + wire.ClientGRPC // beside the relay's stream for all others
 	}
@@ -226,8 +245,9 @@ func (st *stream) begin(b []byte) error {
 	st.mu.Lock()
 	st.info, st.feed = info, feed
 	st.client.Store(info)
+	st.movable.Store(st.only == "" && !info.Relay && !info.Proxyless && !slices.Contains(node.GetClientFeatures(), wire.ChoosesServer))
 	// Read it again, with the lock held: a wake-up before this moment found no session.
-	if current := feed.Current(); current != nil {
+	if current := feed.Current(); current != nil && st.admit(current) == nil {
 		st.sess = session.New(&st.srv.session, c, time.Now(), current)
 		st.newest.Store(current.Version().Revision)
 	}
@@ -239,6 +259,19 @@ func (st *stream) begin(b []byte) error {
 		return session.ErrNotReady
 	}
 	return st.request(&r)
+}
+
+// admit returns an error if the data plane may not have a snapshot, which may be nil: the group that it
+// was authorised for may have been replaced by another of the same id.
+func (st *stream) admit(snap *snapshot.Snapshot) error {
+	if snap == nil || st.srv.cfg.Admit == nil || snap.GroupCreated().Equal(st.created) {
+		return nil
+	}
+	if err := st.srv.cfg.Admit(st.ss.Context(), snap); err != nil {
+		return err
+	}
+	st.created = snap.GroupCreated()
+	return nil
 }
 
 // next works on a further request.
@@ -310,7 +343,10 @@ func (st *stream) step() (held bool) {
 	if current != nil {
 		st.newest.Store(current.Version().Revision)
 	}
-	err := st.sess.Update(now, current)
+	err := st.admit(current)
+	if err == nil {
+		err = st.sess.Update(now, current)
+	}
 	if err == nil && !st.timerAt.IsZero() && !now.Before(st.timerAt) {
 		st.timerAt = time.Time{}
 		err = st.sess.Tick(now)
@@ -449,6 +485,9 @@ func (st *stream) finish(err error) {
 	}
 	if info != nil {
 		st.srv.metrics.opened(info.Protocol, -1)
+		if errors.Is(err, errSpread) {
+			st.srv.awaitHandOver()
+		}
 		st.srv.cfg.Observer.Disconnected(info, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"github.com/prometheus/client_golang/prometheus"
+	collectorv1 "go.opentelemetry.io/proto/otlp/collector/metrics/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -23,6 +24,7 @@ import (
 	"github.com/musterhq/muster/server/ops"
 	"github.com/musterhq/muster/server/relayapi"
 	"github.com/musterhq/muster/server/xds"
+	"github.com/musterhq/muster/wire"
 )
 
 // firstPublication is how long a data plane may wait for its group to be served for the first
@@ -53,12 +55,19 @@ type Config struct {
 	Observer xds.Observer
 	// Leases, if set, divides the budgets of limits among the data planes.
 	Leases *lease.Service
+	// Traffic, if set, gets the requests that data planes and relays report for a running rollout.
+	Traffic func(*musterv1.RolloutTraffic)
 	// Route returns the route to a server that receives changes.
 	Route func() *musterv1.RelayRoute
 	// Serves returns why nobody can be served at the moment, nil if that is not so.
 	Serves func() error
+	// ServesEarly, if set, reports whether the data planes of a group, by id or name, can be served
+	// although Serves returns an error, because only other groups are missing.
+	ServesEarly func(group string) bool
 	// Join, if set, serves callers without a client certificate, who may call nothing else.
 	Join musterv1.JoinServiceServer
+	// Cluster, if set with Join, returns what watchers of the cluster receive; nil while that is unknown.
+	Cluster func() *musterv1.WatchClusterResponse
 	// Revoked, if set, returns the revocations for relays below.
 	Revoked func() *revoked.List
 	// CheckRevoked, if set, returns an error for a client certificate that is revoked. The port then
@@ -78,6 +87,7 @@ type Port struct {
 	xds    *xds.Server
 	relays *relayapi.Service
 	grpc   *grpc.Server
+	watch  *clusterWatch
 	open   holders
 }
 
@@ -86,13 +96,13 @@ func New(cfg Config) *Port {
 	if cfg.Observer == nil {
 		cfg.Observer = cfg.Fleet
 	}
-	p := &Port{cfg: cfg, open: holders{certs: map[net.Conn]*x509.Certificate{}}}
+	p := &Port{cfg: cfg, open: holders{certs: map[net.Conn]*holder{}}}
 	p.xds = xds.NewServer(xds.Config{
-		Source: cfg.Groups, Observer: cfg.Observer, Authorize: p.authorizeDataPlane, TurnedAway: cfg.Fleet.TurnedAway(cfg.Logger),
+		Source: cfg.Groups, Observer: cfg.Observer, Authorize: p.authorizeDataPlane, Admit: admit, TurnedAway: p.turnedAway,
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: cfg.Metrics, Logger: cfg.Logger,
 	})
 	p.relays = relayapi.New(relayapi.Config{
-		Authorize: p.authorizeRelay, Groups: cfg.Groups, Fleet: cfg.Fleet, Route: cfg.Route, Revoked: cfg.Revoked, Logger: cfg.Logger,
+		Authorize: p.authorizeRelay, Groups: cfg.Groups, Fleet: cfg.Fleet, Route: cfg.Route, Revoked: cfg.Revoked, Served: p.served, Logger: cfg.Logger,
 	})
 	opts := p.xds.ServerOptions()
 	if cfg.TLS != nil {
@@ -104,12 +114,19 @@ func New(cfg Config) *Port {
 			grpc.ChainUnaryInterceptor(p.certifiedCall), grpc.ChainStreamInterceptor(p.certifiedStream))
 	}
 	p.grpc = grpc.NewServer(opts...)
+	p.watch = newClusterWatch(cfg.Join, cfg.Cluster)
 	if cfg.Join != nil {
-		musterv1.RegisterJoinServiceServer(p.grpc, cfg.Join)
+		musterv1.RegisterJoinServiceServer(p.grpc, p.watch)
 	}
 	if cfg.Leases != nil {
 		musterv1.RegisterLeaseServiceServer(p.grpc, leaseService{port: p})
 	}
+	if cfg.Traffic != nil {
+		musterv1.RegisterTrafficServiceServer(p.grpc, trafficService{port: p})
+		collectorv1.RegisterMetricsServiceServer(p.grpc, trafficService{port: p})
+	}
+	musterv1.RegisterSourceServiceServer(p.grpc, sourceService{port: p})
+	musterv1.RegisterDataPlaneServiceServer(p.grpc, dataPlaneService{port: p})
 	p.xds.Register(p.grpc)
 	p.relays.Register(p.grpc)
 	ops.RegisterTools(p.grpc, cfg.Ready)
@@ -121,12 +138,16 @@ func (p *Port) XDS() *xds.Server { return p.xds }
 
 // Serve accepts connections until Stop.
 func (p *Port) Serve() error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer p.watch.stop()
+	watching.Go(p.watch.run)
 	if p.cfg.TLS != nil && p.cfg.CheckRevoked != nil {
 		var sweeping sync.WaitGroup
 		defer sweeping.Wait()
 		done := make(chan struct{})
 		defer close(done)
-		sweeping.Go(func() { p.open.sweep(done, p.cfg.CheckRevoked) })
+		sweeping.Go(func() { p.open.sweep(done, p.cfg.TLS, p.cfg.CheckRevoked) })
 	}
 	return p.grpc.Serve(p.xds.Listener(p.cfg.Listener))
 }
@@ -134,6 +155,7 @@ func (p *Port) Serve() error {
 // Stop closes the port. It asks the data planes to connect elsewhere, spread over a time that
 // depends on how many there are, and cuts off the rest when grace ends.
 func (p *Port) Stop(grace context.Context, dataPlanes int) {
+	p.watch.stop()
 	p.relays.Drain()
 	stopped := make(chan struct{})
 	go func() {
@@ -165,12 +187,30 @@ func (p *Port) authorizeDataPlane(ctx context.Context, node *corev3.Node) (strin
 	if err != nil {
 		return "", err
 	}
-	if err := p.cfg.Serves(); err != nil {
+	if err := p.cfg.Serves(); err != nil && !p.servesEarly(name, node) {
 		return "", status.Error(codes.Unavailable, err.Error())
 	}
 	wait, cancel := context.WithTimeout(ctx, firstPublication)
 	defer cancel()
 	return p.cfg.Groups.Find(wait, name, node)
+}
+
+// servesEarly reports whether Config.ServesEarly admits a node. Relays wait, as their other calls are refused.
+func (p *Port) servesEarly(group string, node *corev3.Node) bool {
+	return p.cfg.ServesEarly != nil && node.GetUserAgentName() != wire.RelayAgent && p.cfg.ServesEarly(group)
+}
+
+// served returns the version of a group that the port serves; zero if there is none.
+func (p *Port) served(group string) (v wire.Version) {
+	feed, err := p.cfg.Groups.Subscribe(group, nil, func() {})
+	if err != nil {
+		return v
+	}
+	defer feed.Close()
+	if snap := feed.Current(); snap != nil {
+		v = snap.Version()
+	}
+	return v
 }
 
 // authorizeRelay returns what a relay may do, by its certificate.

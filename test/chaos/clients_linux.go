@@ -99,7 +99,7 @@ func (w *writers) run(ctx context.Context, seed uint64) {
 				if w.paused.Load() || !w.step(ctx, random, i) {
 					sleep(ctx, 20*time.Millisecond)
 				}
-				sleep(ctx, time.Duration(2+random.IntN(16))*time.Millisecond)
+				sleep(ctx, time.Duration(10+random.IntN(30))*time.Millisecond)
 			}
 		})
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,11 +26,13 @@ type cluster struct {
 	conns map[string]*grpc.ClientConn
 	// free are the hosts without a server.
 	free []*host
+	// old makes new servers run the last release.
+	old bool
 }
 
 // newCluster starts three servers on clean disks and waits until all have a vote.
-func newCluster(ctx context.Context, l *lab) (*cluster, error) {
-	c := &cluster{lab: l, conns: map[string]*grpc.ClientConn{}, free: slices.Clone(l.hosts)}
+func newCluster(ctx context.Context, l *lab, old bool) (*cluster, error) {
+	c := &cluster{lab: l, old: old, conns: map[string]*grpc.ClientConn{}, free: slices.Clone(l.hosts)}
 	if err := c.form(ctx); err != nil {
 		c.close()
 		return nil, err
@@ -42,7 +43,7 @@ func newCluster(ctx context.Context, l *lab) (*cluster, error) {
 // form makes the cluster of three new servers.
 func (c *cluster) form(ctx context.Context) error {
 	for i := range 3 {
-		if _, err := c.add(i == 0); err != nil {
+		if _, err := c.add(ctx, i == 0); err != nil {
 			return err
 		}
 	}
@@ -50,7 +51,7 @@ func (c *cluster) form(ctx context.Context) error {
 }
 
 // add starts a new server on a free host. It joins the cluster unless it makes one.
-func (c *cluster) add(boot bool) (*node, error) {
+func (c *cluster) add(ctx context.Context, boot bool) (*node, error) {
 	c.mu.Lock()
 	if len(c.free) == 0 {
 		c.mu.Unlock()
@@ -60,12 +61,14 @@ func (c *cluster) add(boot bool) (*node, error) {
 	c.free = c.free[1:]
 	c.next++
 	id := fmt.Sprintf("n%d", c.next)
-	var join []string
-	for _, n := range c.nodes {
-		join = append(join, n.host.addr(raftPort))
-	}
 	c.mu.Unlock()
-	n, err := c.newNode(id, h, boot, strings.Join(join, ","))
+	n, err := c.newNode(id, h)
+	if err != nil {
+		return nil, err
+	}
+	if n.boot, n.old = boot, c.old; !boot {
+		err = c.admit(ctx, n)
+	}
 	if err == nil {
 		err = errors.Join(c.clear(h), n.wipe(), c.start(n))
 	}
@@ -76,6 +79,19 @@ func (c *cluster) add(boot bool) (*node, error) {
 	defer c.mu.Unlock()
 	c.nodes = append(c.nodes, n)
 	return n, nil
+}
+
+// admit gives a server without data what it needs to join the members.
+func (c *cluster) admit(ctx context.Context, n *node) (err error) {
+	var raft, xds []string
+	for _, m := range c.members() {
+		if m != n {
+			raft, xds = append(raft, m.host.addr(raftPort)), append(xds, m.host.addr(xdsPort))
+		}
+	}
+	n.boot, n.join = false, strings.Join(raft, ",")
+	n.token, err = c.token(ctx, musterv1.JoinRole_JOIN_ROLE_SERVER, "", xds...)
+	return err
 }
 
 // drop ends a server for good and gives its host back.
@@ -122,7 +138,7 @@ func (c *cluster) conn(n *node) (*grpc.ClientConn, error) {
 		return conn, nil
 	}
 	conn, err := grpc.NewClient(addr,
-		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: c.ca.Pool(), ServerName: n.host.ip})),
+		grpc.WithTransportCredentials(credentials.NewTLS(n.host.tls())),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 150 * time.Millisecond},
 			MinConnectTimeout: 500 * time.Millisecond,

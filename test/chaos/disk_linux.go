@@ -24,6 +24,8 @@ func diskFaults() []fault {
 		{row: "6", name: "writes fail on the leader", weight: 3, run: failLeader},
 		{row: "7", name: "one disk full", weight: 3, run: fullOne},
 		{row: "7", name: "two disks full", weight: 3, run: fullTwo},
+		{row: "7", name: "leader's disk low", weight: 2, run: lowLeader},
+		{row: "7", name: "follower's disk stays full", weight: 2, run: fullFollower},
 		{row: "8", name: "power lost at the leader's fsync", weight: 10, run: powerLeader},
 		{row: "8", name: "power lost at a follower's fsync", weight: 8, run: powerFollower},
 		{row: "8", name: "power lost everywhere", weight: 8, run: powerAll},
@@ -151,6 +153,30 @@ func (w *world) full(ctx context.Context, long time.Duration, sudden bool, group
 		}
 	}
 	return nil
+}
+
+// lowLeader takes the leader's disk below its floor. Writes must go on while it stays there.
+func lowLeader(ctx context.Context, w *world, _ *rand.Rand) error {
+	leader, err := w.leader(ctx, healLimit)
+	if err != nil {
+		return err
+	}
+	leader.host.disk.Shrink(32 << 20)
+	if _, err := w.leader(ctx, healLimit, leader); err != nil {
+		return violated("row 7: %s has a low disk and does not hand over: %v", leader.id, err)
+	}
+	return w.sites.progress(ctx)
+}
+
+// fullFollower keeps a follower from storing entries. Its data planes must get changes elsewhere.
+func fullFollower(ctx context.Context, w *world, random *rand.Rand) error {
+	_, followers, err := w.followers(ctx)
+	if err != nil {
+		return err
+	}
+	w.mayEnd = append(w.mayEnd, diskFull)
+	pick(random, followers).host.disk.Fill()
+	return w.sites.progress(ctx)
 }
 
 // powerCutLimit is how long the chosen fsync is waited for.

@@ -12,26 +12,27 @@ import (
 
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/test/chaos/netlab"
-	"github.com/musterhq/muster/test/e2e/pki"
 )
 
 // hostCount is how many hosts there are: three for the cluster, the rest for
 // servers that join it.
 const hostCount = 5
 
-// lab is what outlives a cluster: namespaces, disks, certificates, the binary.
+// lab is what outlives a cluster: namespaces, disks, the binaries.
 type lab struct {
 	dir    string // in memory, gone with this process
 	binary string
+	// oldBinary is the last release, and envoy the Envoy that agents run.
+	oldBinary, envoy string
+
 	net    *netlab.Lab
-	ca     *pki.Authority
 	secret string
 	hosts  []*host
 	wg     sync.WaitGroup // waits for the processes
 	begin  time.Time
 }
 
-func newLab(binary string) (*lab, error) {
+func newLab(binary, oldBinary, envoy string) (*lab, error) {
 	// Outside these namespaces the directory stays empty.
 	dir, err := os.MkdirTemp(filepath.Dir(binary), "lab")
 	if err != nil {
@@ -40,11 +41,8 @@ func newLab(binary string) (*lab, error) {
 	if err := netlab.Tmpfs(dir, 4096); err != nil {
 		return nil, err
 	}
-	l := &lab{dir: dir, binary: binary, secret: auth.GenerateKey(), begin: time.Now()}
+	l := &lab{dir: dir, binary: binary, oldBinary: oldBinary, envoy: envoy, secret: auth.GenerateKey(), begin: time.Now()}
 	if l.net, err = netlab.New(); err != nil {
-		return nil, err
-	}
-	if l.ca, err = pki.New("chaos"); err != nil {
 		return nil, err
 	}
 	for i := 1; i <= hostCount; i++ {

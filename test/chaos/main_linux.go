@@ -39,6 +39,9 @@ type options struct {
 	save     string
 	page     string
 	from     string
+	atLeast  time.Duration
+	old      string
+	envoy    string
 }
 
 func main() {
@@ -59,6 +62,9 @@ func start() (int, error) {
 	flag.Uint64Var(&o.seed, "seed", 1, "seed of the first schedule; the next have the numbers after it")
 	flag.IntVar(&o.faults, "faults", 100, "how many faults, in schedules of 25")
 	flag.IntVar(&o.each, "each", 0, "every kind of fault so many times, instead of -faults")
+	flag.DurationVar(&o.atLeast, "at-least", 0, "with -each: go on with random faults until the run has lasted so long")
+	flag.StringVar(&o.old, "old", ".tmp/4413781/muster", "muster of the last release, which make releases builds")
+	flag.StringVar(&o.envoy, "envoy", ".tmp/envoy/1.40.0/envoy", "the Envoy that agents run, which make envoy installs")
 	flag.IntVar(&o.parallel, "parallel", 1, "how many schedules run at the same time, each in namespaces of its own")
 	flag.StringVar(&o.rows, "rows", "", "rows of the table, or names of faults, separated by commas (default all)")
 	flag.StringVar(&o.keep, "keep", "", "directory for the evidence of violations")
@@ -117,6 +123,11 @@ func start() (int, error) {
 func outside(o options) (code int, err error) {
 	if err := netlab.Check(); err != nil {
 		return 1, err
+	}
+	for _, path := range []string{o.old, o.envoy} {
+		if _, err := os.Stat(path); err != nil {
+			return 1, fmt.Errorf("%w: run make releases envoy", err)
+		}
 	}
 	dir, err := os.MkdirTemp("", "muster-chaos-")
 	if err != nil {
@@ -186,15 +197,19 @@ func (t *tally) writePage(path string) error {
 
 // inside carries out the schedules that no other process has claimed.
 func inside(ctx context.Context, o options, faults []fault, plan []schedule, out io.Writer) (int, error) {
-	l, err := newLab(os.Getenv(binaryEnv))
+	l, err := newLab(os.Getenv(binaryEnv), o.old, o.envoy)
 	if err != nil {
 		return 1, err
 	}
 	t := newTally(faults)
 	t.Commit, t.Date, t.Race = os.Getenv(sourceEnv), time.Now().UTC().Format("2 January 2006"), o.race
 	r := &runner{lab: l, out: out, keep: o.keep, tally: t}
+	planned := len(plan)
+	if o.each > 0 && o.atLeast > 0 {
+		plan = append(plan, mixed(faults, o.seed+1, int(o.atLeast/time.Second))...) // none takes less than a second
+	}
 	for i, s := range plan {
-		if ctx.Err() != nil || (o.limit > 0 && l.now() > o.limit) || (o.failFast && t.Violations > 0) {
+		if ctx.Err() != nil || (i >= planned && l.now() > o.atLeast) || (o.limit > 0 && l.now() > o.limit) || (o.failFast && t.Violations > 0) {
 			break
 		}
 		var mine bool
@@ -204,7 +219,7 @@ func inside(ctx context.Context, o options, faults []fault, plan []schedule, out
 		if err != nil {
 			break
 		}
-		if o.save != "" {
+		if t.Ran = l.now(); o.save != "" {
 			if err = t.save(o.save); err != nil {
 				break
 			}

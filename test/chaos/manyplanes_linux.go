@@ -112,11 +112,14 @@ func reconnectMany(ctx context.Context, w *world, random *rand.Rand) error {
 	for _, n := range w.members() {
 		live = append(live, n.host.addr(xdsPort))
 	}
+	ids := newIdentities(ctx, w.cluster, filepath.Join(w.identities.dir, "many"))
+	defer ids.close()
 	for i := range manyPlanes {
-		p, err := newRawPlane(w.cluster, nil, group, fmt.Sprintf("many-%s-%d", group, i), live)
+		keeper, err := ids.join(ctx, group, fmt.Sprintf("many-%s-%d", group, i))
 		if err != nil {
 			return err
 		}
+		p := newRawPlane(keeper, nil, group, live)
 		p.deaf = i%100 == 0
 		p.start()
 		planes = append(planes, p)
@@ -203,6 +206,10 @@ func proofs() []fault {
 		{row: "proof", name: "a data plane sent back", run: proveBackwards},
 		{row: "proof", name: "a server ends by itself", run: proveCrash},
 		{row: "proof", name: "a secret in clear on a disk", run: proveLeak},
+		{row: "proof", name: "requests fail at a site", run: proveOutage},
+		{row: "proof", name: "a guard is missing", run: proveUnguarded},
+		{row: "proof", name: "a SYNCED site serves another revision", run: proveUnserved},
+		{row: "proof", name: "a site outside the cohort serves the candidate", run: proveOutsider},
 	}
 }
 
@@ -244,4 +251,29 @@ func proveCrash(ctx context.Context, w *world, _ *rand.Rand) error {
 // proveLeak leaves a secret where a server keeps its data.
 func proveLeak(_ context.Context, w *world, _ *rand.Rand) error {
 	return os.WriteFile(filepath.Join(w.members()[1].backingDir(), "leak"), []byte("a "+canary), 0o600)
+}
+
+// proveOutage kills a data plane without telling its clients.
+func proveOutage(ctx context.Context, w *world, _ *rand.Rand) error {
+	p := w.sites.planes[0]
+	p.kill()
+	sleep(ctx, time.Second)
+	return w.sites.start(p)
+}
+
+// proveUnguarded removes a guard.
+func proveUnguarded(ctx context.Context, w *world, _ *rand.Rand) error {
+	resume := w.writers.quiesce() // delete fails if the group changes after its preview
+	err := w.operate(ctx, healLimit, "delete", "route", "key", "-g", shop, "--yes")
+	resume()
+	sleep(ctx, 2*time.Second)
+	return err
+}
+
+// proveUnserved claims that every revision has a later mark than it has.
+func proveUnserved(ctx context.Context, w *world, _ *rand.Rand) error {
+	w.sites.skew.Store(1000)
+	sleep(ctx, servedLimit+3*time.Second)
+	w.sites.skew.Store(0)
+	return nil
 }

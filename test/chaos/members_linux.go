@@ -3,14 +3,17 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
+	"github.com/musterhq/muster/test/chaos/netlab"
+	"github.com/musterhq/muster/test/chaos/oracle"
 )
 
 // memberFaults change the cluster, restore it and recover it.
@@ -23,6 +26,7 @@ func memberFaults() []fault {
 		{row: "13", name: "leader removed", weight: 3, run: removeLeader},
 		{row: "13", name: "server loses its data", weight: 2, run: amnesia},
 		{row: "13", name: "recovered by peers.json", weight: 3, run: recoverPeers},
+		{row: "13", name: "recovered with unequal logs", weight: 2, run: recoverUnequal},
 	}
 }
 
@@ -34,6 +38,9 @@ func (w *world) undoing(ctx context.Context, do func() error) error {
 	if err := w.inspect(ctx, &recovery{}); err != nil {
 		return err
 	}
+	w.sites.rollouts.restores.Add(1)
+	defer w.sites.rollouts.restores.Add(1)
+	w.sites.rollouts.saw.Restored()
 	before := w.writers.epoch.Load()
 	if err := do(); err != nil {
 		return err
@@ -50,7 +57,7 @@ func (w *world) undoing(ctx context.Context, do func() error) error {
 			return violated("I2: the epoch was %d and is %d after a restore or recovery", before, now.Epoch)
 		}
 	}
-	return nil
+	return w.sites.converge(ctx)
 }
 
 // restore puts a backup in place of what the cluster holds, by any server. It may fail only
@@ -122,6 +129,9 @@ func restoreFresh(ctx context.Context, w *world, random *rand.Rand) error {
 				return err
 			}
 		}
+		// The new servers get the addresses of the lost ones, which are those that the sites know.
+		slices.Reverse(w.free)
+		w.secondCA = true
 		if err := w.form(ctx); err != nil {
 			return err
 		}
@@ -150,7 +160,7 @@ func (w *world) holds(ctx context.Context, kept raftstore.SnapshotInfo) error {
 }
 
 func addRemove(ctx context.Context, w *world, random *rand.Rand) error {
-	n, err := w.add(false)
+	n, err := w.add(ctx, false)
 	if err != nil {
 		return err
 	}
@@ -184,7 +194,7 @@ func replace(ctx context.Context, w *world, random *rand.Rand) error {
 	if err := w.drop(n); err != nil {
 		return err
 	}
-	_, err = w.add(false)
+	_, err = w.add(ctx, false)
 	return err
 }
 
@@ -199,7 +209,7 @@ func removeLeader(ctx context.Context, w *world, _ *rand.Rand) error {
 	if err := w.drop(leader); err != nil {
 		return err
 	}
-	_, err = w.add(false)
+	_, err = w.add(ctx, false)
 	return err
 }
 
@@ -215,7 +225,10 @@ func amnesia(ctx context.Context, w *world, random *rand.Rand) error {
 	if err := n.wipe(); err != nil {
 		return err
 	}
-	n.boot, n.join = false, w.raftAddrs(n)
+	if err := w.admit(ctx, n); err != nil {
+		return err
+	}
+	w.mayEnd = append(w.mayEnd, "is already a cluster member") // it gets no certificate
 	if err := w.start(n); err != nil {
 		return err
 	}
@@ -225,17 +238,6 @@ func amnesia(ctx context.Context, w *world, random *rand.Rand) error {
 	}
 	n.kill()
 	return w.reseed(ctx, n)
-}
-
-// raftAddrs are the raft addresses of the members but one.
-func (w *world) raftAddrs(but *node) string {
-	var out []string
-	for _, m := range w.members() {
-		if m != but {
-			out = append(out, m.host.addr(raftPort))
-		}
-	}
-	return strings.Join(out, ",")
 }
 
 func recoverPeers(ctx context.Context, w *world, random *rand.Rand) error {
@@ -251,8 +253,7 @@ func recoverPeers(ctx context.Context, w *world, random *rand.Rand) error {
 				}
 			}
 		}
-		peers := raftstore.PeersFile([]raftstore.Peer{{ID: survivor.id, Address: survivor.host.addr(raftPort), Voter: true}})
-		if err := os.WriteFile(filepath.Join(survivor.backingDir(), "raft", "peers.json"), peers, 0o600); err != nil {
+		if err := w.writePeers(); err != nil {
 			return err
 		}
 		if err := w.start(survivor); err != nil {
@@ -262,10 +263,63 @@ func recoverPeers(ctx context.Context, w *world, random *rand.Rand) error {
 			return violated("row 13: recovery by peers.json: %v", err)
 		}
 		for range 2 {
-			if _, err := w.add(false); err != nil {
+			if _, err := w.add(ctx, false); err != nil {
 				return err
 			}
 		}
 		return nil
+	})
+}
+
+// writePeers gives every member a peers.json that lists all members.
+func (w *world) writePeers() error {
+	var peers []raftstore.Peer
+	for _, n := range w.members() {
+		peers = append(peers, raftstore.Peer{ID: n.id, Address: n.host.addr(raftPort), Voter: true})
+	}
+	for _, n := range w.members() {
+		if err := os.WriteFile(filepath.Join(n.backingDir(), "raft", "peers.json"), raftstore.PeersFile(peers), 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recoverUnequal recovers all servers while only the leader has the newest entries. It starts first
+// or last, and then once more, when it may prefer its own snapshot to the one it was sent.
+func recoverUnequal(ctx context.Context, w *world, random *rand.Rand) error {
+	return w.undoing(ctx, func() error {
+		leader, followers, err := w.followers(ctx)
+		if err != nil {
+			return err
+		}
+		if err := w.net.Set(leader.host.name, netlab.Rules{DropOut: w.peersOf(leader)}); err != nil {
+			return err
+		}
+		lost, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+		defer cancel()
+		w.writers.put(lost, &oracle.Op{Group: groups[0], Value: w.writers.value(0)}, []*node{leader})
+		for _, n := range w.members() {
+			n.kill()
+		}
+		if err := errors.Join(w.clear(leader.host), w.writePeers()); err != nil {
+			return err
+		}
+		order := append(followers, leader)
+		if random.IntN(3) == 0 {
+			slices.Reverse(order)
+		}
+		if err := errors.Join(w.start(order[0]), w.start(order[1])); err != nil {
+			return err
+		}
+		sleep(ctx, between(random, 0, 3*time.Second))
+		if err := w.start(order[2]); err != nil {
+			return err
+		}
+		if err := w.heal(ctx); err != nil {
+			return err
+		}
+		leader.kill()
+		return w.heal(ctx)
 	})
 }

@@ -19,18 +19,19 @@ var published = []struct{ row, fault string }{
 	{"4", "Packet loss, delay and slow links"},
 	{"5", "Hung disk"},
 	{"6", "Failed disk writes"},
-	{"7", "One or two full disks"},
+	{"7", "Low and full disks"},
 	{"8", "Power loss: unsynced data is lost or torn"},
 	{"9", "Bit flips and truncation in the log, a snapshot or a data plane's cache"},
 	{"10", "Crashes at failpoints"},
 	{"11", "Crash during snapshot installation"},
 	{"12", "Backup, more writes, then restore"},
-	{"13", "Servers added, removed, replaced and recovered"},
-	{"14", "Rolling upgrades"},
+	{"13", "Servers added, removed, replaced and recovered, also with unequal logs"},
+	{"14", "Rolling upgrade of servers, relays and data planes from 4413781"},
 	{"15", "Mass reconnect, with 1% of the data planes stalled"},
-	{"16", "Dead and stale relays"},
-	{"17", "Clock and certificate faults"},
+	{"16", "Relays stopped and killed"},
+	{"17", "All certificates expired; CA and at-rest keys rotated"},
 	{"18", "Malicious requests"},
+	{"19", "Agents and gateways stopped and killed"},
 	{"mix", "Two to four faults at once"},
 	{"handover", "Leadership transfer and graceful shutdown"},
 	{"dp", "Data planes that restart, are slow, reject changes or are cut off"},
@@ -39,8 +40,10 @@ var published = []struct{ row, fault string }{
 // page writes docs/reliability.md.
 func (t *tally) page(out io.Writer) {
 	p := func(format string, args ...any) { fmt.Fprintf(out, format, args...) }
-	p("# Reliability\n\n**%d faults, %d violations.** `make chaos` injects faults into three-server clusters and writes this page. The runs covered\n%d clusters with up to %d faults each, and checked %d admin API calls, %d complete configurations and %d individual\nresources at data planes.\n\n",
-		t.Faults, t.Violations, t.Schedules, perSchedule, t.Calls, t.Snapshots, t.Resources)
+	p("# Reliability\n\n**%d faults, %d violations** in one run of %.0f minutes. `make chaos` injects faults into the recommended set-up and writes this page.\n"+
+		"The run covered %d clusters with up to %d faults each. It checked %d requests to Envoys and gateways, %d reports of SYNCED, %d admin API\n"+
+		"calls, %d complete configurations and %d individual resources. %d rollouts finished, %d were aborted and %d reverted.\n\n",
+		t.Faults, t.Violations, t.Ran.Minutes(), t.Schedules, perSchedule, t.Requests, t.Synced, t.Calls, t.Snapshots, t.Resources, t.Finished, t.Aborted, t.Reverted)
 	p("| Row | Fault | Injected | Violations | Recovery p50 | p99 | Max |\n| --- | --- | ---: | ---: | ---: | ---: | ---: |\n")
 	for _, row := range published {
 		count, bad := 0, 0
@@ -75,7 +78,7 @@ func (t *tally) page(out io.Writer) {
 			p("| %s | %s | %s | %s | %d | %s |\n", g, ms(quantile(list, 0.5)), ms(quantile(list, 0.99)), ms(quantile(list, 1)), len(list), cmp.Or(targets[g], "-"))
 		}
 	}
-	fmt.Fprintf(out, howItIsDone, machine(), t.Date, t.Commit, seedRanges(t.Seeds), diskTimeout, snapshotThreshold)
+	fmt.Fprintf(out, howItIsDone, machine(), t.Date, t.Commit, seedRanges(t.Seeds), diskTimeout, snapshotThreshold, certificateLifetime)
 }
 
 const howItIsDone = `
@@ -85,22 +88,31 @@ const howItIsDone = `
 - Seeds: %s. A seed determines the schedule of faults, but not their exact timing.
   ` + "`go run ./test/chaos -seed 7 -faults 25`" + ` repeats a schedule, ` + "`-list`" + ` prints it, ` + "`-rows`" + ` selects rows or individual faults, and
   ` + "`-keep DIR`" + ` saves the evidence of a violation.
-- ` + "`muster server`" + ` processes run in network namespaces, with mutual TLS on every port. Their data is on a FUSE file system that can
+- ` + "`muster server`" + ` processes run in network namespaces, three at a time. Their data is on a FUSE file system that can
   hang, fill up, fail and lose unsynced writes. The disk timeout is %s, and a snapshot is taken every %d entries.
-- Five clients continuously write and read two groups. Four data planes apply complete revisions and persist them. Two apply
-  individual resources, as Envoy does.
+- Everything joins with tokens, and certificates are valid for %s. An agent with Envoy and an embedded gateway connect to the servers,
+  and another pair to two relays. Their group changes twice a second. Each gets ten requests a second while its readiness check passes.
+- Rollouts of one route of that group run one after another, to one data plane, then two, then all. In turn they are approved to the end,
+  aborted, or respond with 500 so that the servers revert them. A fault may also make a start fail or a rollout revert.
+- Five clients continuously write and read two more groups. Their data planes are libraries: four apply complete revisions and persist
+  them, and two apply individual resources.
 - After each fault, the test checks that:
   - the calls are linearizable (with porcupine), no acknowledged write is lost and no failed write is present;
-  - all servers have the same state, and none exited unexpectedly;
+  - all servers are ready and have the same epoch and state, and no process exited unexpectedly;
+  - no request failed unless its own data plane was killed, and no guarded path was served without credentials;
+  - a data plane that was reported as SYNCED served that revision within two seconds;
   - every data plane has the newest revision, and never went back, mixed revisions or received the other group's data;
+  - no data plane outside a rollout's cohort served its candidate, and every rollout left all data planes with one configuration;
+  - no data plane went back to an aborted candidate or from a finished one, except across its own restart or a restore;
   - no secret appears in a log, in a metric or on a server's disk.
-- ` + "`-prove`" + ` deliberately violates each of these properties and fails unless the check detects it.
+- ` + "`-prove`" + ` deliberately violates these properties and fails unless the checks detect it.
 
 ## Limitations
 
 - Packets are not reordered. File names survive a power loss, which a real disk does not guarantee. The disks are in memory, so fsync
   is never slow by itself.
-- Row 15 uses hundreds of data planes, not thousands. There is no 24-hour run.
+- Row 15 uses hundreds of data planes, not thousands. Clocks are not skewed. There is no 24-hour run.
+- Agents and gateways of 4413781 do not stop gracefully, so their restart in row 14 counts as a kill.
 - One failure is unexplained: bolt reported "page already freed" once, on a server that was killed and restarted.
 `
 

@@ -18,11 +18,13 @@ type fault struct {
 	weight int
 	// gap names the measure that the pause of writes belongs to, if any.
 	gap string
+	// old says that the fault needs a cluster of the last release, so it begins a schedule.
+	old bool
 	run func(ctx context.Context, w *world, random *rand.Rand) error
 }
 
 func allFaults() []fault {
-	return slices.Concat(processFaults(), networkFaults(), diskFaults(), codeFaults(), memberFaults(), planeFaults(), pairFaults())
+	return slices.Concat(processFaults(), networkFaults(), diskFaults(), codeFaults(), memberFaults(), planeFaults(), siteFaults(), trustFaults(), pairFaults())
 }
 
 // step is one fault of a schedule.
@@ -44,6 +46,19 @@ func (s schedule) String() string {
 		fmt.Fprintf(&b, "\n  %2d. row %s: %s", i+1, st.row, st.name)
 	}
 	return b.String()
+}
+
+// split begins a new schedule at each fault that needs a cluster of the last release.
+func (s schedule) split() []schedule {
+	var out []schedule
+	for i, st := range s.steps {
+		if i == 0 || st.old {
+			out = append(out, schedule{seed: s.seed})
+		}
+		last := &out[len(out)-1]
+		last.steps = append(last.steps, st)
+	}
+	return out
 }
 
 // perSchedule is how many faults a cluster lives through.
@@ -69,7 +84,7 @@ func mixed(faults []fault, seed uint64, n int) []schedule {
 			s.steps = append(s.steps, step{faults[i], random.Uint64()})
 		}
 		n -= len(s.steps)
-		out = append(out, s)
+		out = append(out, s.split()...)
 	}
 	return out
 }
@@ -86,7 +101,7 @@ func each(faults []fault, seed uint64, times int) []schedule {
 	random.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 	var out []schedule
 	for chunk := range slices.Chunk(steps, perSchedule) {
-		out = append(out, schedule{seed: seed, steps: chunk})
+		out = append(out, schedule{seed: seed, steps: chunk}.split()...)
 	}
 	return out
 }

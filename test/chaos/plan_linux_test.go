@@ -18,7 +18,7 @@ func names(plan []schedule) (out []string) {
 }
 
 func TestTheSameSeedIsTheSameSchedule(t *testing.T) {
-	faults := allFaults()
+	faults := slices.DeleteFunc(allFaults(), func(f fault) bool { return f.old })
 	a, b := mixed(faults, 7, 60), mixed(faults, 7, 60)
 	if !slices.Equal(names(a), names(b)) {
 		t.Error("two plans of one seed differ")
@@ -41,8 +41,11 @@ func TestTheSameSeedIsTheSameSchedule(t *testing.T) {
 func TestEveryFaultIsPlanned(t *testing.T) {
 	seen := map[string]int{}
 	for _, s := range each(allFaults(), 1, 2) {
-		for _, st := range s.steps {
+		for i, st := range s.steps {
 			seen[st.row+st.name]++
+			if st.old && i > 0 {
+				t.Errorf("%s needs a cluster of the last release, and is step %d", st.name, i+1)
+			}
 		}
 	}
 	for _, f := range allFaults() {
@@ -93,7 +96,7 @@ func TestThePageSaysWhatWasDone(t *testing.T) {
 	sum.add(f, 900*time.Millisecond, recovery{}, time.Second)
 	var b strings.Builder
 	sum.page(&b)
-	for _, want := range []string{"**2 faults, 1 violations.**", "under load | 2 | 1 |", "Seeds with violations: 41.", "41 to 43, 50", "| leader killed | 900 ms |", "| 16 | Dead and stale relays | not tested |"} {
+	for _, want := range []string{"**2 faults, 1 violations**", "under load | 2 | 1 |", "Seeds with violations: 41.", "41 to 43, 50", "| leader killed | 900 ms |", "| 16 | Relays stopped and killed | not tested |"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the page lacks %q", want)
 		}

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"log/slog"
-	"net/url"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -20,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/test/chaos/oracle"
 )
 
@@ -32,7 +31,8 @@ const (
 // plane is a data plane that applies whole revisions and keeps them on disk.
 type plane struct {
 	id, group string
-	c         *cluster
+	servers   []string
+	keeper    *join.Keeper
 	saw       *oracle.Planes
 	cacheDir  string
 
@@ -44,15 +44,6 @@ type plane struct {
 	slow time.Duration
 	// refuse makes the plane refuse every change, as a whole.
 	refuse bool
-}
-
-// planeTLS is the identity of a data plane.
-func (l *lab) planeTLS(group, id string) (*tls.Config, error) {
-	leaf, err := l.ca.Identity(id, &url.URL{Scheme: "spiffe", Host: trustDomain, Path: "/group/" + group + "/node/" + id})
-	if err != nil {
-		return nil, err
-	}
-	return &tls.Config{RootCAs: l.ca.Pool(), Certificates: []tls.Certificate{leaf.TLS}}, nil
 }
 
 // xdsServers are the addresses at which servers may be.
@@ -71,15 +62,11 @@ var quickDial = grpc.WithConnectParams(grpc.ConnectParams{
 
 // start begins the data plane, from its cache if there is one.
 func (p *plane) start() error {
-	identity, err := p.c.planeTLS(p.group, p.id)
-	if err != nil {
-		return err
-	}
 	client, err := dataplane.New(dataplane.Config{
-		Servers: p.c.xdsServers(), Group: p.group, NodeID: p.id, TLS: identity,
+		Servers: p.servers, Group: p.group, NodeID: p.id, RenewTLS: p.keeper.TLS,
 		Handler: dataplane.HandlerFunc(p.apply), Manifest: dataplane.ManifestRequired,
 		CacheDir: p.cacheDir, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
-		DialOptions: []grpc.DialOption{quickDial},
+		DialOptions: []grpc.DialOption{quickDial, p.keeper.DialOption()},
 		Timing: dataplane.Timing{
 			BackoffMin: 50 * time.Millisecond, BackoffMax: 300 * time.Millisecond,
 			Connect: time.Second, FirstResponse: 2 * time.Second, Keepalive: 10 * time.Second,
@@ -194,27 +181,43 @@ type fleet struct {
 	saw    *oracle.Planes
 	planes []*plane
 	raws   []*rawPlane
+	// strangers are identities by group, for data planes that start when nobody can join.
+	strangers map[string]*join.Keeper
 }
 
 // newFleet starts two data planes and a raw one for each group.
-func newFleet(c *cluster, dir string) (*fleet, error) {
-	f := &fleet{saw: oracle.NewPlanes(groups)}
+func newFleet(ctx context.Context, ids *identities, dir string) (_ *fleet, err error) {
+	f := &fleet{saw: oracle.NewPlanes(groups), strangers: map[string]*join.Keeper{}}
 	for _, g := range groups {
 		for i := range 2 {
-			p := &plane{id: fmt.Sprintf("dp-%s-%d", g, i), group: g, c: c, saw: f.saw, cacheDir: filepath.Join(dir, fmt.Sprintf("cache-%s-%d", g, i))}
+			p := &plane{id: fmt.Sprintf("dp-%s-%d", g, i), group: g, servers: ids.xdsServers(), saw: f.saw, cacheDir: filepath.Join(dir, fmt.Sprintf("cache-%s-%d", g, i))}
+			if p.keeper, err = ids.join(ctx, g, p.id); err != nil {
+				return f, err
+			}
 			if err := p.start(); err != nil {
 				return f, err
 			}
 			f.planes = append(f.planes, p)
 		}
-		raw, err := newRawPlane(c, f.saw, g, "raw-"+g, c.xdsServers())
+		keeper, err := ids.join(ctx, g, "raw-"+g)
 		if err != nil {
 			return f, err
 		}
+		raw := newRawPlane(keeper, f.saw, g, ids.xdsServers())
 		raw.start()
 		f.raws = append(f.raws, raw)
 	}
-	return f, nil
+	return f, f.joinStrangers(ctx, ids)
+}
+
+// joinStrangers replaces the strangers by new ones.
+func (f *fleet) joinStrangers(ctx context.Context, ids *identities) (err error) {
+	for _, g := range groups {
+		if f.strangers[g], err = ids.join(ctx, g, fmt.Sprintf("new-%s-%d", g, ids.now().Milliseconds())); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (f *fleet) close() {

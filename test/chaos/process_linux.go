@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"syscall"
 	"time"
@@ -116,12 +115,8 @@ func killTwo(ctx context.Context, w *world, random *rand.Rand) error {
 
 // serves checks that a server answers a new data plane.
 func (w *world) serves(ctx context.Context, n *node, group string) error {
-	// A name of its own: it has never held anything.
-	w.strangers++
-	raw, err := newRawPlane(w.cluster, w.fleet.saw, group, fmt.Sprintf("new-%s-%d", group, w.strangers), []string{n.host.addr(xdsPort)})
-	if err != nil {
-		return err
-	}
+	raw := newRawPlane(w.fleet.strangers[group], w.fleet.saw, group, []string{n.host.addr(xdsPort)})
+	w.fleet.saw.Forget(raw.id) // it has never held anything
 	raw.start()
 	defer raw.stop()
 	deadline := time.Now().Add(convergeLimit)
@@ -185,19 +180,13 @@ func transfer(ctx context.Context, w *world, random *rand.Rand) error {
 	}
 	// Raft gives it half a second; a server that is late is asked again, as an
 	// operator would.
-	for try := 1; ; try++ {
+	defer sleep(ctx, 100*time.Millisecond)
+	return until(ctx, 15*time.Second, "transfer leadership", func() error {
 		call, cancel := context.WithTimeout(w.auth(ctx), 5*time.Second)
+		defer cancel()
 		_, err := musterv1.NewClusterServiceClient(conn).TransferLeader(call, &musterv1.TransferLeaderRequest{Id: to})
-		cancel()
-		if err == nil {
-			break
-		}
-		if try == 3 {
-			return violated("leadership could not be handed on: %v", err)
-		}
-	}
-	sleep(ctx, 100*time.Millisecond)
-	return nil
+		return err
+	})
 }
 
 func terminateLeader(ctx context.Context, w *world, _ *rand.Rand) error {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
 	"maps"
 	"math/rand/v2"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/test/chaos/oracle"
 )
 
@@ -21,7 +21,7 @@ import (
 type rawPlane struct {
 	id, group string
 	servers   []string
-	tls       *tls.Config
+	keeper    *join.Keeper
 	saw       *oracle.Planes // nil: not watched
 	// deaf makes it never read.
 	deaf bool
@@ -40,12 +40,8 @@ type rawPlane struct {
 // rawTypes are what it subscribes to.
 var rawTypes = []string{clusterType, endpointType, hostType}
 
-func newRawPlane(c *cluster, saw *oracle.Planes, group, id string, servers []string) (*rawPlane, error) {
-	identity, err := c.planeTLS(group, id)
-	if err != nil {
-		return nil, err
-	}
-	return &rawPlane{id: id, group: group, servers: servers, tls: identity, saw: saw, versions: map[string]map[string]string{}}, nil
+func newRawPlane(keeper *join.Keeper, saw *oracle.Planes, group string, servers []string) *rawPlane {
+	return &rawPlane{id: keeper.Identity().Subject().ID, group: group, servers: servers, keeper: keeper, saw: saw, versions: map[string]map[string]string{}}
 }
 
 func (r *rawPlane) start() {
@@ -89,7 +85,11 @@ func (r *rawPlane) answered() int {
 }
 
 func (r *rawPlane) stream(ctx context.Context, server string) error {
-	conn, err := grpc.NewClient(server, grpc.WithTransportCredentials(credentials.NewTLS(r.tls)), quickDial,
+	identity, err := r.keeper.TLS()
+	if err != nil {
+		return err
+	}
+	conn, err := grpc.NewClient(server, grpc.WithTransportCredentials(credentials.NewTLS(identity)), quickDial, r.keeper.DialOption(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))
 	if err != nil {
 		return err

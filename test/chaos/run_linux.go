@@ -24,7 +24,7 @@ type runner struct {
 // run carries out a schedule on a new cluster. It returns an error when the
 // tests themselves failed; a violation ends the schedule and is counted.
 func (r *runner) run(ctx context.Context, s schedule) error {
-	w, err := newWorld(ctx, r.lab, s.seed)
+	w, err := newWorld(ctx, r.lab, s.seed, s.steps[0].old)
 	if err != nil {
 		return fmt.Errorf("%s\nform a cluster: %w", s, err)
 	}
@@ -89,15 +89,29 @@ func (r *runner) report(w *world, s schedule, i int, v *violation) error {
 		}
 	}
 	errs := []error{os.WriteFile(filepath.Join(dir, "violation.txt"), []byte(s.String()+"\n"+v.Error()+"\n"), 0o644)}
-	for _, n := range w.members() {
+	for _, n := range w.programs() {
 		errs = append(errs, os.WriteFile(filepath.Join(dir, n.id+".log"), []byte(n.logTail(8<<20)), 0o644))
 	}
 	return errors.Join(errs...)
 }
 
+// programs returns the servers, relays and real data planes.
+func (w *world) programs() []*program {
+	var all []*program
+	for _, n := range w.members() {
+		all = append(all, &n.program)
+	}
+	if w.sites != nil {
+		for _, s := range w.sites.all() {
+			all = append(all, &s.program)
+		}
+	}
+	return all
+}
+
 func (w *world) logs(bytes int) string {
 	var b strings.Builder
-	for _, n := range w.members() {
+	for _, n := range w.programs() {
 		fmt.Fprintf(&b, "--- %s\n%s\n", n.id, n.logTail(bytes))
 	}
 	return b.String()

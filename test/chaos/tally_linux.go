@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // tally is what a run, or several, came to. It is kept as JSON.
@@ -18,12 +20,15 @@ type tally struct {
 	// Whole and Converged are the recoveries of all faults.
 	Whole, Converged []time.Duration
 
-	Faults, Violations, Schedules         int
-	Undecided, Reseeded, Restarted, Calls int
-	Snapshots, Resources                  int
+	Faults, Violations, Schedules          int
+	Undecided, Reseeded, Restarted, Calls  int
+	Snapshots, Resources, Requests, Synced int
+	// Finished, Aborted and Reverted count rollouts.
+	Finished, Aborted, Reverted int
 	// Seeds are those of the schedules, Bad those with violations.
 	Seeds, Bad []uint64
-	Took       time.Duration
+	// Took is the time of the faults, Ran that of the whole run.
+	Took, Ran time.Duration
 	// Commit is the state of the source that was built, Date when.
 	Commit, Date string
 	Race         bool
@@ -84,6 +89,12 @@ func (t *tally) finish(w *world) {
 	s, r := w.fleet.saw.Counts()
 	t.Snapshots += s
 	t.Resources += r
+	t.Requests += int(w.sites.requests.Load())
+	t.Synced += int(w.sites.synced.Load())
+	ended := &w.sites.rollouts.ended
+	t.Finished += int(ended[musterv1.RolloutState_ROLLOUT_STATE_FINISHED].Load())
+	t.Aborted += int(ended[musterv1.RolloutState_ROLLOUT_STATE_ABORTED].Load())
+	t.Reverted += int(ended[musterv1.RolloutState_ROLLOUT_STATE_REVERTED].Load())
 }
 
 // save keeps the tally in a file.
@@ -135,6 +146,8 @@ func (t *tally) print(out io.Writer) {
 		ms(quantile(t.Whole, 0.5)), ms(quantile(t.Whole, 0.99)), ms(quantile(t.Converged, 0.5)), ms(quantile(t.Converged, 0.99)))
 	fmt.Fprintf(out, "%d calls, %d whole configurations and %d single resources checked; %d histories too large to judge; %d servers seeded anew, %d started again\n",
 		t.Calls, t.Snapshots, t.Resources, t.Undecided, t.Reseeded, t.Restarted)
+	fmt.Fprintf(out, "%d requests sent to sites; %d reports of SYNCED compared with what was served\n", t.Requests, t.Synced)
+	fmt.Fprintf(out, "%d rollouts finished, %d were aborted and %d reverted\n", t.Finished, t.Aborted, t.Reverted)
 	if len(t.Bad) > 0 {
 		fmt.Fprintf(out, "seeds with violations: %s\n", strings.Trim(fmt.Sprint(t.Bad), "[]"))
 	}

@@ -2,8 +2,8 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"crypto/tls"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -47,8 +47,12 @@ type world struct {
 	*cluster
 	writers *writers
 	fleet   *fleet
-	cancel  context.CancelFunc
-	wgw     sync.WaitGroup
+	sites   *sites
+	// identities are those of the data planes in this process.
+	identities *identities
+
+	cancel context.CancelFunc
+	wgw    sync.WaitGroup
 	// healed is when the cluster was whole again after the last fault.
 	healed time.Duration
 	// damaged are the servers whose data was damaged on purpose: they may refuse
@@ -58,11 +62,11 @@ type world struct {
 	reseeded int
 	// restarted counts servers that ended by themselves and were started again.
 	restarted int
-	// strangers counts the data planes that were new.
-	strangers int
 	// mayEnd are the reasons for which a server may end by itself during the fault
 	// at hand.
 	mayEnd []string
+	// secondCA is set while the CA of new servers is trusted beside that of the backup that they restored.
+	secondCA bool
 	// undecided counts histories that were too large to judge.
 	undecided int
 }
@@ -76,26 +80,33 @@ func violated(format string, args ...any) error {
 	return &violation{[]string{fmt.Sprintf(format, args...)}}
 }
 
-// newWorld forms a cluster, fills it and starts its clients.
-func newWorld(ctx context.Context, l *lab, seed uint64) (_ *world, err error) {
-	c, err := newCluster(ctx, l)
+// newWorld forms a cluster, fills it and starts its clients. With old, servers and sites run the
+// last release.
+func newWorld(ctx context.Context, l *lab, seed uint64, old bool) (_ *world, err error) {
+	c, err := newCluster(ctx, l, old)
 	if err != nil {
 		return nil, err
 	}
 	w := &world{cluster: c, writers: &writers{c: c, history: map[string]*oracle.History{}}, damaged: map[*node]bool{}}
 	defer func() {
 		if err != nil {
+			err = fmt.Errorf("%w\n%s", err, w.logs(2000))
 			w.close()
 		}
 	}()
-	if err := w.fill(ctx); err != nil {
+	// On a busy machine the leader can change meanwhile.
+	if err := until(ctx, healLimit, "fill the groups", func() error { return w.fill(ctx) }); err != nil {
 		return nil, err
 	}
 	caches := filepath.Join(l.dir, "caches")
 	if err := os.RemoveAll(caches); err != nil {
 		return nil, err
 	}
-	if w.fleet, err = newFleet(c, caches); err != nil {
+	w.identities = newIdentities(ctx, c, caches)
+	if w.fleet, err = newFleet(ctx, w.identities, caches); err != nil {
+		return nil, err
+	}
+	if w.sites, err = newSites(ctx, c, caches); err != nil {
 		return nil, err
 	}
 	// Faults take it for granted that the data planes have a configuration.
@@ -105,6 +116,7 @@ func newWorld(ctx context.Context, l *lab, seed uint64) (_ *world, err error) {
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	w.cancel = cancel
 	w.wgw.Go(func() { w.writers.run(work, seed) })
+	w.wgw.Go(func() { w.sites.run(work, &w.writers.gate) })
 	return w, nil
 }
 
@@ -116,6 +128,12 @@ func (w *world) close() {
 	w.wgw.Wait()
 	if w.fleet != nil {
 		w.fleet.close()
+	}
+	if w.sites != nil {
+		w.sites.close()
+	}
+	if w.identities != nil {
+		w.identities.close()
 	}
 	w.cluster.close()
 }
@@ -137,7 +155,7 @@ func (w *world) fill(ctx context.Context) error {
 		if _, err := client.CreateGroup(ctx, &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: group}, RequestId: "make-" + group}); err != nil {
 			return fmt.Errorf("make group %s: %w", group, err)
 		}
-		req := &musterv1.CommitRequest{Group: group, RequestId: "fill-" + group}
+		req := &musterv1.CommitRequest{Group: group}
 		for slot := range oracle.Slots {
 			req.Changes = append(req.Changes, slotChanges(group, slot, w.writers.value(g))...)
 		}
@@ -204,11 +222,11 @@ func (w *world) check(ctx context.Context) (rec recovery, err error) {
 	return rec, w.inspect(ctx, &rec)
 }
 
-// deaths checks that no server ended by itself, except for what the fault at hand
+// deaths checks that no process ended by itself, except for what the fault at hand
 // allows.
 func (w *world) deaths() error {
 	defer func() { w.mayEnd = nil }()
-	for _, n := range w.members() {
+	for _, n := range w.programs() {
 		for _, death := range n.takeDeaths() {
 			if !slices.ContainsFunc(w.mayEnd, func(reason string) bool { return strings.Contains(death, reason) }) {
 				return violated("%s", death)
@@ -267,7 +285,9 @@ func (w *world) reseed(ctx context.Context, n *node) error {
 	if err := w.remove(ctx, n); err != nil {
 		return err
 	}
-	n.boot, n.join = false, w.raftAddrs(n)
+	if err := w.admit(ctx, n); err != nil {
+		return err
+	}
 	return errors.Join(n.wipe(), w.start(n))
 }
 
@@ -337,7 +357,12 @@ func (w *world) inspect(ctx context.Context, rec *recovery) error {
 			return ctx.Err()
 		}
 	}
+	if err := w.sites.converge(ctx); err != nil {
+		broken = append(broken, err.Error())
+	}
 	rec.converged = time.Since(began)
+	broken = append(broken, w.sites.take()...)
+	broken = append(broken, w.sites.rollouts.saw.Take()...)
 	broken = append(broken, w.fleet.saw.Take()...)
 	if differ, err := w.differ(ctx); err != nil {
 		return violated("I4: %v", err)
@@ -380,21 +405,29 @@ func (w *world) still(ctx context.Context) error {
 	}
 }
 
-// differ compares the states of all servers by their checksums.
+// differ compares the epochs and states of all servers. Renewals are recorded at any time, so
+// only states at the same index count.
 func (w *world) differ(ctx context.Context) (string, error) {
-	first, from := "", ""
-	for _, n := range w.members() {
-		_, info, err := w.backup(ctx, n)
-		if err != nil {
-			return "", fmt.Errorf("save a snapshot of %s: %w", n.id, err)
+	for deadline := time.Now().Add(healLimit); time.Now().Before(deadline); {
+		var first *musterv1.SnapshotInfo
+		same := true
+		for _, n := range w.members() {
+			_, info, err := w.backup(ctx, n)
+			if err != nil {
+				return "", fmt.Errorf("save a snapshot of %s: %w", n.id, err)
+			}
+			if first = cmp.Or(first, info); info.GetEpoch() == first.GetEpoch() && bytes.Equal(info.GetChecksum(), first.GetChecksum()) {
+				continue
+			}
+			if same = false; info.GetIndex() == first.GetIndex() {
+				return fmt.Sprintf("the states of %s and %s differ at index %d", w.members()[0].id, n.id, info.GetIndex()), nil
+			}
 		}
-		sum := hex.EncodeToString(info.GetChecksum())
-		if first != "" && sum != first {
-			return fmt.Sprintf("the states of %s and %s differ", from, n.id), nil
+		if same {
+			return "", nil
 		}
-		first, from = sum, n.id
 	}
-	return "", nil
+	return "the servers' states never agree", nil
 }
 
 // backup saves a server's state.
@@ -493,7 +526,7 @@ func (w *world) metrics(ctx context.Context, n *node) (string, error) {
 		return "", err
 	}
 	req.Header.Set("X-API-Key", w.secret)
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: w.ca.Pool()}, DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: n.host.tls(), DisableKeepAlives: true}}
 	resp, err := client.Do(req)
 	if err != nil {
 		return "", err

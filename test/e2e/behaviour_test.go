@@ -32,15 +32,38 @@ func TestBehaviour(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	runCases(t, cases, *certificates, configuredFirst, runningFirst)
+}
+
+// TestBehaviour_SharedTLS repeats the cases that send requests over TLS in groups with further
+// certificates, where Envoy serves them through its internal listener.
+func TestBehaviour_SharedTLS(t *testing.T) {
+	if len(envoys) == 0 {
+		t.Skip("it needs an Envoy")
+	}
+	cases, err := behaviour.Load("behaviour/testdata")
+	if err != nil {
+		t.Fatal(err)
+	}
+	runCases(t, slices.DeleteFunc(cases, func(c *behaviour.Case) bool {
+		return !slices.ContainsFunc(c.Steps, func(s behaviour.Step) bool { return strings.Contains(s.Send+s.WebSocket+s.GRPC, "https://") })
+	}), 3, runningFirst)
+}
+
+// runCases runs cases in groups that have a number of certificates beside those of the case.
+func runCases(t *testing.T, cases []*behaviour.Case, certificates int, orders ...string) {
 	s := &suite{site: newSiteHere(t), t: t, idle: map[bool][]*testGroup{}, ran: map[string]int{}, right: map[string]int{}}
+	s.addCertificates(t, certificates)
+	run := map[string]func(*testing.T, *behaviour.Case){configuredFirst: s.runConfiguredFirst, runningFirst: s.runRunningFirst}
 	// Not t.Parallel, which runs one case for each processor: most cases wait for something.
 	var running errgroup.Group
 	running.SetLimit(6)
 	for _, c := range cases {
 		running.Go(func() error {
 			t.Run(c.Name, func(t *testing.T) {
-				t.Run(configuredFirst, func(t *testing.T) { s.runConfiguredFirst(t, c) })
-				t.Run(runningFirst, func(t *testing.T) { s.runRunningFirst(t, c) })
+				for _, order := range orders {
+					t.Run(order, func(t *testing.T) { run[order](t, c) })
+				}
 			})
 			return nil
 		})
@@ -156,7 +179,7 @@ func (s *suite) runConfiguredFirst(t *testing.T, c *behaviour.Case) {
 				return err
 			}
 		}
-		return c.Run(ctx, w, p.gate, g.apply)
+		return g.runTraced(ctx, c, w, p.gate)
 	})
 }
 

@@ -42,6 +42,7 @@ func TestEverything_ChangesUnderLoad(t *testing.T) {
 		return text
 	}
 	s := newSiteHere(t)
+	s.addCertificates(t, *certificates)
 	s.group(t, group)
 	apply := func(round int) uint64 {
 		leaf, err := authority.Fresh("all.test")
@@ -87,6 +88,7 @@ func requestsForEverything(p *plane, expand func(string) string) []load.Request 
 	authorization := map[string][]string{
 		"authz-keycloak": {"Bearer any"},
 		"basic-auth":     {"Basic Ym9iOndvcmQ="},
+		"htpasswd-auth":  {"Basic YW5uOnBhc3M="},
 		"jwt-auth":       {expand("Bearer $jwt(key=steady exp=9000 secret=0123456789abcdef0123456789abcdef)")},
 		"openid-connect": {expand("Bearer $jwt(sub=steady exp=9000)")},
 	}
@@ -94,7 +96,7 @@ func requestsForEverything(p *plane, expand func(string) string) []load.Request 
 		requests = append(requests, load.Request{
 			Name: p.name + " " + name, Addr: p.gate.HTTP, Host: "all.test", Path: "/" + name,
 			Header: http.Header{"Apikey": {"steady"}, "Authorization": authorization[name]},
-			Want:   map[string]int{"redirect": http.StatusFound}[name],
+			Want:   map[string]int{"redirect": http.StatusFound, "client-cert-auth": http.StatusForbidden}[name],
 		})
 	}
 	return requests

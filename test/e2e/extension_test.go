@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/extension"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
 )
@@ -164,6 +165,8 @@ allow if {
 	input.request.headers["content-type"] == "application/json"
 	net.cidr_contains("127.0.0.0/8", input.var.remote_addr)
 }
+Allow := true
+headers contains "unrelated" if false
 status_code := 402
 reason := sprintf("no %s of %s", [input.request.method, input.request.path])
 `), 0o600)); err != nil {
@@ -178,6 +181,27 @@ reason := sprintf("no %s of %s", [input.request.method, input.request.path])
 	for _, p := range planes {
 		p.answersSoon(t, "/plain?user=alice", 200, `"x"`)
 		p.answersSoon(t, "/plain?user=bob", 402, "no POST of /plain")
+	}
+}
+
+func TestExtension_FailingDependencyReachesTheServer(t *testing.T) {
+	opa := httptest.NewServer(http.NotFoundHandler())
+	defer opa.Close()
+	group := withAgents + "failing-opa"
+	s, planes := extendedPlanes(t, group, extended+"global_rules: {opa: {policy: shop, host: '"+opa.URL+"'}}\n")
+	for _, p := range planes {
+		p.answersSoon(t, "/plain", 503, "")
+	}
+	if err := eventually(t.Context(), ackTimeout, func() error {
+		list, err := s.Fleet.ListDataPlanes(t.Context(), &musterv1.ListDataPlanesRequest{Group: group})
+		for _, dp := range list.GetDataPlanes() {
+			if d := dp.GetFailingDependencies(); len(d) != 1 || d[0].GetKind() != "opa" || d[0].GetAddress() != opa.URL {
+				return fmt.Errorf("%s reports %v", dp.GetId(), d)
+			}
+		}
+		return err
+	}); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -11,19 +11,28 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/load"
 )
 
 // TestKeyAuth_KeyWorksWhileConsumersChange sends requests with unchanged keys, and without
 // one, to each data plane while other consumers are added, changed and removed, alone and so many
-// at once that they move from one filter to many and back.
+// at once that they move from one filter to many, and at level 2 back.
 func TestKeyAuth_KeyWorksWhileConsumersChange(t *testing.T) {
-	const many, stay, rounds = 300, 6, 120
+	for _, l := range []level.Level{level.Oldest, level.Newest} {
+		t.Run("level "+l.String(), func(t *testing.T) { changeConsumersUnderLoad(t, l) })
+	}
+}
+
+func changeConsumersUnderLoad(t *testing.T, l level.Level) {
+	const many, stay, rounds = 300, 6, 60
 	a := startBackend(t, "a")
 	s := newSite(t, 0)
-	s.group(t, "keys")
 	ctx := t.Context()
+	if _, err := s.Admin.CreateGroup(ctx, &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "keys", Level: uint32(l)}}); err != nil {
+		t.Fatal(err)
+	}
 	guarded := func(id string, config map[string]any) *musterv1.Change {
 		c := routeOf(id, "/*")
 		c.GetPut().GetRoute().Plugins = map[string]*structpb.Struct{"key-auth": plugin(config)}
@@ -71,7 +80,28 @@ func TestKeyAuth_KeyWorksWhileConsumersChange(t *testing.T) {
 		}
 	}
 	name := func(i int) string { return fmt.Sprintf("guest-%03d", i) }
+	// reloads counts the updates of the filter that refers to the shards.
+	reloads := func() (sum int64) {
+		for _, p := range planes {
+			if p.envoy != nil {
+				// Envoy counts an update once its worker has it, so let that run first.
+				if err := p.answers(ctx, "usual.example.com/x", http.StatusUnauthorized); err != nil {
+					t.Fatal(err)
+				}
+				n, err := p.envoy.Sum(ctx, `^extension_config_discovery\.http_filter\.key-auth\.config_reload$`)
+				if err != nil {
+					t.Fatal(err)
+				}
+				sum += n
+			}
+		}
+		return sum
+	}
+	var withMany int64
 	for round := range rounds {
+		if round == 21 { // the last round with the first many keys
+			withMany = reloads()
+		}
 		i := round % 20
 		switch round % 4 {
 		case 0:
@@ -106,12 +136,15 @@ func TestKeyAuth_KeyWorksWhileConsumersChange(t *testing.T) {
 	if err := s.wait(ctx, "keys", rev, len(planes)); err != nil {
 		t.Error(err)
 	}
+	if n := reloads(); len(envoys) > 0 && (n == withMany) != (l > level.Oldest) {
+		t.Errorf("key-auth had %d updates with many keys and %d at the end; replacing it can crash Envoy, and only level 2 may", withMany, n)
+	}
 	report := running.Stop()
 	t.Logf("%d requests", report.Sent)
 	if report.Failed > 0 {
 		t.Errorf("%d of %d failed: %q", report.Failed, report.Sent, report.Failures[:min(5, len(report.Failures))])
 	}
-	if report.Sent < 1000 {
+	if report.Sent < 500 {
 		t.Errorf("only %d requests were sent", report.Sent)
 	}
 	for _, p := range planes {

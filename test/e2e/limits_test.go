@@ -91,6 +91,9 @@ func unevenLoad(t *testing.T, planes []*plane, key string, perSecond int, d time
 	var all sync.WaitGroup
 	for at, began := time.Duration(0), time.Now(); at < d; at += time.Second / time.Duration(perSecond) {
 		time.Sleep(at - time.Since(began))
+		if time.Since(began)-at > 500*time.Millisecond {
+			continue // no burst after a pause of the machine
+		}
 		all.Go(func() {
 			req, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+lots[rand.N(len(lots))].gate.HTTP, nil)
 			req.Header.Set("X-Key", key)

@@ -30,6 +30,10 @@ const ackTimeout = 25 * time.Second
 // site is a muster server with the data planes of its tests.
 type site struct {
 	*control.Dev
+	// drainSeconds is envoy.Config.DrainSeconds for its Envoys.
+	drainSeconds int
+	// always is a file whose objects sync adds to each configuration, or "".
+	always string
 }
 
 // newSiteHere starts a server in this process for one test.
@@ -63,7 +67,11 @@ func (s *site) group(t testing.TB, id string) {
 // sync makes a group hold exactly what a file declares, by the command line,
 // and returns the group's revision.
 func (s *site) sync(ctx context.Context, group, config string) (uint64, error) {
-	out, err := s.CLI(ctx, config, "sync", "-f", "-", "--group", group, "--yes", "-o", "json")
+	args := []string{"sync", "-f", "-", "--group", group, "--yes", "-o", "json"}
+	if s.always != "" {
+		args = append(args, "-f", s.always)
+	}
+	out, err := s.CLI(ctx, config, args...)
 	if err != nil {
 		return 0, err
 	}
@@ -173,10 +181,11 @@ func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, add
 	dir := t.TempDir()
 	p.gate.Log, p.gate.Metrics = envoy.AccessLog(dir), "http://"+loopback(port[2])+"/stats/prometheus"
 	p.envoy, err = envoy.Start(t.Context(), envoy.Config{
-		Binary:    binary,
-		Bootstrap: []byte(bootstrap),
-		Admin:     loopback(port[2]),
-		Dir:       dir,
+		Binary:       binary,
+		Bootstrap:    []byte(bootstrap),
+		Admin:        loopback(port[2]),
+		Dir:          dir,
+		DrainSeconds: s.drainSeconds,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -195,8 +195,8 @@ func TestUpgrade_ServersFirst(t *testing.T) {
 		}
 	}
 	d.run("", "wait", "-g", "shop", "--min-data-planes", "2", "--timeout", stepTimeout.String())
-	if status := d.run("", "dp", "status", "-g", "shop", "-o", "json"); strings.Contains(status, `"first_at"`) {
-		t.Errorf("a data plane is listed as rejected:\n%s", status)
+	if _, notes, err := d.api.CLIOutputs(t.Context(), "", "dp", "status", "-g", "shop"); err != nil || strings.Contains(notes, "was rejected") {
+		t.Errorf("dp status fails or lists a rejected data plane: %v\n%s", err, notes)
 	}
 	t.Logf("%d writes; %d requests to the gateway and %d to Envoy", len(acknowledged), gateway.sent.Load(), agent.sent.Load())
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
@@ -18,7 +19,7 @@ func TestEveryAlertIsOfDocumentedMetricsAndExplained(t *testing.T) {
 		}
 		return text
 	}
-	metrics := append(read("../../docs/metrics.md"), read("../../docs/relay.md")...)
+	metrics := slices.Concat(read("../../docs/metrics.md"), read("../../docs/relay.md"), read("../../docs/agent.md"))
 	var rules struct {
 		Groups []struct {
 			Rules []struct{ Alert, Expr string }

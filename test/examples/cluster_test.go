@@ -2,6 +2,7 @@ package examples
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -55,6 +56,8 @@ type lab struct {
 	tls   string            // what prepare.sh made
 	ports map[string]string // "muster-1:7443" to an address of this machine
 	vars  map[string]string
+
+	refusalTimeout time.Duration // how long serial waits for a refusal; by default 300 ms
 }
 
 func need(t *testing.T, program string) {
@@ -189,7 +192,7 @@ func (l *lab) serial(addr, name, proto string, client *tls.Certificate, version 
 	}
 	defer conn.Close()
 	// TLS 1.3 tells a client that it is refused only after its handshake.
-	_ = conn.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
+	_ = conn.SetReadDeadline(time.Now().Add(cmp.Or(l.refusalTimeout, 300*time.Millisecond)))
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		if timeout, ok := err.(net.Error); !ok || !timeout.Timeout() {
 			return "", err
@@ -240,8 +243,9 @@ func TestTheComposeFileMakesAClusterWithTLSOnEveryPortAndItsCertificatesAreRenew
 		if !ok || len(service.Volumes) != 2 || !strings.HasPrefix(service.Volumes[0], "./tls/"+name+":") {
 			t.Fatalf("%s is %+v", name, service)
 		}
-		// Servers that are not told otherwise give a vote after 5 s.
-		l.start(append(l.here(name, t.TempDir(), service.Command), "--promote-after=200ms", "--log-level=warn"))
+		// By default a server gets its vote after 5 s, and a transfer of leadership has 500 ms.
+		l.start(append(l.here(name, t.TempDir(), service.Command), "--promote-after=200ms", "--log-level=warn",
+			"--heartbeat-timeout=2s", "--election-timeout=2s", "--leader-lease=2s"))
 	}
 	l.eventually("three servers have a vote", func() (bool, error) {
 		out, err := l.muster("cluster", "peers", "-o", "json")
@@ -284,6 +288,7 @@ func TestTheComposeFileMakesAClusterWithTLSOnEveryPortAndItsCertificatesAreRenew
 		}
 	}
 	// The raft port is for servers, the xDS port for those who prove who they are.
+	l.refusalTimeout = 4 * time.Second // less than the raft port allows for a handshake
 	if _, err := l.serial(l.ports["muster-1:7100"], "muster-1", "muster-raft/1", plane, tls.VersionTLS13); err == nil {
 		t.Error("a data plane's certificate opens the raft port")
 	}
@@ -292,6 +297,7 @@ func TestTheComposeFileMakesAClusterWithTLSOnEveryPortAndItsCertificatesAreRenew
 			t.Errorf("port %s takes a client without a certificate", port)
 		}
 	}
+	l.refusalTimeout = 0
 
 	l.prepare()
 	for _, p := range probes {
@@ -317,7 +323,7 @@ func TestTheUnitsAreWhatSystemdTakesAndTheirConfigurationResolves(t *testing.T) 
 		t.Errorf("server.yaml resolves to\n%s", &out)
 	}
 	need(t, "systemd-analyze")
-	for _, name := range []string{"muster.service", "muster-gateway.service", "muster-relay.service"} {
+	for _, name := range []string{"muster.service", "muster-agent.service", "muster-gateway.service", "muster-relay.service"} {
 		unit, err := os.ReadFile(filepath.Join(examples, "systemd", name))
 		if err != nil {
 			t.Fatal(err)
@@ -335,6 +341,8 @@ func TestTheUnitsAreWhatSystemdTakesAndTheirConfigurationResolves(t *testing.T) 
 			"StartLimitIntervalSec=0": "what a start lacks may come after five attempts",
 			"Restart=always":          "a process that was told to end by mistake stays away",
 			"ExecReload=":             "systemctl reload is refused",
+
+			"RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX AF_NETLINK": "the machine's addresses cannot be listed",
 		} {
 			if !bytes.Contains(unit, []byte("\n"+line)) {
 				t.Errorf("%s lacks %s: %s", name, line, why)

@@ -2,7 +2,6 @@ package bootstrap
 
 import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
-	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -13,7 +12,7 @@ import (
 func (e Envoy) agent(servers *clusterv3.Cluster) *clusterv3.Cluster {
 	// A call may last as long as its request. By default Envoy fails those beyond 1,024.
 	many := wrapperspb.UInt32(1 << 20)
-	socket := &corev3.Address{Address: &corev3.Address_Pipe{Pipe: &corev3.Pipe{Path: e.AgentSocket}}}
+	socket := pipeAddress(e.AgentSocket, 0)
 	return &clusterv3.Cluster{
 		Name:           wire.AgentCluster,
 		ConnectTimeout: servers.GetConnectTimeout(),

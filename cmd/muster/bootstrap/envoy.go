@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+	"strings"
 	"time"
 
 	bootstrapv3 "github.com/envoyproxy/go-control-plane/envoy/config/bootstrap/v3"
@@ -20,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/nodelabel"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -34,6 +36,7 @@ type Envoy struct {
 	NodeID string
 	// Servers are the host:port of the xDS ports of muster's servers or relays;
 	// Envoy uses one of them and turns to another when it fails. At least one.
+	// An agent's Unix socket is written as unix:PATH, and must be the only one.
 	Servers []string
 	// SotW selects state of the world instead of delta. It costs more bytes, and
 	// virtual hosts come inside the route configuration.
@@ -46,6 +49,12 @@ type Envoy struct {
 	// AdminPort is where Envoy's admin interface listens, on 127.0.0.1; 0 picks one. Envoy then
 	// logs warnings that are of no use to operators.
 	AdminPort int
+	// AdminSocket, when set, is a Unix socket that replaces AdminPort. Only Envoy's user can connect
+	// to it, and routes cannot. Envoy then needs --component-log-level misc:error to omit those warnings.
+	AdminSocket string
+	// TTLGuard keeps routes away from AdminPort and from an agent's xDS port, by the TTL of their packets.
+	// It needs an Envoy on Linux.
+	TTLGuard bool
 	// ListenAddress, HTTPPort and HTTPSPort replace the group's own 0.0.0.0, 9080
 	// and 9443. The zero value keeps them.
 	ListenAddress       string
@@ -53,6 +62,8 @@ type Envoy struct {
 	// LogDir is the directory for the files of the plugin file-logger, as an absolute path;
 	// empty for stdout. It has to be there.
 	LogDir string
+	// Labels are those by which steps of rollouts select the Envoy.
+	Labels map[string]string
 	// AgentSocket is the Unix socket of the agent that runs plugins for this Envoy; empty for none.
 	AgentSocket string
 	// Started, when set, is when this Envoy starts, so that it can take over from another one
@@ -99,12 +110,15 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	if e.Group == "" || e.NodeID == "" {
 		return nil, errors.New("envoy bootstrap: group and node id are required")
 	}
-	metadata := map[string]any{wire.MetadataGroup: e.Group}
+	metadata := map[string]any{wire.MetadataGroup: e.Group, wire.MetadataInternalTLS: true}
 	if listen := e.listen(); len(listen) > 0 {
 		metadata[wire.MetadataListen] = listen
 	}
 	if e.LogDir != "" {
 		metadata[wire.MetadataLogDir] = e.LogDir
+	}
+	if len(e.Labels) > 0 {
+		metadata[wire.MetadataLabels] = nodelabel.Metadata(e.Labels)
 	}
 	if e.AgentSocket != "" {
 		metadata[wire.MetadataAgent] = true
@@ -171,28 +185,37 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	if e.AgentSocket != "" {
 		clusters = append(clusters, e.agent(servers))
 	}
-	if e.AdminPort != 0 {
+	admin := &bootstrapv3.Admin{Address: socketAddress("127.0.0.1", e.AdminPort)}
+	if e.AdminSocket != "" {
+		// Readiness and draining must also work at the connection limit.
+		admin = &bootstrapv3.Admin{Address: pipeAddress(e.AdminSocket, 0o600), IgnoreGlobalConnLimit: true}
+	} else if e.AdminPort != 0 {
 		clusters = append(clusters, e.quiet())
 	}
-	return &bootstrapv3.Bootstrap{
-		Node: &corev3.Node{Id: e.NodeID, Cluster: e.Group, Metadata: meta},
-		Admin: &bootstrapv3.Admin{
-			Address: socketAddress("127.0.0.1", e.AdminPort),
-		},
+	b := &bootstrapv3.Bootstrap{
+		Node:             &corev3.Node{Id: e.NodeID, Cluster: e.Group, Metadata: meta},
+		Admin:            admin,
 		DynamicResources: dynamic,
 		LayeredRuntime:   runtime,
 		OverloadManager:  overload,
 		StaticResources: &bootstrapv3.Bootstrap_StaticResources{
 			Clusters: clusters,
 		},
-	}, nil
+	}
+	if err := e.reportTraffic(b); err != nil {
+		return nil, err
+	}
+	if e.TTLGuard {
+		guardByTTL(b)
+	}
+	return b, addInternalTLS(b)
 }
 
 // layeredRuntime lifts Envoy's limit on regular expressions, which three UUIDs reach:
 // a virtual host with a longer one would be refused, with all that changes in it. RE2
 // takes linear time whatever the expression. The admin layer is there by default.
 func layeredRuntime() (*bootstrapv3.LayeredRuntime, error) {
-	values, err := structpb.NewStruct(map[string]any{"re2.max_program_size.error_level": 1 << 20})
+	values, err := structpb.NewStruct(map[string]any{"re2.max_program_size.error_level": 1 << 20, internalResets: "0"})
 	if err != nil {
 		return nil, fmt.Errorf("envoy bootstrap: %w", err)
 	}
@@ -224,20 +247,18 @@ func (e Envoy) servers() (*clusterv3.Cluster, error) {
 	kind := clusterv3.Cluster_STATIC
 	endpoints := make([]*endpointv3.LbEndpoint, len(e.Servers))
 	for i, s := range e.Servers {
-		host, portText, err := net.SplitHostPort(s)
+		address, err := e.serverAddress(s)
 		if err != nil {
-			return nil, fmt.Errorf("envoy bootstrap: xDS server %q is not of the form host:port", s)
+			return nil, err
 		}
-		port, err := strconv.ParseUint(portText, 10, 16)
-		if err != nil || port == 0 || host == "" {
-			return nil, fmt.Errorf("envoy bootstrap: xDS server %q is not of the form host:port", s)
-		}
-		if _, err := netip.ParseAddr(host); err != nil {
-			kind = clusterv3.Cluster_STRICT_DNS
+		if host := address.GetSocketAddress(); host != nil {
+			if _, err := netip.ParseAddr(host.GetAddress()); err != nil {
+				kind = clusterv3.Cluster_STRICT_DNS
+			}
 		}
 		endpoints[i] = &endpointv3.LbEndpoint{
 			HostIdentifier: &endpointv3.LbEndpoint_Endpoint{
-				Endpoint: &endpointv3.Endpoint{Address: socketAddress(host, int(port))},
+				Endpoint: &endpointv3.Endpoint{Address: address},
 			},
 		}
 	}
@@ -282,6 +303,22 @@ func (e Envoy) servers() (*clusterv3.Cluster, error) {
 		}
 	}
 	return cluster, nil
+}
+
+func (e Envoy) serverAddress(s string) (*corev3.Address, error) {
+	host, portText, err := net.SplitHostPort(s)
+	port, portErr := strconv.ParseUint(portText, 10, 16)
+	if err == nil && portErr == nil && port != 0 && host != "" {
+		return socketAddress(host, int(port)), nil
+	}
+	path, ok := strings.CutPrefix(s, "unix:")
+	if !ok || path == "" {
+		return nil, fmt.Errorf("envoy bootstrap: xDS server %q is not of the form host:port", s)
+	}
+	if len(e.Servers) > 1 || e.TLS != nil {
+		return nil, fmt.Errorf("envoy bootstrap: the socket %q cannot be combined with other xDS servers or with TLS", s)
+	}
+	return pipeAddress(path, 0), nil
 }
 
 // oneAtATime keeps all streams of an Envoy without ADS on the first server that
@@ -344,6 +381,11 @@ func (t *TLS) transportSocket(servers []string) (*corev3.TransportSocket, error)
 		Name:       "envoy.transport_sockets.tls",
 		ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: body},
 	}, nil
+}
+
+// pipeAddress is a Unix socket. The mode applies to one that Envoy creates.
+func pipeAddress(path string, mode uint32) *corev3.Address {
+	return &corev3.Address{Address: &corev3.Address_Pipe{Pipe: &corev3.Pipe{Path: path, Mode: mode}}}
 }
 
 func socketAddress(host string, port int) *corev3.Address {

@@ -53,8 +53,8 @@ func TestTheBootstrapIsWhatItsMessageSays(t *testing.T) {
 	if a := b.GetAdmin().GetAddress().GetSocketAddress(); a.GetAddress() != "127.0.0.1" || a.GetPortValue() != 9901 {
 		t.Errorf("admin on %v: it must be on loopback", a)
 	}
-	if own := len(b.GetStaticResources().GetClusters()); own != 2 {
-		t.Errorf("%d clusters, want those of the servers and of the admin interface", own)
+	if own := len(b.GetStaticResources().GetClusters()); own != 3 {
+		t.Errorf("%d clusters, want those of the servers, the admin interface and the internal listener", own)
 	}
 }
 
@@ -142,5 +142,24 @@ func TestWhatIsMissingIsRefused(t *testing.T) {
 	}
 	if _, err := ok.YAML(); err != nil {
 		t.Errorf("the complete one: %v", err)
+	}
+}
+
+func TestEnvoy_UnixSockets(t *testing.T) {
+	e := Envoy{Group: "edge", NodeID: "e1", Servers: []string{"unix:/run/xds.sock"}, AdminPort: 9901, AdminSocket: "/run/admin.sock"}
+	b := read(t, e)
+	if pipe := b.GetAdmin().GetAddress().GetPipe(); pipe.GetPath() != e.AdminSocket || pipe.GetMode() != 0o600 {
+		t.Errorf("admin on %v", b.GetAdmin().GetAddress())
+	}
+	clusters := b.GetStaticResources().GetClusters()
+	if len(clusters) != 2 || clusters[1].GetName() != wire.InternalTLSCluster {
+		t.Fatalf("%d clusters: none may lead to the admin interface", len(clusters))
+	}
+	if got := clusters[0].GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()[0].GetEndpoint().GetAddress(); got.GetPipe().GetPath() != "/run/xds.sock" {
+		t.Errorf("xDS server at %v", got)
+	}
+	e.Servers = append(e.Servers, "a.example.com:7943")
+	if _, err := e.YAML(); err == nil {
+		t.Error("a socket is accepted together with a host")
 	}
 }

@@ -25,6 +25,8 @@ type GRPC struct {
 	Servers []string
 	// Region, Zone and SubZone say where the process runs; all may be empty.
 	Region, Zone, SubZone string
+	// Labels are those by which steps of rollouts select the process.
+	Labels map[string]string
 	// TLS, when set, is how the process proves itself to the servers.
 	TLS *TLS
 }
@@ -50,7 +52,7 @@ type grpcCreds struct {
 type grpcNode struct {
 	ID       string            `json:"id"`
 	Cluster  string            `json:"cluster"`
-	Metadata map[string]string `json:"metadata"`
+	Metadata map[string]any    `json:"metadata"`
 	Locality map[string]string `json:"locality"` // grpc-js refuses a node without one
 }
 
@@ -69,9 +71,12 @@ func (g GRPC) JSON() ([]byte, error) {
 	b := grpcBootstrap{
 		Node: grpcNode{
 			ID: g.NodeID, Cluster: g.Group, Locality: g.locality(),
-			Metadata: map[string]string{wire.MetadataGroup: g.Group, wire.MetadataClient: wire.ClientGRPC},
+			Metadata: map[string]any{wire.MetadataGroup: g.Group, wire.MetadataClient: wire.ClientGRPC},
 		},
 		Template: compile.ServerListenerPrefix + "%s",
+	}
+	if len(g.Labels) > 0 {
+		b.Node.Metadata[wire.MetadataLabels] = g.Labels
 	}
 	for _, s := range g.Servers {
 		uri, err := serverURI(s)

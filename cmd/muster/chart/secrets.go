@@ -8,15 +8,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
+	"slices"
 	"time"
 )
 
-// Secrets are those of the pod's namespace. Two requests do not justify client-go in muster's binary.
+// Secrets are those of the pod's namespace. A few requests do not justify client-go in muster's binary.
 type Secrets struct {
-	url, token string
-	client     *http.Client
+	url, namespace, token string
+	client                *http.Client
 }
 
 // InCluster returns the Secrets at an API server's host:port, as the pod's service account sees them.
@@ -29,7 +31,7 @@ func InCluster(apiServer string) (*Secrets, error) {
 		return nil, fmt.Errorf("the pod's service account: %w", err)
 	}
 	return &Secrets{
-		url: fmt.Sprintf("https://%s/api/v1/namespaces/%s/secrets/", apiServer, namespace), token: string(token),
+		url: "https://" + apiServer, namespace: string(namespace), token: string(token),
 		client: &http.Client{Timeout: time.Minute, Transport: &http.Transport{TLSClientConfig: trusting(ca), DisableKeepAlives: true}},
 	}, nil
 }
@@ -49,36 +51,68 @@ type secret struct {
 	Data data `json:"data"`
 }
 
-// add adds to a Secret what more returns for its data, and returns all of it. It fails if somebody
-// else writes in between.
+// add merges into a Secret what more returns for its data, and returns all of it. A nil value removes
+// its key. It fails if somebody else writes in between.
 func (s *Secrets) add(ctx context.Context, name string, more func(data) (data, error)) (data, error) {
-	old, err := s.call(ctx, http.MethodGet, name, nil)
-	if err != nil {
+	path := "/api/v1/namespaces/" + s.namespace + "/secrets/" + name
+	var old, now secret
+	if err := s.call(ctx, http.MethodGet, path, nil, &old); err != nil {
 		return nil, err
 	}
 	added, err := more(old.Data)
+	maps.DeleteFunc(added, func(key string, value []byte) bool { return bytes.Equal(value, old.Data[key]) })
 	if err != nil || len(added) == 0 {
 		return old.Data, err
 	}
-	patch, _ := json.Marshal(secret{old.Metadata, added}) // such a struct does not fail
-	now, err := s.call(ctx, http.MethodPatch, name, patch)
+	err = s.call(ctx, http.MethodPatch, path, secret{old.Metadata, added}, &now)
 	return now.Data, err
 }
 
-func (s *Secrets) call(ctx context.Context, method, name string, body []byte) (answer secret, err error) {
-	req, err := http.NewRequestWithContext(ctx, method, s.url+name, bytes.NewReader(body))
+// controllerManager is the field manager of `muster ingress`.
+const controllerManager = "muster-ingress"
+
+// disown removes the controller from the field managers of a workload, such as deployments/NAME. The
+// controller of an earlier chart set Envoy's image, and Helm 4 refuses to change a field that has another
+// manager.
+func (s *Secrets) disown(ctx context.Context, workload string) error {
+	path := "/apis/apps/v1/namespaces/" + s.namespace + "/" + workload
+	var object struct {
+		Metadata struct {
+			ResourceVersion string           `json:"resourceVersion"`
+			ManagedFields   []map[string]any `json:"managedFields"`
+		} `json:"metadata"`
+	}
+	if err := s.call(ctx, http.MethodGet, path, nil, &object); err != nil {
+		return err
+	}
+	all := object.Metadata.ManagedFields
+	object.Metadata.ManagedFields = slices.DeleteFunc(all, func(entry map[string]any) bool { return entry["manager"] == controllerManager })
+	if len(object.Metadata.ManagedFields) == len(all) {
+		return nil
+	}
+	return s.call(ctx, http.MethodPatch, path, object, &object)
+}
+
+// call sends a request with an optional merge patch, and decodes the response into result.
+func (s *Secrets) call(ctx context.Context, method, path string, patch, result any) (err error) {
+	var body []byte
+	if patch != nil {
+		if body, err = json.Marshal(patch); err != nil {
+			return err
+		}
+	}
+	req, err := http.NewRequestWithContext(ctx, method, s.url+path, bytes.NewReader(body))
 	if err != nil {
-		return answer, err
+		return err
 	}
 	req.Header = http.Header{"Authorization": {"Bearer " + s.token}, "Content-Type": {"application/merge-patch+json"}, "User-Agent": {"muster"}}
 	resp, err := s.client.Do(req)
 	if err != nil {
-		return answer, err
+		return err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return answer, fmt.Errorf("%s of Secret %s: %s", method, name, resp.Status)
+		return fmt.Errorf("%s %s: %s", method, path, resp.Status)
 	}
-	err = json.NewDecoder(resp.Body).Decode(&answer)
-	return answer, err
+	return json.NewDecoder(resp.Body).Decode(result)
 }

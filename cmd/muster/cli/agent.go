@@ -2,15 +2,18 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net"
 	"path/filepath"
 	"strings"
 
+	"github.com/musterhq/muster/cmd/muster/supervisor"
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/agent"
 	"github.com/musterhq/muster/extension/builtin"
 	"github.com/musterhq/muster/join"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
 	"github.com/spf13/cobra"
 )
@@ -28,8 +31,10 @@ unreachable. It connects with the data plane's own certificate. It also runs the
 that Envoy cannot run alone.
 
 With --envoy the agent also supervises Envoy: it restarts Envoy when it exits, and performs
-a hot restart when the binary is replaced. Arguments after -- are passed to Envoy. Without
---envoy, start an Envoy with the same --node-id yourself.`,
+a hot restart when the binary is replaced. On SIGTERM it fails readiness, waits for
+--shutdown-delay, and drains Envoy. Arguments after -- are passed to Envoy. Without --envoy,
+start an Envoy with the same --node-id yourself; the flags that configure Envoy are then
+those of "muster bootstrap envoy".`,
 		Example: `  muster agent --join-token "$(cat token)" --data-dir /var/lib/muster-agent --envoy /usr/bin/envoy -- --concurrency 2
   muster agent -g edge --servers a:7943,b:7943 --data-dir /var/lib/muster-agent --node-id gw-1 \
       --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key
@@ -45,37 +50,60 @@ a hot restart when the binary is replaced. Arguments after -- are passed to Envo
 	fl := cmd.Flags()
 	e.add(fl)
 	fl.StringSliceVar(&cfg.Upstream, "servers", nil, "host:port of the xDS ports of servers or relays, separated by commas (default: from the join token)")
-	fl.StringVar(&cfg.Addr, "addr", relay.DefaultAddr, "loopback host:port for the Envoy")
+	fl.StringVar(&cfg.Addr, "addr", relay.DefaultAddr, "loopback host:port, or unix:PATH, for an Envoy that you start yourself; unused with --envoy")
 	fl.StringVar(&cfg.DataDir, "data-dir", "", "directory for the cached configuration (required)")
-	fl.StringVar(&cfg.OpsAddr, "ops-addr", "", "loopback host:port for metrics and health; empty disables it")
+	fl.StringVar(&cfg.OpsAddr, "ops-addr", "", "host:port for readiness and metrics, in plaintext and without authentication; empty disables it")
 	fl.StringVar(&f.manifestFile, "manifest-key-file", "", "PEM file of public keys; each revision must be signed with one of them")
 	f.add(a, cmd, "envoy", "--data-dir")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(cfg.Upstream) == 0 && a.joinToken(f.joinToken) == "" || cfg.DataDir == "" {
+		if len(cfg.Upstream) == 0 && !a.joins(f.joining(cfg.DataDir)) || cfg.DataDir == "" {
 			return &usageError{err: usagef("--servers and --data-dir are required; a join token can replace --servers"), try: "muster agent --help"}
 		}
-		if host, _, err := net.SplitHostPort(cfg.Addr); err != nil || !loopback(host) {
-			return usagef("--addr %s is not a loopback host:port: an agent serves only the local Envoy", cfg.Addr)
+		if host, _, err := net.SplitHostPort(cfg.Addr); !strings.HasPrefix(cfg.Addr, "unix:") && (err != nil || !loopback(host)) {
+			return usagef("--addr %s is not a loopback host:port or unix:PATH: an agent serves only the local Envoy", cfg.Addr)
 		}
+		if err := e.complete(fl, cfg.OpsAddr); err != nil {
+			return err
+		}
+		e.args = args
 		p, err := a.planeSettings(cmd, &f, "envoy", cfg.Upstream, cfg.DataDir, false)
 		if err != nil {
 			return err
 		}
-		cfg.Upstream = p.servers
+		cfg.Upstream, cfg.Keeper = p.servers, p.keeper
 		cfg.Groups, cfg.ID, cfg.Version, cfg.Logger = []string{p.group}, p.nodeID, readBuildVersion().Version, p.log
 		cfg.UpstreamTLS, cfg.UpstreamInsecure, cfg.Insecure = p.tls, p.insecure, true
 		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.env.path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store
 		cfg.Agent, cfg.RebalanceAfter = true, -1 // there is no other address to try
 		defer ignoreHangups(cfg.Logger)()
-		return a.runAgent(cmd, cfg, p.keeper, e, args)
+		return a.runAgent(cmd, cfg, p.keeper, e)
 	}
 	return cmd
 }
 
 // runAgent runs the relay, the plugins and perhaps the Envoy.
-func (a *app) runAgent(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, e agentEnvoy, args []string) error {
+func (a *app) runAgent(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, e agentEnvoy) error {
+	sockets, opsAddr := cfg.DataDir, cfg.OpsAddr
+	cfg.OpsAddr = "" // served by agentPorts
+	if e.path != "" {
+		dir, remove, err := socketDir(cfg.DataDir)
+		if err != nil {
+			return err
+		}
+		defer remove()
+		// Any route can reach a loopback port, and both of these sockets reveal the group's secrets.
+		sockets, cfg.Addr, e.AdminSocket = dir, "unix:"+filepath.Join(dir, "xds.sock"), filepath.Join(dir, "admin.sock")
+	}
 	var host *extension.Host
+	var envoy *supervisor.Supervisor
 	cfg.OnSecret = func(name string, secret []byte) error { return host.Apply(name, secret) }
+	cfg.UpstreamHealth = func() *musterv1.UpstreamHealth {
+		if envoy == nil {
+			return nil // the admin interface of an Envoy that others run is not known
+		}
+		return envoy.UpstreamHealth()
+	}
+	cfg.FailingDependencies = func() []*musterv1.FailingDependency { return append(overloadOf(envoy), host.FailingDependencies()...) }
 	r, err := relay.New(cfg)
 	if err != nil {
 		return &failure{err: err, code: exitInvalid, try: cmd.CommandPath() + " --help"}
@@ -83,21 +111,36 @@ func (a *app) runAgent(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper
 	host = builtin.New(extension.Env{Group: cfg.Groups[0], NodeID: cfg.ID, Logger: cfg.Logger, Metrics: r.Metrics(), Control: r.Conn})
 	plugins := agent.Start(host)
 	defer plugins.Stop() // after the Envoy, whose last requests need them
-	given := e.socket != ""
-	e.socket = a.env.path(cmp.Or(e.socket, filepath.Join(cfg.DataDir, "agent.sock")))
-	if err := plugins.Listen(e.socket); err != nil {
+	given := e.AgentSocket != ""
+	e.AgentSocket = cmp.Or(e.AgentSocket, filepath.Join(sockets, "agent.sock"))
+	if given {
+		e.AgentSocket = a.env.path(e.AgentSocket)
+	}
+	if err := plugins.Listen(e.AgentSocket); err != nil {
 		if given {
 			return &failure{err: errors.Join(err, r.Close()), code: exitInvalid, try: "another --socket"}
 		}
 		// The data directory may be read-only, or its path too long for a socket.
 		cfg.Logger.Error("the agent cannot run plugins; choose another path with --socket", "error", err)
-		e.socket = ""
+		e.AgentSocket = ""
 	}
 	if e.path != "" {
-		return a.runWithEnvoy(cmd, r, cfg, keeper, e, args)
+		envoy = a.supervise(e, r, cfg)
 	}
-	a.say("Agent %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
-	if err := renewing(cmd.Context(), keeper, r.Run); err != nil {
+	ports := agentPorts{log: cfg.Logger}
+	defer ports.close()
+	if err := ports.open(r, opsAddr, envoy, e.AdminPort); err != nil {
+		return &failure{err: errors.Join(err, r.Close()), code: exitInvalid, try: "another port"}
+	}
+	run := func(ctx context.Context) error { return renewing(ctx, keeper, r.Run) }
+	if envoy != nil {
+		a.say("Agent %s runs %s. Ctrl-C stops both.", cfg.ID, e.path)
+		err = runWithEnvoy(cmd.Context(), run, envoy.Run)
+	} else {
+		a.say("Agent %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
+		err = run(cmd.Context())
+	}
+	if err != nil {
 		return &failure{err: err, code: exitUnavailable}
 	}
 	return nil

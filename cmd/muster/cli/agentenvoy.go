@@ -3,55 +3,125 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
+	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/supervisor"
-	"github.com/musterhq/muster/join"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
 )
 
+// probedShutdownDelay is the default of --shutdown-delay for an agent whose readiness can be probed.
+const probedShutdownDelay = 5 * time.Second
+
 // agentEnvoy are the flags of the Envoy that an agent runs.
 type agentEnvoy struct {
-	path, socket                   string
-	listenAddress                  string
-	httpPort, httpsPort, adminPort int
+	bootstrap.Envoy
+	path                     string
+	args                     []string
+	shutdownDelay, drainTime time.Duration
+	requireRevision          bool
 }
 
 func (e *agentEnvoy) add(fl *pflag.FlagSet) {
-	fl.StringVar(&e.path, "envoy", "", "path of the Envoy binary to run; empty runs none")
-	fl.StringVar(&e.socket, "socket", "", "Unix socket on which the Envoy calls plugins, accessible to the agent's user and group (default agent.sock in --data-dir)")
-	fl.StringVar(&e.listenAddress, "listen-address", "", "address on which Envoy listens (default: all IPv4 and IPv6 addresses)")
-	fl.IntVar(&e.httpPort, "http-port", 0, "the Envoy's HTTP port (default 9080)")
-	fl.IntVar(&e.httpsPort, "https-port", 0, "the Envoy's HTTPS port (default 9443)")
-	fl.IntVar(&e.adminPort, "admin-port", 9901, "port of the Envoy's admin interface, on 127.0.0.1; 0 picks a free port")
+	fl.StringVar(&e.path, "envoy", "", "path of the Envoy binary to run, or a name to look up in PATH; empty runs none")
+	fl.StringVar(&e.AgentSocket, "socket", "", "Unix socket on which the Envoy calls plugins, accessible to the agent's user and group (default agent.sock in --data-dir)")
+	fl.DurationVar(&e.shutdownDelay, "shutdown-delay", 0, "how long Envoy keeps accepting connections after SIGTERM while readiness fails (default "+probedShutdownDelay.String()+" with --ops-addr, otherwise 0s)")
+	fl.DurationVar(&e.drainTime, "drain-time", supervisor.DefaultDrainTime, "how long open requests may continue at shutdown, after a hot restart, or after a change of their listener")
+	fl.BoolVar(&e.requireRevision, "require-revision", false, "with --envoy, fail readiness until Envoy has the group's first revision or a later one")
+	envoyFlags(fl, &e.Envoy, "port for the read-only part of Envoy's admin interface")
 }
 
-// runWithEnvoy runs an agent and its Envoy until the command is interrupted or the agent fails.
-func (a *app) runWithEnvoy(cmd *cobra.Command, r *relay.Relay, cfg relay.Config, keeper *join.Keeper, e agentEnvoy, args []string) error {
-	envoy := bootstrap.Envoy{
-		Group: cfg.Groups[0], NodeID: cfg.ID, Servers: []string{r.Addr().String()}, AgentSocket: e.socket,
-		ListenAddress: e.listenAddress, HTTPPort: e.httpPort, HTTPSPort: e.httpsPort, AdminPort: e.adminPort,
-		MaxConnections: bootstrap.DefaultMaxConnections, MaxHeapMB: bootstrap.DefaultMaxHeapMB,
+// complete validates the flags and sets the defaults that depend on others.
+func (e *agentEnvoy) complete(fl *pflag.FlagSet, opsAddr string) error {
+	if opsAddr != "" && !fl.Changed("shutdown-delay") {
+		e.shutdownDelay = probedShutdownDelay
 	}
-	a.say("Agent %s runs %s. Ctrl-C stops both.", cfg.ID, e.path)
-	ctx, stop := context.WithCancel(cmd.Context())
-	defer stop()
-	ended := make(chan error, 1)
-	go func() {
-		ended <- supervisor.Run(ctx, supervisor.Config{
-			Path: a.env.path(e.path), Bootstrap: func(start time.Time) ([]byte, error) { envoy.Started = start; return envoy.YAML() }, Dir: filepath.Clean(cfg.DataDir), Args: args, Output: a.env.Stdout, Logger: cfg.Logger,
-		})
-		stop() // an agent without its Envoy is of no use
-	}()
-	err := renewing(ctx, keeper, r.Run)
-	stop()
-	if err = errors.Join(err, <-ended); err != nil {
-		return &failure{err: err, code: exitUnavailable}
+	if err := checkShutdownFlags(e.shutdownDelay, e.drainTime); err != nil {
+		return err
+	}
+	if e.path == "" && len(e.Labels) > 0 {
+		return usagef("--label needs --envoy; for an Envoy that you run yourself, pass it to `muster bootstrap envoy`")
+	}
+	return checkEnvoyFlags(e.Envoy)
+}
+
+func checkShutdownFlags(delay, drain time.Duration) error {
+	if delay < 0 || drain <= 0 {
+		return usagef("--shutdown-delay must not be negative, and --drain-time must be greater than 0")
 	}
 	return nil
+}
+
+// socketDir returns the directory for an agent's Unix sockets: dataDir, or a temporary directory if the
+// path of dataDir is too long or its file system has no sockets.
+func socketDir(dataDir string) (dir string, remove func(), err error) {
+	if dir, err = filepath.Abs(dataDir); err == nil && os.MkdirAll(dir, 0o700) == nil {
+		probe := filepath.Join(dir, "probe.sock") // as long as the longest name
+		_ = os.Remove(probe)
+		if ln, err := net.Listen("unix", probe); err == nil {
+			return dir, func() {}, ln.Close()
+		}
+	}
+	if dir, err = os.MkdirTemp("", "muster-agent-"); err != nil {
+		return "", nil, fmt.Errorf("--data-dir cannot hold sockets, and there is no temporary directory: %w", err)
+	}
+	return dir, func() { _ = os.RemoveAll(dir) }, nil
+}
+
+// supervise returns the supervisor of an agent's Envoy.
+func (a *app) supervise(e agentEnvoy, r *relay.Relay, cfg relay.Config) *supervisor.Supervisor {
+	e.Group, e.NodeID, e.Servers = cfg.Groups[0], cfg.ID, []string{cfg.Addr}
+	if strings.Contains(e.path, "/") {
+		e.path = a.env.path(e.path)
+	}
+	var configured func() bool
+	if e.requireRevision {
+		configured = r.HasRevision
+	}
+	return supervisor.New(supervisor.Config{
+		Path: e.path, Args: e.args, Dir: filepath.Clean(cfg.DataDir), Output: a.env.Stdout, Logger: cfg.Logger,
+		Bootstrap:   func(start time.Time) ([]byte, error) { e.Started = start; return e.YAML() },
+		AdminSocket: e.AdminSocket, Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(),
+		ShutdownDelay: e.shutdownDelay, DrainTime: e.drainTime,
+	})
+}
+
+// overloadOf reports an Envoy that sheds load. envoy is nil if the agent runs none.
+func overloadOf(envoy *supervisor.Supervisor) []*musterv1.FailingDependency {
+	if envoy == nil {
+		return nil
+	}
+	since, overloaded := envoy.Overloaded()
+	if !overloaded {
+		return nil
+	}
+	return []*musterv1.FailingDependency{{
+		Kind: "envoy", Address: "memory", Since: timestamppb.New(since),
+		Cause: "Envoy is overloaded and responds to requests with 503; raise --max-heap, or make the group smaller",
+	}}
+}
+
+// runWithEnvoy runs an agent and its Envoy until ctx ends or either fails. The agent stops last, because
+// a draining Envoy still needs its configuration and plugins.
+func runWithEnvoy(ctx context.Context, agent, envoy func(context.Context) error) error {
+	agentCtx, stopAgent := context.WithCancelCause(context.WithoutCancel(ctx))
+	envoyCtx, stopEnvoy := context.WithCancel(ctx)
+	defer stopEnvoy()
+	ended := make(chan error, 1)
+	go func() {
+		defer stopEnvoy()
+		ended <- agent(agentCtx)
+	}()
+	err := envoy(envoyCtx)
+	stopAgent(err)
+	return errors.Join(err, <-ended)
 }

@@ -104,13 +104,13 @@ func (a *app) inFile(f keyFileFlags) bool {
 	if f != (keyFileFlags{}) {
 		return true
 	}
-	if a.addr != "" || a.apiKeyFile != "" || a.contextName != "" {
+	if a.Addr != "" || a.APIKeyFile != "" || a.ContextName != "" {
 		return false
 	}
 	if a.env.getenv("MUSTER_CONFIG") != "" || a.env.getenv("MUSTER_DATA_DIR") != "" || a.env.getenv("MUSTER_API_KEYS_FILE") != "" {
 		return true
 	}
-	if saved, err := a.savedContext(); err != nil || saved.Addr != "" || a.env.getenv("MUSTER_ADDR") != "" || a.env.getenv("MUSTER_API_KEY") != "" {
+	if saved, err := a.env.profile().Selected(a.ContextName); err != nil || saved.Addr != "" || a.env.getenv("MUSTER_ADDR") != "" || a.env.getenv("MUSTER_API_KEY") != "" {
 		return false
 	}
 	_, err := os.Stat(systemConfig)

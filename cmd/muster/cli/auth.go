@@ -30,7 +30,7 @@ func (a *app) canICommand() *cobra.Command {
 
 Verbs are read, write (create or change), delete and reveal (read secrets). Kinds are those
 of a group's objects, * for all of them, group, data-plane, join-token, quota, and, for the
-cluster, server, snapshot, api-key, connection.`,
+cluster, server, snapshot, api-key, ca, connection.`,
 		Example: `  muster auth can-i write routes -g shop
   muster auth can-i write groups --all-groups --why   # create them`,
 		Args: exactArgs("VERB", "KIND"),

@@ -3,11 +3,11 @@ package cli
 import (
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"strconv"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/spf13/cobra"
 )
@@ -38,6 +38,9 @@ Envoy accepts --max-connections at a time and refuses requests when its memory r
 --max-heap, so that it does not run out of memory or file descriptors. Start it with an
 open file limit (ulimit -n) of at least twice the connections.
 
+On Linux, --ttl-guard keeps routes away from --admin-port. For an Envoy on another system,
+set --ttl-guard=false and use --admin-socket.
+
 Envoy reads the certificate files in a bootstrap only once. With --sds-dir the command
 writes two more files there, through which Envoy reloads the certificate and the CA when
 new files are renamed into place. Run it on Envoy's machine, or copy the directory there.
@@ -56,17 +59,10 @@ it.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&e.NodeID, "node-id", "", "the data plane's id (default envoy-HOSTNAME, with the port when --http-port is given)")
-	fl.BoolVar(&e.SotW, "sotw", false, "use state-of-the-world instead of delta xDS; all routes are then one resource, so a refused route blocks changes of the others")
-	fl.BoolVar(&e.PerType, "per-type", false, "use one stream per type instead of ADS; updates are then unordered")
-	fl.IntVar(&e.HTTPPort, "http-port", 0, "HTTP port (default 9080)")
-	fl.IntVar(&e.HTTPSPort, "https-port", 0, "HTTPS port (default 9443)")
-	fl.StringVar(&e.ListenAddress, "listen-address", "", "address to listen on (default: all IPv4 and IPv6 addresses)")
-	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy sees it, for the file-logger plugin's files (default stdout)")
+	envoyFlags(fl, &e, "port of Envoy's admin interface")
+	fl.StringVar(&e.AdminSocket, "admin-socket", "", "Unix socket for Envoy's admin interface instead of --admin-port; only Envoy's user can connect")
 	fl.StringVar(&e.AgentSocket, "agent-socket", "", "the --socket of this Envoy's agent, for plugins that Envoy cannot run alone")
 	fl.StringVar(&tls.SDSDir, "sds-dir", "", "directory, as Envoy sees it, for files that let Envoy reload a renewed certificate")
-	fl.IntVar(&e.AdminPort, "admin-port", 9901, "port of Envoy's admin interface, on 127.0.0.1; 0 picks a free port")
-	fl.IntVar(&e.MaxConnections, "max-connections", bootstrap.DefaultMaxConnections, "maximum number of concurrent client connections")
-	fl.IntVar(&e.MaxHeapMB, "max-heap", bootstrap.DefaultMaxHeapMB, "megabytes of memory at which requests are refused; 0 is no limit")
 	fl.StringVar(&token, "join-token", "", "join token, exchanged for a certificate (with --data-dir also env "+joinTokenEnv+")")
 	fl.StringVar(&dir, "data-dir", "", "directory for the certificate of --join-token (default muster-NODE_ID)")
 	serverFlags(cmd, &e.Servers, &tls)
@@ -77,19 +73,14 @@ it.`,
 			return err
 		}
 		e.Group = t.group
-		for _, p := range []int{e.HTTPPort, e.HTTPSPort, e.AdminPort} {
-			if p < 0 || p > 65535 {
-				return usagef("port %d is not between 0 and 65535", p)
-			}
+		if err := checkEnvoyFlags(e); err != nil {
+			return err
+		}
+		if e.AdminSocket != "" && fl.Changed("admin-port") {
+			return usagef("both --admin-socket and --admin-port are set: use only one")
 		}
 		if e.NodeID, err = nodeID(e.NodeID, "envoy", e.HTTPPort); err != nil {
 			return err
-		}
-		if e.LogDir != "" && (!path.IsAbs(e.LogDir) || path.Clean(e.LogDir) != e.LogDir) {
-			return usagef("--log-dir %q must be an absolute path without .. or a trailing slash", e.LogDir)
-		}
-		if e.MaxConnections < 1 || e.MaxHeapMB < 0 {
-			return usagef("--max-connections must be greater than 0, and --max-heap must not be negative")
 		}
 		// The variable alone may be meant for the agent beside this Envoy.
 		if fl.Changed("join-token") || dir != "" {
@@ -133,11 +124,7 @@ func (a *app) writeFiles(dir string, files map[string][]byte) error {
 		return err
 	}
 	for name, text := range files {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path+".new", text, 0o644); err != nil {
-			return err
-		}
-		if err := os.Rename(path+".new", path); err != nil {
+		if err := atomicfile.Write(filepath.Join(dir, name), text, 0o644); err != nil {
 			return err
 		}
 	}
@@ -165,6 +152,7 @@ for all servers avoids both.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&g.NodeID, "node-id", "", "the process's id (default grpc-HOSTNAME)")
+	labelFlag(fl, &g.Labels)
 	fl.StringVar(&g.Region, "region", "", "region of the process")
 	fl.StringVar(&g.Zone, "zone", "", "zone of the process")
 	fl.StringVar(&g.SubZone, "sub-zone", "", "sub-zone of the process")

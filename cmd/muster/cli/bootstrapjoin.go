@@ -15,9 +15,6 @@ import (
 // joinEnvoy gets an Envoy's certificate for a token, or renews the one in dir if that is due, and puts its
 // files, group and servers into the bootstrap.
 func (a *app) joinEnvoy(ctx context.Context, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
-	if a.joinToken(token) == "" {
-		return usagef("the join token is missing: set --join-token or %s", joinTokenEnv)
-	}
 	if tls.CAFile+tls.CertFile+tls.KeyFile != "" {
 		return usagef("a join token provides the certificate: omit --xds-ca-file, --xds-cert-file and --xds-key-file")
 	}
@@ -25,21 +22,22 @@ func (a *app) joinEnvoy(ctx context.Context, token, dir string, e *bootstrap.Env
 	if err != nil {
 		return err
 	}
+	if !a.joins(joining{token: token, dir: dir}) {
+		return usagef("the join token is missing: set --join-token or %s", joinTokenEnv)
+	}
 	log, err := a.newLogger("warn", "text")
 	if err != nil {
 		return err
 	}
-	k, err := a.joined(ctx, token, "", dir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: e.NodeID, Servers: e.Servers, Logger: log})
+	k, err := a.validKeeper(ctx, token, "", dir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: e.NodeID, Servers: e.Servers, Logger: log})
 	if err != nil {
 		return err
 	}
 	if e.Group = k.Identity().Subject().Group; a.group != "" && a.group != e.Group {
 		return usagef("the certificate in %s is for group %s, not for %s", dir, e.Group, a.group)
 	}
-	if a.env.Now().After(k.Identity().RenewAt()) {
-		if err := k.Renew(ctx); err != nil { // no failure: the Envoy needs its bootstrap all the same
-			a.say("The certificate could not be renewed: %s", err)
-		}
+	if err := k.Update(ctx); err != nil { // no failure: the Envoy needs its bootstrap all the same
+		a.say("The certificate could not be renewed: %s", err)
 	}
 	identity, authorities := k.Files()
 	e.Servers = k.Servers()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -14,11 +15,11 @@ import (
 func (a *app) certificateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certificate",
-		Short: "Revoke the certificates of data planes, relays and servers",
+		Short: "Revoke certificates, and readmit data planes and relays whose certificates have expired",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.certificateRevokeCommand(), a.certificateRevocationsCommand())
+	cmd.AddCommand(a.certificateRevokeCommand(), a.certificateRevocationsCommand(), a.certificateReadmitCommand())
 	return cmd
 }
 
@@ -29,7 +30,7 @@ func (a *app) certificateRevokeCommand() *cobra.Command {
 		Short: "Revoke the certificates of a data plane, a relay or a removed server",
 		Long: `Revoke all current certificates of a data plane, a relay or a removed server. Servers and
 relays close its connections within seconds and refuse renewals. It keeps serving the
-configuration that it has received. To readmit it, start it with a join token created after
+configuration that it has received. To let it join again, start it with a join token created after
 the revocation.
 
 A join token that is still valid lets its holder join under another id: revoke the token
@@ -37,32 +38,20 @@ too.`,
 		Example: `  muster certificate revoke data-plane/gw-1 -g edge
   muster certificate revoke relay/north
   muster certificate revoke --all -g edge`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if all {
-				return noArgs(cmd, args)
-			}
-			return exactArgs("KIND/ID")(cmd, args)
-		},
+		Args: holderArgs(&all),
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "all data planes of the group, and its own relays")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --all")
 	a.groupFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
-		req := &musterv1.RevokeCertificatesRequest{All: all}
+		req, whose, err := namedHolder(cmd, args, all, c.group)
+		if err != nil {
+			return err
+		}
 		if all {
 			if err := a.confirm(yes, "revoke all certificates of group "+c.group, c.group, "muster certificate revoke --all -g "+shellQuote(c.group)); err != nil {
 				return err
 			}
-		} else {
-			role, id, _ := strings.Cut(args[0], "/")
-			if req.Role, req.Id = joinRoles[role], id; req.Role == musterv1.JoinRole_JOIN_ROLE_UNSPECIFIED || id == "" {
-				return usagef("%q is not one of data-plane/ID, relay/ID, server/ID", args[0])
-			}
-		}
-		whose := join.Subject{Role: req.Role, ID: req.Id}.Name()
-		if all || req.Role == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE || cmd.Flags().Changed("group") {
-			req.Group = c.group
-			whose += " of group " + c.group
 		}
 		unknown := c.unknownHolder(cmd.Context(), req)
 		if _, err := c.joinTokens.RevokeCertificates(cmd.Context(), req); err != nil {
@@ -75,6 +64,80 @@ too.`,
 		return nil
 	})
 	return cmd
+}
+
+func (a *app) certificateReadmitCommand() *cobra.Command {
+	var all bool
+	var ttl time.Duration
+	cmd := &cobra.Command{
+		Use:   "readmit (data-plane/ID | relay/ID | --all)",
+		Short: "Let a data plane or relay renew its expired certificate",
+		Long: `Let a data plane or relay renew its expired certificate, for a limited time. It proves that
+it has the certificate's key, so it needs no join token and no restart: a running process
+renews within 30 seconds. If it connects through a relay whose certificate has expired,
+readmit that relay too. --all includes the group's own relays, but not shared ones.
+
+A revoked certificate is never readmitted. Before you use --all, revoke the certificates of
+machines that were lost or decommissioned.`,
+		Example: `  muster certificate readmit data-plane/gw-1 -g edge
+  muster certificate readmit relay/north
+  muster certificate readmit --all -g edge --ttl 24h`,
+		Args: holderArgs(&all),
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "all data planes of the group, and its own relays")
+	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the readmission lasts, at most 720h; 0 ends an earlier one with the same arguments")
+	cmd.Flags().BoolP("yes", "y", false, "has no effect; accepted as for revoke")
+	_ = cmd.Flags().MarkHidden("yes") // the flag exists
+	a.groupFlag(cmd)
+	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+		holder, whose, err := namedHolder(cmd, args, all, c.group)
+		if err != nil {
+			return err
+		}
+		resp, err := c.joinTokens.ReadmitCertificates(cmd.Context(), &musterv1.ReadmitCertificatesRequest{
+			Role: holder.GetRole(), Group: holder.GetGroup(), Id: holder.GetId(), All: all, Ttl: durationpb.New(ttl),
+		})
+		if err != nil {
+			return err
+		}
+		if ttl == 0 {
+			a.say("The readmission of %s has ended.", whose)
+			return nil
+		}
+		a.say("The expired certificates of %s can be renewed until %s.", whose, resp.GetReadmission().GetUntil().AsTime().Format(time.RFC3339))
+		if r := resp.GetRevocation(); r != nil {
+			a.say("Those that were revoked on %s stay revoked: their holder needs a new join token.", r.GetAt().AsTime().Format(time.RFC3339))
+		}
+		return nil
+	})
+	return cmd
+}
+
+// holderArgs accepts KIND/ID, or nothing with --all.
+func holderArgs(all *bool) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if *all {
+			return noArgs(cmd, args)
+		}
+		return exactArgs("KIND/ID")(cmd, args)
+	}
+}
+
+// namedHolder returns whom the arguments name, and the same in words.
+func namedHolder(cmd *cobra.Command, args []string, all bool, group string) (req *musterv1.RevokeCertificatesRequest, whose string, err error) {
+	req = &musterv1.RevokeCertificatesRequest{All: all}
+	if !all {
+		role, id, _ := strings.Cut(args[0], "/")
+		if req.Role, req.Id = joinRoles[role], id; req.Role == musterv1.JoinRole_JOIN_ROLE_UNSPECIFIED || id == "" {
+			return nil, "", usagef("%q is not one of data-plane/ID, relay/ID, server/ID", args[0])
+		}
+	}
+	whose = join.Subject{Role: req.Role, ID: req.Id}.Name()
+	if all || req.Role == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE || cmd.Flags().Changed("group") {
+		req.Group = group
+		whose += " of group " + group
+	}
+	return req, whose, nil
 }
 
 // unknownHolder reports whether the servers have not seen the data plane of a request: after a mistyped
@@ -93,6 +156,8 @@ type revocationInfo struct {
 	Group     string `json:"group,omitempty"`
 	RevokedAt string `json:"revoked_at"`
 	RevokedBy string `json:"revoked_by"`
+	// Since is set if holders that were admitted before it are not revoked.
+	Since string `json:"admitted_since,omitempty"`
 }
 
 func (a *app) certificateRevocationsCommand() *cobra.Command {
@@ -111,11 +176,17 @@ func (a *app) certificateRevocationsCommand() *cobra.Command {
 		}
 		infos := make([]revocationInfo, len(resp.GetRevocations()))
 		for i, r := range resp.GetRevocations() {
-			infos[i] = revocationInfo{join.Subject{Role: r.GetRole(), ID: r.GetId()}.Name(), r.GetGroup(), r.GetAt().AsTime().Format(time.RFC3339), r.GetBy()}
+			infos[i] = revocationInfo{join.Subject{Role: r.GetRole(), ID: r.GetId()}.Name(), r.GetGroup(), r.GetAt().AsTime().Format(time.RFC3339), r.GetBy(), ""}
+			if r.Since != nil {
+				infos[i].Since = r.GetSince().AsTime().Format(time.RFC3339)
+			}
 		}
 		return a.print(infos, func(t *table) {
 			t.header("HOLDER", "GROUP", "REVOKED", "BY")
 			for _, i := range infos {
+				if i.Since != "" {
+					i.Holder += " admitted since " + i.Since
+				}
 				t.row(i.Holder, orDash(i.Group), i.RevokedAt, i.RevokedBy)
 			}
 		})

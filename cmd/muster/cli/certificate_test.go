@@ -136,17 +136,59 @@ func TestCertificate_IsOfOneTenant(t *testing.T) {
 	}
 }
 
+func TestSnapshotRestore_ShutsOutALaterGroupWithTheSameID(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"exists", "deleted"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newMachine(t)
+			m.server()
+			m.storeSecret()
+			m.says(0, "", "snapshot", "save", "b.snap")
+			join := func(id string) {
+				_, stop := m.gateway(id, m.xds, "--join-token", m.token("data-plane"))
+				m.change(1)
+				stop()
+			}
+			join("earlier")
+			m.says(0, "", "group", "delete", "default", "--force", "--yes")
+			m.storeSecret()
+			join("later")
+			key := strings.TrimSpace(m.says(0, "mst-", "api-key", "create", "tenant", "--role", "admin", "--group", "default"))
+			if name == "deleted" {
+				m.says(0, "", "group", "delete", "default", "--force", "--yes")
+				m.soon("tenant", "audit", "--action", "create-api-key") // earlier records are stored too
+			}
+			m.says(0, "was given to another group", "snapshot", "restore", "b.snap", "--yes")
+			m.says(0, "admitted since", "certificate", "revocations")
+
+			relay, _, _ := m.relay("r", m.xds, "--join-token", m.token("relay"))
+			m.gateway("earlier", relay)
+			m.gateway("new", m.xds, "--join-token", m.token("data-plane"))
+			m.change(2)
+			for _, upstream := range []string{m.xds, relay} {
+				said, stop := m.gateway("later", upstream)
+				said.await(t, "data-plane/later was revoked")
+				stop()
+			}
+			m.vars["MUSTER_API_KEY"] = key
+			m.says(exitDenied, "", "group", "get", "default")
+		})
+	}
+}
+
 func TestCertificateRevoke_KeepsARemovedServerOut(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	raft := m.freeAddr()
-	said, _ := m.server("--raft-addr", raft, "--promote-after", "1h")
+	said, _ := m.server("--raft-addr", raft, "--promote-after", "10ms")
 	b := serverArgs("--server-id", "b", "--data-dir", "b", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join", raft, "--join-token", m.token("server"))
 	_, joined, stop := background(t, m.dir, nil, b...)
 	joined.await(t, "ready=true")
+	m.soon(`"voters": 2`, "cluster", "status", "-o", "json")
 	m.says(exitConflict, "remove it first", "certificate", "revoke", "server/b")
-	stop()
 	m.says(0, "", "cluster", "remove", "b", "--yes")
+	stop()
 	m.says(0, "", "certificate", "revoke", "server/b")
 	m.must(os.RemoveAll(filepath.Join(m.dir, "b", "raft")))
 	_, _, stop = background(t, m.dir, nil, b...)

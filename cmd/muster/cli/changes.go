@@ -1,84 +1,93 @@
 package cli
 
 import (
-	"bytes"
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-// digestPage is how many digests one request asks for.
-const digestPage = 10000
-
 // difference holds the changes that make a group, at a revision, match the files. Only they are
 // sent; the server lists a digest for each object.
 type difference struct {
+	*plan.Plan
 	revision uint64
-	// puts are the new and changed objects, in the files' order; deletions the objects that
-	// are missing in the files.
-	puts, deletions []*musterv1.Change
-	// same are the unchanged objects, as the server listed them.
-	same map[resource.Key]*musterv1.Resource
+	// stored are the digests of the group at that revision.
+	stored []*musterv1.StoredResource
 	// called has the names of all these objects.
 	called names
+	// warnings are about what stays in the group although the files lack it.
+	warnings resource.Problems
 }
 
-// compare returns the difference between files and the group, optionally with deletions. An older
-// server lists masked objects instead of digests: then all objects are sent, and the server
-// compares.
+// digests lists the names and digests of the group's objects at a revision (0: the current one).
+func (c *client) digests(ctx context.Context, revision uint64) ([]*musterv1.StoredResource, uint64, error) {
+	return c.pages(ctx, plan.Digests(c.group, revision))
+}
+
+// fetch returns objects that exist at a revision, with masked secrets.
+func (c *client) fetch(ctx context.Context, revision uint64, keys []resource.Key) (map[resource.Key]*musterv1.StoredResource, error) {
+	const few = 16 // for more, listing their kinds takes fewer calls
+	if len(keys) > few {
+		var kinds []musterv1.Kind
+		for _, key := range keys {
+			if !slices.Contains(kinds, key.Kind) {
+				kinds = append(kinds, key.Kind)
+			}
+		}
+		stored, _, err := c.list(ctx, revision, false, kinds...)
+		return plan.ByKey(stored), err
+	}
+	found := map[resource.Key]*musterv1.StoredResource{}
+	for _, key := range keys {
+		resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision})
+		if err != nil {
+			return nil, err
+		}
+		found[key] = resp.GetResource()
+	}
+	return found, nil
+}
+
+// compare returns the difference between files and the group, optionally with deletions.
 func (c *client) compare(ctx context.Context, src *source, deletions bool) (*difference, error) {
-	stored, revision, err := c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.group, Settings: true, Revision: src.revision, PageSize: digestPage, Digests: true})
+	stored, revision, err := c.digests(ctx, src.revision)
 	if err != nil {
 		return nil, err
 	}
-	d := &difference{revision: revision, same: map[resource.Key]*musterv1.Resource{}, called: namesOf(src.resources)}
-	held := make(map[resource.Key]*musterv1.StoredResource, len(stored))
-	for _, sr := range stored {
-		held[resource.KeyOf(sr.GetResource())] = sr
-	}
-	gone := map[resource.Key]bool{}
+	d := &difference{revision: revision, stored: stored, called: namesOf(src.resources)}
+	var deleted []*musterv1.Change
 	if deletions {
-		d.deletions = src.deletions(stored)
-		for _, del := range d.deletions {
-			gone[changeKey(del)] = true
-		}
+		deleted = src.deletions(stored)
+		held := plan.ByKey(stored)
 		for _, sr := range stored {
 			d.called.learn(sr.GetResource())
 		}
-	}
-	for _, r := range src.resources {
-		if key := resource.KeyOf(r); holds(held[key], r) && !refersTo(r, gone) {
-			d.same[key] = held[key].GetResource()
-		} else {
-			d.puts = append(d.puts, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+		settings, none := resource.SettingsKey(), &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{}}}
+		if _, declared := src.places[settings]; !declared && !src.foreign[settings] && held[settings] != nil && !plan.Holds(held[settings], none) {
+			d.warnings = append(d.warnings, resource.Problem{
+				Object: settings, Code: resource.CodeConflict, Warning: true,
+				Message: "the files have no settings, so those of the group stay", Hint: "write `settings: {}` to reset them",
+			})
 		}
 	}
+	d.Plan = plan.New(src.resources, stored, deleted)
 	return d, nil
 }
 
-// holds reports whether the stored object equals r. Masked secrets in r mean the stored ones.
-func holds(sr *musterv1.StoredResource, r *musterv1.Resource) bool {
-	resource.Normalize(r)
-	digest := resource.Digest(r)
-	return bytes.Equal(digest, sr.GetDigest()) || bytes.Equal(digest, sr.GetMaskedDigest())
-}
-
-// refersTo reports whether r refers to a deleted object. Then r is sent even if unchanged, so that
-// the server refuses the deletion instead of cascading to r.
-func refersTo(r *musterv1.Resource, gone map[resource.Key]bool) bool {
-	if len(gone) == 0 {
-		return false
-	}
-	for _, ref := range resource.References(r) {
-		if gone[ref.To] {
-			return true
-		}
-	}
-	return false
+// override prepares the difference for --now. With prune, objects that the files lack stay deleted.
+func (d *difference) override(ctx context.Context, c *client, src *source, prune bool) error {
+	r, err := c.runningRollout(ctx)
+	d.Override(r, d.stored, func(key resource.Key) bool {
+		_, declared := src.places[key]
+		return declared || !prune
+	})
+	return err
 }
 
 // commit sends the difference as one transaction, based on the compared revision.
@@ -87,36 +96,16 @@ func (d *difference) commit(ctx context.Context, c *client, src *source, expecte
 		return nil, c.conflict(ctx, status.Error(codes.Aborted, ""), expected)
 	}
 	req.ExpectedRevision = expected
-	req.Changes = append(d.puts, d.deletions...)
-	resp, err := c.commit(ctx, req, src)
-	if err != nil || len(d.same) == 0 {
-		return resp, err
+	req.Changes = d.Changes()
+	overlaps, err := d.overlaps(ctx, c, src)
+	if err != nil {
+		return nil, err
 	}
-	// Add the objects that were not sent, as unchanged.
-	did := make(map[resource.Key]*musterv1.ResourceChange, len(resp.GetChanges()))
-	for _, ch := range resp.GetChanges() {
-		did[resource.KeyFromProto(ch.GetKey())] = ch
+	warned := *src
+	warned.warnings = slices.Concat(src.warnings, d.warnings, overlaps)
+	resp, err := c.commit(ctx, req, &warned)
+	if err == nil {
+		d.Complete(resp, req.GetDryRun())
 	}
-	all := make([]*musterv1.ResourceChange, 0, len(did)+len(d.same))
-	for _, r := range src.resources {
-		key := resource.KeyOf(r)
-		ch := did[key]
-		if ch == nil {
-			ch = &musterv1.ResourceChange{Key: key.Proto(), Result: musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED}
-			if req.GetDryRun() {
-				ch.Before = resource.Redact(r)
-				resource.SetTimes(ch.Before, d.same[key])
-				ch.After = ch.Before
-			}
-		}
-		all = append(all, ch)
-		delete(did, key)
-	}
-	for _, ch := range resp.GetChanges() {
-		if did[resource.KeyFromProto(ch.GetKey())] != nil {
-			all = append(all, ch)
-		}
-	}
-	resp.Changes = all
-	return resp, nil
+	return resp, err
 }

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/musterhq/muster/server/admin"
 )
 
 func TestApply_LargeFileIsOneRevision(t *testing.T) {
@@ -31,17 +29,6 @@ func TestApply_LargeFileIsOneRevision(t *testing.T) {
 	}
 	if srv.sent != 0 {
 		t.Errorf("%d changes came in one request", srv.sent)
-	}
-}
-
-func TestCheckSize(t *testing.T) {
-	if err := checkSize(admin.MaxChanges, admin.MaxTransaction); err != nil {
-		t.Error(err)
-	}
-	for _, c := range [][2]int{{admin.MaxChanges + 1, 1}, {1, admin.MaxTransaction + 1}} {
-		if err := checkSize(c[0], c[1]); err == nil || !strings.Contains(err.Error(), "at most 400000 changes and 60 MiB") {
-			t.Errorf("%d changes of %d bytes: %v", c[0], c[1], err)
-		}
 	}
 }
 

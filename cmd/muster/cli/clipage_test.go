@@ -37,6 +37,7 @@ func cliPage() string {
 		{exitDenied, "Not authenticated, or permission denied"},
 		{exitUnavailable, "The server is unavailable, has no leader or failed"},
 		{exitTimeout, "Timeout, or data planes rejected the revision"},
+		{exitReverted, "A rollout was reverted or aborted"},
 		{exitInterrupted, "Interrupted"},
 	} {
 		fmt.Fprintf(&b, "| %d | %s |\n", e.code, e.meaning)

@@ -24,7 +24,7 @@ the role admin.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.clusterPeersCommand(), a.clusterStatusCommand(), a.clusterJoinCommand(), a.clusterRemoveCommand(), a.clusterTransferCommand())
+	cmd.AddCommand(a.clusterPeersCommand(), a.clusterStatusCommand(), a.clusterJoinCommand(), a.clusterRemoveCommand(), a.clusterTransferCommand(), a.clusterRotateKeyCommand())
 	return cmd
 }
 
@@ -54,6 +54,7 @@ outdated list.`,
 		case len(resp.GetPeers()) == 0:
 			a.say("This server is not in a cluster yet. Try: muster cluster join ADDRESS")
 		}
+		defer a.explainPeers(resp.GetPeers())
 		return a.print(messages(resp.GetPeers()), func(t *table) {
 			t.header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN")
 			for _, p := range resp.GetPeers() {
@@ -63,6 +64,20 @@ outdated list.`,
 		})
 	})
 	return cmd
+}
+
+// explainPeers says why servers are not ready, or do not lead.
+func (a *app) explainPeers(peers []*musterv1.Peer) {
+	for _, p := range peers {
+		switch {
+		case p.GetBehind() || p.GetDiverged():
+			a.say("%s: %s", p.GetId(), p.GetNotReadyReason())
+		case p.GetDiskFull() && p.GetLeader():
+			a.say("%s: its disk is low, so writes are refused until it has room or another server can take over as leader", p.GetId())
+		case p.GetDiskFull():
+			a.say("%s: its disk is low, so it leaves leadership to servers that have room", p.GetId())
+		}
+	}
 }
 
 func peerRole(p *musterv1.Peer) string {
@@ -83,8 +98,14 @@ func (t *table) peerState(p *musterv1.Peer) string {
 	switch {
 	case !p.GetReachable():
 		return t.paint(red, "UNREACHABLE")
+	case p.GetDiverged():
+		return t.paint(red, "DIVERGED")
+	case p.GetBehind():
+		return t.paint(red, "BEHIND")
 	case !p.GetReady():
 		return t.paint(yellow, "CATCHING UP")
+	case p.GetDiskFull():
+		return t.paint(yellow, "LOW DISK")
 	}
 	return t.paint(green, "READY")
 }
@@ -148,10 +169,16 @@ that has a leader responds; pass a single address to see the state of that serve
 			t.row("epoch", strconv.FormatUint(st.GetEpoch(), 10))
 			t.row("log", fmt.Sprintf("term %d, committed %d, applied %d, snapshot at %d", st.GetTerm(), st.GetCommitIndex(), st.GetAppliedIndex(), st.GetSnapshotIndex()))
 			disk := fmt.Sprintf("log %s, %s free", byteSize(st.GetLogBytes()), byteSize(st.GetFreeBytes()))
-			if st.GetDiskFull() {
+			switch {
+			case st.GetDiskFull() && st.GetLeaderId() != st.GetServerId():
+				disk += "; FULL: it leaves leadership to servers that have room"
+			case st.GetDiskFull():
 				disk += "; FULL: writes are refused"
 			}
 			t.row("disk", disk)
+			if key := st.GetAtRestKey(); key != nil {
+				t.row("at-rest key", describeKey(key))
+			}
 			t.row("serves", fmt.Sprintf("%s, %s connected here", plural(int(st.GetGroups()), "group"), plural(int(st.GetDataPlanes()), "data plane")))
 		})
 	})
@@ -217,7 +244,7 @@ server --join ADDRESS" does the same when the server starts.`,
 		},
 	}
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
-		if len(c.target.endpoints) > 1 {
+		if len(c.target.Addresses) > 1 {
 			return &usageError{err: fmt.Errorf("%s: only one server can join at a time", c.target), try: "--addr with one address"}
 		}
 		if _, err := c.cluster.JoinCluster(cmd.Context(), &musterv1.JoinClusterRequest{Addresses: args}); err != nil {

@@ -31,12 +31,16 @@ type testCluster struct {
 	flags   []string // of every server
 }
 
-// startCluster starts so many servers and waits until all have a vote. Unless flags say
-// otherwise, their timeouts are such that a busy machine causes no election.
+// withSteadyLeader adds timeouts with which a busy machine causes no election. The flags take precedence.
+func withSteadyLeader(flags ...string) []string {
+	return append([]string{"--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease", "2s"}, flags...)
+}
+
+// startCluster starts so many servers, with a steady leader, and waits until all have a vote.
 func startCluster(t *testing.T, servers int, flags ...string) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), vars: map[string]string{}, members: map[string]member{}}
-	c.flags = append([]string{"--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease", "2s"}, flags...)
+	c.flags = withSteadyLeader(flags...)
 	for i := range servers {
 		id := string(rune('a' + i))
 		if i == 0 {
@@ -91,6 +95,15 @@ func (c *testCluster) muster(args ...string) string {
 		c.t.Fatalf("muster %s: %d\n%s%s", strings.Join(args, " "), code, out, said)
 	}
 	return out
+}
+
+// prints waits until a command prints a text n times. One run is not enough for the state of servers,
+// because one that takes a second to respond is shown as unreachable.
+func (c *testCluster) prints(n int, text string, args ...string) {
+	c.t.Helper()
+	c.eventually(fmt.Sprintf("muster %s prints %q %d times", strings.Join(args, " "), text, n), func() bool {
+		return strings.Count(c.muster(args...), text) == n
+	})
 }
 
 // fails runs a command that must exit with a code and returns what it said.
@@ -176,12 +189,9 @@ func TestCluster_JoinTransferRemove(t *testing.T) {
 			return len(peers) == 3 && peers[0].ID == "a" && peers[0].Address != "" && peers[2].Voter
 		})
 	}
-	if out := c.muster("cluster", "peers"); !strings.Contains(out, "ID") || strings.Count(out, "READY") != 3 {
-		t.Errorf("peers:\n%s", out)
-	}
-	if out := c.muster("cluster", "status"); !strings.Contains(out, "3 voters; 1 may fail") {
-		t.Errorf("status:\n%s", out)
-	}
+	c.prints(1, "ID", "cluster", "peers")
+	c.prints(3, "READY", "cluster", "peers")
+	c.prints(1, "3 voters; 1 may fail", "cluster", "status")
 
 	next := map[string]string{"a": "b", "b": "c", "c": "a"}[c.leader()]
 	// On a busy machine leadership may be lost again at once.
@@ -315,12 +325,8 @@ func TestServers_FindsOneThatCanServe(t *testing.T) {
 	if out := c.muster("snapshot", "save", "-"); len(out) == 0 {
 		t.Error("nothing was saved")
 	}
-	if out := c.muster("cluster", "peers"); strings.Count(out, "READY") != 3 {
-		t.Errorf("peers:\n%s", out)
-	}
-	if out := c.muster("cluster", "status"); !strings.Contains(out, "3 voters; 1 may fail") {
-		t.Errorf("status:\n%s", out)
-	}
+	c.prints(3, "READY", "cluster", "peers")
+	c.prints(1, "3 voters; 1 may fail", "cluster", "status")
 }
 
 func TestClusterPeers_NamesServersToJoin(t *testing.T) {
@@ -372,9 +378,7 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 	c.muster("group", "create", "default")
 	c.write("one.yaml", "consumers:\n- username: kept\n")
 	c.members["b"].stop()
-	if out := c.muster("cluster", "status"); !strings.Contains(out, "3 voters, 2 reachable; 0 may fail") {
-		t.Errorf("status of two:\n%s", out)
-	}
+	c.prints(1, "3 voters, 2 reachable; 0 may fail", "cluster", "status")
 	c.members["c"].stop()
 	c.eventually("there is no leader", func() bool {
 		return strings.Contains(c.muster("cluster", "status"), "3 voters, 1 reachable; NO QUORUM")
@@ -383,6 +387,12 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 		said := c.fails(exitUnavailable, append(args, "--request-timeout", "1h")...) // it must not wait for that
 		if !strings.Contains(said, "there is no leader: 1 of 3 voters is reachable") || !strings.Contains(said, "muster cluster peers") {
 			t.Errorf("%s:\n%s", args, said)
+		}
+	}
+	c.muster("snapshot", "save", "stale.snap", "--stale")
+	for _, out := range []string{c.muster("snapshot", "inspect", "stale.snap"), c.muster("dump", "--stale")} {
+		if !strings.Contains(out, "without a quorum") || !strings.Contains(out, "default") {
+			t.Errorf("it lacks the mark or the group:\n%s", out)
 		}
 	}
 	// Without waiting, the command says what is missing.

@@ -7,19 +7,18 @@ import (
 	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
+	"github.com/musterhq/muster/server/auth"
 )
 
 // revisionOf returns the group's current revision.
 func (c *client) revisionOf(ctx context.Context) (uint64, error) {
-	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group})
+	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group, Stale: c.stale})
 	if err != nil {
 		return 0, c.noGroup(err)
 	}
@@ -29,75 +28,26 @@ func (c *client) revisionOf(ctx context.Context) (uint64, error) {
 // commit sends one transaction. Problems are reported with their places in src, which may be nil.
 func (c *client) commit(ctx context.Context, req *musterv1.CommitRequest, src *source) (*musterv1.CommitResponse, error) {
 	req.Group = c.group
-	req.RequestId = requestID()
-	size := proto.Size(req)
-	if err := checkSize(len(req.GetChanges()), size); err != nil {
-		return nil, err
+	var aborted *musterv1.Rollout
+	if req.GetNow() && !req.GetDryRun() {
+		aborted, _ = c.runningRollout(ctx) // only for the message
 	}
-	if err := c.checkServerLevel(ctx, req.GetChanges()); err != nil {
-		return nil, err
-	}
-	send := c.Commit
-	if size > admin.MaxRequest {
-		send = c.commitInParts
-	}
-	resp, err := send(ctx, req)
+	resp, err := c.api.Commit(ctx, req)
 	if err == nil {
-		c.app.warn(src, resp, req.GetChanges())
+		c.warn(src, resp, req.GetChanges())
+		if aborted != nil {
+			c.app.say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())
+		}
 		return resp, nil
+	}
+	if info, _ := detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonRollout {
+		r, _ := c.runningRollout(ctx) // only for the names
+		return nil, &failure{err: errors.New(c.rolloutNamer(ctx)(r, status.Convert(err).Message())), code: exitConflict}
 	}
 	if src != nil {
 		err = src.explain(err, req.GetChanges())
 	}
 	return nil, c.conflict(ctx, err, req.ExpectedRevision)
-}
-
-// checkSize refuses a transaction that is too large for the servers.
-func checkSize(changes, size int) error {
-	if changes <= admin.MaxChanges && size <= admin.MaxTransaction {
-		return nil
-	}
-	return &failure{
-		err: fmt.Errorf("%s with %.1f MiB: one transaction can have at most %d changes and %d MiB; nothing was sent",
-			plural(changes, "change"), float64(size)/(1<<20), admin.MaxChanges, admin.MaxTransaction>>20),
-		code: exitInvalid,
-		try:  "muster apply with a subset of the files at a time, then this command again: unchanged resources do not count",
-	}
-}
-
-// commitInParts sends a transaction that is too large for one request. Like every write it has a
-// request_id, so it can be repeated.
-func (c *client) commitInParts(ctx context.Context, req *musterv1.CommitRequest, _ ...grpc.CallOption) (resp *musterv1.CommitResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.app.requestTimeout)
-	defer cancel()
-	err = c.servers.retry(ctx, func() error {
-		stream, err := c.CommitInParts(ctx)
-		if err != nil {
-			return err
-		}
-		part := &musterv1.CommitRequest{
-			Group: req.GetGroup(), ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(),
-			RequestId: req.GetRequestId(), DryRun: req.GetDryRun(),
-		}
-		size := 0
-		for i, change := range req.GetChanges() {
-			part.Changes = append(part.Changes, change)
-			if size += proto.Size(change); size < admin.MaxRequest/2 && i < len(req.GetChanges())-1 {
-				continue
-			}
-			if stream.Send(&musterv1.CommitInPartsRequest{Part: part}) != nil {
-				break // the answer says why
-			}
-			part, size = &musterv1.CommitRequest{}, 0
-		}
-		answer, err := stream.CloseAndRecv()
-		resp = answer.GetCommit()
-		return err
-	})
-	if status.Code(err) == codes.DeadlineExceeded && !serverAnswered(err) {
-		return nil, silent(c.target, c.app.requestTimeout)
-	}
-	return resp, err
 }
 
 // noGroup adds a suggestion to "not found": list the groups, or create one.
@@ -109,9 +59,21 @@ func (c *client) noGroup(err error) error {
 	try := "muster get -g " + group
 	if info, ok := detail[*errdetails.ErrorInfo](err); ok && info.GetReason() == admin.ReasonGroupNotFound {
 		try = "muster group list; or muster group create " + group
+		if !c.mayCreateGroups(context.Background()) { // --request-timeout bounds the call
+			try = "muster group list, and select one of your groups with -g"
+		}
 	}
 	return &failure{err: err, code: exitNotFound, try: try}
 }
+
+// mayCreateGroups returns false if the server says that the caller cannot create groups.
+func (c *client) mayCreateGroups(ctx context.Context) bool {
+	resp, err := c.access.CanI(ctx, &musterv1.CanIRequest{Verb: auth.Write, Kind: auth.KindGroup})
+	return err != nil || resp.GetAllowed()
+}
+
+// overtakenError is a transaction that was refused because another came first.
+type overtakenError struct{ error }
 
 // conflict lists the newer revisions when they are why a transaction was refused.
 func (c *client) conflict(ctx context.Context, err error, expected *uint64) error {
@@ -127,7 +89,7 @@ func (c *client) conflict(ctx context.Context, err error, expected *uint64) erro
 		}
 	}
 	return &failure{
-		err:  errors.New(strings.Join(lines, "\n")),
+		err:  overtakenError{errors.New(strings.Join(lines, "\n"))},
 		code: exitConflict,
 		try:  "muster diff " + rev(*expected) + " -g " + shellQuote(c.group) + " to see what changed, then retry",
 	}
@@ -185,9 +147,15 @@ func changesTable(group string, resp *musterv1.CommitResponse, called names, dry
 		}
 		if dryRun {
 			t.text("group %s stays at %s (dry run)", group, rev(resp.GetRevision()))
+			if resp.GetRollout() != 0 {
+				t.text("the change would start a rollout")
+			}
 			return
 		}
 		t.text("group %s → %s", group, rev(resp.GetRevision()))
+		if id := resp.GetRollout(); id != 0 {
+			t.text("rollout %d started; follow it with: muster rollout status --watch -g %s", id, shellQuote(group))
+		}
 	}
 }
 

@@ -1,40 +1,15 @@
 package cli
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
-	"io"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v3"
+
+	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/profile"
 )
-
-// contexts is the file with the user's servers and groups.
-type contexts struct {
-	Current  string         `yaml:"current,omitempty"`
-	Contexts []savedContext `yaml:"contexts,omitempty"`
-}
-
-// savedContext is a named server, key and group. It may hold a secret, so only the owner can read
-// the file.
-type savedContext struct {
-	Name       string `yaml:"name"`
-	Addr       string `yaml:"addr"`
-	APIKey     string `yaml:"api_key,omitempty"`
-	APIKeyFile string `yaml:"api_key_file,omitempty"`
-	CAFile     string `yaml:"ca_file,omitempty"`
-	CertFile   string `yaml:"cert_file,omitempty"`
-	KeyFile    string `yaml:"key_file,omitempty"`
-	Group      string `yaml:"group,omitempty"`
-}
-
-func (s savedContext) name() string { return s.Name }
 
 // contextInfo is a context as commands show it, without its key.
 type contextInfo struct {
@@ -48,118 +23,12 @@ type contextInfo struct {
 	KeyFile  string `json:"key_file,omitempty"`
 }
 
-func (c *contexts) info(s savedContext) contextInfo {
+func infoOf(c *profile.Contexts, s profile.Context) contextInfo {
 	return contextInfo{
 		Name: s.Name, Current: s.Name == c.Current, Addr: s.Addr, Group: s.Group,
 		HasKey: s.APIKey != "" || s.APIKeyFile != "",
 		CAFile: s.CAFile, CertFile: s.CertFile, KeyFile: s.KeyFile,
 	}
-}
-
-func (a *app) contextsPath() (string, error) {
-	dir := a.env.getenv("XDG_CONFIG_HOME")
-	if dir == "" {
-		home := a.env.getenv("HOME")
-		if home == "" {
-			return "", usagef("neither XDG_CONFIG_HOME nor HOME is set")
-		}
-		dir = filepath.Join(home, ".config")
-	}
-	return filepath.Join(dir, "muster", "contexts.yaml"), nil
-}
-
-// loadContexts reads the file; a missing one has no contexts.
-func (a *app) loadContexts() (*contexts, error) {
-	path, err := a.contextsPath()
-	if err != nil {
-		return nil, err
-	}
-	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return &contexts{}, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read contexts: %w", err)
-	}
-	var c contexts
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	decoder.KnownFields(true)
-	if err := decoder.Decode(&c); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return &c, nil
-}
-
-func (a *app) saveContexts(c *contexts) error {
-	path, err := a.contextsPath()
-	if err != nil {
-		return err
-	}
-	data, err := yaml.Marshal(c)
-	if err != nil {
-		return fmt.Errorf("write contexts: %w", err)
-	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return fmt.Errorf("write contexts: %w", err)
-	}
-	// Written to a temporary file and renamed, so that a crash leaves the old or the new file.
-	tmp, err := os.CreateTemp(filepath.Dir(path), ".contexts-*")
-	if err != nil {
-		return fmt.Errorf("write contexts: %w", err)
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.Write(data)
-	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
-		return fmt.Errorf("write contexts: %w", err)
-	}
-	if err := os.Rename(tmp.Name(), path); err != nil {
-		return fmt.Errorf("write contexts: %w", err)
-	}
-	return nil
-}
-
-func (c *contexts) find(name string) *savedContext {
-	i := slices.IndexFunc(c.Contexts, func(s savedContext) bool { return s.Name == name })
-	if i < 0 {
-		return nil
-	}
-	return &c.Contexts[i]
-}
-
-// savedContext returns the context that --context, MUSTER_CONTEXT or the file selects; an empty one
-// if none does.
-func (a *app) savedContext() (savedContext, error) {
-	name := a.contextName
-	if name == "" {
-		name = a.env.getenv("MUSTER_CONTEXT")
-	}
-	if name == "" && a.env.getenv("HOME") == "" && a.env.getenv("XDG_CONFIG_HOME") == "" {
-		return savedContext{}, nil // no home directory, so no contexts
-	}
-	c, err := a.loadContexts()
-	if err != nil {
-		return savedContext{}, err
-	}
-	if name == "" {
-		name = c.Current
-	}
-	if name == "" {
-		return savedContext{}, nil
-	}
-	s := c.find(name)
-	if s == nil {
-		return savedContext{}, noContext(name, c)
-	}
-	return *s, nil
-}
-
-func noContext(name string, c *contexts) error {
-	names := each(c.Contexts, savedContext.name)
-	try := "muster context set " + name + " --addr HOST:PORT"
-	if len(names) > 0 {
-		try = "one of " + strings.Join(names, ", ") + "; or " + try
-	}
-	return &failure{err: fmt.Errorf("context %q does not exist", name), code: exitNotFound, try: try}
 }
 
 func (a *app) contextCommand() *cobra.Command {
@@ -187,31 +56,31 @@ func (a *app) contextSetCommand() *cobra.Command {
 	}
 	a.groupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := a.loadContexts()
+		c, err := a.env.profile().LoadContexts()
 		if err != nil {
 			return err
 		}
-		s := c.find(args[0])
+		s := c.Find(args[0])
 		if s == nil {
-			if a.addr == "" {
+			if a.Addr == "" {
 				return usagef("a new context needs --addr")
 			}
-			c.Contexts = append(c.Contexts, savedContext{Name: args[0]})
+			c.Contexts = append(c.Contexts, profile.Context{Name: args[0]})
 			s = &c.Contexts[len(c.Contexts)-1]
 		}
-		if a.addr != "" {
-			if _, err := parseAddrs(a.addr); err != nil {
+		if a.Addr != "" {
+			if _, err := failover.ParseAddresses(a.Addr); err != nil {
 				return err
 			}
-			s.Addr = a.addr
+			s.Addr = a.Addr
 		}
 		if a.group != "" {
 			s.Group = a.group
 		}
-		if (a.certFile == "") != (a.keyFile == "") {
+		if (a.CertFile == "") != (a.KeyFile == "") {
 			return usagef("--cert-file and --key-file must be set together")
 		}
-		for _, file := range []struct{ given, kept *string }{{&a.caFile, &s.CAFile}, {&a.certFile, &s.CertFile}, {&a.keyFile, &s.KeyFile}} {
+		for _, file := range []struct{ given, kept *string }{{&a.CAFile, &s.CAFile}, {&a.CertFile, &s.CertFile}, {&a.KeyFile, &s.KeyFile}} {
 			if *file.given == "" {
 				continue
 			}
@@ -219,8 +88,8 @@ func (a *app) contextSetCommand() *cobra.Command {
 				return err
 			}
 		}
-		if a.apiKeyFile != "" {
-			if s.APIKey, err = a.readKey(a.apiKeyFile); err != nil {
+		if a.APIKeyFile != "" {
+			if s.APIKey, err = a.env.profile().ReadKey(a.APIKeyFile); err != nil {
 				return err
 			}
 			s.APIKeyFile = ""
@@ -228,7 +97,7 @@ func (a *app) contextSetCommand() *cobra.Command {
 		if c.Current == "" {
 			c.Current = args[0]
 		}
-		if err := a.saveContexts(c); err != nil {
+		if err := a.env.profile().SaveContexts(c); err != nil {
 			return err
 		}
 		a.say("Context %q saved.", args[0])
@@ -248,15 +117,15 @@ func (a *app) contextUseCommand() *cobra.Command {
 		Args:              exactArgs("NAME"),
 		ValidArgsFunction: a.completeContexts,
 		RunE: func(_ *cobra.Command, args []string) error {
-			c, err := a.loadContexts()
+			c, err := a.env.profile().LoadContexts()
 			if err != nil {
 				return err
 			}
-			if c.find(args[0]) == nil {
-				return noContext(args[0], c)
+			if c.Find(args[0]) == nil {
+				return c.Missing(args[0])
 			}
 			c.Current = args[0]
-			if err := a.saveContexts(c); err != nil {
+			if err := a.env.profile().SaveContexts(c); err != nil {
 				return err
 			}
 			a.say("Now using context %q.", args[0])
@@ -274,13 +143,13 @@ func (a *app) contextListCommand() *cobra.Command {
 	}
 	a.outputFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
-		c, err := a.loadContexts()
+		c, err := a.env.profile().LoadContexts()
 		if err != nil {
 			return err
 		}
 		infos := make([]contextInfo, len(c.Contexts))
 		for i, s := range c.Contexts {
-			infos[i] = c.info(s)
+			infos[i] = infoOf(c, s)
 		}
 		return a.print(infos, func(t *table) {
 			t.header("CURRENT", "NAME", "ADDR", "GROUP", "KEY")
@@ -302,7 +171,7 @@ func (a *app) contextShowCommand() *cobra.Command {
 	}
 	a.outputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		c, err := a.loadContexts()
+		c, err := a.env.profile().LoadContexts()
 		if err != nil {
 			return err
 		}
@@ -313,11 +182,11 @@ func (a *app) contextShowCommand() *cobra.Command {
 		if name == "" {
 			return &failure{err: errors.New("there is no current context"), code: exitNotFound, try: "muster context set NAME --addr HOST:PORT"}
 		}
-		s := c.find(name)
+		s := c.Find(name)
 		if s == nil {
-			return noContext(name, c)
+			return c.Missing(name)
 		}
-		i := c.info(*s)
+		i := infoOf(c, *s)
 		return a.print(i, func(t *table) {
 			for _, row := range [][2]string{
 				{"name", i.Name}, {"addr", i.Addr}, {"group", i.Group}, {"api key", mark(i.HasKey, "yes")},
@@ -338,18 +207,18 @@ func (a *app) contextDeleteCommand() *cobra.Command {
 		Args:              exactArgs("NAME"),
 		ValidArgsFunction: a.completeContexts,
 		RunE: func(_ *cobra.Command, args []string) error {
-			c, err := a.loadContexts()
+			c, err := a.env.profile().LoadContexts()
 			if err != nil {
 				return err
 			}
-			if c.find(args[0]) == nil {
-				return noContext(args[0], c)
+			if c.Find(args[0]) == nil {
+				return c.Missing(args[0])
 			}
-			c.Contexts = slices.DeleteFunc(c.Contexts, func(s savedContext) bool { return s.Name == args[0] })
+			c.Contexts = slices.DeleteFunc(c.Contexts, func(s profile.Context) bool { return s.Name == args[0] })
 			if c.Current == args[0] {
 				c.Current = ""
 			}
-			if err := a.saveContexts(c); err != nil {
+			if err := a.env.profile().SaveContexts(c); err != nil {
 				return err
 			}
 			a.say("Context %q deleted.", args[0])
@@ -359,31 +228,11 @@ func (a *app) contextDeleteCommand() *cobra.Command {
 }
 
 func (a *app) completeContexts(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-	c, err := a.loadContexts()
+	c, err := a.env.profile().LoadContexts()
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
-	names := each(c.Contexts, savedContext.name)
-	return names, cobra.ShellCompDirectiveNoFileComp
-}
-
-// readKey reads an API key from a file, or from stdin when path is "-".
-func (a *app) readKey(path string) (string, error) {
-	var data []byte
-	var err error
-	if path == "-" {
-		data, err = io.ReadAll(io.LimitReader(a.env.Stdin, 64<<10))
-	} else {
-		data, err = os.ReadFile(a.env.path(path))
-	}
-	if err != nil {
-		return "", fmt.Errorf("read the API key: %w", err)
-	}
-	key := strings.TrimSpace(string(data))
-	if key == "" {
-		return "", usagef("the API key in %s is empty", path)
-	}
-	return key, nil
+	return c.Names(), cobra.ShellCompDirectiveNoFileComp
 }
 
 func mark(on bool, s string) string {

@@ -1,13 +1,13 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/musterhq/muster/convert"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/spf13/cobra"
@@ -15,7 +15,8 @@ import (
 
 func (a *app) convertCommand() *cobra.Command {
 	var files []string
-	var from, output string
+	var from, output, reportFile string
+	var strict bool
 	cmd := &cobra.Command{
 		Use:   "convert FILE|DIR|- ...",
 		Short: "Convert Kong, Kubernetes or OpenAPI files to muster's format",
@@ -24,16 +25,20 @@ declarative Kong and decK files, Kubernetes manifests and OpenAPI documents; the
 detected. Pass all files at once if they refer to each other's objects.
 
 Anything that cannot be converted is listed on standard error, with its location and the
-reason. If an unconverted plugin restricted access, the route responds with 503 until you
-add a replacement.`,
+reason. A route that cannot be converted, or that would lose access control, stays and
+responds with 503 until you fix it. The last line counts the objects that are exact, changed
+and closed. With --strict, any note makes the exit code 2; the output is still written.`,
 		Example: `  muster convert kong.yaml > muster.yaml
-  muster convert manifests/ -o muster.yaml
+  muster convert manifests/ -o muster.yaml --report report.json --strict
   muster convert kong.yaml | muster diff -f -`,
 		Args: cobra.ArbitraryArgs,
 	}
 	a.filesFlag(cmd, &files)
 	cmd.Flags().StringVar(&from, "from", "", "input format, instead of detecting it: "+strings.Join(convert.Formats(), ", "))
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
+	cmd.Flags().StringVar(&reportFile, "report", "", "file to write the outcome of each object to, as JSON")
+	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 2 unless everything is converted exactly")
+	_ = cmd.MarkFlagFilename("report", "json")
 	_ = cmd.MarkFlagFilename("output", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -59,21 +64,36 @@ add a replacement.`,
 			return err
 		}
 		a.printProblems(a.env.Stderr, inOrder(converted.Problems))
+		report := reportOf(converted)
+		if err := a.writeReport(reportFile, report); err != nil {
+			return err
+		}
 		if len(converted.Resources) == 0 {
 			return usagef("%s: nothing to convert", strings.Join(append(files, args...), ", "))
 		}
-		if output == "" || output == "-" {
-			_, err = a.env.Stdout.Write(data)
+		if err := a.writeConverted(output, data, len(converted.Resources)); err != nil {
 			return err
 		}
-		// Certificates' keys and credentials are in it.
-		if err := os.WriteFile(a.env.path(output), data, 0o600); err != nil {
-			return fmt.Errorf("write the file: %w", err)
+		a.say("%s", report.Summary)
+		if strict && !report.Summary.exact() {
+			return &failure{err: errors.New("--strict: the conversion is not exact"), code: exitInvalid}
 		}
-		a.say("%s: %s", output, plural(len(converted.Resources), "resource"))
 		return nil
 	}
 	return cmd
+}
+
+func (a *app) writeConverted(output string, data []byte, resources int) error {
+	if output == "" || output == "-" {
+		_, err := a.env.Stdout.Write(data)
+		return err
+	}
+	// Certificates' keys and credentials are in it.
+	if err := os.WriteFile(a.env.path(output), data, 0o600); err != nil {
+		return fmt.Errorf("write the file: %w", err)
+	}
+	a.say("%s: %s", output, plural(resources, "resource"))
+	return nil
 }
 
 // readTexts reads files, directories or stdin.
@@ -101,8 +121,8 @@ func (a *app) readTexts(args []string) ([]convert.File, error) {
 	return texts, nil
 }
 
-// lintConverted returns the objects as a file that lint accepts: what it would refuse is
-// left out, and reported where it came from.
+// lintConverted returns the objects as a file that lint accepts. Routes that it would refuse are
+// closed, other objects left out.
 func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
 	for {
 		data, err := resource.EncodeFile(converted.Resources)
@@ -110,28 +130,25 @@ func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
 			return nil, err
 		}
 		problems, err := a.lintText(data)
-		if err != nil || len(problems) == 0 {
-			return append([]byte("# Written by muster convert.\n"), data...), err
+		if err != nil {
+			return nil, err
 		}
-		refused := map[resource.Key]bool{}
-		for _, p := range problems {
-			place, known := converted.Places[p.Object]
-			if !known {
-				return nil, &invalidError{problems: problems}
+		// Closing routes cannot make the whole small enough for one group.
+		var tooLarge resource.Problems
+		problems = slices.DeleteFunc(problems, func(p resource.Problem) bool {
+			if strings.HasPrefix(p.Message, "it makes the xDS resource ") {
+				tooLarge = append(tooLarge, resource.Problem{Code: resource.CodeTooLarge, Message: "the output is too large for one group: " + p.Message, Hint: "give routes hosts, or split the file"})
+				return true
 			}
-			if !refused[p.Object] {
-				refused[p.Object] = true
-				if place.Message, place.Hint = "is skipped: "+p.Message, p.Hint; p.Path != "" {
-					place.Message = "is skipped: " + p.Path + ": " + p.Message
-				}
-				if p.Object.Kind == musterv1.Kind_KIND_ROUTE {
-					place.Message += "; a broader route may match its requests"
-				}
-				place.Code = p.Code
-				converted.Problems = append(converted.Problems, place)
-			}
+			return false
+		})
+		if len(problems) == 0 {
+			converted.Problems = append(converted.Problems, tooLarge[:min(len(tooLarge), 1)]...)
+			return append([]byte("# Written by muster convert.\n"), data...), nil
 		}
-		converted.Resources = without(converted.Resources, refused)
+		if !converted.Close(problems) {
+			return nil, &invalidError{problems: problems}
+		}
 	}
 }
 
@@ -149,25 +166,4 @@ func (a *app) lintText(data []byte) (resource.Problems, error) {
 		return refused, nil
 	}
 	return src.trial()
-}
-
-// without drops objects, and those that refer to them.
-func without(rs []*musterv1.Resource, dropped map[resource.Key]bool) []*musterv1.Resource {
-	for before := -1; before != len(dropped); {
-		before = len(dropped)
-		for _, r := range rs {
-			for _, ref := range resource.References(r) {
-				if dropped[ref.To] {
-					dropped[resource.KeyOf(r)] = true
-				}
-			}
-		}
-	}
-	var kept []*musterv1.Resource
-	for _, r := range rs {
-		if !dropped[resource.KeyOf(r)] {
-			kept = append(kept, r)
-		}
-	}
-	return kept
 }

@@ -30,6 +30,7 @@ for confirmation.`,
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
+	w.addRollout(cmd, true)
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -60,7 +61,7 @@ for confirmation.`,
 			return err
 		}
 		// A dry run lists the cascaded deletions.
-		preview, err := c.commit(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true}, nil)
+		preview, err := c.commit(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true, Rollout: w.rollout, Now: w.now}, nil)
 		if err != nil {
 			return (&source{}).explain(err, changes)
 		}
@@ -80,10 +81,10 @@ for confirmation.`,
 			try += " " + shellQuote(arg)
 		}
 		action := fmt.Sprintf("delete %s from group %s", plural(gone, "resource"), c.group)
-		if err := a.confirm(yes, action, c.group, try+" -g "+shellQuote(c.group)); err != nil {
+		if err := a.confirm(yes, action, c.group, try+" -g "+shellQuote(c.group)+w.rolloutFlags()); err != nil {
 			return err
 		}
-		resp, err := c.commit(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message}, nil)
+		resp, err := c.commit(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
 		if err != nil {
 			return (&source{}).explain(err, changes)
 		}

@@ -38,7 +38,7 @@ console. A server that exits is restarted after two seconds: kill the leader and
 	fl.StringVar(&cfg.DataDir, "data-dir", "", "directory for all data (default: muster/dev in the user's cache directory)")
 	fl.IntVar(&servers, "servers", 1, "servers to run; more than one run in separate processes")
 	fl.IntVar(&relays, "relays", 0, "relays to run between the servers and the gateways")
-	fl.IntVar(&gateways, "gateways", 1, "embedded gateways to run; 0 for none")
+	fl.IntVar(&gateways, "gateways", 1, "embedded gateways to run, with the labels site=1, site=2 and so on; 0 for none")
 	fl.StringVar(&cfg.APIKey, "api-key", "", "admin API key (default: created once and stored in the data directory)")
 	fl.IntVar(&offset, "listen-offset", 0, "number added to every port, to run several at the same time")
 	fl.StringVar(&level, "log-level", "warn", "debug, info, warn or error; info by default for several servers")
@@ -121,6 +121,7 @@ func (a *app) devBanner(i dev.Info) {
 	if i.EchoService != "" && i.EchoService != i.EchoAddr {
 		a.say("The echo service still points to %s, as in an earlier run: see muster edit service/echo", i.EchoService)
 	}
+	fmt.Fprintf(w, "\nConsole (the link signs you in once; later, use the API key):\n\n  %s\n", i.ConsoleURL)
 	if len(i.Gateways) > 0 && (i.GroupIsNew || i.EchoService != "") {
 		fmt.Fprintf(w, "\nTry:\n\n  curl http://%s/echo/hello\n", i.Gateways[0].HTTP)
 	}

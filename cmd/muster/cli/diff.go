@@ -15,6 +15,7 @@ var revisionArg = regexp.MustCompile(`^r[0-9]+$`)
 func (a *app) diffCommand() *cobra.Command {
 	var files []string
 	var del bool
+	var part scope
 	cmd := &cobra.Command{
 		Use:   "diff FILE|DIR|- ... | diff rN [rM]",
 		Short: "Show what apply would change, or what changed between revisions",
@@ -25,12 +26,14 @@ what changed between them. r0 is the empty group.
 Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 		Example: `  muster diff shop.yaml
   muster diff --delete config/ -g edge
+  muster diff --delete team-a/ -g edge --selector team=a
   muster diff r41 r42 -g edge`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: a.completeDiff,
 	}
 	a.filesFlag(cmd, &files)
 	cmd.Flags().BoolVar(&del, "delete", false, "include the deletions that sync would make")
+	part.add(cmd)
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -38,12 +41,17 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 		switch {
 		case revisions && (len(files) > 0 || del):
 			return usagef("give either files or revisions")
+		case revisions && (part.limits() || part.takeOver):
+			return usagef("--selector, --kind and --take-over apply to files, not to revisions")
 		case revisions && len(args) > 2:
 			return usagef("unexpected argument %q", args[2])
 		case revisions:
 			return a.diffRevisions(cmd, args)
 		}
-		return a.diffFiles(cmd, append(files, args...), del)
+		if err := part.parse(); err != nil {
+			return err
+		}
+		return a.diffFiles(cmd, append(files, args...), &part, del)
 	}
 	return cmd
 }
@@ -86,7 +94,7 @@ func (a *app) diffRevisions(cmd *cobra.Command, args []string) error {
 	return different(err, resp.GetChanges())
 }
 
-func (a *app) diffFiles(cmd *cobra.Command, files []string, del bool) error {
+func (a *app) diffFiles(cmd *cobra.Command, files []string, part *scope, del bool) error {
 	src, err := a.readForGroup(cmd.Context(), files)
 	if err != nil {
 		return err
@@ -97,6 +105,9 @@ func (a *app) diffFiles(cmd *cobra.Command, files []string, del bool) error {
 	}
 	defer c.close()
 	ctx := cmd.Context()
+	if err := part.restrict(ctx, c, src, del); err != nil {
+		return err
+	}
 	d, err := c.compare(ctx, src, del)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ func (a *app) dpCommand() *cobra.Command {
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.dpStatusCommand(), a.dpForgetCommand())
+	cmd.AddCommand(a.dpStatusCommand(), a.dpShowCommand(), a.dpForgetCommand())
 	return cmd
 }
 
@@ -38,6 +39,9 @@ type dpStatus struct {
 	watch    bool
 }
 
+// stateNames are the values of --state: the states, and the reasons to be offline.
+var stateNames = []string{"synced", "stale", "nacked", "offline", "lost", "stopped", "rejected"}
+
 // watchInterval is how often --watch refreshes.
 const watchInterval = 2 * time.Second
 
@@ -47,9 +51,11 @@ func (a *app) dpStatusCommand() *cobra.Command {
 		Use:   "status [ID ...]",
 		Short: "Show the sync status of each data plane: what it has acknowledged or refused",
 		Long: `Show the data planes of a group: SYNCED (acknowledged everything), STALE (connected,
-behind), NACKED (refused something), OFFLINE (not connected). The table is followed by
-each refusal, with the object, its author and revision and the data plane's error, and by
-the data planes that servers rejected, with the reason.`,
+behind), NACKED (refused something), OFFLINE (not connected: stopped cleanly, lost without
+notice, or rejected when it tries to connect). An Envoy and its agent are one row. The table
+is followed by each refusal, with the object, its author and revision and the data plane's
+error, by the external services that are failing (Redis, OPA, identity providers, log stores
+and secret managers), and by the data planes that servers rejected, with the reason.`,
 		Example: `  muster dp status -g edge
   muster dp status -A --state nacked --exit-code
   muster dp status envoy-1 --types
@@ -60,10 +66,10 @@ the data planes that servers rejected, with the reason.`,
 	fl := cmd.Flags()
 	fl.BoolVar(&s.types, "types", false, "show each xDS type")
 	fl.BoolVarP(&s.all, "all-groups", "A", false, "show the data planes of every group")
-	fl.StringSliceVar(&s.states, "state", nil, "only data planes in this state: synced, stale, nacked, offline; may be repeated")
-	fl.BoolVar(&s.exitCode, "exit-code", false, "exit with 7 if a listed data plane refuses something, or an object cannot be compiled")
+	fl.StringSliceVar(&s.states, "state", nil, "only data planes in this state: "+strings.Join(stateNames, ", ")+"; may be repeated")
+	fl.BoolVar(&s.exitCode, "exit-code", false, "exit with 7 if a listed data plane refuses something, an object cannot be compiled, or a group has fewer data planes than its minimum")
 	fl.BoolVarP(&s.watch, "watch", "w", false, "refresh every 2 seconds until interrupted")
-	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions([]string{"synced", "stale", "nacked", "offline"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(stateNames, cobra.ShellCompDirectiveNoFileComp))
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("all-groups", "group")
@@ -71,9 +77,8 @@ the data planes that servers rejected, with the reason.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s.ids = args
 		for i, name := range s.states {
-			s.states[i] = strings.ToUpper(name)
-			if _, ok := musterv1.DataPlaneState_value["DATA_PLANE_STATE_"+s.states[i]]; !ok {
-				return usagef("--state %q is not one of synced, stale, nacked, offline", name)
+			if s.states[i] = strings.ToLower(name); !slices.Contains(stateNames, s.states[i]) {
+				return usagef("--state %q is not one of %s", name, strings.Join(stateNames, ", "))
 			}
 		}
 		c, err := a.connect()
@@ -111,23 +116,28 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 		return &failure{err: fmt.Errorf("%s has no data plane %s", where, strings.Join(s.ids, ", ")), code: exitNotFound, try: "muster dp status " + flag}
 	}
 	switch {
+	case len(dps) == 0 && len(resp.GetRelays()) > 0 && !slices.ContainsFunc(resp.GetRelays(), func(r *musterv1.Relay) bool { return !r.GetAgent() }):
+		a.say("No Envoy has connected to an agent of group %s yet.", c.group)
 	case len(dps) == 0 && s.all:
 		a.say("No data plane has connected yet.")
 	case len(dps) == 0:
 		a.say("No data plane has connected to group %s yet.\nTry: muster bootstrap envoy -g %s > envoy.yaml && envoy -c envoy.yaml", c.group, shellQuote(c.group))
 	}
-	summary := summaryOf(dps)
+	summary, relays, agents := summaryOf(dps), withoutListedAgents(resp.GetRelays(), dps), agentVersions(resp.GetRelays())
 	if len(s.states) > 0 {
-		dps = slices.DeleteFunc(dps, func(dp *musterv1.DataPlane) bool { return !slices.Contains(s.states, short(dp.GetState())) })
+		dps = slices.DeleteFunc(dps, func(dp *musterv1.DataPlane) bool {
+			return !slices.Contains(s.states, strings.ToLower(short(dp.GetState()))) && !slices.Contains(s.states, reasonName(dp.GetOfflineReason()))
+		})
 	}
 	called := c.refused(ctx, dps)
 	faults := c.showFaults(ctx, resp.GetCompileReports(), dps)
+	ofServers := a.serverDependencyLines(resp.GetFailingDependencies())
 	err = a.print(messages(dps), func(t *table) {
 		if len(dps) > 0 {
-			a.dataPlaneTable(t, dps, s.all)
+			a.dataPlaneTable(t, dps, agents, s.all)
 		}
 		if len(s.ids) == 0 {
-			a.relayTable(t, resp.GetRelays(), resp.GetGroupRevision())
+			a.relayTable(t, relays, resp.GetGroupRevision())
 		}
 		for _, dp := range dps {
 			if len(dp.GetTypes()) > 0 {
@@ -135,18 +145,25 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 			}
 		}
 		a.remarks(t, dps, called)
-		for _, paragraph := range faults {
+		for _, paragraph := range slices.Concat(a.dependencyLines(dps), ofServers, faults) {
 			t.text("\n%s", paragraph)
 		}
+		ofServers = nil
 		if len(s.ids) == 0 && summary != "" {
 			t.text("\n%s", summary)
 		}
 	})
-	for _, line := range resp.GetUpgrades() {
+	for _, line := range append(ofServers, resp.GetUpgrades()...) { // JSON and YAML have only the data planes
 		a.say("%s", line)
 	}
-	if len(s.ids) == 0 {
-		a.sayTurnedAway(resp.GetTurnedAway())
+	if !s.all {
+		c.sayRollout(ctx)
+	}
+	a.sayTurnedAway(slices.DeleteFunc(resp.GetTurnedAway(), func(t *musterv1.TurnedAway) bool {
+		return len(s.ids) > 0 && !slices.Contains(s.ids, t.GetId())
+	}))
+	for _, g := range resp.GetShortfalls() {
+		a.say("Group %s requires %s, and has %d connected.", g.GetGroup(), plural(int(g.GetMinDataPlanes()), "data plane"), g.GetConnected())
 	}
 	if n := slices.IndexFunc(dps, func(dp *musterv1.DataPlane) bool { return len(dp.GetRefusals()) > 0 }); err == nil && s.exitCode && n >= 0 {
 		return &failure{err: fmt.Errorf("data plane %s refuses something", dps[n].GetId()), code: exitTimeout}
@@ -154,7 +171,57 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 	if reports := resp.GetCompileReports(); err == nil && s.exitCode && len(reports) > 0 {
 		return &failure{err: errors.New(faultSummary(reports[0])), code: exitTimeout}
 	}
+	if shortfalls := resp.GetShortfalls(); err == nil && s.exitCode && len(s.ids) == 0 && len(shortfalls) > 0 {
+		return &failure{err: fmt.Errorf("group %s has too few connected data planes", shortfalls[0].GetGroup()), code: exitTimeout}
+	}
 	return err
+}
+
+// reasonName returns lost, stopped or rejected; empty if the server gives no reason.
+func reasonName(r musterv1.OfflineReason) string {
+	if r == musterv1.OfflineReason_OFFLINE_REASON_UNSPECIFIED {
+		return ""
+	}
+	return strings.ToLower(strings.TrimPrefix(r.String(), "OFFLINE_REASON_"))
+}
+
+// withReason adds to a state why the data plane or relay is offline.
+func withReason(state string, r musterv1.OfflineReason) string {
+	if name := reasonName(r); name != "" {
+		return state + " (" + name + ")"
+	}
+	return state
+}
+
+// reasonColour marks lost and rejected data planes, which need attention.
+func reasonColour(r musterv1.OfflineReason, otherwise string) string {
+	switch r {
+	case musterv1.OfflineReason_OFFLINE_REASON_LOST:
+		return yellow
+	case musterv1.OfflineReason_OFFLINE_REASON_REJECTED:
+		return red
+	}
+	return otherwise
+}
+
+// withoutListedAgents returns the relays, and the agents that no row of a data plane stands for.
+func withoutListedAgents(relays []*musterv1.Relay, dps []*musterv1.DataPlane) []*musterv1.Relay {
+	listed := map[string]bool{}
+	for _, dp := range dps {
+		listed[dp.GetId()] = true
+	}
+	return slices.DeleteFunc(slices.Clone(relays), func(r *musterv1.Relay) bool { return r.GetAgent() && listed[r.GetId()] })
+}
+
+// agentVersions returns the versions of agents by id.
+func agentVersions(relays []*musterv1.Relay) map[string]string {
+	versions := map[string]string{}
+	for _, r := range relays {
+		if r.GetAgent() {
+			versions[r.GetId()] = r.GetVersion()
+		}
+	}
+	return versions
 }
 
 // summaryOf counts data planes by state; it is empty for one or none.
@@ -162,13 +229,17 @@ func summaryOf(dps []*musterv1.DataPlane) string {
 	if len(dps) < 2 {
 		return ""
 	}
-	count := map[musterv1.DataPlaneState]int{}
+	type standing struct {
+		state  musterv1.DataPlaneState
+		reason musterv1.OfflineReason
+	}
+	count := map[standing]int{}
 	for _, dp := range dps {
-		count[dp.GetState()]++
+		count[standing{dp.GetState(), dp.GetOfflineReason()}]++
 	}
 	var parts []string
-	for _, state := range slices.Sorted(maps.Keys(count)) {
-		parts = append(parts, fmt.Sprintf("%d %s", count[state], short(state)))
+	for _, s := range slices.SortedFunc(maps.Keys(count), func(a, b standing) int { return cmp.Or(cmp.Compare(a.state, b.state), cmp.Compare(a.reason, b.reason)) }) {
+		parts = append(parts, fmt.Sprintf("%d %s", count[s], withReason(short(s.state), s.reason)))
 	}
 	return plural(len(dps), "data plane") + ": " + strings.Join(parts, ", ")
 }
@@ -179,7 +250,9 @@ func (a *app) sayTurnedAway(all []*musterv1.TurnedAway) {
 	const most = 10
 	for _, t := range all[:min(len(all), most)] {
 		who := "A client"
-		if t.GetId() != "" {
+		if t.GetRelay() {
+			who = "Relay " + t.GetId()
+		} else if t.GetId() != "" {
 			who = fmt.Sprintf("Data plane %s of group %s", t.GetId(), orDash(t.GetGroup()))
 		}
 		times := "once"
@@ -194,17 +267,36 @@ func (a *app) sayTurnedAway(all []*musterv1.TurnedAway) {
 }
 
 func (a *app) dpForgetCommand() *cobra.Command {
+	var stopped, offline bool
 	cmd := &cobra.Command{
-		Use:   "forget ID ...",
+		Use:   "forget {ID ... | --stopped | --offline}",
 		Short: "Remove disconnected data planes from the list",
-		Long: `Remove OFFLINE data planes from the list. Servers do so automatically after seven days. A
-data plane that reconnects is listed again.`,
-		Example:           "  muster dp forget envoy-1 envoy-2 -g edge",
-		Args:              cobra.MinimumNArgs(1),
+		Long: `Remove OFFLINE data planes and relays from a group's list. Servers do so automatically after
+seven days, or when the certificate expires if that is later. One that reconnects is listed again.`,
+		Example: `  muster dp forget envoy-1 envoy-2 -g edge
+  muster dp forget --stopped -g edge`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if stopped || offline {
+				return noArgs(cmd, args)
+			}
+			return cobra.MinimumNArgs(1)(cmd, args)
+		},
 		ValidArgsFunction: a.completeDataPlanes,
 	}
+	cmd.Flags().BoolVar(&stopped, "stopped", false, "remove all that stopped cleanly")
+	cmd.Flags().BoolVar(&offline, "offline", false, "remove all that are offline: stopped, lost or rejected")
 	a.groupFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+		if stopped || offline {
+			if err := c.requireServer(cmd.Context(), level.Newest, "dp forget without ids"); err != nil {
+				return err
+			}
+			resp, err := c.fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.group, AllStopped: stopped, AllOffline: offline})
+			if err != nil {
+				return c.noGroup(err)
+			}
+			a.say("Removed %d from group %s.", resp.GetRemoved(), c.group)
+		}
 		for _, id := range args {
 			if _, err := c.fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.group, Id: id}); err != nil {
 				return err
@@ -216,12 +308,31 @@ data plane that reconnects is listed again.`,
 	return cmd
 }
 
-func (a *app) dataPlaneTable(t *table, dps []*musterv1.DataPlane, groups bool) {
-	// The column is only for groups with relays.
+// expiryOf returns how long a certificate is still valid.
+func (a *app) expiryOf(c *musterv1.ClientCertificate) string {
+	if c == nil {
+		return "-"
+	}
+	left := c.GetNotAfter().AsTime().Sub(a.env.Now())
+	switch {
+	case left <= 0:
+		return "expired"
+	case c.GetPresentedAt() != nil:
+		return ">=" + shortDuration(left) // it may have been renewed since the handshake
+	}
+	return shortDuration(left)
+}
+
+func (a *app) dataPlaneTable(t *table, dps []*musterv1.DataPlane, agents map[string]string, groups bool) {
+	// These columns are only for groups with relays or agents, and with TLS.
 	via := slices.ContainsFunc(dps, func(dp *musterv1.DataPlane) bool { return dp.GetRelay() != "" })
+	certified := slices.ContainsFunc(dps, func(dp *musterv1.DataPlane) bool { return dp.GetCertificate() != nil })
 	header := []string{"ID", t.paint(plain, "STATE"), "REVISION", "LAG", "AGENT", "PROTOCOL", "ADDRESS", "LAST SEEN"}
 	if via {
 		header = append(header, "RELAY")
+	}
+	if certified {
+		header = append(header, "CERTIFICATE")
 	}
 	if groups {
 		header = slices.Insert(header, 0, "GROUP")
@@ -237,10 +348,14 @@ func (a *app) dataPlaneTable(t *table, dps []*musterv1.DataPlane, groups bool) {
 		if dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
 			seen = "now"
 		}
-		row := []string{dp.GetId(), t.paint(stateColour(dp.GetState()), short(dp.GetState())), revision, lag,
+		state := t.paint(reasonColour(dp.GetOfflineReason(), stateColour(dp.GetState())), withReason(short(dp.GetState()), dp.GetOfflineReason()))
+		row := []string{dp.GetId(), state, revision, lag,
 			orDash(dp.GetUserAgent()), orDash(dp.GetProtocol()), orDash(dp.GetAddress()), seen}
 		if via {
-			row = append(row, orDash(wayOf(dp)))
+			row = append(row, orDash(wayOf(dp, agents[dp.GetId()])))
+		}
+		if certified {
+			row = append(row, a.expiryOf(dp.GetCertificate()))
 		}
 		if groups {
 			row = slices.Insert(row, 0, dp.GetGroup())
@@ -256,11 +371,15 @@ func lagOf(d *durationpb.Duration) string {
 	return shortDuration(d.AsDuration())
 }
 
-// wayOf lists the relays between the server and the data plane.
-func wayOf(dp *musterv1.DataPlane) string {
+// wayOf lists the relays between the server and the data plane, and its agent with its version, if
+// known.
+func wayOf(dp *musterv1.DataPlane, agentVersion string) string {
 	var way []string
 	for _, h := range dp.GetHops() {
 		way = append(way, h.GetRelay())
+	}
+	if dp.GetAgent() && len(way) > 0 {
+		way[len(way)-1] = strings.TrimSuffix("agent/"+agentVersion, "/")
 	}
 	return strings.Join(way, " > ")
 }
@@ -271,11 +390,16 @@ func (a *app) relayTable(t *table, relays []*musterv1.Relay, current uint64) {
 		return
 	}
 	t.text("")
-	t.header("RELAY", t.paint(plain, "STATE"), "REVISION", "LAG", "BELOW", "DATA PLANES", "VERSION", "ADDRESS", "LAST SEEN")
+	certified := slices.ContainsFunc(relays, func(r *musterv1.Relay) bool { return r.GetCertificate() != nil })
+	header := []string{"RELAY", t.paint(plain, "STATE"), "REVISION", "LAG", "BELOW", "DATA PLANES", "VERSION", "ADDRESS", "LAST SEEN"}
+	if certified {
+		header = append(header, "CERTIFICATE")
+	}
+	t.header(header...)
 	for _, r := range relays {
 		state, colour, seen := "CONNECTED", green, "now"
 		if !r.GetConnected() {
-			state, colour, seen = "OFFLINE", plain, a.ago(r.GetLastSeen())
+			state, colour, seen = withReason("OFFLINE", r.GetOfflineReason()), reasonColour(r.GetOfflineReason(), plain), a.ago(r.GetLastSeen())
 		} else if r.GetServedRevision() != current {
 			state, colour = "STALE", yellow
 		}
@@ -287,8 +411,12 @@ func (a *app) relayTable(t *table, relays []*musterv1.Relay, current uint64) {
 		if below == "" {
 			below = r.GetServer()
 		}
-		t.row(r.GetId(), t.paint(colour, state), revision, lagOf(r.GetLag()), orDash(below),
-			strconv.FormatUint(uint64(r.GetDataPlanes()), 10), orDash(r.GetVersion()), orDash(r.GetAddress()), seen)
+		row := []string{r.GetId(), t.paint(colour, state), revision, lagOf(r.GetLag()), orDash(below),
+			strconv.FormatUint(uint64(r.GetDataPlanes()), 10), orDash(r.GetVersion()), orDash(r.GetAddress()), seen}
+		if certified {
+			row = append(row, a.expiryOf(r.GetCertificate()))
+		}
+		t.row(row...)
 	}
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -12,7 +13,8 @@ import (
 
 func (a *app) dumpCommand() *cobra.Command {
 	var revision string
-	var reveal bool
+	var reveal, stale bool
+	var part scope
 	cmd := &cobra.Command{
 		Use:   "dump [KIND [ID] | KIND/ID]",
 		Short: "Write a group as a file for apply and sync",
@@ -23,6 +25,7 @@ Secrets are written as ***. Applied to the same group, *** keeps the stored secr
 another group or cluster add --reveal-secrets, and store the file where only you can
 read it.`,
 		Example: `  muster dump -g edge > edge.yaml
+  muster dump -g edge --selector team=a > team-a.yaml
   muster dump route/orders > orders.yaml
   muster dump -g edge --revision r41 | muster diff -g edge -f -
   (umask 077; muster dump -g edge --reveal-secrets > edge.yaml) && muster sync -g staging -f edge.yaml`,
@@ -31,10 +34,15 @@ read it.`,
 	}
 	cmd.Flags().StringVar(&revision, "revision", "", "read this revision instead of the current one")
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "write private keys and credentials in plaintext; needs a key with write access")
+	cmd.Flags().BoolVar(&stale, "stale", false, "write what the responding server has applied, without a quorum")
+	cmd.Flags().StringSliceVar(&part.selector, "selector", nil, "write only objects with these labels, such as team=a")
 	a.groupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
-		var err error
+		err := part.parse()
+		if err != nil {
+			return err
+		}
 		if revision != "" {
 			if at, err = parseRev(revision); err != nil {
 				return err
@@ -45,6 +53,7 @@ read it.`,
 			return err
 		}
 		defer c.close()
+		c.stale = stale
 		key, one, err := keyArgs(args)
 		if err != nil {
 			return err
@@ -61,15 +70,27 @@ read it.`,
 		if err != nil {
 			return err
 		}
-		rs := make([]*musterv1.Resource, len(stored))
-		for i, sr := range stored {
-			rs[i] = sr.GetResource()
+		var rs []*musterv1.Resource
+		for _, sr := range stored {
+			if part.owns(sr.GetResource()) {
+				rs = append(rs, sr.GetResource())
+			}
+		}
+		if one && len(rs) == 0 {
+			return &failure{err: fmt.Errorf("%s does not have the labels of --selector", key), code: exitNotFound}
 		}
 		data, err := resource.EncodeFile(rs)
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(a.env.Stdout, "# Group %s at %s, written by muster dump.\n%s", c.group, rev(seen), data)
+		var note string
+		if stale {
+			note = "# Possibly stale: it was read without a quorum.\n"
+		}
+		if part.limits() {
+			note += fmt.Sprintf("# Only objects with the labels %q.\n", strings.Join(part.selector, ","))
+		}
+		_, err = fmt.Fprintf(a.env.Stdout, "# Group %s at %s, written by muster dump.\n%s%s", c.group, rev(seen), note, data)
 		return err
 	}
 	return cmd

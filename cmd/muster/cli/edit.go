@@ -32,6 +32,7 @@ it is saved in a file.`,
 	}
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; otherwise they are *** and stay unchanged")
 	w.add(cmd)
+	w.addRollout(cmd, true)
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -142,5 +143,5 @@ func (a *app) applyEdited(ctx context.Context, c *client, file string, before *m
 		return nil, err
 	}
 	put := &musterv1.Change{Action: &musterv1.Change_Put{Put: src.resources[0]}}
-	return c.commit(ctx, &musterv1.CommitRequest{Changes: []*musterv1.Change{put}, ExpectedRevision: expected, DryRun: w.dryRun, Message: w.message}, src)
+	return c.commit(ctx, &musterv1.CommitRequest{Changes: []*musterv1.Change{put}, ExpectedRevision: expected, DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}, src)
 }

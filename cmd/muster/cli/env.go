@@ -21,7 +21,7 @@ type Env struct {
 	Dir string
 	// Now is the clock for ages in tables.
 	Now func() time.Time
-	// Ingress runs the Kubernetes controller, in the program that has it; nil in others.
+	// Ingress runs the Kubernetes controller in this process. If it is nil, `muster ingress` executes muster-ingress.
 	Ingress func(context.Context, IngressConfig) error
 
 	// Whether each stream is a terminal, for questions, colour and progress.

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/profile"
 	"github.com/musterhq/muster/server/admin"
 )
 
@@ -22,6 +24,7 @@ const (
 	exitDenied      = 5
 	exitUnavailable = 6
 	exitTimeout     = 7
+	exitReverted    = 8
 	exitInterrupted = 130
 )
 
@@ -67,6 +70,15 @@ func classify(err error) (code int, try string) {
 	var f *failure
 	if errors.As(err, &f) {
 		return f.code, f.try
+	}
+	if e, ok := errors.AsType[*failover.Error](err); ok {
+		return classifyCall(e)
+	}
+	if e, ok := errors.AsType[*profile.Error](err); ok {
+		if e.NotFound {
+			return exitNotFound, e.Try
+		}
+		return exitInvalid, e.Try
 	}
 	var u *usageError
 	if errors.As(err, &u) {
@@ -136,10 +148,4 @@ func detail[T any](err error) (T, bool) {
 		}
 	}
 	return zero, false
-}
-
-// serverAnswered reports whether an error comes from a server, not from the transport.
-func serverAnswered(err error) bool {
-	_, ok := detail[*errdetails.ErrorInfo](err)
-	return ok
 }

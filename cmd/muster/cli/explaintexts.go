@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/musterhq/muster/internal/protodoc"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -44,7 +45,7 @@ type objects struct {
 
 func readObjects() *objects {
 	o := &objects{byName: map[string]*explained{}}
-	comments := protoComments("resources.proto", "group.proto")
+	comments := protodoc.Comments("resources.proto", "group.proto")
 	var todo []protoreflect.MessageDescriptor
 	kinds := (&musterv1.Resource{}).ProtoReflect().Descriptor().Fields()
 	for i := range kinds.Len() {
@@ -158,42 +159,11 @@ func (e *explained) read(comment []string) (inFiles []string) {
 }
 
 var (
-	listIndex  = regexp.MustCompile(`\[\d+\]`)
-	protoBlock = regexp.MustCompile(`^message (\w+) {`)
-	protoField = regexp.MustCompile(`^  .* (\w+) = \d+;$`)
-	capital    = regexp.MustCompile(`(\w)([A-Z])`)
+	listIndex = regexp.MustCompile(`\[\d+\]`)
+	capital   = regexp.MustCompile(`(\w)([A-Z])`)
 )
 
 // messageName is the message's name as files write names: `upstream_tls`.
 func messageName(m protoreflect.MessageDescriptor) string {
 	return strings.ToLower(capital.ReplaceAllString(string(m.Name()), "${1}_$2"))
-}
-
-// protoComments returns the comments above messages and their fields, by `Route` and
-// `Route.uris`. Descriptors that are linked into a program have none.
-func protoComments(files ...string) map[string][]string {
-	comments := map[string][]string{}
-	for _, file := range files {
-		source, err := musterv1.Sources.ReadFile(file)
-		if err != nil {
-			panic(err) // it is embedded
-		}
-		var message string
-		var above []string
-		for line := range strings.Lines(string(source)) {
-			line = strings.TrimSuffix(line, "\n")
-			if comment, ok := strings.CutPrefix(strings.TrimLeft(line, " "), "//"); ok {
-				above = append(above, strings.TrimPrefix(comment, " "))
-				continue
-			}
-			if m := protoBlock.FindStringSubmatch(line); m != nil {
-				message = m[1]
-				comments[message] = above
-			} else if m := protoField.FindStringSubmatch(line); m != nil {
-				comments[message+"."+m[1]] = above
-			}
-			above = nil
-		}
-	}
-	return comments
 }

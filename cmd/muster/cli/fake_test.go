@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/musterhq/muster/internal/failover"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -72,7 +73,7 @@ func startFakeServer() (*fakeServer, error) {
 	s.grpc = grpc.NewServer(
 		grpc.ChainUnaryInterceptor(guard.Unary, s.misbehave),
 		grpc.ChainStreamInterceptor(guard.Stream),
-		grpc.MaxRecvMsgSize(maxMessage),
+		grpc.MaxRecvMsgSize(failover.MaxMessage),
 	)
 	admin.New(admin.Config{
 		Store: s.store, Keys: keys, Compiler: noTrial{s}, Fleet: s.fleet, Refresh: func(context.Context) {}, Plugins: plugin.Set(),
@@ -215,6 +216,12 @@ func (f *fakeStore) Leader() (id, addr string, isSelf bool) { return "fake", "",
 
 type noTrial struct{ *fakeServer }
 
+func (noTrial) Compiled(string) *compile.Compiled { return nil }
+
+func (noTrial) TrialWithin(context.Context, compile.Limit, *compile.Compiled, *state.Group, *state.Group, []state.Change) (*compile.Compiled, resource.Problems, error) {
+	return nil, nil, nil
+}
+
 func (noTrial) Trial(_ *compile.Compiled, _, _ *state.Group, _ []state.Change) (*compile.Compiled, resource.Problems) {
 	return nil, nil
 }
@@ -235,7 +242,7 @@ type fakeFleet struct {
 
 func (f *fakeFleet) set(scene string) error {
 	switch scene {
-	case "none", "synced", "mixed", "refused", "relayed", "strange":
+	case "none", "synced", "mixed", "refused", "relayed", "strange", "agents":
 	default:
 		return fmt.Errorf("unknown scene %q", scene)
 	}
@@ -271,6 +278,18 @@ func (f *fakeFleet) List(group string, opts fleet.ListOptions) []*musterv1.DataP
 		}
 		all[4].Refusals[0].Detail = "port in use"
 		all[3].Refusals = append(all[3].Refusals, all[4].Refusals[0])
+	}
+	if f.scene == "agents" {
+		for i, reason := range []musterv1.OfflineReason{
+			musterv1.OfflineReason_OFFLINE_REASON_LOST, musterv1.OfflineReason_OFFLINE_REASON_STOPPED, musterv1.OfflineReason_OFFLINE_REASON_REJECTED,
+		} {
+			id := fmt.Sprintf("gw-%d", i+1)
+			all = append(all, &musterv1.DataPlane{
+				Id: id, Group: group, State: musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE, OfflineReason: reason, LastSeen: timestamppb.New(noon),
+				Agent: true, Relay: id, Hops: []*musterv1.RelayHop{{Relay: id}},
+				Certificate: &musterv1.ClientCertificate{NotAfter: timestamppb.New(noon.Add(time.Duration(2-i) * time.Hour))},
+			})
+		}
 	}
 	if f.scene == "mixed" {
 		all = append(all,
@@ -317,10 +336,15 @@ func (f *fakeFleet) List(group string, opts fleet.ListOptions) []*musterv1.DataP
 
 // Wait is met at once when every connected data plane is synced, and never otherwise.
 func (f *fakeFleet) Wait(ctx context.Context, group string, spec fleet.WaitSpec, progress func(*musterv1.WaitResponse) error) error {
-	resp := &musterv1.WaitResponse{Revision: spec.Version.Revision}
+	resp := &musterv1.WaitResponse{Revision: spec.Version.Revision, MinDataPlanes: spec.Min}
 	for _, dp := range f.List(group, fleet.ListOptions{}) {
 		switch dp.GetState() {
 		case musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE:
+			if dp.GetOfflineReason() == musterv1.OfflineReason_OFFLINE_REASON_STOPPED {
+				resp.Stopped++
+			} else {
+				resp.Offline++
+			}
 			continue
 		case musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED:
 			resp.Acked++
@@ -362,6 +386,9 @@ func (f *fakeFleet) Forget(group, id string) (known, connected bool) {
 func (f *fakeFleet) Relays(string) []*musterv1.Relay {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.scene == "agents" {
+		return []*musterv1.Relay{{Id: "gw-1", Agent: true, Version: "v1"}, {Id: "no-envoy", Agent: true, Connected: true}}
+	}
 	if f.scene != "relayed" {
 		return nil
 	}

@@ -69,9 +69,25 @@ func (a *app) fallbackStore(h storeFlags, keys []ed25519.PublicKey, writes, inse
 	if h.where == "" {
 		return nil, nil
 	}
+	at, err := a.bucket("fallback store", h, insecure)
+	if err != nil {
+		return nil, err
+	}
+	key, err := a.keyOf(h.keyFile, storeKeyEnv, "the fallback store")
+	if err != nil {
+		return nil, err
+	}
+	if writes && len(key) == 0 {
+		a.say("Warning: the fallback store is not encrypted; anyone with access to the bucket can read the private keys in it. Set fallback-store-key-file.")
+	}
+	return dataplane.NewFallbackStore(dataplane.FallbackStoreConfig{Store: at, Key: key, ManifestKeys: keys})
+}
+
+// bucket returns the bucket of a store; what names the store in errors.
+func (a *app) bucket(what string, h storeFlags, insecure bool) (*bucket.Bucket, error) {
 	name, prefix, err := bucket.Parse(h.where)
 	if err != nil {
-		return nil, usagef("fallback store: %s", err)
+		return nil, usagef("%s: %s", what, err)
 	}
 	cfg := bucket.Config{
 		Name: name, Prefix: prefix, Endpoint: h.endpoint, Region: h.region, Insecure: insecure,
@@ -83,7 +99,7 @@ func (a *app) fallbackStore(h storeFlags, keys []ed25519.PublicKey, writes, inse
 	if h.caFile != "" {
 		pem, err := os.ReadFile(a.env.path(h.caFile))
 		if err != nil {
-			return nil, fmt.Errorf("read --fallback-store-ca-file: %w", err)
+			return nil, fmt.Errorf("read --%s-ca-file: %w", strings.ReplaceAll(what, " ", "-"), err)
 		}
 		if cfg.RootCAs = x509.NewCertPool(); !cfg.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, usagef("%s contains no PEM certificate", h.caFile)
@@ -95,16 +111,9 @@ func (a *app) fallbackStore(h storeFlags, keys []ed25519.PublicKey, writes, inse
 		if strings.HasPrefix(h.endpoint, "http:") && !insecure {
 			try = "an https endpoint; or --insecure, for one on this machine"
 		}
-		return nil, &usageError{err: fmt.Errorf("fallback store: %w", err), try: try}
+		return nil, &usageError{err: fmt.Errorf("%s: %w", what, err), try: try}
 	}
-	key, err := a.keyOf(h.keyFile, storeKeyEnv, "the fallback store")
-	if err != nil {
-		return nil, err
-	}
-	if writes && len(key) == 0 {
-		a.say("Warning: the fallback store is not encrypted; anyone with access to the bucket can read the private keys in it. Set fallback-store-key-file.")
-	}
-	return dataplane.NewFallbackStore(dataplane.FallbackStoreConfig{Store: at, Key: key, ManifestKeys: keys})
+	return at, nil
 }
 
 func (a *app) fallbackStoreCommand() *cobra.Command {

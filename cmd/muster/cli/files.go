@@ -1,12 +1,8 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -15,8 +11,8 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// maxFile bounds one input file.
-const maxFile = 64 << 20
+// errFilesChanged means that what was read may be a mix of two versions.
+var errFilesChanged = errors.New("the files changed while they were read; run the command again")
 
 // source holds the objects that files declare, with their places.
 type source struct {
@@ -31,9 +27,9 @@ type source struct {
 	texts     map[string][]byte // by the names of the files
 	// stored lists the objects of the group. It is nil for a command that compares with none.
 	stored func() []*musterv1.StoredResource
-
-	// With --skip-invalid: the objects that are wrong, and everything that is not taken.
-	refused map[resource.Key]bool
+	// compilerWarnings are those of the last trial.
+	compilerWarnings resource.Problems
+	// skipped are the problems that --skip-invalid found so far.
 	skipped resource.Problems
 }
 
@@ -46,7 +42,7 @@ func (a *app) read(args []string, stored func() []*musterv1.StoredResource) (*so
 	if len(args) == 0 {
 		return nil, usagef("no file: -f FILE, -f DIR or -f -")
 	}
-	s := &source{args: args, stored: stored, places: map[resource.Key]resource.Positions{}, refused: map[resource.Key]bool{}, texts: map[string][]byte{}}
+	s := &source{args: args, stored: stored, places: map[resource.Key]resource.Positions{}, texts: map[string][]byte{}}
 	plugins := plugin.Set()
 	decoder := resource.Decoder{Plugins: plugins, All: a.skipInvalid}
 	if a.useEnv {
@@ -56,6 +52,11 @@ func (a *app) read(args []string, stored func() []*musterv1.StoredResource) (*so
 	v := resource.Validator{Plugins: plugins, Now: a.env.Now(), Masked: true}
 	var problems, invalid resource.Problems
 	readWhole := true
+	state, err := a.stateOf(args)
+	if err != nil {
+		return nil, err
+	}
+	declared := map[string]bool{} // by resolved path: whether the file has a section
 	for _, arg := range args {
 		names, err := a.expand(arg)
 		if err != nil {
@@ -63,6 +64,11 @@ func (a *app) read(args []string, stored func() []*musterv1.StoredResource) (*so
 		}
 		declares := false
 		for _, name := range names {
+			path := a.realPath(name)
+			if has, again := declared[path]; again {
+				declares = declares || has
+				continue
+			}
 			data, err := a.readInput(name)
 			if err != nil {
 				return nil, err
@@ -78,88 +84,30 @@ func (a *app) read(args []string, stored func() []*musterv1.StoredResource) (*so
 				// The server checks references: a file may refer to existing objects of the
 				// group.
 				invalid = append(invalid, v.File(file)...)
-				s.refuse(ps)
 				ps = append(ps, s.add(file)...)
 			}
 			problems = append(problems, ps...)
-			declares = declares || file == nil || !file.Blank
+			declared[path] = file == nil || !file.Blank
+			declares = declares || declared[path]
 		}
 		if !declares {
 			s.blank = append(s.blank, arg)
 		}
 	}
+	if now, err := a.stateOf(args); err != nil || now != state {
+		return nil, errFilesChanged
+	}
 	invalid = s.tolerate(invalid)
-	s.refuse(invalid)
+	unread, _ := problems.Warnings()
 	problems, s.warnings = inOrder(append(problems, invalid...)).Warnings()
 	if a.skipInvalid {
 		s.skipped = problems
-		return s, s.skip()
+		return s, s.checkUnread(unread)
 	}
 	if len(problems) > 0 {
 		return s, &invalidError{problems: inOrder(append(problems, s.further(problems, readWhole)...))}
 	}
 	return s, nil
-}
-
-// expand lists a directory's YAML and JSON files, sorted by path.
-func (a *app) expand(arg string) ([]string, error) {
-	if arg == "-" {
-		return []string{"-"}, nil
-	}
-	info, err := os.Stat(a.env.path(arg))
-	if err != nil {
-		return nil, fmt.Errorf("read files: %w", err)
-	}
-	if !info.IsDir() {
-		return []string{arg}, nil
-	}
-	var names []string
-	err = fs.WalkDir(os.DirFS(a.env.path(arg)), ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if strings.HasPrefix(d.Name(), ".") && path != "." {
-			if d.IsDir() {
-				return fs.SkipDir
-			}
-			return nil
-		}
-		switch filepath.Ext(path) {
-		case ".yaml", ".yml", ".json":
-			if !d.IsDir() {
-				names = append(names, filepath.Join(arg, filepath.FromSlash(path)))
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read files: %w", err)
-	}
-	if len(names) == 0 {
-		return nil, usagef("%s has no .yaml, .yml or .json file", arg)
-	}
-	slices.Sort(names)
-	return names, nil
-}
-
-func (a *app) readInput(name string) ([]byte, error) {
-	var r io.Reader = a.env.Stdin
-	if name != "-" {
-		f, err := os.Open(a.env.path(name))
-		if err != nil {
-			return nil, fmt.Errorf("read files: %w", err)
-		}
-		defer f.Close()
-		r = f
-	}
-	data, err := io.ReadAll(io.LimitReader(r, maxFile+1))
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
-	}
-	if len(data) > maxFile {
-		return nil, usagef("%s is larger than %d MiB", name, maxFile>>20)
-	}
-	return data, nil
 }
 
 // add adds a file's objects; one that another file declares too is a problem.

@@ -1,29 +1,36 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
+	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
-	// lookEvery is how often followed files are looked at.
+	// lookEvery is how often watched files are checked for changes.
 	lookEvery = time.Second / 2
-	// settled is how long files stand still when they are written, and settledToDelete how
-	// long before something that is missing in them is deleted: it may still come.
+	// settled is how long files must be unchanged before they are synced. settledToDelete applies
+	// if something is missing in them, because it may still be written.
 	settled, settledToDelete = time.Second, 5 * time.Second
+	// pollEvery is how often the group's revision is checked for changes by others.
+	pollEvery = 5 * time.Second
+	// compareEvery is how often the group is compared even at the same revision, which a restore
+	// can give a different content.
+	compareEvery = 5 * time.Minute
+	// The delay after a failure doubles from firstRetry to lastRetry.
+	firstRetry, lastRetry = time.Second, time.Minute
 )
 
 // errNotYet says that files may not be complete.
 var errNotYet = errors.New("not yet")
 
-// follow syncs whenever the files have changed, until ctx ends.
+// follow keeps the group equal to the files until ctx ends.
 func (s *syncing) follow(ctx context.Context) error {
 	if len(s.args) == 0 || slices.Contains(s.args, "-") {
 		return usagef("--watch needs at least one file or directory, and cannot watch stdin")
@@ -33,43 +40,63 @@ func (s *syncing) follow(ctx context.Context) error {
 	}
 	s.yes = s.yes || !s.env.StdinTTY
 	s.say("Watching %s.", strings.Join(s.args, ", "))
-	var seen, done, told string // states of the files, and the last failure
-	var since time.Time
-	needed := settled
-	texts := map[string][]byte{}
+	w := &watcher{app: s.app, args: s.args, group: s, repairs: !s.write.dryRun, texts: versions{}}
+	return w.run(ctx)
+}
+
+// currentRevision returns the group's current revision.
+func (s *syncing) currentRevision(ctx context.Context) (uint64, error) {
+	c, err := s.connect()
+	if err != nil {
+		return 0, err
+	}
+	defer c.close()
+	ctx, cancel := context.WithTimeout(ctx, pollEvery)
+	defer cancel()
+	return c.revisionOf(ctx)
+}
+
+// watchedGroup is what a watcher needs of the servers.
+type watchedGroup interface {
+	readForGroup(ctx context.Context, args []string) (*source, error)
+	currentRevision(context.Context) (uint64, error)
+	sync(context.Context, *source, attempt) (revision uint64, err error)
+}
+
+// watcher decides when to sync: after the files or the group have changed, and after a failure.
+type watcher struct {
+	app     *app
+	args    []string
+	group   watchedGroup
+	repairs bool // whether a successful sync is repeated when the group changes
+
+	state string    // of the files
+	since time.Time // when they reached it
+	texts versions
+	// synced is set once the group has matched the files in this state.
+	synced bool
+
+	due      time.Time // of the next sync
+	polled   time.Time
+	revision uint64        // the last one seen
+	backoff  time.Duration // 0 unless the last sync failed
+	reported string        // the last failure, which is not printed again
+}
+
+// run returns nil when ctx ends, or an error that a retry cannot fix.
+func (w *watcher) run(ctx context.Context) error {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	for {
-		state, err := s.stateOf(s.args)
-		if err != nil {
-			err = usagef("%v; nothing was changed", err)
-			state = err.Error()
-		}
-		if state != seen {
-			seen, since, needed = state, time.Now(), settled
-		}
-		if still := time.Since(since); still >= needed && state != done {
-			if err == nil {
-				texts, err = s.syncFolder(ctx, texts, state, still)
-			}
+		w.look()
+		w.poll(ctx)
+		if !time.Now().Before(w.due) && (w.repairs || !w.synced) {
+			err := w.sync(ctx)
 			if ctx.Err() != nil {
 				return nil
 			}
-			code, _ := classify(err)
-			switch {
-			case err == nil:
-				done, told = state, ""
-				s.yes = true
-			case errors.Is(err, errNotYet):
-				needed = settledToDelete
-			case code == exitDenied || code == exitNotFound:
+			if err := w.schedule(ctx, err); err != nil {
 				return err
-			case code == exitInvalid:
-				s.report(ctx, err)
-				done, told = state, ""
-			case message(err) != told: // it is tried again
-				s.report(ctx, err)
-				told = message(err)
 			}
 		}
 		select {
@@ -80,60 +107,85 @@ func (s *syncing) follow(ctx context.Context) error {
 	}
 }
 
-// syncFolder syncs files that are in a state since some time. before are their texts when
-// they were last synced, and it returns the new ones.
-func (s *syncing) syncFolder(ctx context.Context, before map[string][]byte, state string, still time.Duration) (map[string][]byte, error) {
-	src, err := s.readForGroup(ctx, s.args)
-	if src != nil {
-		for name, text := range src.texts {
-			if isCutOff(before[name], text) {
-				return before, usagef("%s is empty or truncated; nothing was changed", name)
-			}
-		}
-	}
+// look reports whether the files have changed, and if so starts to wait for them to settle.
+func (w *watcher) look() bool {
+	state, err := w.app.stateOf(w.args)
 	if err != nil {
-		return before, err
+		state = err.Error()
 	}
-	if now, err := s.stateOf(s.args); err != nil || now != state {
-		return before, errNotYet // they changed while they were read
+	if state == w.state && !w.since.IsZero() {
+		return false
 	}
-	err = s.sync(ctx, src, func(deletions int) error {
-		if deletions > 0 && still < settledToDelete {
-			return errNotYet
-		}
-		return nil
-	})
-	if err != nil {
-		return before, err
-	}
-	return src.texts, nil
+	now := time.Now()
+	w.state, w.since, w.due, w.polled = state, now, now.Add(settled), now
+	w.synced, w.backoff, w.reported = false, 0, ""
+	return true
 }
 
-// isCutOff says whether a text is empty, or the beginning of the one before up to the middle
-// of a line.
-func isCutOff(before, text []byte) bool {
-	return len(bytes.TrimSpace(text)) == 0 || len(text) < len(before) && bytes.HasPrefix(before, text) && !bytes.HasSuffix(text, []byte("\n"))
+// poll makes a sync due if the group has changed: that may be drift, or the arrival of an object that
+// the files need.
+func (w *watcher) poll(ctx context.Context) {
+	if time.Since(w.polled) < pollEvery {
+		return
+	}
+	revision, err := w.group.currentRevision(ctx)
+	w.polled = time.Now()
+	switch {
+	case err == nil && revision != w.revision:
+		w.revision, w.due = revision, w.polled
+	case err != nil && w.backoff == 0:
+		w.due = w.polled // the sync reports the failure
+	}
 }
 
-// stateOf describes files: it changes when one is written, or when a link leads elsewhere.
-func (a *app) stateOf(args []string) (string, error) {
-	var b strings.Builder
-	for _, arg := range args {
-		names, err := a.expand(arg)
-		if err != nil {
-			return "", err
-		}
-		for _, name := range names {
-			file, err := filepath.EvalSymlinks(a.env.path(name))
-			if err != nil {
-				return "", fmt.Errorf("read files: %w", err)
-			}
-			info, err := os.Stat(file)
-			if err != nil {
-				return "", fmt.Errorf("read files: %w", err)
-			}
-			fmt.Fprintln(&b, name, file, info.Size(), info.ModTime().UnixNano())
-		}
+func (w *watcher) sync(ctx context.Context) error {
+	src, err := w.group.readForGroup(ctx, w.args)
+	if w.look() || errors.Is(err, errFilesChanged) {
+		return errFilesChanged
 	}
-	return b.String(), nil
+	if src == nil {
+		return usagef("%v; nothing was changed", err)
+	}
+	mayDelete := time.Since(w.since) >= settledToDelete
+	switch shortened, truncated := w.texts.check(src.texts); {
+	case truncated != nil:
+		return truncated
+	case err != nil:
+		return err
+	case shortened && !mayDelete:
+		return errNotYet
+	}
+	maps.Copy(w.texts, src.texts)
+	revision, err := w.group.sync(ctx, src, attempt{mayDelete: mayDelete, repair: w.synced && w.backoff == 0})
+	if err == nil {
+		w.revision, w.texts = revision, src.texts
+	}
+	return err
+}
+
+// schedule sets the time of the next sync by the result of the last one, and returns a final error.
+func (w *watcher) schedule(ctx context.Context, err error) error {
+	code, _ := classify(err)
+	trimmed := status.Code(err) == codes.OutOfRange // other writers pushed the compared revision out of the history
+	switch {
+	case err == nil:
+		w.synced, w.backoff, w.reported, w.due = true, 0, "", time.Now().Add(compareEvery)
+	case errors.Is(err, errFilesChanged):
+		w.due = time.Now().Add(settled)
+	case errors.Is(err, errNotYet):
+		w.due = w.since.Add(settledToDelete)
+	case code == exitDenied || code == exitNotFound && !trimmed || errors.As(err, &declinedError{}):
+		return err
+	default:
+		text := message(err)
+		if invalid := (*invalidError)(nil); errors.As(err, &invalid) {
+			text = invalid.problems.Error()
+		}
+		if text != w.reported {
+			w.app.report(ctx, err)
+		}
+		w.reported, w.backoff = text, min(max(2*w.backoff, firstRetry), lastRetry)
+		w.due = time.Now().Add(w.backoff)
+	}
+	return nil
 }

@@ -5,15 +5,20 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/nodelabel"
+	"github.com/musterhq/muster/wire"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 )
 
 func (a *app) gatewayCommand() *cobra.Command {
 	var cfg gateway.Config
 	var f planeFlags
+	var labels map[string]string
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Run the embedded gateway as a data plane of a group",
@@ -30,14 +35,20 @@ no server is reachable. It writes the access log to stdout.`,
 	fl.StringVar(&cfg.HTTPAddr, "http-addr", ":9080", "HTTP listen address; empty disables it")
 	fl.StringVar(&cfg.HTTPSAddr, "https-addr", ":9443", "HTTPS listen address; empty disables it")
 	fl.StringVar(&cfg.StatusAddr, "status-addr", "127.0.0.1:7085", "listen address for /status; empty disables it")
+	fl.DurationVar(&cfg.ShutdownDelay, "shutdown-delay", 0, "how long the gateway keeps accepting connections after SIGTERM while readiness fails")
+	fl.DurationVar(&cfg.DrainTimeout, "drain-time", 10*time.Second, "how long open requests may continue at shutdown or after their listener is removed")
 	fl.StringVar(&cfg.CacheDir, "cache-dir", "", "directory for the last good configuration; empty disables the cache")
 	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
 	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the active configuration to the fallback store, as a backup gateway")
+	labelFlag(fl, &labels)
 	f.add(a, cmd, "gateway", "--cache-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !cmd.Flags().Changed("servers") && a.joinToken(f.joinToken) != "" {
-			cfg.Servers = nil // the token names them
+		if err := checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout); err != nil {
+			return err
+		}
+		if !cmd.Flags().Changed("servers") && a.joins(f.joining(cfg.CacheDir)) {
+			cfg.Servers = nil // the token names them, or they are stored with the certificate
 		}
 		p, err := a.planeSettings(cmd, &f, "gateway", cfg.Servers, cfg.CacheDir, cfg.WriteFallbackStore)
 		if err != nil {
@@ -47,8 +58,14 @@ no server is reachable. It writes the access log to stdout.`,
 			return usagef("--fallback-store-write needs --fallback-store")
 		}
 		cfg.Servers = p.servers
+		if p.keeper != nil {
+			cfg.CurrentServers, cfg.DialOptions = p.keeper.Servers, []grpc.DialOption{p.keeper.DialOption()}
+		}
 		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, readBuildVersion().Version, p.log
 		cfg.AccessLog = a.env.Stdout
+		if len(labels) > 0 {
+			cfg.Metadata = map[string]any{wire.MetadataLabels: nodelabel.Metadata(labels)}
+		}
 		cfg.RenewTLS, cfg.Insecure, cfg.CacheKey, cfg.FallbackStore = p.tls, p.insecure, p.cacheKey, p.store
 		if cfg.CacheDir != "" {
 			cfg.CacheDir = a.env.path(cfg.CacheDir)

@@ -169,7 +169,7 @@ func resourceSummary(r *musterv1.Resource) string {
 		if sr.GetListenerId() != "" {
 			where = "on " + sr.GetListenerId()
 		}
-		add(where, sr.GetSni(), upstreamSummary(sr.GetUpstream(), ""))
+		add(where, sr.GetSni(), upstreamSummary(sr.GetUpstream(), sr.GetUpstreamId()))
 	case r.GetListener() != nil:
 		l := r.GetListener()
 		add(cmp.Or(l.GetProtocol(), "http"), net.JoinHostPort(l.GetAddress(), fmt.Sprint(l.GetPort())))

@@ -35,9 +35,9 @@ func (a *app) groupCommand() *cobra.Command {
 
 // groupFields are the flags that describe a group.
 type groupFields struct {
-	name, description, imageTag string
-	labels                      []string
-	historyLimit, level         uint32
+	name, description, imageTag, rollout string
+	labels                               []string
+	historyLimit, level, minDataPlanes   uint32
 }
 
 func (f *groupFields) add(cmd *cobra.Command) {
@@ -47,6 +47,8 @@ func (f *groupFields) add(cmd *cobra.Command) {
 	fl.StringSliceVarP(&f.labels, "label", "l", nil, "label key=value; may be repeated")
 	fl.StringVar(&f.imageTag, "image-tag", "", "data-plane version that the group should run")
 	fl.Uint32Var(&f.historyLimit, "history-limit", 0, "number of revisions retained for diff and rollback (default 200)")
+	fl.Uint32Var(&f.minDataPlanes, "min-data-planes", 0, "data planes that must be connected for --wait, wait and dp status --exit-code to succeed")
+	fl.StringVar(&f.rollout, "rollout", "", `plan that stages changes by default, such as 5%:2m,100%; "" removes it`)
 	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see docs/upgrade.md)")
 }
 
@@ -96,10 +98,20 @@ func (a *app) groupCreateCommand() *cobra.Command {
 				return err
 			}
 		}
+		if f.minDataPlanes != 0 {
+			if err := c.requireServer(cmd.Context(), level.Newest, "--min-data-planes"); err != nil {
+				return err
+			}
+		}
+		if f.rollout != "" {
+			if err := c.requireServer(cmd.Context(), level.Newest, "--rollout"); err != nil {
+				return err
+			}
+		}
 		resp, err := c.CreateGroup(cmd.Context(), &musterv1.CreateGroupRequest{
 			Group: &musterv1.Group{
 				Id: args[0], Name: f.name, Description: f.description, Labels: labels, Type: typ,
-				ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, Level: f.level,
+				ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
 			},
 			RequestId: requestID(),
 		})
@@ -148,6 +160,12 @@ func (a *app) groupGetCommand() *cobra.Command {
 			if g.GetManagedBy() != "" {
 				t.row("managed by", g.GetManagedBy())
 			}
+			if n := g.GetMinDataPlanes(); n > 0 {
+				t.row("requires", plural(int(n), "data plane"))
+			}
+			if g.GetRollout() != "" {
+				t.row("rollout plan", g.GetRollout())
+			}
 			t.row("level", level.OrOldest(g.GetLevel()).String())
 			t.row("revision", rev(g.GetRevision()))
 			t.row("resources", strconv.FormatUint(g.GetResources(), 10))
@@ -172,8 +190,12 @@ func (a *app) groupListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if len(resp.GetGroups()) == 0 {
+		switch {
+		case len(resp.GetGroups()) > 0:
+		case c.mayCreateGroups(cmd.Context()):
 			a.say("There is no group yet.\nTry: muster group create default")
+		default:
+			a.say("There is no group that you have access to.")
 		}
 		return a.print(messages(resp.GetGroups()), func(t *table) {
 			t.header("ID", "NAME", "TYPE", "REVISION", "RESOURCES", "DATA PLANES", "LABELS", "UPDATED")
@@ -201,6 +223,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		Short: "Change a group's description, labels or limits; other fields are unchanged",
 		Example: `  muster group update edge --description "Edge, all regions"
   muster group update edge --image-tag 1.40.0 --label env=prod
+  muster group update edge --min-data-planes 3
   muster group update edge --level 3`,
 		Args:              exactArgs("GROUP"),
 		ValidArgsFunction: a.completeGroups,
@@ -217,14 +240,14 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		var mask []string
 		for _, m := range []struct{ flag, field string }{
 			{"name", "name"}, {"description", "description"}, {"label", "labels"}, {"image-tag", "image_tag"}, {"history-limit", "history_limit"},
-			{"managed-by", "managed_by"}, {"level", "level"},
+			{"managed-by", "managed_by"}, {"level", "level"}, {"min-data-planes", "min_data_planes"}, {"rollout", "rollout"},
 		} {
 			if cmd.Flags().Changed(m.flag) {
 				mask = append(mask, m.field)
 			}
 		}
 		if len(mask) == 0 {
-			return &usageError{err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level"), try: cmd.CommandPath() + " --help"}
+			return &usageError{err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level, --min-data-planes, --rollout"), try: cmd.CommandPath() + " --help"}
 		}
 		c, err := a.connect()
 		if err != nil {
@@ -239,7 +262,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		resp, err := c.UpdateGroup(cmd.Context(), &musterv1.UpdateGroupRequest{
 			Group: &musterv1.Group{
 				Id: got.GetGroup().GetId(), Name: f.name, Description: f.description, Labels: labels,
-				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy, Level: f.level,
+				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
 			},
 			UpdateMask: mask,
 			RequestId:  requestID(),
@@ -250,6 +273,12 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		}
 		if cmd.Flags().Changed("level") {
 			err = c.orOlderServer(cmd.Context(), err, level.Newest, "--level")
+		}
+		if cmd.Flags().Changed("min-data-planes") {
+			err = c.orOlderServer(cmd.Context(), err, level.Newest, "--min-data-planes")
+		}
+		if cmd.Flags().Changed("rollout") {
+			err = c.orOlderServer(cmd.Context(), err, level.Newest, "--rollout")
 		}
 		if cmd.Flags().Changed("managed-by") {
 			err = c.orOlderServer(cmd.Context(), err, level.Oldest, "--managed-by")
@@ -270,10 +299,11 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 // warnOfSelectors names the relays that changed labels may affect: only a relay knows its selector.
 func (c *client) warnOfSelectors(ctx context.Context, group string) {
 	resp, err := c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: group})
-	if err != nil || len(resp.GetRelays()) == 0 {
+	relays := slices.DeleteFunc(resp.GetRelays(), (*musterv1.Relay).GetAgent)
+	if err != nil || len(relays) == 0 {
 		return
 	}
-	ids := each(resp.GetRelays(), (*musterv1.Relay).GetId)
+	ids := each(relays, (*musterv1.Relay).GetId)
 	c.app.say("Served by %s. A relay whose --selector no longer matches the labels drops the group when it restarts.", strings.Join(ids, ", "))
 }
 

@@ -31,20 +31,35 @@ func (a *app) historyCommand() *cobra.Command {
 			return c.noGroup(err)
 		}
 		return a.print(messages(resp.GetRevisions()), func(t *table) {
+			named := c.rolloutNamer(cmd.Context())
 			t.header("REVISION", "WHEN", "AUTHOR", "CHANGES", "MESSAGE")
 			for _, r := range resp.GetRevisions() {
 				msg := r.GetMessage()
 				if r.GetRollbackTo() != 0 {
 					msg = fmt.Sprintf("(rollback to %s) %s", rev(r.GetRollbackTo()), msg)
 				}
+				if r.GetRollout() != nil {
+					msg = fmt.Sprintf("(%s) %s", rolloutEvent(r.GetRollout()), named(r.GetRollout().GetRollout(), msg))
+				}
 				t.row(rev(r.GetRevision()), a.ago(r.GetCommittedAt()), orDash(r.GetAuthor()), summary(r.GetChanges()), msg)
 			}
 			if n := len(resp.GetRevisions()); n > 0 && n != int(limit) && resp.GetRevisions()[n-1].GetRevision() > 1 {
 				a.say("Revisions before %s are no longer retained; see --history-limit of muster group update.", rev(resp.GetRevisions()[n-1].GetRevision()))
 			}
+			if n := missingBetween(resp.GetRevisions()); n > 0 {
+				a.say("%s in between no longer retained: a full history drops bursts and endpoint changes first.", plural(n, "revision"))
+			}
 		})
 	})
 	return cmd
+}
+
+// missingBetween returns how many revisions a list, newest first, lacks between its first and last.
+func missingBetween(revisions []*musterv1.Revision) int {
+	if len(revisions) == 0 {
+		return 0
+	}
+	return int(revisions[0].GetRevision()-revisions[len(revisions)-1].GetRevision()) + 1 - len(revisions)
 }
 
 // completeRevisions completes the latest revisions, with a summary of each.

@@ -12,9 +12,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
+
+	"github.com/musterhq/muster/internal/ingressflags"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// IngressConfig is what `muster ingress` starts the controller with. Its flags describe the fields.
+// IngressConfig is what `muster ingress` passes to Env.Ingress. Its flags describe the fields.
 type IngressConfig struct {
 	Admin      grpc.ClientConnInterface
 	Logger     *slog.Logger
@@ -24,10 +27,14 @@ type IngressConfig struct {
 	Service    string
 	Workloads  []string
 	StatusAddr string
+
+	DefaultCertificate string
+	// TrustedProxies and ProxyProtocol are nil unless their flags are given.
+	TrustedProxies *musterv1.TrustedProxies
+	ProxyProtocol  *bool
 }
 
 func (a *app) ingressCommand() *cobra.Command {
-	var cfg IngressConfig
 	cmd := &cobra.Command{
 		Use:   "ingress",
 		Short: "Run the Kubernetes controller: sync a group from Gateways, routes and Ingresses",
@@ -41,18 +48,11 @@ or in PATH.`,
 		Example: "  muster ingress -g edge --namespace muster --service envoy --workload deployment/envoy",
 		Args:    noArgs,
 	}
-	fl := cmd.Flags()
-	fl.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "kubeconfig file (default: as for kubectl, else the pod's service account)")
-	fl.StringVar(&cfg.Namespace, "namespace", "", "namespace of the data planes and of the Lease (default: the pod's, or the kubeconfig's)")
-	fl.StringVar(&cfg.Service, "service", "", "Service of the data planes: the address of Ingresses, and the template for each Gateway's Service")
-	fl.StringSliceVar(&cfg.Workloads, "workload", nil, "deployment/NAME or daemonset/NAME whose container envoy gets the group's image tag; may be repeated")
-	fl.StringVar(&cfg.StatusAddr, "status-addr", "", "listen address for /healthz and /readyz; empty disables it")
-	level := fl.String("log-level", "info", "debug, info, warn or error")
-	format := fl.String("log-format", "text", "text or json")
+	f := ingressflags.Add(cmd.Flags())
 	a.groupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if cfg.Service == "" {
-			return &usageError{err: fmt.Errorf("--service is missing"), try: cmd.CommandPath() + " --help"}
+		if err := f.Check(); err != nil {
+			return &usageError{err: err, try: cmd.CommandPath() + " --help"}
 		}
 		if a.env.Ingress == nil {
 			return execIngress(cmd.Flags())
@@ -62,11 +62,14 @@ or in PATH.`,
 			return err
 		}
 		defer c.close()
-		if cfg.Logger, err = a.newLogger(*level, *format); err != nil {
+		logger, err := a.newLogger(f.LogLevel, f.LogFormat)
+		if err != nil {
 			return err
 		}
-		cfg.Admin, cfg.Group = c.servers, c.group
-		return a.env.Ingress(cmd.Context(), cfg)
+		return a.env.Ingress(cmd.Context(), IngressConfig{
+			Admin: c.servers, Logger: logger, Group: c.group, Kubeconfig: f.Kubeconfig, Namespace: f.Namespace, Service: f.Service, Workloads: f.Workloads,
+			StatusAddr: f.StatusAddr, DefaultCertificate: f.DefaultCertificate, TrustedProxies: f.TrustedProxies, ProxyProtocol: f.ProxyProtocol,
+		})
 	}
 	return cmd
 }

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"path/filepath"
 	"strings"
 
@@ -24,26 +23,39 @@ func (a *app) joinToken(given string) string { return cmp.Or(given, a.env.getenv
 // spiffeHelp describes the setting spiffe_socket.
 const spiffeHelp = "socket of a SPIRE agent's Workload API, which issues and renews the certificate"
 
-// joined returns the keeper of a process's certificate, below dir, if the process has a join token or
-// the socket of a workload API; else nil.
-func (a *app) joined(ctx context.Context, token, socket, dir string, cfg join.KeeperConfig) (*join.Keeper, error) {
-	cfg.Token, cfg.Dir = a.joinToken(token), filepath.Join(a.env.path(dir), "tls")
+// hasJoined reports whether a process has stored a certificate from a join token below dir.
+func (a *app) hasJoined(dir string) bool {
+	return dir != "" && join.Joined(a.joinDir(dir))
+}
+
+func (a *app) joinDir(dir string) string { return filepath.Join(a.env.path(dir), "tls") }
+
+// keeperConfig adds to cfg where a process gets its certificate, and where below dir it stores it.
+func (a *app) keeperConfig(token, socket, dir string, cfg join.KeeperConfig) (join.KeeperConfig, error) {
+	cfg.Token, cfg.Dir = a.joinToken(token), a.joinDir(dir)
 	switch {
-	case cfg.Token == "" && socket == "":
-		return nil, nil
 	case cfg.Token != "" && socket != "":
-		return nil, usagef("both a join token and --spiffe-socket are set: use only one")
+		return cfg, usagef("both a join token and --spiffe-socket are set: use only one")
 	case dir == "":
-		return nil, usagef("a join token or --spiffe-socket needs a directory to store the certificate in")
+		return cfg, usagef("a join token or --spiffe-socket needs a directory to store the certificate in")
 	case socket != "":
 		path, err := filepath.Abs(a.env.path(strings.TrimPrefix(socket, "unix:")))
 		if err == nil {
 			cfg.Source, err = spire.Source("unix://" + path)
 		}
 		if err != nil {
-			return nil, usagef("--spiffe-socket: %s", err)
+			return cfg, usagef("--spiffe-socket: %s", err)
 		}
 		cfg.Dir = filepath.Join(a.env.path(dir), "spiffe") // a server takes what is in tls for its own authority's
+	}
+	return cfg, nil
+}
+
+// validKeeper returns a keeper with a valid certificate, for a command that is of no use without one.
+func (a *app) validKeeper(ctx context.Context, token, socket, dir string, cfg join.KeeperConfig) (*join.Keeper, error) {
+	cfg, err := a.keeperConfig(token, socket, dir, cfg)
+	if err != nil {
+		return nil, err
 	}
 	k, err := join.NewKeeper(ctx, cfg)
 	if err != nil {
@@ -52,13 +64,65 @@ func (a *app) joined(ctx context.Context, token, socket, dir string, cfg join.Ke
 	return k, nil
 }
 
+// joining says how an agent, gateway or relay may get its certificate.
+type joining struct {
+	token, socket, dir string
+	// files: certificate files are configured, which take precedence over a stored certificate.
+	files bool
+	// canServe: the process has something to serve before it has a certificate.
+	canServe bool
+}
+
+// joins reports whether a process has a join token, or had one before.
+func (a *app) joins(j joining) bool {
+	return a.joinToken(j.token) != "" || j.socket == "" && !j.files && a.hasJoined(j.dir)
+}
+
+// joined returns the keeper of a process that joins or has a workload API; else nil. An expired certificate
+// does not delay the start. Without any, it waits for one unless the process can serve.
+func (a *app) joined(ctx context.Context, j joining, cfg join.KeeperConfig) (*join.Keeper, error) {
+	if !a.joins(j) && j.socket == "" {
+		return nil, nil
+	}
+	cfg, err := a.keeperConfig(j.token, j.socket, j.dir, cfg)
+	if err != nil {
+		return nil, err
+	}
+	k, err := join.OpenKeeper(cfg)
+	switch {
+	case err != nil:
+	case k.CheckServers() != nil:
+		if err = k.CheckServers(); j.canServe || cfg.Role == musterv1.JoinRole_JOIN_ROLE_RELAY && k.Identity() != nil {
+			cfg.Logger.Error("serving the stored configuration; no changes will arrive", "error", err)
+			return k, nil
+		}
+	case k.Identity() != nil || j.canServe:
+		k.Try(ctx)
+	default:
+		err = k.Await(ctx)
+	}
+	if err != nil {
+		return nil, &failure{err: err, code: exitUnavailable}
+	}
+	return k, nil
+}
+
+// upstreamOf returns the addresses that a process with a keeper starts with. Data planes and relays need
+// at least one, so a keeper that has none gives an address on which nothing can listen.
+func upstreamOf(k *join.Keeper) []string {
+	if k.CheckServers() != nil {
+		return []string{"127.0.0.1:0"}
+	}
+	return k.Servers()
+}
+
 // serverSVID gives the ports of a server that have no files the certificate of a workload API. The keeper
 // is nil without a socket.
 func (a *app) serverSVID(ctx context.Context, socket string, cfg *server.Config) (*join.Keeper, error) {
 	if socket == "" {
 		return nil, nil
 	}
-	k, err := a.joined(ctx, cfg.JoinToken, socket, cfg.DataDir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: cfg.ServerID, Logger: cfg.Logger})
+	k, err := a.validKeeper(ctx, cfg.JoinToken, socket, cfg.DataDir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: cfg.ServerID, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
 	}
@@ -70,15 +134,18 @@ func (a *app) serverSVID(ctx context.Context, socket string, cfg *server.Config)
 	return k, nil
 }
 
-// renewing runs a process and meanwhile renews its certificate, if k is not nil.
+// renewing runs a process and meanwhile renews its certificate, if k is not nil. A failure of k ends it.
 func renewing(ctx context.Context, k *join.Keeper, run func(context.Context) error) error {
 	if k == nil {
 		return run(ctx)
 	}
-	renewal, stop := context.WithCancel(ctx)
+	ctx, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	go func() { ended <- k.Run(renewal) }()
+	go func() {
+		ended <- k.Run(ctx)
+		stop()
+	}()
 	err := run(ctx)
 	stop()
-	return errors.Join(err, <-ended)
+	return cmp.Or(<-ended, err)
 }

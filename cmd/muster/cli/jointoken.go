@@ -62,7 +62,7 @@ func (a *app) joinTokenCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create a join token and print it once",
-		Long: `Create a join token and print it once. It contains the server addresses from --addr or
+		Long: `Create a join token and print it once. It contains the addresses of all servers, or those of
 --xds-address. Anyone with a data plane or relay token can read the group's configuration,
 including certificates and keys; a server token gives access to all groups.`,
 		Example: `  muster join-token create --for data-plane -g edge
@@ -74,7 +74,7 @@ including certificates and keys; a server token gives access to all groups.`,
 	fl.StringVar(&role, "for", "", "data-plane, relay or server (required)")
 	fl.DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid")
 	fl.Uint32Var(&uses, "uses", 0, "how many processes may join with it; 0 is unlimited")
-	fl.StringSliceVar(&servers, "xds-address", nil, "host:port of the servers' xDS ports, separated by commas (default: from --addr)")
+	fl.StringSliceVar(&servers, "xds-address", nil, "host:port of the xDS ports of servers, relays or load balancers, separated by commas (default: those of --addr and of all servers)")
 	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"data-plane", "relay", "server"}, cobra.ShellCompDirectiveNoFileComp))
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
@@ -95,7 +95,7 @@ including certificates and keys; a server token gives access to all groups.`,
 			return err
 		}
 		if req.Servers = servers; len(servers) == 0 {
-			if req.Servers, err = a.xdsAddresses(cmd.Context(), t, true, nil); err != nil {
+			if req.Servers, err = a.clusterXDSAddresses(cmd.Context(), t); err != nil {
 				return err
 			}
 		}

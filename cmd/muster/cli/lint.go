@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -22,7 +24,9 @@ func (a *app) lintCommand() *cobra.Command {
 invalid certificates, settings that no data plane supports, conflicts between objects. It
 lists every problem with its location and exits with 2 if there is one. An expired
 certificate is only a warning, as the group may already have it. References to objects that
-are not in the files are not checked, as the group may have these objects.`,
+are not in the files are not checked, as the group may have these objects.
+
+It warns when two routes match the same requests with the same conditions and priority.`,
 		Example: `  muster lint shop.yaml
   muster lint config/ -o json`,
 		Args: cobra.ArbitraryArgs,
@@ -39,10 +43,12 @@ are not in the files are not checked, as the group may have these objects.`,
 			problems = inv.problems
 		case err == nil:
 			problems, err = src.trial()
+			src.warnings = inOrder(append(src.warnings, src.compilerWarnings...))
 		}
 		if err != nil && inv == nil {
 			return err
 		}
+		src.warnings = inOrder(append(src.warnings, src.overlaps(src.resources, func(resource.Key) bool { return true })...))
 		a.printProblems(a.env.Stderr, src.warnings)
 		err = a.print(problemsJSON(inOrder(append(slices.Clone(problems), src.warnings...))), func(t *table) {
 			if len(problems) > 0 {
@@ -78,14 +84,17 @@ func (s *source) trial() (resource.Problems, error) {
 	keepWhole(whole)
 
 	const id = "files"
-	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id}}})
+	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: uint32(level.Newest)}}})
 	if result.Err != nil {
 		return nil, fmt.Errorf("lint: %w", result.Err)
 	}
-	commit := &musterv1.CommitCommand{Group: id}
+	commit := &musterv1.CommitCommand{Group: id, Secrets: map[string]string{}}
 	for _, key := range keys {
 		if r := whole[key]; r != nil {
 			commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+			if at := openid.DocumentURL(r); at != "" { // the servers may be able to read it
+				commit.Secrets[at] = openid.Placeholder
+			}
 		}
 	}
 	var refused resource.Problems
@@ -95,7 +104,11 @@ func (s *source) trial() (resource.Problems, error) {
 		return nil, fmt.Errorf("lint: %w", result.Err)
 	}
 	group, _ := st.Group(id)
-	_, _, refused = compile.Full(group.View())
+	compiled, _, refused := compile.Full(group.View())
+	s.compilerWarnings = nil
+	for _, w := range compiled.Warnings() {
+		s.compilerWarnings = append(s.compilerWarnings, at(w, s.places[w.Object], w.Object))
+	}
 	problems = append(problems, refused...)
 	var placed resource.Problems
 	for _, p := range problems {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"time"
 
@@ -43,7 +42,7 @@ can read.`,
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), loginTimeout)
 		defer cancel()
-		c.servers.target.anonymous = true // an earlier sign-in may have ended
+		c.target.anonymous = true // an earlier sign-in may have ended
 		provider, err := c.access.GetIdentityProvider(ctx, &musterv1.GetIdentityProviderRequest{})
 		if err != nil {
 			return err
@@ -62,19 +61,20 @@ can read.`,
 		if err != nil {
 			return loginFailure(what, err)
 		}
-		c.servers.target.apiKey = session.IDToken
+		hasKey := c.target.APIKey != ""
+		c.target.APIKey = session.IDToken
 		who, err := c.access.SignIn(ctx, &musterv1.SignInRequest{})
 		if err != nil {
 			return err
 		}
-		if _, err := file.Replace(c.target.urls(), session); err != nil {
+		if _, err := file.Replace(c.target.Addresses.URLs(), session); err != nil {
 			return err
 		}
 		a.say("Signed in as %s: %s.", shown(who.GetName()), shown(auth.Describe(who.GetGrants()...)))
 		if session.RefreshToken == "" {
 			a.say("The login expires in %s: the provider issued no refresh token.", shortDuration(session.Expires.Sub(a.env.Now())))
 		}
-		if c.target.apiKey != "" {
+		if hasKey {
 			a.say("An API key is also set. It takes precedence over the login.")
 		}
 		return nil
@@ -93,7 +93,7 @@ func (a *app) logoutCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			sessions, err := file.Replace(c.target.urls(), nil)
+			sessions, err := file.Replace(c.target.Addresses.URLs(), nil)
 			if err != nil {
 				return err
 			}
@@ -113,25 +113,23 @@ func (a *app) logoutCommand() *cobra.Command {
 }
 
 func (a *app) logins() (login.File, error) {
-	contexts, err := a.contextsPath()
-	return login.File(filepath.Join(filepath.Dir(contexts), "logins.json")), err
+	path, err := a.env.profile().LoginsFile()
+	return login.File(path), err
 }
 
-// urls have the scheme, so that a token for a server with TLS is never sent without.
-func (t target) urls() []string {
-	return each(t.endpoints, func(ep endpoint) string { return "http" + mark(ep.tls, "s") + "://" + ep.hostport })
-}
-
-// withCaller adds the API key to a call, or else the ID token of a sign-in. It is asked for each
-// call, as a command may run longer than a token lasts.
-func (s *servers) withCaller(ctx context.Context) (context.Context, error) {
-	secret := s.target.apiKey
-	if file, err := s.app.logins(); secret == "" && !s.target.anonymous && err == nil {
-		if secret, err = file.Token(ctx, s.target.urls(), s.app.env.Now()); err != nil {
-			return ctx, loginFailure("refresh your login", err)
+// secret returns the API key, or else the ID token of a sign-in. It is asked for each call, as a command
+// may run longer than a token lasts. The URLs have the scheme, so that a token for a server with TLS is
+// never sent without.
+func (c *client) secret(ctx context.Context) (string, error) {
+	file, err := c.app.logins()
+	if c.target.APIKey == "" && !c.target.anonymous && err == nil {
+		token, err := file.Token(ctx, c.target.Addresses.URLs(), c.app.env.Now())
+		if err != nil {
+			return "", loginFailure("refresh your login", err)
 		}
+		return token, nil
 	}
-	return withKey(ctx, secret), nil
+	return c.target.APIKey, nil
 }
 
 func loginFailure(what string, err error) error {

@@ -115,7 +115,7 @@ func (c *client) refused(ctx context.Context, dps []*musterv1.DataPlane) names {
 
 // find returns an object by its id or its name.
 func (c *client) find(ctx context.Context, key resource.Key, revision uint64, reveal bool) (*musterv1.StoredResource, error) {
-	resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision, RevealSecrets: reveal})
+	resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision, RevealSecrets: reveal, Stale: c.stale})
 	if status.Code(err) != codes.NotFound {
 		return resp.GetResource(), err
 	}

@@ -12,7 +12,7 @@ import (
 // TestPages_AreCurrent compares the generated pages of docs/ with the program's own
 // descriptions. -rewrite writes them.
 func TestPages_AreCurrent(t *testing.T) {
-	for name, want := range map[string]string{"cli.md": cliPage(), "objects.md": objectsPage(), "plugins.md": pluginsPage(), "settings.md": settingsPage()} {
+	for name, want := range map[string]string{"cli.md": cliPage(), "objects.md": objectsPage(), "plugins.md": pluginsPage(), "settings.md": settingsPage(), "variables.md": variablesPage()} {
 		file := "../../../docs/" + name
 		if *rewrite {
 			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
@@ -106,5 +106,7 @@ The settings of a group, such as the proxies in front of its gateways, are an [o
 			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.key, value, strings.ReplaceAll(s.help, "|", "\\|"))
 		}
 	}
+	b.WriteString("\n## muster agent\n\nAn [agent](agent.md) is configured by flags. It reads no file of settings, and only the environment variables that are named here.\n")
+	writeFlagTable(&b, (&app{env: Env{LookupEnv: func(string) (string, bool) { return "", false }}}).agentCommand().LocalFlags())
 	return b.String()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/relay"
 	"github.com/spf13/cobra"
 )
 
@@ -64,28 +65,57 @@ func (a *app) planeSettings(cmd *cobra.Command, f *planeFlags, kind string, serv
 	if p.nodeID, err = nodeID(f.nodeID, kind, 0); err != nil {
 		return p, err
 	}
-	p.keeper, err = a.joined(cmd.Context(), f.joinToken, f.spiffeSocket, dir, join.KeeperConfig{
-		Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: p.nodeID, Servers: servers, Logger: p.log,
-	})
-	switch {
-	case err != nil:
-		return p, err
-	case p.keeper != nil:
-		p.tls, p.servers = p.keeper.TLS, p.keeper.Servers()
-		if p.group = p.keeper.Identity().Subject().Group; cmd.Flags().Changed("group") && t.group != p.group {
-			return p, usagef("the certificate in %s is for group %s, not for %s", dir, p.group, t.group)
-		}
-	default:
-		if p.tls, p.insecure, err = a.upstreamTLS(f.tls, "xds", servers, a.insecure); err != nil {
-			return p, err
-		}
-	}
 	if p.cacheKey, err = a.cacheKey(f.cacheKeyFile); err != nil {
 		return p, err
 	}
 	if p.manifestKeys, err = a.manifestKeys(f.manifestFile); err != nil {
 		return p, err
 	}
-	p.store, err = a.fallbackStore(f.store, p.manifestKeys, writesStore, a.insecure)
-	return p, err
+	if p.store, err = a.fallbackStore(f.store, p.manifestKeys, writesStore, a.insecure); err != nil {
+		return p, err
+	}
+	j, offline := f.joining(dir), a.offlineGroup(cmd, kind, dir, p.store != nil)
+	j.canServe = offline != ""
+	if !j.canServe && p.store != nil && a.joins(j) && !a.hasJoined(dir) {
+		p.log.Info("the fallback store is not read before the first certificate is issued; set --group to read it earlier")
+	}
+	p.keeper, err = a.joined(cmd.Context(), j, join.KeeperConfig{
+		Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: p.nodeID, Servers: servers, Logger: p.log,
+	})
+	if err != nil {
+		return p, err
+	}
+	if p.keeper == nil {
+		p.tls, p.insecure, err = a.upstreamTLS(f.tls, "xds", servers, a.insecure)
+		return p, err
+	}
+	p.tls, p.servers, p.group = p.keeper.TLS, upstreamOf(p.keeper), offline
+	if id := p.keeper.Identity(); id != nil {
+		p.group = id.Subject().Group
+	}
+	if cmd.Flags().Changed("group") && t.group != p.group {
+		return p, usagef("the certificate in %s is for group %s, not for %s", dir, p.group, t.group)
+	}
+	p.keeper.RequireGroup(p.group)
+	return p, nil
+}
+
+func (f *planeFlags) joining(dir string) joining {
+	return joining{token: f.joinToken, socket: f.spiffeSocket, dir: dir, files: f.tls != bootstrap.TLS{}}
+}
+
+// offlineGroup returns the group that a data plane can serve from its disk or a fallback store while it has
+// no certificate, which names the group; empty if there is none.
+func (a *app) offlineGroup(cmd *cobra.Command, kind, dir string, hasStore bool) string {
+	cached := relay.LastCachedGroup(a.env.path(dir))
+	if kind == "gateway" {
+		cached = dataplane.LastCachedGroup(a.env.path(dir))
+	}
+	switch {
+	case cached != "" && (cached == a.group || !cmd.Flags().Changed("group")):
+		return cached
+	case hasStore:
+		return a.group
+	}
+	return ""
 }

@@ -2,13 +2,14 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
+	musterclient "github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -103,14 +104,11 @@ func (a *app) printProblems(w io.Writer, ps resource.Problems) {
 	}
 }
 
-// violation is a field of a transaction: `changes[3].put.route.uris[0]`.
-var violation = regexp.MustCompile(`^changes\[(\d+)\](?:\.(?:put|delete))?(?:\.(.*))?$`)
-
 // explain converts a server's field violations in a transaction into problems in the files. It
 // returns other errors unchanged.
 func (s *source) explain(err error, changes []*musterv1.Change) error {
 	bad, ok := detail[*errdetails.BadRequest](err)
-	if !ok {
+	if !ok || errors.Is(err, musterclient.ErrUnsupported) {
 		return err
 	}
 	var problems resource.Problems
@@ -125,21 +123,16 @@ func (s *source) explain(err error, changes []*musterv1.Change) error {
 
 // locate finds the place in the files of a problem with a field of a transaction.
 func (s *source) locate(p resource.Problem, changes []*musterv1.Change) resource.Problem {
-	m := violation.FindStringSubmatch(p.Path)
-	if m == nil {
+	key, path := plan.Locate(p.Path, changes)
+	if key == (resource.Key{}) {
 		return p
 	}
-	i, err := strconv.Atoi(m[1])
-	if err != nil || i >= len(changes) {
-		return p
-	}
-	key := changeKey(changes[i])
-	p.Path = strings.TrimPrefix(strings.TrimPrefix(m[2], resource.KindName(key.Kind)), ".")
+	p.Path = path
 	return at(p, s.places[key], key)
 }
 
 // warn prints the warnings of this program and of the server, and sets all of them in the answer.
-func (a *app) warn(src *source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
+func (c *client) warn(src *source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
 	if src == nil {
 		src = &source{}
 	}
@@ -158,12 +151,7 @@ func (a *app) warn(src *source, resp *musterv1.CommitResponse, changes []*muster
 		}
 		resp.Warnings = append(resp.Warnings, &musterv1.Warning{Field: field, Message: w.Message, Hint: w.Hint})
 	}
-	a.printProblems(a.env.Stderr, inOrder(warnings))
-}
-
-func changeKey(c *musterv1.Change) resource.Key {
-	if d := c.GetDelete(); d != nil {
-		return resource.KeyFromProto(d)
-	}
-	return resource.KeyOf(c.GetPut())
+	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool { return slices.Contains(c.warned, p) })
+	c.app.printProblems(c.app.env.Stderr, inOrder(fresh))
+	c.warned = warnings
 }

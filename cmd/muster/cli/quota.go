@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/dustin/go-humanize"
@@ -15,7 +16,8 @@ func (a *app) groupQuotaCommand() *cobra.Command {
 		Use:   "quota GROUP",
 		Short: "Show or set a group's quota",
 		Long: `Show a group's quota and usage. Flags set limits, which requires role admin for all groups;
-0 is unlimited, and limits that are not given are unchanged.`,
+0 is unlimited, except that it restores the default of --compiled-bytes. Limits that are not
+given are unchanged.`,
 		Example:           "  muster group quota shop\n  muster group quota shop --objects 5000 --bytes 10MiB --changes-per-minute 60",
 		Args:              exactArgs("GROUP"),
 		ValidArgsFunction: a.completeGroups,
@@ -23,6 +25,8 @@ func (a *app) groupQuotaCommand() *cobra.Command {
 	objects := cmd.Flags().Uint64("objects", 0, "maximum number of objects in the group")
 	size := cmd.Flags().String("bytes", "", "maximum total size of the objects, such as 10MiB")
 	changes := cmd.Flags().Uint32("changes-per-minute", 0, "maximum number of revisions per minute")
+	compiled := cmd.Flags().String("compiled-bytes", "", "maximum compiled size of the group, such as 1GiB")
+	denyRaw := cmd.Flags().Bool("deny-xds-resources", false, "reject new and changed xds_resources; =false allows them again")
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
 		set := &musterv1.Quota{}
@@ -32,12 +36,30 @@ func (a *app) groupQuotaCommand() *cobra.Command {
 		if cmd.Flags().Changed("changes-per-minute") {
 			set.ChangesPerMinute = changes
 		}
-		if cmd.Flags().Changed("bytes") {
-			n, err := humanize.ParseBytes(*size)
-			if err != nil {
-				return usagef("--bytes %q is not a size such as 10MiB", *size)
+		if cmd.Flags().Changed("deny-xds-resources") {
+			set.DenyXdsResources = denyRaw
+		}
+		for _, f := range []struct {
+			name, text string
+			field      **uint64
+		}{{"bytes", *size, &set.Bytes}, {"compiled-bytes", *compiled, &set.CompiledBytes}} {
+			if cmd.Flags().Changed(f.name) {
+				n, err := humanize.ParseBytes(f.text)
+				if err != nil {
+					return usagef("--%s %q is not a size such as 10MiB", f.name, f.text)
+				}
+				*f.field = &n
 			}
-			set.Bytes = &n
+		}
+		if set.CompiledBytes != nil || set.DenyXdsResources != nil {
+			// An older server would store the fields without acting on them.
+			resp, err := c.access.GetQuota(cmd.Context(), &musterv1.GetQuotaRequest{Group: args[0]})
+			if err != nil {
+				return noGroup(err)
+			}
+			if resp.UsedXdsResources == nil {
+				return &failure{err: errors.New("the server is too old for --compiled-bytes and --deny-xds-resources"), code: exitConflict, try: "again after upgrading all servers"}
+			}
 		}
 		if proto.Size(set) > 0 {
 			if _, err := c.access.SetQuota(cmd.Context(), &musterv1.SetQuotaRequest{Group: args[0], Quota: set, RequestId: requestID()}); err != nil {
@@ -54,6 +76,12 @@ func (a *app) groupQuotaCommand() *cobra.Command {
 			t.row("objects", orDash(mark(q.GetObjects() > 0, fmt.Sprint(q.GetObjects()))), fmt.Sprint(resp.GetUsedObjects()))
 			t.row("bytes", orDash(mark(q.GetBytes() > 0, byteSize(q.GetBytes()))), byteSize(resp.GetUsedBytes()))
 			t.row("changes per minute", orDash(mark(q.GetChangesPerMinute() > 0, fmt.Sprint(q.GetChangesPerMinute()))), "-")
+			if resp.MaxCompiledBytes != nil {
+				t.row("compiled bytes", byteSize(resp.GetMaxCompiledBytes())+mark(q.GetCompiledBytes() == 0, " (default)"), byteSize(resp.GetUsedCompiledBytes()))
+			}
+			if resp.UsedXdsResources != nil {
+				t.row("xds_resources", orDash(mark(q.GetDenyXdsResources(), "denied")), fmt.Sprint(resp.GetUsedXdsResources()))
+			}
 		})
 	})
 	return cmd

@@ -32,6 +32,7 @@ func relaySettings() []setting {
 		{key: "xds_tls_cert_file", help: "PEM certificate of the xDS port"},
 		{key: "xds_tls_key_file", help: "PEM key of the xDS port"},
 		{key: "xds_tls_client_ca_file", help: "PEM CAs that data planes' certificates must chain to"},
+		{key: "xds_connection_age", help: "age of a connection at which its data plane is asked to reconnect; 0 is never", fallback: "0s", kind: durationSetting},
 		{key: "trust_domain", help: "SPIFFE trust domain of data planes' certificates"},
 		{section: "Upstream", key: "upstream_ca_file", help: "PEM CAs to trust for the upstream"},
 		{key: "upstream_cert_file", help: "PEM certificate of the relay, spiffe://DOMAIN/relay/ID"},
@@ -91,10 +92,13 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 		Insecure: v.bool("insecure"), DataDir: a.file(v, "data_dir"),
 		Version: readBuildVersion().Version, ShutdownGrace: v.duration("shutdown_grace"),
 	}
+	cfg.Limits.ConnectionAge = v.duration("xds_connection_age")
 	if cfg.RebalanceAfter = v.duration("rebalance_after"); cfg.RebalanceAfter == 0 {
 		cfg.RebalanceAfter = -1
 	}
-	if len(cfg.Upstream) == 0 && v["join_token"] == "" || cfg.DataDir == "" {
+	files := bootstrap.TLS{CAFile: v["upstream_ca_file"], CertFile: v["upstream_cert_file"], KeyFile: v["upstream_key_file"]}
+	j := joining{token: v["join_token"], socket: v["spiffe_socket"], dir: cfg.DataDir, files: files != bootstrap.TLS{}}
+	if len(cfg.Upstream) == 0 && !a.joins(j) || cfg.DataDir == "" {
 		return cfg, nil, &usageError{err: fmt.Errorf("upstream and data_dir are required"), try: "muster relay --help"}
 	}
 	if cfg.ID, err = nodeID(cfg.ID, "relay", 0); err != nil {
@@ -106,18 +110,17 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 	if cfg.Labels, err = labelsOf(v.list("selector")); err != nil {
 		return cfg, nil, err
 	}
-	keeper, err = a.joined(ctx, v["join_token"], v["spiffe_socket"], cfg.DataDir, join.KeeperConfig{
+	keeper, err = a.joined(ctx, j, join.KeeperConfig{
 		Role: musterv1.JoinRole_JOIN_ROLE_RELAY, ID: cfg.ID, Servers: cfg.Upstream, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return cfg, nil, err
 	}
-	files := bootstrap.TLS{CAFile: v["upstream_ca_file"], CertFile: v["upstream_cert_file"], KeyFile: v["upstream_key_file"]}
 	if keeper != nil {
 		identity, authorities := keeper.Files()
-		cfg.Upstream, cfg.UpstreamTLS, cfg.TrustDomain = keeper.Servers(), keeper.TLS, keeper.Identity().TrustDomain()
+		cfg.Upstream, cfg.UpstreamTLS, cfg.TrustDomain = upstreamOf(keeper), keeper.TLS, keeper.Identity().TrustDomain()
 		cfg.TLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
-		cfg.ForwardJoins = v["spiffe_socket"] == ""
+		cfg.Keeper, cfg.ForwardJoins = keeper, j.socket == ""
 	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = a.upstreamTLS(files, "upstream", cfg.Upstream, cfg.Insecure); err != nil {
 		return cfg, nil, err
 	}

@@ -9,6 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/profile"
 )
 
 // app is one invocation of the command line.
@@ -16,14 +19,9 @@ type app struct {
 	env Env
 
 	// Flags that many commands share.
-	addr           string
-	apiKeyFile     string
-	caFile         string
-	certFile       string
-	keyFile        string
+	profile.Flags
 	insecure       bool
 	command        string // the command path, such as muster relay
-	contextName    string
 	group          string
 	output         string
 	requestTimeout time.Duration
@@ -75,15 +73,10 @@ Start here:  muster dev`,
 		return &usageError{err: err, try: cmd.CommandPath() + " --help"}
 	})
 	pf := root.PersistentFlags()
-	pf.StringVar(&a.addr, "addr", "", "admin address: URL or host:port, several separated by commas (env MUSTER_ADDR)")
-	pf.StringVar(&a.apiKeyFile, "api-key-file", "", "file that contains the API key, - for stdin (env MUSTER_API_KEY holds the key itself)")
-	pf.StringVar(&a.caFile, "ca-file", "", "PEM certificates to trust for https addresses (default: the system's; env MUSTER_CA_FILE)")
-	pf.StringVar(&a.certFile, "cert-file", "", "PEM client certificate for servers that require one (env MUSTER_CERT_FILE)")
-	pf.StringVar(&a.keyFile, "key-file", "", "PEM key of --cert-file (env MUSTER_KEY_FILE)")
+	a.AddFlags(pf)
 	pf.BoolVar(&a.insecure, "insecure", false, "allow plaintext to an address that is not loopback")
-	pf.StringVar(&a.contextName, "context", "", "context to use instead of the current one")
 	_ = root.RegisterFlagCompletionFunc("context", a.completeContexts)
-	pf.DurationVar(&a.requestTimeout, "request-timeout", 60*time.Second, "time limit for one request, including retries")
+	pf.DurationVar(&a.requestTimeout, "request-timeout", failover.DefaultTimeout, "time limit for one request, including retries")
 
 	root.AddGroup(
 		&cobra.Group{ID: "run", Title: "Run:"},
@@ -99,9 +92,9 @@ Start here:  muster dev`,
 		}
 	}
 	add("run", a.devCommand(), a.serverCommand(), a.relayCommand(), a.agentCommand(), a.gatewayCommand(), a.ingressCommand(), a.configCommand())
-	add("config", a.groupCommand(), a.applyCommand(), a.syncCommand(), a.diffCommand(), a.getCommand(), a.dumpCommand(), a.editCommand(), a.deleteCommand(), a.historyCommand(), a.rollbackCommand())
-	add("fleet", a.dpCommand(), a.waitCommand(), a.bootstrapCommand())
-	add("cluster", a.clusterCommand(), a.snapshotCommand(), a.fallbackStoreCommand(), a.apiKeyCommand(), a.authCommand(), a.joinTokenCommand(), a.certificateCommand(), a.auditCommand())
+	add("config", a.groupCommand(), a.applyCommand(), a.syncCommand(), a.diffCommand(), a.getCommand(), a.dumpCommand(), a.editCommand(), a.deleteCommand(), a.historyCommand(), a.rollbackCommand(), a.rolloutCommand(), a.promoteCommand())
+	add("fleet", a.dpCommand(), a.traceCommand(), a.upstreamCommand(), a.waitCommand(), a.bootstrapCommand())
+	add("cluster", a.doctorCommand(), a.debugCommand(), a.clusterCommand(), a.snapshotCommand(), a.fallbackStoreCommand(), a.apiKeyCommand(), a.authCommand(), a.joinTokenCommand(), a.certificateCommand(), a.caCommand(), a.auditCommand())
 	add("local", a.lintCommand(), a.convertCommand(), a.explainCommand(), a.pluginCommand(), a.contextCommand(), a.loginCommand(), a.logoutCommand(), a.versionCommand())
 	root.AddCommand(a.chartCommand())
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {

@@ -2,79 +2,40 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// scope is the part of a group that sync compares with files. Other objects belong to
-// other teams: sync neither changes nor deletes them.
+// scope is the part of a group that a command compares with files. Other objects belong to
+// other teams: the command neither changes nor deletes them.
 type scope struct {
 	selector, kindNames []string
+	takeOver            bool
 
 	labels map[string]string
 	kinds  []musterv1.Kind // none: all
+	// synced are the objects of the last sync of a watch.
+	synced map[resource.Key]bool
 }
 
 func (s *scope) add(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&s.selector, "selector", nil, "sync only objects with these labels, such as team=a; the files' objects get them")
-	cmd.Flags().StringSliceVar(&s.kindNames, "kind", nil, "sync only these kinds, such as routes,services")
-}
-
-// restrict limits the files to the scope, and src.deletions to the group's objects in it.
-func (s *scope) restrict(ctx context.Context, c *client, src *source) error {
-	if len(s.selector)+len(s.kindNames) == 0 {
-		return nil
-	}
-	for _, pair := range s.selector {
-		src.options = append(src.options, "--selector "+shellQuote(pair))
-	}
-	for _, name := range s.kindNames {
-		src.options = append(src.options, "--kind "+name)
-	}
-	src.resources = slices.DeleteFunc(src.resources, func(r *musterv1.Resource) bool { return !s.hasKind(r) })
-	for _, r := range src.resources {
-		if err := s.label(r); err != nil {
-			return err
-		}
-	}
-	stored, revision, err := c.list(ctx, 0, false)
-	if err != nil {
-		return err
-	}
-	src.revision = revision // somebody else's newer object would look like one to delete
-	src.foreign = map[resource.Key]bool{}
-	for _, sr := range stored {
-		if r := sr.GetResource(); !s.covers(r) {
-			src.foreign[resource.KeyOf(r)] = true
-		}
-	}
-	for _, r := range src.resources {
-		if key := resource.KeyOf(r); src.foreign[key] {
-			return usagef("%s exists without the labels of --selector: it has another owner; use a different id or name", key)
-		}
-	}
-	gone := map[resource.Key]bool{}
-	for _, del := range src.deletions(stored) {
-		gone[changeKey(del)] = true
-	}
-	for _, sr := range stored {
-		for _, ref := range resource.References(sr.GetResource()) {
-			if key := resource.KeyOf(sr.GetResource()); src.foreign[key] && gone[ref.To] {
-				return usagef("%s is not in the files, but %s needs it, which --selector and --kind exclude", ref.To, key)
-			}
-		}
-	}
-	return nil
+	cmd.Flags().StringSliceVar(&s.selector, "selector", nil, "consider only objects with these labels, such as team=a; the files' objects get them")
+	cmd.Flags().StringSliceVar(&s.kindNames, "kind", nil, "consider only these kinds and what is nested in them, such as services,consumers")
+	cmd.Flags().BoolVar(&s.takeOver, "take-over", false, "replace objects of the files that exist without the labels of --selector")
 }
 
 func (s *scope) parse() error {
 	var err error
 	if s.labels, err = labelsOf(s.selector); err != nil {
 		return err
+	}
+	if s.takeOver && len(s.labels) == 0 {
+		return usagef("--take-over needs --selector")
 	}
 	for _, name := range s.kindNames {
 		kind, err := resource.ParseKind(name)
@@ -86,42 +47,197 @@ func (s *scope) parse() error {
 	return nil
 }
 
-func (s *scope) hasKind(r *musterv1.Resource) bool {
-	return len(s.kinds) == 0 || slices.Contains(s.kinds, resource.KeyOf(r).Kind)
-}
+// limits reports whether the scope is less than the group.
+func (s *scope) limits() bool { return len(s.selector)+len(s.kindNames) > 0 }
 
-func (s *scope) covers(r *musterv1.Resource) bool {
-	object, field := labelsField(r)
-	for name, value := range s.labels {
-		if field == nil || object.Get(field).Map().Get(protoreflect.ValueOfString(name).MapKey()).String() != value {
-			return false
+// restrict limits the files to the scope, and src.deletions to the group's objects in it.
+func (s *scope) restrict(ctx context.Context, c *client, src *source, deletions bool) error {
+	if !s.limits() {
+		return nil
+	}
+	for _, pair := range s.selector {
+		src.options = append(src.options, "--selector "+shellQuote(pair))
+	}
+	for _, name := range s.kindNames {
+		src.options = append(src.options, "--kind "+name)
+	}
+	if s.takeOver {
+		src.options = append(src.options, "--take-over")
+	}
+	hasKind := s.kindFilter(src)
+	all := len(src.resources)
+	src.resources = slices.DeleteFunc(src.resources, func(r *musterv1.Resource) bool { return !hasKind(r) })
+	if n := all - len(src.resources); n > 0 {
+		src.warnings = append(src.warnings, resource.Problem{
+			Code: resource.CodeConflict, Warning: true, Message: fmt.Sprintf("--kind ignores %s of the files", plural(n, "resource")),
+		})
+	}
+	stored, revision, err := c.list(ctx, 0, false)
+	if err != nil {
+		return err
+	}
+	src.revision = revision // somebody else's newer object would look like one to delete
+	if err := s.claim(ctx, c, src, plan.ByKey(stored)); err != nil {
+		return err
+	}
+	if !deletions {
+		return nil
+	}
+	src.foreign = map[resource.Key]bool{}
+	for _, sr := range stored {
+		r, key := sr.GetResource(), resource.KeyOf(sr.GetResource())
+		// --kind may ignore the new version of an object although it covers the stored one.
+		if _, declared := src.places[key]; declared || !s.owns(r) || !hasKind(r) {
+			src.foreign[key] = true
 		}
 	}
-	return s.hasKind(r)
-}
-
-// label gives an object the labels of the scope.
-func (s *scope) label(r *musterv1.Resource) error {
-	object, field := labelsField(r)
-	for name, value := range s.labels {
-		if field == nil {
-			return usagef("%s has no labels: sync it without --selector", resource.KeyOf(r))
+	for _, r := range src.resources {
+		delete(src.foreign, resource.KeyOf(r))
+	}
+	gone := map[resource.Key]bool{}
+	for _, del := range src.deletions(stored) {
+		gone[plan.Key(del)] = true
+	}
+	for _, sr := range stored {
+		r, key := sr.GetResource(), resource.KeyOf(sr.GetResource())
+		if !src.foreign[key] {
+			continue
 		}
-		labels, key := object.Mutable(field).Map(), protoreflect.ValueOfString(name).MapKey()
-		if labels.Has(key) && labels.Get(key).String() != value {
-			return usagef("%s has the label %s=%s, but --selector requires %s", resource.KeyOf(r), name, labels.Get(key), value)
+		for _, ref := range resource.References(r) {
+			if gone[ref.To] {
+				return usagef("%s is not in the files, but %s needs it, which --selector and --kind exclude", ref.To, key)
+			}
 		}
-		labels.Set(key, protoreflect.ValueOfString(value))
+		if _, declared := src.places[key]; !declared && s.owns(r) && slices.Contains(s.kinds, parentKind(r)) {
+			src.warnings = append(src.warnings, resource.Problem{
+				Object: key, Code: resource.CodeConflict, Warning: true,
+				Message: "is not in the files, and stays", Hint: "add " + resource.KindPlural(key.Kind) + " to --kind to delete it",
+			})
+		}
 	}
 	return nil
 }
 
-// labelsField returns the object in a resource and its field for labels, nil if it has none.
-func labelsField(r *musterv1.Resource) (object protoreflect.Message, field protoreflect.FieldDescriptor) {
-	r.ProtoReflect().Range(func(_ protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		object = v.Message()
-		field = object.Descriptor().Fields().ByName("labels")
-		return false
-	})
-	return object, field
+// claim gives the objects of the files the labels of the scope. One that exists without them has another
+// owner, unless it equals the object in the files: then a plain apply of these files wrote it.
+func (s *scope) claim(ctx context.Context, c *client, src *source, held map[resource.Key]*musterv1.StoredResource) error {
+	var digests map[resource.Key]*musterv1.StoredResource
+	for _, r := range src.resources {
+		if key := resource.KeyOf(r); held[key] != nil && !s.mayReplace(held[key].GetResource()) {
+			if digests == nil {
+				stored, _, err := c.digests(ctx, src.revision)
+				if err != nil {
+					return err
+				}
+				digests = plan.ByKey(stored)
+			}
+			if !plan.Holds(digests[key], r) {
+				return usagef("%s exists without the labels of --selector: it has another owner; use a different id or name, or --take-over", key)
+			}
+		}
+		if err := s.label(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayReplace reports whether a stored object may be replaced whatever its content. A watch takes back
+// its objects that lost their labels, as in a plain apply, but not those that another owner has labelled.
+func (s *scope) mayReplace(stored *musterv1.Resource) bool {
+	if s.takeOver || s.owns(stored) {
+		return true
+	}
+	for name, want := range s.labels {
+		if value, has := labelsIn(stored)[name]; has && value != want {
+			return false
+		}
+	}
+	return s.synced[resource.KeyOf(stored)]
+}
+
+// remember records the objects that a sync has written or confirmed.
+func (s *scope) remember(resources []*musterv1.Resource) {
+	s.synced = make(map[resource.Key]bool, len(resources))
+	for _, r := range resources {
+		s.synced[resource.KeyOf(r)] = true
+	}
+}
+
+// kindFilter returns whether an object is of the scope's kinds. If the files nest routes in services or
+// credentials in consumers, these count as their parents' kind too, like in adc. Files that nest none
+// leave them to whoever syncs their own kind.
+func (s *scope) kindFilter(src *source) func(*musterv1.Resource) bool {
+	nested := map[musterv1.Kind]bool{}
+	if slices.Contains(s.kinds, musterv1.Kind_KIND_SERVICE) || slices.Contains(s.kinds, musterv1.Kind_KIND_CONSUMER) {
+		nested = src.nestedKinds()
+	}
+	return func(r *musterv1.Resource) bool {
+		kind := resource.KeyOf(r).Kind
+		return len(s.kinds) == 0 || slices.Contains(s.kinds, kind) || nested[kind] && slices.Contains(s.kinds, parentKind(r))
+	}
+}
+
+// parentKind returns the kind of the object in which a file can nest r, if there is one.
+func parentKind(r *musterv1.Resource) musterv1.Kind {
+	switch {
+	case r.GetRoute().GetServiceId() != "", r.GetStreamRoute().GetServiceId() != "":
+		return musterv1.Kind_KIND_SERVICE
+	case r.GetCredential() != nil:
+		return musterv1.Kind_KIND_CONSUMER
+	}
+	return musterv1.Kind_KIND_UNSPECIFIED
+}
+
+// nestedKinds returns the kinds of which a service or consumer of the files has a list, even an empty one.
+func (s *source) nestedKinds() map[musterv1.Kind]bool {
+	nested := map[musterv1.Kind]bool{}
+	for name, text := range s.texts {
+		documents, _ := resource.Decoder{}.Documents(name, text) // its problems are known already
+		for _, section := range membersOf(documents) {
+			if section.Name != "services" && section.Name != "consumers" {
+				continue
+			}
+			parents, _ := section.Value.Data.([]*resource.Value)
+			for _, field := range membersOf(parents) {
+				if kind, err := resource.ParseKind(field.Name); err == nil {
+					nested[kind] = true
+				}
+			}
+		}
+	}
+	return nested
+}
+
+// membersOf returns the members of those values that are objects.
+func membersOf(values []*resource.Value) []resource.Member {
+	var all []resource.Member
+	for _, v := range values {
+		members, _ := v.Data.([]resource.Member)
+		all = append(all, members...)
+	}
+	return all
+}
+
+// owns reports whether an object has the labels of the scope.
+func (s *scope) owns(r *musterv1.Resource) bool {
+	for name, want := range s.labels {
+		if value, has := labelsIn(r)[name]; !has || value != want {
+			return false
+		}
+	}
+	return true
+}
+
+// label gives an object the labels of the scope.
+func (s *scope) label(r *musterv1.Resource) error {
+	for name, want := range s.labels {
+		if value, has := labelsIn(r)[name]; has && value != want {
+			return usagef("%s has the label %s=%s, but --selector requires %s", resource.KeyOf(r), name, value, want)
+		}
+		if !setLabel(r, name, want) {
+			return usagef("%s has no labels: sync it without --selector", resource.KeyOf(r))
+		}
+	}
+	return nil
 }

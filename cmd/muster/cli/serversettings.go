@@ -36,12 +36,13 @@ func serverSettings() []setting {
 		s.section = section
 		return s
 	}
-	return []setting{
+	return append([]setting{
 		{section: "Server", key: "server_id", help: "the server's stable name in the cluster (required)"},
 		{key: "data_dir", help: "directory for all server data (required)"},
 		{key: "bootstrap", help: "create a new cluster if data_dir is new and all servers in join report that they are not in one", fallback: "false", kind: boolSetting},
 		{section: "Addresses", key: "admin_addr", help: "host:port of the admin API", fallback: server.DefaultAdminAddr},
 		{key: "xds_addr", help: "host:port for data planes", fallback: server.DefaultXDSAddr},
+		{key: "xds_advertise", help: "host:port that join tokens, data planes and relays get for this server (default: xds_addr, with the host of raft_advertise if that listens on all addresses)"},
 		{key: "raft_addr", help: "host:port for the other servers; empty runs a single server without a raft port"},
 		{key: "raft_advertise", help: "address at which the other servers reach this one, if not raft_addr"},
 		{key: "join", help: "raft addresses of servers of the cluster that a new server joins, separated by commas"},
@@ -71,6 +72,8 @@ func serverSettings() []setting {
 		{key: "at_rest_wrap_command", help: "command that encrypts that key file from stdin to stdout, as with a KMS; split at spaces, no shell"},
 		{key: "at_rest_unwrap_command", help: "command that decrypts it again, at each start"},
 		{key: "secrets_file", help: "file that configures the secret managers to which groups may refer, identical on all servers; empty configures none"},
+		{key: "discovery_hosts", help: "hosts from which the leader may read the discovery documents of openid-connect, separated by commas, such as id.example.com, *.okta.com or http://keycloak:8080; identical on all servers"},
+		{key: "rollout_webhook_hosts", help: "hosts that the webhooks of rollout plans may name, written like discovery_hosts; identical on all servers"},
 		{key: "insecure", help: "allow plaintext, on loopback addresses", fallback: "false", kind: boolSetting},
 
 		under("Members of the cluster", duration("promote_after", store.Autopilot.Stabilize, "how long a joined server must keep up before it becomes a voter")),
@@ -101,7 +104,7 @@ func serverSettings() []setting {
 		signed(duration("xds_keepalive", limits.Keepalive, "how often an idle connection is pinged")),
 		signed(duration("xds_min_ping", limits.MinPing, "minimum interval between a data plane's pings; more frequent pings close its connection")),
 		duration("xds_gate", timing.Gate, "how long routes wait for the acknowledgement of the clusters they may need"),
-		duration("xds_linger", timing.Linger, "how long a gRPC client keeps removed clusters to which it is still subscribed"),
+		duration("xds_linger", timing.Linger, "how long a gRPC client keeps removed clusters to which it is still subscribed, and Envoy unused shards of API keys"),
 		duration("xds_settle", timing.Settle, "how long a new stream may take to name the resources that the client has, before any are removed"),
 		duration("xds_catch_up", timing.CatchUp, "how long a data plane with a newer version waits for the server to catch up"),
 		duration("xds_ttl", timing.TTL, "how long clients keep resources that the server does not confirm; 0 is no limit"),
@@ -113,7 +116,7 @@ func serverSettings() []setting {
 		{key: "audit_file", help: "file to which this server writes its audit records as JSON lines; empty disables it"},
 		{key: "audit_otlp_url", help: "URL of a collector that receives audit records by OTLP over HTTP, such as https://collector:4318; empty disables it"},
 		{key: "audit_otlp_headers_file", help: "file of HTTP headers for that collector, one per line"},
-	}
+	}, backupSettings()...)
 }
 
 // exactDuration writes a duration without the zeros that its String ends with: 24h.
@@ -151,7 +154,12 @@ func (a *app) serverConfig(v settingValues) (cfg server.Config, firstKey string,
 	if err != nil {
 		return server.Config{}, "", err
 	}
+	backups, err := a.backupConfig(v)
+	if err != nil {
+		return server.Config{}, "", err
+	}
 	return server.Config{
+		Backups:       backups,
 		ManifestKey:   manifestKey,
 		AtRestKeyFile: a.file(v, "at_rest_key_file"),
 		AtRestWrapper: wrapper,
@@ -176,8 +184,12 @@ func (a *app) serverConfig(v settingValues) (cfg server.Config, firstKey string,
 		RaftTLS:       raftstore.TLSFiles{CertFile: a.file(v, "raft_tls_cert_file"), KeyFile: a.file(v, "raft_tls_key_file"), CAFile: a.file(v, "raft_tls_ca_file")},
 		TrustDomain:   v["trust_domain"],
 		Insecure:      v.bool("insecure"),
+		XDSAdvertise:  v["xds_advertise"],
 		JoinToken:     v["join_token"],
 		Hosts:         v.list("tls_hosts"),
+
+		DiscoveryHosts:      v.list("discovery_hosts"),
+		RolloutWebhookHosts: v.list("rollout_webhook_hosts"),
 		Autopilot: raftstore.Autopilot{
 			Stabilize:   v.duration("promote_after"),
 			MaxTrailing: uint64(v.number("promote_trailing")),

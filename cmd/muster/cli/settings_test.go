@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"filippo.io/age"
 )
 
 // What `config print` writes, with its comment signs taken away, is a
@@ -51,6 +53,11 @@ func TestSettings_AllReachTheServer(t *testing.T) {
 	a := &app{env: testEnv(t.TempDir(), nil, newLines(), newLines())}
 	// Each number and duration is another, so that one in the wrong place shows.
 	values := settingValues{"server_id": "a", "data_dir": "data", "log_level": "info", "log_format": "text", "shutdown_grace": "17s"}
+	identity, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	values["backup_recipient"] = identity.Recipient().String()
 	for i, s := range serverSettings() {
 		switch {
 		case values[s.key] != "":
@@ -84,6 +91,7 @@ func TestSettings_AllReachTheServer(t *testing.T) {
 		"xds_catch_up": cfg.XDSTiming.CatchUp, "xds_ttl": cfg.XDSTiming.TTL, "xds_ack": cfg.XDSTiming.Ack,
 		"admin_tls_client_ca_file": cfg.AdminTLS.ClientCAFile, "xds_tls_client_ca_file": cfg.XDSTLS.ClientCAFile, "raft_tls_ca_file": cfg.RaftTLS.CAFile,
 		"raft_advertise": cfg.RaftAdvertise, "trust_domain": cfg.TrustDomain, "ops_addr": cfg.OpsAddr, "ops_profiles": cfg.Profiles,
+		"backup_store": cfg.Backups.Dir, "backup_interval": cfg.Backups.Interval, "backup_keep": cfg.Backups.Keep,
 	} {
 		want := values[key]
 		if _, ok := got.(time.Duration); ok {

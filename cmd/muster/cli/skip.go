@@ -5,125 +5,237 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-// refuse notes the objects that problems are about, and returns how many are new.
-func (s *source) refuse(problems resource.Problems) int {
-	before := len(s.refused)
-	for _, p := range problems {
-		if !p.Warning && p.Object != (resource.Key{}) {
-			s.refused[p.Object] = true
-		}
-	}
-	return len(s.refused) - before
+// skipping is one run of apply --skip-invalid.
+type skipping struct {
+	*source
+	client *client
+	called names
+	// held are the digests of the group at source.revision.
+	held map[resource.Key]*musterv1.StoredResource
+	// services are the stored services of the files' routes, where the files do not have them.
+	services []*musterv1.Resource
+	// done has the objects that are not applied as written.
+	done map[resource.Key]closed.Action
+	// copies are the keys of the closed copies of stored objects among the resources.
+	copies map[resource.Key]bool
 }
 
-// skip leaves out the refused objects, and those that a server would refuse.
-func (s *source) skip() error {
+// applyValid commits the valid objects of the files, and closes or leaves out the others.
+func (c *client) applyValid(ctx context.Context, src *source, w *writeFlags) error {
+	stored, revision, err := c.digests(ctx, src.revision)
+	if err != nil {
+		return err
+	}
+	src.revision = revision
+	s := &skipping{
+		source: src, client: c, called: namesOf(src.resources), held: plan.ByKey(stored),
+		done: map[resource.Key]closed.Action{}, copies: map[resource.Key]bool{},
+	}
+	if err := s.fetchServices(ctx); err != nil {
+		return err
+	}
+	written := len(src.resources)
+	if _, err := s.skip(ctx, src.skipped); err != nil {
+		return err
+	}
 	for {
-		if err := s.leaveOut(); err != nil {
-			return err
+		if len(s.resources) == 0 && len(s.skipped) > 0 {
+			return &invalidError{problems: inOrder(s.skipped)}
 		}
-		trial := &source{places: s.places, stored: s.stored} // which changes the objects
-		for _, r := range s.resources {
-			trial.resources = append(trial.resources, proto.CloneOf(r))
+		d, resp, err := s.try(ctx, w)
+		var invalid *invalidError
+		if errors.As(err, &invalid) {
+			s.skipped = append(s.skipped, invalid.problems...)
+			if progress, err := s.skip(ctx, invalid.problems); err != nil {
+				return err
+			} else if !progress {
+				return &invalidError{problems: inOrder(s.skipped)}
+			}
+			continue
 		}
-		problems, err := trial.trial()
 		if err != nil {
 			return err
 		}
-		s.skipped = append(s.skipped, problems...)
-		if s.refuse(problems) == 0 {
+		if err := s.print(d, resp, w.dryRun); err != nil {
+			return err
+		}
+		if err := w.waitFor(ctx, c, resp); err != nil || len(s.done) == 0 || len(s.done) < written {
+			return err
+		}
+		return usagef("no resource is valid")
+	}
+}
+
+// try applies the objects. A local trial comes first: it finds more problems at once than the server,
+// and a refusal by the server leaves an audit record.
+func (s *skipping) try(ctx context.Context, w *writeFlags) (*difference, *musterv1.CommitResponse, error) {
+	trial := &source{places: s.places, stored: s.stored} // which changes the objects
+	for _, r := range s.resources {
+		if !s.copies[resource.KeyOf(r)] {
+			trial.resources = append(trial.resources, proto.CloneOf(r))
+		}
+	}
+	problems, err := trial.trial()
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(problems) > 0 {
+		return nil, nil, &invalidError{problems: problems}
+	}
+	return s.client.apply(ctx, s.source, w)
+}
+
+// fetchServices reads the stored services from which routes of the files inherit hosts and paths.
+func (s *skipping) fetchServices(ctx context.Context) error {
+	needed := map[resource.Key]bool{}
+	for _, r := range s.resources {
+		needed[serviceOf(r.GetRoute())] = true
+	}
+	for _, r := range s.resources {
+		delete(needed, resource.KeyOf(r))
+	}
+	maps.DeleteFunc(needed, func(key resource.Key, _ bool) bool { return s.held[key] == nil })
+	stored, err := s.client.fetch(ctx, s.revision, slices.Collect(maps.Keys(needed)))
+	if err != nil {
+		return err
+	}
+	for key := range needed {
+		// Only the match: the stored service does not depend on what the files change.
+		service := stored[key].GetResource().GetService()
+		s.services = append(s.services, &musterv1.Resource{Kind: &musterv1.Resource_Service{Service: &musterv1.Service{
+			Id: key.ID, Hosts: service.GetHosts(), PathPrefix: service.GetPathPrefix(), ListenerIds: service.GetListenerIds(),
+		}}})
+	}
+	return nil
+}
+
+func serviceOf(route *musterv1.Route) resource.Key {
+	return resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}
+}
+
+// skip closes or leaves out the objects that have problems, and those that depend on them. It reports
+// whether that changed anything.
+func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, error) {
+	kept, done := closed.Objects(slices.Concat(s.resources, s.services), problems)
+	extra := map[resource.Key]bool{}
+	for _, r := range s.services {
+		extra[resource.KeyOf(r)] = true
+		delete(done, resource.KeyOf(r))
+	}
+	var outdated []resource.Key
+	for _, r := range s.resources {
+		key := resource.KeyOf(r)
+		action, affected := done[key]
+		if !affected {
+			continue
+		}
+		if why := s.indispensable(r, action); why != "" {
+			return false, s.refuse(key, why)
+		}
+		if s.copies[key] && action.Cause == key {
+			return false, s.refuse(key, "its stored version cannot be closed")
+		}
+		if _, again := s.done[key]; !again {
+			s.noteDependency(r, done)
+		}
+		if s.done[key] = action; s.held[key] != nil && closed.Shared(r) != nil {
+			outdated = append(outdated, key)
+		}
+	}
+	s.resources = slices.DeleteFunc(kept, func(r *musterv1.Resource) bool { return extra[resource.KeyOf(r)] })
+	s.warnings = slices.DeleteFunc(s.warnings, func(p resource.Problem) bool { _, affected := done[p.Object]; return affected })
+	return len(done) > 0, s.closeStored(ctx, outdated)
+}
+
+// noteDependency adds a problem for an object that is skipped only because of another.
+func (s *skipping) noteDependency(r *musterv1.Resource, done map[resource.Key]closed.Action) {
+	key := resource.KeyOf(r)
+	if done[key].Cause == key {
+		return
+	}
+	needed := resource.Reference{To: done[key].Cause}
+	for _, ref := range slices.Concat(resource.References(r), resource.PluginReferences(r)) {
+		if _, skipped := done[ref.To]; skipped {
+			needed = ref
 			break
 		}
 	}
-	if len(s.resources) == 0 && len(s.skipped) > 0 {
-		return &invalidError{problems: inOrder(s.skipped)}
+	s.skipped = append(s.skipped, at(resource.Problem{
+		Path: needed.Path, Code: resource.CodeReference, Message: "needs " + s.called.of(needed.To) + ", which is skipped",
+	}, s.places[key], key))
+}
+
+// closeStored adds closed copies of stored objects whose new versions are skipped. The old versions may
+// lack a guard of the new ones, and routes or credentials that are not in the files use them too.
+func (s *skipping) closeStored(ctx context.Context, keys []resource.Key) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	stored, err := s.client.fetch(ctx, s.revision, keys)
+	if err != nil {
+		return err
+	}
+	resp, err := s.client.GetGroup(ctx, &musterv1.GetGroupRequest{Group: s.client.group})
+	if err != nil {
+		return err
+	}
+	has := level.OrOldest(resp.GetGroup().GetLevel())
+	for _, key := range keys {
+		r := closed.Shared(stored[key].GetResource())
+		if r == nil {
+			continue
+		}
+		if level.Of(r, has) > has {
+			return s.refuse(key, "its stored version cannot be closed in a group of level "+has.String())
+		}
+		s.resources, s.copies[key] = append(s.resources, r), true
 	}
 	return nil
 }
 
-// leaveOut removes the refused objects, and those that need one of them. Without a global
-// rule that keeps callers out, nothing can be taken.
-func (s *source) leaveOut() error {
-	called := namesOf(s.resources)
-	for before := -1; before != len(s.refused); {
-		before = len(s.refused)
-		for _, r := range s.resources {
-			key := resource.KeyOf(r)
-			for _, ref := range resource.References(r) {
-				if s.refused[ref.To] && !s.refused[key] {
-					s.refused[key] = true
-					s.skipped = append(s.skipped, at(resource.Problem{
-						Path: ref.Path, Code: resource.CodeReference, Message: "needs " + called.of(ref.To) + ", which is skipped",
-					}, s.places[key], key))
-				}
-			}
-		}
-	}
-	for _, r := range s.resources {
-		for name := range r.GetGlobalRule().GetPlugins() {
-			if s.refused[resource.KeyOf(r)] && convert.IsGuard(name) {
-				s.skipped = append(s.skipped, at(resource.Problem{
-					Code: resource.CodeInvalid, Message: "restricts access to all routes: nothing is applied without it", Hint: "fix it, or remove it from the files",
-				}, s.places[resource.KeyOf(r)], resource.KeyOf(r)))
-				return &invalidError{problems: inOrder(s.skipped)}
-			}
-		}
-	}
-	s.resources = slices.DeleteFunc(s.resources, func(r *musterv1.Resource) bool { return s.refused[resource.KeyOf(r)] })
-	s.warnings = slices.DeleteFunc(s.warnings, func(p resource.Problem) bool { return s.refused[p.Object] })
-	return nil
-}
-
-// applyRight commits what is right, and leaves out what only the server can refuse, such as
-// a reference to an object that the group does not have.
-func (s *source) applyRight(ctx context.Context, c *client, w *writeFlags) (*difference, *musterv1.CommitResponse, error) {
-	for {
-		d, err := c.compare(ctx, s, false)
-		if err != nil {
-			return nil, nil, err
-		}
-		expected, err := w.base(d.revision)
-		if err != nil {
-			return nil, nil, err
-		}
-		resp, err := d.commit(ctx, c, s, expected, &musterv1.CommitRequest{DryRun: w.dryRun, Message: w.message})
-		var invalid *invalidError
-		if !c.app.skipInvalid || !errors.As(err, &invalid) || s.refuse(invalid.problems) == 0 {
-			return d, resp, err
-		}
-		s.skipped = append(s.skipped, invalid.problems...)
-		if err := s.skip(); err != nil {
-			return nil, nil, err
-		}
-	}
-}
-
-// printSkipped prints what was done and what was left out.
-func (a *app) printSkipped(group string, s *source, d *difference, resp *musterv1.CommitResponse, dryRun bool) error {
-	skipped := inOrder(s.skipped)
+// print prints what was done, what was closed and what was left out.
+func (s *skipping) print(d *difference, resp *musterv1.CommitResponse, dryRun bool) error {
+	a, skipped := s.client.app, inOrder(s.skipped)
 	a.printProblems(a.env.Stderr, skipped)
+	var keys []resource.Key
+	for _, r := range s.resources {
+		key := resource.KeyOf(r)
+		// A closed route has a new ID if its own is invalid, or if it takes two to cover its hosts.
+		if _, declared := s.places[key]; !declared || s.done[key].Closed || s.copies[key] {
+			keys = append(keys, key)
+		}
+	}
 	answer, err := messageJSON(resp)
 	if err != nil {
 		return err
 	}
-	list, err := json.Marshal(problemsJSON(skipped))
+	more, err := json.Marshal(struct {
+		Skipped []problemJSON `json:"skipped"`
+		Closed  []string      `json:"closed"`
+	}{problemsJSON(skipped), each(keys, resource.Key.String)})
 	if err != nil {
 		return err
 	}
-	answer = slices.Concat(bytes.TrimSuffix(answer, []byte("}")), []byte(`,"skipped":`), list, []byte("}"))
+	answer = slices.Concat(bytes.TrimSuffix(answer, []byte("}")), []byte(","), more[1:])
 	return a.print(json.RawMessage(answer), func(t *table) {
-		changesTable(group, resp, d.called, dryRun)(t)
-		if len(s.refused) > 0 {
-			t.text("%s skipped", plural(len(s.refused), "resource"))
+		changesTable(s.client.group, resp, d.called, dryRun)(t)
+		if len(s.done) > 0 {
+			t.text("%s skipped", plural(len(s.done), "resource"))
+		}
+		for _, key := range keys {
+			t.text("%s is closed", d.called.of(key))
 		}
 	})
 }

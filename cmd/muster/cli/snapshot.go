@@ -10,10 +10,12 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
+	"github.com/musterhq/muster/internal/atomicfile"
+	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
@@ -40,7 +42,7 @@ and key files.`,
 }
 
 func (a *app) snapshotSaveCommand() *cobra.Command {
-	var overwrite bool
+	var overwrite, stale bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Write all committed data to a file",
@@ -48,13 +50,17 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 under its name only when it is complete, checked and on disk.
 
 With a key or a passphrase the file is encrypted, in age format. Nothing else is needed to
-restore it, on any machine. Without one it contains every secret in plaintext.`,
+restore it, on any machine. Without one it contains every secret in plaintext.
+
+Saving needs a quorum. With --stale the responding server saves what it has stored, which
+may lack acknowledged writes and contain unacknowledged ones. The file is marked as stale.`,
 		Example: `  muster snapshot save muster.snap
   muster snapshot save /backup/muster-$(date +%F).snap --recipient age1...
   muster snapshot save - --passphrase-file phrase.txt > muster.snap`,
 		Args: exactArgs("FILE"),
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
+	cmd.Flags().BoolVar(&stale, "stale", false, "save what the responding server has, without a quorum")
 	givenKeys := a.snapshotKeyFlags(cmd, true)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -71,12 +77,13 @@ restore it, on any machine. Without one it contains every secret in plaintext.`,
 			return err
 		}
 		defer c.close()
+		c.stale = stale
 		if name == "-" {
 			var info *musterv1.SnapshotInfo
 			out := &countingWriter{w: a.env.Stdout}
 			err := c.saveFrom(cmd.Context(), func(s *snapshotStream) (err error) {
 				info, _, err = s.encryptTo(out, keys)
-				if out.n > 0 && (retriable(err) || errors.Is(err, errSilent)) {
+				if out.n > 0 && (failover.Retriable(err) || errors.Is(err, failover.ErrSilent)) {
 					// Written output cannot be taken back, so there is no retry.
 					err = &failure{err: fmt.Errorf("the snapshot was truncated after %d bytes: %s", out.n, message(err)), code: exitUnavailable}
 				}
@@ -109,20 +116,24 @@ restore it, on any machine. Without one it contains every secret in plaintext.`,
 
 // saveFile writes a snapshot to a temporary file, checks it and renames it to path, so that an
 // incomplete backup never appears there.
-func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (_ *musterv1.SnapshotInfo, err error) {
-	dir := filepath.Dir(path)
-	tmp, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // mode 0600
-	if err != nil {
+func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (info *musterv1.SnapshotInfo, _ error) {
+	var failed error // says by itself what went wrong
+	err := atomicfile.WriteFunc(path, 0o600, func(tmp *os.File) error {
+		info, failed = c.saveVerified(ctx, tmp, keys)
+		return failed
+	})
+	if err != nil && failed == nil {
 		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
-	defer func() {
-		_ = tmp.Close()
-		_ = os.Remove(tmp.Name()) // already renamed on success
-	}()
+	return info, failed
+}
+
+// saveVerified writes a snapshot to a file and reads it back.
+func (c *client) saveVerified(ctx context.Context, tmp *os.File, keys *atrest.Keys) (*musterv1.SnapshotInfo, error) {
 	var info *musterv1.SnapshotInfo
 	var back *atrest.Keys
 	var received []byte
-	err = c.saveFrom(ctx, func(s *snapshotStream) error {
+	err := c.saveFrom(ctx, func(s *snapshotStream) error {
 		if err := tmp.Truncate(0); err != nil {
 			return fmt.Errorf("save snapshot: %w", err)
 		}
@@ -137,21 +148,11 @@ func (c *client) saveFile(ctx context.Context, path string, keys *atrest.Keys) (
 	if err != nil {
 		return nil, err
 	}
-	if err := tmp.Sync(); err != nil {
-		return nil, fmt.Errorf("save snapshot: %w", err)
-	}
 	if _, err := tmp.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
-	// Check the file on disk, not the data in memory.
 	if err := verifySaved(tmp, back, received); err != nil {
 		return nil, err
-	}
-	if err := os.Rename(tmp.Name(), path); err != nil {
-		return nil, fmt.Errorf("save snapshot: %w", err)
-	}
-	if err := syncDirectory(dir); err != nil {
-		return nil, fmt.Errorf("save snapshot: %w", err)
 	}
 	return info, nil
 }
@@ -175,14 +176,6 @@ func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) error {
 		return errors.New("the written file differs from the data that the server sent")
 	}
 	return nil
-}
-
-func syncDirectory(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 func (a *app) snapshotInspectCommand() *cobra.Command {
@@ -228,6 +221,9 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 			t.row("resources", strconv.FormatUint(info.GetResources(), 10))
 			t.row("size", byteSize(info.GetBytes()))
 			t.row("checksum", hex.EncodeToString(info.GetChecksum()))
+			if info.GetStale() {
+				t.row("stale", "possibly: it was saved without a quorum")
+			}
 			t.text("")
 			t.header("ID", "NAME", "REVISION", "RESOURCES", "LAST CHANGE")
 			for _, g := range info.GetContents() {
@@ -240,6 +236,7 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 
 func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var yes bool
+	var minEpoch uint64
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Replace the state of the whole cluster with a snapshot",
@@ -247,12 +244,16 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 Changes since the snapshot are lost. This command and the server check the whole file
 before anything is replaced. The epoch rises above the cluster's and the snapshot's, so
 that data planes accept the restored groups as newer. The cluster can be the original one
-or a new one.`,
+or a new one.
+
+The original cluster keeps its current CA, API keys, join tokens and revocations. A new one
+adds those of the snapshot to its own, and cannot know what was revoked after the snapshot.`,
 		Example: `  muster snapshot restore muster.snap
   muster snapshot restore - --yes --passphrase-file phrase.txt < muster.snap`,
 		Args: exactArgs("FILE"),
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().Uint64Var(&minEpoch, "min-epoch", 0, "raise the epoch to at least this, for data planes that are ahead")
 	givenKeys := a.snapshotKeyFlags(cmd, false)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -291,6 +292,11 @@ or a new one.`,
 		if err != nil {
 			return err
 		}
+		if minEpoch != 0 {
+			if err := c.requireServer(cmd.Context(), level.Newest, "--min-epoch"); err != nil {
+				return err
+			}
+		}
 		action := fmt.Sprintf("replace the whole state of the cluster at %s (epoch %d, %s) with %s", c.target, now.GetEpoch(), plural(int(now.GetGroups()), "group"), describeSnapshot(snapshotInfo(kept)))
 		if err := a.confirm(yes, action, "restore", "muster snapshot restore "+shellQuote(name)); err != nil {
 			return err
@@ -302,7 +308,7 @@ or a new one.`,
 		if err != nil {
 			return err
 		}
-		info, err := c.restore(cmd.Context(), plain)
+		info, err := c.restore(cmd.Context(), plain, minEpoch)
 		if err != nil {
 			return err
 		}
@@ -315,16 +321,16 @@ or a new one.`,
 
 // restore streams a snapshot to the server, without retries: a second restore would undo writes
 // after the first.
-func (c *client) restore(ctx context.Context, r io.Reader) (*musterv1.SnapshotInfo, error) {
+func (c *client) restore(ctx context.Context, r io.Reader, minEpoch uint64) (*musterv1.SnapshotInfo, error) {
 	stream, err := c.cluster.RestoreSnapshot(ctx)
 	if err != nil {
-		return nil, unavailable(c.target, err)
+		return nil, c.servers.Unavailable(err)
 	}
 	chunk := make([]byte, snapshotChunk)
 	for {
 		n, err := io.ReadFull(r, chunk)
 		if n > 0 {
-			if sendErr := stream.Send(&musterv1.RestoreSnapshotRequest{Chunk: chunk[:n]}); sendErr != nil {
+			if sendErr := stream.Send(&musterv1.RestoreSnapshotRequest{Chunk: chunk[:n], MinEpoch: minEpoch}); sendErr != nil {
 				break // the answer says why
 			}
 		}
@@ -336,12 +342,15 @@ func (c *client) restore(ctx context.Context, r io.Reader) (*musterv1.SnapshotIn
 		}
 	}
 	resp, err := stream.CloseAndRecv()
-	if retriable(err) && !serverAnswered(err) {
+	if failover.Retriable(err) && !failover.Responded(err) {
 		return nil, &failure{err: fmt.Errorf("%s: the connection was lost, and it is unknown whether the snapshot was restored: %s", c.target, message(err)),
 			code: exitUnavailable, try: "muster cluster status; a restore raises the epoch"}
 	}
 	if err != nil {
 		return nil, err
+	}
+	for _, warning := range resp.GetWarnings() {
+		c.app.say("%s", warning)
 	}
 	return resp.GetInfo(), nil
 }
@@ -360,22 +369,20 @@ func (a *app) openSnapshot(name string) (io.ReadCloser, error) {
 	return file, nil
 }
 
-// keepAside copies a stream to an unnamed temporary file.
+// keepAside reads a stream into memory, because a container may have no writable directory. Checking a
+// snapshot takes more memory than that anyway.
 func keepAside(r io.Reader) (io.ReadCloser, error) {
-	tmp, err := os.CreateTemp("", "muster-snapshot-*") // mode 0600
+	data, err := io.ReadAll(r)
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
-	_ = os.Remove(tmp.Name())
-	if _, err = io.Copy(tmp, r); err == nil {
-		_, err = tmp.Seek(0, io.SeekStart)
-	}
-	if err != nil {
-		_ = tmp.Close()
-		return nil, fmt.Errorf("read snapshot: %w", err)
-	}
-	return tmp, nil
+	return memoryFile{bytes.NewReader(data)}, nil
 }
+
+// memoryFile is a seekable io.ReadCloser.
+type memoryFile struct{ *bytes.Reader }
+
+func (memoryFile) Close() error { return nil }
 
 // inspect checks a whole snapshot.
 func inspect(name string, r io.Reader, keys *atrest.Keys) (raftstore.SnapshotInfo, error) {
@@ -393,10 +400,14 @@ func inspect(name string, r io.Reader, keys *atrest.Keys) (raftstore.SnapshotInf
 func snapshotInfo(i raftstore.SnapshotInfo) *musterv1.SnapshotInfo {
 	return &musterv1.SnapshotInfo{
 		Epoch: i.Epoch, Index: i.Index, Term: i.Term, Groups: uint64(i.Groups), Resources: uint64(i.Resources),
-		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:],
+		Bytes: uint64(i.Bytes), Checksum: i.Checksum[:], Stale: i.Stale,
 	}
 }
 
 func describeSnapshot(i *musterv1.SnapshotInfo) string {
-	return fmt.Sprintf("%s, %s of epoch %d (%s)", plural(int(i.GetGroups()), "group"), plural(int(i.GetResources()), "resource"), i.GetEpoch(), byteSize(i.GetBytes()))
+	text := fmt.Sprintf("%s, %s of epoch %d (%s)", plural(int(i.GetGroups()), "group"), plural(int(i.GetResources()), "resource"), i.GetEpoch(), byteSize(i.GetBytes()))
+	if i.GetStale() {
+		text += ", possibly stale"
+	}
+	return text
 }

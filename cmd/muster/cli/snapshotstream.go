@@ -9,6 +9,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/musterhq/muster/internal/failover"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -24,18 +25,18 @@ type snapshotStream struct {
 // saveFrom calls read with a snapshot from a server, and again with the next server if one does not
 // begin in time or breaks off.
 func (c *client) saveFrom(ctx context.Context, read func(*snapshotStream) error) error {
-	began, wait := time.Now(), answerTimeout
-	return c.servers.retry(ctx, func() error {
+	began, wait := time.Now(), failover.ResponseTimeout
+	return c.servers.Retry(ctx, func() error {
 		limit := c.app.requestTimeout - time.Since(began)
-		if len(c.servers.conns) > 1 {
+		if len(c.servers.Servers()) > 1 {
 			limit = min(limit, wait)
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		stream, err := c.beginSnapshot(ctx, cancel, limit)
-		if errors.Is(err, errSilent) {
+		if errors.Is(err, failover.ErrSilent) {
 			if time.Since(began) >= c.app.requestTimeout {
-				return silent(c.target, c.app.requestTimeout)
+				return c.servers.Timeout()
 			}
 			wait *= 2
 		}
@@ -47,7 +48,7 @@ func (c *client) saveFrom(ctx context.Context, read func(*snapshotStream) error)
 	})
 }
 
-// beginSnapshot returns a stream after its first message, and errSilent if that takes longer than
+// beginSnapshot returns a stream after its first message, and failover.ErrSilent if that takes longer than
 // limit. cancel must end ctx.
 func (c *client) beginSnapshot(ctx context.Context, cancel context.CancelFunc, limit time.Duration) (*snapshotStream, error) {
 	// within calls receive, which ends with ctx, and ends it when it takes too long.
@@ -55,13 +56,13 @@ func (c *client) beginSnapshot(ctx context.Context, cancel context.CancelFunc, l
 		timer := time.AfterFunc(limit, cancel)
 		err := receive()
 		if !timer.Stop() {
-			return errSilent
+			return failover.ErrSilent
 		}
 		return err
 	}
 	s := &snapshotStream{sum: sha256.New()}
 	err := within(limit, func() error {
-		stream, err := c.cluster.SaveSnapshot(ctx, &musterv1.SaveSnapshotRequest{})
+		stream, err := c.cluster.SaveSnapshot(ctx, &musterv1.SaveSnapshotRequest{Stale: c.stale})
 		if err != nil {
 			return err
 		}

@@ -3,9 +3,11 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/spf13/cobra"
@@ -17,56 +19,26 @@ const listPage = 1000
 // list returns the group's resources of some kinds (none: all) at one revision
 // (0: the current one), page by page.
 func (c *client) list(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal})
+	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
 }
 
 func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) ([]*musterv1.StoredResource, uint64, error) {
-	var all []*musterv1.StoredResource
-	for {
-		resp, err := c.ListResources(ctx, req)
-		if err != nil {
-			if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
-				err = c.orOlderServer(ctx, err, level.Oldest, "the kind "+resource.KindName(req.GetKinds()[i]))
-			}
-			return nil, 0, c.noRevision(err)
+	resp, err := c.api.List(ctx, req)
+	if err != nil {
+		if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
+			err = c.orOlderServer(ctx, err, level.Oldest, "the kind "+resource.KindName(req.GetKinds()[i]))
 		}
-		all = append(all, resp.GetResources()...)
-		if resp.GetNextPageToken() == "" {
-			return all, resp.GetRevision(), nil
-		}
-		// The rest of the same revision, even if newer ones are committed.
-		req.Revision, req.PageToken = resp.GetRevision(), resp.GetNextPageToken()
+		return nil, 0, c.noRevision(err)
 	}
+	return resp.GetResources(), resp.GetRevision(), nil
 }
 
-// deletions returns the deletions of stored resources that are missing in the files, children
-// first, so that each is listed instead of cascading.
+// deletions returns the deletions of stored resources that are missing in the files.
 func (s *source) deletions(stored []*musterv1.StoredResource) []*musterv1.Change {
-	var keys []resource.Key
-	for _, sr := range stored {
-		key := resource.KeyOf(sr.GetResource())
-		if _, declared := s.places[key]; !declared && !s.foreign[key] && key.Kind != musterv1.Kind_KIND_SETTINGS { // files may omit it
-			keys = append(keys, key)
-		}
-	}
-	order := map[musterv1.Kind]int{}
-	for i, k := range resource.Kinds() {
-		order[k] = -i // referring resources come first
-	}
-	slices.SortFunc(keys, func(x, y resource.Key) int {
-		if d := order[x.Kind] - order[y.Kind]; d != 0 {
-			return d
-		}
-		if x.Less(y) {
-			return -1
-		}
-		return 1
+	return plan.Deletions(stored, func(key resource.Key) bool {
+		_, declared := s.places[key]
+		return declared || s.foreign[key]
 	})
-	changes := make([]*musterv1.Change, len(keys))
-	for i, k := range keys {
-		changes[i] = &musterv1.Change{Action: &musterv1.Change_Delete{Delete: k.Proto()}}
-	}
-	return changes
 }
 
 // syncing is one use of the sync command.
@@ -77,6 +49,9 @@ type syncing struct {
 	watch bool
 	write writeFlags
 	scope scope
+	// started is the rollout that the last change of the files started, and reverted whether it is known to have failed.
+	started  uint64
+	reverted bool
 }
 
 func (a *app) syncCommand() *cobra.Command {
@@ -89,13 +64,18 @@ func (a *app) syncCommand() *cobra.Command {
 resources that are not in the files. The command lists what it will delete and asks for
 confirmation.
 
+Directories are read recursively, through symbolic links. A broken link is an error.
+
 Several teams can share a group: with --selector or --kind the command sees only a part of it.
+Routes written inside services count as services, and credentials inside consumers as
+consumers. An object of another owner is an error, unless --take-over is set.
 
 With --watch it keeps running and watches the files, including those of a mounted ConfigMap.
 Changes made together form one transaction, which is committed once the files have been
-unchanged for a second, or for five seconds if it deletes something. Missing, empty,
-truncated or invalid files change nothing. It asks before deleting only at startup, and only
-on a terminal.`,
+unchanged for a second, or for five seconds if it deletes something. Empty, truncated or
+invalid files change nothing; a file that ended with #END must keep that line. Failures are
+retried, and changes that others make to the synced objects are reverted. It asks before
+deleting only at startup, and only on a terminal.`,
 		Example: `  muster sync config/ -g edge
   muster sync config/ -g edge --dry-run
   muster sync config/ -g edge --yes --wait
@@ -108,6 +88,7 @@ on a terminal.`,
 	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false, "do not ask before deleting")
 	cmd.Flags().BoolVar(&s.watch, "watch", false, "watch the files until interrupted")
 	s.write.add(cmd)
+	s.write.addRollout(cmd, true)
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -122,59 +103,122 @@ on a terminal.`,
 		if err != nil {
 			return err
 		}
-		return s.sync(cmd.Context(), src, nil)
+		for n := 1; ; n++ {
+			if _, err = s.sync(cmd.Context(), src, attempt{mayDelete: true}); !s.write.comparesAgain(err, n) {
+				return err
+			}
+		}
 	}
 	return cmd
 }
 
-// sync makes the group match what was read. ready may refuse deletions.
-func (s *syncing) sync(ctx context.Context, src *source, ready func(deletions int) error) error {
+// attempt is how one sync is to be made.
+type attempt struct {
+	// mayDelete is unset while files may still be missing. A deletion is errNotYet then.
+	mayDelete bool
+	// repair is set if the group matched these files before. No difference means no commit and no output.
+	repair bool
+}
+
+// sync makes the group match what was read, and returns the revision at which it does.
+func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, error) {
 	if len(src.blank) > 0 {
 		// The program that should have written it has probably failed.
-		return usagef("%s declares nothing, and sync would delete everything; write `services: []` if that is what you want", src.blank[0])
+		return 0, usagef("%s declares nothing, and sync would delete everything; write `services: []` if that is what you want", src.blank[0])
 	}
 	c, err := s.connect()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer c.close()
-	if err := s.scope.restrict(ctx, c, src); err != nil {
-		return err
+	if err := s.scope.restrict(ctx, c, src, true); err != nil {
+		return 0, err
 	}
 	d, err := c.compare(ctx, src, true)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	expected, err := s.write.base(d.revision)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	deletions := d.deletions
-	if ready != nil {
-		if err := ready(len(deletions)); err != nil {
-			return err
+	switch {
+	case how.repair && len(d.Puts)+len(d.Deletions) == 0:
+		return d.revision, nil
+	case how.repair && s.wasReverted(ctx, c):
+		return d.revision, nil
+	case len(d.Deletions) > 0 && !how.mayDelete:
+		return 0, errNotYet
+	case len(d.Deletions) > 0:
+		if err := s.allowDeletions(c.group, src, d); err != nil {
+			return 0, err
 		}
 	}
-	if len(deletions) > 0 && !s.write.dryRun {
-		s.say("%s in group %s missing in the files:", plural(len(deletions), "resource"), c.group)
-		for i, del := range deletions {
-			if i == 20 {
-				s.say("  ... and %d more", len(deletions)-i)
-				break
-			}
-			s.say("  %s", d.called.of(changeKey(del)))
-		}
-		action := fmt.Sprintf("delete %s from group %s", plural(len(deletions), "resource"), c.group)
-		if err := s.confirm(s.yes, action, c.group, "muster sync "+src.flags()+" -g "+shellQuote(c.group)); err != nil {
-			return err
+	s.write.wholeGroup = !s.scope.limits()
+	if s.write.now {
+		if err := d.override(ctx, c, src, s.write.wholeGroup); err != nil {
+			return 0, err
 		}
 	}
-	resp, err := d.commit(ctx, c, src, expected, &musterv1.CommitRequest{DryRun: s.write.dryRun, Message: s.write.message})
+	resp, err := d.commit(ctx, c, src, expected, s.write.request())
 	if err != nil {
-		return err
+		return 0, err
+	}
+	if !how.repair || resp.GetRollout() != 0 {
+		s.started, s.reverted = resp.GetRollout(), false
+	}
+	s.yes = true // a watch asks only at startup
+	s.scope.remember(src.resources)
+	if how.repair {
+		if resp.GetRevision() == d.revision { // only the server could compare the secrets
+			return d.revision, nil
+		}
+		s.say("Group %s differed from the files at %s.", c.group, rev(d.revision))
 	}
 	if err := s.printChanges(c.group, resp, d.called, s.write.dryRun); err != nil {
-		return err
+		return 0, err
 	}
-	return s.write.waitFor(ctx, c, resp)
+	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
+}
+
+// wasReverted reports whether the rollout of the current files failed. A repair would start it again and again.
+func (s *syncing) wasReverted(ctx context.Context, c *client) bool {
+	if s.started != 0 && !s.reverted {
+		resp, _ := c.getRollout(ctx, s.started) // after an error, the repair fails too
+		if r := resp.GetRollout(); r.GetEndedRevision() != 0 && c.outcome(ctx, r) != nil {
+			s.say("Not syncing again until the files change: %s.", c.outcome(ctx, r))
+			s.reverted = true
+		}
+	}
+	return s.reverted
+}
+
+// declinedError is the refusal to confirm deletions.
+type declinedError struct{ error }
+
+func (e declinedError) Unwrap() error { return e.error }
+
+// allowDeletions lists the deletions and asks for confirmation.
+func (s *syncing) allowDeletions(group string, src *source, d *difference) error {
+	for _, name := range slices.Sorted(maps.Keys(src.texts)) {
+		if isBlank(comparableText(src.texts[name])) {
+			return usagef("%s is empty, and sync would delete %s; remove the file or write a comment in it if that is what you want", name, plural(len(d.Deletions), "resource"))
+		}
+	}
+	if s.write.dryRun {
+		return nil
+	}
+	s.say("%s in group %s missing in the files:", plural(len(d.Deletions), "resource"), group)
+	for i, del := range d.Deletions {
+		if i == 20 {
+			s.say("  ... and %d more", len(d.Deletions)-i)
+			break
+		}
+		s.say("  %s", d.called.of(plan.Key(del)))
+	}
+	action := fmt.Sprintf("delete %s from group %s", plural(len(d.Deletions), "resource"), group)
+	if err := s.confirm(s.yes, action, group, "muster sync "+src.flags()+" -g "+shellQuote(group)+s.write.rolloutFlags()); err != nil {
+		return declinedError{err}
+	}
+	return nil
 }

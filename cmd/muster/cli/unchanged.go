@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -32,7 +33,7 @@ func (a *app) storedDigests(ctx context.Context) []*musterv1.StoredResource {
 	if _, err := c.revisionOf(reach); err != nil {
 		return nil
 	}
-	stored, _, err := c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.group, Settings: true, PageSize: digestPage, Digests: true})
+	stored, _, err := c.digests(ctx, 0)
 	if err != nil {
 		return nil
 	}
@@ -45,16 +46,13 @@ func (s *source) tolerate(problems resource.Problems) resource.Problems {
 	if refused, _ := problems.Warnings(); len(refused) == 0 || s.stored == nil {
 		return problems
 	}
-	stored := map[resource.Key]*musterv1.StoredResource{}
-	for _, sr := range s.stored() {
-		stored[resource.KeyOf(sr.GetResource())] = sr
-	}
+	stored := plan.ByKey(s.stored())
 	unchanged := map[resource.Key]bool{}
 	for _, r := range s.resources {
 		key := resource.KeyOf(r)
 		// An older server lists masked objects instead of digests.
 		sr := stored[key]
-		unchanged[key] = sr != nil && (holds(sr, r) || sr.GetDigest() == nil && bytes.Equal(resource.Digest(r), resource.Digest(sr.GetResource())))
+		unchanged[key] = sr != nil && (plan.Holds(sr, r) || sr.GetDigest() == nil && bytes.Equal(resource.Digest(r), resource.Digest(sr.GetResource())))
 	}
 	for i, p := range problems {
 		problems[i].Warning = p.Warning || unchanged[p.Object]

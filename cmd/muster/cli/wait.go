@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 	"time"
 
+	musterclient "github.com/musterhq/muster/client"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -27,7 +27,8 @@ func (a *app) waitCommand() *cobra.Command {
 		Short: "Wait until data planes have acknowledged a revision",
 		Long: `Wait until a revision is acknowledged by the percentage of connected data planes in --for.
 Exit code 7 means a timeout, or that all other data planes refuse the revision; the
-missing ones are listed.`,
+missing ones are listed. Offline data planes are counted, but not waited for. At least
+--min-data-planes must be connected, or the group's minimum if that is higher.`,
 		Example: `  muster wait --for acked=100% --revision 42 --timeout 30s
   muster wait -g edge --for acked=95% --min-data-planes 10`,
 		Args: noArgs,
@@ -64,6 +65,10 @@ missing ones are listed.`,
 				}
 			}))
 			c.sayRefusing(last)
+			if last.GetDone() {
+				c.sayOffline(last)
+				c.sayRollout(cmd.Context())
+			}
 		}
 		return c.checkServed(cmd.Context(), last.GetRevision(), nil, err)
 	}
@@ -88,35 +93,15 @@ func parseCondition(s string) (uint32, error) {
 func (c *client) wait(ctx context.Context, req *musterv1.WaitRequest, timeout time.Duration) (*musterv1.WaitResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var last *musterv1.WaitResponse
-	err := c.servers.retry(ctx, func() error {
-		stream, err := c.fleet.Wait(ctx, req)
-		if err != nil {
-			return err
-		}
-		for {
-			resp, err := stream.Recv()
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			last = resp
-			// A wait for "the current revision" means the one at its beginning.
-			req.Revision = resp.GetRevision()
-			if n := resp.GetRefused(); !resp.GetDone() && n > 0 && resp.GetAcked()+n == resp.GetConnected() && resp.GetConnected() >= req.GetMinDataPlanes() {
-				return errRefused // all have answered
-			}
-			if c.app.env.StderrTTY && !resp.GetDone() {
-				c.app.say("%d of %d acknowledged %s", resp.GetAcked(), resp.GetConnected(), rev(resp.GetRevision()))
-			}
+	last, err := c.api.Wait(ctx, req, func(resp *musterv1.WaitResponse) {
+		if c.app.env.StderrTTY {
+			c.app.say("%d of %d acknowledged %s", resp.GetAcked(), resp.GetConnected(), rev(resp.GetRevision()))
 		}
 	})
 	if err == nil {
 		return last, nil
 	}
-	if errors.Is(err, errRefused) {
+	if errors.Is(err, musterclient.ErrRefused) {
 		return last, c.notAcknowledged(context.WithoutCancel(ctx), last, req, "")
 	}
 	if status.Code(err) == codes.DeadlineExceeded || errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -125,9 +110,6 @@ func (c *client) wait(ctx context.Context, req *musterv1.WaitRequest, timeout ti
 	return last, c.noGroup(err)
 }
 
-// errRefused ends a wait that all data planes have answered, some with a refusal.
-var errRefused = errors.New("refused")
-
 // notAcknowledged returns an error that lists the data planes without an acknowledgement. when
 // is the elapsed time.
 func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitResponse, req *musterv1.WaitRequest, when string) error {
@@ -135,8 +117,11 @@ func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitRespons
 		return &failure{err: fmt.Errorf("%sthere was no response", when), code: exitTimeout}
 	}
 	lines := []string{fmt.Sprintf("%s%d of %d connected data planes have acknowledged %s", when, last.GetAcked(), last.GetConnected(), rev(last.GetRevision()))}
-	if last.GetConnected() < req.GetMinDataPlanes() {
-		lines = append(lines, fmt.Sprintf("  at least %d must be connected", req.GetMinDataPlanes()))
+	if least := minimumOf(req, last); last.GetConnected() < least {
+		lines = append(lines, fmt.Sprintf("  at least %d must be connected", least))
+	}
+	if offline := offlineNote(last); offline != "" {
+		lines = append(lines, "  "+offline)
 	}
 	called := c.refused(ctx, last.GetMissing())
 	for _, dp := range last.GetMissing() {
@@ -153,19 +138,77 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 	if !w.wait || w.dryRun {
 		return nil
 	}
+	revision, id := resp.GetRevision(), resp.GetRollout()
+	if id == 0 { // a repeated command waits for the rollout of the first
+		r, err := c.runningRollout(ctx)
+		if err != nil {
+			return err
+		}
+		if w.wholeGroup || stagesAny(r, resp.GetChanges()) {
+			id = r.GetId()
+		}
+	}
+	if id != 0 {
+		ended, err := c.followRollout(ctx, id)
+		if err == nil {
+			err = c.outcome(ctx, ended.GetRollout())
+		}
+		if err != nil {
+			return err
+		}
+		revision = ended.GetRollout().GetEndedRevision()
+		c.app.say("Rollout %d finished: %s.", id, ended.GetRollout().GetReason())
+	}
 	none := uint32(0)
-	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.group, Revision: resp.GetRevision(), AckedPercent: 100, MinDataPlanes: &none}, w.timeout)
+	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.group, Revision: revision, AckedPercent: 100, MinDataPlanes: &none}, w.timeout)
 	err = c.checkServed(ctx, resp.GetRevision(), resp.GetChanges(), err)
 	switch {
 	case err != nil:
 		return err
 	case last.GetConnected() == 0:
 		c.app.say("No data plane is connected to group %s, so there is nothing to wait for.", c.group)
+		c.sayOffline(last)
 		return nil
 	}
 	c.app.say("%s acknowledged %s.", plural(int(last.GetAcked()), "data plane"), rev(last.GetRevision()))
 	c.sayRefusing(last)
+	c.sayOffline(last)
 	return nil
+}
+
+// minimumOf returns how many data planes a wait requires. Older servers do not say.
+func minimumOf(req *musterv1.WaitRequest, resp *musterv1.WaitResponse) uint32 {
+	return max(req.GetMinDataPlanes(), resp.GetMinDataPlanes())
+}
+
+// offlineNote counts the known data planes that a wait left out; it is empty for none.
+func offlineNote(last *musterv1.WaitResponse) string {
+	n := int(last.GetOffline() + last.GetStopped())
+	if n == 0 {
+		return ""
+	}
+	verb := "are"
+	if n == 1 {
+		verb = "is"
+	}
+	var kinds []string
+	if last.GetOffline() > 0 {
+		kinds = append(kinds, fmt.Sprintf("%d lost or rejected", last.GetOffline()))
+	}
+	if last.GetStopped() > 0 {
+		kinds = append(kinds, fmt.Sprintf("%d stopped cleanly", last.GetStopped()))
+	}
+	return fmt.Sprintf("%s %s offline (%s)", plural(n, "known data plane"), verb, strings.Join(kinds, ", "))
+}
+
+// sayOffline prints how many known data planes a wait left out.
+func (c *client) sayOffline(last *musterv1.WaitResponse) {
+	if note := offlineNote(last); note != "" {
+		c.app.say("%s.", note)
+	}
+	if last.GetOffline() > 0 {
+		c.app.say("Try: muster dp status -g %s --state lost,rejected", shellQuote(c.group))
+	}
 }
 
 // sayRefusing prints how many data planes acknowledged the revision but still refuse a resource

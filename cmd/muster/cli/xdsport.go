@@ -4,10 +4,12 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/internal/failover"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -20,31 +22,54 @@ func (a *app) xdsServers(ctx context.Context, t target, given []string, tls boot
 	if len(given) > 0 {
 		return given, nil
 	}
-	return a.xdsAddresses(ctx, t, tls != (bootstrap.TLS{}), func(port *musterv1.XDSPort) error { return a.checkXDSTLS(port, tls) })
+	return a.xdsAddresses(ctx, t, tls != (bootstrap.TLS{}), func(_ failover.Address, port *musterv1.XDSPort) error { return a.checkXDSTLS(port, tls) })
+}
+
+// clusterXDSAddresses returns the xDS ports of the target's servers, then those of the cluster's other members.
+func (a *app) clusterXDSAddresses(ctx context.Context, t target) ([]string, error) {
+	var members []string
+	servers, err := a.xdsAddresses(ctx, t, true, func(ep failover.Address, port *musterv1.XDSPort) error {
+		asked, _, _ := net.SplitHostPort(ep.HostPort)
+		for _, member := range port.GetClusterAddresses() {
+			if host, _, _ := net.SplitHostPort(member); !loopback(host) || loopback(asked) {
+				members = append(members, member)
+			}
+		}
+		return nil
+	})
+	for _, member := range members {
+		if !slices.Contains(servers, member) {
+			servers = append(servers, member)
+		}
+	}
+	return servers, err
 }
 
 // xdsAddresses returns the xDS ports of the target's servers. check may refuse one; encrypted says
 // what to assume of a server that does not answer.
-func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check func(*musterv1.XDSPort) error) ([]string, error) {
-	s, err := a.dial(t)
+func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
+	c, err := a.dial(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	defer s.close()
+	defer c.close()
 	var servers []string
-	for i, ep := range t.endpoints {
-		port := s.xdsPort(ctx, i)
+	for _, ep := range t.Addresses {
+		var port *musterv1.XDSPort
+		for _, s := range c.servers.Servers() {
+			if port == nil && s.HostPort == ep.HostPort {
+				port = c.xdsPort(ctx, s)
+			}
+		}
 		if port == nil {
 			if port, err = guessedXDSPort(ep); err != nil {
 				return nil, err
 			}
 			port.Tls = port.Tls || encrypted
-			a.say("%s does not report its xDS port: assuming %s. Set it with --xds-address.", ep.hostport, port.GetAddress())
+			a.say("%s does not report its xDS port: assuming %s. Set it with --xds-address.", ep.HostPort, port.GetAddress())
 		}
-		if check != nil {
-			if err := check(port); err != nil {
-				return nil, err
-			}
+		if err := check(ep, port); err != nil {
+			return nil, err
 		}
 		servers = append(servers, xdsAddress(ep, port))
 	}
@@ -53,25 +78,21 @@ func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check 
 
 // xdsPort asks one server for its xDS port, once. It returns nil without an answer, or for an older
 // server.
-func (s *servers) xdsPort(ctx context.Context, at int) *musterv1.XDSPort {
-	ctx, err := s.withCaller(ctx)
-	if err != nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, min(2*time.Second, s.app.requestTimeout))
+func (c *client) xdsPort(ctx context.Context, s *failover.Server) *musterv1.XDSPort {
+	ctx, cancel := context.WithTimeout(ctx, min(2*time.Second, c.app.requestTimeout))
 	defer cancel()
-	info, _ := musterv1.NewAdminServiceClient(s.conns[at]).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
+	info, _ := musterv1.NewAdminServiceClient(s).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
 	return info.GetXds()
 }
 
 // guessedXDSPort returns a server's default xDS port. It uses TLS if the admin port does.
-func guessedXDSPort(ep endpoint) (*musterv1.XDSPort, error) {
-	host, port, _ := net.SplitHostPort(ep.hostport)
+func guessedXDSPort(ep failover.Address) (*musterv1.XDSPort, error) {
+	host, port, _ := net.SplitHostPort(ep.HostPort)
 	n, err := strconv.Atoi(port)
 	if err != nil {
-		return nil, usagef("admin address %q has no numeric port; set --xds-address", ep.hostport)
+		return nil, usagef("admin address %q has no numeric port; set --xds-address", ep.HostPort)
 	}
-	return &musterv1.XDSPort{Address: net.JoinHostPort(host, strconv.Itoa(n+xdsPortDistance)), Tls: ep.tls}, nil
+	return &musterv1.XDSPort{Address: net.JoinHostPort(host, strconv.Itoa(n+xdsPortDistance)), Tls: ep.TLS}, nil
 }
 
 func (a *app) checkXDSTLS(port *musterv1.XDSPort, tls bootstrap.TLS) error {
@@ -90,8 +111,8 @@ func (a *app) checkXDSTLS(port *musterv1.XDSPort, tls bootstrap.TLS) error {
 
 // xdsAddress returns the address for data planes: the host name of the admin address, which is
 // in the server's certificate, unless the xDS port listens on another address.
-func xdsAddress(ep endpoint, port *musterv1.XDSPort) string {
-	host, _, _ := net.SplitHostPort(ep.hostport)
+func xdsAddress(ep failover.Address, port *musterv1.XDSPort) string {
+	host, _, _ := net.SplitHostPort(ep.HostPort)
 	listening, number, _ := net.SplitHostPort(port.GetAddress())
 	ip, err := netip.ParseAddr(listening)
 	if _, named := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() && (named == nil || ip.IsLoopback() && host != "localhost") {

@@ -67,6 +67,8 @@ type Info struct {
 	// AdminAddrs and XDSAddrs have an entry for each server.
 	AdminAddrs, XDSAddrs []string
 	EchoAddr             string
+	// ConsoleURL opens the web console. The first browser that uses it is signed in.
+	ConsoleURL string
 	// EchoService is where the group's echo service leads, when an earlier run made it:
 	// elsewhere if that run had other ports.
 	EchoService string

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/server/auth"
 )
 
@@ -26,17 +27,7 @@ func apiKey(dir string) (key, file string, err error) {
 		return "", "", fmt.Errorf("read the API key: %w", err)
 	}
 	key = auth.GenerateKey()
-	// Written beside and renamed: a crash must not leave half a key behind.
-	tmp, err := os.CreateTemp(dir, ".api-key-*") // mode 0600
-	if err != nil {
-		return "", "", fmt.Errorf("save the API key: %w", err)
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.WriteString(key + "\n")
-	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err == nil {
-		err = os.Rename(tmp.Name(), file)
-	}
-	if err != nil {
+	if err := atomicfile.Write(file, []byte(key+"\n"), 0o600); err != nil {
 		return "", "", fmt.Errorf("save the API key: %w", err)
 	}
 	return key, file, nil

@@ -8,11 +8,14 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/echo"
 	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/nodelabel"
 	"github.com/musterhq/muster/server"
+	"github.com/musterhq/muster/wire"
 )
 
 // startTimeout bounds how long the server may take until it answers.
@@ -125,6 +128,10 @@ func (p *process) run(ctx context.Context, cfg Config) error {
 	if err := p.startGateways(ctx, cfg, client, &info); err != nil {
 		return err
 	}
+	if info.ConsoleURL, err = consoleLink(ctx, info.AdminAddrs[0], info.APIKey); err != nil {
+		// The server may be restarting. The console also accepts the key.
+		info.ConsoleURL = "http://" + info.AdminAddrs[0] + "/console/"
+	}
 	if cfg.Ready != nil && ctx.Err() == nil {
 		cfg.Ready(info)
 	}
@@ -207,6 +214,7 @@ func (p *process) startGateways(ctx context.Context, cfg Config, client *api, in
 			Order:      orderOf(info),
 			Group:      group,
 			NodeID:     id,
+			Metadata:   map[string]any{wire.MetadataLabels: nodelabel.Metadata(map[string]string{"site": strconv.Itoa(i + 1)})},
 			Insecure:   true,
 			CacheDir:   filepath.Join(dataDir(cfg), id),
 			AccessLog:  log,

@@ -207,9 +207,23 @@ func (c *Config) gateway(ctx context.Context, want *dataplane.State) (*Serving, 
 	return s, nil
 }
 
+// scratchDir creates a directory with mode 0700. A container may have no /tmp, or a read-only root file
+// system, but it has /dev/shm.
+func scratchDir() (string, error) {
+	var errs []error
+	for _, parent := range []string{os.TempDir(), "/dev/shm", "."} {
+		dir, err := os.MkdirTemp(parent, "muster-drill-*")
+		if err == nil {
+			return dir, nil
+		}
+		errs = append(errs, err)
+	}
+	return "", fmt.Errorf("create a temporary directory (set TMPDIR to a writable one): %w", errors.Join(errs...))
+}
+
 // agent starts an agent from the fallback store alone, and a data plane below it.
 func (c *Config) agent(ctx context.Context, want *dataplane.State) (*Serving, error) {
-	dir, err := os.MkdirTemp("", "muster-drill-*") // mode 0700
+	dir, err := scratchDir()
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/lockedfile"
+
+	"github.com/musterhq/muster/internal/atomicfile"
 )
 
 // renewBefore is how long before its end an ID token is renewed: calls take time, and clocks differ.
@@ -113,8 +115,5 @@ func (f File) edit(change func([]*Session) []*Session) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return atomicfile.Write(path, text, 0o600)
 }

@@ -8,13 +8,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"sync"
 	"time"
 
-	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
+	"github.com/musterhq/muster/internal/signin"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/idp"
 )
@@ -30,32 +29,12 @@ type Flow struct {
 // Begin asks the provider for its endpoints.
 func Begin(ctx context.Context, p *musterv1.GetIdentityProviderResponse) (*Flow, error) {
 	s := Session{ClientID: p.GetClientId(), ClientSecret: p.GetClientSecret(), CA: p.GetCa()}
-	provider, err := oidc.NewProvider(s.withClient(ctx), p.GetIssuer())
+	client, err := signin.Discover(s.withClient(ctx), p)
 	if err != nil {
 		return nil, err
 	}
-	var more struct {
-		Revocation string   `json:"revocation_endpoint"`
-		Scopes     []string `json:"scopes_supported"`
-	}
-	if err := provider.Claims(&more); err != nil {
-		return nil, err
-	}
-	at := provider.Endpoint()
-	s.TokenURL, s.RevocationURL = at.TokenURL, more.Revocation
-	f := &Flow{session: s, config: s.config(), verifier: oauth2.GenerateVerifier()}
-	f.config.Endpoint.AuthURL, f.config.Endpoint.DeviceAuthURL = at.AuthURL, at.DeviceAuthURL
-	if f.config.Scopes = slices.Clone(p.GetScopes()); len(f.config.Scopes) == 0 {
-		// Some providers refuse a request with a scope that they do not know.
-		f.config.Scopes = slices.DeleteFunc([]string{"email", "profile", "groups", oidc.ScopeOfflineAccess},
-			func(scope string) bool { return !slices.Contains(more.Scopes, scope) })
-	}
-	if !slices.Contains(f.config.Scopes, oidc.ScopeOpenID) {
-		f.config.Scopes = append(f.config.Scopes, oidc.ScopeOpenID)
-	}
-	for name, value := range p.GetParameters() {
-		f.options = append(f.options, oauth2.SetAuthURLParam(name, value))
-	}
+	s.TokenURL, s.RevocationURL = client.Config.Endpoint.TokenURL, client.RevocationURL
+	f := &Flow{session: s, config: &client.Config, options: client.Options, verifier: oauth2.GenerateVerifier()}
 	f.options = append(f.options, oauth2.S256ChallengeOption(f.verifier))
 	return f, nil
 }

@@ -2,8 +2,6 @@ package login
 
 import (
 	"context"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,6 +12,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
+	"github.com/musterhq/muster/internal/signin"
 	"github.com/musterhq/muster/server/idp"
 )
 
@@ -54,14 +53,11 @@ func (s *Session) config() *oauth2.Config {
 // take keeps the tokens of an answer. It reads only when the ID token expires: the servers verify it.
 func (s *Session) take(t *oauth2.Token) error {
 	s.RefreshToken = t.RefreshToken
-	token, _ := t.Extra("id_token").(string)
-	_, rest, _ := strings.Cut(token, ".")
-	payload, _, _ := strings.Cut(rest, ".")
-	var claims struct{ Exp float64 }
-	if text, err := base64.RawURLEncoding.DecodeString(payload); err != nil || json.Unmarshal(text, &claims) != nil {
-		return errors.New("the provider's response contains no ID token")
+	token, expires, err := signin.IDToken(t)
+	if err != nil {
+		return err
 	}
-	s.IDToken, s.Expires = token, time.Unix(int64(claims.Exp), 0)
+	s.IDToken, s.Expires = token, expires
 	return nil
 }
 

@@ -1,20 +1,26 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strconv"
-	"strings"
-	"syscall"
+	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
-// Config describes an Envoy. All fields but Args are required.
+// Config describes an Envoy. Path, Bootstrap, Dir, Output and Logger are required.
 type Config struct {
 	// Path is the program; a name without a slash is looked up in PATH. A new file there takes over
 	// from the running one.
@@ -28,187 +34,233 @@ type Config struct {
 	// Output gets what Envoy prints.
 	Output io.Writer
 	Logger *slog.Logger
+
+	// AdminSocket is the Unix socket of the admin interface in the bootstrap. Without it Envoy is
+	// never ready, is not drained, and a hot restart fails only if the new process exits.
+	AdminSocket string
+	// Rejected reports whether Envoy has rejected the latest configuration of a listener.
+	Rejected func(listener string) bool
+	// Configured, if set, must return true once before Envoy is ready.
+	Configured func() bool
+	// ShutdownDelay is how long Envoy keeps accepting connections after Run's context has ended.
+	ShutdownDelay time.Duration
+	// DrainTime is how long open requests may continue after that delay, after a hot restart, and
+	// after a change of their listener. Default: DefaultDrainTime.
+	DrainTime time.Duration
+	// Metrics, if set, gets the supervisor's metrics.
+	Metrics prometheus.Registerer
 }
 
-// How long things may take.
+// DefaultDrainTime is the default of Config.DrainTime.
+const DefaultDrainTime = time.Minute
+
 const (
-	// fileInterval is how often the file of the program is looked at.
+	// fileInterval is how often the program's file is checked for changes.
 	fileInterval = 2 * time.Second
-	// drainTime is how long an Envoy that hands over waits for its connections to end.
-	drainTime = 60 * time.Second
-	// stopTime is how long an Envoy may take to stop.
+	// pollInterval is how often Envoy is polled during a hot restart or a drain.
+	pollInterval = 200 * time.Millisecond
+	// stopTime is how long an Envoy may take to exit.
 	stopTime = 10 * time.Second
-	// minPause and maxPause bound the time between the end of an Envoy and the next start.
+	// minPause and maxPause bound the time between the exit of an Envoy and the next start.
 	minPause, maxPause = 500 * time.Millisecond, 30 * time.Second
-	// settledAfter is how long an Envoy must run for the pause to begin anew.
+	// settledAfter is how long an Envoy must run for its start to count as a success.
 	settledAfter = time.Minute
 )
 
-// Run runs the Envoy until ctx ends. It returns an error only if the first one cannot be started.
-func Run(ctx context.Context, cfg Config) error {
-	var err error
-	if cfg.Path, err = exec.LookPath(cfg.Path); err != nil {
+// Supervisor runs one Envoy. Its methods may be called while Run runs.
+type Supervisor struct {
+	cfg           Config
+	admin         admin
+	exits         prometheus.Counter
+	upgradeFailed prometheus.Gauge
+
+	stopping   atomic.Bool
+	configured atomic.Bool
+	health     atomic.Pointer[musterv1.UpstreamHealth]
+	standIn    atomic.Pointer[standIn]   // nil outside a hot restart
+	overloaded atomic.Pointer[time.Time] // since when; nil if Envoy is not
+
+	// The remaining fields belong to Run.
+	current, parent *process    // parent is the predecessor in a hot restart, or nil
+	program         *program    // used for the next start
+	fallback        *program    // replaces program if that fails; nil for none
+	seen            os.FileInfo // the last file found at Path; each is tried once
+	pause           time.Duration
+}
+
+// standIn is the process that accepts connections while its successor starts. Its admin interface may
+// already be closed.
+type standIn struct {
+	process   *process
+	listeners map[string]bool
+}
+
+// New returns a supervisor. It starts nothing before Run.
+func New(cfg Config) *Supervisor {
+	cfg.DrainTime = cmp.Or(cfg.DrainTime, DefaultDrainTime)
+	metrics := promauto.With(cfg.Metrics)
+	return &Supervisor{
+		cfg: cfg, admin: newAdmin(cfg.AdminSocket), pause: minPause,
+		exits: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "muster_agent_envoy_exits_total", Help: "Envoy processes that exited or were stopped, other than by a shutdown or a successful hot restart.",
+		}),
+		upgradeFailed: metrics.NewGauge(prometheus.GaugeOpts{
+			Name: "muster_agent_envoy_upgrade_failed", Help: "1 while the previous Envoy binary is used because the installed one failed.",
+		}),
+	}
+}
+
+// Run is short for New(cfg).Run(ctx).
+func Run(ctx context.Context, cfg Config) error { return New(cfg).Run(ctx) }
+
+// Run runs Envoy until ctx ends, then drains and stops it. It returns an error only if the first
+// process cannot be started. It can be called once.
+func (s *Supervisor) Run(ctx context.Context) (err error) {
+	if s.cfg.Path, err = exec.LookPath(s.cfg.Path); err == nil {
+		s.program, err = openProgram(s.cfg.Path)
+	}
+	if err != nil {
 		return fmt.Errorf("start Envoy: %w", err)
 	}
-	s := &supervisor{cfg: cfg, ended: make(chan *process)}
-	defer s.stopAll()
-	if err := s.start(0); err != nil {
+	s.seen = s.program.info
+	defer s.use(nil, nil)
+	defer context.AfterFunc(ctx, func() { s.stopping.Store(true) })()
+	accepting, cancel := outlast(ctx, s.cfg.ShutdownDelay)
+	defer cancel()
+	// A hot restart uses this context too: Envoy can only be drained once it is complete.
+	serving, cancel := outlast(accepting, s.cfg.DrainTime)
+	defer cancel()
+
+	if err := s.start(nil); err != nil {
 		return err
 	}
+	defer s.stopAll()
+	defer s.watchUpstreams(ctx)()
 	ticker := time.NewTicker(fileInterval)
 	defer ticker.Stop()
-	pause := minPause
-	for {
+	overload := time.NewTicker(overloadInterval)
+	defer overload.Stop()
+	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
-			return nil
-		case p := <-s.ended:
-			delete(s.running, p)
-			if p != s.newest {
-				cfg.Logger.Info("the previous Envoy has exited", "epoch", p.epoch)
-				continue
-			}
-			cfg.Logger.Error("Envoy exited, restarting it", "error", p.err, "pause", pause)
-			s.stopAll() // an older one would keep the ports
-			if time.Since(p.began) > settledAfter {
-				pause = minPause
-			}
-			for again := true; again; pause = min(2*pause, maxPause) {
-				if !sleep(ctx, pause) {
-					return nil
-				}
-				err := s.start(0)
-				if again = err != nil; again {
-					cfg.Logger.Error("Envoy cannot be started", "error", err)
-				}
-			}
+		case <-s.current.done:
 		case <-ticker.C:
-			s.replace()
+			s.upgrade(serving)
+		case <-overload.C:
+			s.checkOverload(ctx)
+		}
+		if !s.current.running() && !s.rollBack(serving) {
+			s.restart(ctx)
 		}
 	}
-}
-
-// sleep reports whether the time passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
-}
-
-type supervisor struct {
-	cfg     Config
-	newest  *process
-	running map[*process]struct{}
-	ended   chan *process
-	refused os.FileInfo // a program that could not take over
-}
-
-// process is a running Envoy. Those of one hot restart after the other count their epochs.
-type process struct {
-	cmd     *exec.Cmd
-	epoch   int
-	program os.FileInfo
-	began   time.Time
-	err     error // how it ended; set before it is sent to ended
-}
-
-func (s *supervisor) file() string   { return filepath.Join(s.cfg.Dir, "envoy.yaml") }
-func (s *supervisor) baseID() string { return filepath.Join(s.cfg.Dir, "envoy-base-id") }
-
-// start runs the program. An epoch above 0 takes over from the one before.
-func (s *supervisor) start(epoch int) error {
-	program, err := os.Stat(s.cfg.Path)
-	if err != nil {
-		return fmt.Errorf("start Envoy: %w", err)
-	}
-	began := time.Now()
-	text, err := s.cfg.Bootstrap(began)
-	if err == nil {
-		err = os.WriteFile(s.file(), text, 0o600)
-	}
-	if err != nil {
-		return fmt.Errorf("start Envoy: %w", err)
-	}
-	args := []string{"-c", s.file(), "--restart-epoch", strconv.Itoa(epoch),
-		"--drain-time-s", seconds(drainTime), "--parent-shutdown-time-s", seconds(drainTime + 5*time.Second)}
-	if epoch == 0 {
-		args = append(args, "--use-dynamic-base-id", "--base-id-path", s.baseID())
-	} else {
-		id, err := os.ReadFile(s.baseID())
-		if err != nil {
-			return fmt.Errorf("start Envoy: %w", err)
-		}
-		args = append(args, "--base-id", strings.TrimSpace(string(id)))
-	}
-	p := &process{cmd: exec.Command(s.cfg.Path, append(args, s.cfg.Args...)...), epoch: epoch, program: program, began: began}
-	p.cmd.Stdout, p.cmd.Stderr = s.cfg.Output, s.cfg.Output
-	// Envoy must not get the signals of a terminal, which are for the supervisor.
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := p.cmd.Start(); err != nil {
-		return fmt.Errorf("start Envoy: %w", err)
-	}
-	s.cfg.Logger.Info("Envoy started", "program", s.cfg.Path, "pid", p.cmd.Process.Pid, "epoch", epoch)
-	if s.running == nil {
-		s.running = map[*process]struct{}{}
-	}
-	s.newest, s.running[p] = p, struct{}{}
-	go func() {
-		p.err = p.cmd.Wait()
-		s.ended <- p
-	}()
+	s.drain(accepting, serving)
 	return nil
 }
 
-func seconds(d time.Duration) string { return strconv.Itoa(int(d.Seconds())) }
-
-// replace hands over to a new program, if there is one.
-func (s *supervisor) replace() {
-	program, err := os.Stat(s.cfg.Path)
-	if err != nil || same(program, s.newest.program) || s.refused != nil && same(program, s.refused) || len(s.running) > 1 {
-		return // half replaced, or the last hand-over is not done
+// restart starts a new Envoy after a pause that grows with each early exit.
+func (s *Supervisor) restart(ctx context.Context) {
+	s.stopAll()
+	if time.Since(s.current.began) > settledAfter {
+		s.pause = minPause
 	}
-	if time.Since(program.ModTime()) < fileInterval {
-		return // it may still be written
-	}
-	old, new := s.version("/proc/"+strconv.Itoa(s.newest.cmd.Process.Pid)+"/exe"), s.version(s.cfg.Path)
-	if old != new {
-		s.refused = program
-		s.cfg.Logger.Warn("the new Envoy cannot take over from the running one, and will start when that one exits", "running", old, "new", new)
-		return
-	}
-	if err := s.start(s.newest.epoch + 1); err != nil {
-		s.refused = program
-		s.cfg.Logger.Error("the new Envoy cannot take over", "error", err)
+	for sleep(ctx, s.pause, nil) {
+		s.pause = min(2*s.pause, maxPause)
+		if s.replaced() {
+			s.adopt()
+		}
+		err := s.start(nil)
+		if err == nil {
+			return
+		}
+		s.cfg.Logger.Error("Envoy cannot be started", "error", err, "pause", s.pause)
+		s.reject(err)
 	}
 }
 
-func same(a, b os.FileInfo) bool {
-	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
+func (s *Supervisor) stopAll() {
+	s.parent.stop()
+	s.current.stop()
 }
 
-// version is what two programs must have in common for one to take over from the other.
-func (s *supervisor) version(program string) string {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
+var errStopping = errors.New("the agent is shutting down")
+
+// Ready returns nil if Envoy's listeners serve, and otherwise why they do not. A rejected update of
+// an active listener does not count, because its previous version serves.
+func (s *Supervisor) Ready() error {
+	if s.stopping.Load() {
+		return errStopping
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, program, "--hot-restart-version").Output()
-	if err != nil {
-		return err.Error()
+	active, err := s.listeners(ctx)
+	switch {
+	case errors.Is(err, errDraining):
+		return err
+	case err != nil:
+		return errors.New("no response from Envoy") // err names files, and readiness may be public
+	case len(active) == 0:
+		return errors.New("no listener is serving; see muster dp status")
 	}
-	return strings.TrimSpace(string(out))
+	for _, name := range []string{"http", "https", wire.InternalTLS} {
+		if !active[name] && s.cfg.Rejected != nil && s.cfg.Rejected(name) {
+			return fmt.Errorf("listener %q was rejected; see muster dp status", name)
+		}
+	}
+	if s.cfg.Configured != nil && !s.configured.Load() {
+		if !s.cfg.Configured() {
+			return errors.New("nothing has been written to the group yet; see muster group get")
+		}
+		s.configured.Store(true)
+	}
+	return nil
 }
 
-// stopAll ends every Envoy and waits for them.
-func (s *supervisor) stopAll() {
-	for p := range s.running {
-		_ = p.cmd.Process.Signal(syscall.SIGTERM)
-		defer time.AfterFunc(stopTime, func() { _ = p.cmd.Process.Kill() }).Stop()
+// Alive returns an error if Envoy runs but does not respond before ctx ends. An Envoy that waits for its
+// configuration is alive, and so is one that has exited, because Run restarts it.
+func (s *Supervisor) Alive(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	if _, _, err := s.admin.call(ctx, http.MethodGet, "/ready"); err != nil && !notListening(err) {
+		return errors.New("no response from Envoy")
 	}
-	for len(s.running) > 0 {
-		delete(s.running, <-s.ended)
+	return nil
+}
+
+// listeners returns the listeners of the process that accepts connections.
+func (s *Supervisor) listeners(ctx context.Context) (map[string]bool, error) {
+	if p := s.standIn.Load(); p != nil && p.process.running() {
+		return p.listeners, nil
 	}
+	active, err := s.admin.listeners(ctx)
+	if p := s.standIn.Load(); p != nil && p.process.running() { // a hot restart began during the call
+		return p.listeners, nil
+	}
+	return active, err
+}
+
+// outlast returns a context that ends d after ctx.
+func outlast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer cancel()
+		select {
+		case <-ctx.Done():
+			sleep(later, d, nil)
+		case <-later.Done():
+		}
+	}()
+	return later, func() { cancel(); <-done }
+}
+
+// sleep reports whether d passed before ctx ended or interrupt was closed.
+func sleep(ctx context.Context, d time.Duration, interrupt <-chan struct{}) bool {
+	select {
+	case <-ctx.Done():
+	case <-interrupt:
+	case <-time.After(d): // vet:allow an unreferenced timer is garbage collected
+		return true
+	}
+	return false
 }

@@ -3,6 +3,7 @@ package supervisor
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -114,6 +115,43 @@ func TestRun_StartsAgainAndHandsOver(t *testing.T) {
 	stop()
 	if err := <-ended; err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestRun_ReturnsToThePreviousProgram(t *testing.T) {
+	if _, err := os.Stat("/proc/self/fd"); err != nil {
+		t.Skip("a replaced program cannot be started without /proc")
+	}
+	dir := t.TempDir()
+	file := filepath.Join(dir, "envoy")
+	install(t, file)
+	var out output
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() {
+		if err := Run(ctx, Config{
+			Path: file, Dir: dir, Output: &out, Logger: slog.New(slog.DiscardHandler),
+			Bootstrap: func(time.Time) ([]byte, error) { return []byte("{}"), nil },
+		}); err != nil {
+			t.Error(err)
+		}
+	})
+	pid := out.process(t, "epoch 0 is process ", 1)
+	const broken = "#!/bin/sh\n[ $1 = --hot-restart-version ] && echo 1 && exit\necho \"broken $$.\"\nexit 1\n"
+	if err := errors.Join(os.WriteFile(file+".new", []byte(broken), 0o755), os.Rename(file+".new", file)); err != nil {
+		t.Fatal(err)
+	}
+	out.process(t, "broken ", 1)
+	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	out.process(t, "epoch 0 is process ", 2)
+	stop()
+	running.Wait()
+	if n := strings.Count(out.b.String(), "broken "); n != 1 {
+		t.Errorf("the broken program was started %d times", n)
 	}
 }
 

@@ -24,6 +24,8 @@ server:
   oidc: {}
   # Additional pod spec fields, such as nodeSelector and tolerations.
   pod: {}
+  podAnnotations: {}
+  podLabels: {}
 
 # Groups by id, each with its overrides of groupDefaults. `default: null` removes this one.
 groups:
@@ -34,8 +36,30 @@ groupDefaults:
   # The name of the group's IngressClass and GatewayClass. Without one the group has no controller,
   # and you configure it with `muster apply`. A group cannot switch between the two modes.
   ingressClass: ""
+  # Also serve Ingresses that name no class.
+  defaultIngressClass: false
+  # Whether to create the GatewayClass: true, false, or auto if the cluster has its CRD.
+  gatewayClass: auto
+  # The TLS Secret for hosts that have no certificate, as NAMESPACE/NAME, or NAME in the release's namespace.
+  defaultCertificate: ""
+  # The proxies in front of the Envoys (docs/load-balancer.md).
+  trustedProxies:
+    addresses: [] # IP addresses and CIDR ranges
+    hops: 0 # how many proxies a request passes through; 0 means 1
+    header: "" # instead of hops, a header with only the client's address, such as X-Real-IP
+  # Require a PROXY protocol header on every connection.
+  proxyProtocol: false
+
   kind: Deployment # or DaemonSet
   replicas: 2
+  # A HorizontalPodAutoscaler, instead of replicas.
+  autoscaling:
+    enabled: false
+    minReplicas: 2
+    maxReplicas: 10
+    targetCPUUtilizationPercentage: 80
+    metrics: [] # instead of the CPU target
+    behavior: {}
   image: envoyproxy/envoy
   imageTag: v1.40.0
   # The group's feature level (docs/upgrade.md). Raise it in a second `helm upgrade`, after all pods run
@@ -43,16 +67,58 @@ groupDefaults:
   level: 0
   # Envoy's worker threads.
   concurrency: 2
+  # How long a terminating pod serves as before, while load balancers stop sending connections to it.
+  preStopSeconds: 15
+  # How long open requests may continue in a terminating pod, or after a change of their listener.
+  drainSeconds: 60
   resources:
     requests: {cpu: 250m, memory: 256Mi}
+  # The ports in the pod or, with the host network, on the node. The Service always has 80 and 443.
+  ports: {http: 80, https: 443, metrics: 9902}
+  # Ports of the node that lead to the pod, such as {http: 80, https: 443}.
+  hostPorts: {}
+  # Additional pod spec fields, such as nodeSelector, tolerations and `hostNetwork: true`.
   pod: {}
+  podAnnotations: {}
+  podLabels: {}
   service:
     type: LoadBalancer
     annotations: {}
+    labels: {}
     externalTrafficPolicy: Local # preserves client IP addresses
+    loadBalancerSourceRanges: []
+    loadBalancerIP: ""
+    loadBalancerClass: ""
+    # Fixed node ports, such as {http: 30080, https: 30443}.
+    nodePorts: {}
+    ipFamilyPolicy: ""
 
 controller:
   replicas: 2
   resources:
     requests: {cpu: 100m, memory: 128Mi}
   pod: {}
+  podAnnotations: {}
+  podLabels: {}
+
+# The setup job. It uses the controller's resources and pod.
+setup:
+  # How often it checks the release. A server that has lost its volume waits for the next run.
+  schedule: "*/5 * * * *"
+  podAnnotations: {}
+  podLabels: {}
+
+metrics:
+  # Add prometheus.io annotations to the Envoy and controller pods.
+  annotations: false
+  # PodMonitors of the Prometheus Operator, for Envoys, agents, controllers and servers.
+  podMonitor:
+    enabled: false
+    labels: {}
+    interval: "" # default: that of Prometheus
+
+# NetworkPolicies that close the metrics ports to all but metricsFrom, and the Raft port to all but servers.
+networkPolicy:
+  enabled: false
+  # Peers, such as [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}].
+  metricsFrom: []

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -17,26 +18,29 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
-	"github.com/musterhq/muster/cmd/muster/cli"
+	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/ingress/controller"
+	"github.com/musterhq/muster/internal/ingressflags"
+	"github.com/musterhq/muster/internal/profile"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
-	env := cli.OSEnv()
-	env.Ingress = run
-	os.Exit(cli.Run(ctx, append([]string{"ingress"}, os.Args[1:]...), env))
+	env := profile.Env{Getenv: os.Getenv, Stdin: os.Stdin, Path: func(name string) string { return name }}
+	os.Exit(command(ctx, os.Args[1:], env, os.Stdout, os.Stderr))
 }
 
-func run(ctx context.Context, cfg cli.IngressConfig) error {
-	klog.SetSlogLogger(cfg.Logger)
+// run runs the controller until ctx ends.
+func run(ctx context.Context, cfg *ingressflags.Flags, admin *client.Client, group string, log *slog.Logger) error {
+	klog.SetSlogLogger(log)
 	kube, namespace, err := connect(cfg)
 	if err != nil {
 		return fmt.Errorf("find the Kubernetes cluster (see --kubeconfig): %w", err)
 	}
 	c, err := controller.New(controller.Config{
-		Kube: kube, Admin: cfg.Admin, Logger: cfg.Logger, Group: cfg.Group, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
+		Kube: kube, Admin: admin, Logger: log, Group: group, Namespace: namespace, Service: cfg.Service, Workloads: cfg.Workloads,
+		DefaultCertificate: cfg.DefaultCertificate, TrustedProxies: cfg.TrustedProxies, ProxyProtocol: cfg.ProxyProtocol,
 	})
 	if err != nil {
 		return err
@@ -56,7 +60,7 @@ func run(ctx context.Context, cfg cli.IngressConfig) error {
 	return nil
 }
 
-func connect(cfg cli.IngressConfig) (_ dynamic.Interface, namespace string, _ error) {
+func connect(cfg *ingressflags.Flags) (_ dynamic.Interface, namespace string, _ error) {
 	rules, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
 	rules.ExplicitPath, overrides.Context.Namespace = cfg.Kubeconfig, cfg.Namespace
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
@@ -76,9 +80,10 @@ func probes(c *controller.Controller) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if !c.Ready() {
-			http.Error(w, "the cluster's objects have not been listed yet", http.StatusServiceUnavailable)
+		if err := c.Unready(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
+	mux.Handle("GET /metrics", c.Metrics())
 	return mux
 }

@@ -238,7 +238,9 @@ type ApiKey struct {
 	// Whether the key came from servers' key files, which may still hold copies.
 	InFiles bool `protobuf:"varint,8,opt,name=in_files,json=inFiles,proto3" json:"in_files,omitempty"`
 	// Set by the server: the key is refused. Only keys of files are kept after that.
-	Revoked       bool `protobuf:"varint,9,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Revoked bool `protobuf:"varint,9,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// Set by the server: the key came with another cluster's backup. Only a later restore reads it.
+	Imported      bool `protobuf:"varint,10,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -332,6 +334,13 @@ func (x *ApiKey) GetInFiles() bool {
 func (x *ApiKey) GetRevoked() bool {
 	if x != nil {
 		return x.Revoked
+	}
+	return false
+}
+
+func (x *ApiKey) GetImported() bool {
+	if x != nil {
+		return x.Imported
 	}
 	return false
 }
@@ -1048,6 +1057,95 @@ func (x *SignInResponse) GetGrants() []*Grant {
 	return nil
 }
 
+type WhoAmIRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhoAmIRequest) Reset() {
+	*x = WhoAmIRequest{}
+	mi := &file_muster_v1_access_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhoAmIRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhoAmIRequest) ProtoMessage() {}
+
+func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
+func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{17}
+}
+
+type WhoAmIResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The author of what the caller does.
+	Name          string   `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Grants        []*Grant `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhoAmIResponse) Reset() {
+	*x = WhoAmIResponse{}
+	mi := &file_muster_v1_access_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhoAmIResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhoAmIResponse) ProtoMessage() {}
+
+func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_access_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
+func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *WhoAmIResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WhoAmIResponse) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
 type GetQuotaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id or name.
@@ -1058,7 +1156,7 @@ type GetQuotaRequest struct {
 
 func (x *GetQuotaRequest) Reset() {
 	*x = GetQuotaRequest{}
-	mi := &file_muster_v1_access_proto_msgTypes[17]
+	mi := &file_muster_v1_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1168,7 @@ func (x *GetQuotaRequest) String() string {
 func (*GetQuotaRequest) ProtoMessage() {}
 
 func (x *GetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_access_proto_msgTypes[17]
+	mi := &file_muster_v1_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1181,7 @@ func (x *GetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*GetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetQuotaRequest) GetGroup() string {
@@ -1094,17 +1192,24 @@ func (x *GetQuotaRequest) GetGroup() string {
 }
 
 type GetQuotaResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Quota         *Quota                 `protobuf:"bytes,1,opt,name=quota,proto3" json:"quota,omitempty"`
-	UsedObjects   uint64                 `protobuf:"varint,2,opt,name=used_objects,json=usedObjects,proto3" json:"used_objects,omitempty"`
-	UsedBytes     uint64                 `protobuf:"varint,3,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Quota       *Quota                 `protobuf:"bytes,1,opt,name=quota,proto3" json:"quota,omitempty"`
+	UsedObjects uint64                 `protobuf:"varint,2,opt,name=used_objects,json=usedObjects,proto3" json:"used_objects,omitempty"`
+	UsedBytes   uint64                 `protobuf:"varint,3,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	// The limit on the compiled size that applies: the quota's, or the default. Absent from servers
+	// below feature level 3, which have no such limit.
+	MaxCompiledBytes *uint64 `protobuf:"varint,4,opt,name=max_compiled_bytes,json=maxCompiledBytes,proto3,oneof" json:"max_compiled_bytes,omitempty"`
+	// The compiled size of the revision that this server serves.
+	UsedCompiledBytes *uint64 `protobuf:"varint,5,opt,name=used_compiled_bytes,json=usedCompiledBytes,proto3,oneof" json:"used_compiled_bytes,omitempty"`
+	// How many `xds_resources` the group has.
+	UsedXdsResources *uint64 `protobuf:"varint,6,opt,name=used_xds_resources,json=usedXdsResources,proto3,oneof" json:"used_xds_resources,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetQuotaResponse) Reset() {
 	*x = GetQuotaResponse{}
-	mi := &file_muster_v1_access_proto_msgTypes[18]
+	mi := &file_muster_v1_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1221,7 @@ func (x *GetQuotaResponse) String() string {
 func (*GetQuotaResponse) ProtoMessage() {}
 
 func (x *GetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_access_proto_msgTypes[18]
+	mi := &file_muster_v1_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1234,7 @@ func (x *GetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*GetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_access_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetQuotaResponse) GetQuota() *Quota {
@@ -1153,6 +1258,27 @@ func (x *GetQuotaResponse) GetUsedBytes() uint64 {
 	return 0
 }
 
+func (x *GetQuotaResponse) GetMaxCompiledBytes() uint64 {
+	if x != nil && x.MaxCompiledBytes != nil {
+		return *x.MaxCompiledBytes
+	}
+	return 0
+}
+
+func (x *GetQuotaResponse) GetUsedCompiledBytes() uint64 {
+	if x != nil && x.UsedCompiledBytes != nil {
+		return *x.UsedCompiledBytes
+	}
+	return 0
+}
+
+func (x *GetQuotaResponse) GetUsedXdsResources() uint64 {
+	if x != nil && x.UsedXdsResources != nil {
+		return *x.UsedXdsResources
+	}
+	return 0
+}
+
 type SetQuotaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id or name.
@@ -1166,7 +1292,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_muster_v1_access_proto_msgTypes[19]
+	mi := &file_muster_v1_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1304,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_access_proto_msgTypes[19]
+	mi := &file_muster_v1_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1317,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_access_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetQuotaRequest) GetGroup() string {
@@ -1223,7 +1349,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_muster_v1_access_proto_msgTypes[20]
+	mi := &file_muster_v1_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1361,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_access_proto_msgTypes[20]
+	mi := &file_muster_v1_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1374,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_access_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_access_proto_rawDescGZIP(), []int{22}
 }
 
 var File_muster_v1_access_proto protoreflect.FileDescriptor
@@ -1268,7 +1394,7 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\".\n" +
 	"\x04Rule\x12\x12\n" +
 	"\x04verb\x18\x01 \x01(\tR\x04verb\x12\x12\n" +
-	"\x04kind\x18\x02 \x01(\tR\x04kind\"\xdb\x02\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\"\xf7\x02\n" +
 	"\x06ApiKey\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12&\n" +
 	"\x05grant\x18\x02 \x01(\v2\x10.muster.v1.GrantR\x05grant\x12\x16\n" +
@@ -1281,7 +1407,9 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"expires_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x123\n" +
 	"\aused_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x06usedAt\x12\x19\n" +
 	"\bin_files\x18\b \x01(\bR\ainFiles\x12\x18\n" +
-	"\arevoked\x18\t \x01(\bR\arevoked\"Y\n" +
+	"\arevoked\x18\t \x01(\bR\arevoked\x12\x1a\n" +
+	"\bimported\x18\n" +
+	" \x01(\bR\bimported\"Y\n" +
 	"\x13CreateApiKeyRequest\x12#\n" +
 	"\x03key\x18\x01 \x01(\v2\x11.muster.v1.ApiKeyR\x03key\x12\x1d\n" +
 	"\n" +
@@ -1327,14 +1455,24 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\rSignInRequest\"N\n" +
 	"\x0eSignInResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
+	"\x06grants\x18\x02 \x03(\v2\x10.muster.v1.GrantR\x06grants\"\x0f\n" +
+	"\rWhoAmIRequest\"N\n" +
+	"\x0eWhoAmIResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.muster.v1.GrantR\x06grants\"'\n" +
 	"\x0fGetQuotaRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"|\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xdd\x02\n" +
 	"\x10GetQuotaResponse\x12&\n" +
 	"\x05quota\x18\x01 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12!\n" +
 	"\fused_objects\x18\x02 \x01(\x04R\vusedObjects\x12\x1d\n" +
 	"\n" +
-	"used_bytes\x18\x03 \x01(\x04R\tusedBytes\"n\n" +
+	"used_bytes\x18\x03 \x01(\x04R\tusedBytes\x121\n" +
+	"\x12max_compiled_bytes\x18\x04 \x01(\x04H\x00R\x10maxCompiledBytes\x88\x01\x01\x123\n" +
+	"\x13used_compiled_bytes\x18\x05 \x01(\x04H\x01R\x11usedCompiledBytes\x88\x01\x01\x121\n" +
+	"\x12used_xds_resources\x18\x06 \x01(\x04H\x02R\x10usedXdsResources\x88\x01\x01B\x15\n" +
+	"\x13_max_compiled_bytesB\x16\n" +
+	"\x14_used_compiled_bytesB\x15\n" +
+	"\x13_used_xds_resources\"n\n" +
 	"\x0fSetQuotaRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12&\n" +
 	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12\x1d\n" +
@@ -1347,7 +1485,7 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\vROLE_EDITOR\x10\x02\x12\x0e\n" +
 	"\n" +
 	"ROLE_ADMIN\x10\x03\x12\x17\n" +
-	"\x13ROLE_SECRETS_READER\x10\x042\x95\x06\n" +
+	"\x13ROLE_SECRETS_READER\x10\x042\xd4\x06\n" +
 	"\rAccessService\x12O\n" +
 	"\fCreateApiKey\x12\x1e.muster.v1.CreateApiKeyRequest\x1a\x1f.muster.v1.CreateApiKeyResponse\x12L\n" +
 	"\vListApiKeys\x12\x1d.muster.v1.ListApiKeysRequest\x1a\x1e.muster.v1.ListApiKeysResponse\x12O\n" +
@@ -1356,7 +1494,8 @@ const file_muster_v1_access_proto_rawDesc = "" +
 	"\x04CanI\x12\x16.muster.v1.CanIRequest\x1a\x17.muster.v1.CanIResponse\x12[\n" +
 	"\x10ListAuditRecords\x12\".muster.v1.ListAuditRecordsRequest\x1a#.muster.v1.ListAuditRecordsResponse\x12d\n" +
 	"\x13GetIdentityProvider\x12%.muster.v1.GetIdentityProviderRequest\x1a&.muster.v1.GetIdentityProviderResponse\x12=\n" +
-	"\x06SignIn\x12\x18.muster.v1.SignInRequest\x1a\x19.muster.v1.SignInResponse\x12C\n" +
+	"\x06SignIn\x12\x18.muster.v1.SignInRequest\x1a\x19.muster.v1.SignInResponse\x12=\n" +
+	"\x06WhoAmI\x12\x18.muster.v1.WhoAmIRequest\x1a\x19.muster.v1.WhoAmIResponse\x12C\n" +
 	"\bGetQuota\x12\x1a.muster.v1.GetQuotaRequest\x1a\x1b.muster.v1.GetQuotaResponse\x12C\n" +
 	"\bSetQuota\x12\x1a.muster.v1.SetQuotaRequest\x1a\x1b.muster.v1.SetQuotaResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
@@ -1373,7 +1512,7 @@ func file_muster_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_muster_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_muster_v1_access_proto_goTypes = []any{
 	(Role)(0),                           // 0: muster.v1.Role
 	(*Grant)(nil),                       // 1: muster.v1.Grant
@@ -1393,60 +1532,65 @@ var file_muster_v1_access_proto_goTypes = []any{
 	(*GetIdentityProviderResponse)(nil), // 15: muster.v1.GetIdentityProviderResponse
 	(*SignInRequest)(nil),               // 16: muster.v1.SignInRequest
 	(*SignInResponse)(nil),              // 17: muster.v1.SignInResponse
-	(*GetQuotaRequest)(nil),             // 18: muster.v1.GetQuotaRequest
-	(*GetQuotaResponse)(nil),            // 19: muster.v1.GetQuotaResponse
-	(*SetQuotaRequest)(nil),             // 20: muster.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),            // 21: muster.v1.SetQuotaResponse
-	nil,                                 // 22: muster.v1.Grant.LabelsEntry
-	nil,                                 // 23: muster.v1.GetIdentityProviderResponse.ParametersEntry
-	(*timestamppb.Timestamp)(nil),       // 24: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 25: google.protobuf.Duration
-	(*Quota)(nil),                       // 26: muster.v1.Quota
-	(*ListAuditRecordsRequest)(nil),     // 27: muster.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),    // 28: muster.v1.ListAuditRecordsResponse
+	(*WhoAmIRequest)(nil),               // 18: muster.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),              // 19: muster.v1.WhoAmIResponse
+	(*GetQuotaRequest)(nil),             // 20: muster.v1.GetQuotaRequest
+	(*GetQuotaResponse)(nil),            // 21: muster.v1.GetQuotaResponse
+	(*SetQuotaRequest)(nil),             // 22: muster.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),            // 23: muster.v1.SetQuotaResponse
+	nil,                                 // 24: muster.v1.Grant.LabelsEntry
+	nil,                                 // 25: muster.v1.GetIdentityProviderResponse.ParametersEntry
+	(*timestamppb.Timestamp)(nil),       // 26: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 27: google.protobuf.Duration
+	(*Quota)(nil),                       // 28: muster.v1.Quota
+	(*ListAuditRecordsRequest)(nil),     // 29: muster.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),    // 30: muster.v1.ListAuditRecordsResponse
 }
 var file_muster_v1_access_proto_depIdxs = []int32{
 	0,  // 0: muster.v1.Grant.role:type_name -> muster.v1.Role
-	22, // 1: muster.v1.Grant.labels:type_name -> muster.v1.Grant.LabelsEntry
+	24, // 1: muster.v1.Grant.labels:type_name -> muster.v1.Grant.LabelsEntry
 	2,  // 2: muster.v1.Grant.rules:type_name -> muster.v1.Rule
 	1,  // 3: muster.v1.ApiKey.grant:type_name -> muster.v1.Grant
-	24, // 4: muster.v1.ApiKey.created_at:type_name -> google.protobuf.Timestamp
-	24, // 5: muster.v1.ApiKey.expires_at:type_name -> google.protobuf.Timestamp
-	24, // 6: muster.v1.ApiKey.used_at:type_name -> google.protobuf.Timestamp
+	26, // 4: muster.v1.ApiKey.created_at:type_name -> google.protobuf.Timestamp
+	26, // 5: muster.v1.ApiKey.expires_at:type_name -> google.protobuf.Timestamp
+	26, // 6: muster.v1.ApiKey.used_at:type_name -> google.protobuf.Timestamp
 	3,  // 7: muster.v1.CreateApiKeyRequest.key:type_name -> muster.v1.ApiKey
 	3,  // 8: muster.v1.ListApiKeysResponse.keys:type_name -> muster.v1.ApiKey
 	3,  // 9: muster.v1.ListApiKeysResponse.file_keys:type_name -> muster.v1.ApiKey
-	25, // 10: muster.v1.RotateApiKeyRequest.overlap:type_name -> google.protobuf.Duration
+	27, // 10: muster.v1.RotateApiKeyRequest.overlap:type_name -> google.protobuf.Duration
 	3,  // 11: muster.v1.RotateApiKeyResponse.key:type_name -> muster.v1.ApiKey
-	23, // 12: muster.v1.GetIdentityProviderResponse.parameters:type_name -> muster.v1.GetIdentityProviderResponse.ParametersEntry
+	25, // 12: muster.v1.GetIdentityProviderResponse.parameters:type_name -> muster.v1.GetIdentityProviderResponse.ParametersEntry
 	1,  // 13: muster.v1.SignInResponse.grants:type_name -> muster.v1.Grant
-	26, // 14: muster.v1.GetQuotaResponse.quota:type_name -> muster.v1.Quota
-	26, // 15: muster.v1.SetQuotaRequest.quota:type_name -> muster.v1.Quota
-	4,  // 16: muster.v1.AccessService.CreateApiKey:input_type -> muster.v1.CreateApiKeyRequest
-	6,  // 17: muster.v1.AccessService.ListApiKeys:input_type -> muster.v1.ListApiKeysRequest
-	8,  // 18: muster.v1.AccessService.RevokeApiKey:input_type -> muster.v1.RevokeApiKeyRequest
-	10, // 19: muster.v1.AccessService.RotateApiKey:input_type -> muster.v1.RotateApiKeyRequest
-	12, // 20: muster.v1.AccessService.CanI:input_type -> muster.v1.CanIRequest
-	27, // 21: muster.v1.AccessService.ListAuditRecords:input_type -> muster.v1.ListAuditRecordsRequest
-	14, // 22: muster.v1.AccessService.GetIdentityProvider:input_type -> muster.v1.GetIdentityProviderRequest
-	16, // 23: muster.v1.AccessService.SignIn:input_type -> muster.v1.SignInRequest
-	18, // 24: muster.v1.AccessService.GetQuota:input_type -> muster.v1.GetQuotaRequest
-	20, // 25: muster.v1.AccessService.SetQuota:input_type -> muster.v1.SetQuotaRequest
-	5,  // 26: muster.v1.AccessService.CreateApiKey:output_type -> muster.v1.CreateApiKeyResponse
-	7,  // 27: muster.v1.AccessService.ListApiKeys:output_type -> muster.v1.ListApiKeysResponse
-	9,  // 28: muster.v1.AccessService.RevokeApiKey:output_type -> muster.v1.RevokeApiKeyResponse
-	11, // 29: muster.v1.AccessService.RotateApiKey:output_type -> muster.v1.RotateApiKeyResponse
-	13, // 30: muster.v1.AccessService.CanI:output_type -> muster.v1.CanIResponse
-	28, // 31: muster.v1.AccessService.ListAuditRecords:output_type -> muster.v1.ListAuditRecordsResponse
-	15, // 32: muster.v1.AccessService.GetIdentityProvider:output_type -> muster.v1.GetIdentityProviderResponse
-	17, // 33: muster.v1.AccessService.SignIn:output_type -> muster.v1.SignInResponse
-	19, // 34: muster.v1.AccessService.GetQuota:output_type -> muster.v1.GetQuotaResponse
-	21, // 35: muster.v1.AccessService.SetQuota:output_type -> muster.v1.SetQuotaResponse
-	26, // [26:36] is the sub-list for method output_type
-	16, // [16:26] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	1,  // 14: muster.v1.WhoAmIResponse.grants:type_name -> muster.v1.Grant
+	28, // 15: muster.v1.GetQuotaResponse.quota:type_name -> muster.v1.Quota
+	28, // 16: muster.v1.SetQuotaRequest.quota:type_name -> muster.v1.Quota
+	4,  // 17: muster.v1.AccessService.CreateApiKey:input_type -> muster.v1.CreateApiKeyRequest
+	6,  // 18: muster.v1.AccessService.ListApiKeys:input_type -> muster.v1.ListApiKeysRequest
+	8,  // 19: muster.v1.AccessService.RevokeApiKey:input_type -> muster.v1.RevokeApiKeyRequest
+	10, // 20: muster.v1.AccessService.RotateApiKey:input_type -> muster.v1.RotateApiKeyRequest
+	12, // 21: muster.v1.AccessService.CanI:input_type -> muster.v1.CanIRequest
+	29, // 22: muster.v1.AccessService.ListAuditRecords:input_type -> muster.v1.ListAuditRecordsRequest
+	14, // 23: muster.v1.AccessService.GetIdentityProvider:input_type -> muster.v1.GetIdentityProviderRequest
+	16, // 24: muster.v1.AccessService.SignIn:input_type -> muster.v1.SignInRequest
+	18, // 25: muster.v1.AccessService.WhoAmI:input_type -> muster.v1.WhoAmIRequest
+	20, // 26: muster.v1.AccessService.GetQuota:input_type -> muster.v1.GetQuotaRequest
+	22, // 27: muster.v1.AccessService.SetQuota:input_type -> muster.v1.SetQuotaRequest
+	5,  // 28: muster.v1.AccessService.CreateApiKey:output_type -> muster.v1.CreateApiKeyResponse
+	7,  // 29: muster.v1.AccessService.ListApiKeys:output_type -> muster.v1.ListApiKeysResponse
+	9,  // 30: muster.v1.AccessService.RevokeApiKey:output_type -> muster.v1.RevokeApiKeyResponse
+	11, // 31: muster.v1.AccessService.RotateApiKey:output_type -> muster.v1.RotateApiKeyResponse
+	13, // 32: muster.v1.AccessService.CanI:output_type -> muster.v1.CanIResponse
+	30, // 33: muster.v1.AccessService.ListAuditRecords:output_type -> muster.v1.ListAuditRecordsResponse
+	15, // 34: muster.v1.AccessService.GetIdentityProvider:output_type -> muster.v1.GetIdentityProviderResponse
+	17, // 35: muster.v1.AccessService.SignIn:output_type -> muster.v1.SignInResponse
+	19, // 36: muster.v1.AccessService.WhoAmI:output_type -> muster.v1.WhoAmIResponse
+	21, // 37: muster.v1.AccessService.GetQuota:output_type -> muster.v1.GetQuotaResponse
+	23, // 38: muster.v1.AccessService.SetQuota:output_type -> muster.v1.SetQuotaResponse
+	28, // [28:39] is the sub-list for method output_type
+	17, // [17:28] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_access_proto_init() }
@@ -1456,13 +1600,14 @@ func file_muster_v1_access_proto_init() {
 	}
 	file_muster_v1_audit_proto_init()
 	file_muster_v1_group_proto_init()
+	file_muster_v1_access_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_access_proto_rawDesc), len(file_muster_v1_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,7 @@ const (
 	AccessService_ListAuditRecords_FullMethodName    = "/muster.v1.AccessService/ListAuditRecords"
 	AccessService_GetIdentityProvider_FullMethodName = "/muster.v1.AccessService/GetIdentityProvider"
 	AccessService_SignIn_FullMethodName              = "/muster.v1.AccessService/SignIn"
+	AccessService_WhoAmI_FullMethodName              = "/muster.v1.AccessService/WhoAmI"
 	AccessService_GetQuota_FullMethodName            = "/muster.v1.AccessService/GetQuota"
 	AccessService_SetQuota_FullMethodName            = "/muster.v1.AccessService/SetQuota"
 )
@@ -56,6 +57,8 @@ type AccessServiceClient interface {
 	GetIdentityProvider(ctx context.Context, in *GetIdentityProviderRequest, opts ...grpc.CallOption) (*GetIdentityProviderResponse, error)
 	// SignIn returns the caller's name and roles, and adds an audit record of them. Other calls do not depend on it.
 	SignIn(ctx context.Context, in *SignInRequest, opts ...grpc.CallOption) (*SignInResponse, error)
+	// WhoAmI returns the caller's name and roles. Unlike SignIn, it adds no audit record of its own.
+	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
 	// GetQuota returns a group's quota, and what it uses.
 	GetQuota(ctx context.Context, in *GetQuotaRequest, opts ...grpc.CallOption) (*GetQuotaResponse, error)
 	// SetQuota changes a group's quota. It needs the role admin for all groups. Transactions beyond a quota fail
@@ -151,6 +154,16 @@ func (c *accessServiceClient) SignIn(ctx context.Context, in *SignInRequest, opt
 	return out, nil
 }
 
+func (c *accessServiceClient) WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WhoAmIResponse)
+	err := c.cc.Invoke(ctx, AccessService_WhoAmI_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *accessServiceClient) GetQuota(ctx context.Context, in *GetQuotaRequest, opts ...grpc.CallOption) (*GetQuotaResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetQuotaResponse)
@@ -196,6 +209,8 @@ type AccessServiceServer interface {
 	GetIdentityProvider(context.Context, *GetIdentityProviderRequest) (*GetIdentityProviderResponse, error)
 	// SignIn returns the caller's name and roles, and adds an audit record of them. Other calls do not depend on it.
 	SignIn(context.Context, *SignInRequest) (*SignInResponse, error)
+	// WhoAmI returns the caller's name and roles. Unlike SignIn, it adds no audit record of its own.
+	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
 	// GetQuota returns a group's quota, and what it uses.
 	GetQuota(context.Context, *GetQuotaRequest) (*GetQuotaResponse, error)
 	// SetQuota changes a group's quota. It needs the role admin for all groups. Transactions beyond a quota fail
@@ -234,6 +249,9 @@ func (UnimplementedAccessServiceServer) GetIdentityProvider(context.Context, *Ge
 }
 func (UnimplementedAccessServiceServer) SignIn(context.Context, *SignInRequest) (*SignInResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignIn not implemented")
+}
+func (UnimplementedAccessServiceServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WhoAmI not implemented")
 }
 func (UnimplementedAccessServiceServer) GetQuota(context.Context, *GetQuotaRequest) (*GetQuotaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetQuota not implemented")
@@ -406,6 +424,24 @@ func _AccessService_SignIn_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AccessService_WhoAmI_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WhoAmIRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).WhoAmI(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_WhoAmI_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).WhoAmI(ctx, req.(*WhoAmIRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AccessService_GetQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetQuotaRequest)
 	if err := dec(in); err != nil {
@@ -480,6 +516,10 @@ var AccessService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignIn",
 			Handler:    _AccessService_SignIn_Handler,
+		},
+		{
+			MethodName: "WhoAmI",
+			Handler:    _AccessService_WhoAmI_Handler,
 		},
 		{
 			MethodName: "GetQuota",

@@ -9,6 +9,7 @@ package musterv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -219,7 +220,13 @@ func (x *GetGroupResponse) GetGroup() *Group {
 type ListGroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Answer from this server's state without asking the leader.
-	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	Stale bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	// Only groups whose id, name, description or labels (as `name=value`) contain each of these words, in any case.
+	Search string `protobuf:"bytes,2,opt,name=search,proto3" json:"search,omitempty"`
+	// 0 is everything; else 1 to 10000.
+	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// As returned with the previous page.
+	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -261,9 +268,34 @@ func (x *ListGroupsRequest) GetStale() bool {
 	return false
 }
 
+func (x *ListGroupsRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListGroupsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListGroupsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListGroupsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Groups        []*Group               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Groups []*Group               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// How many groups match, on all pages.
+	Total         uint32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -305,6 +337,20 @@ func (x *ListGroupsResponse) GetGroups() []*Group {
 	return nil
 }
 
+func (x *ListGroupsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListGroupsResponse) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 type UpdateGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// id selects the group.
@@ -313,9 +359,12 @@ type UpdateGroupRequest struct {
 	UpdateMask []string `protobuf:"bytes,2,rep,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
 	RequestId  string   `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Raise the level even if the group has older gateways, agents or relays.
-	Force         bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
+	// Refuse with Aborted unless this is the group's updated_at. It needs servers of level 3, and does not
+	// apply to a change of the level.
+	ExpectedUpdatedAt *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=expected_updated_at,json=expectedUpdatedAt,proto3" json:"expected_updated_at,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UpdateGroupRequest) Reset() {
@@ -374,6 +423,13 @@ func (x *UpdateGroupRequest) GetForce() bool {
 		return x.Force
 	}
 	return false
+}
+
+func (x *UpdateGroupRequest) GetExpectedUpdatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpectedUpdatedAt
+	}
+	return nil
 }
 
 type UpdateGroupResponse struct {
@@ -524,6 +580,13 @@ type CommitRequest struct {
 	Changes []*Change `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Refuse with Aborted unless the group is at this revision.
 	ExpectedRevision *uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3,oneof" json:"expected_revision,omitempty"`
+	// Refuse with Aborted unless each of these holds. Unlike expected_revision, they let other resources
+	// change meanwhile. Needs servers of level 3.
+	Preconditions []*Precondition `protobuf:"bytes,30,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
+	// Makes the transaction part of a series that began at this revision, such as the single writes of one
+	// sync. When the history is full, it drops the revisions of the series and keeps this one.
+	// Needs servers of level 3, and has an effect only in groups of level 3.
+	SeriesBase uint64 `protobuf:"varint,31,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
 	// Makes a retry safe: a repeated id returns the first answer.
 	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Check and compile everything and return the result, but commit nothing.
@@ -532,7 +595,15 @@ type CommitRequest struct {
 	Message string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
 	// The name of the controller that writes, empty for people. Refused with FailedPrecondition unless it
 	// agrees with the group's managed_by.
-	Manager       string `protobuf:"bytes,7,opt,name=manager,proto3" json:"manager,omitempty"`
+	Manager string `protobuf:"bytes,7,opt,name=manager,proto3" json:"manager,omitempty"`
+	// Also warn of routes that match the same requests as a route that is put, as `muster lint` does.
+	// The HTTP API always sets it.
+	Lint bool `protobuf:"varint,20,opt,name=lint,proto3" json:"lint,omitempty"`
+	// A rollout plan such as `5%:2m,100%`, or `none` to change all data planes at once. Default: the group's.
+	// Consumers and credentials are never staged.
+	Rollout string `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// Abort the group's rollout, if it has one, and apply the changes to all data planes at once.
+	Now           bool `protobuf:"varint,41,opt,name=now,proto3" json:"now,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -588,6 +659,20 @@ func (x *CommitRequest) GetExpectedRevision() uint64 {
 	return 0
 }
 
+func (x *CommitRequest) GetPreconditions() []*Precondition {
+	if x != nil {
+		return x.Preconditions
+	}
+	return nil
+}
+
+func (x *CommitRequest) GetSeriesBase() uint64 {
+	if x != nil {
+		return x.SeriesBase
+	}
+	return 0
+}
+
 func (x *CommitRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
@@ -616,6 +701,81 @@ func (x *CommitRequest) GetManager() string {
 	return ""
 }
 
+func (x *CommitRequest) GetLint() bool {
+	if x != nil {
+		return x.Lint
+	}
+	return false
+}
+
+func (x *CommitRequest) GetRollout() string {
+	if x != nil {
+		return x.Rollout
+	}
+	return ""
+}
+
+func (x *CommitRequest) GetNow() bool {
+	if x != nil {
+		return x.Now
+	}
+	return false
+}
+
+// Precondition requires that a resource is as the caller read it.
+type Precondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   *ResourceKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The revision that last changed the resource; 0 if it must not exist.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Precondition) Reset() {
+	*x = Precondition{}
+	mi := &file_muster_v1_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Precondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Precondition) ProtoMessage() {}
+
+func (x *Precondition) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
+func (*Precondition) Descriptor() ([]byte, []int) {
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Precondition) GetKey() *ResourceKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Precondition) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type CommitInPartsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first part is as for Commit. Of the others only the changes count; they are appended.
@@ -626,7 +786,7 @@ type CommitInPartsRequest struct {
 
 func (x *CommitInPartsRequest) Reset() {
 	*x = CommitInPartsRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[11]
+	mi := &file_muster_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -638,7 +798,7 @@ func (x *CommitInPartsRequest) String() string {
 func (*CommitInPartsRequest) ProtoMessage() {}
 
 func (x *CommitInPartsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[11]
+	mi := &file_muster_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -651,7 +811,7 @@ func (x *CommitInPartsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitInPartsRequest.ProtoReflect.Descriptor instead.
 func (*CommitInPartsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CommitInPartsRequest) GetPart() *CommitRequest {
@@ -670,7 +830,7 @@ type CommitInPartsResponse struct {
 
 func (x *CommitInPartsResponse) Reset() {
 	*x = CommitInPartsResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[12]
+	mi := &file_muster_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +842,7 @@ func (x *CommitInPartsResponse) String() string {
 func (*CommitInPartsResponse) ProtoMessage() {}
 
 func (x *CommitInPartsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[12]
+	mi := &file_muster_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +855,7 @@ func (x *CommitInPartsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitInPartsResponse.ProtoReflect.Descriptor instead.
 func (*CommitInPartsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CommitInPartsResponse) GetCommit() *CommitResponse {
@@ -714,14 +874,16 @@ type CommitResponse struct {
 	// was set. Secrets in them read `***`, those that changed `*** (changed)` after.
 	Changes []*ResourceChange `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Problems of the objects put that did not stop the transaction.
-	Warnings      []*Warning `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []*Warning `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The id of the rollout that the transaction started, or would start; 0 if none.
+	Rollout       uint64 `protobuf:"varint,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[13]
+	mi := &file_muster_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +895,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[13]
+	mi := &file_muster_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +908,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CommitResponse) GetRevision() uint64 {
@@ -777,6 +939,13 @@ func (x *CommitResponse) GetWarnings() []*Warning {
 	return nil
 }
 
+func (x *CommitResponse) GetRollout() uint64 {
+	if x != nil {
+		return x.Rollout
+	}
+	return 0
+}
+
 // Warning is a problem that arose with time: a stored certificate has expired.
 type Warning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -791,7 +960,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_muster_v1_admin_proto_msgTypes[14]
+	mi := &file_muster_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +972,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[14]
+	mi := &file_muster_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +985,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Warning) GetField() string {
@@ -858,7 +1027,7 @@ type GetResourceRequest struct {
 
 func (x *GetResourceRequest) Reset() {
 	*x = GetResourceRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[15]
+	mi := &file_muster_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +1039,7 @@ func (x *GetResourceRequest) String() string {
 func (*GetResourceRequest) ProtoMessage() {}
 
 func (x *GetResourceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[15]
+	mi := &file_muster_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +1052,7 @@ func (x *GetResourceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResourceRequest.ProtoReflect.Descriptor instead.
 func (*GetResourceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetResourceRequest) GetGroup() string {
@@ -925,14 +1094,16 @@ type GetResourceResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Resource *StoredResource        `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// The revision that was read.
-	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The store's epoch. 0 from servers below level 3.
+	Epoch         uint64 `protobuf:"varint,30,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetResourceResponse) Reset() {
 	*x = GetResourceResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[16]
+	mi := &file_muster_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1115,7 @@ func (x *GetResourceResponse) String() string {
 func (*GetResourceResponse) ProtoMessage() {}
 
 func (x *GetResourceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[16]
+	mi := &file_muster_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1128,7 @@ func (x *GetResourceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResourceResponse.ProtoReflect.Descriptor instead.
 func (*GetResourceResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetResourceResponse) GetResource() *StoredResource {
@@ -974,11 +1145,21 @@ func (x *GetResourceResponse) GetRevision() uint64 {
 	return 0
 }
 
+func (x *GetResourceResponse) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 type ListResourcesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// None means all; the settings of the group only if asked for.
 	Kinds []Kind `protobuf:"varint,2,rep,packed,name=kinds,proto3,enum=muster.v1.Kind" json:"kinds,omitempty"`
+	// Only the routes and stream routes of the service with this id, and the credentials of the consumer with
+	// this username. Servers below level 3 ignore it.
+	Parent string `protobuf:"bytes,30,opt,name=parent,proto3" json:"parent,omitempty"`
 	// 0 is the current revision.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// 0 is everything; else 1 to 10000.
@@ -993,14 +1174,19 @@ type ListResourcesRequest struct {
 	// read these.
 	Digests bool `protobuf:"varint,8,opt,name=digests,proto3" json:"digests,omitempty"`
 	// Without kinds, list the settings as well. Older clients cannot read them.
-	Settings      bool `protobuf:"varint,9,opt,name=settings,proto3" json:"settings,omitempty"`
+	Settings bool `protobuf:"varint,9,opt,name=settings,proto3" json:"settings,omitempty"`
+	// Only resources whose id, name, description, hosts, paths, SNIs, upstream nodes, service id, plugin names or
+	// labels (as `name=value`) contain each of these words, in any case. Secrets are never searched.
+	Search string `protobuf:"bytes,20,opt,name=search,proto3" json:"search,omitempty"`
+	// Return counts.
+	Counts        bool `protobuf:"varint,21,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListResourcesRequest) Reset() {
 	*x = ListResourcesRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[17]
+	mi := &file_muster_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1012,7 +1198,7 @@ func (x *ListResourcesRequest) String() string {
 func (*ListResourcesRequest) ProtoMessage() {}
 
 func (x *ListResourcesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[17]
+	mi := &file_muster_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1025,7 +1211,7 @@ func (x *ListResourcesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesRequest.ProtoReflect.Descriptor instead.
 func (*ListResourcesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListResourcesRequest) GetGroup() string {
@@ -1040,6 +1226,13 @@ func (x *ListResourcesRequest) GetKinds() []Kind {
 		return x.Kinds
 	}
 	return nil
+}
+
+func (x *ListResourcesRequest) GetParent() string {
+	if x != nil {
+		return x.Parent
+	}
+	return ""
 }
 
 func (x *ListResourcesRequest) GetRevision() uint64 {
@@ -1091,19 +1284,35 @@ func (x *ListResourcesRequest) GetSettings() bool {
 	return false
 }
 
+func (x *ListResourcesRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListResourcesRequest) GetCounts() bool {
+	if x != nil {
+		return x.Counts
+	}
+	return false
+}
+
 type ListResourcesResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Resources []*StoredResource      `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
 	Revision  uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// If requested: how many resources match the search, by kind, such as `route`. It ignores kinds and pages.
+	Counts        map[string]uint32 `protobuf:"bytes,20,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[18]
+	mi := &file_muster_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1324,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[18]
+	mi := &file_muster_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1337,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListResourcesResponse) GetResources() []*StoredResource {
@@ -1152,20 +1361,33 @@ func (x *ListResourcesResponse) GetNextPageToken() string {
 	return ""
 }
 
+func (x *ListResourcesResponse) GetCounts() map[string]uint32 {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
 type ListRevisionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// 0 is all that are kept.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Answer from this server's state without asking the leader.
-	Stale         bool `protobuf:"varint,3,opt,name=stale,proto3" json:"stale,omitempty"`
+	Stale bool `protobuf:"varint,3,opt,name=stale,proto3" json:"stale,omitempty"`
+	// As returned with the previous page, which limit ended.
+	PageToken string `protobuf:"bytes,20,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Only revisions whose author, message or changed keys (as `route/pay`) contain each of these words, in any case.
+	Search string `protobuf:"bytes,21,opt,name=search,proto3" json:"search,omitempty"`
+	// List at most this many changes of each revision. Absent: all.
+	MaxChanges    *uint32 `protobuf:"varint,22,opt,name=max_changes,json=maxChanges,proto3,oneof" json:"max_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[19]
+	mi := &file_muster_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1177,7 +1399,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[19]
+	mi := &file_muster_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1190,7 +1412,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListRevisionsRequest) GetGroup() string {
@@ -1214,16 +1436,41 @@ func (x *ListRevisionsRequest) GetStale() bool {
 	return false
 }
 
+func (x *ListRevisionsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListRevisionsRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListRevisionsRequest) GetMaxChanges() uint32 {
+	if x != nil && x.MaxChanges != nil {
+		return *x.MaxChanges
+	}
+	return 0
+}
+
 type ListRevisionsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revisions     []*Revision            `protobuf:"bytes,1,rep,name=revisions,proto3" json:"revisions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Revisions []*Revision            `protobuf:"bytes,1,rep,name=revisions,proto3" json:"revisions,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// How many changes max_changes left out, by revision.
+	OmittedChanges map[uint64]uint32 `protobuf:"bytes,21,rep,name=omitted_changes,json=omittedChanges,proto3" json:"omitted_changes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[20]
+	mi := &file_muster_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1482,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[20]
+	mi := &file_muster_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,12 +1495,26 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*Revision {
 	if x != nil {
 		return x.Revisions
+	}
+	return nil
+}
+
+func (x *ListRevisionsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListRevisionsResponse) GetOmittedChanges() map[uint64]uint32 {
+	if x != nil {
+		return x.OmittedChanges
 	}
 	return nil
 }
@@ -1264,14 +1525,20 @@ type DiffRevisionsRequest struct {
 	// 0 is the empty group.
 	From uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
 	// 0 is the current revision.
-	To            uint64 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	To uint64 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	// Answer from this server's state without asking the leader.
+	Stale bool `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`
+	// 0 is everything; else 1 to 10000.
+	PageSize uint32 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// As returned with the previous page.
+	PageToken     string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DiffRevisionsRequest) Reset() {
 	*x = DiffRevisionsRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[21]
+	mi := &file_muster_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1550,7 @@ func (x *DiffRevisionsRequest) String() string {
 func (*DiffRevisionsRequest) ProtoMessage() {}
 
 func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[21]
+	mi := &file_muster_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1563,7 @@ func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DiffRevisionsRequest) GetGroup() string {
@@ -1320,19 +1587,44 @@ func (x *DiffRevisionsRequest) GetTo() uint64 {
 	return 0
 }
 
+func (x *DiffRevisionsRequest) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+func (x *DiffRevisionsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *DiffRevisionsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type DiffRevisionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	From  uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
 	To    uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
 	// Secrets read `***`, those that changed `*** (changed)` after.
-	Changes       []*ResourceChange `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
+	Changes []*ResourceChange `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// How many resources differ, on all pages.
+	Total         uint32 `protobuf:"varint,5,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DiffRevisionsResponse) Reset() {
 	*x = DiffRevisionsResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[22]
+	mi := &file_muster_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1636,7 @@ func (x *DiffRevisionsResponse) String() string {
 func (*DiffRevisionsResponse) ProtoMessage() {}
 
 func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[22]
+	mi := &file_muster_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1649,7 @@ func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DiffRevisionsResponse) GetFrom() uint64 {
@@ -1381,6 +1673,20 @@ func (x *DiffRevisionsResponse) GetChanges() []*ResourceChange {
 	return nil
 }
 
+func (x *DiffRevisionsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *DiffRevisionsResponse) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 type RollbackRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1396,7 +1702,7 @@ type RollbackRequest struct {
 
 func (x *RollbackRequest) Reset() {
 	*x = RollbackRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[23]
+	mi := &file_muster_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1714,7 @@ func (x *RollbackRequest) String() string {
 func (*RollbackRequest) ProtoMessage() {}
 
 func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[23]
+	mi := &file_muster_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1727,7 @@ func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackRequest.ProtoReflect.Descriptor instead.
 func (*RollbackRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RollbackRequest) GetGroup() string {
@@ -1477,7 +1783,7 @@ type RollbackResponse struct {
 
 func (x *RollbackResponse) Reset() {
 	*x = RollbackResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[24]
+	mi := &file_muster_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1795,7 @@ func (x *RollbackResponse) String() string {
 func (*RollbackResponse) ProtoMessage() {}
 
 func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[24]
+	mi := &file_muster_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1808,7 @@ func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackResponse.ProtoReflect.Descriptor instead.
 func (*RollbackResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RollbackResponse) GetRevision() uint64 {
@@ -1534,7 +1840,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_muster_v1_admin_proto_msgTypes[25]
+	mi := &file_muster_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1852,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[25]
+	mi := &file_muster_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1865,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 type GetServerInfoResponse struct {
@@ -1581,7 +1887,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_muster_v1_admin_proto_msgTypes[26]
+	mi := &file_muster_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1593,7 +1899,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[26]
+	mi := &file_muster_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1606,7 +1912,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetServerInfoResponse) GetServerId() string {
@@ -1667,13 +1973,15 @@ type XDSPort struct {
 	Tls bool `protobuf:"varint,2,opt,name=tls,proto3" json:"tls,omitempty"`
 	// Whether data planes must have a certificate.
 	ClientCertificates bool `protobuf:"varint,3,opt,name=client_certificates,json=clientCertificates,proto3" json:"client_certificates,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// host:port of the xDS ports of all servers of the cluster, as far as this one knows them.
+	ClusterAddresses []string `protobuf:"bytes,4,rep,name=cluster_addresses,json=clusterAddresses,proto3" json:"cluster_addresses,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *XDSPort) Reset() {
 	*x = XDSPort{}
-	mi := &file_muster_v1_admin_proto_msgTypes[27]
+	mi := &file_muster_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1685,7 +1993,7 @@ func (x *XDSPort) String() string {
 func (*XDSPort) ProtoMessage() {}
 
 func (x *XDSPort) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_admin_proto_msgTypes[27]
+	mi := &file_muster_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1698,7 +2006,7 @@ func (x *XDSPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XDSPort.ProtoReflect.Descriptor instead.
 func (*XDSPort) Descriptor() ([]byte, []int) {
-	return file_muster_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_muster_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *XDSPort) GetAddress() string {
@@ -1722,11 +2030,18 @@ func (x *XDSPort) GetClientCertificates() bool {
 	return false
 }
 
+func (x *XDSPort) GetClusterAddresses() []string {
+	if x != nil {
+		return x.ClusterAddresses
+	}
+	return nil
+}
+
 var File_muster_v1_admin_proto protoreflect.FileDescriptor
 
 const file_muster_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/admin.proto\x12\tmuster.v1\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\"[\n" +
+	"\x15muster/v1/admin.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\"[\n" +
 	"\x12CreateGroupRequest\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x1d\n" +
 	"\n" +
@@ -1737,18 +2052,25 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\":\n" +
 	"\x10GetGroupResponse\x12&\n" +
-	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\")\n" +
+	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\"}\n" +
 	"\x11ListGroupsRequest\x12\x14\n" +
-	"\x05stale\x18\x01 \x01(\bR\x05stale\">\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x16\n" +
+	"\x06search\x18\x02 \x01(\tR\x06search\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\"|\n" +
 	"\x12ListGroupsResponse\x12(\n" +
-	"\x06groups\x18\x01 \x03(\v2\x10.muster.v1.GroupR\x06groups\"\x92\x01\n" +
+	"\x06groups\x18\x01 \x03(\v2\x10.muster.v1.GroupR\x06groups\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05total\x18\x03 \x01(\rR\x05total\"\xde\x01\n" +
 	"\x12UpdateGroupRequest\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x1f\n" +
 	"\vupdate_mask\x18\x02 \x03(\tR\n" +
 	"updateMask\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x14\n" +
-	"\x05force\x18\x04 \x01(\bR\x05force\"=\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\x12J\n" +
+	"\x13expected_updated_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x11expectedUpdatedAt\"=\n" +
 	"\x13UpdateGroupResponse\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\"_\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
@@ -1756,26 +2078,36 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13DeleteGroupResponse\"\x86\x02\n" +
+	"\x13DeleteGroupResponse\"\xa6\x03\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
-	"\x11expected_revision\x18\x03 \x01(\x04H\x00R\x10expectedRevision\x88\x01\x01\x12\x1d\n" +
+	"\x11expected_revision\x18\x03 \x01(\x04H\x00R\x10expectedRevision\x88\x01\x01\x12=\n" +
+	"\rpreconditions\x18\x1e \x03(\v2\x17.muster.v1.PreconditionR\rpreconditions\x12\x1f\n" +
+	"\vseries_base\x18\x1f \x01(\x04R\n" +
+	"seriesBase\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x18\n" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x12\x18\n" +
-	"\amanager\x18\a \x01(\tR\amanagerB\x14\n" +
-	"\x12_expected_revision\"D\n" +
+	"\amanager\x18\a \x01(\tR\amanager\x12\x12\n" +
+	"\x04lint\x18\x14 \x01(\bR\x04lint\x12\x18\n" +
+	"\arollout\x18( \x01(\tR\arollout\x12\x10\n" +
+	"\x03now\x18) \x01(\bR\x03nowB\x14\n" +
+	"\x12_expected_revision\"T\n" +
+	"\fPrecondition\x12(\n" +
+	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"D\n" +
 	"\x14CommitInPartsRequest\x12,\n" +
 	"\x04part\x18\x01 \x01(\v2\x18.muster.v1.CommitRequestR\x04part\"J\n" +
 	"\x15CommitInPartsResponse\x121\n" +
-	"\x06commit\x18\x01 \x01(\v2\x19.muster.v1.CommitResponseR\x06commit\"\xa7\x01\n" +
+	"\x06commit\x18\x01 \x01(\v2\x19.muster.v1.CommitResponseR\x06commit\"\xc1\x01\n" +
 	"\x0eCommitResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12.\n" +
-	"\bwarnings\x18\x04 \x03(\v2\x12.muster.v1.WarningR\bwarnings\"M\n" +
+	"\bwarnings\x18\x04 \x03(\v2\x12.muster.v1.WarningR\bwarnings\x12\x18\n" +
+	"\arollout\x18( \x01(\x04R\arollout\"M\n" +
 	"\aWarning\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
@@ -1785,13 +2117,15 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05stale\x18\x04 \x01(\bR\x05stale\x12%\n" +
-	"\x0ereveal_secrets\x18\x05 \x01(\bR\rrevealSecrets\"h\n" +
+	"\x0ereveal_secrets\x18\x05 \x01(\bR\rrevealSecrets\"~\n" +
 	"\x13GetResourceResponse\x125\n" +
 	"\bresource\x18\x01 \x01(\v2\x19.muster.v1.StoredResourceR\bresource\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x9e\x02\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
+	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\"\xe6\x02\n" +
 	"\x14ListResourcesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12%\n" +
-	"\x05kinds\x18\x02 \x03(\x0e2\x0f.muster.v1.KindR\x05kinds\x12\x1a\n" +
+	"\x05kinds\x18\x02 \x03(\x0e2\x0f.muster.v1.KindR\x05kinds\x12\x16\n" +
+	"\x06parent\x18\x1e \x01(\tR\x06parent\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x1b\n" +
 	"\tpage_size\x18\x04 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -1799,25 +2133,48 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x05stale\x18\x06 \x01(\bR\x05stale\x12%\n" +
 	"\x0ereveal_secrets\x18\a \x01(\bR\rrevealSecrets\x12\x18\n" +
 	"\adigests\x18\b \x01(\bR\adigests\x12\x1a\n" +
-	"\bsettings\x18\t \x01(\bR\bsettings\"\x94\x01\n" +
+	"\bsettings\x18\t \x01(\bR\bsettings\x12\x16\n" +
+	"\x06search\x18\x14 \x01(\tR\x06search\x12\x16\n" +
+	"\x06counts\x18\x15 \x01(\bR\x06counts\"\x95\x02\n" +
 	"\x15ListResourcesResponse\x127\n" +
 	"\tresources\x18\x01 \x03(\v2\x19.muster.v1.StoredResourceR\tresources\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"X\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12D\n" +
+	"\x06counts\x18\x14 \x03(\v2,.muster.v1.ListResourcesResponse.CountsEntryR\x06counts\x1a9\n" +
+	"\vCountsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc5\x01\n" +
 	"\x14ListRevisionsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05stale\x18\x03 \x01(\bR\x05stale\"J\n" +
+	"\x05stale\x18\x03 \x01(\bR\x05stale\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x14 \x01(\tR\tpageToken\x12\x16\n" +
+	"\x06search\x18\x15 \x01(\tR\x06search\x12$\n" +
+	"\vmax_changes\x18\x16 \x01(\rH\x00R\n" +
+	"maxChanges\x88\x01\x01B\x0e\n" +
+	"\f_max_changes\"\x94\x02\n" +
 	"\x15ListRevisionsResponse\x121\n" +
-	"\trevisions\x18\x01 \x03(\v2\x13.muster.v1.RevisionR\trevisions\"P\n" +
+	"\trevisions\x18\x01 \x03(\v2\x13.muster.v1.RevisionR\trevisions\x12&\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x12]\n" +
+	"\x0fomitted_changes\x18\x15 \x03(\v24.muster.v1.ListRevisionsResponse.OmittedChangesEntryR\x0eomittedChanges\x1aA\n" +
+	"\x13OmittedChangesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa2\x01\n" +
 	"\x14DiffRevisionsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\x04R\x02to\"p\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x14\n" +
+	"\x05stale\x18\x04 \x01(\bR\x05stale\x12\x1b\n" +
+	"\tpage_size\x18\x05 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\"\xae\x01\n" +
 	"\x15DiffRevisionsResponse\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x123\n" +
-	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\"\xe2\x01\n" +
+	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12&\n" +
+	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05total\x18\x05 \x01(\rR\x05total\"\xe2\x01\n" +
 	"\x0fRollbackRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vto_revision\x18\x02 \x01(\x04R\n" +
@@ -1840,11 +2197,12 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x0eleader_address\x18\x04 \x01(\tR\rleaderAddress\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12$\n" +
 	"\x03xds\x18\x06 \x01(\v2\x12.muster.v1.XDSPortR\x03xds\x12\x14\n" +
-	"\x05level\x18\a \x01(\rR\x05level\"f\n" +
+	"\x05level\x18\a \x01(\rR\x05level\"\x93\x01\n" +
 	"\aXDSPort\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x10\n" +
 	"\x03tls\x18\x02 \x01(\bR\x03tls\x12/\n" +
-	"\x13client_certificates\x18\x03 \x01(\bR\x12clientCertificates2\x80\b\n" +
+	"\x13client_certificates\x18\x03 \x01(\bR\x12clientCertificates\x12+\n" +
+	"\x11cluster_addresses\x18\x04 \x03(\tR\x10clusterAddresses2\x80\b\n" +
 	"\fAdminService\x12L\n" +
 	"\vCreateGroup\x12\x1d.muster.v1.CreateGroupRequest\x1a\x1e.muster.v1.CreateGroupResponse\x12C\n" +
 	"\bGetGroup\x12\x1a.muster.v1.GetGroupRequest\x1a\x1b.muster.v1.GetGroupResponse\x12I\n" +
@@ -1873,7 +2231,7 @@ func file_muster_v1_admin_proto_rawDescGZIP() []byte {
 	return file_muster_v1_admin_proto_rawDescData
 }
 
-var file_muster_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_muster_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_muster_v1_admin_proto_goTypes = []any{
 	(*CreateGroupRequest)(nil),    // 0: muster.v1.CreateGroupRequest
 	(*CreateGroupResponse)(nil),   // 1: muster.v1.CreateGroupResponse
@@ -1886,82 +2244,91 @@ var file_muster_v1_admin_proto_goTypes = []any{
 	(*DeleteGroupRequest)(nil),    // 8: muster.v1.DeleteGroupRequest
 	(*DeleteGroupResponse)(nil),   // 9: muster.v1.DeleteGroupResponse
 	(*CommitRequest)(nil),         // 10: muster.v1.CommitRequest
-	(*CommitInPartsRequest)(nil),  // 11: muster.v1.CommitInPartsRequest
-	(*CommitInPartsResponse)(nil), // 12: muster.v1.CommitInPartsResponse
-	(*CommitResponse)(nil),        // 13: muster.v1.CommitResponse
-	(*Warning)(nil),               // 14: muster.v1.Warning
-	(*GetResourceRequest)(nil),    // 15: muster.v1.GetResourceRequest
-	(*GetResourceResponse)(nil),   // 16: muster.v1.GetResourceResponse
-	(*ListResourcesRequest)(nil),  // 17: muster.v1.ListResourcesRequest
-	(*ListResourcesResponse)(nil), // 18: muster.v1.ListResourcesResponse
-	(*ListRevisionsRequest)(nil),  // 19: muster.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil), // 20: muster.v1.ListRevisionsResponse
-	(*DiffRevisionsRequest)(nil),  // 21: muster.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil), // 22: muster.v1.DiffRevisionsResponse
-	(*RollbackRequest)(nil),       // 23: muster.v1.RollbackRequest
-	(*RollbackResponse)(nil),      // 24: muster.v1.RollbackResponse
-	(*GetServerInfoRequest)(nil),  // 25: muster.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil), // 26: muster.v1.GetServerInfoResponse
-	(*XDSPort)(nil),               // 27: muster.v1.XDSPort
-	(*Group)(nil),                 // 28: muster.v1.Group
-	(*Change)(nil),                // 29: muster.v1.Change
-	(*ResourceChange)(nil),        // 30: muster.v1.ResourceChange
-	(*ResourceKey)(nil),           // 31: muster.v1.ResourceKey
-	(*StoredResource)(nil),        // 32: muster.v1.StoredResource
-	(Kind)(0),                     // 33: muster.v1.Kind
-	(*Revision)(nil),              // 34: muster.v1.Revision
+	(*Precondition)(nil),          // 11: muster.v1.Precondition
+	(*CommitInPartsRequest)(nil),  // 12: muster.v1.CommitInPartsRequest
+	(*CommitInPartsResponse)(nil), // 13: muster.v1.CommitInPartsResponse
+	(*CommitResponse)(nil),        // 14: muster.v1.CommitResponse
+	(*Warning)(nil),               // 15: muster.v1.Warning
+	(*GetResourceRequest)(nil),    // 16: muster.v1.GetResourceRequest
+	(*GetResourceResponse)(nil),   // 17: muster.v1.GetResourceResponse
+	(*ListResourcesRequest)(nil),  // 18: muster.v1.ListResourcesRequest
+	(*ListResourcesResponse)(nil), // 19: muster.v1.ListResourcesResponse
+	(*ListRevisionsRequest)(nil),  // 20: muster.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil), // 21: muster.v1.ListRevisionsResponse
+	(*DiffRevisionsRequest)(nil),  // 22: muster.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil), // 23: muster.v1.DiffRevisionsResponse
+	(*RollbackRequest)(nil),       // 24: muster.v1.RollbackRequest
+	(*RollbackResponse)(nil),      // 25: muster.v1.RollbackResponse
+	(*GetServerInfoRequest)(nil),  // 26: muster.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil), // 27: muster.v1.GetServerInfoResponse
+	(*XDSPort)(nil),               // 28: muster.v1.XDSPort
+	nil,                           // 29: muster.v1.ListResourcesResponse.CountsEntry
+	nil,                           // 30: muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	(*Group)(nil),                 // 31: muster.v1.Group
+	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
+	(*Change)(nil),                // 33: muster.v1.Change
+	(*ResourceKey)(nil),           // 34: muster.v1.ResourceKey
+	(*ResourceChange)(nil),        // 35: muster.v1.ResourceChange
+	(*StoredResource)(nil),        // 36: muster.v1.StoredResource
+	(Kind)(0),                     // 37: muster.v1.Kind
+	(*Revision)(nil),              // 38: muster.v1.Revision
 }
 var file_muster_v1_admin_proto_depIdxs = []int32{
-	28, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
-	28, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
-	28, // 2: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
-	28, // 3: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
-	28, // 4: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
-	28, // 5: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
-	29, // 6: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
-	10, // 7: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
-	13, // 8: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
-	30, // 9: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
-	14, // 10: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
-	31, // 11: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
-	32, // 12: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
-	33, // 13: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
-	32, // 14: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
-	34, // 15: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
-	30, // 16: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
-	30, // 17: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	27, // 18: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	0,  // 19: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	2,  // 20: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	4,  // 21: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	6,  // 22: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	8,  // 23: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	10, // 24: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	11, // 25: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	15, // 26: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	17, // 27: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	19, // 28: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	21, // 29: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	23, // 30: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	25, // 31: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	1,  // 32: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	3,  // 33: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	5,  // 34: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	7,  // 35: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	9,  // 36: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	13, // 37: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	12, // 38: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	16, // 39: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	18, // 40: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	20, // 41: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	22, // 42: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	24, // 43: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	26, // 44: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	32, // [32:45] is the sub-list for method output_type
-	19, // [19:32] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	31, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
+	31, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
+	31, // 2: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
+	31, // 3: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
+	31, // 4: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
+	32, // 5: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
+	31, // 6: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
+	33, // 7: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
+	11, // 8: muster.v1.CommitRequest.preconditions:type_name -> muster.v1.Precondition
+	34, // 9: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
+	10, // 10: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
+	14, // 11: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
+	35, // 12: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
+	15, // 13: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
+	34, // 14: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
+	36, // 15: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
+	37, // 16: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
+	36, // 17: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
+	29, // 18: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
+	38, // 19: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
+	30, // 20: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	35, // 21: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
+	35, // 22: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
+	28, // 23: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	0,  // 24: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	2,  // 25: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	4,  // 26: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	6,  // 27: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	8,  // 28: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	10, // 29: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	12, // 30: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	16, // 31: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	18, // 32: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	20, // 33: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	22, // 34: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	24, // 35: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	26, // 36: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	1,  // 37: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	3,  // 38: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	5,  // 39: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	7,  // 40: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	9,  // 41: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	14, // 42: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	13, // 43: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	17, // 44: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	19, // 45: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	21, // 46: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	23, // 47: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	25, // 48: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	27, // 49: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	37, // [37:50] is the sub-list for method output_type
+	24, // [24:37] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }
@@ -1972,14 +2339,15 @@ func file_muster_v1_admin_proto_init() {
 	file_muster_v1_group_proto_init()
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_admin_proto_msgTypes[10].OneofWrappers = []any{}
-	file_muster_v1_admin_proto_msgTypes[23].OneofWrappers = []any{}
+	file_muster_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
+	file_muster_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_admin_proto_rawDesc), len(file_muster_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -279,7 +279,9 @@ type ListAuditRecordsRequest struct {
 	// Only the newest ones; 0 is all.
 	Limit uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only what was added after an earlier answer, by its position.
-	After         uint64 `protobuf:"varint,7,opt,name=after,proto3" json:"after,omitempty"`
+	After uint64 `protobuf:"varint,7,opt,name=after,proto3" json:"after,omitempty"`
+	// Only records that are older than those of the previous page, which limit ended.
+	PageToken     string `protobuf:"bytes,8,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -363,6 +365,13 @@ func (x *ListAuditRecordsRequest) GetAfter() uint64 {
 	return 0
 }
 
+func (x *ListAuditRecordsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListAuditRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The oldest first.
@@ -370,7 +379,9 @@ type ListAuditRecordsResponse struct {
 	// For the next request's after.
 	Position uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
 	// Whether limit left out older ones.
-	More          bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	// Set with more: requests the older ones.
+	NextPageToken string `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -426,6 +437,13 @@ func (x *ListAuditRecordsResponse) GetMore() bool {
 	return false
 }
 
+func (x *ListAuditRecordsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
 var File_muster_v1_audit_proto protoreflect.FileDescriptor
 
 const file_muster_v1_audit_proto_rawDesc = "" +
@@ -450,7 +468,7 @@ const file_muster_v1_audit_proto_rawDesc = "" +
 	"AuditBatch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\fR\arecords\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\"\xdd\x01\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\"\xfc\x01\n" +
 	"\x17ListAuditRecordsRequest\x12\x16\n" +
 	"\x06groups\x18\x01 \x03(\tR\x06groups\x12\x18\n" +
 	"\aauthors\x18\x02 \x03(\tR\aauthors\x12\x18\n" +
@@ -458,11 +476,14 @@ const file_muster_v1_audit_proto_rawDesc = "" +
 	"\aresults\x18\x04 \x03(\tR\aresults\x120\n" +
 	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05after\x18\a \x01(\x04R\x05after\"|\n" +
+	"\x05after\x18\a \x01(\x04R\x05after\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\b \x01(\tR\tpageToken\"\xa4\x01\n" +
 	"\x18ListAuditRecordsResponse\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.muster.v1.AuditRecordR\arecords\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04moreB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x04more\x18\x03 \x01(\bR\x04more\x12&\n" +
+	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageTokenB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_audit_proto_rawDescOnce sync.Once

@@ -50,7 +50,15 @@ type Peer struct {
 	Version      string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
 	AdminAddress string `protobuf:"bytes,13,opt,name=admin_address,json=adminAddress,proto3" json:"admin_address,omitempty"`
 	// Its newest feature level; 0 until it was first reached.
-	Level         uint32 `protobuf:"varint,14,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,14,opt,name=level,proto3" json:"level,omitempty"`
+	// Why it is not ready. Servers of levels 1 and 2 report neither this nor the fields below.
+	NotReadyReason string `protobuf:"bytes,15,opt,name=not_ready_reason,json=notReadyReason,proto3" json:"not_ready_reason,omitempty"`
+	// Whether its free space is below the minimum. It then leads only if no other server has room.
+	DiskFull bool `protobuf:"varint,16,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	// Whether it has been missing committed changes for several seconds.
+	Behind bool `protobuf:"varint,17,opt,name=behind,proto3" json:"behind,omitempty"`
+	// Whether its state differs from that of the other servers at the same log index.
+	Diverged      bool `protobuf:"varint,18,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +189,34 @@ func (x *Peer) GetLevel() uint32 {
 		return x.Level
 	}
 	return 0
+}
+
+func (x *Peer) GetNotReadyReason() string {
+	if x != nil {
+		return x.NotReadyReason
+	}
+	return ""
+}
+
+func (x *Peer) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
+func (x *Peer) GetBehind() bool {
+	if x != nil {
+		return x.Behind
+	}
+	return false
+}
+
+func (x *Peer) GetDiverged() bool {
+	if x != nil {
+		return x.Diverged
+	}
+	return false
 }
 
 type ListPeersRequest struct {
@@ -339,7 +375,9 @@ type GetClusterStatusResponse struct {
 	LastContact *durationpb.Duration `protobuf:"bytes,19,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
 	Groups      uint32               `protobuf:"varint,20,opt,name=groups,proto3" json:"groups,omitempty"`
 	// Data planes connected to this server.
-	DataPlanes    uint32 `protobuf:"varint,21,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	DataPlanes uint32 `protobuf:"varint,21,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	// Absent if the data directory is not encrypted.
+	AtRestKey     *AtRestKeyStatus `protobuf:"bytes,22,opt,name=at_rest_key,json=atRestKey,proto3" json:"at_rest_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -521,6 +559,173 @@ func (x *GetClusterStatusResponse) GetDataPlanes() uint32 {
 	return 0
 }
 
+func (x *GetClusterStatusResponse) GetAtRestKey() *AtRestKeyStatus {
+	if x != nil {
+		return x.AtRestKey
+	}
+	return nil
+}
+
+type RotateAtRestKeyRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Default: all servers.
+	Ids           []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateAtRestKeyRequest) Reset() {
+	*x = RotateAtRestKeyRequest{}
+	mi := &file_muster_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateAtRestKeyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateAtRestKeyRequest) ProtoMessage() {}
+
+func (x *RotateAtRestKeyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateAtRestKeyRequest.ProtoReflect.Descriptor instead.
+func (*RotateAtRestKeyRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RotateAtRestKeyRequest) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+type RotateAtRestKeyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Servers       []*AtRestKeyRotation   `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateAtRestKeyResponse) Reset() {
+	*x = RotateAtRestKeyResponse{}
+	mi := &file_muster_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateAtRestKeyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateAtRestKeyResponse) ProtoMessage() {}
+
+func (x *RotateAtRestKeyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateAtRestKeyResponse.ProtoReflect.Descriptor instead.
+func (*RotateAtRestKeyResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RotateAtRestKeyResponse) GetServers() []*AtRestKeyRotation {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
+}
+
+// AtRestKeyRotation is the result of a rotation on one server.
+type AtRestKeyRotation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Absent on an error.
+	Key *AtRestKeyStatus `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// Whether the key differs from the one before the call.
+	Changed       bool   `protobuf:"varint,3,opt,name=changed,proto3" json:"changed,omitempty"`
+	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AtRestKeyRotation) Reset() {
+	*x = AtRestKeyRotation{}
+	mi := &file_muster_v1_cluster_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AtRestKeyRotation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AtRestKeyRotation) ProtoMessage() {}
+
+func (x *AtRestKeyRotation) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_cluster_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AtRestKeyRotation.ProtoReflect.Descriptor instead.
+func (*AtRestKeyRotation) Descriptor() ([]byte, []int) {
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *AtRestKeyRotation) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *AtRestKeyRotation) GetKey() *AtRestKeyStatus {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *AtRestKeyRotation) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *AtRestKeyRotation) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type JoinClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Addresses of servers of the cluster (host:port of their raft ports).
@@ -531,7 +736,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[5]
+	mi := &file_muster_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -543,7 +748,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[5]
+	mi := &file_muster_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -556,7 +761,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JoinClusterRequest) GetAddresses() []string {
@@ -574,7 +779,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[6]
+	mi := &file_muster_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +791,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[6]
+	mi := &file_muster_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +804,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 type RemovePeerRequest struct {
@@ -613,7 +818,7 @@ type RemovePeerRequest struct {
 
 func (x *RemovePeerRequest) Reset() {
 	*x = RemovePeerRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[7]
+	mi := &file_muster_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +830,7 @@ func (x *RemovePeerRequest) String() string {
 func (*RemovePeerRequest) ProtoMessage() {}
 
 func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[7]
+	mi := &file_muster_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +843,7 @@ func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerRequest.ProtoReflect.Descriptor instead.
 func (*RemovePeerRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemovePeerRequest) GetId() string {
@@ -663,7 +868,7 @@ type RemovePeerResponse struct {
 
 func (x *RemovePeerResponse) Reset() {
 	*x = RemovePeerResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[8]
+	mi := &file_muster_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +880,7 @@ func (x *RemovePeerResponse) String() string {
 func (*RemovePeerResponse) ProtoMessage() {}
 
 func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[8]
+	mi := &file_muster_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +893,7 @@ func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerResponse.ProtoReflect.Descriptor instead.
 func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 type TransferLeaderRequest struct {
@@ -701,7 +906,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[9]
+	mi := &file_muster_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -713,7 +918,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[9]
+	mi := &file_muster_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -726,7 +931,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TransferLeaderRequest) GetId() string {
@@ -745,7 +950,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +962,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +975,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() string {
@@ -794,14 +999,16 @@ type SnapshotInfo struct {
 	// SHA-256 of the content; equal content has the same, whatever its place in the log.
 	Checksum []byte `protobuf:"bytes,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	// The groups of a file that was inspected, each with the time of its last change.
-	Contents      []*Group `protobuf:"bytes,8,rep,name=contents,proto3" json:"contents,omitempty"`
+	Contents []*Group `protobuf:"bytes,8,rep,name=contents,proto3" json:"contents,omitempty"`
+	// The snapshot was saved without asking a quorum; see SaveSnapshotRequest.
+	Stale         bool `protobuf:"varint,20,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +1020,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +1033,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotInfo) GetEpoch() uint64 {
@@ -885,15 +1092,25 @@ func (x *SnapshotInfo) GetContents() []*Group {
 	return nil
 }
 
+func (x *SnapshotInfo) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
 type SaveSnapshotRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Save what the responding server has stored, without asking a quorum. The snapshot may lack acknowledged
+	// writes and contain unacknowledged ones, and is marked as stale.
+	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -905,7 +1122,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -918,7 +1135,14 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SaveSnapshotRequest) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
 }
 
 type SaveSnapshotResponse struct {
@@ -934,7 +1158,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1170,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1183,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SaveSnapshotResponse) GetPart() isSaveSnapshotResponse_Part {
@@ -1015,7 +1239,7 @@ type InspectSnapshotRequest struct {
 
 func (x *InspectSnapshotRequest) Reset() {
 	*x = InspectSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1251,7 @@ func (x *InspectSnapshotRequest) String() string {
 func (*InspectSnapshotRequest) ProtoMessage() {}
 
 func (x *InspectSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1264,7 @@ func (x *InspectSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*InspectSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *InspectSnapshotRequest) GetChunk() []byte {
@@ -1059,7 +1283,7 @@ type InspectSnapshotResponse struct {
 
 func (x *InspectSnapshotResponse) Reset() {
 	*x = InspectSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1295,7 @@ func (x *InspectSnapshotResponse) String() string {
 func (*InspectSnapshotResponse) ProtoMessage() {}
 
 func (x *InspectSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1308,7 @@ func (x *InspectSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*InspectSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *InspectSnapshotResponse) GetInfo() *SnapshotInfo {
@@ -1097,14 +1321,16 @@ func (x *InspectSnapshotResponse) GetInfo() *SnapshotInfo {
 type RestoreSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The next piece of the file.
-	Chunk         []byte `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Chunk []byte `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	// In the first message: the lowest epoch that the cluster may have afterwards.
+	MinEpoch      uint64 `protobuf:"varint,2,opt,name=min_epoch,json=minEpoch,proto3" json:"min_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1342,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1355,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RestoreSnapshotRequest) GetChunk() []byte {
@@ -1139,17 +1365,26 @@ func (x *RestoreSnapshotRequest) GetChunk() []byte {
 	return nil
 }
 
+func (x *RestoreSnapshotRequest) GetMinEpoch() uint64 {
+	if x != nil {
+		return x.MinEpoch
+	}
+	return 0
+}
+
 type RestoreSnapshotResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// With the new epoch of the cluster.
-	Info          *SnapshotInfo `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
+	Info *SnapshotInfo `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
+	// What the restore did to CAs, keys and tokens, and what it cannot know.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1396,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,12 +1409,19 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RestoreSnapshotResponse) GetInfo() *SnapshotInfo {
 	if x != nil {
 		return x.Info
+	}
+	return nil
+}
+
+func (x *RestoreSnapshotResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1193,8 +1435,15 @@ type PeerMessage struct {
 	//	*PeerMessage_PresenceResponse
 	//	*PeerMessage_WriteRequest
 	//	*PeerMessage_WriteResponse
+	//	*PeerMessage_ConsoleSessionRequest
+	//	*PeerMessage_ConsoleSessionResponse
 	//	*PeerMessage_LeaseRequest
 	//	*PeerMessage_LeaseResponse
+	//	*PeerMessage_ServerReportRequest
+	//	*PeerMessage_ServerReport
+	//	*PeerMessage_RolloutProgressRequest
+	//	*PeerMessage_RolloutProgress
+	//	*PeerMessage_RolloutTraffic
 	Message       isPeerMessage_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1202,7 +1451,7 @@ type PeerMessage struct {
 
 func (x *PeerMessage) Reset() {
 	*x = PeerMessage{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1463,7 @@ func (x *PeerMessage) String() string {
 func (*PeerMessage) ProtoMessage() {}
 
 func (x *PeerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1476,7 @@ func (x *PeerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMessage.ProtoReflect.Descriptor instead.
 func (*PeerMessage) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PeerMessage) GetMessage() isPeerMessage_Message {
@@ -1273,6 +1522,24 @@ func (x *PeerMessage) GetWriteResponse() *WriteResponse {
 	return nil
 }
 
+func (x *PeerMessage) GetConsoleSessionRequest() *ConsoleSessionRequest {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_ConsoleSessionRequest); ok {
+			return x.ConsoleSessionRequest
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetConsoleSessionResponse() *ConsoleSessionResponse {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_ConsoleSessionResponse); ok {
+			return x.ConsoleSessionResponse
+		}
+	}
+	return nil
+}
+
 func (x *PeerMessage) GetLeaseRequest() *LeaseRequest {
 	if x != nil {
 		if x, ok := x.Message.(*PeerMessage_LeaseRequest); ok {
@@ -1286,6 +1553,51 @@ func (x *PeerMessage) GetLeaseResponse() *LeaseResponse {
 	if x != nil {
 		if x, ok := x.Message.(*PeerMessage_LeaseResponse); ok {
 			return x.LeaseResponse
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetServerReportRequest() *ServerReportRequest {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_ServerReportRequest); ok {
+			return x.ServerReportRequest
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetServerReport() *ServerReport {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_ServerReport); ok {
+			return x.ServerReport
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetRolloutProgressRequest() *GetRolloutRequest {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_RolloutProgressRequest); ok {
+			return x.RolloutProgressRequest
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetRolloutProgress() *RolloutProgress {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_RolloutProgress); ok {
+			return x.RolloutProgress
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetRolloutTraffic() *RolloutTraffic {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_RolloutTraffic); ok {
+			return x.RolloutTraffic
 		}
 	}
 	return nil
@@ -1311,12 +1623,41 @@ type PeerMessage_WriteResponse struct {
 	WriteResponse *WriteResponse `protobuf:"bytes,4,opt,name=write_response,json=writeResponse,proto3,oneof"`
 }
 
+type PeerMessage_ConsoleSessionRequest struct {
+	ConsoleSessionRequest *ConsoleSessionRequest `protobuf:"bytes,21,opt,name=console_session_request,json=consoleSessionRequest,proto3,oneof"`
+}
+
+type PeerMessage_ConsoleSessionResponse struct {
+	ConsoleSessionResponse *ConsoleSessionResponse `protobuf:"bytes,22,opt,name=console_session_response,json=consoleSessionResponse,proto3,oneof"`
+}
+
 type PeerMessage_LeaseRequest struct {
 	LeaseRequest *LeaseRequest `protobuf:"bytes,11,opt,name=lease_request,json=leaseRequest,proto3,oneof"`
 }
 
 type PeerMessage_LeaseResponse struct {
 	LeaseResponse *LeaseResponse `protobuf:"bytes,12,opt,name=lease_response,json=leaseResponse,proto3,oneof"`
+}
+
+type PeerMessage_ServerReportRequest struct {
+	ServerReportRequest *ServerReportRequest `protobuf:"bytes,13,opt,name=server_report_request,json=serverReportRequest,proto3,oneof"`
+}
+
+type PeerMessage_ServerReport struct {
+	ServerReport *ServerReport `protobuf:"bytes,14,opt,name=server_report,json=serverReport,proto3,oneof"`
+}
+
+type PeerMessage_RolloutProgressRequest struct {
+	RolloutProgressRequest *GetRolloutRequest `protobuf:"bytes,40,opt,name=rollout_progress_request,json=rolloutProgressRequest,proto3,oneof"`
+}
+
+type PeerMessage_RolloutProgress struct {
+	RolloutProgress *RolloutProgress `protobuf:"bytes,41,opt,name=rollout_progress,json=rolloutProgress,proto3,oneof"`
+}
+
+type PeerMessage_RolloutTraffic struct {
+	// For the leader, which responds with an empty one.
+	RolloutTraffic *RolloutTraffic `protobuf:"bytes,42,opt,name=rollout_traffic,json=rolloutTraffic,proto3,oneof"`
 }
 
 func (*PeerMessage_PresenceRequest) isPeerMessage_Message() {}
@@ -1327,9 +1668,23 @@ func (*PeerMessage_WriteRequest) isPeerMessage_Message() {}
 
 func (*PeerMessage_WriteResponse) isPeerMessage_Message() {}
 
+func (*PeerMessage_ConsoleSessionRequest) isPeerMessage_Message() {}
+
+func (*PeerMessage_ConsoleSessionResponse) isPeerMessage_Message() {}
+
 func (*PeerMessage_LeaseRequest) isPeerMessage_Message() {}
 
 func (*PeerMessage_LeaseResponse) isPeerMessage_Message() {}
+
+func (*PeerMessage_ServerReportRequest) isPeerMessage_Message() {}
+
+func (*PeerMessage_ServerReport) isPeerMessage_Message() {}
+
+func (*PeerMessage_RolloutProgressRequest) isPeerMessage_Message() {}
+
+func (*PeerMessage_RolloutProgress) isPeerMessage_Message() {}
+
+func (*PeerMessage_RolloutTraffic) isPeerMessage_Message() {}
 
 // WriteRequest asks the leader to validate and commit a transaction that another server received and
 // authorised.
@@ -1341,6 +1696,7 @@ type WriteRequest struct {
 	//	*WriteRequest_Commit
 	//	*WriteRequest_Rollback
 	//	*WriteRequest_SetLevel
+	//	*WriteRequest_ChangeRollout
 	Write         isWriteRequest_Write `protobuf_oneof:"write"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1348,7 +1704,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1716,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1729,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WriteRequest) GetAuthor() string {
@@ -1417,6 +1773,15 @@ func (x *WriteRequest) GetSetLevel() *UpdateGroupRequest {
 	return nil
 }
 
+func (x *WriteRequest) GetChangeRollout() *ChangeRolloutRequest {
+	if x != nil {
+		if x, ok := x.Write.(*WriteRequest_ChangeRollout); ok {
+			return x.ChangeRollout
+		}
+	}
+	return nil
+}
+
 type isWriteRequest_Write interface {
 	isWriteRequest_Write()
 }
@@ -1434,11 +1799,17 @@ type WriteRequest_SetLevel struct {
 	SetLevel *UpdateGroupRequest `protobuf:"bytes,4,opt,name=set_level,json=setLevel,proto3,oneof"`
 }
 
+type WriteRequest_ChangeRollout struct {
+	ChangeRollout *ChangeRolloutRequest `protobuf:"bytes,40,opt,name=change_rollout,json=changeRollout,proto3,oneof"`
+}
+
 func (*WriteRequest_Commit) isWriteRequest_Write() {}
 
 func (*WriteRequest_Rollback) isWriteRequest_Write() {}
 
 func (*WriteRequest_SetLevel) isWriteRequest_Write() {}
+
+func (*WriteRequest_ChangeRollout) isWriteRequest_Write() {}
 
 // WriteResponse is the leader's answer to the caller.
 type WriteResponse struct {
@@ -1454,7 +1825,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1466,7 +1837,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1479,7 +1850,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WriteResponse) GetOutcome() isWriteResponse_Outcome {
@@ -1531,14 +1902,18 @@ type PresenceRequest struct {
 	Instance string `protobuf:"bytes,1,opt,name=instance,proto3" json:"instance,omitempty"`
 	Since    uint64 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
 	// Data planes that operators removed from the list: groups and ids, and the time in last_seen.
-	Forgotten     []*DataPlane `protobuf:"bytes,3,rep,name=forgotten,proto3" json:"forgotten,omitempty"`
+	Forgotten []*DataPlane `protobuf:"bytes,3,rep,name=forgotten,proto3" json:"forgotten,omitempty"`
+	// The sender understands `PresenceResponse.cohorts`.
+	AcceptsCohorts bool `protobuf:"varint,4,opt,name=accepts_cohorts,json=acceptsCohorts,proto3" json:"accepts_cohorts,omitempty"`
+	// Members of the previous answer's cohorts that the sender does not know. They are reported singly.
+	Unknown       []*DataPlaneSet `protobuf:"bytes,5,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PresenceRequest) Reset() {
 	*x = PresenceRequest{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1925,7 @@ func (x *PresenceRequest) String() string {
 func (*PresenceRequest) ProtoMessage() {}
 
 func (x *PresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1938,7 @@ func (x *PresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresenceRequest.ProtoReflect.Descriptor instead.
 func (*PresenceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PresenceRequest) GetInstance() string {
@@ -1583,6 +1958,20 @@ func (x *PresenceRequest) GetSince() uint64 {
 func (x *PresenceRequest) GetForgotten() []*DataPlane {
 	if x != nil {
 		return x.Forgotten
+	}
+	return nil
+}
+
+func (x *PresenceRequest) GetAcceptsCohorts() bool {
+	if x != nil {
+		return x.AcceptsCohorts
+	}
+	return false
+}
+
+func (x *PresenceRequest) GetUnknown() []*DataPlaneSet {
+	if x != nil {
+		return x.Unknown
 	}
 	return nil
 }
@@ -1607,14 +1996,20 @@ type PresenceResponse struct {
 	// The newest type of log entry that the server reads; 0 at servers older than this field.
 	NewestEntry uint32 `protobuf:"varint,9,opt,name=newest_entry,json=newestEntry,proto3" json:"newest_entry,omitempty"`
 	// The newest feature level of the server; 0 at servers of levels 1 and 2.
-	Level         uint32 `protobuf:"varint,10,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,10,opt,name=level,proto3" json:"level,omitempty"`
+	// host:port at which data planes reach the server; empty at servers of levels 1 and 2.
+	XdsAddress string `protobuf:"bytes,41,opt,name=xds_address,json=xdsAddress,proto3" json:"xds_address,omitempty"`
+	// The external services that fail for the server itself.
+	FailingDependencies []*FailingDependency `protobuf:"bytes,11,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
+	// Only if the request has `accepts_cohorts`.
+	Cohorts       *Cohorts `protobuf:"bytes,12,opt,name=cohorts,proto3" json:"cohorts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PresenceResponse) Reset() {
 	*x = PresenceResponse{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +2021,7 @@ func (x *PresenceResponse) String() string {
 func (*PresenceResponse) ProtoMessage() {}
 
 func (x *PresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +2034,7 @@ func (x *PresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresenceResponse.ProtoReflect.Descriptor instead.
 func (*PresenceResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PresenceResponse) GetInstance() string {
@@ -1712,18 +2107,40 @@ func (x *PresenceResponse) GetLevel() uint32 {
 	return 0
 }
 
+func (x *PresenceResponse) GetXdsAddress() string {
+	if x != nil {
+		return x.XdsAddress
+	}
+	return ""
+}
+
+func (x *PresenceResponse) GetFailingDependencies() []*FailingDependency {
+	if x != nil {
+		return x.FailingDependencies
+	}
+	return nil
+}
+
+func (x *PresenceResponse) GetCohorts() *Cohorts {
+	if x != nil {
+		return x.Cohorts
+	}
+	return nil
+}
+
 // RememberedFleet is what a server keeps on disk of its data planes.
 type RememberedFleet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	At            *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
 	DataPlanes    []*DataPlane           `protobuf:"bytes,2,rep,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	Relays        []*RelayState          `protobuf:"bytes,3,rep,name=relays,proto3" json:"relays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RememberedFleet) Reset() {
 	*x = RememberedFleet{}
-	mi := &file_muster_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1735,7 +2152,7 @@ func (x *RememberedFleet) String() string {
 func (*RememberedFleet) ProtoMessage() {}
 
 func (x *RememberedFleet) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1748,7 +2165,7 @@ func (x *RememberedFleet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberedFleet.ProtoReflect.Descriptor instead.
 func (*RememberedFleet) Descriptor() ([]byte, []int) {
-	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RememberedFleet) GetAt() *timestamppb.Timestamp {
@@ -1765,11 +2182,18 @@ func (x *RememberedFleet) GetDataPlanes() []*DataPlane {
 	return nil
 }
 
+func (x *RememberedFleet) GetRelays() []*RelayState {
+	if x != nil {
+		return x.Relays
+	}
+	return nil
+}
+
 var File_muster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x15muster/v1/relay.proto\"\x91\x03\n" +
+	"\x17muster/v1/cluster.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/admin.proto\x1a\x17muster/v1/console.proto\x1a\x16muster/v1/doctor.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x15muster/v1/lease.proto\x1a\x14muster/v1/peer.proto\x1a\x15muster/v1/relay.proto\x1a\x17muster/v1/rollout.proto\"\x8c\x04\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -1786,12 +2210,16 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\flast_contact\x18\v \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x18\n" +
 	"\aversion\x18\f \x01(\tR\aversion\x12#\n" +
 	"\radmin_address\x18\r \x01(\tR\fadminAddress\x12\x14\n" +
-	"\x05level\x18\x0e \x01(\rR\x05level\"\x12\n" +
+	"\x05level\x18\x0e \x01(\rR\x05level\x12(\n" +
+	"\x10not_ready_reason\x18\x0f \x01(\tR\x0enotReadyReason\x12\x1b\n" +
+	"\tdisk_full\x18\x10 \x01(\bR\bdiskFull\x12\x16\n" +
+	"\x06behind\x18\x11 \x01(\bR\x06behind\x12\x1a\n" +
+	"\bdiverged\x18\x12 \x01(\bR\bdiverged\"\x12\n" +
 	"\x10ListPeersRequest\"T\n" +
 	"\x11ListPeersResponse\x12%\n" +
 	"\x05peers\x18\x01 \x03(\v2\x0f.muster.v1.PeerR\x05peers\x12\x18\n" +
 	"\ajoining\x18\x02 \x01(\tR\ajoining\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\xb2\x05\n" +
+	"\x17GetClusterStatusRequest\"\xee\x05\n" +
 	"\x18GetClusterStatusResponse\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
@@ -1817,7 +2245,17 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\flast_contact\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x16\n" +
 	"\x06groups\x18\x14 \x01(\rR\x06groups\x12\x1f\n" +
 	"\vdata_planes\x18\x15 \x01(\rR\n" +
-	"dataPlanes\"2\n" +
+	"dataPlanes\x12:\n" +
+	"\vat_rest_key\x18\x16 \x01(\v2\x1a.muster.v1.AtRestKeyStatusR\tatRestKey\"*\n" +
+	"\x16RotateAtRestKeyRequest\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\"Q\n" +
+	"\x17RotateAtRestKeyResponse\x126\n" +
+	"\aservers\x18\x01 \x03(\v2\x1c.muster.v1.AtRestKeyRotationR\aservers\"\x81\x01\n" +
+	"\x11AtRestKeyRotation\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
+	"\x03key\x18\x02 \x01(\v2\x1a.muster.v1.AtRestKeyStatusR\x03key\x12\x18\n" +
+	"\achanged\x18\x03 \x01(\bR\achanged\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"2\n" +
 	"\x12JoinClusterRequest\x12\x1c\n" +
 	"\taddresses\x18\x01 \x03(\tR\taddresses\"\x15\n" +
 	"\x13JoinClusterResponse\"9\n" +
@@ -1828,7 +2266,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x15TransferLeaderRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"5\n" +
 	"\x16TransferLeaderResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\xe4\x01\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\xfa\x01\n" +
 	"\fSnapshotInfo\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -1837,8 +2275,10 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\tresources\x18\x05 \x01(\x04R\tresources\x12\x14\n" +
 	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\x12\x1a\n" +
 	"\bchecksum\x18\a \x01(\fR\bchecksum\x12,\n" +
-	"\bcontents\x18\b \x03(\v2\x10.muster.v1.GroupR\bcontents\"\x15\n" +
-	"\x13SaveSnapshotRequest\"e\n" +
+	"\bcontents\x18\b \x03(\v2\x10.muster.v1.GroupR\bcontents\x12\x14\n" +
+	"\x05stale\x18\x14 \x01(\bR\x05stale\"+\n" +
+	"\x13SaveSnapshotRequest\x12\x14\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\"e\n" +
 	"\x14SaveSnapshotResponse\x12\x16\n" +
 	"\x05chunk\x18\x01 \x01(\fH\x00R\x05chunk\x12-\n" +
 	"\x04info\x18\x02 \x01(\v2\x17.muster.v1.SnapshotInfoH\x00R\x04infoB\x06\n" +
@@ -1846,33 +2286,45 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x16InspectSnapshotRequest\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\fR\x05chunk\"F\n" +
 	"\x17InspectSnapshotResponse\x12+\n" +
-	"\x04info\x18\x01 \x01(\v2\x17.muster.v1.SnapshotInfoR\x04info\".\n" +
+	"\x04info\x18\x01 \x01(\v2\x17.muster.v1.SnapshotInfoR\x04info\"K\n" +
 	"\x16RestoreSnapshotRequest\x12\x14\n" +
-	"\x05chunk\x18\x01 \x01(\fR\x05chunk\"F\n" +
+	"\x05chunk\x18\x01 \x01(\fR\x05chunk\x12\x1b\n" +
+	"\tmin_epoch\x18\x02 \x01(\x04R\bminEpoch\"b\n" +
 	"\x17RestoreSnapshotResponse\x12+\n" +
-	"\x04info\x18\x01 \x01(\v2\x17.muster.v1.SnapshotInfoR\x04info\"\xb3\x03\n" +
+	"\x04info\x18\x01 \x01(\v2\x17.muster.v1.SnapshotInfoR\x04info\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xed\a\n" +
 	"\vPeerMessage\x12G\n" +
 	"\x10presence_request\x18\x01 \x01(\v2\x1a.muster.v1.PresenceRequestH\x00R\x0fpresenceRequest\x12J\n" +
 	"\x11presence_response\x18\x02 \x01(\v2\x1b.muster.v1.PresenceResponseH\x00R\x10presenceResponse\x12>\n" +
 	"\rwrite_request\x18\x03 \x01(\v2\x17.muster.v1.WriteRequestH\x00R\fwriteRequest\x12A\n" +
-	"\x0ewrite_response\x18\x04 \x01(\v2\x18.muster.v1.WriteResponseH\x00R\rwriteResponse\x12>\n" +
+	"\x0ewrite_response\x18\x04 \x01(\v2\x18.muster.v1.WriteResponseH\x00R\rwriteResponse\x12Z\n" +
+	"\x17console_session_request\x18\x15 \x01(\v2 .muster.v1.ConsoleSessionRequestH\x00R\x15consoleSessionRequest\x12]\n" +
+	"\x18console_session_response\x18\x16 \x01(\v2!.muster.v1.ConsoleSessionResponseH\x00R\x16consoleSessionResponse\x12>\n" +
 	"\rlease_request\x18\v \x01(\v2\x17.muster.v1.LeaseRequestH\x00R\fleaseRequest\x12A\n" +
-	"\x0elease_response\x18\f \x01(\v2\x18.muster.v1.LeaseResponseH\x00R\rleaseResponseB\t\n" +
-	"\amessage\"\xdb\x01\n" +
+	"\x0elease_response\x18\f \x01(\v2\x18.muster.v1.LeaseResponseH\x00R\rleaseResponse\x12T\n" +
+	"\x15server_report_request\x18\r \x01(\v2\x1e.muster.v1.ServerReportRequestH\x00R\x13serverReportRequest\x12>\n" +
+	"\rserver_report\x18\x0e \x01(\v2\x17.muster.v1.ServerReportH\x00R\fserverReport\x12X\n" +
+	"\x18rollout_progress_request\x18( \x01(\v2\x1c.muster.v1.GetRolloutRequestH\x00R\x16rolloutProgressRequest\x12G\n" +
+	"\x10rollout_progress\x18) \x01(\v2\x1a.muster.v1.RolloutProgressH\x00R\x0frolloutProgress\x12D\n" +
+	"\x0frollout_traffic\x18* \x01(\v2\x19.muster.v1.RolloutTrafficH\x00R\x0erolloutTrafficB\t\n" +
+	"\amessage\"\xa5\x02\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x122\n" +
 	"\x06commit\x18\x02 \x01(\v2\x18.muster.v1.CommitRequestH\x00R\x06commit\x128\n" +
 	"\brollback\x18\x03 \x01(\v2\x1a.muster.v1.RollbackRequestH\x00R\brollback\x12<\n" +
-	"\tset_level\x18\x04 \x01(\v2\x1d.muster.v1.UpdateGroupRequestH\x00R\bsetLevelB\a\n" +
+	"\tset_level\x18\x04 \x01(\v2\x1d.muster.v1.UpdateGroupRequestH\x00R\bsetLevel\x12H\n" +
+	"\x0echange_rollout\x18( \x01(\v2\x1f.muster.v1.ChangeRolloutRequestH\x00R\rchangeRolloutB\a\n" +
 	"\x05write\"i\n" +
 	"\rWriteResponse\x123\n" +
 	"\x06commit\x18\x01 \x01(\v2\x19.muster.v1.CommitResponseH\x00R\x06commit\x12\x18\n" +
 	"\x06status\x18\x02 \x01(\fH\x00R\x06statusB\t\n" +
-	"\aoutcome\"w\n" +
+	"\aoutcome\"\xd3\x01\n" +
 	"\x0fPresenceRequest\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x122\n" +
-	"\tforgotten\x18\x03 \x03(\v2\x14.muster.v1.DataPlaneR\tforgotten\"\xee\x02\n" +
+	"\tforgotten\x18\x03 \x03(\v2\x14.muster.v1.DataPlaneR\tforgotten\x12'\n" +
+	"\x0faccepts_cohorts\x18\x04 \x01(\bR\x0eacceptsCohorts\x121\n" +
+	"\aunknown\x18\x05 \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\"\x8e\x04\n" +
 	"\x10PresenceResponse\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x125\n" +
@@ -1886,11 +2338,16 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"turnedAway\x12!\n" +
 	"\fnewest_entry\x18\t \x01(\rR\vnewestEntry\x12\x14\n" +
 	"\x05level\x18\n" +
-	" \x01(\rR\x05level\"t\n" +
+	" \x01(\rR\x05level\x12\x1f\n" +
+	"\vxds_address\x18) \x01(\tR\n" +
+	"xdsAddress\x12O\n" +
+	"\x14failing_dependencies\x18\v \x03(\v2\x1c.muster.v1.FailingDependencyR\x13failingDependencies\x12,\n" +
+	"\acohorts\x18\f \x01(\v2\x12.muster.v1.CohortsR\acohorts\"\xa3\x01\n" +
 	"\x0fRememberedFleet\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x125\n" +
 	"\vdata_planes\x18\x02 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
-	"dataPlanes2\xb0\x05\n" +
+	"dataPlanes\x12-\n" +
+	"\x06relays\x18\x03 \x03(\v2\x15.muster.v1.RelayStateR\x06relays2\x8a\x06\n" +
 	"\x0eClusterService\x12F\n" +
 	"\tListPeers\x12\x1b.muster.v1.ListPeersRequest\x1a\x1c.muster.v1.ListPeersResponse\x12[\n" +
 	"\x10GetClusterStatus\x12\".muster.v1.GetClusterStatusRequest\x1a#.muster.v1.GetClusterStatusResponse\x12L\n" +
@@ -1900,7 +2357,8 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x0eTransferLeader\x12 .muster.v1.TransferLeaderRequest\x1a!.muster.v1.TransferLeaderResponse\x12Q\n" +
 	"\fSaveSnapshot\x12\x1e.muster.v1.SaveSnapshotRequest\x1a\x1f.muster.v1.SaveSnapshotResponse0\x01\x12Z\n" +
 	"\x0fInspectSnapshot\x12!.muster.v1.InspectSnapshotRequest\x1a\".muster.v1.InspectSnapshotResponse(\x01\x12Z\n" +
-	"\x0fRestoreSnapshot\x12!.muster.v1.RestoreSnapshotRequest\x1a\".muster.v1.RestoreSnapshotResponse(\x01B5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x0fRestoreSnapshot\x12!.muster.v1.RestoreSnapshotRequest\x1a\".muster.v1.RestoreSnapshotResponse(\x01\x12X\n" +
+	"\x0fRotateAtRestKey\x12!.muster.v1.RotateAtRestKeyRequest\x1a\".muster.v1.RotateAtRestKeyResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_cluster_proto_rawDescOnce sync.Once
@@ -1914,90 +2372,122 @@ func file_muster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_muster_v1_cluster_proto_rawDescData
 }
 
-var file_muster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_muster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_muster_v1_cluster_proto_goTypes = []any{
 	(*Peer)(nil),                     // 0: muster.v1.Peer
 	(*ListPeersRequest)(nil),         // 1: muster.v1.ListPeersRequest
 	(*ListPeersResponse)(nil),        // 2: muster.v1.ListPeersResponse
 	(*GetClusterStatusRequest)(nil),  // 3: muster.v1.GetClusterStatusRequest
 	(*GetClusterStatusResponse)(nil), // 4: muster.v1.GetClusterStatusResponse
-	(*JoinClusterRequest)(nil),       // 5: muster.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),      // 6: muster.v1.JoinClusterResponse
-	(*RemovePeerRequest)(nil),        // 7: muster.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),       // 8: muster.v1.RemovePeerResponse
-	(*TransferLeaderRequest)(nil),    // 9: muster.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 10: muster.v1.TransferLeaderResponse
-	(*SnapshotInfo)(nil),             // 11: muster.v1.SnapshotInfo
-	(*SaveSnapshotRequest)(nil),      // 12: muster.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),     // 13: muster.v1.SaveSnapshotResponse
-	(*InspectSnapshotRequest)(nil),   // 14: muster.v1.InspectSnapshotRequest
-	(*InspectSnapshotResponse)(nil),  // 15: muster.v1.InspectSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 16: muster.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil),  // 17: muster.v1.RestoreSnapshotResponse
-	(*PeerMessage)(nil),              // 18: muster.v1.PeerMessage
-	(*WriteRequest)(nil),             // 19: muster.v1.WriteRequest
-	(*WriteResponse)(nil),            // 20: muster.v1.WriteResponse
-	(*PresenceRequest)(nil),          // 21: muster.v1.PresenceRequest
-	(*PresenceResponse)(nil),         // 22: muster.v1.PresenceResponse
-	(*RememberedFleet)(nil),          // 23: muster.v1.RememberedFleet
-	(*durationpb.Duration)(nil),      // 24: google.protobuf.Duration
-	(*Group)(nil),                    // 25: muster.v1.Group
-	(*LeaseRequest)(nil),             // 26: muster.v1.LeaseRequest
-	(*LeaseResponse)(nil),            // 27: muster.v1.LeaseResponse
-	(*CommitRequest)(nil),            // 28: muster.v1.CommitRequest
-	(*RollbackRequest)(nil),          // 29: muster.v1.RollbackRequest
-	(*UpdateGroupRequest)(nil),       // 30: muster.v1.UpdateGroupRequest
-	(*CommitResponse)(nil),           // 31: muster.v1.CommitResponse
-	(*DataPlane)(nil),                // 32: muster.v1.DataPlane
-	(*RelayState)(nil),               // 33: muster.v1.RelayState
-	(*TurnedAway)(nil),               // 34: muster.v1.TurnedAway
-	(*timestamppb.Timestamp)(nil),    // 35: google.protobuf.Timestamp
+	(*RotateAtRestKeyRequest)(nil),   // 5: muster.v1.RotateAtRestKeyRequest
+	(*RotateAtRestKeyResponse)(nil),  // 6: muster.v1.RotateAtRestKeyResponse
+	(*AtRestKeyRotation)(nil),        // 7: muster.v1.AtRestKeyRotation
+	(*JoinClusterRequest)(nil),       // 8: muster.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),      // 9: muster.v1.JoinClusterResponse
+	(*RemovePeerRequest)(nil),        // 10: muster.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),       // 11: muster.v1.RemovePeerResponse
+	(*TransferLeaderRequest)(nil),    // 12: muster.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 13: muster.v1.TransferLeaderResponse
+	(*SnapshotInfo)(nil),             // 14: muster.v1.SnapshotInfo
+	(*SaveSnapshotRequest)(nil),      // 15: muster.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),     // 16: muster.v1.SaveSnapshotResponse
+	(*InspectSnapshotRequest)(nil),   // 17: muster.v1.InspectSnapshotRequest
+	(*InspectSnapshotResponse)(nil),  // 18: muster.v1.InspectSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 19: muster.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil),  // 20: muster.v1.RestoreSnapshotResponse
+	(*PeerMessage)(nil),              // 21: muster.v1.PeerMessage
+	(*WriteRequest)(nil),             // 22: muster.v1.WriteRequest
+	(*WriteResponse)(nil),            // 23: muster.v1.WriteResponse
+	(*PresenceRequest)(nil),          // 24: muster.v1.PresenceRequest
+	(*PresenceResponse)(nil),         // 25: muster.v1.PresenceResponse
+	(*RememberedFleet)(nil),          // 26: muster.v1.RememberedFleet
+	(*durationpb.Duration)(nil),      // 27: google.protobuf.Duration
+	(*AtRestKeyStatus)(nil),          // 28: muster.v1.AtRestKeyStatus
+	(*Group)(nil),                    // 29: muster.v1.Group
+	(*ConsoleSessionRequest)(nil),    // 30: muster.v1.ConsoleSessionRequest
+	(*ConsoleSessionResponse)(nil),   // 31: muster.v1.ConsoleSessionResponse
+	(*LeaseRequest)(nil),             // 32: muster.v1.LeaseRequest
+	(*LeaseResponse)(nil),            // 33: muster.v1.LeaseResponse
+	(*ServerReportRequest)(nil),      // 34: muster.v1.ServerReportRequest
+	(*ServerReport)(nil),             // 35: muster.v1.ServerReport
+	(*GetRolloutRequest)(nil),        // 36: muster.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),          // 37: muster.v1.RolloutProgress
+	(*RolloutTraffic)(nil),           // 38: muster.v1.RolloutTraffic
+	(*CommitRequest)(nil),            // 39: muster.v1.CommitRequest
+	(*RollbackRequest)(nil),          // 40: muster.v1.RollbackRequest
+	(*UpdateGroupRequest)(nil),       // 41: muster.v1.UpdateGroupRequest
+	(*ChangeRolloutRequest)(nil),     // 42: muster.v1.ChangeRolloutRequest
+	(*CommitResponse)(nil),           // 43: muster.v1.CommitResponse
+	(*DataPlane)(nil),                // 44: muster.v1.DataPlane
+	(*DataPlaneSet)(nil),             // 45: muster.v1.DataPlaneSet
+	(*RelayState)(nil),               // 46: muster.v1.RelayState
+	(*TurnedAway)(nil),               // 47: muster.v1.TurnedAway
+	(*FailingDependency)(nil),        // 48: muster.v1.FailingDependency
+	(*Cohorts)(nil),                  // 49: muster.v1.Cohorts
+	(*timestamppb.Timestamp)(nil),    // 50: google.protobuf.Timestamp
 }
 var file_muster_v1_cluster_proto_depIdxs = []int32{
-	24, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
+	27, // 0: muster.v1.Peer.last_contact:type_name -> google.protobuf.Duration
 	0,  // 1: muster.v1.ListPeersResponse.peers:type_name -> muster.v1.Peer
-	24, // 2: muster.v1.GetClusterStatusResponse.last_contact:type_name -> google.protobuf.Duration
-	25, // 3: muster.v1.SnapshotInfo.contents:type_name -> muster.v1.Group
-	11, // 4: muster.v1.SaveSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	11, // 5: muster.v1.InspectSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	11, // 6: muster.v1.RestoreSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
-	21, // 7: muster.v1.PeerMessage.presence_request:type_name -> muster.v1.PresenceRequest
-	22, // 8: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
-	19, // 9: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
-	20, // 10: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
-	26, // 11: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
-	27, // 12: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
-	28, // 13: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
-	29, // 14: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
-	30, // 15: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
-	31, // 16: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
-	32, // 17: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
-	32, // 18: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
-	33, // 19: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
-	34, // 20: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
-	35, // 21: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
-	32, // 22: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
-	1,  // 23: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
-	3,  // 24: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
-	5,  // 25: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
-	7,  // 26: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
-	9,  // 27: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
-	12, // 28: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
-	14, // 29: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
-	16, // 30: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
-	2,  // 31: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
-	4,  // 32: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
-	6,  // 33: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
-	8,  // 34: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
-	10, // 35: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
-	13, // 36: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
-	15, // 37: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
-	17, // 38: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
-	31, // [31:39] is the sub-list for method output_type
-	23, // [23:31] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	27, // 2: muster.v1.GetClusterStatusResponse.last_contact:type_name -> google.protobuf.Duration
+	28, // 3: muster.v1.GetClusterStatusResponse.at_rest_key:type_name -> muster.v1.AtRestKeyStatus
+	7,  // 4: muster.v1.RotateAtRestKeyResponse.servers:type_name -> muster.v1.AtRestKeyRotation
+	28, // 5: muster.v1.AtRestKeyRotation.key:type_name -> muster.v1.AtRestKeyStatus
+	29, // 6: muster.v1.SnapshotInfo.contents:type_name -> muster.v1.Group
+	14, // 7: muster.v1.SaveSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	14, // 8: muster.v1.InspectSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	14, // 9: muster.v1.RestoreSnapshotResponse.info:type_name -> muster.v1.SnapshotInfo
+	24, // 10: muster.v1.PeerMessage.presence_request:type_name -> muster.v1.PresenceRequest
+	25, // 11: muster.v1.PeerMessage.presence_response:type_name -> muster.v1.PresenceResponse
+	22, // 12: muster.v1.PeerMessage.write_request:type_name -> muster.v1.WriteRequest
+	23, // 13: muster.v1.PeerMessage.write_response:type_name -> muster.v1.WriteResponse
+	30, // 14: muster.v1.PeerMessage.console_session_request:type_name -> muster.v1.ConsoleSessionRequest
+	31, // 15: muster.v1.PeerMessage.console_session_response:type_name -> muster.v1.ConsoleSessionResponse
+	32, // 16: muster.v1.PeerMessage.lease_request:type_name -> muster.v1.LeaseRequest
+	33, // 17: muster.v1.PeerMessage.lease_response:type_name -> muster.v1.LeaseResponse
+	34, // 18: muster.v1.PeerMessage.server_report_request:type_name -> muster.v1.ServerReportRequest
+	35, // 19: muster.v1.PeerMessage.server_report:type_name -> muster.v1.ServerReport
+	36, // 20: muster.v1.PeerMessage.rollout_progress_request:type_name -> muster.v1.GetRolloutRequest
+	37, // 21: muster.v1.PeerMessage.rollout_progress:type_name -> muster.v1.RolloutProgress
+	38, // 22: muster.v1.PeerMessage.rollout_traffic:type_name -> muster.v1.RolloutTraffic
+	39, // 23: muster.v1.WriteRequest.commit:type_name -> muster.v1.CommitRequest
+	40, // 24: muster.v1.WriteRequest.rollback:type_name -> muster.v1.RollbackRequest
+	41, // 25: muster.v1.WriteRequest.set_level:type_name -> muster.v1.UpdateGroupRequest
+	42, // 26: muster.v1.WriteRequest.change_rollout:type_name -> muster.v1.ChangeRolloutRequest
+	43, // 27: muster.v1.WriteResponse.commit:type_name -> muster.v1.CommitResponse
+	44, // 28: muster.v1.PresenceRequest.forgotten:type_name -> muster.v1.DataPlane
+	45, // 29: muster.v1.PresenceRequest.unknown:type_name -> muster.v1.DataPlaneSet
+	44, // 30: muster.v1.PresenceResponse.data_planes:type_name -> muster.v1.DataPlane
+	46, // 31: muster.v1.PresenceResponse.relays:type_name -> muster.v1.RelayState
+	47, // 32: muster.v1.PresenceResponse.turned_away:type_name -> muster.v1.TurnedAway
+	48, // 33: muster.v1.PresenceResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	49, // 34: muster.v1.PresenceResponse.cohorts:type_name -> muster.v1.Cohorts
+	50, // 35: muster.v1.RememberedFleet.at:type_name -> google.protobuf.Timestamp
+	44, // 36: muster.v1.RememberedFleet.data_planes:type_name -> muster.v1.DataPlane
+	46, // 37: muster.v1.RememberedFleet.relays:type_name -> muster.v1.RelayState
+	1,  // 38: muster.v1.ClusterService.ListPeers:input_type -> muster.v1.ListPeersRequest
+	3,  // 39: muster.v1.ClusterService.GetClusterStatus:input_type -> muster.v1.GetClusterStatusRequest
+	8,  // 40: muster.v1.ClusterService.JoinCluster:input_type -> muster.v1.JoinClusterRequest
+	10, // 41: muster.v1.ClusterService.RemovePeer:input_type -> muster.v1.RemovePeerRequest
+	12, // 42: muster.v1.ClusterService.TransferLeader:input_type -> muster.v1.TransferLeaderRequest
+	15, // 43: muster.v1.ClusterService.SaveSnapshot:input_type -> muster.v1.SaveSnapshotRequest
+	17, // 44: muster.v1.ClusterService.InspectSnapshot:input_type -> muster.v1.InspectSnapshotRequest
+	19, // 45: muster.v1.ClusterService.RestoreSnapshot:input_type -> muster.v1.RestoreSnapshotRequest
+	5,  // 46: muster.v1.ClusterService.RotateAtRestKey:input_type -> muster.v1.RotateAtRestKeyRequest
+	2,  // 47: muster.v1.ClusterService.ListPeers:output_type -> muster.v1.ListPeersResponse
+	4,  // 48: muster.v1.ClusterService.GetClusterStatus:output_type -> muster.v1.GetClusterStatusResponse
+	9,  // 49: muster.v1.ClusterService.JoinCluster:output_type -> muster.v1.JoinClusterResponse
+	11, // 50: muster.v1.ClusterService.RemovePeer:output_type -> muster.v1.RemovePeerResponse
+	13, // 51: muster.v1.ClusterService.TransferLeader:output_type -> muster.v1.TransferLeaderResponse
+	16, // 52: muster.v1.ClusterService.SaveSnapshot:output_type -> muster.v1.SaveSnapshotResponse
+	18, // 53: muster.v1.ClusterService.InspectSnapshot:output_type -> muster.v1.InspectSnapshotResponse
+	20, // 54: muster.v1.ClusterService.RestoreSnapshot:output_type -> muster.v1.RestoreSnapshotResponse
+	6,  // 55: muster.v1.ClusterService.RotateAtRestKey:output_type -> muster.v1.RotateAtRestKeyResponse
+	47, // [47:56] is the sub-list for method output_type
+	38, // [38:47] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_cluster_proto_init() }
@@ -2006,28 +2496,40 @@ func file_muster_v1_cluster_proto_init() {
 		return
 	}
 	file_muster_v1_admin_proto_init()
+	file_muster_v1_console_proto_init()
+	file_muster_v1_doctor_proto_init()
 	file_muster_v1_fleet_proto_init()
 	file_muster_v1_group_proto_init()
 	file_muster_v1_lease_proto_init()
+	file_muster_v1_peer_proto_init()
 	file_muster_v1_relay_proto_init()
-	file_muster_v1_cluster_proto_msgTypes[13].OneofWrappers = []any{
+	file_muster_v1_rollout_proto_init()
+	file_muster_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Chunk)(nil),
 		(*SaveSnapshotResponse_Info)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[21].OneofWrappers = []any{
 		(*PeerMessage_PresenceRequest)(nil),
 		(*PeerMessage_PresenceResponse)(nil),
 		(*PeerMessage_WriteRequest)(nil),
 		(*PeerMessage_WriteResponse)(nil),
+		(*PeerMessage_ConsoleSessionRequest)(nil),
+		(*PeerMessage_ConsoleSessionResponse)(nil),
 		(*PeerMessage_LeaseRequest)(nil),
 		(*PeerMessage_LeaseResponse)(nil),
+		(*PeerMessage_ServerReportRequest)(nil),
+		(*PeerMessage_ServerReport)(nil),
+		(*PeerMessage_RolloutProgressRequest)(nil),
+		(*PeerMessage_RolloutProgress)(nil),
+		(*PeerMessage_RolloutTraffic)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[19].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[22].OneofWrappers = []any{
 		(*WriteRequest_Commit)(nil),
 		(*WriteRequest_Rollback)(nil),
 		(*WriteRequest_SetLevel)(nil),
+		(*WriteRequest_ChangeRollout)(nil),
 	}
-	file_muster_v1_cluster_proto_msgTypes[20].OneofWrappers = []any{
+	file_muster_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{
 		(*WriteResponse_Commit)(nil),
 		(*WriteResponse_Status)(nil),
 	}
@@ -2037,7 +2539,7 @@ func file_muster_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_cluster_proto_rawDesc), len(file_muster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

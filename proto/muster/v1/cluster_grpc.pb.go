@@ -27,6 +27,7 @@ const (
 	ClusterService_SaveSnapshot_FullMethodName     = "/muster.v1.ClusterService/SaveSnapshot"
 	ClusterService_InspectSnapshot_FullMethodName  = "/muster.v1.ClusterService/InspectSnapshot"
 	ClusterService_RestoreSnapshot_FullMethodName  = "/muster.v1.ClusterService/RestoreSnapshot"
+	ClusterService_RotateAtRestKey_FullMethodName  = "/muster.v1.ClusterService/RotateAtRestKey"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -56,6 +57,8 @@ type ClusterServiceClient interface {
 	// RestoreSnapshot checks a whole snapshot file, then replaces the state of the cluster by it. The epoch
 	// rises, so that data planes accept the restored state as new.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
+	// RotateAtRestKey makes servers encrypt their data directories with new keys, one server at a time.
+	RotateAtRestKey(ctx context.Context, in *RotateAtRestKeyRequest, opts ...grpc.CallOption) (*RotateAtRestKeyResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -161,6 +164,16 @@ func (c *clusterServiceClient) RestoreSnapshot(ctx context.Context, opts ...grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_RestoreSnapshotClient = grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse]
 
+func (c *clusterServiceClient) RotateAtRestKey(ctx context.Context, in *RotateAtRestKeyRequest, opts ...grpc.CallOption) (*RotateAtRestKeyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RotateAtRestKeyResponse)
+	err := c.cc.Invoke(ctx, ClusterService_RotateAtRestKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -188,6 +201,8 @@ type ClusterServiceServer interface {
 	// RestoreSnapshot checks a whole snapshot file, then replaces the state of the cluster by it. The epoch
 	// rises, so that data planes accept the restored state as new.
 	RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
+	// RotateAtRestKey makes servers encrypt their data directories with new keys, one server at a time.
+	RotateAtRestKey(context.Context, *RotateAtRestKeyRequest) (*RotateAtRestKeyResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -221,6 +236,9 @@ func (UnimplementedClusterServiceServer) InspectSnapshot(grpc.ClientStreamingSer
 }
 func (UnimplementedClusterServiceServer) RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error {
 	return status.Error(codes.Unimplemented, "method RestoreSnapshot not implemented")
+}
+func (UnimplementedClusterServiceServer) RotateAtRestKey(context.Context, *RotateAtRestKeyRequest) (*RotateAtRestKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateAtRestKey not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -358,6 +376,24 @@ func _ClusterService_RestoreSnapshot_Handler(srv interface{}, stream grpc.Server
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_RestoreSnapshotServer = grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]
 
+func _ClusterService_RotateAtRestKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateAtRestKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).RotateAtRestKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_RotateAtRestKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).RotateAtRestKey(ctx, req.(*RotateAtRestKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -384,6 +420,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeader",
 			Handler:    _ClusterService_TransferLeader_Handler,
+		},
+		{
+			MethodName: "RotateAtRestKey",
+			Handler:    _ClusterService_RotateAtRestKey_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -45,6 +45,7 @@ type Command struct {
 	//	*Command_ChangeJoining
 	//	*Command_SetQuota
 	//	*Command_RevokeCertificates
+	//	*Command_Readmit
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -207,6 +208,15 @@ func (x *Command) GetRevokeCertificates() *Revocation {
 	return nil
 }
 
+func (x *Command) GetReadmit() *Readmission {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Readmit); ok {
+			return x.Readmit
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -256,6 +266,10 @@ type Command_RevokeCertificates struct {
 	RevokeCertificates *Revocation `protobuf:"bytes,28,opt,name=revoke_certificates,json=revokeCertificates,proto3,oneof"`
 }
 
+type Command_Readmit struct {
+	Readmit *Readmission `protobuf:"bytes,41,opt,name=readmit,proto3,oneof"`
+}
+
 func (*Command_CreateGroup) isCommand_Command() {}
 
 func (*Command_UpdateGroup) isCommand_Command() {}
@@ -277,6 +291,8 @@ func (*Command_ChangeJoining) isCommand_Command() {}
 func (*Command_SetQuota) isCommand_Command() {}
 
 func (*Command_RevokeCertificates) isCommand_Command() {}
+
+func (*Command_Readmit) isCommand_Command() {}
 
 // ChangeJoiningCommand is one change of how processes join.
 type ChangeJoiningCommand struct {
@@ -370,7 +386,7 @@ type isChangeJoiningCommand_Change interface {
 }
 
 type ChangeJoiningCommand_Authority struct {
-	// Refused when the cluster has one.
+	// Without a version it is refused when the cluster has one.
 	Authority *ClusterAuthority `protobuf:"bytes,1,opt,name=authority,proto3,oneof"`
 }
 
@@ -696,9 +712,11 @@ type ChangeGroupCommand struct {
 	// id selects the group.
 	Group *Group `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// The names of Group's fields that are replaced.
-	Fields        []string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Fields []string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
+	// If set, the group's updated_at must equal it. It needs level 3.
+	ExpectedUpdatedAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expected_updated_at,json=expectedUpdatedAt,proto3" json:"expected_updated_at,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ChangeGroupCommand) Reset() {
@@ -741,6 +759,13 @@ func (x *ChangeGroupCommand) GetGroup() *Group {
 func (x *ChangeGroupCommand) GetFields() []string {
 	if x != nil {
 		return x.Fields
+	}
+	return nil
+}
+
+func (x *ChangeGroupCommand) GetExpectedUpdatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpectedUpdatedAt
 	}
 	return nil
 }
@@ -867,7 +892,15 @@ type CommitCommand struct {
 	// They stand in no revision.
 	Secrets map[string]string `protobuf:"bytes,8,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The group's new feature level; 0 keeps it.
-	Level         uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
+	// References whose secrets were deleted at their managers. Needs servers of level 3.
+	DeletedSecrets []string `protobuf:"bytes,20,rep,name=deleted_secrets,json=deletedSecrets,proto3" json:"deleted_secrets,omitempty"`
+	// As in CommitRequest. Needs servers of level 3.
+	SeriesBase uint64 `protobuf:"varint,30,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
+	// Needs servers of level 3. Only START and ABORT can be combined with changes.
+	Rollout *RolloutTransition `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// Sets the group's key_shards. Ignored below level 3.
+	KeyShards     bool `protobuf:"varint,41,opt,name=key_shards,json=keyShards,proto3" json:"key_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -965,6 +998,34 @@ func (x *CommitCommand) GetLevel() uint32 {
 	return 0
 }
 
+func (x *CommitCommand) GetDeletedSecrets() []string {
+	if x != nil {
+		return x.DeletedSecrets
+	}
+	return nil
+}
+
+func (x *CommitCommand) GetSeriesBase() uint64 {
+	if x != nil {
+		return x.SeriesBase
+	}
+	return 0
+}
+
+func (x *CommitCommand) GetRollout() *RolloutTransition {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
+}
+
+func (x *CommitCommand) GetKeyShards() bool {
+	if x != nil {
+		return x.KeyShards
+	}
+	return false
+}
+
 type RaiseEpochCommand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The epoch becomes at least this and rises by at least one.
@@ -1028,6 +1089,8 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Authority
 	//	*SnapshotRecord_JoinToken
 	//	*SnapshotRecord_Revocations
+	//	*SnapshotRecord_Readmission
+	//	*SnapshotRecord_Rollout
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1169,6 +1232,24 @@ func (x *SnapshotRecord) GetRevocations() *Revocations {
 	return nil
 }
 
+func (x *SnapshotRecord) GetReadmission() *Readmission {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Readmission); ok {
+			return x.Readmission
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetRollout() *Rollout {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Rollout); ok {
+			return x.Rollout
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -1217,6 +1298,16 @@ type SnapshotRecord_Revocations struct {
 	Revocations *Revocations `protobuf:"bytes,28,opt,name=revocations,proto3,oneof"`
 }
 
+type SnapshotRecord_Readmission struct {
+	Readmission *Readmission `protobuf:"bytes,41,opt,name=readmission,proto3,oneof"`
+}
+
+type SnapshotRecord_Rollout struct {
+	// Follows the revisions of its group, and precedes the secrets and staged resources of the stable side.
+	// Only in snapshots of format 2.
+	Rollout *Rollout `protobuf:"bytes,42,opt,name=rollout,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Group) isSnapshotRecord_Record() {}
@@ -1239,6 +1330,10 @@ func (*SnapshotRecord_JoinToken) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Revocations) isSnapshotRecord_Record() {}
 
+func (*SnapshotRecord_Readmission) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Rollout) isSnapshotRecord_Record() {}
+
 type SnapshotHeader struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
@@ -1247,7 +1342,9 @@ type SnapshotHeader struct {
 	Term   uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	// The audit records, the oldest first. They are in this record because versions that do not know them skip
 	// them here.
-	Audit         []*AuditBatch `protobuf:"bytes,5,rep,name=audit,proto3" json:"audit,omitempty"`
+	Audit []*AuditBatch `protobuf:"bytes,5,rep,name=audit,proto3" json:"audit,omitempty"`
+	// Set in a backup that was saved without asking a quorum.
+	Stale         bool `protobuf:"varint,20,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1317,12 +1414,21 @@ func (x *SnapshotHeader) GetAudit() []*AuditBatch {
 	return nil
 }
 
+func (x *SnapshotHeader) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
 // SnapshotSecret is what a reference to a secret stands for in a group.
 type SnapshotSecret struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Reference     string                 `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
-	Secret        string                 `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Group     string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Reference string                 `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
+	Secret    string                 `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
+	// It was deleted at its manager. Only in snapshots of format 2.
+	Deleted       bool `protobuf:"varint,20,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1376,6 +1482,13 @@ func (x *SnapshotSecret) GetSecret() string {
 		return x.Secret
 	}
 	return ""
+}
+
+func (x *SnapshotSecret) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
 }
 
 type SnapshotResource struct {
@@ -1610,7 +1723,7 @@ var File_muster_v1_command_proto protoreflect.FileDescriptor
 
 const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\"\xb6\x06\n" +
+	"\x17muster/v1/command.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/access.proto\x1a\x15muster/v1/audit.proto\x1a\x15muster/v1/group.proto\x1a\x14muster/v1/join.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xea\x06\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06author\x18\x01 \x01(\tR\x06author\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -1628,7 +1741,8 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\tadd_audit\x18\x18 \x01(\v2\x15.muster.v1.AuditBatchH\x00R\baddAudit\x12H\n" +
 	"\x0echange_joining\x18\x17 \x01(\v2\x1f.muster.v1.ChangeJoiningCommandH\x00R\rchangeJoining\x129\n" +
 	"\tset_quota\x18\x19 \x01(\v2\x1a.muster.v1.SetQuotaCommandH\x00R\bsetQuota\x12H\n" +
-	"\x13revoke_certificates\x18\x1c \x01(\v2\x15.muster.v1.RevocationH\x00R\x12revokeCertificatesB\t\n" +
+	"\x13revoke_certificates\x18\x1c \x01(\v2\x15.muster.v1.RevocationH\x00R\x12revokeCertificates\x122\n" +
+	"\areadmit\x18) \x01(\v2\x16.muster.v1.ReadmissionH\x00R\areadmitB\t\n" +
 	"\acommand\"\xdc\x01\n" +
 	"\x14ChangeJoiningCommand\x12;\n" +
 	"\tauthority\x18\x01 \x01(\v2\x1b.muster.v1.ClusterAuthorityH\x00R\tauthority\x129\n" +
@@ -1652,16 +1766,17 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x0enew_expires_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fnewExpiresAt\"X\n" +
 	"\x12ApiKeysUsedCommand\x12\x16\n" +
 	"\x06sha256\x18\x01 \x03(\fR\x06sha256\x12*\n" +
-	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"T\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xa0\x01\n" +
 	"\x12ChangeGroupCommand\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x16\n" +
-	"\x06fields\x18\x02 \x03(\tR\x06fields\"O\n" +
+	"\x06fields\x18\x02 \x03(\tR\x06fields\x12J\n" +
+	"\x13expected_updated_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x11expectedUpdatedAt\"O\n" +
 	"\x0fSetQuotaCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12&\n" +
 	"\x05quota\x18\x02 \x01(\v2\x10.muster.v1.QuotaR\x05quota\":\n" +
 	"\x12DeleteGroupCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"\xac\x03\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\xcd\x04\n" +
 	"\rCommitCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -1672,7 +1787,13 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\x04mark\x18\x06 \x01(\x06R\x04mark\x12 \n" +
 	"\tjudged_on\x18\a \x01(\x06H\x01R\bjudgedOn\x88\x01\x01\x12?\n" +
 	"\asecrets\x18\b \x03(\v2%.muster.v1.CommitCommand.SecretsEntryR\asecrets\x12\x14\n" +
-	"\x05level\x18\t \x01(\rR\x05level\x1a:\n" +
+	"\x05level\x18\t \x01(\rR\x05level\x12'\n" +
+	"\x0fdeleted_secrets\x18\x14 \x03(\tR\x0edeletedSecrets\x12\x1f\n" +
+	"\vseries_base\x18\x1e \x01(\x04R\n" +
+	"seriesBase\x126\n" +
+	"\arollout\x18( \x01(\v2\x1c.muster.v1.RolloutTransitionR\arollout\x12\x1d\n" +
+	"\n" +
+	"key_shards\x18) \x01(\bR\tkeyShards\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +
@@ -1680,7 +1801,7 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"_judged_on\".\n" +
 	"\x11RaiseEpochCommand\x12\x19\n" +
-	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\xf2\x04\n" +
+	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\xde\x05\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.muster.v1.SnapshotHeaderH\x00R\x06header\x12(\n" +
 	"\x05group\x18\x02 \x01(\v2\x10.muster.v1.GroupH\x00R\x05group\x129\n" +
@@ -1694,18 +1815,22 @@ const file_muster_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"join_token\x18\n" +
 	" \x01(\v2\x14.muster.v1.JoinTokenH\x00R\tjoinToken\x12:\n" +
-	"\vrevocations\x18\x1c \x01(\v2\x16.muster.v1.RevocationsH\x00R\vrevocationsB\b\n" +
-	"\x06record\"\x95\x01\n" +
+	"\vrevocations\x18\x1c \x01(\v2\x16.muster.v1.RevocationsH\x00R\vrevocations\x12:\n" +
+	"\vreadmission\x18) \x01(\v2\x16.muster.v1.ReadmissionH\x00R\vreadmission\x12.\n" +
+	"\arollout\x18* \x01(\v2\x12.muster.v1.RolloutH\x00R\arolloutB\b\n" +
+	"\x06record\"\xab\x01\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12+\n" +
-	"\x05audit\x18\x05 \x03(\v2\x15.muster.v1.AuditBatchR\x05audit\"\\\n" +
+	"\x05audit\x18\x05 \x03(\v2\x15.muster.v1.AuditBatchR\x05audit\x12\x14\n" +
+	"\x05stale\x18\x14 \x01(\bR\x05stale\"v\n" +
 	"\x0eSnapshotSecret\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
 	"\treference\x18\x02 \x01(\tR\treference\x12\x16\n" +
-	"\x06secret\x18\x03 \x01(\tR\x06secret\"\x85\x01\n" +
+	"\x06secret\x18\x03 \x01(\tR\x06secret\x12\x18\n" +
+	"\adeleted\x18\x14 \x01(\bR\adeleted\"\x85\x01\n" +
 	"\x10SnapshotResource\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x06stored\x18\x02 \x01(\v2\x19.muster.v1.StoredResourceR\x06stored\x12(\n" +
@@ -1759,15 +1884,18 @@ var file_muster_v1_command_proto_goTypes = []any{
 	(*Group)(nil),                 // 20: muster.v1.Group
 	(*AuditBatch)(nil),            // 21: muster.v1.AuditBatch
 	(*Revocation)(nil),            // 22: muster.v1.Revocation
-	(*ClusterAuthority)(nil),      // 23: muster.v1.ClusterAuthority
-	(*JoinToken)(nil),             // 24: muster.v1.JoinToken
-	(*ApiKey)(nil),                // 25: muster.v1.ApiKey
-	(*Quota)(nil),                 // 26: muster.v1.Quota
-	(*Change)(nil),                // 27: muster.v1.Change
-	(*Revocations)(nil),           // 28: muster.v1.Revocations
-	(*StoredResource)(nil),        // 29: muster.v1.StoredResource
-	(*ResourceKey)(nil),           // 30: muster.v1.ResourceKey
-	(*Revision)(nil),              // 31: muster.v1.Revision
+	(*Readmission)(nil),           // 23: muster.v1.Readmission
+	(*ClusterAuthority)(nil),      // 24: muster.v1.ClusterAuthority
+	(*JoinToken)(nil),             // 25: muster.v1.JoinToken
+	(*ApiKey)(nil),                // 26: muster.v1.ApiKey
+	(*Quota)(nil),                 // 27: muster.v1.Quota
+	(*Change)(nil),                // 28: muster.v1.Change
+	(*RolloutTransition)(nil),     // 29: muster.v1.RolloutTransition
+	(*Revocations)(nil),           // 30: muster.v1.Revocations
+	(*Rollout)(nil),               // 31: muster.v1.Rollout
+	(*StoredResource)(nil),        // 32: muster.v1.StoredResource
+	(*ResourceKey)(nil),           // 33: muster.v1.ResourceKey
+	(*Revision)(nil),              // 34: muster.v1.Revision
 }
 var file_muster_v1_command_proto_depIdxs = []int32{
 	19, // 0: muster.v1.Command.time:type_name -> google.protobuf.Timestamp
@@ -1782,39 +1910,44 @@ var file_muster_v1_command_proto_depIdxs = []int32{
 	1,  // 9: muster.v1.Command.change_joining:type_name -> muster.v1.ChangeJoiningCommand
 	7,  // 10: muster.v1.Command.set_quota:type_name -> muster.v1.SetQuotaCommand
 	22, // 11: muster.v1.Command.revoke_certificates:type_name -> muster.v1.Revocation
-	23, // 12: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
-	24, // 13: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
-	25, // 14: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
-	3,  // 15: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
-	4,  // 16: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
-	5,  // 17: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
-	19, // 18: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
-	19, // 19: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
-	19, // 20: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
-	20, // 21: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
-	26, // 22: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
-	27, // 23: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
-	18, // 24: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
-	12, // 25: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
-	20, // 26: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
-	14, // 27: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
-	15, // 28: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
-	16, // 29: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
-	17, // 30: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
-	13, // 31: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
-	25, // 32: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
-	23, // 33: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
-	24, // 34: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
-	28, // 35: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
-	21, // 36: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
-	29, // 37: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
-	30, // 38: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
-	31, // 39: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	23, // 12: muster.v1.Command.readmit:type_name -> muster.v1.Readmission
+	24, // 13: muster.v1.ChangeJoiningCommand.authority:type_name -> muster.v1.ClusterAuthority
+	25, // 14: muster.v1.ChangeJoiningCommand.create_token:type_name -> muster.v1.JoinToken
+	26, // 15: muster.v1.ChangeApiKeysCommand.create:type_name -> muster.v1.ApiKey
+	3,  // 16: muster.v1.ChangeApiKeysCommand.revoke:type_name -> muster.v1.RevokeApiKeysCommand
+	4,  // 17: muster.v1.ChangeApiKeysCommand.rotate:type_name -> muster.v1.RotateApiKeyCommand
+	5,  // 18: muster.v1.ChangeApiKeysCommand.used:type_name -> muster.v1.ApiKeysUsedCommand
+	19, // 19: muster.v1.RotateApiKeyCommand.old_expires_at:type_name -> google.protobuf.Timestamp
+	19, // 20: muster.v1.RotateApiKeyCommand.new_expires_at:type_name -> google.protobuf.Timestamp
+	19, // 21: muster.v1.ApiKeysUsedCommand.at:type_name -> google.protobuf.Timestamp
+	20, // 22: muster.v1.ChangeGroupCommand.group:type_name -> muster.v1.Group
+	19, // 23: muster.v1.ChangeGroupCommand.expected_updated_at:type_name -> google.protobuf.Timestamp
+	27, // 24: muster.v1.SetQuotaCommand.quota:type_name -> muster.v1.Quota
+	28, // 25: muster.v1.CommitCommand.changes:type_name -> muster.v1.Change
+	18, // 26: muster.v1.CommitCommand.secrets:type_name -> muster.v1.CommitCommand.SecretsEntry
+	29, // 27: muster.v1.CommitCommand.rollout:type_name -> muster.v1.RolloutTransition
+	12, // 28: muster.v1.SnapshotRecord.header:type_name -> muster.v1.SnapshotHeader
+	20, // 29: muster.v1.SnapshotRecord.group:type_name -> muster.v1.Group
+	14, // 30: muster.v1.SnapshotRecord.resource:type_name -> muster.v1.SnapshotResource
+	15, // 31: muster.v1.SnapshotRecord.revision:type_name -> muster.v1.SnapshotRevision
+	16, // 32: muster.v1.SnapshotRecord.request:type_name -> muster.v1.SnapshotRequest
+	17, // 33: muster.v1.SnapshotRecord.trailer:type_name -> muster.v1.SnapshotTrailer
+	13, // 34: muster.v1.SnapshotRecord.secret:type_name -> muster.v1.SnapshotSecret
+	26, // 35: muster.v1.SnapshotRecord.api_key:type_name -> muster.v1.ApiKey
+	24, // 36: muster.v1.SnapshotRecord.authority:type_name -> muster.v1.ClusterAuthority
+	25, // 37: muster.v1.SnapshotRecord.join_token:type_name -> muster.v1.JoinToken
+	30, // 38: muster.v1.SnapshotRecord.revocations:type_name -> muster.v1.Revocations
+	23, // 39: muster.v1.SnapshotRecord.readmission:type_name -> muster.v1.Readmission
+	31, // 40: muster.v1.SnapshotRecord.rollout:type_name -> muster.v1.Rollout
+	21, // 41: muster.v1.SnapshotHeader.audit:type_name -> muster.v1.AuditBatch
+	32, // 42: muster.v1.SnapshotResource.stored:type_name -> muster.v1.StoredResource
+	33, // 43: muster.v1.SnapshotResource.key:type_name -> muster.v1.ResourceKey
+	34, // 44: muster.v1.SnapshotRevision.revision:type_name -> muster.v1.Revision
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_command_proto_init() }
@@ -1827,6 +1960,7 @@ func file_muster_v1_command_proto_init() {
 	file_muster_v1_group_proto_init()
 	file_muster_v1_join_proto_init()
 	file_muster_v1_resources_proto_init()
+	file_muster_v1_rollout_proto_init()
 	file_muster_v1_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_CreateGroup)(nil),
 		(*Command_UpdateGroup)(nil),
@@ -1839,6 +1973,7 @@ func file_muster_v1_command_proto_init() {
 		(*Command_ChangeJoining)(nil),
 		(*Command_SetQuota)(nil),
 		(*Command_RevokeCertificates)(nil),
+		(*Command_Readmit)(nil),
 	}
 	file_muster_v1_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*ChangeJoiningCommand_Authority)(nil),
@@ -1865,6 +2000,8 @@ func file_muster_v1_command_proto_init() {
 		(*SnapshotRecord_Authority)(nil),
 		(*SnapshotRecord_JoinToken)(nil),
 		(*SnapshotRecord_Revocations)(nil),
+		(*SnapshotRecord_Readmission)(nil),
+		(*SnapshotRecord_Rollout)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

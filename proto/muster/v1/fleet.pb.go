@@ -34,7 +34,7 @@ const (
 	DataPlaneState_DATA_PLANE_STATE_STALE DataPlaneState = 2
 	// The newest content of at least one resource was refused.
 	DataPlaneState_DATA_PLANE_STATE_NACKED DataPlaneState = 3
-	// Not connected.
+	// Not connected; OfflineReason says why.
 	DataPlaneState_DATA_PLANE_STATE_OFFLINE DataPlaneState = 4
 )
 
@@ -83,6 +83,191 @@ func (DataPlaneState) EnumDescriptor() ([]byte, []int) {
 	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{0}
 }
 
+// OfflineReason says why a data plane or relay is not connected.
+type OfflineReason int32
+
+const (
+	// It is connected, or the server is older than this field.
+	OfflineReason_OFFLINE_REASON_UNSPECIFIED OfflineReason = 0
+	// Its connection ended without notice. An Envoy without an agent never gives notice.
+	OfflineReason_OFFLINE_REASON_LOST OfflineReason = 1
+	// It, or its agent, announced that it was stopping.
+	OfflineReason_OFFLINE_REASON_STOPPED OfflineReason = 2
+	// It tries to connect and is refused.
+	OfflineReason_OFFLINE_REASON_REJECTED OfflineReason = 3
+)
+
+// Enum value maps for OfflineReason.
+var (
+	OfflineReason_name = map[int32]string{
+		0: "OFFLINE_REASON_UNSPECIFIED",
+		1: "OFFLINE_REASON_LOST",
+		2: "OFFLINE_REASON_STOPPED",
+		3: "OFFLINE_REASON_REJECTED",
+	}
+	OfflineReason_value = map[string]int32{
+		"OFFLINE_REASON_UNSPECIFIED": 0,
+		"OFFLINE_REASON_LOST":        1,
+		"OFFLINE_REASON_STOPPED":     2,
+		"OFFLINE_REASON_REJECTED":    3,
+	}
+)
+
+func (x OfflineReason) Enum() *OfflineReason {
+	p := new(OfflineReason)
+	*p = x
+	return p
+}
+
+func (x OfflineReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OfflineReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_v1_fleet_proto_enumTypes[1].Descriptor()
+}
+
+func (OfflineReason) Type() protoreflect.EnumType {
+	return &file_muster_v1_fleet_proto_enumTypes[1]
+}
+
+func (x OfflineReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OfflineReason.Descriptor instead.
+func (OfflineReason) EnumDescriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{1}
+}
+
+// DownReason says why a node is down.
+type DownReason int32
+
+const (
+	DownReason_DOWN_REASON_UNSPECIFIED DownReason = 0
+	// It fails the active health check, or has not passed it yet.
+	DownReason_DOWN_REASON_ACTIVE_CHECK DownReason = 1
+	// It was ejected after failed requests.
+	DownReason_DOWN_REASON_PASSIVE_CHECK DownReason = 2
+	// The upstream has no nodes, or none of their names resolves.
+	DownReason_DOWN_REASON_NO_ADDRESS DownReason = 3
+)
+
+// Enum value maps for DownReason.
+var (
+	DownReason_name = map[int32]string{
+		0: "DOWN_REASON_UNSPECIFIED",
+		1: "DOWN_REASON_ACTIVE_CHECK",
+		2: "DOWN_REASON_PASSIVE_CHECK",
+		3: "DOWN_REASON_NO_ADDRESS",
+	}
+	DownReason_value = map[string]int32{
+		"DOWN_REASON_UNSPECIFIED":   0,
+		"DOWN_REASON_ACTIVE_CHECK":  1,
+		"DOWN_REASON_PASSIVE_CHECK": 2,
+		"DOWN_REASON_NO_ADDRESS":    3,
+	}
+)
+
+func (x DownReason) Enum() *DownReason {
+	p := new(DownReason)
+	*p = x
+	return p
+}
+
+func (x DownReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DownReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_v1_fleet_proto_enumTypes[2].Descriptor()
+}
+
+func (DownReason) Type() protoreflect.EnumType {
+	return &file_muster_v1_fleet_proto_enumTypes[2]
+}
+
+func (x DownReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DownReason.Descriptor instead.
+func (DownReason) EnumDescriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{2}
+}
+
+// ClientCertificate describes the certificate of a data plane, agent or relay.
+type ClientCertificate struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	NotBefore *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
+	NotAfter  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	// The subject key identifier of the issuing CA.
+	AuthorityKeyId []byte `protobuf:"bytes,3,opt,name=authority_key_id,json=authorityKeyId,proto3" json:"authority_key_id,omitempty"`
+	// Set when it is known only from a TLS handshake: the time of that handshake. The holder may
+	// have renewed it since. Absent when the holder reports its renewals.
+	PresentedAt   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=presented_at,json=presentedAt,proto3" json:"presented_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClientCertificate) Reset() {
+	*x = ClientCertificate{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientCertificate) ProtoMessage() {}
+
+func (x *ClientCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientCertificate.ProtoReflect.Descriptor instead.
+func (*ClientCertificate) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *ClientCertificate) GetNotBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NotBefore
+	}
+	return nil
+}
+
+func (x *ClientCertificate) GetNotAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NotAfter
+	}
+	return nil
+}
+
+func (x *ClientCertificate) GetAuthorityKeyId() []byte {
+	if x != nil {
+		return x.AuthorityKeyId
+	}
+	return nil
+}
+
+func (x *ClientCertificate) GetPresentedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PresentedAt
+	}
+	return nil
+}
+
 // DataPlane is one gateway instance as the control plane sees it.
 type DataPlane struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -101,10 +286,13 @@ type DataPlane struct {
 	UserAgent string `protobuf:"bytes,8,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
 	// `delta` or `sotw`.
 	Protocol string `protobuf:"bytes,9,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	// The address the stream came from.
+	// The address the stream came from; with an agent, the agent's.
 	Address     string                 `protobuf:"bytes,10,opt,name=address,proto3" json:"address,omitempty"`
 	ConnectedAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=connected_at,json=connectedAt,proto3" json:"connected_at,omitempty"`
 	LastSeen    *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
+	// When it acknowledged its revision, by the clock of the server or relay to which it is connected. Elsewhere
+	// it can be up to a second too late. Absent through servers and relays below level 3.
+	AckedAt *timestamppb.Timestamp `protobuf:"bytes,40,opt,name=acked_at,json=ackedAt,proto3" json:"acked_at,omitempty"`
 	// The server, and the relay if there is one, to which the data plane is connected.
 	Server   string        `protobuf:"bytes,13,opt,name=server,proto3" json:"server,omitempty"`
 	Relay    string        `protobuf:"bytes,14,opt,name=relay,proto3" json:"relay,omitempty"`
@@ -122,14 +310,33 @@ type DataPlane struct {
 	// The newest feature level of an embedded gateway. 0 for other data planes, which have none.
 	Level uint32 `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
 	// The group's feature level. A gateway below it must be upgraded.
-	GroupLevel    uint32 `protobuf:"varint,21,opt,name=group_level,json=groupLevel,proto3" json:"group_level,omitempty"`
+	GroupLevel uint32 `protobuf:"varint,21,opt,name=group_level,json=groupLevel,proto3" json:"group_level,omitempty"`
+	// Set in the state OFFLINE.
+	OfflineReason OfflineReason `protobuf:"varint,22,opt,name=offline_reason,json=offlineReason,proto3,enum=muster.v1.OfflineReason" json:"offline_reason,omitempty"`
+	// Its last known certificate; with an agent, the agent's. Absent without TLS, and through
+	// servers and relays below level 3.
+	Certificate *ClientCertificate `protobuf:"bytes,23,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// Whether the last of the hops is the data plane's own agent.
+	Agent bool `protobuf:"varint,24,opt,name=agent,proto3" json:"agent,omitempty"`
+	// The external services that fail for its plugins. Absent while it is offline, and through servers
+	// and relays below level 3.
+	FailingDependencies []*FailingDependency `protobuf:"bytes,25,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
+	// The name of its machine, as an agent or embedded gateway of level 3 reports it.
+	Hostname string `protobuf:"bytes,30,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// Absent in lists, while it is offline, and if it does not report.
+	UpstreamHealth *UpstreamHealth `protobuf:"bytes,31,opt,name=upstream_health,json=upstreamHealth,proto3" json:"upstream_health,omitempty"`
+	// Set with `--label`; steps of rollouts select by them.
+	Labels map[string]string `protobuf:"bytes,60,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether it gets the candidate of a rollout when it is in the cohort. That needs level 3 of everything on
+	// its way.
+	Stageable     bool `protobuf:"varint,61,opt,name=stageable,proto3" json:"stageable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DataPlane) Reset() {
 	*x = DataPlane{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[0]
+	mi := &file_muster_v1_fleet_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -141,7 +348,7 @@ func (x *DataPlane) String() string {
 func (*DataPlane) ProtoMessage() {}
 
 func (x *DataPlane) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[0]
+	mi := &file_muster_v1_fleet_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -154,7 +361,7 @@ func (x *DataPlane) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataPlane.ProtoReflect.Descriptor instead.
 func (*DataPlane) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{0}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *DataPlane) GetId() string {
@@ -241,6 +448,13 @@ func (x *DataPlane) GetLastSeen() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *DataPlane) GetAckedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AckedAt
+	}
+	return nil
+}
+
 func (x *DataPlane) GetServer() string {
 	if x != nil {
 		return x.Server
@@ -304,6 +518,270 @@ func (x *DataPlane) GetGroupLevel() uint32 {
 	return 0
 }
 
+func (x *DataPlane) GetOfflineReason() OfflineReason {
+	if x != nil {
+		return x.OfflineReason
+	}
+	return OfflineReason_OFFLINE_REASON_UNSPECIFIED
+}
+
+func (x *DataPlane) GetCertificate() *ClientCertificate {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *DataPlane) GetAgent() bool {
+	if x != nil {
+		return x.Agent
+	}
+	return false
+}
+
+func (x *DataPlane) GetFailingDependencies() []*FailingDependency {
+	if x != nil {
+		return x.FailingDependencies
+	}
+	return nil
+}
+
+func (x *DataPlane) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *DataPlane) GetUpstreamHealth() *UpstreamHealth {
+	if x != nil {
+		return x.UpstreamHealth
+	}
+	return nil
+}
+
+func (x *DataPlane) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *DataPlane) GetStageable() bool {
+	if x != nil {
+		return x.Stageable
+	}
+	return false
+}
+
+// UpstreamHealth is what one data plane knows about the nodes of its upstreams.
+type UpstreamHealth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 64 at most.
+	Down []*DownNode `protobuf:"bytes,1,rep,name=down,proto3" json:"down,omitempty"`
+	// The number of further nodes that are down.
+	Omitted       uint32 `protobuf:"varint,2,opt,name=omitted,proto3" json:"omitted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpstreamHealth) Reset() {
+	*x = UpstreamHealth{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpstreamHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpstreamHealth) ProtoMessage() {}
+
+func (x *UpstreamHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpstreamHealth.ProtoReflect.Descriptor instead.
+func (*UpstreamHealth) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *UpstreamHealth) GetDown() []*DownNode {
+	if x != nil {
+		return x.Down
+	}
+	return nil
+}
+
+func (x *UpstreamHealth) GetOmitted() uint32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+// DownNode is an upstream node that a data plane considers down.
+type DownNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the xDS cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// IP:port. Empty with NO_ADDRESS.
+	Address string     `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Reason  DownReason `protobuf:"varint,3,opt,name=reason,proto3,enum=muster.v1.DownReason" json:"reason,omitempty"`
+	// When the data plane first reported it.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DownNode) Reset() {
+	*x = DownNode{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DownNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DownNode) ProtoMessage() {}
+
+func (x *DownNode) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DownNode.ProtoReflect.Descriptor instead.
+func (*DownNode) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DownNode) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *DownNode) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *DownNode) GetReason() DownReason {
+	if x != nil {
+		return x.Reason
+	}
+	return DownReason_DOWN_REASON_UNSPECIFIED
+}
+
+func (x *DownNode) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+// FailingDependency is an external service that fails, such as a Redis, a log store or a secret manager.
+type FailingDependency struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For example `redis`, `opa` or the name of a logger.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Where it is, without credentials, path and query; the name of a secret manager.
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// A recent error.
+	Cause string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// The id of the group that depends on it. Not set within a DataPlane.
+	Group         string `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailingDependency) Reset() {
+	*x = FailingDependency{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailingDependency) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailingDependency) ProtoMessage() {}
+
+func (x *FailingDependency) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailingDependency.ProtoReflect.Descriptor instead.
+func (*FailingDependency) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *FailingDependency) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *FailingDependency) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *FailingDependency) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *FailingDependency) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *FailingDependency) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 // RelayHop is one relay on the way to a data plane.
 type RelayHop struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -319,7 +797,7 @@ type RelayHop struct {
 
 func (x *RelayHop) Reset() {
 	*x = RelayHop{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[1]
+	mi := &file_muster_v1_fleet_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -331,7 +809,7 @@ func (x *RelayHop) String() string {
 func (*RelayHop) ProtoMessage() {}
 
 func (x *RelayHop) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[1]
+	mi := &file_muster_v1_fleet_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -344,7 +822,7 @@ func (x *RelayHop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayHop.ProtoReflect.Descriptor instead.
 func (*RelayHop) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{1}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RelayHop) GetRelay() string {
@@ -391,7 +869,7 @@ type TypeStatus struct {
 
 func (x *TypeStatus) Reset() {
 	*x = TypeStatus{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[2]
+	mi := &file_muster_v1_fleet_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -403,7 +881,7 @@ func (x *TypeStatus) String() string {
 func (*TypeStatus) ProtoMessage() {}
 
 func (x *TypeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[2]
+	mi := &file_muster_v1_fleet_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -416,7 +894,7 @@ func (x *TypeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeStatus.ProtoReflect.Descriptor instead.
 func (*TypeStatus) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{2}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TypeStatus) GetTypeUrl() string {
@@ -485,7 +963,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[3]
+	mi := &file_muster_v1_fleet_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +975,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[3]
+	mi := &file_muster_v1_fleet_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +988,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{3}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Refusal) GetTypeUrl() string {
@@ -584,14 +1062,34 @@ type ListDataPlanesRequest struct {
 	// Only these ids; none means all.
 	Ids []string `protobuf:"bytes,3,rep,name=ids,proto3" json:"ids,omitempty"`
 	// The data planes of every group; `group` is empty then.
-	AllGroups     bool `protobuf:"varint,4,opt,name=all_groups,json=allGroups,proto3" json:"all_groups,omitempty"`
+	AllGroups bool `protobuf:"varint,4,opt,name=all_groups,json=allGroups,proto3" json:"all_groups,omitempty"`
+	// Only data planes in one of these states; none means all.
+	States []DataPlaneState `protobuf:"varint,20,rep,packed,name=states,proto3,enum=muster.v1.DataPlaneState" json:"states,omitempty"`
+	// Only data planes whose nearest relay, agents aside, has this id. The empty id selects those without a relay.
+	Relay *string `protobuf:"bytes,21,opt,name=relay,proto3,oneof" json:"relay,omitempty"`
+	// Only data planes with this user_agent, such as `envoy/1.40.0`.
+	Version string `protobuf:"bytes,22,opt,name=version,proto3" json:"version,omitempty"`
+	// Only data planes whose id, group, address, user agent, server, relays or refused objects (as `route/pay`)
+	// contain each of these words, in any case.
+	Search string `protobuf:"bytes,23,opt,name=search,proto3" json:"search,omitempty"`
+	// 0 is everything; else 1 to 10000. With pages and with compact, the response lists no agents among the relays.
+	PageSize uint32 `protobuf:"varint,24,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// As returned with the previous page. A data plane that changes its state in between can be missed or
+	// repeated with worst_first.
+	PageToken string `protobuf:"bytes,25,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Order by state (refusing, stale, offline, synced) before group and id.
+	WorstFirst bool `protobuf:"varint,26,opt,name=worst_first,json=worstFirst,proto3" json:"worst_first,omitempty"`
+	// Return facets.
+	Facets bool `protobuf:"varint,27,opt,name=facets,proto3" json:"facets,omitempty"`
+	// Return blocks in place of data_planes. It cannot be combined with pages.
+	Compact       bool `protobuf:"varint,28,opt,name=compact,proto3" json:"compact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListDataPlanesRequest) Reset() {
 	*x = ListDataPlanesRequest{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[4]
+	mi := &file_muster_v1_fleet_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -603,7 +1101,7 @@ func (x *ListDataPlanesRequest) String() string {
 func (*ListDataPlanesRequest) ProtoMessage() {}
 
 func (x *ListDataPlanesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[4]
+	mi := &file_muster_v1_fleet_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -616,7 +1114,7 @@ func (x *ListDataPlanesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDataPlanesRequest.ProtoReflect.Descriptor instead.
 func (*ListDataPlanesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{4}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListDataPlanesRequest) GetGroup() string {
@@ -647,6 +1145,69 @@ func (x *ListDataPlanesRequest) GetAllGroups() bool {
 	return false
 }
 
+func (x *ListDataPlanesRequest) GetStates() []DataPlaneState {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *ListDataPlanesRequest) GetRelay() string {
+	if x != nil && x.Relay != nil {
+		return *x.Relay
+	}
+	return ""
+}
+
+func (x *ListDataPlanesRequest) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *ListDataPlanesRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListDataPlanesRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListDataPlanesRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListDataPlanesRequest) GetWorstFirst() bool {
+	if x != nil {
+		return x.WorstFirst
+	}
+	return false
+}
+
+func (x *ListDataPlanesRequest) GetFacets() bool {
+	if x != nil {
+		return x.Facets
+	}
+	return false
+}
+
+func (x *ListDataPlanesRequest) GetCompact() bool {
+	if x != nil {
+		return x.Compact
+	}
+	return false
+}
+
 type ListDataPlanesResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	DataPlanes []*DataPlane           `protobuf:"bytes,1,rep,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
@@ -663,14 +1224,26 @@ type ListDataPlanesResponse struct {
 	// The listed groups that have objects which this server cannot compile.
 	CompileReports []*CompileReport `protobuf:"bytes,6,rep,name=compile_reports,json=compileReports,proto3" json:"compile_reports,omitempty"`
 	// What must be upgraded, one line for each reason.
-	Upgrades      []string `protobuf:"bytes,7,rep,name=upgrades,proto3" json:"upgrades,omitempty"`
+	Upgrades []string `protobuf:"bytes,7,rep,name=upgrades,proto3" json:"upgrades,omitempty"`
+	// The listed groups with fewer connected data planes than their min_data_planes.
+	Shortfalls []*Shortfall `protobuf:"bytes,8,rep,name=shortfalls,proto3" json:"shortfalls,omitempty"`
+	// The external services that fail for the servers, as far as the listed groups depend on them.
+	FailingDependencies []*FailingDependency `protobuf:"bytes,9,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// How many data planes match, on all pages.
+	Total uint32 `protobuf:"varint,21,opt,name=total,proto3" json:"total,omitempty"`
+	// Set if requested.
+	Facets *DataPlaneFacets `protobuf:"bytes,22,opt,name=facets,proto3" json:"facets,omitempty"`
+	// With compact: the matching data planes, by group, relay and server.
+	Blocks        []*DataPlaneBlock `protobuf:"bytes,23,rep,name=blocks,proto3" json:"blocks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListDataPlanesResponse) Reset() {
 	*x = ListDataPlanesResponse{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[5]
+	mi := &file_muster_v1_fleet_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +1255,7 @@ func (x *ListDataPlanesResponse) String() string {
 func (*ListDataPlanesResponse) ProtoMessage() {}
 
 func (x *ListDataPlanesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[5]
+	mi := &file_muster_v1_fleet_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +1268,7 @@ func (x *ListDataPlanesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDataPlanesResponse.ProtoReflect.Descriptor instead.
 func (*ListDataPlanesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListDataPlanesResponse) GetDataPlanes() []*DataPlane {
@@ -747,6 +1320,800 @@ func (x *ListDataPlanesResponse) GetUpgrades() []string {
 	return nil
 }
 
+func (x *ListDataPlanesResponse) GetShortfalls() []*Shortfall {
+	if x != nil {
+		return x.Shortfalls
+	}
+	return nil
+}
+
+func (x *ListDataPlanesResponse) GetFailingDependencies() []*FailingDependency {
+	if x != nil {
+		return x.FailingDependencies
+	}
+	return nil
+}
+
+func (x *ListDataPlanesResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListDataPlanesResponse) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *ListDataPlanesResponse) GetFacets() *DataPlaneFacets {
+	if x != nil {
+		return x.Facets
+	}
+	return nil
+}
+
+func (x *ListDataPlanesResponse) GetBlocks() []*DataPlaneBlock {
+	if x != nil {
+		return x.Blocks
+	}
+	return nil
+}
+
+// DataPlaneFacets counts data planes by the values of the filters. Each count applies all filters except its own.
+type DataPlaneFacets struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	States *DataPlaneCounts       `protobuf:"bytes,1,opt,name=states,proto3" json:"states,omitempty"`
+	// By the id of the nearest relay; the empty id counts those without one.
+	Relays map[string]uint32 `protobuf:"bytes,2,rep,name=relays,proto3" json:"relays,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// By user agent.
+	Versions map[string]uint32 `protobuf:"bytes,3,rep,name=versions,proto3" json:"versions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// What the matching data planes refuse, the most widely refused first; 100 at most.
+	Refusals      []*RefusalCount `protobuf:"bytes,4,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataPlaneFacets) Reset() {
+	*x = DataPlaneFacets{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataPlaneFacets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataPlaneFacets) ProtoMessage() {}
+
+func (x *DataPlaneFacets) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataPlaneFacets.ProtoReflect.Descriptor instead.
+func (*DataPlaneFacets) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DataPlaneFacets) GetStates() *DataPlaneCounts {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *DataPlaneFacets) GetRelays() map[string]uint32 {
+	if x != nil {
+		return x.Relays
+	}
+	return nil
+}
+
+func (x *DataPlaneFacets) GetVersions() map[string]uint32 {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *DataPlaneFacets) GetRefusals() []*RefusalCount {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+// DataPlaneCounts counts data planes by state.
+type DataPlaneCounts struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Synced  uint32                 `protobuf:"varint,1,opt,name=synced,proto3" json:"synced,omitempty"`
+	Stale   uint32                 `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
+	Nacked  uint32                 `protobuf:"varint,3,opt,name=nacked,proto3" json:"nacked,omitempty"`
+	Offline uint32                 `protobuf:"varint,4,opt,name=offline,proto3" json:"offline,omitempty"`
+	// How many of the offline ones stopped cleanly.
+	Stopped       uint32 `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataPlaneCounts) Reset() {
+	*x = DataPlaneCounts{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataPlaneCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataPlaneCounts) ProtoMessage() {}
+
+func (x *DataPlaneCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataPlaneCounts.ProtoReflect.Descriptor instead.
+func (*DataPlaneCounts) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DataPlaneCounts) GetSynced() uint32 {
+	if x != nil {
+		return x.Synced
+	}
+	return 0
+}
+
+func (x *DataPlaneCounts) GetStale() uint32 {
+	if x != nil {
+		return x.Stale
+	}
+	return 0
+}
+
+func (x *DataPlaneCounts) GetNacked() uint32 {
+	if x != nil {
+		return x.Nacked
+	}
+	return 0
+}
+
+func (x *DataPlaneCounts) GetOffline() uint32 {
+	if x != nil {
+		return x.Offline
+	}
+	return 0
+}
+
+func (x *DataPlaneCounts) GetStopped() uint32 {
+	if x != nil {
+		return x.Stopped
+	}
+	return 0
+}
+
+// RefusalCount is an object that connected data planes refuse, or an xDS resource that was traced to no object.
+type RefusalCount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of the refusals.
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// How many data planes refuse it.
+	DataPlanes uint32 `protobuf:"varint,2,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	// The id of the group.
+	Group         string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusalCount) Reset() {
+	*x = RefusalCount{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusalCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusalCount) ProtoMessage() {}
+
+func (x *RefusalCount) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusalCount.ProtoReflect.Descriptor instead.
+func (*RefusalCount) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RefusalCount) GetRefusal() *Refusal {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
+func (x *RefusalCount) GetDataPlanes() uint32 {
+	if x != nil {
+		return x.DataPlanes
+	}
+	return 0
+}
+
+func (x *RefusalCount) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+// DataPlaneBlock is the data planes of one group that are connected to the same relay or server.
+type DataPlaneBlock struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The nearest relay, agents aside; empty for data planes without one.
+	Relay  string `protobuf:"bytes,2,opt,name=relay,proto3" json:"relay,omitempty"`
+	Server string `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"`
+	// In ascending order.
+	Ids []string `protobuf:"bytes,4,rep,name=ids,proto3" json:"ids,omitempty"`
+	// One digit for each id: the number of its DataPlaneState (1 synced, 2 stale, 3 nacked, 4 offline).
+	States string `protobuf:"bytes,5,opt,name=states,proto3" json:"states,omitempty"`
+	// One number for each id: the milliseconds from the commit of the group's current revision to its
+	// acknowledgement. -1 if that is not known, or if the data plane connected after the commit.
+	AckedAfterMs  []int32 `protobuf:"zigzag32,6,rep,packed,name=acked_after_ms,json=ackedAfterMs,proto3" json:"acked_after_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataPlaneBlock) Reset() {
+	*x = DataPlaneBlock{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataPlaneBlock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataPlaneBlock) ProtoMessage() {}
+
+func (x *DataPlaneBlock) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataPlaneBlock.ProtoReflect.Descriptor instead.
+func (*DataPlaneBlock) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DataPlaneBlock) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DataPlaneBlock) GetRelay() string {
+	if x != nil {
+		return x.Relay
+	}
+	return ""
+}
+
+func (x *DataPlaneBlock) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *DataPlaneBlock) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *DataPlaneBlock) GetStates() string {
+	if x != nil {
+		return x.States
+	}
+	return ""
+}
+
+func (x *DataPlaneBlock) GetAckedAfterMs() []int32 {
+	if x != nil {
+		return x.AckedAfterMs
+	}
+	return nil
+}
+
+// GroupSummary is the status of a group.
+type GroupSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As GetGroup returns it, with the revision.
+	Group      *Group           `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	DataPlanes *DataPlaneCounts `protobuf:"bytes,2,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	// What data planes refuse, the most widely refused first; 5 at most.
+	Refusals []*RefusalCount `protobuf:"bytes,3,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	// How many objects are refused in all.
+	RefusedObjects uint32 `protobuf:"varint,4,opt,name=refused_objects,json=refusedObjects,proto3" json:"refused_objects,omitempty"`
+	// The current revision with its author and its first 5 changes. Absent before the first transaction.
+	LastChange *Revision `protobuf:"bytes,5,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`
+	// How many objects that revision changed.
+	ChangedObjects uint32 `protobuf:"varint,6,opt,name=changed_objects,json=changedObjects,proto3" json:"changed_objects,omitempty"`
+	// Why this server does not publish the newest revision. Empty when it is published.
+	Withheld string `protobuf:"bytes,7,opt,name=withheld,proto3" json:"withheld,omitempty"`
+	// How many stored objects this server cannot compile.
+	UncompiledObjects uint32 `protobuf:"varint,8,opt,name=uncompiled_objects,json=uncompiledObjects,proto3" json:"uncompiled_objects,omitempty"`
+	// How many relays of the group, agents aside, are connected.
+	Relays uint32 `protobuf:"varint,9,opt,name=relays,proto3" json:"relays,omitempty"`
+	// How many are not.
+	OfflineRelays uint32 `protobuf:"varint,10,opt,name=offline_relays,json=offlineRelays,proto3" json:"offline_relays,omitempty"`
+	// The running rollout, without its cohort and staged objects.
+	Rollout       *Rollout `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupSummary) Reset() {
+	*x = GroupSummary{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupSummary) ProtoMessage() {}
+
+func (x *GroupSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
+func (*GroupSummary) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *GroupSummary) GetGroup() *Group {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *GroupSummary) GetDataPlanes() *DataPlaneCounts {
+	if x != nil {
+		return x.DataPlanes
+	}
+	return nil
+}
+
+func (x *GroupSummary) GetRefusals() []*RefusalCount {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+func (x *GroupSummary) GetRefusedObjects() uint32 {
+	if x != nil {
+		return x.RefusedObjects
+	}
+	return 0
+}
+
+func (x *GroupSummary) GetLastChange() *Revision {
+	if x != nil {
+		return x.LastChange
+	}
+	return nil
+}
+
+func (x *GroupSummary) GetChangedObjects() uint32 {
+	if x != nil {
+		return x.ChangedObjects
+	}
+	return 0
+}
+
+func (x *GroupSummary) GetWithheld() string {
+	if x != nil {
+		return x.Withheld
+	}
+	return ""
+}
+
+func (x *GroupSummary) GetUncompiledObjects() uint32 {
+	if x != nil {
+		return x.UncompiledObjects
+	}
+	return 0
+}
+
+func (x *GroupSummary) GetRelays() uint32 {
+	if x != nil {
+		return x.Relays
+	}
+	return 0
+}
+
+func (x *GroupSummary) GetOfflineRelays() uint32 {
+	if x != nil {
+		return x.OfflineRelays
+	}
+	return 0
+}
+
+func (x *GroupSummary) GetRollout() *Rollout {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
+}
+
+type ListGroupSummariesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in ListGroupsRequest.
+	Search string `protobuf:"bytes,1,opt,name=search,proto3" json:"search,omitempty"`
+	// 0 is everything; else 1 to 10000.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// As returned with the previous page.
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGroupSummariesRequest) Reset() {
+	*x = ListGroupSummariesRequest{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGroupSummariesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGroupSummariesRequest) ProtoMessage() {}
+
+func (x *ListGroupSummariesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGroupSummariesRequest.ProtoReflect.Descriptor instead.
+func (*ListGroupSummariesRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ListGroupSummariesRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListGroupSummariesRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListGroupSummariesRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListGroupSummariesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By id.
+	Summaries []*GroupSummary `protobuf:"bytes,1,rep,name=summaries,proto3" json:"summaries,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// How many groups match, on all pages.
+	Total uint32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	// Whether this server knows a leader. Without one, nothing can be changed.
+	HasLeader     bool `protobuf:"varint,4,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGroupSummariesResponse) Reset() {
+	*x = ListGroupSummariesResponse{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGroupSummariesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGroupSummariesResponse) ProtoMessage() {}
+
+func (x *ListGroupSummariesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGroupSummariesResponse.ProtoReflect.Descriptor instead.
+func (*ListGroupSummariesResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ListGroupSummariesResponse) GetSummaries() []*GroupSummary {
+	if x != nil {
+		return x.Summaries
+	}
+	return nil
+}
+
+func (x *ListGroupSummariesResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListGroupSummariesResponse) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *ListGroupSummariesResponse) GetHasLeader() bool {
+	if x != nil {
+		return x.HasLeader
+	}
+	return false
+}
+
+type WatchGroupSummariesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchGroupSummariesRequest) Reset() {
+	*x = WatchGroupSummariesRequest{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchGroupSummariesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchGroupSummariesRequest) ProtoMessage() {}
+
+func (x *WatchGroupSummariesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchGroupSummariesRequest.ProtoReflect.Descriptor instead.
+func (*WatchGroupSummariesRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{17}
+}
+
+type WatchGroupSummariesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set on the first message, which has all groups.
+	Initial bool `protobuf:"varint,1,opt,name=initial,proto3" json:"initial,omitempty"`
+	// The new and changed summaries, by id.
+	Summaries []*GroupSummary `protobuf:"bytes,2,rep,name=summaries,proto3" json:"summaries,omitempty"`
+	// The ids of groups that were deleted, or that the caller may no longer see.
+	Removed []string `protobuf:"bytes,3,rep,name=removed,proto3" json:"removed,omitempty"`
+	// Whether this server knows a leader. Without one, nothing can be changed.
+	HasLeader bool `protobuf:"varint,4,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
+	// When the summaries were computed.
+	At            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchGroupSummariesResponse) Reset() {
+	*x = WatchGroupSummariesResponse{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchGroupSummariesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchGroupSummariesResponse) ProtoMessage() {}
+
+func (x *WatchGroupSummariesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchGroupSummariesResponse.ProtoReflect.Descriptor instead.
+func (*WatchGroupSummariesResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *WatchGroupSummariesResponse) GetInitial() bool {
+	if x != nil {
+		return x.Initial
+	}
+	return false
+}
+
+func (x *WatchGroupSummariesResponse) GetSummaries() []*GroupSummary {
+	if x != nil {
+		return x.Summaries
+	}
+	return nil
+}
+
+func (x *WatchGroupSummariesResponse) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *WatchGroupSummariesResponse) GetHasLeader() bool {
+	if x != nil {
+		return x.HasLeader
+	}
+	return false
+}
+
+func (x *WatchGroupSummariesResponse) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+// Shortfall is a group with too few connected data planes.
+type Shortfall struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Connected     uint32                 `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
+	MinDataPlanes uint32                 `protobuf:"varint,3,opt,name=min_data_planes,json=minDataPlanes,proto3" json:"min_data_planes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Shortfall) Reset() {
+	*x = Shortfall{}
+	mi := &file_muster_v1_fleet_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Shortfall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Shortfall) ProtoMessage() {}
+
+func (x *Shortfall) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_fleet_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Shortfall.ProtoReflect.Descriptor instead.
+func (*Shortfall) Descriptor() ([]byte, []int) {
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Shortfall) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Shortfall) GetConnected() uint32 {
+	if x != nil {
+		return x.Connected
+	}
+	return 0
+}
+
+func (x *Shortfall) GetMinDataPlanes() uint32 {
+	if x != nil {
+		return x.MinDataPlanes
+	}
+	return 0
+}
+
 // TurnedAway is a client of the xDS port that was refused. Everything except address and reason is
 // what the client said.
 type TurnedAway struct {
@@ -759,17 +2126,21 @@ type TurnedAway struct {
 	UserAgent string `protobuf:"bytes,4,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
 	Reason    string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The server or relay that refused.
-	Server        string                 `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
-	Times         uint64                 `protobuf:"varint,7,opt,name=times,proto3" json:"times,omitempty"`
-	FirstAt       *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=first_at,json=firstAt,proto3" json:"first_at,omitempty"`
-	LastAt        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_at,json=lastAt,proto3" json:"last_at,omitempty"`
+	Server  string                 `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
+	Times   uint64                 `protobuf:"varint,7,opt,name=times,proto3" json:"times,omitempty"`
+	FirstAt *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=first_at,json=firstAt,proto3" json:"first_at,omitempty"`
+	LastAt  *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_at,json=lastAt,proto3" json:"last_at,omitempty"`
+	// Set when a certificate of a trusted CA, valid or not, has this id and group.
+	Certificate *ClientCertificate `protobuf:"bytes,10,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// Whether that certificate is a relay's.
+	Relay         bool `protobuf:"varint,11,opt,name=relay,proto3" json:"relay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TurnedAway) Reset() {
 	*x = TurnedAway{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[6]
+	mi := &file_muster_v1_fleet_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +2152,7 @@ func (x *TurnedAway) String() string {
 func (*TurnedAway) ProtoMessage() {}
 
 func (x *TurnedAway) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[6]
+	mi := &file_muster_v1_fleet_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +2165,7 @@ func (x *TurnedAway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnedAway.ProtoReflect.Descriptor instead.
 func (*TurnedAway) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{6}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TurnedAway) GetId() string {
@@ -860,17 +2231,35 @@ func (x *TurnedAway) GetLastAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *TurnedAway) GetCertificate() *ClientCertificate {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *TurnedAway) GetRelay() bool {
+	if x != nil {
+		return x.Relay
+	}
+	return false
+}
+
 type ForgetDataPlaneRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Id    string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// In place of id: all data planes and relays of the group that stopped cleanly.
+	AllStopped bool `protobuf:"varint,3,opt,name=all_stopped,json=allStopped,proto3" json:"all_stopped,omitempty"`
+	// In place of id: all that are not connected.
+	AllOffline    bool `protobuf:"varint,4,opt,name=all_offline,json=allOffline,proto3" json:"all_offline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ForgetDataPlaneRequest) Reset() {
 	*x = ForgetDataPlaneRequest{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[7]
+	mi := &file_muster_v1_fleet_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +2271,7 @@ func (x *ForgetDataPlaneRequest) String() string {
 func (*ForgetDataPlaneRequest) ProtoMessage() {}
 
 func (x *ForgetDataPlaneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[7]
+	mi := &file_muster_v1_fleet_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +2284,7 @@ func (x *ForgetDataPlaneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetDataPlaneRequest.ProtoReflect.Descriptor instead.
 func (*ForgetDataPlaneRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{7}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ForgetDataPlaneRequest) GetGroup() string {
@@ -912,15 +2301,31 @@ func (x *ForgetDataPlaneRequest) GetId() string {
 	return ""
 }
 
+func (x *ForgetDataPlaneRequest) GetAllStopped() bool {
+	if x != nil {
+		return x.AllStopped
+	}
+	return false
+}
+
+func (x *ForgetDataPlaneRequest) GetAllOffline() bool {
+	if x != nil {
+		return x.AllOffline
+	}
+	return false
+}
+
 type ForgetDataPlaneResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many were removed.
+	Removed       uint32 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ForgetDataPlaneResponse) Reset() {
 	*x = ForgetDataPlaneResponse{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[8]
+	mi := &file_muster_v1_fleet_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +2337,7 @@ func (x *ForgetDataPlaneResponse) String() string {
 func (*ForgetDataPlaneResponse) ProtoMessage() {}
 
 func (x *ForgetDataPlaneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[8]
+	mi := &file_muster_v1_fleet_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +2350,14 @@ func (x *ForgetDataPlaneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetDataPlaneResponse.ProtoReflect.Descriptor instead.
 func (*ForgetDataPlaneResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ForgetDataPlaneResponse) GetRemoved() uint32 {
+	if x != nil {
+		return x.Removed
+	}
+	return 0
 }
 
 // Relay is a relay as the control plane sees it, for one group.
@@ -970,14 +2382,22 @@ type Relay struct {
 	// The data planes that are connected to it, without those of relays below.
 	DataPlanes uint32 `protobuf:"varint,12,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
 	// Its newest feature level.
-	Level         uint32 `protobuf:"varint,13,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,13,opt,name=level,proto3" json:"level,omitempty"`
+	// Whether it is the agent of the data plane with the same id.
+	Agent bool `protobuf:"varint,14,opt,name=agent,proto3" json:"agent,omitempty"`
+	// Set when it is not connected.
+	OfflineReason OfflineReason `protobuf:"varint,15,opt,name=offline_reason,json=offlineReason,proto3,enum=muster.v1.OfflineReason" json:"offline_reason,omitempty"`
+	// Its last known certificate.
+	Certificate *ClientCertificate `protobuf:"bytes,16,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// The id of the group. Set in lists of all groups, which include relays only with facets or compact.
+	Group         string `protobuf:"bytes,20,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Relay) Reset() {
 	*x = Relay{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[9]
+	mi := &file_muster_v1_fleet_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +2409,7 @@ func (x *Relay) String() string {
 func (*Relay) ProtoMessage() {}
 
 func (x *Relay) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[9]
+	mi := &file_muster_v1_fleet_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +2422,7 @@ func (x *Relay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relay.ProtoReflect.Descriptor instead.
 func (*Relay) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Relay) GetId() string {
@@ -1096,6 +2516,34 @@ func (x *Relay) GetLevel() uint32 {
 	return 0
 }
 
+func (x *Relay) GetAgent() bool {
+	if x != nil {
+		return x.Agent
+	}
+	return false
+}
+
+func (x *Relay) GetOfflineReason() OfflineReason {
+	if x != nil {
+		return x.OfflineReason
+	}
+	return OfflineReason_OFFLINE_REASON_UNSPECIFIED
+}
+
+func (x *Relay) GetCertificate() *ClientCertificate {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *Relay) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 type WaitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1103,7 +2551,8 @@ type WaitRequest struct {
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The share of connected data planes that must have acknowledged, 1 to 100. Default 100.
 	AckedPercent uint32 `protobuf:"varint,3,opt,name=acked_percent,json=ackedPercent,proto3" json:"acked_percent,omitempty"`
-	// At least this many data planes must be connected. Default 1.
+	// At least this many data planes must be connected. Default 1. The group's min_data_planes
+	// applies if it is higher.
 	MinDataPlanes *uint32 `protobuf:"varint,4,opt,name=min_data_planes,json=minDataPlanes,proto3,oneof" json:"min_data_planes,omitempty"`
 	// How long to wait at most. Then the call fails with DeadlineExceeded, with the last WaitResponse as
 	// a detail. Default: the call's deadline.
@@ -1114,7 +2563,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[10]
+	mi := &file_muster_v1_fleet_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +2575,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[10]
+	mi := &file_muster_v1_fleet_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +2588,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WaitRequest) GetGroup() string {
@@ -1190,13 +2639,19 @@ type WaitResponse struct {
 	Refused uint32 `protobuf:"varint,6,opt,name=refused,proto3" json:"refused,omitempty"`
 	// How many of those that acknowledged still refuse something of earlier revisions.
 	AckedRefusing uint32 `protobuf:"varint,7,opt,name=acked_refusing,json=ackedRefusing,proto3" json:"acked_refusing,omitempty"`
+	// How many known data planes are lost or rejected. The wait does not include them.
+	Offline uint32 `protobuf:"varint,8,opt,name=offline,proto3" json:"offline,omitempty"`
+	// How many known data planes stopped cleanly.
+	Stopped uint32 `protobuf:"varint,9,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// How many data planes must be connected, by the request or the group.
+	MinDataPlanes uint32 `protobuf:"varint,10,opt,name=min_data_planes,json=minDataPlanes,proto3" json:"min_data_planes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[11]
+	mi := &file_muster_v1_fleet_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +2663,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[11]
+	mi := &file_muster_v1_fleet_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +2676,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WaitResponse) GetRevision() uint64 {
@@ -1273,6 +2728,27 @@ func (x *WaitResponse) GetAckedRefusing() uint32 {
 	return 0
 }
 
+func (x *WaitResponse) GetOffline() uint32 {
+	if x != nil {
+		return x.Offline
+	}
+	return 0
+}
+
+func (x *WaitResponse) GetStopped() uint32 {
+	if x != nil {
+		return x.Stopped
+	}
+	return 0
+}
+
+func (x *WaitResponse) GetMinDataPlanes() uint32 {
+	if x != nil {
+		return x.MinDataPlanes
+	}
+	return 0
+}
+
 // Manifest is an xDS resource of muster's own: what a revision consists of.
 // It is sent after every other type; a relay or embedded gateway switches to
 // the revision when it holds exactly this.
@@ -1283,14 +2759,16 @@ type Manifest struct {
 	Types    []*TypeDigest          `protobuf:"bytes,3,rep,name=types,proto3" json:"types,omitempty"`
 	Group    string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
 	// Ed25519 of the server, where it has a key, over everything above.
-	Signature     []byte `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Signature []byte `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
+	// Distinguishes the group from earlier and later ones of the same id. Absent from older servers.
+	GroupCreatedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=group_created_at,json=groupCreatedAt,proto3" json:"group_created_at,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[12]
+	mi := &file_muster_v1_fleet_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +2780,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[12]
+	mi := &file_muster_v1_fleet_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +2793,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Manifest) GetEpoch() uint64 {
@@ -1353,6 +2831,13 @@ func (x *Manifest) GetSignature() []byte {
 	return nil
 }
 
+func (x *Manifest) GetGroupCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.GroupCreatedAt
+	}
+	return nil
+}
+
 // TypeDigest is the content of one xDS type at a revision.
 type TypeDigest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1367,7 +2852,7 @@ type TypeDigest struct {
 
 func (x *TypeDigest) Reset() {
 	*x = TypeDigest{}
-	mi := &file_muster_v1_fleet_proto_msgTypes[13]
+	mi := &file_muster_v1_fleet_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1379,7 +2864,7 @@ func (x *TypeDigest) String() string {
 func (*TypeDigest) ProtoMessage() {}
 
 func (x *TypeDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_fleet_proto_msgTypes[13]
+	mi := &file_muster_v1_fleet_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1392,7 +2877,7 @@ func (x *TypeDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeDigest.ProtoReflect.Descriptor instead.
 func (*TypeDigest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_fleet_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TypeDigest) GetTypeUrl() string {
@@ -1420,7 +2905,14 @@ var File_muster_v1_fleet_proto protoreflect.FileDescriptor
 
 const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/fleet.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/compile.proto\x1a\x19muster/v1/resources.proto\"\x82\x06\n" +
+	"\x15muster/v1/fleet.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/compile.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xf0\x01\n" +
+	"\x11ClientCertificate\x129\n" +
+	"\n" +
+	"not_before\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tnotBefore\x127\n" +
+	"\tnot_after\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12(\n" +
+	"\x10authority_key_id\x18\x03 \x01(\fR\x0eauthorityKeyId\x12=\n" +
+	"\fpresented_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vpresentedAt\"\x94\n" +
+	"\n" +
 	"\tDataPlane\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12/\n" +
@@ -1435,7 +2927,8 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\aaddress\x18\n" +
 	" \x01(\tR\aaddress\x12=\n" +
 	"\fconnected_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\vconnectedAt\x127\n" +
-	"\tlast_seen\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\blastSeen\x12\x16\n" +
+	"\tlast_seen\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\blastSeen\x125\n" +
+	"\backed_at\x18( \x01(\v2\x1a.google.protobuf.TimestampR\aackedAt\x12\x16\n" +
 	"\x06server\x18\r \x01(\tR\x06server\x12\x14\n" +
 	"\x05relay\x18\x0e \x01(\tR\x05relay\x12+\n" +
 	"\x05types\x18\x0f \x03(\v2\x15.muster.v1.TypeStatusR\x05types\x12.\n" +
@@ -1445,7 +2938,32 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x10group_created_at\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\x0egroupCreatedAt\x12\x14\n" +
 	"\x05level\x18\x14 \x01(\rR\x05level\x12\x1f\n" +
 	"\vgroup_level\x18\x15 \x01(\rR\n" +
-	"groupLevel\"\x7f\n" +
+	"groupLevel\x12?\n" +
+	"\x0eoffline_reason\x18\x16 \x01(\x0e2\x18.muster.v1.OfflineReasonR\rofflineReason\x12>\n" +
+	"\vcertificate\x18\x17 \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12\x14\n" +
+	"\x05agent\x18\x18 \x01(\bR\x05agent\x12O\n" +
+	"\x14failing_dependencies\x18\x19 \x03(\v2\x1c.muster.v1.FailingDependencyR\x13failingDependencies\x12\x1a\n" +
+	"\bhostname\x18\x1e \x01(\tR\bhostname\x12B\n" +
+	"\x0fupstream_health\x18\x1f \x01(\v2\x19.muster.v1.UpstreamHealthR\x0eupstreamHealth\x128\n" +
+	"\x06labels\x18< \x03(\v2 .muster.v1.DataPlane.LabelsEntryR\x06labels\x12\x1c\n" +
+	"\tstageable\x18= \x01(\bR\tstageable\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
+	"\x0eUpstreamHealth\x12'\n" +
+	"\x04down\x18\x01 \x03(\v2\x13.muster.v1.DownNodeR\x04down\x12\x18\n" +
+	"\aomitted\x18\x02 \x01(\rR\aomitted\"\x9f\x01\n" +
+	"\bDownNode\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12-\n" +
+	"\x06reason\x18\x03 \x01(\x0e2\x15.muster.v1.DownReasonR\x06reason\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x9f\x01\n" +
+	"\x11FailingDependency\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x14\n" +
+	"\x05group\x18\x05 \x01(\tR\x05group\"\x7f\n" +
 	"\bRelayHop\x12\x14\n" +
 	"\x05relay\x18\x01 \x01(\tR\x05relay\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
@@ -1468,13 +2986,25 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x06author\x18\x06 \x01(\tR\x06author\x12\x1a\n" +
 	"\brevision\x18\a \x01(\x04R\brevision\x12*\n" +
 	"\x02at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12'\n" +
-	"\x0fserving_version\x18\t \x01(\tR\x0eservingVersion\"t\n" +
+	"\x0fserving_version\x18\t \x01(\tR\x0eservingVersion\"\x8d\x03\n" +
 	"\x15ListDataPlanesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05types\x18\x02 \x01(\bR\x05types\x12\x10\n" +
 	"\x03ids\x18\x03 \x03(\tR\x03ids\x12\x1d\n" +
 	"\n" +
-	"all_groups\x18\x04 \x01(\bR\tallGroups\"\xd3\x02\n" +
+	"all_groups\x18\x04 \x01(\bR\tallGroups\x121\n" +
+	"\x06states\x18\x14 \x03(\x0e2\x19.muster.v1.DataPlaneStateR\x06states\x12\x19\n" +
+	"\x05relay\x18\x15 \x01(\tH\x00R\x05relay\x88\x01\x01\x12\x18\n" +
+	"\aversion\x18\x16 \x01(\tR\aversion\x12\x16\n" +
+	"\x06search\x18\x17 \x01(\tR\x06search\x12\x1b\n" +
+	"\tpage_size\x18\x18 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x19 \x01(\tR\tpageToken\x12\x1f\n" +
+	"\vworst_first\x18\x1a \x01(\bR\n" +
+	"worstFirst\x12\x16\n" +
+	"\x06facets\x18\x1b \x01(\bR\x06facets\x12\x18\n" +
+	"\acompact\x18\x1c \x01(\bR\acompactB\b\n" +
+	"\x06_relay\"\xff\x04\n" +
 	"\x16ListDataPlanesResponse\x125\n" +
 	"\vdata_planes\x18\x01 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
 	"dataPlanes\x12%\n" +
@@ -1484,7 +3014,82 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\vturned_away\x18\x05 \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
 	"turnedAway\x12A\n" +
 	"\x0fcompile_reports\x18\x06 \x03(\v2\x18.muster.v1.CompileReportR\x0ecompileReports\x12\x1a\n" +
-	"\bupgrades\x18\a \x03(\tR\bupgrades\"\x9d\x02\n" +
+	"\bupgrades\x18\a \x03(\tR\bupgrades\x124\n" +
+	"\n" +
+	"shortfalls\x18\b \x03(\v2\x14.muster.v1.ShortfallR\n" +
+	"shortfalls\x12O\n" +
+	"\x14failing_dependencies\x18\t \x03(\v2\x1c.muster.v1.FailingDependencyR\x13failingDependencies\x12&\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05total\x18\x15 \x01(\rR\x05total\x122\n" +
+	"\x06facets\x18\x16 \x01(\v2\x1a.muster.v1.DataPlaneFacetsR\x06facets\x121\n" +
+	"\x06blocks\x18\x17 \x03(\v2\x19.muster.v1.DataPlaneBlockR\x06blocks\"\xf8\x02\n" +
+	"\x0fDataPlaneFacets\x122\n" +
+	"\x06states\x18\x01 \x01(\v2\x1a.muster.v1.DataPlaneCountsR\x06states\x12>\n" +
+	"\x06relays\x18\x02 \x03(\v2&.muster.v1.DataPlaneFacets.RelaysEntryR\x06relays\x12D\n" +
+	"\bversions\x18\x03 \x03(\v2(.muster.v1.DataPlaneFacets.VersionsEntryR\bversions\x123\n" +
+	"\brefusals\x18\x04 \x03(\v2\x17.muster.v1.RefusalCountR\brefusals\x1a9\n" +
+	"\vRelaysEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a;\n" +
+	"\rVersionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x8b\x01\n" +
+	"\x0fDataPlaneCounts\x12\x16\n" +
+	"\x06synced\x18\x01 \x01(\rR\x06synced\x12\x14\n" +
+	"\x05stale\x18\x02 \x01(\rR\x05stale\x12\x16\n" +
+	"\x06nacked\x18\x03 \x01(\rR\x06nacked\x12\x18\n" +
+	"\aoffline\x18\x04 \x01(\rR\aoffline\x12\x18\n" +
+	"\astopped\x18\x05 \x01(\rR\astopped\"s\n" +
+	"\fRefusalCount\x12,\n" +
+	"\arefusal\x18\x01 \x01(\v2\x12.muster.v1.RefusalR\arefusal\x12\x1f\n" +
+	"\vdata_planes\x18\x02 \x01(\rR\n" +
+	"dataPlanes\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\"\xa4\x01\n" +
+	"\x0eDataPlaneBlock\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
+	"\x05relay\x18\x02 \x01(\tR\x05relay\x12\x16\n" +
+	"\x06server\x18\x03 \x01(\tR\x06server\x12\x10\n" +
+	"\x03ids\x18\x04 \x03(\tR\x03ids\x12\x16\n" +
+	"\x06states\x18\x05 \x01(\tR\x06states\x12$\n" +
+	"\x0eacked_after_ms\x18\x06 \x03(\x11R\fackedAfterMs\"\xe8\x03\n" +
+	"\fGroupSummary\x12&\n" +
+	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12;\n" +
+	"\vdata_planes\x18\x02 \x01(\v2\x1a.muster.v1.DataPlaneCountsR\n" +
+	"dataPlanes\x123\n" +
+	"\brefusals\x18\x03 \x03(\v2\x17.muster.v1.RefusalCountR\brefusals\x12'\n" +
+	"\x0frefused_objects\x18\x04 \x01(\rR\x0erefusedObjects\x124\n" +
+	"\vlast_change\x18\x05 \x01(\v2\x13.muster.v1.RevisionR\n" +
+	"lastChange\x12'\n" +
+	"\x0fchanged_objects\x18\x06 \x01(\rR\x0echangedObjects\x12\x1a\n" +
+	"\bwithheld\x18\a \x01(\tR\bwithheld\x12-\n" +
+	"\x12uncompiled_objects\x18\b \x01(\rR\x11uncompiledObjects\x12\x16\n" +
+	"\x06relays\x18\t \x01(\rR\x06relays\x12%\n" +
+	"\x0eoffline_relays\x18\n" +
+	" \x01(\rR\rofflineRelays\x12,\n" +
+	"\arollout\x18( \x01(\v2\x12.muster.v1.RolloutR\arollout\"o\n" +
+	"\x19ListGroupSummariesRequest\x12\x16\n" +
+	"\x06search\x18\x01 \x01(\tR\x06search\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"\xb0\x01\n" +
+	"\x1aListGroupSummariesResponse\x125\n" +
+	"\tsummaries\x18\x01 \x03(\v2\x17.muster.v1.GroupSummaryR\tsummaries\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
+	"\x05total\x18\x03 \x01(\rR\x05total\x12\x1d\n" +
+	"\n" +
+	"has_leader\x18\x04 \x01(\bR\thasLeader\"\x1c\n" +
+	"\x1aWatchGroupSummariesRequest\"\xd3\x01\n" +
+	"\x1bWatchGroupSummariesResponse\x12\x18\n" +
+	"\ainitial\x18\x01 \x01(\bR\ainitial\x125\n" +
+	"\tsummaries\x18\x02 \x03(\v2\x17.muster.v1.GroupSummaryR\tsummaries\x12\x18\n" +
+	"\aremoved\x18\x03 \x03(\tR\aremoved\x12\x1d\n" +
+	"\n" +
+	"has_leader\x18\x04 \x01(\bR\thasLeader\x12*\n" +
+	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"g\n" +
+	"\tShortfall\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
+	"\tconnected\x18\x02 \x01(\rR\tconnected\x12&\n" +
+	"\x0fmin_data_planes\x18\x03 \x01(\rR\rminDataPlanes\"\xf3\x02\n" +
 	"\n" +
 	"TurnedAway\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1496,11 +3101,19 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
 	"\x05times\x18\a \x01(\x04R\x05times\x125\n" +
 	"\bfirst_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\afirstAt\x123\n" +
-	"\alast_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x06lastAt\">\n" +
+	"\alast_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x06lastAt\x12>\n" +
+	"\vcertificate\x18\n" +
+	" \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12\x14\n" +
+	"\x05relay\x18\v \x01(\bR\x05relay\"\x80\x01\n" +
 	"\x16ForgetDataPlaneRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\x19\n" +
-	"\x17ForgetDataPlaneResponse\"\xbf\x03\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1f\n" +
+	"\vall_stopped\x18\x03 \x01(\bR\n" +
+	"allStopped\x12\x1f\n" +
+	"\vall_offline\x18\x04 \x01(\bR\n" +
+	"allOffline\"3\n" +
+	"\x17ForgetDataPlaneResponse\x12\x18\n" +
+	"\aremoved\x18\x01 \x01(\rR\aremoved\"\xec\x04\n" +
 	"\x05Relay\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x14\n" +
@@ -1516,14 +3129,18 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x03lag\x18\v \x01(\v2\x19.google.protobuf.DurationR\x03lag\x12\x1f\n" +
 	"\vdata_planes\x18\f \x01(\rR\n" +
 	"dataPlanes\x12\x14\n" +
-	"\x05level\x18\r \x01(\rR\x05level\"\xda\x01\n" +
+	"\x05level\x18\r \x01(\rR\x05level\x12\x14\n" +
+	"\x05agent\x18\x0e \x01(\bR\x05agent\x12?\n" +
+	"\x0eoffline_reason\x18\x0f \x01(\x0e2\x18.muster.v1.OfflineReasonR\rofflineReason\x12>\n" +
+	"\vcertificate\x18\x10 \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12\x14\n" +
+	"\x05group\x18\x14 \x01(\tR\x05group\"\xda\x01\n" +
 	"\vWaitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12#\n" +
 	"\racked_percent\x18\x03 \x01(\rR\fackedPercent\x12+\n" +
 	"\x0fmin_data_planes\x18\x04 \x01(\rH\x00R\rminDataPlanes\x88\x01\x01\x123\n" +
 	"\atimeout\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\atimeoutB\x12\n" +
-	"\x10_min_data_planes\"\xe3\x01\n" +
+	"\x10_min_data_planes\"\xbf\x02\n" +
 	"\fWaitResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\rR\x05acked\x12\x1c\n" +
@@ -1531,13 +3148,18 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x04done\x18\x04 \x01(\bR\x04done\x12.\n" +
 	"\amissing\x18\x05 \x03(\v2\x14.muster.v1.DataPlaneR\amissing\x12\x18\n" +
 	"\arefused\x18\x06 \x01(\rR\arefused\x12%\n" +
-	"\x0eacked_refusing\x18\a \x01(\rR\rackedRefusing\"\x9d\x01\n" +
+	"\x0eacked_refusing\x18\a \x01(\rR\rackedRefusing\x12\x18\n" +
+	"\aoffline\x18\b \x01(\rR\aoffline\x12\x18\n" +
+	"\astopped\x18\t \x01(\rR\astopped\x12&\n" +
+	"\x0fmin_data_planes\x18\n" +
+	" \x01(\rR\rminDataPlanes\"\xe3\x01\n" +
 	"\bManifest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12+\n" +
 	"\x05types\x18\x03 \x03(\v2\x15.muster.v1.TypeDigestR\x05types\x12\x14\n" +
 	"\x05group\x18\x04 \x01(\tR\x05group\x12\x1c\n" +
-	"\tsignature\x18\x05 \x01(\fR\tsignature\"U\n" +
+	"\tsignature\x18\x05 \x01(\fR\tsignature\x12D\n" +
+	"\x10group_created_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x0egroupCreatedAt\"U\n" +
 	"\n" +
 	"TypeDigest\x12\x19\n" +
 	"\btype_url\x18\x01 \x01(\tR\atypeUrl\x12\x14\n" +
@@ -1548,11 +3170,24 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x17DATA_PLANE_STATE_SYNCED\x10\x01\x12\x1a\n" +
 	"\x16DATA_PLANE_STATE_STALE\x10\x02\x12\x1b\n" +
 	"\x17DATA_PLANE_STATE_NACKED\x10\x03\x12\x1c\n" +
-	"\x18DATA_PLANE_STATE_OFFLINE\x10\x042\xfa\x01\n" +
+	"\x18DATA_PLANE_STATE_OFFLINE\x10\x04*\x81\x01\n" +
+	"\rOfflineReason\x12\x1e\n" +
+	"\x1aOFFLINE_REASON_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13OFFLINE_REASON_LOST\x10\x01\x12\x1a\n" +
+	"\x16OFFLINE_REASON_STOPPED\x10\x02\x12\x1b\n" +
+	"\x17OFFLINE_REASON_REJECTED\x10\x03*\x82\x01\n" +
+	"\n" +
+	"DownReason\x12\x1b\n" +
+	"\x17DOWN_REASON_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18DOWN_REASON_ACTIVE_CHECK\x10\x01\x12\x1d\n" +
+	"\x19DOWN_REASON_PASSIVE_CHECK\x10\x02\x12\x1a\n" +
+	"\x16DOWN_REASON_NO_ADDRESS\x10\x032\xc5\x03\n" +
 	"\fFleetService\x12U\n" +
 	"\x0eListDataPlanes\x12 .muster.v1.ListDataPlanesRequest\x1a!.muster.v1.ListDataPlanesResponse\x129\n" +
 	"\x04Wait\x12\x16.muster.v1.WaitRequest\x1a\x17.muster.v1.WaitResponse0\x01\x12X\n" +
-	"\x0fForgetDataPlane\x12!.muster.v1.ForgetDataPlaneRequest\x1a\".muster.v1.ForgetDataPlaneResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x0fForgetDataPlane\x12!.muster.v1.ForgetDataPlaneRequest\x1a\".muster.v1.ForgetDataPlaneResponse\x12a\n" +
+	"\x12ListGroupSummaries\x12$.muster.v1.ListGroupSummariesRequest\x1a%.muster.v1.ListGroupSummariesResponse\x12f\n" +
+	"\x13WatchGroupSummaries\x12%.muster.v1.WatchGroupSummariesRequest\x1a&.muster.v1.WatchGroupSummariesResponse0\x01B5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_fleet_proto_rawDescOnce sync.Once
@@ -1566,65 +3201,126 @@ func file_muster_v1_fleet_proto_rawDescGZIP() []byte {
 	return file_muster_v1_fleet_proto_rawDescData
 }
 
-var file_muster_v1_fleet_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_muster_v1_fleet_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_muster_v1_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_muster_v1_fleet_proto_goTypes = []any{
-	(DataPlaneState)(0),             // 0: muster.v1.DataPlaneState
-	(*DataPlane)(nil),               // 1: muster.v1.DataPlane
-	(*RelayHop)(nil),                // 2: muster.v1.RelayHop
-	(*TypeStatus)(nil),              // 3: muster.v1.TypeStatus
-	(*Refusal)(nil),                 // 4: muster.v1.Refusal
-	(*ListDataPlanesRequest)(nil),   // 5: muster.v1.ListDataPlanesRequest
-	(*ListDataPlanesResponse)(nil),  // 6: muster.v1.ListDataPlanesResponse
-	(*TurnedAway)(nil),              // 7: muster.v1.TurnedAway
-	(*ForgetDataPlaneRequest)(nil),  // 8: muster.v1.ForgetDataPlaneRequest
-	(*ForgetDataPlaneResponse)(nil), // 9: muster.v1.ForgetDataPlaneResponse
-	(*Relay)(nil),                   // 10: muster.v1.Relay
-	(*WaitRequest)(nil),             // 11: muster.v1.WaitRequest
-	(*WaitResponse)(nil),            // 12: muster.v1.WaitResponse
-	(*Manifest)(nil),                // 13: muster.v1.Manifest
-	(*TypeDigest)(nil),              // 14: muster.v1.TypeDigest
-	(*durationpb.Duration)(nil),     // 15: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 16: google.protobuf.Timestamp
-	(*ResourceKey)(nil),             // 17: muster.v1.ResourceKey
-	(*CompileReport)(nil),           // 18: muster.v1.CompileReport
+	(DataPlaneState)(0),                 // 0: muster.v1.DataPlaneState
+	(OfflineReason)(0),                  // 1: muster.v1.OfflineReason
+	(DownReason)(0),                     // 2: muster.v1.DownReason
+	(*ClientCertificate)(nil),           // 3: muster.v1.ClientCertificate
+	(*DataPlane)(nil),                   // 4: muster.v1.DataPlane
+	(*UpstreamHealth)(nil),              // 5: muster.v1.UpstreamHealth
+	(*DownNode)(nil),                    // 6: muster.v1.DownNode
+	(*FailingDependency)(nil),           // 7: muster.v1.FailingDependency
+	(*RelayHop)(nil),                    // 8: muster.v1.RelayHop
+	(*TypeStatus)(nil),                  // 9: muster.v1.TypeStatus
+	(*Refusal)(nil),                     // 10: muster.v1.Refusal
+	(*ListDataPlanesRequest)(nil),       // 11: muster.v1.ListDataPlanesRequest
+	(*ListDataPlanesResponse)(nil),      // 12: muster.v1.ListDataPlanesResponse
+	(*DataPlaneFacets)(nil),             // 13: muster.v1.DataPlaneFacets
+	(*DataPlaneCounts)(nil),             // 14: muster.v1.DataPlaneCounts
+	(*RefusalCount)(nil),                // 15: muster.v1.RefusalCount
+	(*DataPlaneBlock)(nil),              // 16: muster.v1.DataPlaneBlock
+	(*GroupSummary)(nil),                // 17: muster.v1.GroupSummary
+	(*ListGroupSummariesRequest)(nil),   // 18: muster.v1.ListGroupSummariesRequest
+	(*ListGroupSummariesResponse)(nil),  // 19: muster.v1.ListGroupSummariesResponse
+	(*WatchGroupSummariesRequest)(nil),  // 20: muster.v1.WatchGroupSummariesRequest
+	(*WatchGroupSummariesResponse)(nil), // 21: muster.v1.WatchGroupSummariesResponse
+	(*Shortfall)(nil),                   // 22: muster.v1.Shortfall
+	(*TurnedAway)(nil),                  // 23: muster.v1.TurnedAway
+	(*ForgetDataPlaneRequest)(nil),      // 24: muster.v1.ForgetDataPlaneRequest
+	(*ForgetDataPlaneResponse)(nil),     // 25: muster.v1.ForgetDataPlaneResponse
+	(*Relay)(nil),                       // 26: muster.v1.Relay
+	(*WaitRequest)(nil),                 // 27: muster.v1.WaitRequest
+	(*WaitResponse)(nil),                // 28: muster.v1.WaitResponse
+	(*Manifest)(nil),                    // 29: muster.v1.Manifest
+	(*TypeDigest)(nil),                  // 30: muster.v1.TypeDigest
+	nil,                                 // 31: muster.v1.DataPlane.LabelsEntry
+	nil,                                 // 32: muster.v1.DataPlaneFacets.RelaysEntry
+	nil,                                 // 33: muster.v1.DataPlaneFacets.VersionsEntry
+	(*timestamppb.Timestamp)(nil),       // 34: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 35: google.protobuf.Duration
+	(*ResourceKey)(nil),                 // 36: muster.v1.ResourceKey
+	(*CompileReport)(nil),               // 37: muster.v1.CompileReport
+	(*Group)(nil),                       // 38: muster.v1.Group
+	(*Revision)(nil),                    // 39: muster.v1.Revision
+	(*Rollout)(nil),                     // 40: muster.v1.Rollout
 }
 var file_muster_v1_fleet_proto_depIdxs = []int32{
-	0,  // 0: muster.v1.DataPlane.state:type_name -> muster.v1.DataPlaneState
-	15, // 1: muster.v1.DataPlane.lag:type_name -> google.protobuf.Duration
-	16, // 2: muster.v1.DataPlane.connected_at:type_name -> google.protobuf.Timestamp
-	16, // 3: muster.v1.DataPlane.last_seen:type_name -> google.protobuf.Timestamp
-	3,  // 4: muster.v1.DataPlane.types:type_name -> muster.v1.TypeStatus
-	4,  // 5: muster.v1.DataPlane.refusals:type_name -> muster.v1.Refusal
-	2,  // 6: muster.v1.DataPlane.hops:type_name -> muster.v1.RelayHop
-	16, // 7: muster.v1.DataPlane.group_created_at:type_name -> google.protobuf.Timestamp
-	15, // 8: muster.v1.RelayHop.lag:type_name -> google.protobuf.Duration
-	0,  // 9: muster.v1.TypeStatus.state:type_name -> muster.v1.DataPlaneState
-	17, // 10: muster.v1.Refusal.objects:type_name -> muster.v1.ResourceKey
-	16, // 11: muster.v1.Refusal.at:type_name -> google.protobuf.Timestamp
-	1,  // 12: muster.v1.ListDataPlanesResponse.data_planes:type_name -> muster.v1.DataPlane
-	10, // 13: muster.v1.ListDataPlanesResponse.relays:type_name -> muster.v1.Relay
-	7,  // 14: muster.v1.ListDataPlanesResponse.turned_away:type_name -> muster.v1.TurnedAway
-	18, // 15: muster.v1.ListDataPlanesResponse.compile_reports:type_name -> muster.v1.CompileReport
-	16, // 16: muster.v1.TurnedAway.first_at:type_name -> google.protobuf.Timestamp
-	16, // 17: muster.v1.TurnedAway.last_at:type_name -> google.protobuf.Timestamp
-	16, // 18: muster.v1.Relay.connected_at:type_name -> google.protobuf.Timestamp
-	16, // 19: muster.v1.Relay.last_seen:type_name -> google.protobuf.Timestamp
-	15, // 20: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
-	15, // 21: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
-	1,  // 22: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
-	14, // 23: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
-	5,  // 24: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
-	11, // 25: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
-	8,  // 26: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
-	6,  // 27: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
-	12, // 28: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
-	9,  // 29: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
-	27, // [27:30] is the sub-list for method output_type
-	24, // [24:27] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	34, // 0: muster.v1.ClientCertificate.not_before:type_name -> google.protobuf.Timestamp
+	34, // 1: muster.v1.ClientCertificate.not_after:type_name -> google.protobuf.Timestamp
+	34, // 2: muster.v1.ClientCertificate.presented_at:type_name -> google.protobuf.Timestamp
+	0,  // 3: muster.v1.DataPlane.state:type_name -> muster.v1.DataPlaneState
+	35, // 4: muster.v1.DataPlane.lag:type_name -> google.protobuf.Duration
+	34, // 5: muster.v1.DataPlane.connected_at:type_name -> google.protobuf.Timestamp
+	34, // 6: muster.v1.DataPlane.last_seen:type_name -> google.protobuf.Timestamp
+	34, // 7: muster.v1.DataPlane.acked_at:type_name -> google.protobuf.Timestamp
+	9,  // 8: muster.v1.DataPlane.types:type_name -> muster.v1.TypeStatus
+	10, // 9: muster.v1.DataPlane.refusals:type_name -> muster.v1.Refusal
+	8,  // 10: muster.v1.DataPlane.hops:type_name -> muster.v1.RelayHop
+	34, // 11: muster.v1.DataPlane.group_created_at:type_name -> google.protobuf.Timestamp
+	1,  // 12: muster.v1.DataPlane.offline_reason:type_name -> muster.v1.OfflineReason
+	3,  // 13: muster.v1.DataPlane.certificate:type_name -> muster.v1.ClientCertificate
+	7,  // 14: muster.v1.DataPlane.failing_dependencies:type_name -> muster.v1.FailingDependency
+	5,  // 15: muster.v1.DataPlane.upstream_health:type_name -> muster.v1.UpstreamHealth
+	31, // 16: muster.v1.DataPlane.labels:type_name -> muster.v1.DataPlane.LabelsEntry
+	6,  // 17: muster.v1.UpstreamHealth.down:type_name -> muster.v1.DownNode
+	2,  // 18: muster.v1.DownNode.reason:type_name -> muster.v1.DownReason
+	34, // 19: muster.v1.DownNode.since:type_name -> google.protobuf.Timestamp
+	34, // 20: muster.v1.FailingDependency.since:type_name -> google.protobuf.Timestamp
+	35, // 21: muster.v1.RelayHop.lag:type_name -> google.protobuf.Duration
+	0,  // 22: muster.v1.TypeStatus.state:type_name -> muster.v1.DataPlaneState
+	36, // 23: muster.v1.Refusal.objects:type_name -> muster.v1.ResourceKey
+	34, // 24: muster.v1.Refusal.at:type_name -> google.protobuf.Timestamp
+	0,  // 25: muster.v1.ListDataPlanesRequest.states:type_name -> muster.v1.DataPlaneState
+	4,  // 26: muster.v1.ListDataPlanesResponse.data_planes:type_name -> muster.v1.DataPlane
+	26, // 27: muster.v1.ListDataPlanesResponse.relays:type_name -> muster.v1.Relay
+	23, // 28: muster.v1.ListDataPlanesResponse.turned_away:type_name -> muster.v1.TurnedAway
+	37, // 29: muster.v1.ListDataPlanesResponse.compile_reports:type_name -> muster.v1.CompileReport
+	22, // 30: muster.v1.ListDataPlanesResponse.shortfalls:type_name -> muster.v1.Shortfall
+	7,  // 31: muster.v1.ListDataPlanesResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	13, // 32: muster.v1.ListDataPlanesResponse.facets:type_name -> muster.v1.DataPlaneFacets
+	16, // 33: muster.v1.ListDataPlanesResponse.blocks:type_name -> muster.v1.DataPlaneBlock
+	14, // 34: muster.v1.DataPlaneFacets.states:type_name -> muster.v1.DataPlaneCounts
+	32, // 35: muster.v1.DataPlaneFacets.relays:type_name -> muster.v1.DataPlaneFacets.RelaysEntry
+	33, // 36: muster.v1.DataPlaneFacets.versions:type_name -> muster.v1.DataPlaneFacets.VersionsEntry
+	15, // 37: muster.v1.DataPlaneFacets.refusals:type_name -> muster.v1.RefusalCount
+	10, // 38: muster.v1.RefusalCount.refusal:type_name -> muster.v1.Refusal
+	38, // 39: muster.v1.GroupSummary.group:type_name -> muster.v1.Group
+	14, // 40: muster.v1.GroupSummary.data_planes:type_name -> muster.v1.DataPlaneCounts
+	15, // 41: muster.v1.GroupSummary.refusals:type_name -> muster.v1.RefusalCount
+	39, // 42: muster.v1.GroupSummary.last_change:type_name -> muster.v1.Revision
+	40, // 43: muster.v1.GroupSummary.rollout:type_name -> muster.v1.Rollout
+	17, // 44: muster.v1.ListGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
+	17, // 45: muster.v1.WatchGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
+	34, // 46: muster.v1.WatchGroupSummariesResponse.at:type_name -> google.protobuf.Timestamp
+	34, // 47: muster.v1.TurnedAway.first_at:type_name -> google.protobuf.Timestamp
+	34, // 48: muster.v1.TurnedAway.last_at:type_name -> google.protobuf.Timestamp
+	3,  // 49: muster.v1.TurnedAway.certificate:type_name -> muster.v1.ClientCertificate
+	34, // 50: muster.v1.Relay.connected_at:type_name -> google.protobuf.Timestamp
+	34, // 51: muster.v1.Relay.last_seen:type_name -> google.protobuf.Timestamp
+	35, // 52: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
+	1,  // 53: muster.v1.Relay.offline_reason:type_name -> muster.v1.OfflineReason
+	3,  // 54: muster.v1.Relay.certificate:type_name -> muster.v1.ClientCertificate
+	35, // 55: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	4,  // 56: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
+	30, // 57: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
+	34, // 58: muster.v1.Manifest.group_created_at:type_name -> google.protobuf.Timestamp
+	11, // 59: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
+	27, // 60: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
+	24, // 61: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
+	18, // 62: muster.v1.FleetService.ListGroupSummaries:input_type -> muster.v1.ListGroupSummariesRequest
+	20, // 63: muster.v1.FleetService.WatchGroupSummaries:input_type -> muster.v1.WatchGroupSummariesRequest
+	12, // 64: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
+	28, // 65: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
+	25, // 66: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
+	19, // 67: muster.v1.FleetService.ListGroupSummaries:output_type -> muster.v1.ListGroupSummariesResponse
+	21, // 68: muster.v1.FleetService.WatchGroupSummaries:output_type -> muster.v1.WatchGroupSummariesResponse
+	64, // [64:69] is the sub-list for method output_type
+	59, // [59:64] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_fleet_proto_init() }
@@ -1633,15 +3329,18 @@ func file_muster_v1_fleet_proto_init() {
 		return
 	}
 	file_muster_v1_compile_proto_init()
+	file_muster_v1_group_proto_init()
 	file_muster_v1_resources_proto_init()
-	file_muster_v1_fleet_proto_msgTypes[10].OneofWrappers = []any{}
+	file_muster_v1_rollout_proto_init()
+	file_muster_v1_fleet_proto_msgTypes[8].OneofWrappers = []any{}
+	file_muster_v1_fleet_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_fleet_proto_rawDesc), len(file_muster_v1_fleet_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   14,
+			NumEnums:      3,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

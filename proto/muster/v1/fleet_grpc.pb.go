@@ -19,9 +19,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	FleetService_ListDataPlanes_FullMethodName  = "/muster.v1.FleetService/ListDataPlanes"
-	FleetService_Wait_FullMethodName            = "/muster.v1.FleetService/Wait"
-	FleetService_ForgetDataPlane_FullMethodName = "/muster.v1.FleetService/ForgetDataPlane"
+	FleetService_ListDataPlanes_FullMethodName      = "/muster.v1.FleetService/ListDataPlanes"
+	FleetService_Wait_FullMethodName                = "/muster.v1.FleetService/Wait"
+	FleetService_ForgetDataPlane_FullMethodName     = "/muster.v1.FleetService/ForgetDataPlane"
+	FleetService_ListGroupSummaries_FullMethodName  = "/muster.v1.FleetService/ListGroupSummaries"
+	FleetService_WatchGroupSummaries_FullMethodName = "/muster.v1.FleetService/WatchGroupSummaries"
 )
 
 // FleetServiceClient is the client API for FleetService service.
@@ -38,6 +40,12 @@ type FleetServiceClient interface {
 	// ForgetDataPlane removes a data plane that is not connected from the list. It is listed again
 	// when it connects.
 	ForgetDataPlane(ctx context.Context, in *ForgetDataPlaneRequest, opts ...grpc.CallOption) (*ForgetDataPlaneResponse, error)
+	// ListGroupSummaries returns the status of each group that the caller may see. It needs no leader.
+	ListGroupSummaries(ctx context.Context, in *ListGroupSummariesRequest, opts ...grpc.CallOption) (*ListGroupSummariesResponse, error)
+	// WatchGroupSummaries sends all summaries, then those that changed, at most once a second. Without changes it
+	// sends a message every 15 seconds. It ends with Unavailable when the server stops or falls behind its
+	// cluster, and with Unauthenticated when the caller's key or roles are no longer the same.
+	WatchGroupSummaries(ctx context.Context, in *WatchGroupSummariesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchGroupSummariesResponse], error)
 }
 
 type fleetServiceClient struct {
@@ -87,6 +95,35 @@ func (c *fleetServiceClient) ForgetDataPlane(ctx context.Context, in *ForgetData
 	return out, nil
 }
 
+func (c *fleetServiceClient) ListGroupSummaries(ctx context.Context, in *ListGroupSummariesRequest, opts ...grpc.CallOption) (*ListGroupSummariesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListGroupSummariesResponse)
+	err := c.cc.Invoke(ctx, FleetService_ListGroupSummaries_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *fleetServiceClient) WatchGroupSummaries(ctx context.Context, in *WatchGroupSummariesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchGroupSummariesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &FleetService_ServiceDesc.Streams[1], FleetService_WatchGroupSummaries_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchGroupSummariesRequest, WatchGroupSummariesResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type FleetService_WatchGroupSummariesClient = grpc.ServerStreamingClient[WatchGroupSummariesResponse]
+
 // FleetServiceServer is the server API for FleetService service.
 // All implementations must embed UnimplementedFleetServiceServer
 // for forward compatibility.
@@ -101,6 +138,12 @@ type FleetServiceServer interface {
 	// ForgetDataPlane removes a data plane that is not connected from the list. It is listed again
 	// when it connects.
 	ForgetDataPlane(context.Context, *ForgetDataPlaneRequest) (*ForgetDataPlaneResponse, error)
+	// ListGroupSummaries returns the status of each group that the caller may see. It needs no leader.
+	ListGroupSummaries(context.Context, *ListGroupSummariesRequest) (*ListGroupSummariesResponse, error)
+	// WatchGroupSummaries sends all summaries, then those that changed, at most once a second. Without changes it
+	// sends a message every 15 seconds. It ends with Unavailable when the server stops or falls behind its
+	// cluster, and with Unauthenticated when the caller's key or roles are no longer the same.
+	WatchGroupSummaries(*WatchGroupSummariesRequest, grpc.ServerStreamingServer[WatchGroupSummariesResponse]) error
 	mustEmbedUnimplementedFleetServiceServer()
 }
 
@@ -119,6 +162,12 @@ func (UnimplementedFleetServiceServer) Wait(*WaitRequest, grpc.ServerStreamingSe
 }
 func (UnimplementedFleetServiceServer) ForgetDataPlane(context.Context, *ForgetDataPlaneRequest) (*ForgetDataPlaneResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ForgetDataPlane not implemented")
+}
+func (UnimplementedFleetServiceServer) ListGroupSummaries(context.Context, *ListGroupSummariesRequest) (*ListGroupSummariesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListGroupSummaries not implemented")
+}
+func (UnimplementedFleetServiceServer) WatchGroupSummaries(*WatchGroupSummariesRequest, grpc.ServerStreamingServer[WatchGroupSummariesResponse]) error {
+	return status.Error(codes.Unimplemented, "method WatchGroupSummaries not implemented")
 }
 func (UnimplementedFleetServiceServer) mustEmbedUnimplementedFleetServiceServer() {}
 func (UnimplementedFleetServiceServer) testEmbeddedByValue()                      {}
@@ -188,6 +237,35 @@ func _FleetService_ForgetDataPlane_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _FleetService_ListGroupSummaries_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListGroupSummariesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FleetServiceServer).ListGroupSummaries(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: FleetService_ListGroupSummaries_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FleetServiceServer).ListGroupSummaries(ctx, req.(*ListGroupSummariesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _FleetService_WatchGroupSummaries_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchGroupSummariesRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(FleetServiceServer).WatchGroupSummaries(m, &grpc.GenericServerStream[WatchGroupSummariesRequest, WatchGroupSummariesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type FleetService_WatchGroupSummariesServer = grpc.ServerStreamingServer[WatchGroupSummariesResponse]
+
 // FleetService_ServiceDesc is the grpc.ServiceDesc for FleetService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -203,11 +281,20 @@ var FleetService_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "ForgetDataPlane",
 			Handler:    _FleetService_ForgetDataPlane_Handler,
 		},
+		{
+			MethodName: "ListGroupSummaries",
+			Handler:    _FleetService_ListGroupSummaries_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "Wait",
 			Handler:       _FleetService_Wait_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "WatchGroupSummaries",
+			Handler:       _FleetService_WatchGroupSummaries_Handler,
 			ServerStreams: true,
 		},
 	},

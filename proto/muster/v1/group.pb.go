@@ -153,7 +153,20 @@ type Group struct {
 	// Default: the lowest level of the existing groups, else the newest that all servers have
 	// Values: 2 to 3
 	// Example: 3
-	Level         uint32 `protobuf:"varint,32,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,32,opt,name=level,proto3" json:"level,omitempty"`
+	// How many data planes must be connected for `--wait`, `muster wait` and `muster dp status --exit-code`
+	// to succeed. Only an update that names this field changes it. It needs servers of level 3.
+	//
+	// Example: 3
+	MinDataPlanes uint32 `protobuf:"varint,40,opt,name=min_data_planes,json=minDataPlanes,proto3" json:"min_data_planes,omitempty"`
+	// The plan of the [rollouts](rollouts.md) that stage changes by default. Only an update that names this
+	// field changes it. It needs servers of level 3.
+	//
+	// Example: 5%:2m,100%
+	Rollout string `protobuf:"bytes,41,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// Set by the server: the group has shrunk from more than about 60 API keys, and its data planes keep the
+	// configuration for many keys. Only at level 3.
+	KeyShards     *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -314,7 +327,28 @@ func (x *Group) GetLevel() uint32 {
 	return 0
 }
 
-// Quota limits the server resources that one group can use. 0 is no limit.
+func (x *Group) GetMinDataPlanes() uint32 {
+	if x != nil {
+		return x.MinDataPlanes
+	}
+	return 0
+}
+
+func (x *Group) GetRollout() string {
+	if x != nil {
+		return x.Rollout
+	}
+	return ""
+}
+
+func (x *Group) GetKeyShards() bool {
+	if x != nil && x.KeyShards != nil {
+		return *x.KeyShards
+	}
+	return false
+}
+
+// Quota limits what one group can use. 0 is no limit, except in `compiled_bytes`.
 type Quota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Maximum number of objects in the group.
@@ -329,6 +363,15 @@ type Quota struct {
 	//
 	// Example: 60
 	ChangesPerMinute *uint32 `protobuf:"varint,3,opt,name=changes_per_minute,json=changesPerMinute,proto3,oneof" json:"changes_per_minute,omitempty"`
+	// Maximum [compiled size](capacity.md#compiled-size) of the group in bytes. 0 selects the default.
+	// Needs servers of feature level 3.
+	//
+	// Example: 1073741824
+	CompiledBytes *uint64 `protobuf:"varint,4,opt,name=compiled_bytes,json=compiledBytes,proto3,oneof" json:"compiled_bytes,omitempty"`
+	// Rejects transactions that create or change `xds_resources`. Needs servers of feature level 3.
+	//
+	// Example: true
+	DenyXdsResources *bool `protobuf:"varint,5,opt,name=deny_xds_resources,json=denyXdsResources,proto3,oneof" json:"deny_xds_resources,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -382,6 +425,20 @@ func (x *Quota) GetChangesPerMinute() uint32 {
 		return *x.ChangesPerMinute
 	}
 	return 0
+}
+
+func (x *Quota) GetCompiledBytes() uint64 {
+	if x != nil && x.CompiledBytes != nil {
+		return *x.CompiledBytes
+	}
+	return 0
+}
+
+func (x *Quota) GetDenyXdsResources() bool {
+	if x != nil && x.DenyXdsResources != nil {
+		return *x.DenyXdsResources
+	}
+	return false
 }
 
 // Change is one step of a transaction.
@@ -554,7 +611,11 @@ type Revision struct {
 	// Set when the revision is a rollback: the revision whose content it restored.
 	RollbackTo uint64 `protobuf:"varint,7,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
 	// Set when the revision changed the group's feature level: the new level.
-	Level         uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
+	// Set when the revision is part of a series, such as a sync by adc: the revision before the series.
+	SeriesBase uint64 `protobuf:"varint,30,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
+	// Set when the revision started, changed or ended a rollout.
+	Rollout       *RolloutEvent `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -643,6 +704,20 @@ func (x *Revision) GetLevel() uint32 {
 		return x.Level
 	}
 	return 0
+}
+
+func (x *Revision) GetSeriesBase() uint64 {
+	if x != nil {
+		return x.SeriesBase
+	}
+	return 0
+}
+
+func (x *Revision) GetRollout() *RolloutEvent {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
 }
 
 // StoredResource is a resource with its place in history.
@@ -741,7 +816,7 @@ var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\"\xf5\x05\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xea\x06\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -766,20 +841,29 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x05quota\x18\x14 \x01(\v2\x10.muster.v1.QuotaR\x05quota\x12\"\n" +
 	"\n" +
 	"managed_by\x18\x1f \x01(\tH\x01R\tmanagedBy\x88\x01\x01\x12\x14\n" +
-	"\x05level\x18  \x01(\rR\x05level\x1a9\n" +
+	"\x05level\x18  \x01(\rR\x05level\x12&\n" +
+	"\x0fmin_data_planes\x18( \x01(\rR\rminDataPlanes\x12\x18\n" +
+	"\arollout\x18) \x01(\tR\arollout\x12\"\n" +
+	"\n" +
+	"key_shards\x18* \x01(\bH\x02R\tkeyShards\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
 	"\f_data_planesB\r\n" +
-	"\v_managed_by\"\xa1\x01\n" +
+	"\v_managed_byB\r\n" +
+	"\v_key_shards\"\xaa\x02\n" +
 	"\x05Quota\x12\x1d\n" +
 	"\aobjects\x18\x01 \x01(\x04H\x00R\aobjects\x88\x01\x01\x12\x19\n" +
 	"\x05bytes\x18\x02 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x121\n" +
-	"\x12changes_per_minute\x18\x03 \x01(\rH\x02R\x10changesPerMinute\x88\x01\x01B\n" +
+	"\x12changes_per_minute\x18\x03 \x01(\rH\x02R\x10changesPerMinute\x88\x01\x01\x12*\n" +
+	"\x0ecompiled_bytes\x18\x04 \x01(\x04H\x03R\rcompiledBytes\x88\x01\x01\x121\n" +
+	"\x12deny_xds_resources\x18\x05 \x01(\bH\x04R\x10denyXdsResources\x88\x01\x01B\n" +
 	"\n" +
 	"\b_objectsB\b\n" +
 	"\x06_bytesB\x15\n" +
-	"\x13_changes_per_minute\"m\n" +
+	"\x13_changes_per_minuteB\x11\n" +
+	"\x0f_compiled_bytesB\x15\n" +
+	"\x13_deny_xds_resources\"m\n" +
 	"\x06Change\x12'\n" +
 	"\x03put\x18\x01 \x01(\v2\x13.muster.v1.ResourceH\x00R\x03put\x120\n" +
 	"\x06delete\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyH\x00R\x06deleteB\b\n" +
@@ -788,7 +872,7 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12/\n" +
 	"\x06result\x18\x02 \x01(\x0e2\x17.muster.v1.ChangeResultR\x06result\x12+\n" +
 	"\x06before\x18\x03 \x01(\v2\x13.muster.v1.ResourceR\x06before\x12)\n" +
-	"\x05after\x18\x04 \x01(\v2\x13.muster.v1.ResourceR\x05after\"\x99\x02\n" +
+	"\x05after\x18\x04 \x01(\v2\x13.muster.v1.ResourceR\x05after\"\xed\x02\n" +
 	"\bRevision\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -798,7 +882,10 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\achanges\x18\x06 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12\x1f\n" +
 	"\vrollback_to\x18\a \x01(\x04R\n" +
 	"rollbackTo\x12\x14\n" +
-	"\x05level\x18\b \x01(\rR\x05level\"\x84\x02\n" +
+	"\x05level\x18\b \x01(\rR\x05level\x12\x1f\n" +
+	"\vseries_base\x18\x1e \x01(\x04R\n" +
+	"seriesBase\x121\n" +
+	"\arollout\x18( \x01(\v2\x17.muster.v1.RolloutEventR\arollout\"\x84\x02\n" +
 	"\x0eStoredResource\x12/\n" +
 	"\bresource\x18\x01 \x01(\v2\x13.muster.v1.ResourceR\bresource\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -841,6 +928,7 @@ var file_muster_v1_group_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
 	(*Resource)(nil),              // 9: muster.v1.Resource
 	(*ResourceKey)(nil),           // 10: muster.v1.ResourceKey
+	(*RolloutEvent)(nil),          // 11: muster.v1.RolloutEvent
 }
 var file_muster_v1_group_proto_depIdxs = []int32{
 	7,  // 0: muster.v1.Group.labels:type_name -> muster.v1.Group.LabelsEntry
@@ -856,12 +944,13 @@ var file_muster_v1_group_proto_depIdxs = []int32{
 	9,  // 10: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
 	8,  // 11: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
 	4,  // 12: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
-	9,  // 13: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	11, // 13: muster.v1.Revision.rollout:type_name -> muster.v1.RolloutEvent
+	9,  // 14: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_group_proto_init() }
@@ -870,6 +959,7 @@ func file_muster_v1_group_proto_init() {
 		return
 	}
 	file_muster_v1_resources_proto_init()
+	file_muster_v1_rollout_proto_init()
 	file_muster_v1_group_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_v1_group_proto_msgTypes[1].OneofWrappers = []any{}
 	file_muster_v1_group_proto_msgTypes[2].OneofWrappers = []any{

@@ -254,7 +254,9 @@ type JoinResponse struct {
 	// The certificate and the authority's, PEM.
 	Certificate []byte `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// What the certificates of others must chain to, PEM.
-	Authorities   []byte `protobuf:"bytes,2,opt,name=authorities,proto3" json:"authorities,omitempty"`
+	Authorities []byte `protobuf:"bytes,2,opt,name=authorities,proto3" json:"authorities,omitempty"`
+	// Absent from servers of level 2.
+	Cluster       *ClusterInfo `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -303,6 +305,222 @@ func (x *JoinResponse) GetAuthorities() []byte {
 	return nil
 }
 
+func (x *JoinResponse) GetCluster() *ClusterInfo {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+type WatchClusterRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchClusterRequest) Reset() {
+	*x = WatchClusterRequest{}
+	mi := &file_muster_v1_join_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchClusterRequest) ProtoMessage() {}
+
+func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
+func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{3}
+}
+
+type WatchClusterResponse struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cluster *ClusterInfo           `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The period over which holders spread their renewals when the CAs have changed. It grows with
+	// the number of holders.
+	RenewWithin   *durationpb.Duration `protobuf:"bytes,2,opt,name=renew_within,json=renewWithin,proto3" json:"renew_within,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchClusterResponse) Reset() {
+	*x = WatchClusterResponse{}
+	mi := &file_muster_v1_join_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchClusterResponse) ProtoMessage() {}
+
+func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchClusterResponse.ProtoReflect.Descriptor instead.
+func (*WatchClusterResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WatchClusterResponse) GetCluster() *ClusterInfo {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+func (x *WatchClusterResponse) GetRenewWithin() *durationpb.Duration {
+	if x != nil {
+		return x.RenewWithin
+	}
+	return nil
+}
+
+// ClusterInfo is what the holder of a certificate needs to stay connected.
+type ClusterInfo struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The members of the cluster. A holder uses them only if a server, not a relay, sent them.
+	Servers []*ClusterServer `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
+	// The trusted CAs, PEM; absent in a JoinResponse, which has them itself.
+	Authorities []byte `protobuf:"bytes,2,opt,name=authorities,proto3" json:"authorities,omitempty"`
+	// Grows with each change of the trusted or signing CAs, so that a holder can ignore a stale sender.
+	// A holder renews a certificate that was issued under a lower version.
+	AuthoritiesVersion uint64 `protobuf:"varint,3,opt,name=authorities_version,json=authoritiesVersion,proto3" json:"authorities_version,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *ClusterInfo) Reset() {
+	*x = ClusterInfo{}
+	mi := &file_muster_v1_join_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterInfo) ProtoMessage() {}
+
+func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
+func (*ClusterInfo) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ClusterInfo) GetServers() []*ClusterServer {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
+}
+
+func (x *ClusterInfo) GetAuthorities() []byte {
+	if x != nil {
+		return x.Authorities
+	}
+	return nil
+}
+
+func (x *ClusterInfo) GetAuthoritiesVersion() uint64 {
+	if x != nil {
+		return x.AuthoritiesVersion
+	}
+	return 0
+}
+
+// ClusterServer is a member of the cluster.
+type ClusterServer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// host:port of its xDS port; empty if the sender does not know it.
+	XdsAddress    string `protobuf:"bytes,2,opt,name=xds_address,json=xdsAddress,proto3" json:"xds_address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterServer) Reset() {
+	*x = ClusterServer{}
+	mi := &file_muster_v1_join_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterServer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterServer) ProtoMessage() {}
+
+func (x *ClusterServer) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterServer.ProtoReflect.Descriptor instead.
+func (*ClusterServer) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ClusterServer) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ClusterServer) GetXdsAddress() string {
+	if x != nil {
+		return x.XdsAddress
+	}
+	return ""
+}
+
 // JoinToken is a token as the cluster keeps it.
 type JoinToken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -313,16 +531,20 @@ type JoinToken struct {
 	Group     string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// How often it still works; absent: until it expires.
-	Uses          *uint32                `protobuf:"varint,5,opt,name=uses,proto3,oneof" json:"uses,omitempty"`
-	CreatedBy     string                 `protobuf:"bytes,6,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
-	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	Uses      *uint32                `protobuf:"varint,5,opt,name=uses,proto3,oneof" json:"uses,omitempty"`
+	CreatedBy string                 `protobuf:"bytes,6,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	// SHA-256 of the CA certificate that the token pins. Empty until the CA first changes.
+	Authority []byte `protobuf:"bytes,8,opt,name=authority,proto3" json:"authority,omitempty"`
+	// As ApiKey.imported.
+	Imported      bool `protobuf:"varint,9,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_muster_v1_join_proto_msgTypes[3]
+	mi := &file_muster_v1_join_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -334,7 +556,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[3]
+	mi := &file_muster_v1_join_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -347,7 +569,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{3}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *JoinToken) GetSha256() []byte {
@@ -399,20 +621,51 @@ func (x *JoinToken) GetCreatedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *JoinToken) GetAuthority() []byte {
+	if x != nil {
+		return x.Authority
+	}
+	return nil
+}
+
+func (x *JoinToken) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
 // ClusterAuthority is the cluster's own certificate authority.
 type ClusterAuthority struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// DER.
 	Certificate []byte `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// PKCS #8, DER.
-	Key           []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Key []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// The time of the last change in Unix nanoseconds, which only grows; 0 before the first. The fields
+	// from here on need level 3.
+	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// In a command: the version that it replaces.
+	Replaces uint64 `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	// The old CAs that are still trusted, DER.
+	Old [][]byte `protobuf:"bytes,5,rep,name=old,proto3" json:"old,omitempty"`
+	// Certificates that are presented until the old CAs are retired, DER: cross-certificates, through
+	// which a peer that trusts only an old CA verifies this one, and what old join tokens pin.
+	Chain [][]byte `protobuf:"bytes,6,rep,name=chain,proto3" json:"chain,omitempty"`
+	// A CA that is trusted and will sign once everything trusts it, because this one cannot cross-sign.
+	Pending *ClusterAuthority `protobuf:"bytes,7,opt,name=pending,proto3" json:"pending,omitempty"`
+	// A cross-certificate for this CA and the root that issued it, DER. Join tokens that are created
+	// while a CA is pending pin that root, which certifies both CAs and is trusted by nothing else.
+	Bridge [][]byte `protobuf:"bytes,8,rep,name=bridge,proto3" json:"bridge,omitempty"`
+	// SHA-256 of the certificates of retired CAs.
+	Retired       [][]byte `protobuf:"bytes,9,rep,name=retired,proto3" json:"retired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterAuthority) Reset() {
 	*x = ClusterAuthority{}
-	mi := &file_muster_v1_join_proto_msgTypes[4]
+	mi := &file_muster_v1_join_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -424,7 +677,7 @@ func (x *ClusterAuthority) String() string {
 func (*ClusterAuthority) ProtoMessage() {}
 
 func (x *ClusterAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[4]
+	mi := &file_muster_v1_join_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -437,7 +690,7 @@ func (x *ClusterAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterAuthority.ProtoReflect.Descriptor instead.
 func (*ClusterAuthority) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{4}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClusterAuthority) GetCertificate() []byte {
@@ -450,6 +703,55 @@ func (x *ClusterAuthority) GetCertificate() []byte {
 func (x *ClusterAuthority) GetKey() []byte {
 	if x != nil {
 		return x.Key
+	}
+	return nil
+}
+
+func (x *ClusterAuthority) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ClusterAuthority) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
+func (x *ClusterAuthority) GetOld() [][]byte {
+	if x != nil {
+		return x.Old
+	}
+	return nil
+}
+
+func (x *ClusterAuthority) GetChain() [][]byte {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+func (x *ClusterAuthority) GetPending() *ClusterAuthority {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+func (x *ClusterAuthority) GetBridge() [][]byte {
+	if x != nil {
+		return x.Bridge
+	}
+	return nil
+}
+
+func (x *ClusterAuthority) GetRetired() [][]byte {
+	if x != nil {
+		return x.Retired
 	}
 	return nil
 }
@@ -469,7 +771,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_muster_v1_join_proto_msgTypes[5]
+	mi := &file_muster_v1_join_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +783,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[5]
+	mi := &file_muster_v1_join_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +796,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateJoinTokenRequest) GetRole() JoinRole {
@@ -542,7 +844,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_muster_v1_join_proto_msgTypes[6]
+	mi := &file_muster_v1_join_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +856,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[6]
+	mi := &file_muster_v1_join_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +869,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{6}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -594,7 +896,7 @@ type ListJoinTokensRequest struct {
 
 func (x *ListJoinTokensRequest) Reset() {
 	*x = ListJoinTokensRequest{}
-	mi := &file_muster_v1_join_proto_msgTypes[7]
+	mi := &file_muster_v1_join_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +908,7 @@ func (x *ListJoinTokensRequest) String() string {
 func (*ListJoinTokensRequest) ProtoMessage() {}
 
 func (x *ListJoinTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[7]
+	mi := &file_muster_v1_join_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +921,7 @@ func (x *ListJoinTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListJoinTokensRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{7}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListJoinTokensRequest) GetGroup() string {
@@ -638,7 +940,7 @@ type ListJoinTokensResponse struct {
 
 func (x *ListJoinTokensResponse) Reset() {
 	*x = ListJoinTokensResponse{}
-	mi := &file_muster_v1_join_proto_msgTypes[8]
+	mi := &file_muster_v1_join_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -650,7 +952,7 @@ func (x *ListJoinTokensResponse) String() string {
 func (*ListJoinTokensResponse) ProtoMessage() {}
 
 func (x *ListJoinTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[8]
+	mi := &file_muster_v1_join_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -663,7 +965,7 @@ func (x *ListJoinTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListJoinTokensResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListJoinTokensResponse) GetTokens() []*JoinToken {
@@ -683,7 +985,7 @@ type RevokeJoinTokenRequest struct {
 
 func (x *RevokeJoinTokenRequest) Reset() {
 	*x = RevokeJoinTokenRequest{}
-	mi := &file_muster_v1_join_proto_msgTypes[9]
+	mi := &file_muster_v1_join_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +997,7 @@ func (x *RevokeJoinTokenRequest) String() string {
 func (*RevokeJoinTokenRequest) ProtoMessage() {}
 
 func (x *RevokeJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[9]
+	mi := &file_muster_v1_join_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +1010,7 @@ func (x *RevokeJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RevokeJoinTokenRequest) GetSha256() []byte {
@@ -726,7 +1028,7 @@ type RevokeJoinTokenResponse struct {
 
 func (x *RevokeJoinTokenResponse) Reset() {
 	*x = RevokeJoinTokenResponse{}
-	mi := &file_muster_v1_join_proto_msgTypes[10]
+	mi := &file_muster_v1_join_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +1040,7 @@ func (x *RevokeJoinTokenResponse) String() string {
 func (*RevokeJoinTokenResponse) ProtoMessage() {}
 
 func (x *RevokeJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[10]
+	mi := &file_muster_v1_join_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +1053,7 @@ func (x *RevokeJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{14}
 }
 
 // Revocation ends the certificates of a holder who was admitted until its time.
@@ -766,14 +1068,17 @@ type Revocation struct {
 	// When it was made.
 	At *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
 	// Who made it.
-	By            string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
+	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
+	// If set, holders who were admitted before this time are not covered. A restore sets it to revoke the
+	// certificates of another group with the same id. It needs level 3; older relays ignore it.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_muster_v1_join_proto_msgTypes[11]
+	mi := &file_muster_v1_join_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +1090,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[11]
+	mi := &file_muster_v1_join_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +1103,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Revocation) GetRole() JoinRole {
@@ -836,6 +1141,13 @@ func (x *Revocation) GetBy() string {
 	return ""
 }
 
+func (x *Revocation) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
 // Revocations is what a snapshot and a relay's disk keep.
 type Revocations struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -846,7 +1158,7 @@ type Revocations struct {
 
 func (x *Revocations) Reset() {
 	*x = Revocations{}
-	mi := &file_muster_v1_join_proto_msgTypes[12]
+	mi := &file_muster_v1_join_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +1170,7 @@ func (x *Revocations) String() string {
 func (*Revocations) ProtoMessage() {}
 
 func (x *Revocations) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[12]
+	mi := &file_muster_v1_join_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1183,7 @@ func (x *Revocations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocations.ProtoReflect.Descriptor instead.
 func (*Revocations) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Revocations) GetRevocations() []*Revocation {
@@ -895,7 +1207,7 @@ type RevokeCertificatesRequest struct {
 
 func (x *RevokeCertificatesRequest) Reset() {
 	*x = RevokeCertificatesRequest{}
-	mi := &file_muster_v1_join_proto_msgTypes[13]
+	mi := &file_muster_v1_join_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1219,7 @@ func (x *RevokeCertificatesRequest) String() string {
 func (*RevokeCertificatesRequest) ProtoMessage() {}
 
 func (x *RevokeCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[13]
+	mi := &file_muster_v1_join_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1232,7 @@ func (x *RevokeCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RevokeCertificatesRequest) GetRole() JoinRole {
@@ -959,7 +1271,7 @@ type RevokeCertificatesResponse struct {
 
 func (x *RevokeCertificatesResponse) Reset() {
 	*x = RevokeCertificatesResponse{}
-	mi := &file_muster_v1_join_proto_msgTypes[14]
+	mi := &file_muster_v1_join_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1283,7 @@ func (x *RevokeCertificatesResponse) String() string {
 func (*RevokeCertificatesResponse) ProtoMessage() {}
 
 func (x *RevokeCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[14]
+	mi := &file_muster_v1_join_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1296,7 @@ func (x *RevokeCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{14}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{18}
 }
 
 type ListRevocationsRequest struct {
@@ -997,7 +1309,7 @@ type ListRevocationsRequest struct {
 
 func (x *ListRevocationsRequest) Reset() {
 	*x = ListRevocationsRequest{}
-	mi := &file_muster_v1_join_proto_msgTypes[15]
+	mi := &file_muster_v1_join_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1321,7 @@ func (x *ListRevocationsRequest) String() string {
 func (*ListRevocationsRequest) ProtoMessage() {}
 
 func (x *ListRevocationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[15]
+	mi := &file_muster_v1_join_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1334,7 @@ func (x *ListRevocationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevocationsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevocationsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{15}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListRevocationsRequest) GetGroup() string {
@@ -1041,7 +1353,7 @@ type ListRevocationsResponse struct {
 
 func (x *ListRevocationsResponse) Reset() {
 	*x = ListRevocationsResponse{}
-	mi := &file_muster_v1_join_proto_msgTypes[16]
+	mi := &file_muster_v1_join_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1365,7 @@ func (x *ListRevocationsResponse) String() string {
 func (*ListRevocationsResponse) ProtoMessage() {}
 
 func (x *ListRevocationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_join_proto_msgTypes[16]
+	mi := &file_muster_v1_join_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,12 +1378,214 @@ func (x *ListRevocationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevocationsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevocationsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_join_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListRevocationsResponse) GetRevocations() []*Revocation {
 	if x != nil {
 		return x.Revocations
+	}
+	return nil
+}
+
+// Readmission lets a holder renew an expired certificate.
+type Readmission struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in Revocation.
+	Role  JoinRole `protobuf:"varint,1,opt,name=role,proto3,enum=muster.v1.JoinRole" json:"role,omitempty"`
+	Group string   `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Id    string   `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// When it ends.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Readmission) Reset() {
+	*x = Readmission{}
+	mi := &file_muster_v1_join_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Readmission) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Readmission) ProtoMessage() {}
+
+func (x *Readmission) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Readmission.ProtoReflect.Descriptor instead.
+func (*Readmission) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Readmission) GetRole() JoinRole {
+	if x != nil {
+		return x.Role
+	}
+	return JoinRole_JOIN_ROLE_UNSPECIFIED
+}
+
+func (x *Readmission) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Readmission) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Readmission) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+type ReadmitCertificatesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in RevokeCertificatesRequest.
+	Role  JoinRole `protobuf:"varint,1,opt,name=role,proto3,enum=muster.v1.JoinRole" json:"role,omitempty"`
+	Group string   `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Id    string   `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	All   bool     `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
+	// How long the readmission lasts. It replaces an earlier one for the same holder; 0 ends that.
+	Ttl           *durationpb.Duration `protobuf:"bytes,5,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadmitCertificatesRequest) Reset() {
+	*x = ReadmitCertificatesRequest{}
+	mi := &file_muster_v1_join_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadmitCertificatesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadmitCertificatesRequest) ProtoMessage() {}
+
+func (x *ReadmitCertificatesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadmitCertificatesRequest.ProtoReflect.Descriptor instead.
+func (*ReadmitCertificatesRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ReadmitCertificatesRequest) GetRole() JoinRole {
+	if x != nil {
+		return x.Role
+	}
+	return JoinRole_JOIN_ROLE_UNSPECIFIED
+}
+
+func (x *ReadmitCertificatesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReadmitCertificatesRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ReadmitCertificatesRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *ReadmitCertificatesRequest) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+type ReadmitCertificatesResponse struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Readmission *Readmission           `protobuf:"bytes,1,opt,name=readmission,proto3" json:"readmission,omitempty"`
+	// A revocation of the holder, if there is one: the certificates that it covers stay revoked.
+	Revocation    *Revocation `protobuf:"bytes,2,opt,name=revocation,proto3" json:"revocation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadmitCertificatesResponse) Reset() {
+	*x = ReadmitCertificatesResponse{}
+	mi := &file_muster_v1_join_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadmitCertificatesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadmitCertificatesResponse) ProtoMessage() {}
+
+func (x *ReadmitCertificatesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_join_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadmitCertificatesResponse.ProtoReflect.Descriptor instead.
+func (*ReadmitCertificatesResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_join_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ReadmitCertificatesResponse) GetReadmission() *Readmission {
+	if x != nil {
+		return x.Readmission
+	}
+	return nil
+}
+
+func (x *ReadmitCertificatesResponse) GetRevocation() *Revocation {
+	if x != nil {
+		return x.Revocation
 	}
 	return nil
 }
@@ -1091,10 +1605,23 @@ const file_muster_v1_join_proto_rawDesc = "" +
 	"\x05proof\"M\n" +
 	"\vJoinRenewal\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
-	"\tsignature\x18\x02 \x01(\fR\tsignature\"R\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\"\x84\x01\n" +
 	"\fJoinResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12 \n" +
-	"\vauthorities\x18\x02 \x01(\fR\vauthorities\"\x99\x02\n" +
+	"\vauthorities\x18\x02 \x01(\fR\vauthorities\x120\n" +
+	"\acluster\x18\x03 \x01(\v2\x16.muster.v1.ClusterInfoR\acluster\"\x15\n" +
+	"\x13WatchClusterRequest\"\x86\x01\n" +
+	"\x14WatchClusterResponse\x120\n" +
+	"\acluster\x18\x01 \x01(\v2\x16.muster.v1.ClusterInfoR\acluster\x12<\n" +
+	"\frenew_within\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\vrenewWithin\"\x94\x01\n" +
+	"\vClusterInfo\x122\n" +
+	"\aservers\x18\x01 \x03(\v2\x18.muster.v1.ClusterServerR\aservers\x12 \n" +
+	"\vauthorities\x18\x02 \x01(\fR\vauthorities\x12/\n" +
+	"\x13authorities_version\x18\x03 \x01(\x04R\x12authoritiesVersion\"@\n" +
+	"\rClusterServer\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
+	"\vxds_address\x18\x02 \x01(\tR\n" +
+	"xdsAddress\"\xd3\x02\n" +
 	"\tJoinToken\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12'\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x13.muster.v1.JoinRoleR\x04role\x12\x14\n" +
@@ -1105,11 +1632,20 @@ const file_muster_v1_join_proto_rawDesc = "" +
 	"\n" +
 	"created_by\x18\x06 \x01(\tR\tcreatedBy\x129\n" +
 	"\n" +
-	"created_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAtB\a\n" +
-	"\x05_uses\"F\n" +
+	"created_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x1c\n" +
+	"\tauthority\x18\b \x01(\fR\tauthority\x12\x1a\n" +
+	"\bimported\x18\t \x01(\bR\bimportedB\a\n" +
+	"\x05_uses\"\x8d\x02\n" +
 	"\x10ClusterAuthority\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"\xc0\x01\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1a\n" +
+	"\breplaces\x18\x04 \x01(\x04R\breplaces\x12\x10\n" +
+	"\x03old\x18\x05 \x03(\fR\x03old\x12\x14\n" +
+	"\x05chain\x18\x06 \x03(\fR\x05chain\x125\n" +
+	"\apending\x18\a \x01(\v2\x1b.muster.v1.ClusterAuthorityR\apending\x12\x16\n" +
+	"\x06bridge\x18\b \x03(\fR\x06bridge\x12\x18\n" +
+	"\aretired\x18\t \x03(\fR\aretired\"\xc0\x01\n" +
 	"\x16CreateJoinTokenRequest\x12'\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x13.muster.v1.JoinRoleR\x04role\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12+\n" +
@@ -1126,14 +1662,15 @@ const file_muster_v1_join_proto_rawDesc = "" +
 	"\x06tokens\x18\x01 \x03(\v2\x14.muster.v1.JoinTokenR\x06tokens\"0\n" +
 	"\x16RevokeJoinTokenRequest\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"\x19\n" +
-	"\x17RevokeJoinTokenResponse\"\x97\x01\n" +
+	"\x17RevokeJoinTokenResponse\"\xc9\x01\n" +
 	"\n" +
 	"Revocation\x12'\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x13.muster.v1.JoinRoleR\x04role\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12*\n" +
 	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x0e\n" +
-	"\x02by\x18\x05 \x01(\tR\x02by\"F\n" +
+	"\x02by\x18\x05 \x01(\tR\x02by\x120\n" +
+	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"F\n" +
 	"\vRevocations\x127\n" +
 	"\vrevocations\x18\x01 \x03(\v2\x15.muster.v1.RevocationR\vrevocations\"|\n" +
 	"\x19RevokeCertificatesRequest\x12'\n" +
@@ -1145,20 +1682,38 @@ const file_muster_v1_join_proto_rawDesc = "" +
 	"\x16ListRevocationsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"R\n" +
 	"\x17ListRevocationsResponse\x127\n" +
-	"\vrevocations\x18\x01 \x03(\v2\x15.muster.v1.RevocationR\vrevocations*j\n" +
+	"\vrevocations\x18\x01 \x03(\v2\x15.muster.v1.RevocationR\vrevocations\"\x8e\x01\n" +
+	"\vReadmission\x12'\n" +
+	"\x04role\x18\x01 \x01(\x0e2\x13.muster.v1.JoinRoleR\x04role\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x120\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xaa\x01\n" +
+	"\x1aReadmitCertificatesRequest\x12'\n" +
+	"\x04role\x18\x01 \x01(\x0e2\x13.muster.v1.JoinRoleR\x04role\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x10\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\x12+\n" +
+	"\x03ttl\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\x8e\x01\n" +
+	"\x1bReadmitCertificatesResponse\x128\n" +
+	"\vreadmission\x18\x01 \x01(\v2\x16.muster.v1.ReadmissionR\vreadmission\x125\n" +
+	"\n" +
+	"revocation\x18\x02 \x01(\v2\x15.muster.v1.RevocationR\n" +
+	"revocation*j\n" +
 	"\bJoinRole\x12\x19\n" +
 	"\x15JOIN_ROLE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14JOIN_ROLE_DATA_PLANE\x10\x01\x12\x13\n" +
 	"\x0fJOIN_ROLE_RELAY\x10\x02\x12\x14\n" +
-	"\x10JOIN_ROLE_SERVER\x10\x032F\n" +
+	"\x10JOIN_ROLE_SERVER\x10\x032\x99\x01\n" +
 	"\vJoinService\x127\n" +
-	"\x04Join\x12\x16.muster.v1.JoinRequest\x1a\x17.muster.v1.JoinResponse2\xda\x03\n" +
+	"\x04Join\x12\x16.muster.v1.JoinRequest\x1a\x17.muster.v1.JoinResponse\x12Q\n" +
+	"\fWatchCluster\x12\x1e.muster.v1.WatchClusterRequest\x1a\x1f.muster.v1.WatchClusterResponse0\x012\xc0\x04\n" +
 	"\x10JoinTokenService\x12X\n" +
 	"\x0fCreateJoinToken\x12!.muster.v1.CreateJoinTokenRequest\x1a\".muster.v1.CreateJoinTokenResponse\x12U\n" +
 	"\x0eListJoinTokens\x12 .muster.v1.ListJoinTokensRequest\x1a!.muster.v1.ListJoinTokensResponse\x12X\n" +
 	"\x0fRevokeJoinToken\x12!.muster.v1.RevokeJoinTokenRequest\x1a\".muster.v1.RevokeJoinTokenResponse\x12a\n" +
 	"\x12RevokeCertificates\x12$.muster.v1.RevokeCertificatesRequest\x1a%.muster.v1.RevokeCertificatesResponse\x12X\n" +
-	"\x0fListRevocations\x12!.muster.v1.ListRevocationsRequest\x1a\".muster.v1.ListRevocationsResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x0fListRevocations\x12!.muster.v1.ListRevocationsRequest\x1a\".muster.v1.ListRevocationsResponse\x12d\n" +
+	"\x13ReadmitCertificates\x12%.muster.v1.ReadmitCertificatesRequest\x1a&.muster.v1.ReadmitCertificatesResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_join_proto_rawDescOnce sync.Once
@@ -1173,61 +1728,84 @@ func file_muster_v1_join_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_join_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_join_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_muster_v1_join_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_muster_v1_join_proto_goTypes = []any{
-	(JoinRole)(0),                      // 0: muster.v1.JoinRole
-	(*JoinRequest)(nil),                // 1: muster.v1.JoinRequest
-	(*JoinRenewal)(nil),                // 2: muster.v1.JoinRenewal
-	(*JoinResponse)(nil),               // 3: muster.v1.JoinResponse
-	(*JoinToken)(nil),                  // 4: muster.v1.JoinToken
-	(*ClusterAuthority)(nil),           // 5: muster.v1.ClusterAuthority
-	(*CreateJoinTokenRequest)(nil),     // 6: muster.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 7: muster.v1.CreateJoinTokenResponse
-	(*ListJoinTokensRequest)(nil),      // 8: muster.v1.ListJoinTokensRequest
-	(*ListJoinTokensResponse)(nil),     // 9: muster.v1.ListJoinTokensResponse
-	(*RevokeJoinTokenRequest)(nil),     // 10: muster.v1.RevokeJoinTokenRequest
-	(*RevokeJoinTokenResponse)(nil),    // 11: muster.v1.RevokeJoinTokenResponse
-	(*Revocation)(nil),                 // 12: muster.v1.Revocation
-	(*Revocations)(nil),                // 13: muster.v1.Revocations
-	(*RevokeCertificatesRequest)(nil),  // 14: muster.v1.RevokeCertificatesRequest
-	(*RevokeCertificatesResponse)(nil), // 15: muster.v1.RevokeCertificatesResponse
-	(*ListRevocationsRequest)(nil),     // 16: muster.v1.ListRevocationsRequest
-	(*ListRevocationsResponse)(nil),    // 17: muster.v1.ListRevocationsResponse
-	(*timestamppb.Timestamp)(nil),      // 18: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 19: google.protobuf.Duration
+	(JoinRole)(0),                       // 0: muster.v1.JoinRole
+	(*JoinRequest)(nil),                 // 1: muster.v1.JoinRequest
+	(*JoinRenewal)(nil),                 // 2: muster.v1.JoinRenewal
+	(*JoinResponse)(nil),                // 3: muster.v1.JoinResponse
+	(*WatchClusterRequest)(nil),         // 4: muster.v1.WatchClusterRequest
+	(*WatchClusterResponse)(nil),        // 5: muster.v1.WatchClusterResponse
+	(*ClusterInfo)(nil),                 // 6: muster.v1.ClusterInfo
+	(*ClusterServer)(nil),               // 7: muster.v1.ClusterServer
+	(*JoinToken)(nil),                   // 8: muster.v1.JoinToken
+	(*ClusterAuthority)(nil),            // 9: muster.v1.ClusterAuthority
+	(*CreateJoinTokenRequest)(nil),      // 10: muster.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),     // 11: muster.v1.CreateJoinTokenResponse
+	(*ListJoinTokensRequest)(nil),       // 12: muster.v1.ListJoinTokensRequest
+	(*ListJoinTokensResponse)(nil),      // 13: muster.v1.ListJoinTokensResponse
+	(*RevokeJoinTokenRequest)(nil),      // 14: muster.v1.RevokeJoinTokenRequest
+	(*RevokeJoinTokenResponse)(nil),     // 15: muster.v1.RevokeJoinTokenResponse
+	(*Revocation)(nil),                  // 16: muster.v1.Revocation
+	(*Revocations)(nil),                 // 17: muster.v1.Revocations
+	(*RevokeCertificatesRequest)(nil),   // 18: muster.v1.RevokeCertificatesRequest
+	(*RevokeCertificatesResponse)(nil),  // 19: muster.v1.RevokeCertificatesResponse
+	(*ListRevocationsRequest)(nil),      // 20: muster.v1.ListRevocationsRequest
+	(*ListRevocationsResponse)(nil),     // 21: muster.v1.ListRevocationsResponse
+	(*Readmission)(nil),                 // 22: muster.v1.Readmission
+	(*ReadmitCertificatesRequest)(nil),  // 23: muster.v1.ReadmitCertificatesRequest
+	(*ReadmitCertificatesResponse)(nil), // 24: muster.v1.ReadmitCertificatesResponse
+	(*durationpb.Duration)(nil),         // 25: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 26: google.protobuf.Timestamp
 }
 var file_muster_v1_join_proto_depIdxs = []int32{
 	2,  // 0: muster.v1.JoinRequest.renewal:type_name -> muster.v1.JoinRenewal
 	0,  // 1: muster.v1.JoinRequest.role:type_name -> muster.v1.JoinRole
-	0,  // 2: muster.v1.JoinToken.role:type_name -> muster.v1.JoinRole
-	18, // 3: muster.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
-	18, // 4: muster.v1.JoinToken.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 5: muster.v1.CreateJoinTokenRequest.role:type_name -> muster.v1.JoinRole
-	19, // 6: muster.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	4,  // 7: muster.v1.CreateJoinTokenResponse.kept:type_name -> muster.v1.JoinToken
-	4,  // 8: muster.v1.ListJoinTokensResponse.tokens:type_name -> muster.v1.JoinToken
-	0,  // 9: muster.v1.Revocation.role:type_name -> muster.v1.JoinRole
-	18, // 10: muster.v1.Revocation.at:type_name -> google.protobuf.Timestamp
-	12, // 11: muster.v1.Revocations.revocations:type_name -> muster.v1.Revocation
-	0,  // 12: muster.v1.RevokeCertificatesRequest.role:type_name -> muster.v1.JoinRole
-	12, // 13: muster.v1.ListRevocationsResponse.revocations:type_name -> muster.v1.Revocation
-	1,  // 14: muster.v1.JoinService.Join:input_type -> muster.v1.JoinRequest
-	6,  // 15: muster.v1.JoinTokenService.CreateJoinToken:input_type -> muster.v1.CreateJoinTokenRequest
-	8,  // 16: muster.v1.JoinTokenService.ListJoinTokens:input_type -> muster.v1.ListJoinTokensRequest
-	10, // 17: muster.v1.JoinTokenService.RevokeJoinToken:input_type -> muster.v1.RevokeJoinTokenRequest
-	14, // 18: muster.v1.JoinTokenService.RevokeCertificates:input_type -> muster.v1.RevokeCertificatesRequest
-	16, // 19: muster.v1.JoinTokenService.ListRevocations:input_type -> muster.v1.ListRevocationsRequest
-	3,  // 20: muster.v1.JoinService.Join:output_type -> muster.v1.JoinResponse
-	7,  // 21: muster.v1.JoinTokenService.CreateJoinToken:output_type -> muster.v1.CreateJoinTokenResponse
-	9,  // 22: muster.v1.JoinTokenService.ListJoinTokens:output_type -> muster.v1.ListJoinTokensResponse
-	11, // 23: muster.v1.JoinTokenService.RevokeJoinToken:output_type -> muster.v1.RevokeJoinTokenResponse
-	15, // 24: muster.v1.JoinTokenService.RevokeCertificates:output_type -> muster.v1.RevokeCertificatesResponse
-	17, // 25: muster.v1.JoinTokenService.ListRevocations:output_type -> muster.v1.ListRevocationsResponse
-	20, // [20:26] is the sub-list for method output_type
-	14, // [14:20] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	6,  // 2: muster.v1.JoinResponse.cluster:type_name -> muster.v1.ClusterInfo
+	6,  // 3: muster.v1.WatchClusterResponse.cluster:type_name -> muster.v1.ClusterInfo
+	25, // 4: muster.v1.WatchClusterResponse.renew_within:type_name -> google.protobuf.Duration
+	7,  // 5: muster.v1.ClusterInfo.servers:type_name -> muster.v1.ClusterServer
+	0,  // 6: muster.v1.JoinToken.role:type_name -> muster.v1.JoinRole
+	26, // 7: muster.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
+	26, // 8: muster.v1.JoinToken.created_at:type_name -> google.protobuf.Timestamp
+	9,  // 9: muster.v1.ClusterAuthority.pending:type_name -> muster.v1.ClusterAuthority
+	0,  // 10: muster.v1.CreateJoinTokenRequest.role:type_name -> muster.v1.JoinRole
+	25, // 11: muster.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	8,  // 12: muster.v1.CreateJoinTokenResponse.kept:type_name -> muster.v1.JoinToken
+	8,  // 13: muster.v1.ListJoinTokensResponse.tokens:type_name -> muster.v1.JoinToken
+	0,  // 14: muster.v1.Revocation.role:type_name -> muster.v1.JoinRole
+	26, // 15: muster.v1.Revocation.at:type_name -> google.protobuf.Timestamp
+	26, // 16: muster.v1.Revocation.since:type_name -> google.protobuf.Timestamp
+	16, // 17: muster.v1.Revocations.revocations:type_name -> muster.v1.Revocation
+	0,  // 18: muster.v1.RevokeCertificatesRequest.role:type_name -> muster.v1.JoinRole
+	16, // 19: muster.v1.ListRevocationsResponse.revocations:type_name -> muster.v1.Revocation
+	0,  // 20: muster.v1.Readmission.role:type_name -> muster.v1.JoinRole
+	26, // 21: muster.v1.Readmission.until:type_name -> google.protobuf.Timestamp
+	0,  // 22: muster.v1.ReadmitCertificatesRequest.role:type_name -> muster.v1.JoinRole
+	25, // 23: muster.v1.ReadmitCertificatesRequest.ttl:type_name -> google.protobuf.Duration
+	22, // 24: muster.v1.ReadmitCertificatesResponse.readmission:type_name -> muster.v1.Readmission
+	16, // 25: muster.v1.ReadmitCertificatesResponse.revocation:type_name -> muster.v1.Revocation
+	1,  // 26: muster.v1.JoinService.Join:input_type -> muster.v1.JoinRequest
+	4,  // 27: muster.v1.JoinService.WatchCluster:input_type -> muster.v1.WatchClusterRequest
+	10, // 28: muster.v1.JoinTokenService.CreateJoinToken:input_type -> muster.v1.CreateJoinTokenRequest
+	12, // 29: muster.v1.JoinTokenService.ListJoinTokens:input_type -> muster.v1.ListJoinTokensRequest
+	14, // 30: muster.v1.JoinTokenService.RevokeJoinToken:input_type -> muster.v1.RevokeJoinTokenRequest
+	18, // 31: muster.v1.JoinTokenService.RevokeCertificates:input_type -> muster.v1.RevokeCertificatesRequest
+	20, // 32: muster.v1.JoinTokenService.ListRevocations:input_type -> muster.v1.ListRevocationsRequest
+	23, // 33: muster.v1.JoinTokenService.ReadmitCertificates:input_type -> muster.v1.ReadmitCertificatesRequest
+	3,  // 34: muster.v1.JoinService.Join:output_type -> muster.v1.JoinResponse
+	5,  // 35: muster.v1.JoinService.WatchCluster:output_type -> muster.v1.WatchClusterResponse
+	11, // 36: muster.v1.JoinTokenService.CreateJoinToken:output_type -> muster.v1.CreateJoinTokenResponse
+	13, // 37: muster.v1.JoinTokenService.ListJoinTokens:output_type -> muster.v1.ListJoinTokensResponse
+	15, // 38: muster.v1.JoinTokenService.RevokeJoinToken:output_type -> muster.v1.RevokeJoinTokenResponse
+	19, // 39: muster.v1.JoinTokenService.RevokeCertificates:output_type -> muster.v1.RevokeCertificatesResponse
+	21, // 40: muster.v1.JoinTokenService.ListRevocations:output_type -> muster.v1.ListRevocationsResponse
+	24, // 41: muster.v1.JoinTokenService.ReadmitCertificates:output_type -> muster.v1.ReadmitCertificatesResponse
+	34, // [34:42] is the sub-list for method output_type
+	26, // [26:34] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_join_proto_init() }
@@ -1239,15 +1817,15 @@ func file_muster_v1_join_proto_init() {
 		(*JoinRequest_Token)(nil),
 		(*JoinRequest_Renewal)(nil),
 	}
-	file_muster_v1_join_proto_msgTypes[3].OneofWrappers = []any{}
-	file_muster_v1_join_proto_msgTypes[5].OneofWrappers = []any{}
+	file_muster_v1_join_proto_msgTypes[7].OneofWrappers = []any{}
+	file_muster_v1_join_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_join_proto_rawDesc), len(file_muster_v1_join_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

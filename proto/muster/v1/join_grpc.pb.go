@@ -19,7 +19,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	JoinService_Join_FullMethodName = "/muster.v1.JoinService/Join"
+	JoinService_Join_FullMethodName         = "/muster.v1.JoinService/Join"
+	JoinService_WatchCluster_FullMethodName = "/muster.v1.JoinService/WatchCluster"
 )
 
 // JoinServiceClient is the client API for JoinService service.
@@ -27,11 +28,14 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // JoinService gives data planes, relays and servers their certificates, signed by the cluster's own
-// authority. It is on the xDS port, where it is the only service for callers without a certificate.
+// authority. It is on the xDS port, where Join is the only method for callers without a certificate.
 type JoinServiceClient interface {
 	// Join signs a certificate for whoever has a join token, or proves to hold a certificate that is to be
 	// renewed.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
+	// WatchCluster sends the cluster's servers and CAs at once, and again when they change. It requires a
+	// client certificate.
+	WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClusterResponse], error)
 }
 
 type joinServiceClient struct {
@@ -52,16 +56,38 @@ func (c *joinServiceClient) Join(ctx context.Context, in *JoinRequest, opts ...g
 	return out, nil
 }
 
+func (c *joinServiceClient) WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClusterResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &JoinService_ServiceDesc.Streams[0], JoinService_WatchCluster_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchClusterRequest, WatchClusterResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type JoinService_WatchClusterClient = grpc.ServerStreamingClient[WatchClusterResponse]
+
 // JoinServiceServer is the server API for JoinService service.
 // All implementations must embed UnimplementedJoinServiceServer
 // for forward compatibility.
 //
 // JoinService gives data planes, relays and servers their certificates, signed by the cluster's own
-// authority. It is on the xDS port, where it is the only service for callers without a certificate.
+// authority. It is on the xDS port, where Join is the only method for callers without a certificate.
 type JoinServiceServer interface {
 	// Join signs a certificate for whoever has a join token, or proves to hold a certificate that is to be
 	// renewed.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
+	// WatchCluster sends the cluster's servers and CAs at once, and again when they change. It requires a
+	// client certificate.
+	WatchCluster(*WatchClusterRequest, grpc.ServerStreamingServer[WatchClusterResponse]) error
 	mustEmbedUnimplementedJoinServiceServer()
 }
 
@@ -74,6 +100,9 @@ type UnimplementedJoinServiceServer struct{}
 
 func (UnimplementedJoinServiceServer) Join(context.Context, *JoinRequest) (*JoinResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Join not implemented")
+}
+func (UnimplementedJoinServiceServer) WatchCluster(*WatchClusterRequest, grpc.ServerStreamingServer[WatchClusterResponse]) error {
+	return status.Error(codes.Unimplemented, "method WatchCluster not implemented")
 }
 func (UnimplementedJoinServiceServer) mustEmbedUnimplementedJoinServiceServer() {}
 func (UnimplementedJoinServiceServer) testEmbeddedByValue()                     {}
@@ -114,6 +143,17 @@ func _JoinService_Join_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _JoinService_WatchCluster_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchClusterRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(JoinServiceServer).WatchCluster(m, &grpc.GenericServerStream[WatchClusterRequest, WatchClusterResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type JoinService_WatchClusterServer = grpc.ServerStreamingServer[WatchClusterResponse]
+
 // JoinService_ServiceDesc is the grpc.ServiceDesc for JoinService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -126,16 +166,23 @@ var JoinService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _JoinService_Join_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "WatchCluster",
+			Handler:       _JoinService_WatchCluster_Handler,
+			ServerStreams: true,
+		},
+	},
 	Metadata: "muster/v1/join.proto",
 }
 
 const (
-	JoinTokenService_CreateJoinToken_FullMethodName    = "/muster.v1.JoinTokenService/CreateJoinToken"
-	JoinTokenService_ListJoinTokens_FullMethodName     = "/muster.v1.JoinTokenService/ListJoinTokens"
-	JoinTokenService_RevokeJoinToken_FullMethodName    = "/muster.v1.JoinTokenService/RevokeJoinToken"
-	JoinTokenService_RevokeCertificates_FullMethodName = "/muster.v1.JoinTokenService/RevokeCertificates"
-	JoinTokenService_ListRevocations_FullMethodName    = "/muster.v1.JoinTokenService/ListRevocations"
+	JoinTokenService_CreateJoinToken_FullMethodName     = "/muster.v1.JoinTokenService/CreateJoinToken"
+	JoinTokenService_ListJoinTokens_FullMethodName      = "/muster.v1.JoinTokenService/ListJoinTokens"
+	JoinTokenService_RevokeJoinToken_FullMethodName     = "/muster.v1.JoinTokenService/RevokeJoinToken"
+	JoinTokenService_RevokeCertificates_FullMethodName  = "/muster.v1.JoinTokenService/RevokeCertificates"
+	JoinTokenService_ListRevocations_FullMethodName     = "/muster.v1.JoinTokenService/ListRevocations"
+	JoinTokenService_ReadmitCertificates_FullMethodName = "/muster.v1.JoinTokenService/ReadmitCertificates"
 )
 
 // JoinTokenServiceClient is the client API for JoinTokenService service.
@@ -155,6 +202,9 @@ type JoinTokenServiceClient interface {
 	RevokeCertificates(ctx context.Context, in *RevokeCertificatesRequest, opts ...grpc.CallOption) (*RevokeCertificatesResponse, error)
 	// ListRevocations returns whose certificates were revoked.
 	ListRevocations(ctx context.Context, in *ListRevocationsRequest, opts ...grpc.CallOption) (*ListRevocationsResponse, error)
+	// ReadmitCertificates lets a holder renew an expired certificate, for a limited time. It does not
+	// undo a revocation.
+	ReadmitCertificates(ctx context.Context, in *ReadmitCertificatesRequest, opts ...grpc.CallOption) (*ReadmitCertificatesResponse, error)
 }
 
 type joinTokenServiceClient struct {
@@ -215,6 +265,16 @@ func (c *joinTokenServiceClient) ListRevocations(ctx context.Context, in *ListRe
 	return out, nil
 }
 
+func (c *joinTokenServiceClient) ReadmitCertificates(ctx context.Context, in *ReadmitCertificatesRequest, opts ...grpc.CallOption) (*ReadmitCertificatesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadmitCertificatesResponse)
+	err := c.cc.Invoke(ctx, JoinTokenService_ReadmitCertificates_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // JoinTokenServiceServer is the server API for JoinTokenService service.
 // All implementations must embed UnimplementedJoinTokenServiceServer
 // for forward compatibility.
@@ -232,6 +292,9 @@ type JoinTokenServiceServer interface {
 	RevokeCertificates(context.Context, *RevokeCertificatesRequest) (*RevokeCertificatesResponse, error)
 	// ListRevocations returns whose certificates were revoked.
 	ListRevocations(context.Context, *ListRevocationsRequest) (*ListRevocationsResponse, error)
+	// ReadmitCertificates lets a holder renew an expired certificate, for a limited time. It does not
+	// undo a revocation.
+	ReadmitCertificates(context.Context, *ReadmitCertificatesRequest) (*ReadmitCertificatesResponse, error)
 	mustEmbedUnimplementedJoinTokenServiceServer()
 }
 
@@ -256,6 +319,9 @@ func (UnimplementedJoinTokenServiceServer) RevokeCertificates(context.Context, *
 }
 func (UnimplementedJoinTokenServiceServer) ListRevocations(context.Context, *ListRevocationsRequest) (*ListRevocationsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRevocations not implemented")
+}
+func (UnimplementedJoinTokenServiceServer) ReadmitCertificates(context.Context, *ReadmitCertificatesRequest) (*ReadmitCertificatesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadmitCertificates not implemented")
 }
 func (UnimplementedJoinTokenServiceServer) mustEmbedUnimplementedJoinTokenServiceServer() {}
 func (UnimplementedJoinTokenServiceServer) testEmbeddedByValue()                          {}
@@ -368,6 +434,24 @@ func _JoinTokenService_ListRevocations_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _JoinTokenService_ReadmitCertificates_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadmitCertificatesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JoinTokenServiceServer).ReadmitCertificates(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: JoinTokenService_ReadmitCertificates_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JoinTokenServiceServer).ReadmitCertificates(ctx, req.(*ReadmitCertificatesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // JoinTokenService_ServiceDesc is the grpc.ServiceDesc for JoinTokenService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -394,6 +478,10 @@ var JoinTokenService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListRevocations",
 			Handler:    _JoinTokenService_ListRevocations_Handler,
+		},
+		{
+			MethodName: "ReadmitCertificates",
+			Handler:    _JoinTokenService_ReadmitCertificates_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -1090,11 +1090,17 @@ type PeerServiceStatusResponse struct {
 	CommitIndex  uint64 `protobuf:"varint,7,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	AppliedIndex uint64 `protobuf:"varint,8,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	// How long ago the server heard from the leader; absent if it never did.
-	LastContact   *durationpb.Duration `protobuf:"bytes,9,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
-	Ready         bool                 `protobuf:"varint,10,opt,name=ready,proto3" json:"ready,omitempty"`
-	Epoch         uint64               `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LastContact *durationpb.Duration `protobuf:"bytes,9,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
+	Ready       bool                 `protobuf:"varint,10,opt,name=ready,proto3" json:"ready,omitempty"`
+	Epoch       uint64               `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Servers of levels 1 and 2 do not send the fields below.
+	NotReadyReason string `protobuf:"bytes,12,opt,name=not_ready_reason,json=notReadyReason,proto3" json:"not_ready_reason,omitempty"`
+	DiskFull       bool   `protobuf:"varint,13,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	FreeBytes      uint64 `protobuf:"varint,14,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	Behind         bool   `protobuf:"varint,15,opt,name=behind,proto3" json:"behind,omitempty"`
+	Diverged       bool   `protobuf:"varint,16,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PeerServiceStatusResponse) Reset() {
@@ -1204,6 +1210,300 @@ func (x *PeerServiceStatusResponse) GetEpoch() uint64 {
 	return 0
 }
 
+func (x *PeerServiceStatusResponse) GetNotReadyReason() string {
+	if x != nil {
+		return x.NotReadyReason
+	}
+	return ""
+}
+
+func (x *PeerServiceStatusResponse) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
+func (x *PeerServiceStatusResponse) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *PeerServiceStatusResponse) GetBehind() bool {
+	if x != nil {
+		return x.Behind
+	}
+	return false
+}
+
+func (x *PeerServiceStatusResponse) GetDiverged() bool {
+	if x != nil {
+		return x.Diverged
+	}
+	return false
+}
+
+type PeerServiceDigestRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A committed log index.
+	Index         uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerServiceDigestRequest) Reset() {
+	*x = PeerServiceDigestRequest{}
+	mi := &file_muster_v1_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerServiceDigestRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerServiceDigestRequest) ProtoMessage() {}
+
+func (x *PeerServiceDigestRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerServiceDigestRequest.ProtoReflect.Descriptor instead.
+func (*PeerServiceDigestRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *PeerServiceDigestRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type PeerServiceDigestResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Epoch uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Identifies how the sum is computed. Only sums of the same encoding can be compared.
+	Encoding      uint64 `protobuf:"fixed64,2,opt,name=encoding,proto3" json:"encoding,omitempty"`
+	Sum           uint64 `protobuf:"fixed64,3,opt,name=sum,proto3" json:"sum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerServiceDigestResponse) Reset() {
+	*x = PeerServiceDigestResponse{}
+	mi := &file_muster_v1_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerServiceDigestResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerServiceDigestResponse) ProtoMessage() {}
+
+func (x *PeerServiceDigestResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerServiceDigestResponse.ProtoReflect.Descriptor instead.
+func (*PeerServiceDigestResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *PeerServiceDigestResponse) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *PeerServiceDigestResponse) GetEncoding() uint64 {
+	if x != nil {
+		return x.Encoding
+	}
+	return 0
+}
+
+func (x *PeerServiceDigestResponse) GetSum() uint64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
+type PeerServiceRotateKeyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerServiceRotateKeyRequest) Reset() {
+	*x = PeerServiceRotateKeyRequest{}
+	mi := &file_muster_v1_peer_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerServiceRotateKeyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerServiceRotateKeyRequest) ProtoMessage() {}
+
+func (x *PeerServiceRotateKeyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_peer_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerServiceRotateKeyRequest.ProtoReflect.Descriptor instead.
+func (*PeerServiceRotateKeyRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{18}
+}
+
+type PeerServiceRotateKeyResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   *AtRestKeyStatus       `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// Whether the key differs from the one before the call.
+	Changed       bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerServiceRotateKeyResponse) Reset() {
+	*x = PeerServiceRotateKeyResponse{}
+	mi := &file_muster_v1_peer_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerServiceRotateKeyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerServiceRotateKeyResponse) ProtoMessage() {}
+
+func (x *PeerServiceRotateKeyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_peer_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerServiceRotateKeyResponse.ProtoReflect.Descriptor instead.
+func (*PeerServiceRotateKeyResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *PeerServiceRotateKeyResponse) GetKey() *AtRestKeyStatus {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *PeerServiceRotateKeyResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+// AtRestKeyStatus describes the keys that encrypt a server's data directory.
+type AtRestKeyStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The age public key that new data is encrypted to.
+	PublicKey string `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	// The number of other keys that the key file had when the server last read it.
+	OldKeys uint32 `protobuf:"varint,2,opt,name=old_keys,json=oldKeys,proto3" json:"old_keys,omitempty"`
+	// Whether a file in the data directory can be decrypted only with an old key.
+	OldKeysNeeded bool `protobuf:"varint,3,opt,name=old_keys_needed,json=oldKeysNeeded,proto3" json:"old_keys_needed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AtRestKeyStatus) Reset() {
+	*x = AtRestKeyStatus{}
+	mi := &file_muster_v1_peer_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AtRestKeyStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AtRestKeyStatus) ProtoMessage() {}
+
+func (x *AtRestKeyStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_peer_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AtRestKeyStatus.ProtoReflect.Descriptor instead.
+func (*AtRestKeyStatus) Descriptor() ([]byte, []int) {
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *AtRestKeyStatus) GetPublicKey() string {
+	if x != nil {
+		return x.PublicKey
+	}
+	return ""
+}
+
+func (x *AtRestKeyStatus) GetOldKeys() uint32 {
+	if x != nil {
+		return x.OldKeys
+	}
+	return 0
+}
+
+func (x *AtRestKeyStatus) GetOldKeysNeeded() bool {
+	if x != nil {
+		return x.OldKeysNeeded
+	}
+	return false
+}
+
 type PeerServiceJoinRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1219,7 +1519,7 @@ type PeerServiceJoinRequest struct {
 
 func (x *PeerServiceJoinRequest) Reset() {
 	*x = PeerServiceJoinRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[16]
+	mi := &file_muster_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1531,7 @@ func (x *PeerServiceJoinRequest) String() string {
 func (*PeerServiceJoinRequest) ProtoMessage() {}
 
 func (x *PeerServiceJoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[16]
+	mi := &file_muster_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1544,7 @@ func (x *PeerServiceJoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceJoinRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceJoinRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PeerServiceJoinRequest) GetId() string {
@@ -1290,7 +1590,7 @@ type PeerServiceJoinResponse struct {
 
 func (x *PeerServiceJoinResponse) Reset() {
 	*x = PeerServiceJoinResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[17]
+	mi := &file_muster_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1602,7 @@ func (x *PeerServiceJoinResponse) String() string {
 func (*PeerServiceJoinResponse) ProtoMessage() {}
 
 func (x *PeerServiceJoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[17]
+	mi := &file_muster_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1615,7 @@ func (x *PeerServiceJoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceJoinResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceJoinResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PeerServiceJoinResponse) GetError() *StoreError {
@@ -1357,7 +1657,7 @@ type PeerServiceRemoveRequest struct {
 
 func (x *PeerServiceRemoveRequest) Reset() {
 	*x = PeerServiceRemoveRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[18]
+	mi := &file_muster_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1369,7 +1669,7 @@ func (x *PeerServiceRemoveRequest) String() string {
 func (*PeerServiceRemoveRequest) ProtoMessage() {}
 
 func (x *PeerServiceRemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[18]
+	mi := &file_muster_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1382,7 +1682,7 @@ func (x *PeerServiceRemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRemoveRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceRemoveRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PeerServiceRemoveRequest) GetId() string {
@@ -1408,7 +1708,7 @@ type PeerServiceRemoveResponse struct {
 
 func (x *PeerServiceRemoveResponse) Reset() {
 	*x = PeerServiceRemoveResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[19]
+	mi := &file_muster_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1720,7 @@ func (x *PeerServiceRemoveResponse) String() string {
 func (*PeerServiceRemoveResponse) ProtoMessage() {}
 
 func (x *PeerServiceRemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[19]
+	mi := &file_muster_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1733,7 @@ func (x *PeerServiceRemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRemoveResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceRemoveResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PeerServiceRemoveResponse) GetError() *StoreError {
@@ -1453,7 +1753,7 @@ type PeerServiceTransferLeaderRequest struct {
 
 func (x *PeerServiceTransferLeaderRequest) Reset() {
 	*x = PeerServiceTransferLeaderRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[20]
+	mi := &file_muster_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1765,7 @@ func (x *PeerServiceTransferLeaderRequest) String() string {
 func (*PeerServiceTransferLeaderRequest) ProtoMessage() {}
 
 func (x *PeerServiceTransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[20]
+	mi := &file_muster_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1778,7 @@ func (x *PeerServiceTransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceTransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceTransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PeerServiceTransferLeaderRequest) GetId() string {
@@ -1497,7 +1797,7 @@ type PeerServiceTransferLeaderResponse struct {
 
 func (x *PeerServiceTransferLeaderResponse) Reset() {
 	*x = PeerServiceTransferLeaderResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[21]
+	mi := &file_muster_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1809,7 @@ func (x *PeerServiceTransferLeaderResponse) String() string {
 func (*PeerServiceTransferLeaderResponse) ProtoMessage() {}
 
 func (x *PeerServiceTransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[21]
+	mi := &file_muster_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1822,7 @@ func (x *PeerServiceTransferLeaderResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use PeerServiceTransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceTransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PeerServiceTransferLeaderResponse) GetError() *StoreError {
@@ -1542,7 +1842,7 @@ type PeerServiceRestoreRequest struct {
 
 func (x *PeerServiceRestoreRequest) Reset() {
 	*x = PeerServiceRestoreRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[22]
+	mi := &file_muster_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1854,7 @@ func (x *PeerServiceRestoreRequest) String() string {
 func (*PeerServiceRestoreRequest) ProtoMessage() {}
 
 func (x *PeerServiceRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[22]
+	mi := &file_muster_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1867,7 @@ func (x *PeerServiceRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PeerServiceRestoreRequest) GetChunk() []byte {
@@ -1587,7 +1887,7 @@ type PeerServiceRestoreResponse struct {
 
 func (x *PeerServiceRestoreResponse) Reset() {
 	*x = PeerServiceRestoreResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[23]
+	mi := &file_muster_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1899,7 @@ func (x *PeerServiceRestoreResponse) String() string {
 func (*PeerServiceRestoreResponse) ProtoMessage() {}
 
 func (x *PeerServiceRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[23]
+	mi := &file_muster_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1912,7 @@ func (x *PeerServiceRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PeerServiceRestoreResponse) GetEpoch() uint64 {
@@ -1638,7 +1938,7 @@ type PeerServiceCallRequest struct {
 
 func (x *PeerServiceCallRequest) Reset() {
 	*x = PeerServiceCallRequest{}
-	mi := &file_muster_v1_peer_proto_msgTypes[24]
+	mi := &file_muster_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +1950,7 @@ func (x *PeerServiceCallRequest) String() string {
 func (*PeerServiceCallRequest) ProtoMessage() {}
 
 func (x *PeerServiceCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[24]
+	mi := &file_muster_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +1963,7 @@ func (x *PeerServiceCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceCallRequest.ProtoReflect.Descriptor instead.
 func (*PeerServiceCallRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PeerServiceCallRequest) GetMessage() []byte {
@@ -1684,7 +1984,7 @@ type PeerServiceCallResponse struct {
 
 func (x *PeerServiceCallResponse) Reset() {
 	*x = PeerServiceCallResponse{}
-	mi := &file_muster_v1_peer_proto_msgTypes[25]
+	mi := &file_muster_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +1996,7 @@ func (x *PeerServiceCallResponse) String() string {
 func (*PeerServiceCallResponse) ProtoMessage() {}
 
 func (x *PeerServiceCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_peer_proto_msgTypes[25]
+	mi := &file_muster_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +2009,7 @@ func (x *PeerServiceCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceCallResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceCallResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_muster_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PeerServiceCallResponse) GetMessage() []byte {
@@ -1791,7 +2091,7 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\x1cPeerServiceReadIndexResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.muster.v1.StoreErrorR\x05error\"\x1a\n" +
-	"\x18PeerServiceStatusRequest\"\xdb\x02\n" +
+	"\x18PeerServiceStatusRequest\"\xf5\x03\n" +
 	"\x19PeerServiceStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -1805,7 +2105,28 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\flast_contact\x18\t \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x14\n" +
 	"\x05ready\x18\n" +
 	" \x01(\bR\x05ready\x12\x14\n" +
-	"\x05epoch\x18\v \x01(\x04R\x05epoch\"v\n" +
+	"\x05epoch\x18\v \x01(\x04R\x05epoch\x12(\n" +
+	"\x10not_ready_reason\x18\f \x01(\tR\x0enotReadyReason\x12\x1b\n" +
+	"\tdisk_full\x18\r \x01(\bR\bdiskFull\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x0e \x01(\x04R\tfreeBytes\x12\x16\n" +
+	"\x06behind\x18\x0f \x01(\bR\x06behind\x12\x1a\n" +
+	"\bdiverged\x18\x10 \x01(\bR\bdiverged\"0\n" +
+	"\x18PeerServiceDigestRequest\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"_\n" +
+	"\x19PeerServiceDigestResponse\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\bencoding\x18\x02 \x01(\x06R\bencoding\x12\x10\n" +
+	"\x03sum\x18\x03 \x01(\x06R\x03sum\"\x1d\n" +
+	"\x1bPeerServiceRotateKeyRequest\"f\n" +
+	"\x1cPeerServiceRotateKeyResponse\x12,\n" +
+	"\x03key\x18\x01 \x01(\v2\x1a.muster.v1.AtRestKeyStatusR\x03key\x12\x18\n" +
+	"\achanged\x18\x02 \x01(\bR\achanged\"s\n" +
+	"\x0fAtRestKeyStatus\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\x01 \x01(\tR\tpublicKey\x12\x19\n" +
+	"\bold_keys\x18\x02 \x01(\rR\aoldKeys\x12&\n" +
+	"\x0fold_keys_needed\x18\x03 \x01(\bR\roldKeysNeeded\"v\n" +
 	"\x16PeerServiceJoinRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -1845,7 +2166,7 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\x17STORE_ERROR_CODE_POISON\x10\x05\x12\x1f\n" +
 	"\x1bSTORE_ERROR_CODE_NOT_MEMBER\x10\x06\x12\x1c\n" +
 	"\x18STORE_ERROR_CODE_REFUSED\x10\a\x12!\n" +
-	"\x1dSTORE_ERROR_CODE_BAD_SNAPSHOT\x10\b2\xcc\x05\n" +
+	"\x1dSTORE_ERROR_CODE_BAD_SNAPSHOT\x10\b2\xff\x06\n" +
 	"\vPeerService\x12P\n" +
 	"\x05Apply\x12\".muster.v1.PeerServiceApplyRequest\x1a#.muster.v1.PeerServiceApplyResponse\x12\\\n" +
 	"\tReadIndex\x12&.muster.v1.PeerServiceReadIndexRequest\x1a'.muster.v1.PeerServiceReadIndexResponse\x12S\n" +
@@ -1854,7 +2175,9 @@ const file_muster_v1_peer_proto_rawDesc = "" +
 	"\x06Remove\x12#.muster.v1.PeerServiceRemoveRequest\x1a$.muster.v1.PeerServiceRemoveResponse\x12k\n" +
 	"\x0eTransferLeader\x12+.muster.v1.PeerServiceTransferLeaderRequest\x1a,.muster.v1.PeerServiceTransferLeaderResponse\x12X\n" +
 	"\aRestore\x12$.muster.v1.PeerServiceRestoreRequest\x1a%.muster.v1.PeerServiceRestoreResponse(\x01\x12M\n" +
-	"\x04Call\x12!.muster.v1.PeerServiceCallRequest\x1a\".muster.v1.PeerServiceCallResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x04Call\x12!.muster.v1.PeerServiceCallRequest\x1a\".muster.v1.PeerServiceCallResponse\x12S\n" +
+	"\x06Digest\x12#.muster.v1.PeerServiceDigestRequest\x1a$.muster.v1.PeerServiceDigestResponse\x12\\\n" +
+	"\tRotateKey\x12&.muster.v1.PeerServiceRotateKeyRequest\x1a'.muster.v1.PeerServiceRotateKeyResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_peer_proto_rawDescOnce sync.Once
@@ -1869,7 +2192,7 @@ func file_muster_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_muster_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_muster_v1_peer_proto_goTypes = []any{
 	(StoreErrorCode)(0),                       // 0: muster.v1.StoreErrorCode
 	(*PeerServiceApplyRequest)(nil),           // 1: muster.v1.PeerServiceApplyRequest
@@ -1888,26 +2211,31 @@ var file_muster_v1_peer_proto_goTypes = []any{
 	(*PeerServiceReadIndexResponse)(nil),      // 14: muster.v1.PeerServiceReadIndexResponse
 	(*PeerServiceStatusRequest)(nil),          // 15: muster.v1.PeerServiceStatusRequest
 	(*PeerServiceStatusResponse)(nil),         // 16: muster.v1.PeerServiceStatusResponse
-	(*PeerServiceJoinRequest)(nil),            // 17: muster.v1.PeerServiceJoinRequest
-	(*PeerServiceJoinResponse)(nil),           // 18: muster.v1.PeerServiceJoinResponse
-	(*PeerServiceRemoveRequest)(nil),          // 19: muster.v1.PeerServiceRemoveRequest
-	(*PeerServiceRemoveResponse)(nil),         // 20: muster.v1.PeerServiceRemoveResponse
-	(*PeerServiceTransferLeaderRequest)(nil),  // 21: muster.v1.PeerServiceTransferLeaderRequest
-	(*PeerServiceTransferLeaderResponse)(nil), // 22: muster.v1.PeerServiceTransferLeaderResponse
-	(*PeerServiceRestoreRequest)(nil),         // 23: muster.v1.PeerServiceRestoreRequest
-	(*PeerServiceRestoreResponse)(nil),        // 24: muster.v1.PeerServiceRestoreResponse
-	(*PeerServiceCallRequest)(nil),            // 25: muster.v1.PeerServiceCallRequest
-	(*PeerServiceCallResponse)(nil),           // 26: muster.v1.PeerServiceCallResponse
-	(*Group)(nil),                             // 27: muster.v1.Group
-	(*CommitResponse)(nil),                    // 28: muster.v1.CommitResponse
-	(*ResourceKey)(nil),                       // 29: muster.v1.ResourceKey
-	(*durationpb.Duration)(nil),               // 30: google.protobuf.Duration
+	(*PeerServiceDigestRequest)(nil),          // 17: muster.v1.PeerServiceDigestRequest
+	(*PeerServiceDigestResponse)(nil),         // 18: muster.v1.PeerServiceDigestResponse
+	(*PeerServiceRotateKeyRequest)(nil),       // 19: muster.v1.PeerServiceRotateKeyRequest
+	(*PeerServiceRotateKeyResponse)(nil),      // 20: muster.v1.PeerServiceRotateKeyResponse
+	(*AtRestKeyStatus)(nil),                   // 21: muster.v1.AtRestKeyStatus
+	(*PeerServiceJoinRequest)(nil),            // 22: muster.v1.PeerServiceJoinRequest
+	(*PeerServiceJoinResponse)(nil),           // 23: muster.v1.PeerServiceJoinResponse
+	(*PeerServiceRemoveRequest)(nil),          // 24: muster.v1.PeerServiceRemoveRequest
+	(*PeerServiceRemoveResponse)(nil),         // 25: muster.v1.PeerServiceRemoveResponse
+	(*PeerServiceTransferLeaderRequest)(nil),  // 26: muster.v1.PeerServiceTransferLeaderRequest
+	(*PeerServiceTransferLeaderResponse)(nil), // 27: muster.v1.PeerServiceTransferLeaderResponse
+	(*PeerServiceRestoreRequest)(nil),         // 28: muster.v1.PeerServiceRestoreRequest
+	(*PeerServiceRestoreResponse)(nil),        // 29: muster.v1.PeerServiceRestoreResponse
+	(*PeerServiceCallRequest)(nil),            // 30: muster.v1.PeerServiceCallRequest
+	(*PeerServiceCallResponse)(nil),           // 31: muster.v1.PeerServiceCallResponse
+	(*Group)(nil),                             // 32: muster.v1.Group
+	(*CommitResponse)(nil),                    // 33: muster.v1.CommitResponse
+	(*ResourceKey)(nil),                       // 34: muster.v1.ResourceKey
+	(*durationpb.Duration)(nil),               // 35: google.protobuf.Duration
 }
 var file_muster_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: muster.v1.PeerServiceApplyResponse.result:type_name -> muster.v1.CommandResult
 	12, // 1: muster.v1.PeerServiceApplyResponse.error:type_name -> muster.v1.StoreError
-	27, // 2: muster.v1.CommandResult.group:type_name -> muster.v1.Group
-	28, // 3: muster.v1.CommandResult.commit:type_name -> muster.v1.CommitResponse
+	32, // 2: muster.v1.CommandResult.group:type_name -> muster.v1.Group
+	33, // 3: muster.v1.CommandResult.commit:type_name -> muster.v1.CommitResponse
 	4,  // 4: muster.v1.CommandResult.error:type_name -> muster.v1.CommandError
 	5,  // 5: muster.v1.CommandError.not_found:type_name -> muster.v1.CommandNotFound
 	6,  // 6: muster.v1.CommandError.exists:type_name -> muster.v1.CommandExists
@@ -1915,38 +2243,43 @@ var file_muster_v1_peer_proto_depIdxs = []int32{
 	8,  // 8: muster.v1.CommandError.invalid:type_name -> muster.v1.CommandInvalid
 	9,  // 9: muster.v1.CommandError.trimmed:type_name -> muster.v1.CommandTrimmed
 	10, // 10: muster.v1.CommandError.problems:type_name -> muster.v1.CommandProblems
-	29, // 11: muster.v1.CommandNotFound.key:type_name -> muster.v1.ResourceKey
+	34, // 11: muster.v1.CommandNotFound.key:type_name -> muster.v1.ResourceKey
 	11, // 12: muster.v1.CommandProblems.problems:type_name -> muster.v1.CommandProblem
-	29, // 13: muster.v1.CommandProblem.object:type_name -> muster.v1.ResourceKey
+	34, // 13: muster.v1.CommandProblem.object:type_name -> muster.v1.ResourceKey
 	0,  // 14: muster.v1.StoreError.code:type_name -> muster.v1.StoreErrorCode
 	12, // 15: muster.v1.PeerServiceReadIndexResponse.error:type_name -> muster.v1.StoreError
-	30, // 16: muster.v1.PeerServiceStatusResponse.last_contact:type_name -> google.protobuf.Duration
-	12, // 17: muster.v1.PeerServiceJoinResponse.error:type_name -> muster.v1.StoreError
-	12, // 18: muster.v1.PeerServiceRemoveResponse.error:type_name -> muster.v1.StoreError
-	12, // 19: muster.v1.PeerServiceTransferLeaderResponse.error:type_name -> muster.v1.StoreError
-	12, // 20: muster.v1.PeerServiceRestoreResponse.error:type_name -> muster.v1.StoreError
-	12, // 21: muster.v1.PeerServiceCallResponse.error:type_name -> muster.v1.StoreError
-	1,  // 22: muster.v1.PeerService.Apply:input_type -> muster.v1.PeerServiceApplyRequest
-	13, // 23: muster.v1.PeerService.ReadIndex:input_type -> muster.v1.PeerServiceReadIndexRequest
-	15, // 24: muster.v1.PeerService.Status:input_type -> muster.v1.PeerServiceStatusRequest
-	17, // 25: muster.v1.PeerService.Join:input_type -> muster.v1.PeerServiceJoinRequest
-	19, // 26: muster.v1.PeerService.Remove:input_type -> muster.v1.PeerServiceRemoveRequest
-	21, // 27: muster.v1.PeerService.TransferLeader:input_type -> muster.v1.PeerServiceTransferLeaderRequest
-	23, // 28: muster.v1.PeerService.Restore:input_type -> muster.v1.PeerServiceRestoreRequest
-	25, // 29: muster.v1.PeerService.Call:input_type -> muster.v1.PeerServiceCallRequest
-	2,  // 30: muster.v1.PeerService.Apply:output_type -> muster.v1.PeerServiceApplyResponse
-	14, // 31: muster.v1.PeerService.ReadIndex:output_type -> muster.v1.PeerServiceReadIndexResponse
-	16, // 32: muster.v1.PeerService.Status:output_type -> muster.v1.PeerServiceStatusResponse
-	18, // 33: muster.v1.PeerService.Join:output_type -> muster.v1.PeerServiceJoinResponse
-	20, // 34: muster.v1.PeerService.Remove:output_type -> muster.v1.PeerServiceRemoveResponse
-	22, // 35: muster.v1.PeerService.TransferLeader:output_type -> muster.v1.PeerServiceTransferLeaderResponse
-	24, // 36: muster.v1.PeerService.Restore:output_type -> muster.v1.PeerServiceRestoreResponse
-	26, // 37: muster.v1.PeerService.Call:output_type -> muster.v1.PeerServiceCallResponse
-	30, // [30:38] is the sub-list for method output_type
-	22, // [22:30] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	35, // 16: muster.v1.PeerServiceStatusResponse.last_contact:type_name -> google.protobuf.Duration
+	21, // 17: muster.v1.PeerServiceRotateKeyResponse.key:type_name -> muster.v1.AtRestKeyStatus
+	12, // 18: muster.v1.PeerServiceJoinResponse.error:type_name -> muster.v1.StoreError
+	12, // 19: muster.v1.PeerServiceRemoveResponse.error:type_name -> muster.v1.StoreError
+	12, // 20: muster.v1.PeerServiceTransferLeaderResponse.error:type_name -> muster.v1.StoreError
+	12, // 21: muster.v1.PeerServiceRestoreResponse.error:type_name -> muster.v1.StoreError
+	12, // 22: muster.v1.PeerServiceCallResponse.error:type_name -> muster.v1.StoreError
+	1,  // 23: muster.v1.PeerService.Apply:input_type -> muster.v1.PeerServiceApplyRequest
+	13, // 24: muster.v1.PeerService.ReadIndex:input_type -> muster.v1.PeerServiceReadIndexRequest
+	15, // 25: muster.v1.PeerService.Status:input_type -> muster.v1.PeerServiceStatusRequest
+	22, // 26: muster.v1.PeerService.Join:input_type -> muster.v1.PeerServiceJoinRequest
+	24, // 27: muster.v1.PeerService.Remove:input_type -> muster.v1.PeerServiceRemoveRequest
+	26, // 28: muster.v1.PeerService.TransferLeader:input_type -> muster.v1.PeerServiceTransferLeaderRequest
+	28, // 29: muster.v1.PeerService.Restore:input_type -> muster.v1.PeerServiceRestoreRequest
+	30, // 30: muster.v1.PeerService.Call:input_type -> muster.v1.PeerServiceCallRequest
+	17, // 31: muster.v1.PeerService.Digest:input_type -> muster.v1.PeerServiceDigestRequest
+	19, // 32: muster.v1.PeerService.RotateKey:input_type -> muster.v1.PeerServiceRotateKeyRequest
+	2,  // 33: muster.v1.PeerService.Apply:output_type -> muster.v1.PeerServiceApplyResponse
+	14, // 34: muster.v1.PeerService.ReadIndex:output_type -> muster.v1.PeerServiceReadIndexResponse
+	16, // 35: muster.v1.PeerService.Status:output_type -> muster.v1.PeerServiceStatusResponse
+	23, // 36: muster.v1.PeerService.Join:output_type -> muster.v1.PeerServiceJoinResponse
+	25, // 37: muster.v1.PeerService.Remove:output_type -> muster.v1.PeerServiceRemoveResponse
+	27, // 38: muster.v1.PeerService.TransferLeader:output_type -> muster.v1.PeerServiceTransferLeaderResponse
+	29, // 39: muster.v1.PeerService.Restore:output_type -> muster.v1.PeerServiceRestoreResponse
+	31, // 40: muster.v1.PeerService.Call:output_type -> muster.v1.PeerServiceCallResponse
+	18, // 41: muster.v1.PeerService.Digest:output_type -> muster.v1.PeerServiceDigestResponse
+	20, // 42: muster.v1.PeerService.RotateKey:output_type -> muster.v1.PeerServiceRotateKeyResponse
+	33, // [33:43] is the sub-list for method output_type
+	23, // [23:33] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_peer_proto_init() }
@@ -1973,7 +2306,7 @@ func file_muster_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_peer_proto_rawDesc), len(file_muster_v1_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

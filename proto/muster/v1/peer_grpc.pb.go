@@ -27,6 +27,8 @@ const (
 	PeerService_TransferLeader_FullMethodName = "/muster.v1.PeerService/TransferLeader"
 	PeerService_Restore_FullMethodName        = "/muster.v1.PeerService/Restore"
 	PeerService_Call_FullMethodName           = "/muster.v1.PeerService/Call"
+	PeerService_Digest_FullMethodName         = "/muster.v1.PeerService/Digest"
+	PeerService_RotateKey_FullMethodName      = "/muster.v1.PeerService/RotateKey"
 )
 
 // PeerServiceClient is the client API for PeerService service.
@@ -52,6 +54,10 @@ type PeerServiceClient interface {
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PeerServiceRestoreRequest, PeerServiceRestoreResponse], error)
 	// Call carries a message of the application between two servers.
 	Call(ctx context.Context, in *PeerServiceCallRequest, opts ...grpc.CallOption) (*PeerServiceCallResponse, error)
+	// Digest returns a digest of the responding server's state at a log index.
+	Digest(ctx context.Context, in *PeerServiceDigestRequest, opts ...grpc.CallOption) (*PeerServiceDigestResponse, error)
+	// RotateKey rotates the at-rest key of the responding server.
+	RotateKey(ctx context.Context, in *PeerServiceRotateKeyRequest, opts ...grpc.CallOption) (*PeerServiceRotateKeyResponse, error)
 }
 
 type peerServiceClient struct {
@@ -145,6 +151,26 @@ func (c *peerServiceClient) Call(ctx context.Context, in *PeerServiceCallRequest
 	return out, nil
 }
 
+func (c *peerServiceClient) Digest(ctx context.Context, in *PeerServiceDigestRequest, opts ...grpc.CallOption) (*PeerServiceDigestResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PeerServiceDigestResponse)
+	err := c.cc.Invoke(ctx, PeerService_Digest_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerServiceClient) RotateKey(ctx context.Context, in *PeerServiceRotateKeyRequest, opts ...grpc.CallOption) (*PeerServiceRotateKeyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PeerServiceRotateKeyResponse)
+	err := c.cc.Invoke(ctx, PeerService_RotateKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServiceServer is the server API for PeerService service.
 // All implementations must embed UnimplementedPeerServiceServer
 // for forward compatibility.
@@ -168,6 +194,10 @@ type PeerServiceServer interface {
 	Restore(grpc.ClientStreamingServer[PeerServiceRestoreRequest, PeerServiceRestoreResponse]) error
 	// Call carries a message of the application between two servers.
 	Call(context.Context, *PeerServiceCallRequest) (*PeerServiceCallResponse, error)
+	// Digest returns a digest of the responding server's state at a log index.
+	Digest(context.Context, *PeerServiceDigestRequest) (*PeerServiceDigestResponse, error)
+	// RotateKey rotates the at-rest key of the responding server.
+	RotateKey(context.Context, *PeerServiceRotateKeyRequest) (*PeerServiceRotateKeyResponse, error)
 	mustEmbedUnimplementedPeerServiceServer()
 }
 
@@ -201,6 +231,12 @@ func (UnimplementedPeerServiceServer) Restore(grpc.ClientStreamingServer[PeerSer
 }
 func (UnimplementedPeerServiceServer) Call(context.Context, *PeerServiceCallRequest) (*PeerServiceCallResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Call not implemented")
+}
+func (UnimplementedPeerServiceServer) Digest(context.Context, *PeerServiceDigestRequest) (*PeerServiceDigestResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Digest not implemented")
+}
+func (UnimplementedPeerServiceServer) RotateKey(context.Context, *PeerServiceRotateKeyRequest) (*PeerServiceRotateKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateKey not implemented")
 }
 func (UnimplementedPeerServiceServer) mustEmbedUnimplementedPeerServiceServer() {}
 func (UnimplementedPeerServiceServer) testEmbeddedByValue()                     {}
@@ -356,6 +392,42 @@ func _PeerService_Call_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PeerService_Digest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PeerServiceDigestRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServiceServer).Digest(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PeerService_Digest_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServiceServer).Digest(ctx, req.(*PeerServiceDigestRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _PeerService_RotateKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PeerServiceRotateKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServiceServer).RotateKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PeerService_RotateKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServiceServer).RotateKey(ctx, req.(*PeerServiceRotateKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // PeerService_ServiceDesc is the grpc.ServiceDesc for PeerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -390,6 +462,14 @@ var PeerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Call",
 			Handler:    _PeerService_Call_Handler,
+		},
+		{
+			MethodName: "Digest",
+			Handler:    _PeerService_Digest_Handler,
+		},
+		{
+			MethodName: "RotateKey",
+			Handler:    _PeerService_RotateKey_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -9,6 +9,7 @@ package musterv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -21,6 +22,401 @@ const (
 	// Verify that runtime/protoimpl is sufficiently up-to-date.
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
+
+type ReportCertificateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group, as the caller names it in xDS.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The node id.
+	Node          string             `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Certificate   *ClientCertificate `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportCertificateRequest) Reset() {
+	*x = ReportCertificateRequest{}
+	mi := &file_muster_v1_relay_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportCertificateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportCertificateRequest) ProtoMessage() {}
+
+func (x *ReportCertificateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportCertificateRequest.ProtoReflect.Descriptor instead.
+func (*ReportCertificateRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *ReportCertificateRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReportCertificateRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ReportCertificateRequest) GetCertificate() *ClientCertificate {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+type ReportCertificateResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportCertificateResponse) Reset() {
+	*x = ReportCertificateResponse{}
+	mi := &file_muster_v1_relay_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportCertificateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportCertificateResponse) ProtoMessage() {}
+
+func (x *ReportCertificateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportCertificateResponse.ProtoReflect.Descriptor instead.
+func (*ReportCertificateResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{1}
+}
+
+type ReportDependenciesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group, as the caller names it in xDS.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The node id.
+	Node          string               `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Failing       []*FailingDependency `protobuf:"bytes,3,rep,name=failing,proto3" json:"failing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportDependenciesRequest) Reset() {
+	*x = ReportDependenciesRequest{}
+	mi := &file_muster_v1_relay_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportDependenciesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportDependenciesRequest) ProtoMessage() {}
+
+func (x *ReportDependenciesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportDependenciesRequest.ProtoReflect.Descriptor instead.
+func (*ReportDependenciesRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReportDependenciesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReportDependenciesRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ReportDependenciesRequest) GetFailing() []*FailingDependency {
+	if x != nil {
+		return x.Failing
+	}
+	return nil
+}
+
+type ReportDependenciesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportDependenciesResponse) Reset() {
+	*x = ReportDependenciesResponse{}
+	mi := &file_muster_v1_relay_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportDependenciesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportDependenciesResponse) ProtoMessage() {}
+
+func (x *ReportDependenciesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportDependenciesResponse.ProtoReflect.Descriptor instead.
+func (*ReportDependenciesResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{3}
+}
+
+type ReportHealthRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group, as the caller names it in xDS.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The node id.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// The name of its machine.
+	Hostname string `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// Absent if it is unknown.
+	UpstreamHealth *UpstreamHealth `protobuf:"bytes,4,opt,name=upstream_health,json=upstreamHealth,proto3" json:"upstream_health,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ReportHealthRequest) Reset() {
+	*x = ReportHealthRequest{}
+	mi := &file_muster_v1_relay_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportHealthRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportHealthRequest) ProtoMessage() {}
+
+func (x *ReportHealthRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportHealthRequest.ProtoReflect.Descriptor instead.
+func (*ReportHealthRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ReportHealthRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReportHealthRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ReportHealthRequest) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *ReportHealthRequest) GetUpstreamHealth() *UpstreamHealth {
+	if x != nil {
+		return x.UpstreamHealth
+	}
+	return nil
+}
+
+type ReportHealthResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportHealthResponse) Reset() {
+	*x = ReportHealthResponse{}
+	mi := &file_muster_v1_relay_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportHealthResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportHealthResponse) ProtoMessage() {}
+
+func (x *ReportHealthResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportHealthResponse.ProtoReflect.Descriptor instead.
+func (*ReportHealthResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{5}
+}
+
+type ProbeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeRequest) Reset() {
+	*x = ProbeRequest{}
+	mi := &file_muster_v1_relay_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeRequest) ProtoMessage() {}
+
+func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
+func (*ProbeRequest) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{6}
+}
+
+type ProbeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of relays on the route to a server, the source included.
+	Hops uint32 `protobuf:"varint,1,opt,name=hops,proto3" json:"hops,omitempty"`
+	// A client that leaves without need first waits for a random part of this time, so that the
+	// clients of a large source do not move at once.
+	Spread        *durationpb.Duration `protobuf:"bytes,2,opt,name=spread,proto3" json:"spread,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeResponse) Reset() {
+	*x = ProbeResponse{}
+	mi := &file_muster_v1_relay_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeResponse) ProtoMessage() {}
+
+func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
+func (*ProbeResponse) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ProbeResponse) GetHops() uint32 {
+	if x != nil {
+		return x.Hops
+	}
+	return 0
+}
+
+func (x *ProbeResponse) GetSpread() *durationpb.Duration {
+	if x != nil {
+		return x.Spread
+	}
+	return nil
+}
 
 type AttendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -35,7 +431,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_muster_v1_relay_proto_msgTypes[0]
+	mi := &file_muster_v1_relay_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -47,7 +443,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[0]
+	mi := &file_muster_v1_relay_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -60,7 +456,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{0}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AttendRequest) GetRequest() isAttendRequest_Request {
@@ -115,14 +511,16 @@ type RelayHello struct {
 	Groups []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Labels that a group must have. With neither groups nor labels: every group
 	// that the relay may follow.
-	Labels        map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether it is the agent of the data plane with the same id.
+	Agent         bool `protobuf:"varint,10,opt,name=agent,proto3" json:"agent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RelayHello) Reset() {
 	*x = RelayHello{}
-	mi := &file_muster_v1_relay_proto_msgTypes[1]
+	mi := &file_muster_v1_relay_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -134,7 +532,7 @@ func (x *RelayHello) String() string {
 func (*RelayHello) ProtoMessage() {}
 
 func (x *RelayHello) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[1]
+	mi := &file_muster_v1_relay_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -147,7 +545,7 @@ func (x *RelayHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayHello.ProtoReflect.Descriptor instead.
 func (*RelayHello) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{1}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RelayHello) GetRelay() string {
@@ -178,6 +576,13 @@ func (x *RelayHello) GetLabels() map[string]string {
 	return nil
 }
 
+func (x *RelayHello) GetAgent() bool {
+	if x != nil {
+		return x.Agent
+	}
+	return false
+}
+
 // RelayReport lists what changed. The next is sent when this one was received.
 type RelayReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -188,14 +593,16 @@ type RelayReport struct {
 	// The sender and every relay below it, always all of them.
 	Relays []*RelayState `protobuf:"bytes,3,rep,name=relays,proto3" json:"relays,omitempty"`
 	// The clients that they refused.
-	TurnedAway    []*TurnedAway `protobuf:"bytes,4,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
+	TurnedAway []*TurnedAway `protobuf:"bytes,4,rep,name=turned_away,json=turnedAway,proto3" json:"turned_away,omitempty"`
+	// Only on a stream whose upstream has set `accepts_cohorts`.
+	Cohorts       *Cohorts `protobuf:"bytes,5,opt,name=cohorts,proto3" json:"cohorts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RelayReport) Reset() {
 	*x = RelayReport{}
-	mi := &file_muster_v1_relay_proto_msgTypes[2]
+	mi := &file_muster_v1_relay_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -207,7 +614,7 @@ func (x *RelayReport) String() string {
 func (*RelayReport) ProtoMessage() {}
 
 func (x *RelayReport) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[2]
+	mi := &file_muster_v1_relay_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -220,7 +627,7 @@ func (x *RelayReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayReport.ProtoReflect.Descriptor instead.
 func (*RelayReport) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{2}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RelayReport) GetNumber() uint64 {
@@ -251,6 +658,188 @@ func (x *RelayReport) GetTurnedAway() []*TurnedAway {
 	return nil
 }
 
+func (x *RelayReport) GetCohorts() *Cohorts {
+	if x != nil {
+		return x.Cohorts
+	}
+	return nil
+}
+
+// Cohorts reports acknowledgements for many data planes at once. It accompanies a list of single data
+// planes, which is applied after it.
+type Cohorts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A number for each data plane of that list, by which later cohorts refer to it; 0 for none. The
+	// sender's process never gives the number to another data plane.
+	Numbers       []uint64  `protobuf:"varint,1,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
+	Cohorts       []*Cohort `protobuf:"bytes,2,rep,name=cohorts,proto3" json:"cohorts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cohorts) Reset() {
+	*x = Cohorts{}
+	mi := &file_muster_v1_relay_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cohorts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cohorts) ProtoMessage() {}
+
+func (x *Cohorts) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cohorts.ProtoReflect.Descriptor instead.
+func (*Cohorts) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Cohorts) GetNumbers() []uint64 {
+	if x != nil {
+		return x.Numbers
+	}
+	return nil
+}
+
+func (x *Cohorts) GetCohorts() []*Cohort {
+	if x != nil {
+		return x.Cohorts
+	}
+	return nil
+}
+
+// Cohort is data planes that are in the same state, and have not otherwise changed since they were
+// reported singly.
+type Cohort struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Members *DataPlaneSet          `protobuf:"bytes,1,opt,name=members,proto3" json:"members,omitempty"`
+	// Has group_created_at, epoch, revision, types, warnings, and the earliest last_seen and latest acked_at
+	// of the members.
+	State         *DataPlane `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cohort) Reset() {
+	*x = Cohort{}
+	mi := &file_muster_v1_relay_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cohort) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cohort) ProtoMessage() {}
+
+func (x *Cohort) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cohort.ProtoReflect.Descriptor instead.
+func (*Cohort) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Cohort) GetMembers() *DataPlaneSet {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *Cohort) GetState() *DataPlane {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+// DataPlaneSet is a set of data planes, by their numbers.
+type DataPlaneSet struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Roster r has the 4096 numbers from 4096 * r.
+	Roster uint64 `protobuf:"varint,2,opt,name=roster,proto3" json:"roster,omitempty"`
+	// Bit b of word w, counted from the least significant, is number 64 * w + b of the roster.
+	Words         []uint64 `protobuf:"fixed64,3,rep,packed,name=words,proto3" json:"words,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataPlaneSet) Reset() {
+	*x = DataPlaneSet{}
+	mi := &file_muster_v1_relay_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataPlaneSet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataPlaneSet) ProtoMessage() {}
+
+func (x *DataPlaneSet) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_relay_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataPlaneSet.ProtoReflect.Descriptor instead.
+func (*DataPlaneSet) Descriptor() ([]byte, []int) {
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DataPlaneSet) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DataPlaneSet) GetRoster() uint64 {
+	if x != nil {
+		return x.Roster
+	}
+	return 0
+}
+
+func (x *DataPlaneSet) GetWords() []uint64 {
+	if x != nil {
+		return x.Words
+	}
+	return nil
+}
+
 // RelayState is what one relay serves.
 type RelayState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -264,14 +853,23 @@ type RelayState struct {
 	LastSeen    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
 	Groups      []*RelayedVersion      `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Its newest feature level; 0 from relays of levels 1 and 2, and through them.
-	Level         uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
+	// Whether it is the agent of the data plane with the same id.
+	Agent bool `protobuf:"varint,10,opt,name=agent,proto3" json:"agent,omitempty"`
+	// The groups to which its certificate limits it, joined by slashes; empty for all groups. Relays
+	// with the same id and different scopes are different relays.
+	Scope string `protobuf:"bytes,11,opt,name=scope,proto3" json:"scope,omitempty"`
+	// It announced that it was stopping.
+	Stopped bool `protobuf:"varint,12,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// Its last known certificate.
+	Certificate   *ClientCertificate `protobuf:"bytes,13,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RelayState) Reset() {
 	*x = RelayState{}
-	mi := &file_muster_v1_relay_proto_msgTypes[3]
+	mi := &file_muster_v1_relay_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -283,7 +881,7 @@ func (x *RelayState) String() string {
 func (*RelayState) ProtoMessage() {}
 
 func (x *RelayState) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[3]
+	mi := &file_muster_v1_relay_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -296,7 +894,7 @@ func (x *RelayState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayState.ProtoReflect.Descriptor instead.
 func (*RelayState) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{3}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RelayState) GetId() string {
@@ -362,6 +960,34 @@ func (x *RelayState) GetLevel() uint32 {
 	return 0
 }
 
+func (x *RelayState) GetAgent() bool {
+	if x != nil {
+		return x.Agent
+	}
+	return false
+}
+
+func (x *RelayState) GetScope() string {
+	if x != nil {
+		return x.Scope
+	}
+	return ""
+}
+
+func (x *RelayState) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+func (x *RelayState) GetCertificate() *ClientCertificate {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
 // RelayedVersion is the version of a group that a relay serves.
 type RelayedVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -374,7 +1000,7 @@ type RelayedVersion struct {
 
 func (x *RelayedVersion) Reset() {
 	*x = RelayedVersion{}
-	mi := &file_muster_v1_relay_proto_msgTypes[4]
+	mi := &file_muster_v1_relay_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -386,7 +1012,7 @@ func (x *RelayedVersion) String() string {
 func (*RelayedVersion) ProtoMessage() {}
 
 func (x *RelayedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[4]
+	mi := &file_muster_v1_relay_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -399,7 +1025,7 @@ func (x *RelayedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayedVersion.ProtoReflect.Descriptor instead.
 func (*RelayedVersion) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{4}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RelayedVersion) GetGroup() string {
@@ -434,14 +1060,22 @@ type AttendResponse struct {
 	// Set by relays when their way to a server changes.
 	Route *RelayRoute `protobuf:"bytes,4,opt,name=route,proto3" json:"route,omitempty"`
 	// Whose certificates the relay must refuse, in addition to those that it knows.
-	Revocations   []*Revocation `protobuf:"bytes,28,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	Revocations []*Revocation `protobuf:"bytes,28,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	// With `received`: the versions that the sender serves, of the groups for which the report has an older
+	// one. Absent from older servers and relays.
+	Newer []*RelayedVersion `protobuf:"bytes,5,rep,name=newer,proto3" json:"newer,omitempty"`
+	// The sender understands `RelayReport.cohorts`.
+	AcceptsCohorts bool `protobuf:"varint,6,opt,name=accepts_cohorts,json=acceptsCohorts,proto3" json:"accepts_cohorts,omitempty"`
+	// With `received`: members of the report's cohorts that the sender does not know. The relay reports
+	// them singly.
+	Unknown       []*DataPlaneSet `protobuf:"bytes,7,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AttendResponse) Reset() {
 	*x = AttendResponse{}
-	mi := &file_muster_v1_relay_proto_msgTypes[5]
+	mi := &file_muster_v1_relay_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +1087,7 @@ func (x *AttendResponse) String() string {
 func (*AttendResponse) ProtoMessage() {}
 
 func (x *AttendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[5]
+	mi := &file_muster_v1_relay_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +1100,7 @@ func (x *AttendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendResponse.ProtoReflect.Descriptor instead.
 func (*AttendResponse) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AttendResponse) GetGroups() *RelayedGroups {
@@ -504,6 +1138,27 @@ func (x *AttendResponse) GetRevocations() []*Revocation {
 	return nil
 }
 
+func (x *AttendResponse) GetNewer() []*RelayedVersion {
+	if x != nil {
+		return x.Newer
+	}
+	return nil
+}
+
+func (x *AttendResponse) GetAcceptsCohorts() bool {
+	if x != nil {
+		return x.AcceptsCohorts
+	}
+	return false
+}
+
+func (x *AttendResponse) GetUnknown() []*DataPlaneSet {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
 // RelayRoute is the way from a relay to a server.
 type RelayRoute struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -511,14 +1166,19 @@ type RelayRoute struct {
 	// incomplete.
 	CutOff bool `protobuf:"varint,1,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
 	// The relays on the way: the sender, and those between it and the server.
-	Relays        []string `protobuf:"bytes,2,rep,name=relays,proto3" json:"relays,omitempty"`
+	Relays []string `protobuf:"bytes,2,rep,name=relays,proto3" json:"relays,omitempty"`
+	// A random number for the process of each of these relays, as ids are not unique across groups.
+	// The list ends before the first relay below level 3.
+	Instances []uint64 `protobuf:"fixed64,10,rep,packed,name=instances,proto3" json:"instances,omitempty"`
+	// With cut_off: the sender, or a source on its route, is known to lack revisions.
+	Behind        bool `protobuf:"varint,3,opt,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RelayRoute) Reset() {
 	*x = RelayRoute{}
-	mi := &file_muster_v1_relay_proto_msgTypes[6]
+	mi := &file_muster_v1_relay_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +1190,7 @@ func (x *RelayRoute) String() string {
 func (*RelayRoute) ProtoMessage() {}
 
 func (x *RelayRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[6]
+	mi := &file_muster_v1_relay_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +1203,7 @@ func (x *RelayRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayRoute.ProtoReflect.Descriptor instead.
 func (*RelayRoute) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{6}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RelayRoute) GetCutOff() bool {
@@ -560,6 +1220,20 @@ func (x *RelayRoute) GetRelays() []string {
 	return nil
 }
 
+func (x *RelayRoute) GetInstances() []uint64 {
+	if x != nil {
+		return x.Instances
+	}
+	return nil
+}
+
+func (x *RelayRoute) GetBehind() bool {
+	if x != nil {
+		return x.Behind
+	}
+	return false
+}
+
 // RelayedGroups is a list of groups.
 type RelayedGroups struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -570,7 +1244,7 @@ type RelayedGroups struct {
 
 func (x *RelayedGroups) Reset() {
 	*x = RelayedGroups{}
-	mi := &file_muster_v1_relay_proto_msgTypes[7]
+	mi := &file_muster_v1_relay_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +1256,7 @@ func (x *RelayedGroups) String() string {
 func (*RelayedGroups) ProtoMessage() {}
 
 func (x *RelayedGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[7]
+	mi := &file_muster_v1_relay_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +1269,7 @@ func (x *RelayedGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayedGroups.ProtoReflect.Descriptor instead.
 func (*RelayedGroups) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{7}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RelayedGroups) GetGroups() []*RelayedGroup {
@@ -619,7 +1293,7 @@ type RelayedGroup struct {
 
 func (x *RelayedGroup) Reset() {
 	*x = RelayedGroup{}
-	mi := &file_muster_v1_relay_proto_msgTypes[8]
+	mi := &file_muster_v1_relay_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +1305,7 @@ func (x *RelayedGroup) String() string {
 func (*RelayedGroup) ProtoMessage() {}
 
 func (x *RelayedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_relay_proto_msgTypes[8]
+	mi := &file_muster_v1_relay_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +1318,7 @@ func (x *RelayedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayedGroup.ProtoReflect.Descriptor instead.
 func (*RelayedGroup) Descriptor() ([]byte, []int) {
-	return file_muster_v1_relay_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_relay_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RelayedGroup) GetId() string {
@@ -679,27 +1353,60 @@ var File_muster_v1_relay_proto protoreflect.FileDescriptor
 
 const file_muster_v1_relay_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/relay.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x14muster/v1/join.proto\"{\n" +
+	"\x15muster/v1/relay.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x14muster/v1/join.proto\"\x84\x01\n" +
+	"\x18ReportCertificateRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12>\n" +
+	"\vcertificate\x18\x03 \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\"\x1b\n" +
+	"\x19ReportCertificateResponse\"}\n" +
+	"\x19ReportDependenciesRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x126\n" +
+	"\afailing\x18\x03 \x03(\v2\x1c.muster.v1.FailingDependencyR\afailing\"\x1c\n" +
+	"\x1aReportDependenciesResponse\"\x9f\x01\n" +
+	"\x13ReportHealthRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
+	"\bhostname\x18\x03 \x01(\tR\bhostname\x12B\n" +
+	"\x0fupstream_health\x18\x04 \x01(\v2\x19.muster.v1.UpstreamHealthR\x0eupstreamHealth\"\x16\n" +
+	"\x14ReportHealthResponse\"\x0e\n" +
+	"\fProbeRequest\"V\n" +
+	"\rProbeResponse\x12\x12\n" +
+	"\x04hops\x18\x01 \x01(\rR\x04hops\x121\n" +
+	"\x06spread\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06spread\"{\n" +
 	"\rAttendRequest\x12-\n" +
 	"\x05hello\x18\x01 \x01(\v2\x15.muster.v1.RelayHelloH\x00R\x05hello\x120\n" +
 	"\x06report\x18\x02 \x01(\v2\x16.muster.v1.RelayReportH\x00R\x06reportB\t\n" +
-	"\arequest\"\xca\x01\n" +
+	"\arequest\"\xe0\x01\n" +
 	"\n" +
 	"RelayHello\x12\x14\n" +
 	"\x05relay\x18\x01 \x01(\tR\x05relay\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x16\n" +
 	"\x06groups\x18\x03 \x03(\tR\x06groups\x129\n" +
-	"\x06labels\x18\x04 \x03(\v2!.muster.v1.RelayHello.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\x04 \x03(\v2!.muster.v1.RelayHello.LabelsEntryR\x06labels\x12\x14\n" +
+	"\x05agent\x18\n" +
+	" \x01(\bR\x05agent\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf1\x01\n" +
 	"\vRelayReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x125\n" +
 	"\vdata_planes\x18\x02 \x03(\v2\x14.muster.v1.DataPlaneR\n" +
 	"dataPlanes\x12-\n" +
 	"\x06relays\x18\x03 \x03(\v2\x15.muster.v1.RelayStateR\x06relays\x126\n" +
 	"\vturned_away\x18\x04 \x03(\v2\x15.muster.v1.TurnedAwayR\n" +
-	"turnedAway\"\xc5\x02\n" +
+	"turnedAway\x12,\n" +
+	"\acohorts\x18\x05 \x01(\v2\x12.muster.v1.CohortsR\acohorts\"P\n" +
+	"\aCohorts\x12\x18\n" +
+	"\anumbers\x18\x01 \x03(\x04R\anumbers\x12+\n" +
+	"\acohorts\x18\x02 \x03(\v2\x11.muster.v1.CohortR\acohorts\"g\n" +
+	"\x06Cohort\x121\n" +
+	"\amembers\x18\x01 \x01(\v2\x17.muster.v1.DataPlaneSetR\amembers\x12*\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.muster.v1.DataPlaneR\x05state\"R\n" +
+	"\fDataPlaneSet\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
+	"\x06roster\x18\x02 \x01(\x04R\x06roster\x12\x14\n" +
+	"\x05words\x18\x03 \x03(\x06R\x05words\"\xcb\x03\n" +
 	"\n" +
 	"RelayState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -710,21 +1417,32 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\fconnected_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vconnectedAt\x127\n" +
 	"\tlast_seen\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\blastSeen\x121\n" +
 	"\x06groups\x18\b \x03(\v2\x19.muster.v1.RelayedVersionR\x06groups\x12\x14\n" +
-	"\x05level\x18\t \x01(\rR\x05level\"X\n" +
+	"\x05level\x18\t \x01(\rR\x05level\x12\x14\n" +
+	"\x05agent\x18\n" +
+	" \x01(\bR\x05agent\x12\x14\n" +
+	"\x05scope\x18\v \x01(\tR\x05scope\x12\x18\n" +
+	"\astopped\x18\f \x01(\bR\astopped\x12>\n" +
+	"\vcertificate\x18\r \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\"X\n" +
 	"\x0eRelayedVersion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\xdc\x01\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\xe9\x02\n" +
 	"\x0eAttendResponse\x120\n" +
 	"\x06groups\x18\x01 \x01(\v2\x18.muster.v1.RelayedGroupsR\x06groups\x12\x1a\n" +
 	"\breceived\x18\x02 \x01(\x04R\breceived\x12\x16\n" +
 	"\x06urgent\x18\x03 \x01(\bR\x06urgent\x12+\n" +
 	"\x05route\x18\x04 \x01(\v2\x15.muster.v1.RelayRouteR\x05route\x127\n" +
-	"\vrevocations\x18\x1c \x03(\v2\x15.muster.v1.RevocationR\vrevocations\"=\n" +
+	"\vrevocations\x18\x1c \x03(\v2\x15.muster.v1.RevocationR\vrevocations\x12/\n" +
+	"\x05newer\x18\x05 \x03(\v2\x19.muster.v1.RelayedVersionR\x05newer\x12'\n" +
+	"\x0faccepts_cohorts\x18\x06 \x01(\bR\x0eacceptsCohorts\x121\n" +
+	"\aunknown\x18\a \x03(\v2\x17.muster.v1.DataPlaneSetR\aunknown\"s\n" +
 	"\n" +
 	"RelayRoute\x12\x17\n" +
 	"\acut_off\x18\x01 \x01(\bR\x06cutOff\x12\x16\n" +
-	"\x06relays\x18\x02 \x03(\tR\x06relays\"@\n" +
+	"\x06relays\x18\x02 \x03(\tR\x06relays\x12\x1c\n" +
+	"\tinstances\x18\n" +
+	" \x03(\x06R\tinstances\x12\x16\n" +
+	"\x06behind\x18\x03 \x01(\bR\x06behind\"@\n" +
 	"\rRelayedGroups\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.muster.v1.RelayedGroupR\x06groups\"\xe5\x01\n" +
 	"\fRelayedGroup\x12\x0e\n" +
@@ -737,7 +1455,13 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012Q\n" +
 	"\fRelayService\x12A\n" +
-	"\x06Attend\x12\x18.muster.v1.AttendRequest\x1a\x19.muster.v1.AttendResponse(\x010\x01B5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
+	"\x06Attend\x12\x18.muster.v1.AttendRequest\x1a\x19.muster.v1.AttendResponse(\x010\x012\xa6\x02\n" +
+	"\x10DataPlaneService\x12^\n" +
+	"\x11ReportCertificate\x12#.muster.v1.ReportCertificateRequest\x1a$.muster.v1.ReportCertificateResponse\x12a\n" +
+	"\x12ReportDependencies\x12$.muster.v1.ReportDependenciesRequest\x1a%.muster.v1.ReportDependenciesResponse\x12O\n" +
+	"\fReportHealth\x12\x1e.muster.v1.ReportHealthRequest\x1a\x1f.muster.v1.ReportHealthResponse2K\n" +
+	"\rSourceService\x12:\n" +
+	"\x05Probe\x12\x17.muster.v1.ProbeRequest\x1a\x18.muster.v1.ProbeResponseB5Z3github.com/musterhq/muster/proto/muster/v1;musterv1b\x06proto3"
 
 var (
 	file_muster_v1_relay_proto_rawDescOnce sync.Once
@@ -751,47 +1475,81 @@ func file_muster_v1_relay_proto_rawDescGZIP() []byte {
 	return file_muster_v1_relay_proto_rawDescData
 }
 
-var file_muster_v1_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_muster_v1_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_muster_v1_relay_proto_goTypes = []any{
-	(*AttendRequest)(nil),         // 0: muster.v1.AttendRequest
-	(*RelayHello)(nil),            // 1: muster.v1.RelayHello
-	(*RelayReport)(nil),           // 2: muster.v1.RelayReport
-	(*RelayState)(nil),            // 3: muster.v1.RelayState
-	(*RelayedVersion)(nil),        // 4: muster.v1.RelayedVersion
-	(*AttendResponse)(nil),        // 5: muster.v1.AttendResponse
-	(*RelayRoute)(nil),            // 6: muster.v1.RelayRoute
-	(*RelayedGroups)(nil),         // 7: muster.v1.RelayedGroups
-	(*RelayedGroup)(nil),          // 8: muster.v1.RelayedGroup
-	nil,                           // 9: muster.v1.RelayHello.LabelsEntry
-	nil,                           // 10: muster.v1.RelayedGroup.LabelsEntry
-	(*DataPlane)(nil),             // 11: muster.v1.DataPlane
-	(*TurnedAway)(nil),            // 12: muster.v1.TurnedAway
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
-	(*Revocation)(nil),            // 14: muster.v1.Revocation
+	(*ReportCertificateRequest)(nil),   // 0: muster.v1.ReportCertificateRequest
+	(*ReportCertificateResponse)(nil),  // 1: muster.v1.ReportCertificateResponse
+	(*ReportDependenciesRequest)(nil),  // 2: muster.v1.ReportDependenciesRequest
+	(*ReportDependenciesResponse)(nil), // 3: muster.v1.ReportDependenciesResponse
+	(*ReportHealthRequest)(nil),        // 4: muster.v1.ReportHealthRequest
+	(*ReportHealthResponse)(nil),       // 5: muster.v1.ReportHealthResponse
+	(*ProbeRequest)(nil),               // 6: muster.v1.ProbeRequest
+	(*ProbeResponse)(nil),              // 7: muster.v1.ProbeResponse
+	(*AttendRequest)(nil),              // 8: muster.v1.AttendRequest
+	(*RelayHello)(nil),                 // 9: muster.v1.RelayHello
+	(*RelayReport)(nil),                // 10: muster.v1.RelayReport
+	(*Cohorts)(nil),                    // 11: muster.v1.Cohorts
+	(*Cohort)(nil),                     // 12: muster.v1.Cohort
+	(*DataPlaneSet)(nil),               // 13: muster.v1.DataPlaneSet
+	(*RelayState)(nil),                 // 14: muster.v1.RelayState
+	(*RelayedVersion)(nil),             // 15: muster.v1.RelayedVersion
+	(*AttendResponse)(nil),             // 16: muster.v1.AttendResponse
+	(*RelayRoute)(nil),                 // 17: muster.v1.RelayRoute
+	(*RelayedGroups)(nil),              // 18: muster.v1.RelayedGroups
+	(*RelayedGroup)(nil),               // 19: muster.v1.RelayedGroup
+	nil,                                // 20: muster.v1.RelayHello.LabelsEntry
+	nil,                                // 21: muster.v1.RelayedGroup.LabelsEntry
+	(*ClientCertificate)(nil),          // 22: muster.v1.ClientCertificate
+	(*FailingDependency)(nil),          // 23: muster.v1.FailingDependency
+	(*UpstreamHealth)(nil),             // 24: muster.v1.UpstreamHealth
+	(*durationpb.Duration)(nil),        // 25: google.protobuf.Duration
+	(*DataPlane)(nil),                  // 26: muster.v1.DataPlane
+	(*TurnedAway)(nil),                 // 27: muster.v1.TurnedAway
+	(*timestamppb.Timestamp)(nil),      // 28: google.protobuf.Timestamp
+	(*Revocation)(nil),                 // 29: muster.v1.Revocation
 }
 var file_muster_v1_relay_proto_depIdxs = []int32{
-	1,  // 0: muster.v1.AttendRequest.hello:type_name -> muster.v1.RelayHello
-	2,  // 1: muster.v1.AttendRequest.report:type_name -> muster.v1.RelayReport
-	9,  // 2: muster.v1.RelayHello.labels:type_name -> muster.v1.RelayHello.LabelsEntry
-	11, // 3: muster.v1.RelayReport.data_planes:type_name -> muster.v1.DataPlane
-	3,  // 4: muster.v1.RelayReport.relays:type_name -> muster.v1.RelayState
-	12, // 5: muster.v1.RelayReport.turned_away:type_name -> muster.v1.TurnedAway
-	13, // 6: muster.v1.RelayState.connected_at:type_name -> google.protobuf.Timestamp
-	13, // 7: muster.v1.RelayState.last_seen:type_name -> google.protobuf.Timestamp
-	4,  // 8: muster.v1.RelayState.groups:type_name -> muster.v1.RelayedVersion
-	7,  // 9: muster.v1.AttendResponse.groups:type_name -> muster.v1.RelayedGroups
-	6,  // 10: muster.v1.AttendResponse.route:type_name -> muster.v1.RelayRoute
-	14, // 11: muster.v1.AttendResponse.revocations:type_name -> muster.v1.Revocation
-	8,  // 12: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
-	10, // 13: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
-	13, // 14: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 15: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
-	5,  // 16: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
-	16, // [16:17] is the sub-list for method output_type
-	15, // [15:16] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	22, // 0: muster.v1.ReportCertificateRequest.certificate:type_name -> muster.v1.ClientCertificate
+	23, // 1: muster.v1.ReportDependenciesRequest.failing:type_name -> muster.v1.FailingDependency
+	24, // 2: muster.v1.ReportHealthRequest.upstream_health:type_name -> muster.v1.UpstreamHealth
+	25, // 3: muster.v1.ProbeResponse.spread:type_name -> google.protobuf.Duration
+	9,  // 4: muster.v1.AttendRequest.hello:type_name -> muster.v1.RelayHello
+	10, // 5: muster.v1.AttendRequest.report:type_name -> muster.v1.RelayReport
+	20, // 6: muster.v1.RelayHello.labels:type_name -> muster.v1.RelayHello.LabelsEntry
+	26, // 7: muster.v1.RelayReport.data_planes:type_name -> muster.v1.DataPlane
+	14, // 8: muster.v1.RelayReport.relays:type_name -> muster.v1.RelayState
+	27, // 9: muster.v1.RelayReport.turned_away:type_name -> muster.v1.TurnedAway
+	11, // 10: muster.v1.RelayReport.cohorts:type_name -> muster.v1.Cohorts
+	12, // 11: muster.v1.Cohorts.cohorts:type_name -> muster.v1.Cohort
+	13, // 12: muster.v1.Cohort.members:type_name -> muster.v1.DataPlaneSet
+	26, // 13: muster.v1.Cohort.state:type_name -> muster.v1.DataPlane
+	28, // 14: muster.v1.RelayState.connected_at:type_name -> google.protobuf.Timestamp
+	28, // 15: muster.v1.RelayState.last_seen:type_name -> google.protobuf.Timestamp
+	15, // 16: muster.v1.RelayState.groups:type_name -> muster.v1.RelayedVersion
+	22, // 17: muster.v1.RelayState.certificate:type_name -> muster.v1.ClientCertificate
+	18, // 18: muster.v1.AttendResponse.groups:type_name -> muster.v1.RelayedGroups
+	17, // 19: muster.v1.AttendResponse.route:type_name -> muster.v1.RelayRoute
+	29, // 20: muster.v1.AttendResponse.revocations:type_name -> muster.v1.Revocation
+	15, // 21: muster.v1.AttendResponse.newer:type_name -> muster.v1.RelayedVersion
+	13, // 22: muster.v1.AttendResponse.unknown:type_name -> muster.v1.DataPlaneSet
+	19, // 23: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
+	21, // 24: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
+	28, // 25: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
+	8,  // 26: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
+	0,  // 27: muster.v1.DataPlaneService.ReportCertificate:input_type -> muster.v1.ReportCertificateRequest
+	2,  // 28: muster.v1.DataPlaneService.ReportDependencies:input_type -> muster.v1.ReportDependenciesRequest
+	4,  // 29: muster.v1.DataPlaneService.ReportHealth:input_type -> muster.v1.ReportHealthRequest
+	6,  // 30: muster.v1.SourceService.Probe:input_type -> muster.v1.ProbeRequest
+	16, // 31: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
+	1,  // 32: muster.v1.DataPlaneService.ReportCertificate:output_type -> muster.v1.ReportCertificateResponse
+	3,  // 33: muster.v1.DataPlaneService.ReportDependencies:output_type -> muster.v1.ReportDependenciesResponse
+	5,  // 34: muster.v1.DataPlaneService.ReportHealth:output_type -> muster.v1.ReportHealthResponse
+	7,  // 35: muster.v1.SourceService.Probe:output_type -> muster.v1.ProbeResponse
+	31, // [31:36] is the sub-list for method output_type
+	26, // [26:31] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_relay_proto_init() }
@@ -801,7 +1559,7 @@ func file_muster_v1_relay_proto_init() {
 	}
 	file_muster_v1_fleet_proto_init()
 	file_muster_v1_join_proto_init()
-	file_muster_v1_relay_proto_msgTypes[0].OneofWrappers = []any{
+	file_muster_v1_relay_proto_msgTypes[8].OneofWrappers = []any{
 		(*AttendRequest_Hello)(nil),
 		(*AttendRequest_Report)(nil),
 	}
@@ -811,9 +1569,9 @@ func file_muster_v1_relay_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_relay_proto_rawDesc), len(file_muster_v1_relay_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   22,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   3,
 		},
 		GoTypes:           file_muster_v1_relay_proto_goTypes,
 		DependencyIndexes: file_muster_v1_relay_proto_depIdxs,

@@ -123,3 +123,309 @@ var RelayService_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "muster/v1/relay.proto",
 }
+
+const (
+	DataPlaneService_ReportCertificate_FullMethodName  = "/muster.v1.DataPlaneService/ReportCertificate"
+	DataPlaneService_ReportDependencies_FullMethodName = "/muster.v1.DataPlaneService/ReportDependencies"
+	DataPlaneService_ReportHealth_FullMethodName       = "/muster.v1.DataPlaneService/ReportHealth"
+)
+
+// DataPlaneServiceClient is the client API for DataPlaneService service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// DataPlaneService receives what data planes report outside of xDS. Servers and relays serve it on
+// their xDS ports.
+type DataPlaneServiceClient interface {
+	// ReportCertificate reports a renewal. A connection keeps the certificate of its handshake.
+	ReportCertificate(ctx context.Context, in *ReportCertificateRequest, opts ...grpc.CallOption) (*ReportCertificateResponse, error)
+	// ReportDependencies replaces the failing dependencies of a connected data plane. A new xDS stream
+	// begins without any.
+	ReportDependencies(ctx context.Context, in *ReportDependenciesRequest, opts ...grpc.CallOption) (*ReportDependenciesResponse, error)
+	// ReportHealth replaces the upstream health of a connected data plane. A new xDS stream begins
+	// without it. It fails with NOT_FOUND if the data plane has no stream here.
+	ReportHealth(ctx context.Context, in *ReportHealthRequest, opts ...grpc.CallOption) (*ReportHealthResponse, error)
+}
+
+type dataPlaneServiceClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewDataPlaneServiceClient(cc grpc.ClientConnInterface) DataPlaneServiceClient {
+	return &dataPlaneServiceClient{cc}
+}
+
+func (c *dataPlaneServiceClient) ReportCertificate(ctx context.Context, in *ReportCertificateRequest, opts ...grpc.CallOption) (*ReportCertificateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportCertificateResponse)
+	err := c.cc.Invoke(ctx, DataPlaneService_ReportCertificate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *dataPlaneServiceClient) ReportDependencies(ctx context.Context, in *ReportDependenciesRequest, opts ...grpc.CallOption) (*ReportDependenciesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportDependenciesResponse)
+	err := c.cc.Invoke(ctx, DataPlaneService_ReportDependencies_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *dataPlaneServiceClient) ReportHealth(ctx context.Context, in *ReportHealthRequest, opts ...grpc.CallOption) (*ReportHealthResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportHealthResponse)
+	err := c.cc.Invoke(ctx, DataPlaneService_ReportHealth_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// DataPlaneServiceServer is the server API for DataPlaneService service.
+// All implementations must embed UnimplementedDataPlaneServiceServer
+// for forward compatibility.
+//
+// DataPlaneService receives what data planes report outside of xDS. Servers and relays serve it on
+// their xDS ports.
+type DataPlaneServiceServer interface {
+	// ReportCertificate reports a renewal. A connection keeps the certificate of its handshake.
+	ReportCertificate(context.Context, *ReportCertificateRequest) (*ReportCertificateResponse, error)
+	// ReportDependencies replaces the failing dependencies of a connected data plane. A new xDS stream
+	// begins without any.
+	ReportDependencies(context.Context, *ReportDependenciesRequest) (*ReportDependenciesResponse, error)
+	// ReportHealth replaces the upstream health of a connected data plane. A new xDS stream begins
+	// without it. It fails with NOT_FOUND if the data plane has no stream here.
+	ReportHealth(context.Context, *ReportHealthRequest) (*ReportHealthResponse, error)
+	mustEmbedUnimplementedDataPlaneServiceServer()
+}
+
+// UnimplementedDataPlaneServiceServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedDataPlaneServiceServer struct{}
+
+func (UnimplementedDataPlaneServiceServer) ReportCertificate(context.Context, *ReportCertificateRequest) (*ReportCertificateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportCertificate not implemented")
+}
+func (UnimplementedDataPlaneServiceServer) ReportDependencies(context.Context, *ReportDependenciesRequest) (*ReportDependenciesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportDependencies not implemented")
+}
+func (UnimplementedDataPlaneServiceServer) ReportHealth(context.Context, *ReportHealthRequest) (*ReportHealthResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportHealth not implemented")
+}
+func (UnimplementedDataPlaneServiceServer) mustEmbedUnimplementedDataPlaneServiceServer() {}
+func (UnimplementedDataPlaneServiceServer) testEmbeddedByValue()                          {}
+
+// UnsafeDataPlaneServiceServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to DataPlaneServiceServer will
+// result in compilation errors.
+type UnsafeDataPlaneServiceServer interface {
+	mustEmbedUnimplementedDataPlaneServiceServer()
+}
+
+func RegisterDataPlaneServiceServer(s grpc.ServiceRegistrar, srv DataPlaneServiceServer) {
+	// If the following call panics, it indicates UnimplementedDataPlaneServiceServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&DataPlaneService_ServiceDesc, srv)
+}
+
+func _DataPlaneService_ReportCertificate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportCertificateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataPlaneServiceServer).ReportCertificate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataPlaneService_ReportCertificate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataPlaneServiceServer).ReportCertificate(ctx, req.(*ReportCertificateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _DataPlaneService_ReportDependencies_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportDependenciesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataPlaneServiceServer).ReportDependencies(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataPlaneService_ReportDependencies_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataPlaneServiceServer).ReportDependencies(ctx, req.(*ReportDependenciesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _DataPlaneService_ReportHealth_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportHealthRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataPlaneServiceServer).ReportHealth(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataPlaneService_ReportHealth_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataPlaneServiceServer).ReportHealth(ctx, req.(*ReportHealthRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// DataPlaneService_ServiceDesc is the grpc.ServiceDesc for DataPlaneService service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var DataPlaneService_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "muster.v1.DataPlaneService",
+	HandlerType: (*DataPlaneServiceServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ReportCertificate",
+			Handler:    _DataPlaneService_ReportCertificate_Handler,
+		},
+		{
+			MethodName: "ReportDependencies",
+			Handler:    _DataPlaneService_ReportDependencies_Handler,
+		},
+		{
+			MethodName: "ReportHealth",
+			Handler:    _DataPlaneService_ReportHealth_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "muster/v1/relay.proto",
+}
+
+const (
+	SourceService_Probe_FullMethodName = "/muster.v1.SourceService/Probe"
+)
+
+// SourceServiceClient is the client API for SourceService service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// SourceService describes a server or relay to the data planes and relays that could follow it. It is
+// on the xDS port.
+type SourceServiceClient interface {
+	// Probe fails with UNAVAILABLE unless the source is ready and has a route to a server that receives
+	// changes.
+	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
+}
+
+type sourceServiceClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewSourceServiceClient(cc grpc.ClientConnInterface) SourceServiceClient {
+	return &sourceServiceClient{cc}
+}
+
+func (c *sourceServiceClient) Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProbeResponse)
+	err := c.cc.Invoke(ctx, SourceService_Probe_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// SourceServiceServer is the server API for SourceService service.
+// All implementations must embed UnimplementedSourceServiceServer
+// for forward compatibility.
+//
+// SourceService describes a server or relay to the data planes and relays that could follow it. It is
+// on the xDS port.
+type SourceServiceServer interface {
+	// Probe fails with UNAVAILABLE unless the source is ready and has a route to a server that receives
+	// changes.
+	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
+	mustEmbedUnimplementedSourceServiceServer()
+}
+
+// UnimplementedSourceServiceServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedSourceServiceServer struct{}
+
+func (UnimplementedSourceServiceServer) Probe(context.Context, *ProbeRequest) (*ProbeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Probe not implemented")
+}
+func (UnimplementedSourceServiceServer) mustEmbedUnimplementedSourceServiceServer() {}
+func (UnimplementedSourceServiceServer) testEmbeddedByValue()                       {}
+
+// UnsafeSourceServiceServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to SourceServiceServer will
+// result in compilation errors.
+type UnsafeSourceServiceServer interface {
+	mustEmbedUnimplementedSourceServiceServer()
+}
+
+func RegisterSourceServiceServer(s grpc.ServiceRegistrar, srv SourceServiceServer) {
+	// If the following call panics, it indicates UnimplementedSourceServiceServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&SourceService_ServiceDesc, srv)
+}
+
+func _SourceService_Probe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProbeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SourceServiceServer).Probe(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SourceService_Probe_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SourceServiceServer).Probe(ctx, req.(*ProbeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// SourceService_ServiceDesc is the grpc.ServiceDesc for SourceService service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var SourceService_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "muster.v1.SourceService",
+	HandlerType: (*SourceServiceServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Probe",
+			Handler:    _SourceService_Probe_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "muster/v1/relay.proto",
+}

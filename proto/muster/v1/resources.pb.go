@@ -504,8 +504,8 @@ type Service struct {
 	StripPathPrefix *bool `protobuf:"varint,8,opt,name=strip_path_prefix,json=stripPathPrefix,proto3,oneof" json:"strip_path_prefix,omitempty"`
 	// Default upstream of the service's routes.
 	Upstream *Upstream `protobuf:"bytes,9,opt,name=upstream,proto3" json:"upstream,omitempty"`
-	// Additional named upstreams. No plugin selects them yet; an `xds_resource` can, as the
-	// cluster `service/<service id>/<upstream id>`.
+	// Additional named upstreams. At level 3, `traffic-split` selects them by `upstream_id`. An
+	// `xds_resource` can use them as the cluster `service/<service id>/<upstream id>`.
 	Upstreams []*Upstream `protobuf:"bytes,10,rep,name=upstreams,proto3" json:"upstreams,omitempty"`
 	// Plugins for all routes of the service: plugin name to configuration. A route's plugin of
 	// the same name replaces the service's.
@@ -690,7 +690,7 @@ func (x *Service) GetListenerIds() []string {
 //	      - name: orders
 //	        uris: [/orders, /orders/*]
 //	        methods: [GET, POST]
-//	        timeout: {read: 10}
+//	        timeout: {send: 10, read: 10}
 //	        plugins:
 //	          limit-count: {count: 100, time_window: 60, rejected_code: 429}
 type Route struct {
@@ -748,12 +748,11 @@ type Route struct {
 	// Example: [10.0.0.0/8]
 	RemoteAddrs []string `protobuf:"bytes,9,rep,name=remote_addrs,json=remoteAddrs,proto3" json:"remote_addrs,omitempty"`
 	// Additional conditions, all of which must match: `[variable, operator, value]`, with `"!"`
-	// before the operator to negate it. Variables are `arg_<query parameter>`, `http_<header>`,
-	// `cookie_<name>`, `uri`, `request_uri`, `host`, `scheme`, `server_port` and
-	// `request_method`. Operators are `==`, `~=` (not equal), `~~` (regular expression), `~*`
-	// (case-insensitive regular expression) and `in`; `remote_addr` supports only `ipmatch`.
-	// `ipmatch` and `server_port` cannot be negated. API7's `>`, `>=`, `<`, `<=`, `has` and `OR`
-	// are refused.
+	// before the operator to negate it, or a list that begins with `AND`, `OR`, `!AND` or `!OR`.
+	// Variables include `arg_<query parameter>`, `http_<header>`, `cookie_<name>`, `uri`, `host`
+	// and `remote_addr`. Operators are `==`, `~=` (not equal), `>`, `>=`, `<`, `<=`, `~~` (regular
+	// expression), `~*` (case-insensitive regular expression), `in` and `ipmatch`. See
+	// [variables](variables.md#conditions).
 	//
 	// Example: [[arg_format, "==", json], [http_x_version, "!", "~~", "^v[0-9]"]]
 	Vars *structpb.ListValue `protobuf:"bytes,10,opt,name=vars,proto3" json:"vars,omitempty"`
@@ -1062,8 +1061,13 @@ type StreamRoute struct {
 	// Default: false
 	// Example: true
 	TlsPassthrough *bool `protobuf:"varint,15,opt,name=tls_passthrough,json=tlsPassthrough,proto3,oneof" json:"tls_passthrough,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The id of one of the group's `upstreams`, instead of `upstream`. Its `scheme` must be `tcp`, `tls`
+	// or `http`, which is the default and means `tcp` here.
+	//
+	// Example: orders
+	UpstreamId    string `protobuf:"bytes,16,opt,name=upstream_id,json=upstreamId,proto3" json:"upstream_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamRoute) Reset() {
@@ -1199,6 +1203,13 @@ func (x *StreamRoute) GetTlsPassthrough() bool {
 		return *x.TlsPassthrough
 	}
 	return false
+}
+
+func (x *StreamRoute) GetUpstreamId() string {
+	if x != nil {
+		return x.UpstreamId
+	}
+	return ""
 }
 
 // Listener is an address and port on which data planes accept connections. Every group has two
@@ -1385,7 +1396,7 @@ func (x *Listener) GetUpdateTime() int64 {
 //	      nodes:
 //	        - {host: a.example.com, port: 443, weight: 3}
 //	        - {host: b.example.com, port: 443, weight: 1}
-//	      timeout: {connect: 2, read: 15}
+//	      timeout: {connect: 2, send: 15, read: 15}
 type Upstream struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unique in the group, or among a service's `upstreams`. In a file the default is a hash of
@@ -1424,14 +1435,14 @@ type Upstream struct {
 	// Values: `vars`, `header`, `cookie`, `consumer`, `vars_combinations`
 	// Example: header
 	HashOn string `protobuf:"bytes,7,opt,name=hash_on,json=hashOn,proto3" json:"hash_on,omitempty"`
-	// The hash key for `chash`: with `vars` one of `remote_addr`, `uri`, `request_uri`,
-	// `query_string`, `host`, `arg_<query parameter>`, `http_<header>` and `cookie_<name>`; with
+	// The hash key for `chash`: with `vars` a [variable](variables.md) such as `remote_addr`,
+	// `uri`, `arg_<query parameter>`, `http_<header>` or `cookie_<name>`; with
 	// `vars_combinations` several, each prefixed with `$`; otherwise the name of the header or
 	// cookie.
 	//
 	// Example: remote_addr
 	Key string `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
-	// The protocol for connections to the nodes; in stream services `tcp` or `tls`.
+	// The protocol for connections to the nodes; for stream routes `tcp` or `tls`.
 	//
 	// Default: http
 	// Values: `http`, `https`, `grpc`, `grpcs`
@@ -1449,9 +1460,10 @@ type Upstream struct {
 	// Example: internal.example.com
 	UpstreamHost string `protobuf:"bytes,11,opt,name=upstream_host,json=upstreamHost,proto3" json:"upstream_host,omitempty"`
 	// How many times a failed request is retried on other nodes. POST, PATCH and LOCK are retried
-	// only if they did not reach a node.
+	// only if they did not reach a node. Retries move to a lower `priority` after the nodes of a higher
+	// one. Bodies of up to 8 MiB can be sent again. For stream routes the default is always 3.
 	//
-	// Default: 3
+	// Default: 3, or 7, 15 or 31 if it takes more to try every node
 	// Values: 0 to 65535
 	// Example: 1
 	Retries *int32 `protobuf:"varint,12,opt,name=retries,proto3,oneof" json:"retries,omitempty"`
@@ -1796,11 +1808,11 @@ type Timeout struct {
 	// Values: greater than 0
 	// Example: 10
 	Send float64 `protobuf:"fixed64,2,opt,name=send,proto3" json:"send,omitempty"`
-	// Idle timeout while receiving the response.
+	// Idle timeout while receiving the response. The larger of `send` and `read` applies to both.
 	//
 	// Default: 60
 	// Values: greater than 0
-	// Example: 10
+	// Example: 120
 	Read float64 `protobuf:"fixed64,3,opt,name=read,proto3" json:"read,omitempty"`
 	// Timeout for the whole response, from the end of the request and including retries.
 	//
@@ -2835,7 +2847,7 @@ type Ssl struct {
 	// Example: client
 	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
 	// The names for which the certificate is served, exact or `*.example.com`. Required with type
-	// `server`.
+	// `server`. `*` makes it the default certificate, for clients that send another name or none.
 	//
 	// Also: sni
 	// Example: [api.example.com]
@@ -3899,7 +3911,7 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.google.protobuf.StructR\x05value:\x028\x01B\v\n" +
 	"\t_priorityB\x13\n" +
 	"\x11_enable_websocketB\t\n" +
-	"\a_status\"\xba\x05\n" +
+	"\a_status\"\xdb\x05\n" +
 	"\vStreamRoute\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3923,7 +3935,9 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"updateTime\x12\x1f\n" +
 	"\vlistener_id\x18\x0e \x01(\tR\n" +
 	"listenerId\x12,\n" +
-	"\x0ftls_passthrough\x18\x0f \x01(\bH\x00R\x0etlsPassthrough\x88\x01\x01\x1a9\n" +
+	"\x0ftls_passthrough\x18\x0f \x01(\bH\x00R\x0etlsPassthrough\x88\x01\x01\x12\x1f\n" +
+	"\vupstream_id\x18\x10 \x01(\tR\n" +
+	"upstreamId\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +

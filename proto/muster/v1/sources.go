@@ -2,8 +2,8 @@ package musterv1
 
 import "embed"
 
-// Sources holds the .proto files of the objects that operators write. Their comments are
-// the reference of the fields, which `muster explain` prints.
+// Sources holds the .proto files. Their comments are the reference of the fields, which
+// `muster explain` prints and the OpenAPI document includes.
 //
-//go:embed resources.proto group.proto
+//go:embed *.proto
 var Sources embed.FS

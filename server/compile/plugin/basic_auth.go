@@ -4,7 +4,9 @@ import (
 	"encoding/base64"
 	"strings"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
 // basicAuth keeps users and passwords in the shards of key-auth, as the header Authorization has
@@ -13,7 +15,7 @@ func basicAuth() Plugin {
 	return Plugin{
 		Name: "basic-auth",
 		Text: `Requires a consumer's username and password, by HTTP basic authentication. Other requests get 401 with the
-body "Client authentication failed."
+body "Client authentication failed." From feature level 3 on, the word Basic may be in any case.
 
 The consumer's name, which may differ from the username, is sent upstream in X-Consumer-Username.`,
 		Example: `
@@ -48,7 +50,7 @@ consumers:
 			if resource.IsReference(config.GetFields()["password"].GetStringValue()) {
 				return unresolved("password")
 			}
-			return nil
+			return checkAnonymous(config)
 		},
 		Compile: func(out *Output, config Config) {
 			var c basicAuthConfig
@@ -68,9 +70,34 @@ type basicAuthConfig struct {
 	Realm           string `json:"realm"`
 }
 
+// basicFormat gives a request's Authorization as the shards have it. Unless basic-auth is alone on the
+// route, it gives nothing for other schemes.
+func basicFormat(l level.Level, alone bool) string {
+	switch {
+	case l > level.Oldest:
+		return "%CEL(" + wire.AnyCaseBasicExpression + ")%"
+	case alone: // gateways of level 2 refuse that expression
+		return "%REQ(authorization)%"
+	}
+	return "%CEL(" + wire.BasicExpression + ")%"
+}
+
+// differsFromAPI7 is the warning at a field with which muster treats some requests otherwise than API7.
+func differsFromAPI7(path, message, hint string) resource.Problems {
+	return resource.Problems{{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true}}
+}
+
+// checkAnonymous warns that the filter which looks credentials up cannot fall back to a consumer.
+func checkAnonymous(config Config) resource.Problems {
+	if config.GetFields()["anonymous_consumer"] == nil {
+		return nil
+	}
+	return differsFromAPI7("anonymous_consumer", "applies only to requests without credentials: invalid ones get 401, where API7 uses this consumer", "have anonymous clients send no credentials")
+}
+
 // What several plugins that authenticate have in common.
 const (
-	anonymousSchema = `{"type": "string", "pattern": "^[A-Za-z0-9_-]+$", "description": "The consumer used for callers without credentials. Callers with invalid credentials are rejected; API7 treats them as this consumer too."}`
+	anonymousSchema = `{"type": "string", "pattern": "^[A-Za-z0-9_-]+$", "description": "The consumer used for callers without credentials. While it does not exist, they get 401. So do callers with invalid credentials; API7 treats them as this consumer too."}`
 	realmSchema     = `{"type": "string", "pattern": "` + realmPattern + `", "description": "The realm in the WWW-Authenticate header of rejections. Without it the header is not sent."}`
 	// realmPattern keeps a realm within its quotes, also those of Envoy's expressions.
 	realmPattern = `^[^'\"%\\\\\\x00-\\x1f\\x7f]*$`

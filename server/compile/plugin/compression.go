@@ -2,7 +2,6 @@ package plugin
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -16,16 +15,12 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
 // shortestCompressed is the length of a body, in bytes, from which on it is compressed. It
 // stands in the filters, for all routes.
 const shortestCompressed = 20
-
-// compressedTypes are the content types that Envoy compresses unless told otherwise. Others
-// would have to stand in each filter chain.
-var compressedTypes = strings.Fields(`text/html text/plain text/css text/xml application/javascript
-	application/json application/xhtml+xml image/svg+xml`)
 
 func gzip() Plugin {
 	return compression("gzip", `
@@ -78,13 +73,14 @@ func compression(name, fields string, library func(Config) proto.Message) Plugin
 		Text: fmt.Sprintf(`Compresses responses for clients that accept %s, if they have at least %d bytes.
 
 It compresses these content types, regardless of types: %s. If both gzip and brotli are enabled, brotli takes
-precedence for clients that accept it.`, name, shortestCompressed, strings.Join(compressedTypes, ", ")),
+precedence for clients that accept it. Partial responses (206) are not compressed. A strong ETag becomes weak;
+Envoy 1.37 removes it instead.`, name, shortestCompressed, strings.Join(wire.CompressedTypes(), ", ")),
 		Example: fmt.Sprintf(`
 services:
   - name: shop
     upstream: {nodes: [{host: 10.0.0.5, port: 8080}]}
     plugins:
-      %s: {types: [text/html, application/json], comp_level: 5}
+      %s: {comp_level: 5}
     routes:
       - {name: orders, uris: [/orders/*]}`, name),
 		Phase: Outermost,
@@ -97,13 +93,16 @@ services:
 				"vary": {"type": "boolean", "default": false, "description": "Whether responses carry Vary: Accept-Encoding. They always do."}
 			}
 		}`),
-		CheckNew: warnOfTypes,
+		CheckNew: warnOfCompression,
 	}
 	own := Config{schema: p.Schemas[resource.WhereRoute]}
 	p.Filters = []Filter{{Name: name, Single: true, Config: &compressorv3.Compressor{
-		ResponseDirectionConfig: &compressorv3.Compressor_ResponseDirectionConfig{CommonConfig: &compressorv3.Compressor_CommonDirectionConfig{
-			MinContentLength: wrapperspb.UInt32(shortestCompressed),
-		}},
+		ResponseDirectionConfig: &compressorv3.Compressor_ResponseDirectionConfig{
+			CommonConfig: &compressorv3.Compressor_CommonDirectionConfig{MinContentLength: wrapperspb.UInt32(shortestCompressed)},
+			// Content-Range counts the bytes before compression (RFC 9110, 14.4).
+			UncompressibleResponseCodes: []uint32{206},
+			WeakenEtagOnCompress:        true,
+		},
 		CompressorLibrary: settings(own),
 		ChooseFirst:       name == "brotli",
 	}}}
@@ -120,18 +119,25 @@ services:
 	return p
 }
 
-// warnOfTypes tells what will be compressed in another way than asked for.
-func warnOfTypes(config Config) resource.Problems {
+// warnOfCompression reports the fields that Envoy cannot set for each route.
+func warnOfCompression(config Config) resource.Problems {
 	var problems resource.Problems
 	warn := func(path, message string) {
 		problems = append(problems, resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: "remove it", Warning: true})
 	}
-	for i, v := range config.GetFields()["types"].GetListValue().GetValues() {
-		if !slices.Contains(compressedTypes, v.GetStringValue()) {
+	types := config.GetFields()["types"]
+	for i, v := range types.GetListValue().GetValues() {
+		if !slices.Contains(wire.CompressedTypes(), v.GetStringValue()) {
 			warn(fmt.Sprintf("types[%d]", i), v.GetStringValue()+" is not compressed, because the types are the same for all routes")
 		}
 	}
-	if v := config.GetFields()["min_length"]; v != nil && math.Abs(v.GetNumberValue()-shortestCompressed) > 0 {
+	if types != nil && problems == nil {
+		warn("types", "has no effect: all routes compress the same types, which are HTML, plain text, CSS, JavaScript, JSON, XML and SVG")
+	}
+	if v := config.GetFields()["vary"]; v != nil && !v.GetBoolValue() {
+		warn("vary", "has no effect: responses that may be compressed always have Vary: Accept-Encoding")
+	}
+	if v := config.GetFields()["min_length"]; v != nil && v.GetNumberValue() != shortestCompressed {
 		warn("min_length", fmt.Sprintf("responses of at least %d bytes are compressed; the minimum is the same for all routes", shortestCompressed))
 	}
 	return problems

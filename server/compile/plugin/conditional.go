@@ -21,6 +21,11 @@ func (c Configured) When() [][]Vars {
 	if trusted := c.trusted(); trusted != nil {
 		always = append(always, Vars{Path: "trusted_addresses", All: []resource.Condition{{Var: "remote_addr", Op: "ipmatch", Value: trusted}}})
 	}
+	if c.Name == "response-rewrite" {
+		if request := responseVarsOf(c.Config).request; request != nil {
+			always = append(always, Vars{Path: "vars", All: request})
+		}
+	}
 	own, path := c.vars()
 	if len(own) == 0 {
 		return [][]Vars{always}
@@ -38,7 +43,7 @@ func (c Configured) SeenLike(other Configured) bool {
 	mine, _ := c.vars()
 	others, _ := other.vars()
 	return proto.Equal(filterOf(c.Config), filterOf(other.Config)) && proto.Equal(c.trusted(), other.trusted()) &&
-		slices.EqualFunc(mine, others, same)
+		slices.EqualFunc(mine, others, same) && len(c.When()[0]) == len(other.When()[0])
 }
 
 // vars lists the plugin's own expressions, of which one must hold, and their field.

@@ -36,9 +36,8 @@ func compileConsumerHeaders(out *Output, username string, config Config) {
 	if username == "" { // a group, which is compiled with each of its consumers
 		return
 	}
-	found, _ := mutations(config.GetFields()["headers"].GetStructValue())
-	change := &headermutationv3.HeaderMutation{Mutations: &headermutationv3.Mutations{RequestMutations: out.keepRealIP(found)}}
-	out.join(forConsumer(username, inPlace(packed(change))))
+	found := out.requestMutations(config.GetFields()["headers"].GetStructValue())
+	out.own.headers = append(out.own.headers, out.keepRealIP(found)...)
 }
 
 // Refused is the part of a consumer that cannot be served. It responds with 401 to requests that
@@ -47,11 +46,15 @@ func Refused(username string) Part { return forConsumer(username, refuse()) }
 
 // forConsumer is the part that sends the requests of a consumer through a filter.
 func forConsumer(username string, change *matcherv3.Matcher_OnMatch) Part {
-	byName := choosing(&matcherv3.Matcher{MatcherType: &matcherv3.Matcher_MatcherTree_{MatcherTree: &matcherv3.Matcher_MatcherTree{
-		Input: headerInput(ConsumerHeader),
+	return Part{Plugin: "proxy-rewrite", Name: consumerHeadersFilter, Config: packed(choosingBy(ConsumerHeader, username, change)).Value}
+}
+
+// choosingBy is the part of a composite for requests with one value of a header.
+func choosingBy(header, value string, then *matcherv3.Matcher_OnMatch) proto.Message {
+	return choosing(&matcherv3.Matcher{MatcherType: &matcherv3.Matcher_MatcherTree_{MatcherTree: &matcherv3.Matcher_MatcherTree{
+		Input: headerInput(header),
 		TreeType: &matcherv3.Matcher_MatcherTree_ExactMatchMap{ExactMatchMap: &matcherv3.Matcher_MatcherTree_MatchMap{
-			Map: map[string]*matcherv3.Matcher_OnMatch{username: change},
+			Map: map[string]*matcherv3.Matcher_OnMatch{value: then},
 		}},
 	}}})
-	return Part{Plugin: "proxy-rewrite", Name: consumerHeadersFilter, Config: packed(byName).Value}
 }

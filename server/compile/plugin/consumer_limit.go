@@ -1,6 +1,10 @@
 package plugin
 
 import (
+	"net/url"
+	"slices"
+	"strconv"
+
 	matcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
@@ -10,17 +14,21 @@ import (
 	localratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/local_ratelimit/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	metadatav3 "github.com/envoyproxy/go-control-plane/envoy/type/metadata/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/proto"
 
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
 
 // A limit of a consumer or consumer group holds on every route, in place of the route's own. The
 // filter consumer-limits finds by the consumer's name whose limit counts the request, and notes it in
 // the request's metadata: RBAC's shadow rules refuse nothing. Two filters of their own then count
-// such requests, and the descriptors of routes pass them over.
+// such requests, and the descriptors of routes pass them over. That takes some 100 bytes for a consumer.
+// Limits that these two cannot express, and limit-req, get a filter to themselves: see ownLimit.
 const (
 	consumerLimitsFilter = "consumer-limits"
 	consumerLimitPrefix  = "consumer-" // of the filters that count
@@ -37,6 +45,7 @@ func consumerLimitFilters() []Filter {
 		{Name: consumerLimitsFilter, Common: on},
 		{Name: consumerLimitPrefix + "limit-count", Common: on},
 		{Name: consumerLimitPrefix + "limit-count-429", Common: on},
+		ownFilter(ownLimitCount), ownFilter(ownLimitReq),
 	}
 }
 
@@ -46,9 +55,10 @@ func consumerLimits() []Shared {
 	whose.ShadowRulesStatPrefix = consumerLimit + "_"
 	whose.ShadowMatcher.GetMatcherTree().Input = headerInput(ConsumerHeader)
 	all := []Shared{{Name: consumerLimitsFilter, Config: func(bool) proto.Message { return whose }}}
+	all = append(all, ownShared(ownLimitCount, &rbacv3.RBAC{}), ownShared(ownLimitReq, &rbacv3.RBAC{}))
 	for _, name := range []string{"limit-count", "limit-count-429"} {
 		limits := rateLimitOf(consumerLimitPrefix + name)
-		for _, by := range [][]*routev3.RateLimit_Action{nil, {remoteAddress()}, {requestHeader(ConsumerHeader)}} {
+		for _, by := range [][]*routev3.RateLimit_Action{nil, {notedAddress()}, {requestHeader(ConsumerHeader)}} {
 			limits.RateLimits = append(limits.RateLimits, &routev3.RateLimit{Actions: append([]*routev3.RateLimit_Action{whoseLimit("")}, by...)})
 		}
 		all = append(all, Shared{Name: limits.StatPrefix, Config: func(bool) proto.Message { return limits }})
@@ -81,36 +91,133 @@ func whoseLimit(otherwise string) *routev3.RateLimit_Action {
 const anyConsumer = "of/request"
 
 // consumerLimitStep is a step of all requests while a consumer has a shared limit. It fails open: otherwise
-// one consumer's limit would close every route of an Envoy without an agent.
-func consumerLimitStep() proto.Message {
+// one consumer's limit would close every route of an Envoy without an agent. place is wire.GlobalStep or
+// wire.RouteStep.
+func consumerLimitStep(place string) proto.Message {
 	return &extprocv3.ExtProcPerRoute{Override: &extprocv3.ExtProcPerRoute_Overrides{Overrides: &extprocv3.ExtProcOverrides{
-		GrpcInitialMetadata: []*corev3.HeaderValue{{Key: wire.GlobalStep + wire.ConsumerLimit, Value: anyConsumer}},
+		GrpcInitialMetadata: []*corev3.HeaderValue{{Key: place + wire.ConsumerLimit, Value: anyConsumer}},
 	}}}
 }
 
 func compileConsumerLimit(out *Output, username string, config Config) {
 	c := limitCountOf(config)
 	owner := out.owner.String()
+	defer out.claimGroup(config)
 	if username != "" {
 		out.join(Part{Plugin: "limit-count", Name: consumerLimitsFilter, Config: packed(limitOf(username, owner)).Value})
 		out.join(Delivered(wire.ConsumerLimit, username, owner)) // shared limits of routes pass the consumer over
 	}
 	if isShared(config) {
-		out.deliver("limit-count", owner, sharedLimit(out, config))
-		out.deliver(wire.ConsumerLimit, anyConsumer, "")
-		out.need(wire.ExtensionFilter)
+		out.deliverOwnLimit(config)
 		return
 	}
-	parts, _ := c.parts()
+	if field := c.beyondCommonFilters(); field != "" {
+		out.ownLimit(ownLimitCount, field, c, func(rule limitCountConfig) *typev3.TokenBucket { return rule.bucket() })
+		return
+	}
 	d := descriptor{}.with(whoseLimit(""), consumerLimit, owner)
-	for _, part := range parts {
-		if part == "" {
+	for _, name := range c.variables() {
+		if name == "remote_addr" {
 			d = d.byAddress()
 		} else {
-			d = d.with(requestHeader(part), part, "")
+			d = d.with(requestHeader(ConsumerHeader), ConsumerHeader, "")
 		}
 	}
 	out.share("limit-count", consumerLimitPrefix+c.filter(), &localratelimitv3.LocalRateLimit{
 		Descriptors: []*ratelimitv3.LocalRateLimitDescriptor{d.limit(c.bucket())},
 	})
+}
+
+// compileConsumerLimitReq is limit-req on a consumer or consumer group. The header of ownLimitReq also tells
+// the limits of routes to pass the consumer over.
+func compileConsumerLimitReq(out *Output, _ string, config Config) {
+	if out.lacksOwnFilters("") {
+		return
+	}
+	if !isShared(config) {
+		out.ownLimit(ownLimitReq, "", limitCountOf(config), func(limitCountConfig) *typev3.TokenBucket { return requestBucket(config) })
+		return
+	}
+	out.selectOwn(ownLimitReq, out.owner.String())
+	out.need(ownLimitReq) // for the removal of the header
+	out.deliverOwnLimit(config)
+}
+
+// deliverOwnLimit has package extension apply a shared limit of a consumer or consumer group.
+func (o *Output) deliverOwnLimit(config Config) {
+	o.deliver(o.plugin, o.owner.String(), sharedLimit(o, config))
+	o.deliver(wire.ConsumerLimit, anyConsumer, "")
+	if o.ordered() {
+		o.need(wire.AccessFilter)
+	} else {
+		o.need(wire.ExtensionFilter)
+	}
+}
+
+// beyondCommonFilters returns a field that the filters of consumerLimits cannot honour, or "".
+func (c limitCountConfig) beyondCommonFilters() string {
+	switch {
+	case c.Rules != nil:
+		return "rules"
+	case c.KeyType != "constant" && c.Key != "remote_addr" && c.Key != "consumer_name":
+		return "key"
+	case c.RejectedCode != 503 && c.RejectedCode != 429:
+		return "rejected_code"
+	case c.RejectedText != "":
+		return "rejected_msg"
+	case !c.Shown:
+		return "show_limit_quota_header"
+	case c.Group != "":
+		return "group"
+	}
+	return ""
+}
+
+// ownLimit gives a local limit of a consumer or consumer group a filter to itself, in a composite. field is
+// what needs that.
+func (o *Output) ownLimit(composite, field string, c limitCountConfig, bucket func(limitCountConfig) *typev3.TokenBucket) {
+	if o.lacksOwnFilters(field) {
+		return
+	}
+	limits := rateLimitOf(composite)
+	limits.Status = &typev3.HttpStatus{Code: typev3.StatusCode(c.RejectedCode)}
+	if !c.Shown {
+		limits.EnableXRatelimitHeaders = ratelimitv3.XRateLimitHeadersRFCVersion_OFF
+	}
+	limits.ResponseHeadersToAdd = o.textInHeader(c.RejectedText)
+	var copied []string // the variables that no header holds
+	copyOf := func(v catalog.Variable) string {
+		if !slices.Contains(copied, v.String()) {
+			copied = append(copied, v.String())
+		}
+		header := ownHeader(composite) + "-" + strconv.Itoa(slices.Index(copied, v.String()))
+		o.own.headers = append(o.own.headers, addition(header, v.LogFormat(), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
+		return header
+	}
+	for i, rule := range c.all() {
+		for _, d := range namedCounter(strconv.Itoa(i)).by(rule.partsOfKey(copyOf)) {
+			limits.RateLimits = append(limits.RateLimits, &routev3.RateLimit{Actions: o.counted(d.actions)})
+			if !d.again {
+				limits.Descriptors = append(limits.Descriptors, d.limit(bucket(rule)))
+			}
+		}
+	}
+	if len(copied) > maxKeyHeaders {
+		o.conflict = problemAt(field, resource.CodeUnsupported, "the keys have more than two variables that are not headers", sharedHint)
+	}
+	name := o.owner.String()
+	if c.Group != "" {
+		name = "group/" + url.QueryEscape(c.Group)
+	}
+	o.selectOwn(composite, name)
+	o.add(ownPart("limit-count", composite, name, inPlace(packed(limits))))
+}
+
+// checkOwnStatus refuses the statuses that Envoy's filter does not know.
+func checkOwnStatus(config Config) resource.Problems {
+	status := int32(limitCountOf(config).RejectedCode)
+	if _, known := typev3.StatusCode_name[status]; known && status >= 400 {
+		return nil
+	}
+	return problemAt("rejected_code", resource.CodeUnsupported, "is not supported: policy local allows only registered status codes from 400 on", sharedHint)
 }

@@ -3,11 +3,14 @@ package plugin
 import (
 	"cmp"
 
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
 // consumerGroupsFilter finds the caller's consumer group, as consumerLimitsFilter finds whose limit counts.
@@ -32,11 +35,51 @@ func groupIs(match *matcherv3.StringMatcher) *rbacconfigv3.Permission {
 	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Metadata{Metadata: noted}}
 }
 
+// NamedPrefix begins the parts by which consumers' restrictions name a route or service. Its key follows.
+// The routes concerned must call Output.Announce.
+const NamedPrefix = "named/"
+
+func announcingHeader(kind musterv1.Kind) string {
+	return wire.PrivateHeaderPrefix + resource.KindName(kind) + "-id"
+}
+
+// Announce tells consumer-restriction the id of the route, or of its service.
+func (o *Output) Announce(object resource.Key) {
+	header := announcingHeader(object.Kind)
+	o.mutate(requestIDFilter, addition(header, object.ID, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
+	o.PrivateHeaders = append(o.PrivateHeaders, header)
+}
+
+// byObject returns the conditions for a restriction by route or service: that the request has none, and
+// that it has one of some ids. A consumer's restriction takes a missing one for one that is not listed.
+func (o *Output) byObject(kind musterv1.Kind) (*rbacconfigv3.Permission, func([]string) *rbacconfigv3.Permission) {
+	none := except(&rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Any{Any: true}})
+	if o.own == nil {
+		none = headerMissing(announcingHeader(kind))
+		id := o.route.GetId()
+		if kind == musterv1.Kind_KIND_SERVICE {
+			id = o.service.GetId()
+		}
+		if id != "" {
+			o.Announce(resource.Key{Kind: kind, ID: id})
+		}
+	}
+	return none, func(ids []string) *rbacconfigv3.Permission {
+		for i := 0; o.own != nil && i < len(ids); i++ {
+			o.add(Part{Name: NamedPrefix + resource.Key{Kind: kind, ID: ids[i]}.String()})
+		}
+		return headerIs(announcingHeader(kind), oneOf(ids))
+	}
+}
+
 func consumerRestriction() Plugin {
-	return Plugin{
+	return forConsumers(Plugin{
 		Name: "consumer-restriction",
 		Text: `Allows or denies consumers by name or consumer group, after an authentication plugin such as key-auth.
-Rejected consumers get rejected_code; callers without a consumer name, or group, get 401.`,
+Rejected consumers get rejected_code; callers without a consumer name, or group, get 401.
+
+With type route_id or service_id the lists name routes or services. That is for the plugin on a consumer or a
+consumer group.`,
 		Example: `
 services:
   - name: shop
@@ -54,7 +97,7 @@ consumers:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"type": {"type": "string", "default": "consumer_name", "x-only": ["consumer_name", "consumer_group_id"], "x-reason": "only the consumer's name and group are known here", "description": "What the lists contain. Groups are supported only on services and routes."},
+				"type": {"type": "string", "default": "consumer_name", "enum": ["consumer_name", "consumer_group_id", "route_id", "service_id"], "description": "What the lists contain. A global rule supports only consumer_name, and a consumer or consumer group all but consumer_group_id."},
 				"whitelist": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Consumers to allow; all others are denied."},
 				"blacklist": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Consumers to deny."},
 				"allowed_by_methods": {"type": "array", "items": {"type": "object", "properties": {
@@ -70,8 +113,13 @@ consumers:
 			if fields["whitelist"] == nil && fields["blacklist"] == nil && fields["allowed_by_methods"] == nil {
 				return problemAt("", resource.CodeRequired, "needs whitelist, blacklist or allowed_by_methods", "")
 			}
-			if config.where == resource.WhereGlobalRule && fields["type"].GetStringValue() == "consumer_group_id" {
+			switch kind := cmp.Or(fields["type"].GetStringValue(), "consumer_name"); {
+			case config.where == resource.WhereGlobalRule && kind == "consumer_group_id":
 				return problemAt("type", resource.CodeUnsupported, "global rules do not know the caller's group", "use the plugin on services")
+			case config.where == resource.WhereGlobalRule && kind != "consumer_name":
+				return problemAt("type", resource.CodeUnsupported, "global rules do not know the route", "use the plugin on consumers or consumer groups")
+			case config.ofConsumer() && kind == "consumer_group_id":
+				return problemAt("type", resource.CodeUnsupported, "is not supported on a "+config.where.String(), "use the plugin on services")
 			}
 			return nil
 		},
@@ -97,10 +145,15 @@ consumers:
 			config.decode(&c)
 			nobody := headerMissing(ConsumerHeader)
 			named := func(names []string) *rbacconfigv3.Permission { return headerIs(ConsumerHeader, oneOf(names)) }
-			if c.Type == "consumer_group_id" {
+			switch c.Type {
+			case "consumer_group_id":
 				out.enable(consumerGroupsFilter, nil)
 				nobody = except(groupIs(regexMatcher(".+")))
 				named = func(groups []string) *rbacconfigv3.Permission { return groupIs(oneOf(groups)) }
+			case "route_id":
+				nobody, named = out.byObject(musterv1.Kind_KIND_ROUTE)
+			case "service_id":
+				nobody, named = out.byObject(musterv1.Kind_KIND_SERVICE)
 			}
 			out.refuse("consumer-restriction-missing", 401, said("message", "The request is rejected, please check the "+c.Type+" for this request"), nobody)
 			var refused []*rbacconfigv3.Permission
@@ -125,5 +178,5 @@ consumers:
 				out.refuse("consumer-restriction", c.Status, said("message", cmp.Or(c.Message, "The "+c.Type+" is forbidden.")), refused...)
 			}
 		},
-	}
+	})
 }

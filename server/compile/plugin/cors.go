@@ -1,16 +1,33 @@
 package plugin
 
 import (
+	"cmp"
+	"regexp"
 	"strconv"
 	"strings"
 
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	corsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/cors/v3"
+	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
+
+// corsHeaders is the filter that completes the CORS headers of responses other than preflights.
+const corsHeaders = "cors-headers"
+
+// Origins are the origins that may read a route's responses.
+type Origins struct {
+	// Match selects their requests.
+	Match *routev3.HeaderMatcher
+	// Headers allow them.
+	Headers []*corev3.HeaderValueOption
+}
 
 func cors() Plugin {
 	return Plugin{
@@ -20,7 +37,8 @@ preflight requests.
 
 Where API7 sends "*", responses echo the origin, methods or headers that the browser requested, and carry
 "Vary: Origin". The gateway responds only to OPTIONS requests that are preflights, with Origin and
-Access-Control-Request-Method; API7 responds to every OPTIONS request.`,
+Access-Control-Request-Method; API7 responds to every OPTIONS request. Responses to requests without Origin
+have no CORS headers. In a global rule, the plugin does not apply to the responses of redirect and mocking.`,
 		Example: `
 services:
   - name: shop
@@ -46,6 +64,7 @@ services:
 				"expose_headers": {"type": "string", "description": "Response headers that a page may read, separated by commas."},
 				"max_age": {"type": "integer", "default": 5, "minimum": -1, "maximum": 31536000, "description": "How long a browser may cache a preflight response, in seconds; -1 disables caching."},
 				"allow_credential": {"type": "boolean", "default": false, "description": "Whether pages may send cookies."},
+				"literal_wildcard": {"type": "boolean", "default": false, "description": "Whether responses have Access-Control-Allow-Origin: * instead of the request's origin, as in nginx. Needs allow_origins *. Browsers then let no page read with cookies, even with allow_credential."},
 				"allow_credentials": {"x-ignored": "the field is allow_credential"},
 				"allow_origins_by_metadata": {"x-unsupported": "origins in plugin metadata are not supported"},
 				"timing_allow_origins": {"x-unsupported": "Envoy's cors filter does not set Timing-Allow-Origin"},
@@ -54,7 +73,7 @@ services:
 		}`),
 		Check:    checkCors,
 		CheckNew: checkCorsLists,
-		Filters:  []Filter{{Name: "cors", Config: &corsv3.Cors{}}},
+		Filters:  []Filter{{Name: corsHeaders, Config: &headermutationv3.HeaderMutation{}}, {Name: "cors", Config: &corsv3.Cors{}}},
 		Compile:  compileCors,
 	}
 }
@@ -67,14 +86,18 @@ type corsConfig struct {
 	ExposeHeaders       string   `json:"expose_headers"`
 	MaxAge              int      `json:"max_age"`
 	AllowCredential     bool     `json:"allow_credential"`
+	LiteralWildcard     bool     `json:"literal_wildcard"`
 }
 
 func checkCors(config Config) resource.Problems {
 	var c corsConfig
 	config.decode(&c)
 	problems := checkRegexes("allow_origins_by_regex", c.AllowOriginsByRegex)
+	if c.LiteralWildcard && (c.AllowOrigins != "*" || c.AllowOriginsByRegex != nil) {
+		problems = append(problems, problemAt("literal_wildcard", resource.CodeConflict, "would allow origins that are not listed", "remove it, or allow every origin with allow_origins *")...)
+	}
 	for name, value := range map[string]string{"allow_origins": c.AllowOrigins, "allow_methods": c.AllowMethods, "allow_headers": c.AllowHeaders, "expose_headers": c.ExposeHeaders} {
-		if c.AllowCredential && value == "*" && !(name == "allow_origins" && c.AllowOriginsByRegex != nil) {
+		if c.AllowCredential && value == "*" && !(name == "allow_origins" && (c.AllowOriginsByRegex != nil || c.LiteralWildcard)) {
 			problems = append(problems, problemAt(name, resource.CodeConflict, "must not be * when allow_credential is true", "list them, or write **")...)
 		}
 	}
@@ -120,11 +143,67 @@ func compileCors(out *Output, config Config) {
 		}
 	}
 	out.enable("cors", policy)
-	out.Preflight = "cors"
+	headers, origin := preflightHeaders(policy), "%REQ(origin)%"
+	if c.LiteralWildcard {
+		out.PreflightHeaders, origin = corsHeaders, "*"
+		headers.Mutations.ResponseMutations = append(headers.Mutations.ResponseMutations,
+			addition("access-control-allow-origin", origin, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+	}
+	out.enable(corsHeaders, headers)
+	out.Preflight, out.Origins = "cors", originsOf(policy, origin)
 	// Every response names the site that asked: caches must keep them apart.
 	out.ResponseHeaders = append(out.ResponseHeaders, &corev3.HeaderValueOption{
 		Header: &corev3.HeaderValue{Key: "vary", Value: "Origin"}, AppendAction: corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD,
 	})
+}
+
+// preflightHeaders adds the headers of preflights to every response that allows an origin, as APISIX
+// does. Mutations have no conditions, so a private header exists only if the origin is allowed.
+func preflightHeaders(policy *corsv3.CorsPolicy) *headermutationv3.HeaderMutationPerRoute {
+	const value = wire.PrivateHeaderPrefix + "cors"
+	m := &headermutationv3.Mutations{}
+	add := func(name, format string, action corev3.HeaderValueOption_HeaderAppendAction) {
+		m.ResponseMutations = append(m.ResponseMutations, &mutationrulesv3.HeaderMutation{
+			Action: &mutationrulesv3.HeaderMutation_Append{Append: corsHeader(name, format, action)},
+		})
+	}
+	add(value, "%RESP(access-control-allow-origin)%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
+	for _, h := range [][2]string{{"allow-methods", policy.GetAllowMethods()}, {"allow-headers", policy.GetAllowHeaders()}, {"max-age", policy.GetMaxAge()}} {
+		if h[1] != "" && resource.HeaderFault(h[1]) == "" {
+			add(value, strings.ReplaceAll(h[1], "%", "%%"), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS)
+			add("access-control-"+h[0], "%RESP("+value+")%", corev3.HeaderValueOption_ADD_IF_ABSENT)
+		}
+	}
+	m.ResponseMutations = append(m.ResponseMutations, &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Remove{Remove: value}})
+	return &headermutationv3.HeaderMutationPerRoute{Mutations: m}
+}
+
+// originsOf translates a policy for routes that answer themselves, nil if it allows no origin. origin is
+// the format of Access-Control-Allow-Origin.
+func originsOf(policy *corsv3.CorsPolicy, origin string) *Origins {
+	var regexes []string
+	for _, m := range policy.GetAllowOriginStringMatch() {
+		regexes = append(regexes, cmp.Or(m.GetSafeRegex().GetRegex(), regexp.QuoteMeta(m.GetExact())))
+	}
+	if regexes == nil {
+		return nil
+	}
+	const set = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
+	o := &Origins{
+		Match:   &routev3.HeaderMatcher{Name: "origin", HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: regexMatcher(strings.Join(regexes, "|"))}},
+		Headers: []*corev3.HeaderValueOption{corsHeader("access-control-allow-origin", origin, set)},
+	}
+	if policy.GetAllowCredentials().GetValue() {
+		o.Headers = append(o.Headers, corsHeader("access-control-allow-credentials", "true", set))
+	}
+	if exposed := policy.GetExposeHeaders(); exposed != "" && resource.HeaderFault(exposed) == "" {
+		o.Headers = append(o.Headers, corsHeader("access-control-expose-headers", strings.ReplaceAll(exposed, "%", "%%"), set))
+	}
+	return o
+}
+
+func corsHeader(name, format string, action corev3.HeaderValueOption_HeaderAppendAction) *corev3.HeaderValueOption {
+	return &corev3.HeaderValueOption{Header: &corev3.HeaderValue{Key: name, Value: format}, AppendAction: action}
 }
 
 // oneLine joins a list that may be written over several lines. API7's `**` becomes `*`,

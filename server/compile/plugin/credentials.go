@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
@@ -11,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -38,27 +40,44 @@ const (
 	basicHeader = wire.PrivateHeaderPrefix + "basic" // a value between two mutations
 )
 
-// credentials say what a route takes from a caller. Of several the first that a request has counts.
+// credentials say what a route takes from a caller. Of several that a request has, only the first counts.
 type credentials struct {
 	keys  *keyAuthConfig
 	basic *basicAuthConfig
 	jwt   *jwtAuthConfig
+	// order names the plugins, the first first. Without it that is key-auth, basic-auth, jwt-auth.
+	order []string
 	// anonymous is the consumer that a caller without any is taken for.
 	anonymous string
 	// challenge is what WWW-Authenticate tells those who are refused.
 	challenge string
+	// shared is set if the expressions are in the filter: see shareExpressions.
+	shared bool
 }
+
+// precedes reports whether order lists both plugins, a before b.
+func (c credentials) precedes(a, b string) bool {
+	at := slices.Index(c.order, a)
+	return at >= 0 && at < slices.Index(c.order, b)
+}
+
+const twoAuthentications = "another plugin authenticates the same requests, and API7 would require both credentials"
+
+// authenticates reports whether an earlier plugin demands credentials. One filter checks them, so a
+// second plugin would not be enforced.
+func (o *Output) authenticates() bool { return o.PerFilter[o.filter("key-auth")] != nil }
 
 // authenticate demands credentials.
 func (o *Output) authenticate(c credentials) {
-	if o.PerFilter[o.filter("key-auth")] != nil {
-		o.conflict = problemAt("", resource.CodeConflict, "another plugin authenticates the same requests, and API7 would require both credentials", "remove one")
+	if o.authenticates() {
+		o.conflict = problemAt("", resource.CodeConflict, twoAuthentications, "remove one")
 		return
 	}
-	o.Guards = true
 	o.enable("key-auth", nil)
 	if c.anonymous != "" {
-		o.credential(anonymousPrefix+c.anonymous, c.anonymous, "")
+		guest := credentialPart(anonymousPrefix+c.anonymous, c.anonymous, "")
+		guest.Anonymous = c.anonymous
+		o.add(guest)
 	}
 	if c.keys != nil && c.keys.HideCredentials || c.jwt != nil && (c.jwt.HideCredentials || c.basic != nil && c.basic.HideCredentials) {
 		o.need(keyHideFilter)
@@ -75,22 +94,63 @@ func (o *Output) authenticate(c credentials) {
 		if c.anonymous != "" {
 			place["anonymous"] = structpb.NewStringValue(c.anonymous)
 		}
+		if c.jwt.HideCredentials {
+			place["hide"] = structpb.NewBoolValue(true)
+		}
+		for _, other := range []string{"key-auth", "basic-auth"} {
+			if c.precedes("jwt-auth", other) {
+				place["before "+other] = structpb.NewBoolValue(true)
+			}
+		}
+		if len(c.jwt.Required) > 0 {
+			place["required"] = structpb.NewListValue(c.jwt.requiredList())
+		}
 		o.note(wire.JWTToken, map[string]*structpb.Value{"place": structpb.NewStructValue(&structpb.Struct{Fields: place})})
 	}
-	o.enable(keySourceFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: c.source()})
+	if c.shared = o.sharesExpressions(); c.shared {
+		o.shareExpressions(c)
+	}
+	o.enable(keySourceFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: c.source(o.level)})
+}
+
+// shareExpressions adds the expressions that write basicHeader and the challenge to key-source, and
+// their parameters to the route. Chains of level 2 get that filter by ECDS too, so they work while they drain.
+func (o *Output) shareExpressions(c credentials) {
+	const ifAbsent = corev3.HeaderValueOption_ADD_IF_ABSENT
+	share := func(key string, value *structpb.Value, m *headermutationv3.Mutations) {
+		o.note(wire.Credentials, map[string]*structpb.Value{key: value})
+		o.add(Part{Plugin: FixedPart, Name: keySourceFilter, Unique: key, Config: packed(&headermutationv3.HeaderMutation{Mutations: m}).Value})
+	}
+	if c.basic != nil {
+		share(wire.BasicKey, structpb.NewBoolValue(true), &headermutationv3.Mutations{
+			RequestMutations: []*mutationrulesv3.HeaderMutation{addition(basicHeader, "%CEL("+wire.RouteBasicExpression+")%", ifAbsent)},
+		})
+	}
+	if o.plugin == "basic-auth" && c.anonymous != "" { // chains of level 1 would take every caller for that consumer
+		o.requireState([]string{PortKey})
+	}
+	if c.challenge != "" {
+		share(wire.ChallengeKey, structpb.NewStringValue(c.challenge), &headermutationv3.Mutations{
+			ResponseMutations: []*mutationrulesv3.HeaderMutation{addition("www-authenticate", "%CEL("+wire.RouteChallengeExpression+")%", ifAbsent)},
+		})
+	}
 }
 
 // credential adds what a consumer is known by. field is where the configuration has it, and no
 // other consumer may have the same; without a field several objects may add it.
 func (o *Output) credential(key, username, field string) {
-	o.add(Part{
+	o.add(credentialPart(key, username, field))
+}
+
+func credentialPart(key, username, field string) Part {
+	return Part{
 		Plugin: "key-auth", Name: KeyShard(key), Unique: key, Field: field,
 		Config: packed(&apikeyv3.ApiKeyAuth{Credentials: []*apikeyv3.Credential{{Key: key, Client: username}}}).Value,
-	})
+	}
 }
 
 // source is the configuration of key-source.
-func (c credentials) source() *headermutationv3.Mutations {
+func (c credentials) source(l level.Level) *headermutationv3.Mutations {
 	m := &headermutationv3.Mutations{}
 	remove := func(name string) { m.RequestMutations = append(m.RequestMutations, removal(name)) }
 	add := func(name, value string, action corev3.HeaderValueOption_HeaderAppendAction) {
@@ -101,27 +161,47 @@ func (c credentials) source() *headermutationv3.Mutations {
 		// A global rule may have noted its own.
 		add(wire.HideHeader, strings.ToLower(header)+"/"+query, corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD)
 	}
+	// prefix puts a text before a header, if the request has it.
+	prefix := func(header, text string) {
+		add(header, text+"%REQ("+header+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS)
+	}
 	remove(keyHeader)
 	remove(plainHeader)
 	if c.keys != nil {
 		add(plainHeader, "%REQ("+strings.ToLower(c.keys.Header)+")%", ifAbsent)
 		add(plainHeader, "%QUERY_PARAM("+c.keys.Query+")%", ifAbsent)
-		prefix := bearer
-		if c.basic != nil || c.jwt != nil || c.anonymous != "" {
-			prefix = fmt.Sprintf(wire.IfHeaderExpression, plainHeader, bearer)
+		switch key := "%REQ(" + plainHeader + ")%"; {
+		case c.basic == nil && c.jwt == nil && c.anonymous == "":
+			add(keyHeader, bearer+key, ifAbsent)
+		case c.shared:
+			add(keyHeader, key, ifAbsent)
+			prefix(keyHeader, bearer)
+		default:
+			add(keyHeader, fmt.Sprintf(wire.IfHeaderExpression, plainHeader, bearer)+key, ifAbsent)
 		}
-		add(keyHeader, prefix+"%REQ("+plainHeader+")%", ifAbsent)
 		if c.keys.HideCredentials {
 			hide(c.keys.Header, c.keys.Query)
 		}
 	}
 	if c.basic != nil {
-		if c.jwt == nil && c.anonymous == "" {
-			add(keyHeader, bearer+basicPrefix+"%REQ(authorization)%", ifAbsent)
-		} else {
+		action := ifAbsent
+		if c.precedes("basic-auth", "key-auth") {
+			action = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
+		}
+		switch alone := c.jwt == nil && c.anonymous == "" && action == ifAbsent; {
+		case c.shared && alone: // the filter loses its expression shortly before the last such route is gone
+			add(keyHeader, bearer+basicPrefix+"%REQ("+basicHeader+"?authorization)%", ifAbsent)
 			remove(basicHeader)
-			add(basicHeader, "%CEL("+wire.BasicExpression+")%", ifAbsent)
-			add(keyHeader, fmt.Sprintf(wire.IfHeaderExpression, basicHeader, bearer+basicPrefix)+"%REQ("+basicHeader+")%", ifAbsent)
+		case c.shared:
+			prefix(basicHeader, bearer+basicPrefix)
+			add(keyHeader, "%REQ("+basicHeader+")%", action)
+			remove(basicHeader)
+		case alone:
+			add(keyHeader, bearer+basicPrefix+basicFormat(l, alone), ifAbsent)
+		default:
+			remove(basicHeader)
+			add(basicHeader, basicFormat(l, alone), ifAbsent)
+			add(keyHeader, fmt.Sprintf(wire.IfHeaderExpression, basicHeader, bearer+basicPrefix)+"%REQ("+basicHeader+")%", action)
 			remove(basicHeader)
 		}
 		if c.basic.HideCredentials {
@@ -141,7 +221,7 @@ func (c credentials) source() *headermutationv3.Mutations {
 	if c.anonymous != "" && c.jwt == nil { // else the script adds it, behind its own search
 		add(keyHeader, bearer+anonymousPrefix+c.anonymous, ifAbsent)
 	}
-	if c.challenge != "" {
+	if c.challenge != "" && !c.shared {
 		m.ResponseMutations = append(m.ResponseMutations, addition("www-authenticate", fmt.Sprintf(wire.ChallengeExpression, c.challenge), ifAbsent))
 	}
 	return m

@@ -59,7 +59,7 @@ services:
 		},
 		Filters: []Filter{
 			{Name: csrfKeyFilter, Single: true},
-			{Name: wire.CSRF, Config: scripted(), Common: script(csrfScript+sha256Script, nil)},
+			{Name: wire.CSRF, Config: scripted(), Common: script(csrfScript+sha256Script+cookieScript, nil), required: true},
 		},
 		Shared: []Shared{{Name: csrfKeyFilter, Config: func(bool) proto.Message { return keyRefuser() }}},
 		Compile: func(out *Output, config Config) {
@@ -74,8 +74,7 @@ services:
 			out.chooseConfig("csrf", csrfKeyFilter, wire.CSRFHeader, &headermutationv3.HeaderMutation{
 				Mutations: &headermutationv3.Mutations{RequestMutations: []*mutationrulesv3.HeaderMutation{tell}},
 			})
-			out.Guards = true
-			out.need(wire.CSRF)
+			out.require(wire.CSRF)
 			out.note(wire.CSRF, map[string]*structpb.Value{
 				"name": structpb.NewStringValue(c.Name), "expires": structpb.NewNumberValue(float64(c.Expires)),
 			})

@@ -30,6 +30,7 @@ services:
 			},
 			"required": ["query"]
 		}`).on(`{"x-unsupported": "use it on a route"}`, resource.WhereGlobalRule),
-		Compile: guardCall("degraphql", "query"),
+		CheckNew: warnOfBodySize,
+		Compile:  guardCall("degraphql", "query"),
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -158,12 +159,14 @@ func (s *Plugins) effect(object resource.Key, configs []Configured) (*Effect, re
 		case disabled(c.Config):
 		case !slices.Contains(effectPlugins, c.Name) || c.Config.GetFields()["_meta"].GetStructValue().GetFields()["filter"] != nil:
 			reject("plugins." + c.Name)
+		case c.Name == "proxy-rewrite" && c.Config.GetFields()["method"] != nil: // its script is in the route configuration
+			reject("plugins.proxy-rewrite.method")
 		default:
 			own = append(own, c)
 		}
 	}
 	// An Effect includes the shared parts of a service's plugins, which Compile leaves to the service.
-	out, problems := s.compile(object, own, func(p *Plugin, out *Output, c Config) {
+	out, problems := s.AtLevel(level.Oldest).compile(object, own, func(p *Plugin, out *Output, c Config) {
 		out.owner = object
 		p.Compile(out, c)
 	})
@@ -177,6 +180,7 @@ func (s *Plugins) effect(object resource.Key, configs []Configured) (*Effect, re
 	for _, part := range out.Parts {
 		limits := &localratelimitv3.LocalRateLimit{}
 		switch {
+		case part.Name == groupsPart:
 		case part.Name == keyHideFilter:
 			e.HidesKeys = true
 		case part.Plugin == "limit-count" && proto.Unmarshal(part.Config, limits) == nil:

@@ -19,6 +19,11 @@ const PortKey = "muster.port"
 // level1Guards are the guards that chains of feature level 1 can run.
 var level1Guards = []string{"key-auth", "ip-restriction"}
 
+// keyGuards use the filters of key-auth, which chains of feature level 1 have. There they send no challenge, and
+// jwt-auth finds no key and responds with 401. From level 3 their routes have no policy, which is the
+// costliest part of a route for Envoy.
+var keyGuards = []string{"basic-auth", "jwt-auth"}
+
 // level2Filters are the filters that every chain with PortKey has. Do not add to them.
 var level2Filters = strings.Fields(`
 	brotli client-control config-names consumer-groups consumer-headers consumer-limit-count
@@ -38,25 +43,27 @@ func FilterKey(filter string) string {
 
 // guardKeysOf calls compile, which compiles a plugin. It returns guardKeys if that made a guard.
 func (o *Output) guardKeysOf(p *Plugin, compile func()) []string {
-	guarded, before := o.Guards, sortedKeys(o.PerFilter)
-	o.Guards = false
+	guarded := o.Guards
+	o.Guards, o.enabled = false, nil
 	compile()
 	if !o.Guards {
 		o.Guards = guarded
 		return nil
 	}
-	return guardKeys(p, slices.DeleteFunc(sortedKeys(o.PerFilter), func(f string) bool { return slices.Contains(before, f) }))
+	return o.guardKeys(p, o.enabled)
 }
 
 // guardKeys returns the filter state that a chain must have to run a guard. enabled are the filters
-// that the guard has switched on beside its own.
-func guardKeys(p *Plugin, enabled []string) []string {
+// that the guard has switched on, beside those of its own that are on for all routes.
+func (o *Output) guardKeys(p *Plugin, enabled []string) []string {
 	var keys []string
-	if !slices.Contains(level1Guards, p.Name) {
+	if !slices.Contains(level1Guards, p.Name) && (!o.ordered() || !slices.Contains(keyGuards, p.Name)) {
 		keys = append(keys, PortKey)
 	}
 	for _, f := range p.Filters {
-		enabled = append(enabled, f.Name)
+		if f.Common != nil && f.own == "" {
+			enabled = append(enabled, f.Name)
+		}
 	}
 	for _, filter := range enabled {
 		if key := FilterKey(filter); key != "" {
@@ -68,17 +75,23 @@ func guardKeys(p *Plugin, enabled []string) []string {
 
 // requireState refuses requests on connections that lack any of the keys in their filter state.
 func (o *Output) requireState(keys []string) {
-	if len(keys) == 0 {
-		return
-	}
 	slices.Sort(keys)
-	policy := &rbacconfigv3.Policy{Permissions: []*rbacconfigv3.Permission{{Rule: &rbacconfigv3.Permission_Any{Any: true}}}}
 	for _, key := range slices.Compact(keys) {
-		policy.Principals = append(policy.Principals, &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_NotId{NotId: &rbacconfigv3.Principal{
-			Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
-				Key: key, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: regexMatcher(".+")},
-			}},
-		}}})
+		name := "403:draining"
+		if key != PortKey { // policies of several global rules with one name replace each other
+			name += ":" + key
+		}
+		o.enable(restrictions, denying(name, anyRequest(notFrom(o.hasState(key)))))
 	}
-	o.refusePolicy("draining", 403, "", policy)
+}
+
+// hasState matches connections with a key in their filter state.
+func (o *Output) hasState(key string) *rbacconfigv3.Principal {
+	value := ".+"
+	if o.ordered() {
+		value = `\d+` // the values are numbers, and Envoy compiles this faster
+	}
+	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
+		Key: key, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: regexMatcher(value)},
+	}}}
 }

@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
@@ -23,8 +24,9 @@ func TestCompile_GuardsRefuseChainsThatCannotRunThem(t *testing.T) {
 	}{
 		{`{"key-auth": {}, "request-id": {}, "ip-restriction": {"blacklist": ["10.0.0.1"]}}`, nil},
 		{`{"gzip": {}}`, nil},
-		{`{"hmac-auth": {}}`, []string{PortKey}},
-		{`{"forward-auth": {"uri": "http://auth.test/"}}`, []string{PortKey}},
+		{`{"basic-auth": {}}`, nil},
+		{`{"ua-restriction": {"denylist": ["bot"]}}`, []string{PortKey}},
+		{`{"uri-blocker": {"block_rules": ["a"]}}`, []string{"muster.filter.uri-blocker", PortKey}},
 		{`{"key-auth": {}, "consumer-restriction": {"blacklist": ["eve"]}}`, []string{PortKey}},
 		{`{"later": {}, "key-auth": {}}`, []string{"muster.filter.later-filter", PortKey}},
 	} {
@@ -49,9 +51,12 @@ func TestCompile_GuardsRefuseChainsThatCannotRunThem(t *testing.T) {
 				}
 			}
 			var got []string
-			for _, p := range rbac.GetRbac().GetRules().GetPolicies()["403:draining"].GetPrincipals() {
-				got = append(got, p.GetNotId().GetFilterState().GetKey())
+			for name, p := range rbac.GetRbac().GetRules().GetPolicies() {
+				if strings.HasPrefix(name, "403:draining") {
+					got = append(got, p.GetPrincipals()[0].GetNotId().GetFilterState().GetKey())
+				}
 			}
+			slices.Sort(got)
 			if !slices.Equal(got, test.want) {
 				t.Errorf("%s on a %s needs the filter state %q, want %q", test.plugins, where, got, test.want)
 			}

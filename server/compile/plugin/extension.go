@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -20,10 +21,35 @@ const needsAgent = "\n\nEnvoy needs [an agent](extensions.md) for this plugin; w
 // maxBodySchema is the field max_req_body_size.
 const maxBodySchema = `{"type": "integer", "minimum": 1, "description": "Maximum body size in bytes. Larger bodies get 413, as do all bodies above 1 MiB."}`
 
-// extensionFilter makes the one call for all plugins that package extension runs. Envoy merges what the
-// route configuration and a route say to it, so global rules need no twin.
+// extensionFilter makes one call for the plugins of APISIX's rewrite phase that package extension runs, and at
+// level 2 for all: Envoy merges what the route configuration and a route say to it.
 func extensionFilter() Filter {
-	return Filter{Name: wire.ExtensionFilter, Single: true, Common: consumerLimitStep(), Config: &extprocv3.ExternalProcessor{
+	return Filter{Name: wire.ExtensionFilter, twin: extensionOfRules, Common: consumerLimitStep(wire.GlobalStep), Config: processor()}
+}
+
+// extensionOfRules is its twin. It is not named as other twins are, so that it has a FilterKey of its own.
+const extensionOfRules = "extension-of-rules"
+
+// accessFilter makes one call for the later plugins. Its twin precedes the route's restrictions.
+func accessFilter() Filter {
+	return Filter{Name: wire.AccessFilter, twin: GlobalPrefix + wire.AccessFilter, Common: consumerLimitStep(wire.RouteStep), Config: processor()}
+}
+
+// callingFilter returns the filter that calls a plugin of package extension.
+func (o *Output) callingFilter(plugin string) string {
+	switch phase := catalog.PluginNamed(plugin).Phase; {
+	case !o.ordered(), phase == catalog.Rewrite && !o.global():
+		return wire.ExtensionFilter
+	case phase == catalog.Rewrite:
+		return extensionOfRules
+	case phase == catalog.Access:
+		return o.filter(wire.AccessFilter)
+	}
+	return wire.AccessFilter // with the cache: Envoy shows its hits to no other call
+}
+
+func processor() *extprocv3.ExternalProcessor {
+	return &extprocv3.ExternalProcessor{
 		GrpcService: &corev3.GrpcService{TargetSpecifier: &corev3.GrpcService_EnvoyGrpc_{
 			EnvoyGrpc: &corev3.GrpcService_EnvoyGrpc{ClusterName: wire.AgentCluster},
 		}},
@@ -34,7 +60,7 @@ func extensionFilter() Filter {
 		MaxMessageTimeout: durationpb.New(wire.MaxCallTime),
 		FailureModeAllow:  true,
 		StatusOnError:     &typev3.HttpStatus{Code: typev3.StatusCode_ServiceUnavailable},
-	}}
+	}
 }
 
 // failure says what becomes of requests while Envoy reaches no agent.
@@ -47,6 +73,11 @@ const (
 
 // call has a plugin of package extension see the object's requests.
 func (o *Output) call(plugin string, config any, fail failure) {
+	o.callBy(o.callingFilter(plugin), plugin, config, fail)
+}
+
+// callBy is call with a given ext_proc filter.
+func (o *Output) callBy(filter, plugin string, config any, fail failure) {
 	key := wire.RouteStep + plugin
 	if o.global() {
 		key = wire.GlobalStep + plugin
@@ -55,7 +86,7 @@ func (o *Output) call(plugin string, config any, fail failure) {
 	if fail == failClosed { // nobody writes true, which would override this
 		step.FailureModeAllow = wrapperspb.Bool(false)
 	}
-	o.configure(wire.ExtensionFilter, &extprocv3.ExtProcPerRoute{Override: &extprocv3.ExtProcPerRoute_Overrides{Overrides: step}})
+	o.configure(filter, &extprocv3.ExtProcPerRoute{Override: &extprocv3.ExtProcPerRoute_Overrides{Overrides: step}})
 	o.deliver(plugin, o.owner.String(), config)
 }
 
@@ -71,7 +102,6 @@ func guardCall(plugin, readsBody string) func(*Output, Config) {
 			}
 			out.BodyBuffer = wrapperspb.UInt64(wire.MaxBody)
 		}
-		out.Guards = true
 		out.call(plugin, fields, failClosed)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/builtin"
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -28,6 +29,9 @@ func everyField(s *Schema) any {
 			if field.Unsupported == "" {
 				fields[name] = everyField(field)
 			}
+		}
+		if fields["hash"] != nil { // of htpasswd-auth
+			fields["hash"] = apr1Hash
 		}
 		if s.Values == nil {
 			fields["written_by_a_user"] = true
@@ -53,7 +57,7 @@ func TestDelivered_DataPlanesKnowEveryField(t *testing.T) {
 	for _, p := range All() {
 		for where, schema := range p.Schemas {
 			fields, ok := everyField(schema).(map[string]any)
-			if !ok || !strings.Contains(p.Text, "extensions.md") {
+			if !ok || catalog.PluginNamed(p.Name).Agent == catalog.Never {
 				continue
 			}
 			value, err := structpb.NewStruct(fields)
@@ -61,7 +65,7 @@ func TestDelivered_DataPlanesKnowEveryField(t *testing.T) {
 				t.Fatal(err)
 			}
 			key := resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}
-			out, config := &Output{object: key, owner: key, route: &musterv1.Route{Id: "r"}}, Config{value, schema, where}
+			out, config := &Output{object: key, owner: key, route: &musterv1.Route{Id: "r"}}, Config{Struct: value, schema: schema, where: where}
 			switch {
 			case where == resource.WhereRoute:
 				p.Compile(out, config)
@@ -81,6 +85,11 @@ func TestDelivered_DataPlanesKnowEveryField(t *testing.T) {
 					t.Errorf("%s on a %s: %v", p.Name, where, err)
 				}
 			}
+		}
+	}
+	for _, p := range catalog.Plugins() {
+		if p.Agent == catalog.Always && !delivered[p.Name] {
+			t.Errorf("the catalog says that %s needs an agent, but it delivers nothing to package extension", p.Name)
 		}
 	}
 	if len(delivered) < 19 {

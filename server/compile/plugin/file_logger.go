@@ -20,8 +20,7 @@ func fileLogger() Plugin {
 	const body = `{"type": "boolean", "default": false, "x-only": [false], "x-reason": "Envoy does not write bodies to files; use http-logger or another logger", "description": "Whether log lines include the body."}`
 	const expression = `{"x-unsupported": "Envoy does not log bodies"}`
 	return Plugin{
-		Name:    FileLogger,
-		Watches: true,
+		Name: FileLogger,
 		Text: "Writes a JSON line for each request to a file, in addition to the [access log](logs.md).\n\n" +
 			"The file is in the data plane's log directory: see [logs.md](logs.md#files). Data planes without one write to\n" +
 			"stdout.\n\n" +

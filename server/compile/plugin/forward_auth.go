@@ -7,10 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
-	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
-	luav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/lua/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/resource"
@@ -19,6 +16,10 @@ import (
 
 //go:embed forward_auth.lua
 var forwardAuthScript string // begins with wire.ForwardAuthScript
+
+// forwardAuthOfRules asks the service of a global rule. It is not named as other twins are, so that it has a
+// FilterKey of its own.
+const forwardAuthOfRules = "forward-auth-of-rules"
 
 // forwardAuth asks by a script: Envoy's ext_authz lets only a 200 pass and keeps the client's
 // method. As for responsesFilter, the script stands in the route configuration.
@@ -41,13 +42,13 @@ services:
         client_headers: [Location]
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Authentication,
+		Phase: Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
 				"uri": {"type": "string", "description": "The URL of the service."},
 				"request_headers": {"type": "array", "items": {"type": "string"}, "description": "Request headers to send to the service."},
-				"upstream_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send upstream. Client headers with these names are removed."},
+				"upstream_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send upstream. Client headers with these names are removed, in any spelling, also if the service sends none or is unavailable."},
 				"client_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send to a rejected client."},
 				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether the service's certificate is verified."},
 				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Response timeout in milliseconds."},
@@ -68,9 +69,7 @@ services:
 			}
 			check := func(field string, names []string) {
 				for i, name := range names {
-					if !plainName.MatchString(name) || reservedName.MatchString(name) || aboutBody[strings.ToLower(name)] {
-						problems = append(problems, problemAt(field+"["+strconv.Itoa(i)+"]", resource.CodeUnsupported, "this header cannot be forwarded", "remove Host, x-muster-..., and headers that describe the body")...)
-					}
+					problems = append(problems, checkForwarded(field+"["+strconv.Itoa(i)+"]", name)...)
 				}
 			}
 			check("request_headers", c.Request)
@@ -78,9 +77,17 @@ services:
 			check("client_headers", c.Client)
 			return problems
 		},
-		Filters: []Filter{{Name: wire.ForwardAuth, Config: scripted(), Common: forwardAuthConfig(nil), When: wire.AskHeader}},
+		Filters: []Filter{{Name: wire.ForwardAuth, Config: scripted(), Common: script(forwardAuthScript, nil), twin: forwardAuthOfRules, When: wire.AskHeader, required: true}},
 		Compile: compileForwardAuth,
 	}
+}
+
+// checkForwarded refuses the name of a header that cannot be copied to or from an authorization service.
+func checkForwarded(path, name string) resource.Problems {
+	if !plainName.MatchString(name) || reservedName.MatchString(name) || aboutBody[strings.ToLower(name)] {
+		return problemAt(path, resource.CodeUnsupported, "this header cannot be forwarded", "remove Host, x-muster-..., and headers that describe the body")
+	}
+	return nil
 }
 
 // aboutBody are headers that are wrong beside another body, or none.
@@ -100,10 +107,6 @@ type forwardAuthSettings struct {
 func forwardAuthOf(config Config) (c forwardAuthSettings) {
 	config.decode(&c)
 	return c
-}
-
-func forwardAuthConfig(ofRules *structpb.Struct) *luav3.LuaPerRoute {
-	return script(forwardAuthScript, ofRules)
 }
 
 func compileForwardAuth(out *Output, config Config) {
@@ -128,17 +131,18 @@ func compileForwardAuth(out *Output, config Config) {
 		"failed":   structpb.NewStringValue(strconv.Itoa(c.Failed)),
 	}
 	settings := &structpb.Struct{Fields: map[string]*structpb.Value{"service": structpb.NewStructValue(&structpb.Struct{Fields: service})}}
-	out.Guards = true
-	out.need(wire.ForwardAuth)
 	// Any filter before it that changes headers can say so. The names of a global rule and a route add up,
 	// and an empty header would not be added.
 	identifying := cmp.Or(strings.Join(slices.Concat(c.Request, c.Upstream), ","), "1")
-	out.enable(requestIDFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{
-		RequestMutations: []*mutationrulesv3.HeaderMutation{addition(wire.AskHeader, identifying, corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD)},
-	}})
-	if out.global() {
-		out.configure(wire.ForwardAuth, forwardAuthConfig(settings))
-		return
+	out.mutate(requestIDFilter, addition(wire.AskHeader, identifying, corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD))
+	switch {
+	case !out.global():
+		out.require(wire.ForwardAuth)
+		out.note(wire.ForwardAuth, settings.Fields)
+	case out.ordered():
+		out.configure(forwardAuthOfRules, script(forwardAuthScript, settings))
+	default:
+		out.need(wire.ForwardAuth)
+		out.configure(wire.ForwardAuth, script(forwardAuthScript, settings))
 	}
-	out.note(wire.ForwardAuth, settings.Fields)
 }

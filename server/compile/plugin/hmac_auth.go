@@ -1,6 +1,8 @@
 package plugin
 
 import (
+	"slices"
+
 	"github.com/musterhq/muster/extension/settings"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/resource"
@@ -14,11 +16,14 @@ func hmacAuth() Plugin {
 
 The client sends Date, and Authorization: Signature
 keyId="...",algorithm="hmac-sha256",headers="@request-target date",signature="...". It signs the key's id,
-then "GET /path?query" or "name: value" for each word in headers, each followed by a newline. The path is the
-normalised one, without double slashes and unnecessary escapes.
+then "GET /path?query" or "name: value" for each word in headers, each followed by a newline.
 
-The consumer's name is sent upstream in X-Consumer-Username. Restrictions and local limits of global rules run
-earlier and cannot use it.` + needsAgent,
+Envoy normalizes the path before the signature is checked. It accepts signatures of the normalized path and of
+its common spellings, such as %2F, %7E and |, but not of double slashes, dot segments or escaped letters. The
+embedded gateway accepts the normalized path and the one that was sent.
+
+The consumer's name is sent upstream in X-Consumer-Username. At feature level 2, restrictions and local limits
+of global rules run earlier and cannot use it.` + needsAgent,
 		Example: `
 services:
   - name: shop
@@ -42,7 +47,7 @@ consumers:
 				"max_req_body_size": `+maxBodySchema+`,
 				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the Authorization header is removed before the request goes upstream."},
 				"realm": {"type": "string", "default": "hmac", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header."},
-				"anonymous_consumer": `+anonymousSchema+`
+				"anonymous_consumer": {"type": "string", "pattern": "^[A-Za-z0-9_-]+$", "description": "The consumer used for callers without a valid signature. While it does not exist, they get 401."}
 			}
 		}`).on(`{
 			"type": "object",
@@ -56,11 +61,24 @@ consumers:
 			if resource.IsReference(config.GetFields()["secret_key"].GetStringValue()) {
 				return unresolved("secret_key")
 			}
+			fields := config.GetFields()
+			if size := fields["max_req_body_size"]; fields["validate_request_body"].GetBoolValue() && (size == nil || size.GetNumberValue() > wire.MaxBody) {
+				return differsFromAPI7("validate_request_body", "bodies above 1 MiB get 413; API7 reads up to max_req_body_size, by default 64 MiB", "set max_req_body_size to at most 1048576")
+			}
 			return nil
 		},
 		// This plugin decides where the filter stands: restrictions and limits need its consumer.
 		Filters: []Filter{extensionFilter()},
-		Compile: guardCall("hmac-auth", "validate_request_body"),
+		Compile: func(out *Output, config Config) {
+			guardCall("hmac-auth", "validate_request_body")(out, config)
+			fields := config.withDefaults()
+			anonymous, _ := fields["anonymous_consumer"].(string)
+			delete(fields, "anonymous_consumer")
+			closed := Delivered("hmac-auth", out.owner.String(), fields)
+			if i := slices.IndexFunc(out.Parts, func(p Part) bool { return p.Name == closed.Name }); i >= 0 {
+				out.Parts[i].Anonymous, out.Parts[i].Otherwise = anonymous, closed.Config
+			}
+		},
 		Identify: func(out *Output, username string, config Config) {
 			fields := config.GetFields()
 			id := settings.HMACKeyID(fields["key_id"].GetStringValue())

@@ -14,7 +14,7 @@ import (
 )
 
 func ipRestriction() Plugin {
-	return Plugin{
+	return forConsumers(Plugin{
 		Name: "ip-restriction",
 		Text: `Allows or denies clients by IP address. Rejected requests get response_code with message; on a stream route
 the connection is closed.
@@ -55,14 +55,15 @@ services:
 			"oneOf": [{"required": ["whitelist"]}, {"required": ["blacklist"]}]
 		}`, resource.WhereStreamRoute),
 		Check:   checkIPRestriction,
-		Filters: []Filter{{Name: restrictions, Config: &rbacv3.RBAC{}}},
+		Filters: []Filter{ownFilter(ownRestrictions), {Name: restrictions, Config: &rbacv3.RBAC{}}},
+		Shared:  []Shared{ownShared(ownRestrictions, unknownRestrictions())},
 		Compile: compileIPRestriction,
 		Stream: func(config Config) *listenerv3.Filter {
 			return networkFilter("ip-restriction", &networkrbacv3.RBAC{StatPrefix: "stream.", Rules: &rbacconfigv3.RBAC{
 				Action: rbacconfigv3.RBAC_DENY, Policies: map[string]*rbacconfigv3.Policy{"ip-restriction": keptOut(&Output{}, config)},
 			}})
 		},
-	}
+	})
 }
 
 func checkIPRestriction(config Config) resource.Problems {
@@ -114,16 +115,13 @@ func keptOut(out *Output, config Config) *rbacconfigv3.Policy {
 		Denied  []string `json:"blacklist"`
 	}
 	config.decode(&c)
-	var listed []*rbacconfigv3.Principal
+	var ranges []netip.Prefix
 	for _, text := range append(c.Allowed, c.Denied...) {
 		p, _ := ParseRange(text)
-		listed = append(listed, out.from(p.Addr().String(), p.Bits()))
+		ranges = append(ranges, p)
 	}
 	if c.Allowed != nil {
-		all := &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_OrIds{OrIds: &rbacconfigv3.Principal_Set{Ids: listed}}}
-		listed = []*rbacconfigv3.Principal{{Identifier: &rbacconfigv3.Principal_NotId{NotId: all}}}
+		return anyRequest(notFrom(fromAny(out.from(ranges)...)))
 	}
-	return &rbacconfigv3.Policy{
-		Permissions: []*rbacconfigv3.Permission{{Rule: &rbacconfigv3.Permission_Any{Any: true}}}, Principals: listed,
-	}
+	return anyRequest(out.from(ranges)...)
 }

@@ -1,13 +1,19 @@
 package plugin
 
 import (
+	"cmp"
+	"crypto/ecdsa"
+	"crypto/ed25519"
 	"crypto/rsa"
 	"crypto/x509"
 	_ "embed" // the scripts
 	"encoding/base64"
 	"encoding/pem"
+	"slices"
 	"strconv"
 	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -23,6 +29,10 @@ var (
 	sha256Script string
 	//go:embed jwt_base64.lua
 	base64Script string
+	//go:embed json.lua
+	jsonScript string
+	//go:embed cookie.lua
+	cookieScript string
 )
 
 // jwtPrefix begins the keys under which the shards of key-auth have consumers by their tokens' claim.
@@ -38,7 +48,11 @@ func jwtAuth() Plugin {
 "Bearer " prefix), the query parameter or the cookie, and identifies the consumer's key in a claim. Other
 requests get 401 with the body "Client authentication failed."
 
-The consumer's name is sent upstream in X-Consumer-Username. Envoy verifies tokens with Lua scripts.`,
+The consumer's name is sent upstream in X-Consumer-Username. A token's alg must be the consumer's algorithm, and
+its exp and nbf must be numbers if it has them.
+
+Algorithms other than HS256 and RS256 need feature level 3. For HS384, HS512, PS256, PS384, PS512 and EdDSA,
+Envoy needs [an agent](extensions.md); without one it responds with 503 to the tokens of such consumers.`,
 		Example: `
 services:
   - name: shop
@@ -59,20 +73,20 @@ consumers:
 				"query": {"type": "string", "default": "jwt", "minLength": 1, "description": "The query parameter to use if the header is missing."},
 				"cookie": {"type": "string", "default": "jwt", "minLength": 1, "description": "The cookie to use if both are missing."},
 				"key_claim_name": {"type": "string", "default": "key", "minLength": 1, "description": "The claim that contains the consumer's key."},
-				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the header and query parameter are removed before the request goes upstream. A cookie is not removed."},
+				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the token is removed before the request goes upstream."},
 				"realm": {"type": "string", "default": "jwt", "pattern": "`+realmPattern+`", "description": "The realm in the WWW-Authenticate header of rejections."},
 				"anonymous_consumer": `+anonymousSchema+`,
-				"claims_to_verify": {"type": "array", "items": {"type": "string", "enum": ["exp", "nbf"]}, "description": "Has no effect: both claims are verified if a token has them."},
+				"claims_to_verify": {"type": "array", "items": {"type": "string", "enum": ["exp", "nbf"]}, "description": "The claims that a token must have. Both are verified whenever a token has them."},
 				"store_in_ctx": {"x-unused": true}
 			}
 		}`, resource.WhereService, resource.WhereRoute).on(`{"x-unsupported": "put it on services"}`, resource.WhereGlobalRule).on(`{
 			"type": "object",
 			"properties": {
 				"key": {"type": "string", "x-secret": true, "pattern": "^[^\"\\\\\\x00-\\x1f\\x7f]+$", "description": "The value of the key claim in tokens. Must be unique among the group's consumers."},
-				"algorithm": {"type": "string", "x-secret": true, "default": "HS256", "x-only": ["HS256", "RS256"], "x-reason": "Envoy cannot verify other algorithms per consumer", "description": "The signing algorithm."},
-				"secret": {"type": "string", "minLength": 1, "x-secret": true, "description": "The signing secret, for HS256."},
+				"algorithm": {"type": "string", "x-secret": true, "default": "HS256", "enum": ["HS256", "HS384", "HS512", "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"], "description": "The signing algorithm."},
+				"secret": {"type": "string", "minLength": 1, "x-secret": true, "description": "The signing secret, for HS256, HS384 and HS512."},
 				"base64_secret": {"type": "boolean", "default": false, "description": "Whether secret is encoded in base64."},
-				"public_key": {"type": "string", "x-secret": true, "description": "The public key in PEM, for RS256."},
+				"public_key": {"type": "string", "x-secret": true, "description": "The public key in PEM, for the other algorithms."},
 				"lifetime_grace_period": {"type": "integer", "default": 0, "minimum": 0, "maximum": 86400, "description": "Allowed clock skew for exp and nbf, in seconds."},
 				"private_key": {"x-unused": true},
 				"exp": {"x-unused": true}
@@ -89,11 +103,11 @@ consumers:
 			if resource.IsReference(config.GetFields()["secret"].GetStringValue()) {
 				return unresolved("secret")
 			}
-			return nil
+			return append(checkAnonymous(config), checkRequiredClaims(config)...)
 		},
 		Filters: []Filter{
-			{Name: wire.JWTToken, Config: scripted(), Common: script(tokenScript+base64Script, nil), When: wire.TokenHeader, Before: "key-auth"},
-			{Name: wire.JWTSignature, Config: scripted(), Common: script(signatureScript+sha256Script+base64Script, nil), When: wire.TokenHeader},
+			{Name: wire.JWTToken, Config: scripted(), Common: script(tokenScript+base64Script+jsonScript+cookieScript, nil), When: wire.TokenHeader, Before: "key-auth"},
+			{Name: wire.JWTSignature, Config: scripted(), Common: script(signatureScript+sha256Script+base64Script+jsonScript, nil), When: wire.TokenHeader},
 		},
 		Compile: func(out *Output, config Config) {
 			var c jwtAuthConfig
@@ -107,19 +121,43 @@ consumers:
 			out.credential(jwtPrefix+c.Key, known, "jwt-auth.key")
 			out.need(wire.JWTToken)
 			out.need(wire.JWTSignature)
+			if c.needsAgent() { // the script passes the key along; this has `dp status` name Envoys without an agent
+				out.deliver("jwt-auth", out.owner.String(), struct{}{})
+			}
 		},
 	}
 }
 
 // jwtAuthConfig says where a request has its token.
 type jwtAuthConfig struct {
-	Header          string `json:"header"`
-	Query           string `json:"query"`
-	Cookie          string `json:"cookie"`
-	Claim           string `json:"key_claim_name"`
-	HideCredentials bool   `json:"hide_credentials"`
-	Anonymous       string `json:"anonymous_consumer"`
-	Realm           string `json:"realm"`
+	Header          string   `json:"header"`
+	Query           string   `json:"query"`
+	Cookie          string   `json:"cookie"`
+	Claim           string   `json:"key_claim_name"`
+	HideCredentials bool     `json:"hide_credentials"`
+	Anonymous       string   `json:"anonymous_consumer"`
+	Realm           string   `json:"realm"`
+	Required        []string `json:"claims_to_verify"`
+}
+
+func (c *jwtAuthConfig) requiredList() *structpb.ListValue {
+	list := &structpb.ListValue{}
+	for _, name := range c.Required {
+		list.Values = append(list.Values, structpb.NewStringValue(name))
+	}
+	return list
+}
+
+// checkRequiredClaims warns of a claim that API7 would ignore because only the other one is listed.
+func checkRequiredClaims(config Config) resource.Problems {
+	var c jwtAuthConfig
+	config.decode(&c)
+	for _, name := range []string{"exp", "nbf"} {
+		if len(c.Required) > 0 && !slices.Contains(c.Required, name) {
+			return differsFromAPI7("claims_to_verify", name+" is verified too if a token has it; API7 ignores claims that are not listed", "")
+		}
+	}
+	return nil
 }
 
 func checkTokenPlaces(config Config) resource.Problems {
@@ -146,9 +184,31 @@ func jwtConsumerOf(config Config) (c jwtConsumer) {
 	return c
 }
 
+// needsAgent reports whether Envoy's script leaves the algorithm to the agent.
+func (c *jwtConsumer) needsAgent() bool {
+	return c.Algorithm != "HS256" && !strings.HasPrefix(c.Algorithm, "RS") && !strings.HasPrefix(c.Algorithm, "ES")
+}
+
+// keyKind names the kind of public key that the algorithm needs.
+func (c *jwtConsumer) keyKind() string {
+	return cmp.Or(map[string]string{"ES256": "P-256", "ES384": "P-384", "ES512": "P-521", "EdDSA": "Ed25519"}[c.Algorithm], "RSA")
+}
+
+func kindOfKey(key any) string {
+	switch key := key.(type) {
+	case *rsa.PublicKey:
+		return "RSA"
+	case *ecdsa.PublicKey:
+		return key.Params().Name
+	case ed25519.PublicKey:
+		return "Ed25519"
+	}
+	return ""
+}
+
 // verifier returns the secret, or the public key in DER, or what is wrong with it.
 func (c *jwtConsumer) verifier() ([]byte, resource.Problems) {
-	if c.Algorithm == "HS256" {
+	if strings.HasPrefix(c.Algorithm, "HS") {
 		secret := []byte(c.Secret)
 		if c.Base64 {
 			var err error
@@ -157,17 +217,17 @@ func (c *jwtConsumer) verifier() ([]byte, resource.Problems) {
 			}
 		}
 		if len(secret) == 0 {
-			return nil, problemAt("secret", resource.CodeRequired, "is required for HS256", "set it: unlike API7, muster does not generate one")
+			return nil, problemAt("secret", resource.CodeRequired, "is required for "+c.Algorithm, "set it: unlike API7, muster does not generate one")
 		}
 		return secret, nil
 	}
-	wrong := problemAt("public_key", resource.CodeInvalid, "is not a PEM RSA public key", "it must begin with -----BEGIN PUBLIC KEY-----")
+	wrong := problemAt("public_key", resource.CodeInvalid, "is not a PEM "+c.keyKind()+" public key", "it must begin with -----BEGIN PUBLIC KEY-----")
 	block, _ := pem.Decode([]byte(strings.TrimSpace(c.PublicKey)))
 	if block == nil {
 		return nil, wrong
 	}
 	key, err := x509.ParsePKIXPublicKey(block.Bytes)
-	if _, isRSA := key.(*rsa.PublicKey); err != nil || !isRSA {
+	if err != nil || kindOfKey(key) != c.keyKind() {
 		return nil, wrong
 	}
 	return block.Bytes, nil

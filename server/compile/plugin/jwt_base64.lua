@@ -1,5 +1,5 @@
 
--- decoded decodes base64url without padding.
+-- decoded decodes base64url without padding, or raises an error. Each value has one encoding.
 local digits = {}
 for i = 0, 63 do
   digits[("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"):byte(i + 1)] = i
@@ -15,5 +15,6 @@ function decoded(text)
       bits = bits % 2 ^ have
     end
   end
+  assert(have < 6 and bits == 0)
   return table.concat(out)
 end

@@ -6,6 +6,7 @@ import (
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -40,7 +41,7 @@ func keyAuth() Plugin {
 		"required": ["key"]
 	}`, resource.WhereConsumer, resource.WhereCredential)
 	var usual keyAuthConfig
-	Config{&structpb.Struct{}, schemas[resource.WhereRoute], resource.WhereRoute}.decode(&usual)
+	Config{Struct: &structpb.Struct{}, schema: schemas[resource.WhereRoute], where: resource.WhereRoute}.decode(&usual)
 	return Plugin{
 		Name: "key-auth",
 		Text: `Requires a consumer's API key. A request with a missing or invalid key gets 401 with the body "Client
@@ -63,10 +64,10 @@ consumers:
 		Phase:    Authentication,
 		Schemas:  schemas,
 		Check:    checkKeyNames,
-		CheckNew: checkKey,
+		CheckNew: func(config Config) resource.Problems { return append(checkKey(config), checkAnonymous(config)...) },
 		Filters: []Filter{
 			{Name: "key-shards", Config: keyAnchor(), Anchor: true},
-			{Name: keySourceFilter, Config: &headermutationv3.HeaderMutation{Mutations: credentials{keys: &usual}.source()}},
+			{Name: keySourceFilter, Config: &headermutationv3.HeaderMutation{Mutations: credentials{keys: &usual}.source(level.Oldest)}},
 			{Name: "key-auth"},
 			{Name: keyHideFilter, Config: scripted(), Common: keyHider(), When: wire.HideHeader},
 		},
@@ -75,7 +76,9 @@ consumers:
 			var c keyAuthConfig
 			config.decode(&c)
 			if c == usual {
-				out.Guards = true
+				if out.authenticates() { // earlier releases accepted this, and checked only the other plugin
+					out.refuseNew("", twoAuthentications, "remove one")
+				}
 				out.enable("key-auth", nil)
 				out.enable(keySourceFilter, nil)
 				return

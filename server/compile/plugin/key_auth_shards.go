@@ -16,6 +16,8 @@ import (
 	envoymatcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/wire"
 )
 
 // keyShards is how many filters the API keys of a group are spread over, so that a
@@ -31,11 +33,11 @@ const (
 func KeyShard(key string) string { return shardName(byte(xxhash.Sum64String(bearer+key) % keyShards)) }
 
 // IsKeyShard reports whether a name is that of a shard.
-func IsKeyShard(name string) bool { return strings.HasPrefix(name, KeyFilter+"/") }
+func IsKeyShard(name string) bool { return strings.HasPrefix(name, wire.KeyShardPrefix) }
 
 const (
 	// KeyFilter checks API keys.
-	KeyFilter = "key-auth"
+	KeyFilter = wire.KeyFilter
 	// FewKeys is the ECDS resource behind WithFewKeys.
 	FewKeys = "few-keys"
 )
@@ -46,7 +48,7 @@ func WithFewKeys(name string) ChainFilter {
 	return ChainFilter{Name: name, Config: packed(choosing(&matcherv3.Matcher{OnNoMatch: execute(discovered(FewKeys, &matchingv3.ExtensionWithMatcher{}))}))}
 }
 
-func shardName(shard byte) string { return fmt.Sprintf("key-auth/%02x", shard) }
+func shardName(shard byte) string { return fmt.Sprintf("%s%02x", wire.KeyShardPrefix, shard) }
 
 // keyShard is a shard's configuration without credentials, which are appended to its
 // encoding.

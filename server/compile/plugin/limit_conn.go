@@ -22,16 +22,18 @@ route it limits connections, and closes excess ones.
 With policy local each data plane counts separately; with other policies they share the count. Up to burst
 requests above conn pass immediately; API7 delays them.
 
-Envoy alone counts all callers of a route together. For other keys, policies, status codes or messages, and
+Envoy alone counts all callers of a route together, and each route of a service separately. For other keys, policies, status codes or messages, and
 for a global rule, it needs [an agent](extensions.md), and the routes of a service then share one counter.`,
 		Example: `
 services:
   - name: shop
     upstream: {nodes: [{host: 10.0.0.5, port: 8080}]}
     plugins:
-      limit-conn: {conn: 50, burst: 10, default_conn_delay: 0.1, key: remote_addr, policy: group}
+      limit-conn: {conn: 50, burst: 0, default_conn_delay: 0.1, key: remote_addr, policy: group}
     routes:
       - {name: orders, uris: [/orders/*]}`,
+		Phase:   Limiting,
+		Filters: []Filter{accessFilter()},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -71,7 +73,9 @@ services:
 			_, problems := sharedCounters(config, "")
 			return problems
 		},
-		CheckNew: checkUnusedRedis,
+		CheckNew: func(config Config) resource.Problems {
+			return slices.Concat(checkUnusedRedis(config), warnOfDollarKey(config), warnOfConnBurst(config))
+		},
 		Compile: func(out *Output, config Config) {
 			if isShared(config) || !byEnvoyAlone(config) {
 				compileSharedLimit(out, "limit-conn", config)

@@ -1,8 +1,9 @@
 package plugin
 
 import (
+	"cmp"
 	"fmt"
-	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -38,9 +40,9 @@ replaces the routes' own limits; global rules count separately. The counter is a
 and refills evenly, by count per time_window; API7's resets at the end of a window. Responses carry
 X-RateLimit-Limit, -Remaining and -Reset.
 
-Envoy keeps separate counters for plaintext, for the hosts of each certificate and for connections from
-trusted proxies, and resets them when any limit of the group changes. The embedded gateway uses one counter
-for all of these, and keeps the counters of unchanged limits.`,
+Envoy keeps separate counters for each listener, for connections from trusted proxies and for each ssl that
+has its own connection manager (docs/capacity.md), and resets them when any limit of the group changes. The
+embedded gateway uses one counter for all of these, and keeps the counters of unchanged limits.`,
 		Example: `
 services:
   - name: shop
@@ -59,12 +61,12 @@ services:
 				"key_type": {"type": "string", "enum": ["var", "var_combination", "constant"], "default": "var",
 					"description": "The type of key: a variable, a combination such as \"$remote_addr $http_x_tenant\", or a constant string for a single shared counter."},
 				"key": {"type": "string", "default": "remote_addr",
-					"description": "The key that identifies callers: remote_addr, consumer_name, http_<header>, host, request_method or request_uri. A request without the header is counted by its address."},
+					"description": "The key that identifies callers: [a variable](variables.md), such as remote_addr, consumer_name, http_x_tenant or arg_user. A request without a value is counted by its address."},
 				`+policyFields+`,
 				"window_type": {"type": "string", "default": "fixed", "enum": ["fixed", "sliding"], "description": "The window type. A sliding window, which needs Redis, also counts part of the previous window."},
 				"show_limit_quota_header": {"type": "boolean", "default": true, "description": "Whether responses carry the X-RateLimit headers. False also removes an upstream's headers with these names, except on a consumer or consumer group."},
 				"rejected_msg": {"type": "string", "minLength": 1, "description": "Response message for rejected requests, sent as error_msg in a JSON object. All limits of a route share one message, as do limits of global rules with the same rejected_code."},
-				"group": {"type": "string", "minLength": 1, "description": "A counter name. Identical limits with the same name share one counter. With policy local, differing limits are refused; with other policies they are accepted, and may count separately."},
+				"group": {"type": "string", "minLength": 1, "description": "A counter name. Identical limits with the same name share one counter. Differing limits with one name are refused."},
 				"rules": {
 					"type": "array", "minItems": 1, "description": "Several limits, instead of count, time_window and key. Each counts every request; a request with none of the key's variables is counted by its address.",
 					"items": {"type": "object", "required": ["count", "time_window", "key"], "properties": {
@@ -81,7 +83,9 @@ services:
 		Check: func(config Config) resource.Problems {
 			return append(checkPolicy(config, 503, 429), checkLimitCount(config)...)
 		},
-		CheckNew: checkUnusedRedis,
+		CheckNew: func(config Config) resource.Problems {
+			return slices.Concat(checkUnusedRedis(config), warnOfBuckets(config), warnOfDollarKey(config))
+		},
 		// The status of a refusal stands in the filter.
 		Filters: append(consumerLimitFilters(), Filter{Name: "limit-count"}, Filter{Name: "limit-count-429"}),
 		Shared: append(consumerLimits(),
@@ -94,22 +98,7 @@ services:
 }
 
 func checkLimitCount(config Config) resource.Problems {
-	if problems := checkRejectedText(config); problems != nil {
-		return problems
-	}
 	c := limitCountOf(config)
-	ofConsumer := !isShared(config) && (config.where == resource.WhereConsumer || config.where == resource.WhereConsumerGroup)
-	if ofConsumer && c.KeyType != "constant" && c.Key != "remote_addr" && c.Key != "consumer_name" {
-		return problemAt("key", resource.CodeUnsupported, "the requests of a "+config.where.String()+" are counted together, by address or by name", "write remote_addr or consumer_name, or key_type: constant")
-	}
-	if ofConsumer && !c.Shown {
-		return problemAt("show_limit_quota_header", resource.CodeUnsupported, "is not supported on a "+config.where.String(), "set it on the routes")
-	}
-	for _, name := range []string{"group", "rules"} {
-		if ofConsumer && config.GetFields()[name] != nil {
-			return problemAt(name, resource.CodeUnsupported, "a "+config.where.String()+" can have only one limit", "write count and time_window only")
-		}
-	}
 	if c.Rules == nil {
 		problems := c.checkLocalKey(config)
 		for _, name := range []string{"count", "time_window"} {
@@ -130,14 +119,6 @@ func checkLimitCount(config Config) resource.Problems {
 		}
 	}
 	return problems
-}
-
-// checkRejectedText refuses a text where nothing tells whose limit refuses.
-func checkRejectedText(config Config) resource.Problems {
-	if config.GetFields()["rejected_msg"] == nil || isShared(config) || config.where != resource.WhereConsumer && config.where != resource.WhereConsumerGroup {
-		return nil
-	}
-	return problemAt("rejected_msg", resource.CodeUnsupported, "the limits of all consumers share one filter, which has a single message", "remove it")
 }
 
 type limitCountConfig struct {
@@ -165,79 +146,29 @@ func (c limitCountConfig) all() []limitCountConfig {
 	return c.Rules
 }
 
-func limitCountOf(config Config) (c limitCountConfig) {
-	config.decode(&c)
+func limitCountOf(config Config) limitCountConfig {
+	cache := cmp.Or(config.cache, &decoded{})
+	if cache.limit == nil {
+		cache.limit = &limitCountConfig{}
+		config.decode(cache.limit)
+	}
+	c := *cache.limit
+	c.Rules = slices.Clone(c.Rules) // all changes them
 	return c
 }
 
-var combinedVariable = regexp.MustCompile(`\$(\w+|\{\w+\})`)
-
 // variables lists those of the key.
-func (c limitCountConfig) variables() (names []string) {
+func (c limitCountConfig) variables() []string {
 	switch c.KeyType {
 	case "constant":
 		return nil
 	case "var":
+		if dollarKey.MatchString(c.Key) {
+			return []string{"remote_addr"}
+		}
 		return []string{c.Key}
 	}
-	for _, v := range combinedVariable.FindAllString(c.Key, -1) {
-		names = append(names, strings.Trim(v, "${}"))
-	}
-	return names
-}
-
-// checkLocalKey checks the key of a limit that Envoy counts.
-func (c limitCountConfig) checkLocalKey(config Config) (problems resource.Problems) {
-	if !isShared(config) {
-		_, problems = c.parts()
-	}
-	return problems
-}
-
-// parts are what a request is counted by: headers, and "" for its address.
-func (c limitCountConfig) parts() ([]string, resource.Problems) {
-	if c.KeyType == "constant" {
-		return nil, nil
-	}
-	var parts []string
-	headers := 0
-	for _, v := range c.variables() {
-		part, ok := limitPart(v)
-		if !ok {
-			return nil, problemAt("key", resource.CodeUnsupported, fmt.Sprintf("Envoy cannot count by the variable %q", v), limitHint)
-		}
-		if part != "" {
-			headers++
-		}
-		parts = append(parts, part)
-	}
-	switch {
-	case len(parts) == 0:
-		return nil, problemAt("key", resource.CodeInvalid, "the combination names no variable", "for example \"$remote_addr $http_x_tenant\"")
-	case headers > 2:
-		return nil, problemAt("key", resource.CodeUnsupported, "more than two headers cannot be combined", "")
-	}
-	return parts, nil
-}
-
-const limitHint = "supported variables are remote_addr, consumer_name, http_<header>, host, request_method and request_uri"
-
-// limitPart is the header that holds a variable, "" for the client's address.
-func limitPart(variable string) (string, bool) {
-	switch variable {
-	case "remote_addr":
-		return "", true
-	case "consumer_name":
-		return ConsumerHeader, true
-	case "host", "http_host":
-		return wire.HostHeader, true // a port of the client's choice is no other host
-	case "request_method":
-		return ":method", true
-	case "request_uri":
-		return ":path", true
-	}
-	name, found := strings.CutPrefix(variable, "http_")
-	return strings.ReplaceAll(strings.ToLower(name), "_", "-"), found && name != ""
+	return catalog.References(c.Key)
 }
 
 // rejected has all limits of the route answer with a text, "" for Envoy's.
@@ -254,6 +185,7 @@ func (o *Output) rejected(text string) {
 }
 
 func compileLimitCount(out *Output, config Config) {
+	defer out.claimGroup(config)
 	if !limitCountOf(config).Shown {
 		out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: withoutQuota}})
 	}
@@ -318,25 +250,22 @@ func namedCounter(name string) descriptor {
 
 // compile adds a limit to the filters, which count all limits.
 func (c limitCountConfig) compile(out *Output, first descriptor, bucket *typev3.TokenBucket) {
-	parts, _ := c.parts()
 	name := c.filter()
 	out.enable(name, nil)
 	limits := &localratelimitv3.LocalRateLimit{}
-	for _, d := range first.by(parts) {
+	for _, d := range first.by(out.keyParts(c)) {
 		action := &routev3.RateLimit{Actions: out.counted(d.actions)}
 		if out.global() {
 			limits.RateLimits = append(limits.RateLimits, action) // no route carries it
 		} else {
 			out.RateLimits = append(out.RateLimits, action)
 		}
-		limits.Descriptors = append(limits.Descriptors, d.limit(bucket))
+		if !d.again {
+			limits.Descriptors = append(limits.Descriptors, d.limit(bucket))
+		}
 	}
-	if out.global() && c.RejectedText != "" {
-		out.need(wire.LimitText)
-		limits.ResponseHeadersToAdd = []*corev3.HeaderValueOption{{
-			Header:       &corev3.HeaderValue{Key: wire.TextHeader, Value: strings.ReplaceAll(said("error_msg", c.RejectedText), "%", "%%")},
-			AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,
-		}}
+	if out.global() {
+		limits.ResponseHeadersToAdd = out.textInHeader(c.RejectedText)
 	}
 	part := Part{Plugin: "limit-count", Name: out.filter(name), Config: packed(limits).Value}
 	if c.Group != "" {
@@ -345,17 +274,32 @@ func (c limitCountConfig) compile(out *Output, first descriptor, bucket *typev3.
 	out.add(part)
 }
 
+// textInHeader returns the header from which a script takes the text of a refusal, none without a text.
+func (o *Output) textInHeader(text string) []*corev3.HeaderValueOption {
+	if text == "" {
+		return nil
+	}
+	o.need(wire.LimitText)
+	return []*corev3.HeaderValueOption{{
+		Header:       &corev3.HeaderValue{Key: wire.TextHeader, Value: strings.ReplaceAll(said("error_msg", text), "%", "%%")},
+		AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,
+	}}
+}
+
 // descriptor is one way of counting: the actions of a request and the entries of the filter
 // that they match.
 type descriptor struct {
 	actions []*routev3.RateLimit_Action
 	entries []*ratelimitv3.RateLimitDescriptor_Entry
+	// again is set if another way of counting has the same entries.
+	again bool
 }
 
 func (d descriptor) with(action *routev3.RateLimit_Action, key, value string) descriptor {
 	return descriptor{
 		append(d.actions[:len(d.actions):len(d.actions)], action),
 		append(d.entries[:len(d.entries):len(d.entries)], &ratelimitv3.RateLimitDescriptor_Entry{Key: key, Value: value}),
+		d.again,
 	}
 }
 
@@ -364,43 +308,7 @@ func (d descriptor) limit(bucket *typev3.TokenBucket) *ratelimitv3.LocalRateLimi
 	return &ratelimitv3.LocalRateLimitDescriptor{Entries: d.entries, TokenBucket: bucket}
 }
 
-// by lists the ways of counting of one limit by parts. A missing header would leave a request
-// uncounted, so that each header doubles the ways: with it, and without it by address.
-func (d descriptor) by(parts []string) []descriptor {
-	ways := []descriptor{d}
-	for _, part := range parts {
-		var next []descriptor
-		for _, d := range ways {
-			if part == "" {
-				next = append(next, d.byAddress())
-				continue
-			}
-			next = append(next, d.with(requestHeader(part), part, ""))
-			if !strings.HasPrefix(part, ":") {
-				next = append(next, d.with(noHeader(part), "no-"+part, "1"))
-			}
-		}
-		ways = next
-	}
-	for i, way := range ways {
-		// A key that came out empty is API7's reason to count by address.
-		if counted := way.entries[len(d.entries):]; len(counted) > 0 && onlyMissing(counted) {
-			ways[i] = way.byAddress()
-		}
-	}
-	return ways
-}
-
 func (d descriptor) byAddress() descriptor { return d.with(remoteAddress(), "remote_address", "") }
-
-func onlyMissing(entries []*ratelimitv3.RateLimitDescriptor_Entry) bool {
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Key, "no-") {
-			return false
-		}
-	}
-	return true
-}
 
 func remoteAddress() *routev3.RateLimit_Action {
 	return &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_RemoteAddress_{RemoteAddress: &routev3.RateLimit_Action_RemoteAddress{}}}
@@ -409,20 +317,6 @@ func remoteAddress() *routev3.RateLimit_Action {
 func requestHeader(name string) *routev3.RateLimit_Action {
 	return &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_RequestHeaders_{
 		RequestHeaders: &routev3.RateLimit_Action_RequestHeaders{HeaderName: name, DescriptorKey: name},
-	}}
-}
-
-func noHeader(name string) *routev3.RateLimit_Action {
-	return &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_HeaderValueMatch_{
-		HeaderValueMatch: &routev3.RateLimit_Action_HeaderValueMatch{
-			DescriptorKey:   "no-" + name,
-			DescriptorValue: "1",
-			ExpectMatch:     wrapperspb.Bool(false),
-			Headers: []*routev3.HeaderMatcher{{
-				Name:                 name,
-				HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
-			}},
-		},
 	}}
 }
 

@@ -3,6 +3,7 @@ package plugin
 import (
 	_ "embed" // the script
 	"math"
+	"slices"
 	"time"
 
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
@@ -23,7 +24,8 @@ func limitReq() Plugin {
 rejected_msg, or the body "local_rate_limited".
 
 Up to burst requests above the rate pass immediately; with Redis they are delayed, as in API7, unless nodelay
-is true. Data planes count separately or together, as for limit-count.`,
+is true. Data planes count separately or together, as for limit-count. On a consumer or a consumer group the
+limit applies to their requests to all routes, and replaces the routes' own limit-req.`,
 		Example: `
 services:
   - name: shop
@@ -45,17 +47,17 @@ services:
 				"rejected_msg": {"type": "string", "minLength": 1, "description": "Response message for rejected requests, as in limit-count."}
 			},
 			"required": ["rate", "burst", "key"]
-		}`),
+		}`).onConsumers(),
 		Check: func(config Config) resource.Problems {
 			return append(checkPolicy(config, 503, 429), limitCountOf(config).checkLocalKey(config)...)
 		},
 		CheckNew: func(config Config) resource.Problems {
 			if fields := config.GetFields(); fields["nodelay"].GetBoolValue() || fields["burst"].GetNumberValue() == 0 || inRedis(config) {
-				return checkUnusedRedis(config)
+				return append(checkUnusedRedis(config), warnOfDollarKey(config)...)
 			}
 			problems := problemAt("nodelay", resource.CodeUnsupported, "requests above the rate are not delayed, but pass up to burst", "write nodelay: true")
 			problems[0].Warning = true
-			return append(problems, checkUnusedRedis(config)...)
+			return slices.Concat(problems, checkUnusedRedis(config), warnOfDollarKey(config))
 		},
 		// It stands here since limit-count has shared parts, with which it would always be on.
 		Filters: []Filter{{Name: wire.LimitText, Config: scripted(), Common: script(limitTextScript, nil)}},
@@ -64,16 +66,24 @@ services:
 				compileSharedLimit(out, "limit-req", config)
 				return
 			}
-			rate, burst := config.GetFields()["rate"].GetNumberValue(), config.GetFields()["burst"].GetNumberValue()
-			// Envoy fills buckets every 50 ms at most.
-			tokens := math.Ceil(rate / 20)
-			c := limitCountOf(config)
+			c, d := limitCountOf(config), counter(out, "limit-req/")
+			if out.ordered() && !out.global() {
+				d = d.where("of-route", false, presence(ownHeader(ownLimitReq), true))
+			}
 			out.rejected(c.RejectedText)
-			c.compile(out, counter(out, "limit-req/"), &typev3.TokenBucket{
-				MaxTokens:     uint32(max(burst+1, tokens)),
-				TokensPerFill: wrapperspb.UInt32(uint32(tokens)),
-				FillInterval:  durationpb.New(time.Duration(tokens / rate * float64(time.Second))),
-			})
+			c.compile(out, d, requestBucket(config))
 		},
+		Identify: compileConsumerLimitReq,
+	}
+}
+
+func requestBucket(config Config) *typev3.TokenBucket {
+	rate, burst := config.GetFields()["rate"].GetNumberValue(), config.GetFields()["burst"].GetNumberValue()
+	// Envoy fills buckets every 50 ms at most.
+	tokens := math.Ceil(rate / 20)
+	return &typev3.TokenBucket{
+		MaxTokens:     uint32(max(burst+1, tokens)),
+		TokensPerFill: wrapperspb.UInt32(uint32(tokens)),
+		FillInterval:  durationpb.New(time.Duration(tokens / rate * float64(time.Second))),
 	}
 }

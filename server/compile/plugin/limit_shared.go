@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -20,7 +21,7 @@ const policyFields = `
 		"description": "Where requests are counted: locally on each data plane, across the group without an external store, or in Redis."},
 	"allow_degradation": {"type": "boolean", "default": false,
 		"description": "Whether requests are allowed while Redis or an Envoy's agent is unavailable (fail open). With policy group, a disconnected data plane may then use the whole limit."},
-	"rejected_code": {"type": "integer", "default": 503, "minimum": 200, "maximum": 599, "description": "Status code for rejected requests. With policy local only 503 or 429, except in limit-conn."},
+	"rejected_code": {"type": "integer", "default": 503, "minimum": 200, "maximum": 599, "description": "Status code for rejected requests. With policy local only 503 or 429, except in limit-conn and on consumers and consumer groups."},
 	"redis_host": {"type": "string", "minLength": 1, "description": "The Redis host, for policy redis."},
 	"redis_port": {"type": "integer", "default": 6379, "minimum": 1, "maximum": 65535, "description": "The port."},
 	"redis_username": {"type": "string", "description": "The Redis ACL username."},
@@ -59,9 +60,15 @@ func inRedis(config Config) bool { return strings.HasPrefix(policyOf(config), wi
 
 // checkPolicy checks the fields that depend on the policy. A local limit can answer only some statuses.
 func checkPolicy(config Config, statuses ...any) (problems resource.Problems) {
-	var l wire.Limit
-	config.decode(&l)
-	if !isShared(config) && config.GetFields()["rejected_code"] != nil && !slices.Contains(statuses, any(l.RejectedCode)) {
+	l := wire.Limit{RejectedCode: int(config.GetFields()["rejected_code"].GetNumberValue())}
+	if isShared(config) || config.GetFields()["window_type"] != nil {
+		config.decode(&l) // costly, and a plain local limit does not need it
+	}
+	switch {
+	case isShared(config) || config.GetFields()["rejected_code"] == nil:
+	case config.ofConsumer():
+		problems = checkOwnStatus(config)
+	case !slices.Contains(statuses, any(l.RejectedCode)):
 		problems = problemAt("rejected_code", resource.CodeUnsupported, "is not supported: policy local allows only "+list(statuses), sharedHint)
 	}
 	if l.WindowType == "sliding" && !inRedis(config) {
@@ -120,16 +127,15 @@ func sharedCounters(config Config, owner string) (counters []wire.LimitCounter, 
 			problems = problemAt(path, resource.CodeInvalid, "the combination names no variable", `for example "$remote_addr $http_x_tenant"`)
 		}
 		for _, name := range names {
-			_, known := limitPart(name)
 			switch {
 			case sameForAll(name, config.where):
 			case name == "http_host":
-				counter.By = append(counter.By, "host") // as in limitPart
-			case known, name == "uri", strings.HasPrefix(name, "arg_"), strings.HasPrefix(name, "cookie_"):
+				counter.By = append(counter.By, "host") // agents of level 2 would keep the port
+			case catalog.VariableNamed(name).UsableIn(catalog.InSharedLimits):
 				counter.By = append(counter.By, name)
 			default:
 				problems = append(problems, problemAt(path, resource.CodeUnsupported, fmt.Sprintf("this limit of a %s cannot count by the variable %q", config.where, name),
-					limitHint+"; also uri, arg_<name>, cookie_<name>, and server_addr for all callers together")...)
+					limitHint(catalog.InSharedLimits))...)
 			}
 		}
 		counters = append(counters, counter)
@@ -159,7 +165,7 @@ func sharedLimit(out *Output, config Config) (l wire.Limit) {
 
 func compileSharedLimit(out *Output, plugin string, config Config) {
 	l := sharedLimit(out, config)
-	l.OfRoute = plugin == "limit-count" && !out.global()
+	l.OfRoute = (plugin == "limit-count" || plugin == "limit-req" && out.ordered()) && !out.global()
 	if l.Degrade {
 		out.call(plugin, l, failOpen)
 	} else {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -24,7 +25,7 @@ var loggersScript string // begins with wire.LoggersScript
 const firstLogger = "http-logger"
 
 const entryFields = `
-	"log_format": {"type": "object", "additionalProperties": {}, "description": "The fields of an entry, instead of the default ones: constants, objects, or a $ and [a variable](logs.md#variables)."},
+	"log_format": {"type": "object", "additionalProperties": {}, "description": "The fields of an entry, instead of the default ones: constants, objects, or a $ and [a variable](variables.md)."},
 	"log_format_extra": {"type": "object", "additionalProperties": {}, "description": "Fields to add to the default ones."}`
 
 const loggerFields = entryFields + `,
@@ -44,7 +45,7 @@ const loggerFields = entryFields + `,
 
 // storeLogger completes a plugin of which name, texts and own checks are given. schema has its own fields.
 func storeLogger(p Plugin, schema string) Plugin {
-	p.Watches, p.Phase = true, Outermost
+	p.Phase = Outermost
 	p.Text += "\n\n[logs.md](logs.md#log-stores) describes entries, batches and losses. Envoy needs [an agent](extensions.md) for this plugin; without one requests pass unlogged."
 	p.Schemas = onRequests(schema).on(`{"type": "object", "properties": {`+entryFields+`,
 		"max_pending_entries": {"type": "integer", "minimum": 1, "maximum": 10000000, "default": 8192, "description": "Maximum number of entries that a logger buffers for its store. Further entries are dropped."}
@@ -60,7 +61,13 @@ func storeLogger(p Plugin, schema string) Plugin {
 		}
 		return append(check(c), checkLoggerConditions(c)...)
 	}
-	p.CheckNew = checkLoggerVariables
+	checkNew := p.CheckNew
+	p.CheckNew = func(c Config) resource.Problems {
+		if checkNew == nil {
+			return checkLoggerVariables(c)
+		}
+		return append(checkNew(c), checkLoggerVariables(c)...)
+	}
 	p.Compile = func(out *Output, c Config) { out.log(p.Name, c) }
 	p.Defaults = func(c Config) Part { return Delivered(p.Name, wire.LoggerDefaults, c.withDefaults()) }
 	if p.Name == firstLogger {
@@ -188,11 +195,13 @@ func (v *variableCheck) conditions(path string, all []resource.Condition) {
 }
 
 func (v *variableCheck) variable(path, name string) {
-	if _, known := logVariable(name); known || strings.HasPrefix(name, "cookie_") {
+	field := map[string]string{"request_body": "include_req_body", "resp_body": "include_resp_body"}[name]
+	if field == "" && catalog.VariableNamed(name).UsableIn(catalog.InLogStores) {
+		v.problems = append(v.problems, use{path, name, catalog.InLogStores}.differences()...)
 		return
 	}
 	p := unknownVariable(path, name)
-	if field := map[string]string{"request_body": "include_req_body", "resp_body": "include_resp_body"}[name]; field != "" {
+	if field != "" {
 		if v.where == resource.WhereMetadata || v.GetFields()[field].GetBoolValue() {
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/resource"
@@ -18,7 +19,7 @@ const (
 		"host": {"type": "string", "description": "A host name or an IP address."},
 		"port": {"type": "integer", "minimum": 1, "maximum": 65535, "description": "The port."}`
 	storeHeaders = `"headers": {"type": "object", "additionalProperties": {"type": "string"}, "x-secret": true, "description": "Headers of the requests to the store."}`
-	storeURLs    = `"endpoint_addrs": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "URLs of the store. When one fails, the next is used."}`
+	storeURLs    = `"endpoint_addrs": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "URLs of the store. When one fails or times out, the next is used."}`
 	storeTLS     = `"tls": {"type": "boolean", "default": false, "description": "Whether the connection uses TLS."}`
 )
 
@@ -70,7 +71,8 @@ func udpLogger() Plugin {
 		Name: "udp-logger",
 		Text: `Sends a log entry for each request over UDP, in batches.
 
-Each datagram is a JSON array. A batch is sent before it exceeds the size of a datagram.`,
+Each datagram is a JSON array. A batch is sent before it exceeds the size of a datagram, and a longer entry is
+[truncated](logs.md#batching-and-delivery).`,
 		Example: `
 global_rules:
   udp-logger: {host: logstash.internal, port: 5044, batch_max_size: 1}`,
@@ -99,14 +101,15 @@ func kafkaLogger() Plugin {
 		Name: "kafka-logger",
 		Text: `Writes a log entry for each request to an Apache Kafka topic.
 
-As in APISIX, a message is a whole batch, as a JSON array. cluster_name, api_version, meta_refresh_interval
-and the fields that begin with producer_ have no effect.`,
+As in APISIX, a message is a whole batch, as a JSON array, and is not compressed. cluster_name, api_version,
+meta_refresh_interval and the fields that begin with producer_ have no effect.`,
 		Example: `
 global_rules:
   kafka-logger:
     brokers: [{host: kafka.internal, port: 9092}]
     kafka_topic: requests`,
-		Check: checkKafka,
+		Check:    checkKafka,
+		CheckNew: checkKafkaLogins,
 	}, `{"type": "object", "required": ["kafka_topic"], "oneOf": [{"required": ["brokers"]}, {"required": ["broker_list"]}], "properties": {
 		"brokers": {"type": "array", "minItems": 1, "description": "Seed brokers of the cluster.", "items": {"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`,
 			"sasl_config": {"type": "object", "required": ["user", "password"], "description": "SASL credentials. The first ones apply to all brokers.", "properties": {
@@ -154,7 +157,10 @@ global_rules:
 func elasticsearchLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: "elasticsearch-logger",
-		Text: `Indexes a log entry for each request in Elasticsearch 7 or later, or in OpenSearch.
+		Text: `Indexes a log entry for each request in Elasticsearch 7.5 or later, or in OpenSearch.
+
+The index may be a data stream. The default entry includes @timestamp, which data streams require. It is also
+added to a log_format if the index is named logs-*-*; for other data streams, put it in the format.
 
 Only the entries of a batch that the store was too busy to accept are retried. Entries that it rejects count
 as dropped. In the default entry, clients control the field names under request.headers and
@@ -250,6 +256,23 @@ func checkKafka(c Config) resource.Problems {
 	}
 	for _, host := range sortedKeys(list.GetFields()) {
 		problems = append(problems, checkStoreHost(below("broker_list", host), host)...)
+	}
+	return problems
+}
+
+// checkKafkaLogins warns of credentials that are not used. APISIX uses each for its own broker.
+func checkKafkaLogins(c Config) (problems resource.Problems) {
+	var first *structpb.Value
+	for i, b := range c.GetFields()["brokers"].GetListValue().GetValues() {
+		switch login := b.GetStructValue().GetFields()["sasl_config"]; {
+		case first == nil:
+			first = login
+		case login != nil && !proto.Equal(login, first):
+			problems = append(problems, resource.Problem{
+				Path: fmt.Sprintf("brokers[%d].sasl_config", i), Code: resource.CodeUnsupported, Warning: true,
+				Message: "has no effect: the first sasl_config applies to all brokers", Hint: "use the same credentials for all brokers",
+			})
+		}
 	}
 	return problems
 }

@@ -10,6 +10,7 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -43,8 +44,12 @@ services:
 			_, problems := mockedAnswer(config)
 			return problems
 		},
+		CheckNew: warnOfMockedBody,
 		Compile: func(out *Output, config Config) {
 			answer, _ := mockedAnswer(config)
+			for name, value := range answer.Headers {
+				answer.Headers[name] = out.answerValue(value)
+			}
 			out.Answers = append(out.Answers, answer)
 			if seconds := config.GetFields()["delay"].GetNumberValue(); seconds > 0 {
 				out.configure("fault-injection", &faultv3.HTTPFault{DisableDownstreamClusterStats: true, Delay: fixedDelay(seconds, &typev3.FractionalPercent{Numerator: 100})})
@@ -110,9 +115,9 @@ func mockedAnswer(config Config) (Answer, resource.Problems) {
 		headers["x-mock-by"] = "muster"
 	}
 	put := func(path, name string, v *structpb.Value) {
-		value, why := headerValue(v)
+		value, why := headerValue(v, catalog.InRequestHeaders)
 		if why = cmp.Or(badHeader(name), why); why != "" {
-			problems = append(problems, problemAt(path, resource.CodeUnsupported, why, variablesHint)...)
+			problems = append(problems, problemAt(path, resource.CodeUnsupported, why, variablesHint(catalog.InRequestHeaders))...)
 		}
 		headers[strings.ToLower(name)] = value
 	}

@@ -3,10 +3,12 @@ package plugin
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -20,7 +22,9 @@ func multiAuth() Plugin {
 		Name: "multi-auth",
 		Text: `Accepts any of several authentication methods: an API key, a username and password, or a JWT.
 
-If a caller sends several, only the first in this order is checked. API7 tries the next if one is invalid.`,
+If a caller sends several, only the one that is listed first is checked; API7 tries the next if it is invalid.
+At feature level 2 the order is always that of the first sentence. Only the last plugin can have an
+anonymous_consumer.`,
 		Example: `
 services:
   - name: shop
@@ -57,7 +61,7 @@ services:
 				schema := p.Schemas[resource.WhereRoute]
 				found := schema.check(a.path, a.config)
 				if len(found) == 0 && p.Check != nil {
-					found = p.Check(Config{a.config.GetStructValue(), schema, resource.WhereRoute})
+					found = p.Check(Config{Struct: a.config.GetStructValue(), schema: schema, where: resource.WhereRoute})
 					for i := range found {
 						found[i].Path = a.path + "." + found[i].Path
 					}
@@ -72,14 +76,22 @@ services:
 		CheckNew: func(config Config) resource.Problems {
 			var problems resource.Problems
 			for _, a := range alternatives(config) {
-				problems = append(problems, one[a.name].Schemas[resource.WhereRoute].unused(a.path, a.config)...)
+				schema := one[a.name].Schemas[resource.WhereRoute]
+				problems = append(problems, schema.unused(a.path, a.config)...)
+				problems = append(problems, under(a.path, one[a.name].CheckNew(Config{Struct: a.config.GetStructValue(), schema: schema, where: resource.WhereRoute}))...)
+			}
+			if slices.ContainsFunc(alternatives(config), alternative.hasOwnHeader) {
+				problems = append(problems, differsFromAPI7("auth_plugins",
+					"of several credentials in a request only the first is checked; API7 tries the next if it is invalid",
+					"have clients send one kind of credential")...)
 			}
 			return problems
 		},
 		Compile: func(out *Output, config Config) {
 			var c credentials
 			for _, a := range alternatives(config) {
-				own := Config{a.config.GetStructValue(), one[a.name].Schemas[resource.WhereRoute], resource.WhereRoute}
+				c.order = append(c.order, a.name)
+				own := Config{Struct: a.config.GetStructValue(), schema: one[a.name].Schemas[resource.WhereRoute], where: resource.WhereRoute}
 				switch a.name {
 				case "key-auth":
 					c.keys = &keyAuthConfig{}
@@ -95,10 +107,21 @@ services:
 					c.anonymous = cmp.Or(c.anonymous, c.jwt.Anonymous)
 				}
 			}
+			if out.level <= level.Oldest { // its gateways ignore the place of jwt-auth, and clients may rely on the old order
+				if c.precedes("basic-auth", "key-auth") || c.precedes("jwt-auth", "key-auth") {
+					out.warn("auth_plugins", "at level 2 an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to level 3")
+				}
+				c.order = nil
+			}
 			if c.basic != nil { // browsers ask for the password then
 				c.challenge = challenge("Basic", c.basic.Realm)
 			}
 			out.authenticate(c)
+			all := alternatives(config)
+			if i := slices.IndexFunc(all, alternative.hasAnonymous); i >= 0 && i < len(all)-1 {
+				out.refuseNew(all[i].path+".anonymous_consumer", "keeps APISIX from ever reaching "+all[i+1].name+", whose credentials would be accepted here",
+					"move anonymous_consumer to the last plugin")
+			}
 		},
 	}
 }
@@ -107,6 +130,16 @@ services:
 type alternative struct {
 	name, path string
 	config     *structpb.Value
+}
+
+// hasOwnHeader reports whether a request can have the plugin's credentials beside those in Authorization.
+func (a alternative) hasOwnHeader() bool {
+	header := a.config.GetStructValue().GetFields()["header"].GetStringValue()
+	return a.name == "key-auth" || header != "" && !strings.EqualFold(header, "authorization")
+}
+
+func (a alternative) hasAnonymous() bool {
+	return a.config.GetStructValue().GetFields()["anonymous_consumer"] != nil
 }
 
 func alternatives(config Config) []alternative {

@@ -5,14 +5,16 @@ import "github.com/musterhq/muster/resource"
 func opa() Plugin {
 	return Plugin{
 		Name: "opa",
-		Text: `Authorizes each request with Open Policy Agent (OPA). The request passes if the policy's result has allow;
+		Text: `Authorizes each request with Open Policy Agent (OPA). The request passes if allow is true in the policy's result;
 otherwise the client gets the result's status_code (403), headers and reason.
 
 The input has request (scheme, method, host, port, path, headers, query) and var (remote_addr, server_port,
-timestamp). While OPA is unavailable, clients get 403; without a result, 503.
+timestamp). While OPA is unavailable, or if its response exceeds 32 MiB, clients get 403. Without a result, or if
+allow is not a boolean, they get 503.
 
-API7 sends whole routes and services. Muster omits empty fields, and plugins and upstreams, which may contain
-secrets.` + needsAgent,
+API7 also sends var.server_addr and var.remote_port, and whole routes, services and consumers. Muster omits empty
+fields, and plugins and upstreams, which may contain secrets. A rule that refers to a missing field is undefined, so
+check policies that deny by such a field.` + needsAgent,
 		Example: `
 services:
   - name: shop
@@ -49,6 +51,16 @@ func checkOPA(config Config) resource.Problems {
 			problems = append(problems, problemAt(name, resource.CodeUnsupported, "a global rule does not know the route of a request", "use the plugin on services")...)
 		}
 	}
+	for _, sent := range [][2]string{
+		{"consumer", "username and consumer_name"}, {"route", "id, name, uris, hosts, methods and labels"}, {"service", "id, name, hosts and labels"},
+	} {
+		if field := "with_" + sent[0]; config.GetFields()[field].GetBoolValue() && (config.where != resource.WhereGlobalRule || sent[0] == "consumer") {
+			problems = append(problems, resource.Problem{
+				Path: field, Code: resource.CodeUnsupported, Warning: true,
+				Message: "input." + sent[0] + " has only " + sent[1] + ", where APISIX sends the whole object", Hint: "check that the policy uses no other field",
+			})
+		}
+	}
 	return problems
 }
 
@@ -73,6 +85,5 @@ func compileOPA(out *Output, config Config) {
 	if len(objects) > 0 {
 		fields["objects"], out.owner = objects, out.object // each route needs a configuration of its own
 	}
-	out.Guards = true
 	out.call("opa", fields, failClosed)
 }

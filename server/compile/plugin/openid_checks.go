@@ -44,9 +44,11 @@ func (c openIDConfig) callChecks(out *Output, config Config) string {
 	if out.global() {
 		header += "-global"
 	}
-	delete(fields, "session")
+	for _, name := range []string{"session", "jwk_expires_in", "use_jwks"} {
+		delete(fields, name)
+	}
+	fields["ssl_verify"] = c.Verify
 	fields["timeout"], fields["claims_header"], fields["token_cookie"] = min(c.Timeout, 60)*1000, header, c.loginCookies()+"access"
-	out.Guards = true
 	out.call("openid-connect", fields, failClosed)
 	return header
 }

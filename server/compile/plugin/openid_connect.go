@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	jwtv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/jwt_authn/v3"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -24,8 +26,10 @@ func openIDConnect() Plugin {
 		Text: "Logs browsers in with an OpenID Connect provider or, with bearer_only, requires a bearer token from the\n" +
 			"provider in the Authorization header.\n\n" +
 			"Data planes verify tokens with the provider's public keys, which they fetch themselves. Without introspect\n" +
-			"they do not query the provider about a token, so a revoked token is accepted until it expires. The URLs of\n" +
-			"keys and endpoints are derived from `discovery`; a warning is shown when they are only a guess.\n\n" +
+			"they do not query the provider about a token, so a revoked token is accepted until it expires. The issuer and\n" +
+			"the URLs of keys and endpoints come from the discovery document if [the servers may read it](identity-providers.md).\n" +
+			"Otherwise they are derived from `discovery`, with a warning. A client's own X-Access-Token, X-ID-Token,\n" +
+			"X-Raw-ID-Token, X-Refresh-Token and X-Userinfo are removed.\n\n" +
 			"With bearer_only, a request without a valid token gets 401, and one with a token for another audience gets\n" +
 			"403.\n\n" +
 			"For a login, browsers are redirected to the provider and return to redirect_uri, whose path must match the\n" +
@@ -55,7 +59,8 @@ services:
         plugins:
           openid-connect:
             discovery: https://id.example.com/realms/shop/.well-known/openid-configuration
-            bearer_only: true`,
+            bearer_only: true
+            use_jwks: true`,
 		Phase: Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
@@ -87,7 +92,7 @@ services:
 				"claim_validator": {"type": "object", "properties": {
 					"issuer": {"type": "object", "properties": {
 						"valid_issuers": {"type": "array", "minItems": 1, "maxItems": 10, "items": {"type": "string", "minLength": 1},
-							"description": "The issuers whose tokens are accepted. By default the issuer is derived from discovery. Keycloak's issuer depends on the host that a client uses and is not checked, nor is the issuer of tokens verified with public_key."}
+							"description": "The issuers whose tokens are accepted. The default is the issuer in the discovery document. Without the document it is derived from discovery, and is not checked for Keycloak or with public_key."}
 					}},
 					"audience": {"type": "object", "properties": {
 						"match_with_client_id": {"type": "boolean", "default": false, "description": "Whether client_id must be among the token's audiences."},
@@ -98,7 +103,9 @@ services:
 				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64url."},
 				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether the token is sent upstream in X-Access-Token."},
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
-				"ssl_verify": {"type": "boolean", "default": false, "description": "Whether the certificate of the JWKS server is verified."},
+				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate. In a group of feature level 2 the default is false."},
+				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60. Needs feature level 3."},
+				"use_jwks": {"description": "Confirms that bearer tokens are verified with the provider's keys, which is the default here. APISIX introspects them without it."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},
 				"required_scopes": {"type": "array", "items": {"type": "string"}, "description": "Required scopes; a token without them gets 403."},
 				"claim_schema": {"description": "A JSON Schema for the claims; requests that do not match get 401. After a login it applies to an object with user and id_token, both containing the ID token's claims."},
@@ -110,14 +117,14 @@ services:
 				"realm": {"type": "string", "default": "apisix", "description": "The realm in WWW-Authenticate when introspect or claim_schema rejects a request."},
 				` + unused(`access_token_expires_leeway accept_none_alg accept_unsupported_alg
 					cache_segment client_jwt_assertion_expires_in client_rsa_private_key client_rsa_private_key_id
-					force_reauthorize iat_slack introspection_expiry_claim jwk_expires_in jwt_verification_cache_ignore
-					proxy_opts refresh_session_interval revoke_tokens_on_logout session_contents use_jwks use_nonce use_pkce`) + `
+					force_reauthorize iat_slack introspection_expiry_claim jwt_verification_cache_ignore
+					proxy_opts refresh_session_interval revoke_tokens_on_logout session_contents use_nonce use_pkce`) + `
 			}
 		}`),
 		Check:    checkOpenID,
 		CheckNew: checkNewOpenID,
 		Filters: []Filter{
-			{Name: configNamesFilter, Single: true, Config: &headermutationv3.HeaderMutation{}},
+			{Name: configNamesFilter, Config: &headermutationv3.HeaderMutation{}},
 			{Name: LoginFilter, Single: true},
 			{Name: "openid-connect"},
 		},
@@ -177,7 +184,7 @@ func checkOpenID(config Config) resource.Problems {
 	}
 	provider, ok := providerOf(c.Discovery)
 	if !c.BearerOnly {
-		problems = checkLogin(c, provider, config.where)
+		problems = checkLogin(c, config.where)
 	}
 	problems = append(problems, c.checkChecks(config)...)
 	switch {
@@ -204,30 +211,50 @@ func checkOpenID(config Config) resource.Problems {
 	return problems
 }
 
-// checkNewOpenID warns of keys whose place is a guess, and of an endpoint that is not asked.
-func checkNewOpenID(config Config) resource.Problems {
-	c := openIDOf(config)
-	provider, _ := providerOf(c.Discovery)
-	var problems resource.Problems
-	if c.Endpoint != "" && !c.Introspect {
-		problems = append(problems, resource.Problem{
-			Path: "introspection_endpoint", Code: resource.CodeUnsupported, Warning: true,
-			Message: "has no effect: tokens are verified with the provider's keys", Hint: "set introspect: true to query the provider",
-		})
+// tokenHeaders matches the headers that only the plugin may set, also as an upstream behind CGI reads them.
+const tokenHeaders = `^x[\W_](?:userinfo|(?:access|id|refresh|raw[\W_]id)[\W_]token)$`
+
+// clearTokenHeaders removes what a client sent in the plugin's headers. A bearer token is copied at once,
+// for the filters that follow: the request goes no further unless the token is valid.
+func (c openIDConfig) clearTokenHeaders(out *Output) {
+	m := []*mutationrulesv3.HeaderMutation{{Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{
+		RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: regexMatcher(tokenHeaders)},
+	}}}
+	if c.BearerOnly && c.AccessToken && !c.InAuthorization && !c.Introspect {
+		token := addition("x-access-token", "%CEL("+wire.TokenExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
+		m = append(m, token)
+		if out.global() && out.level <= level.Oldest { // draining chains of that level lack the filter
+			out.RequestHeaders = append(out.RequestHeaders, token.GetAppend())
+		}
 	}
-	if c.PublicKey != "" || c.JWKS != "" || !provider.guessed || c.Introspect && c.BearerOnly {
-		return problems
+	out.changeNames(&headermutationv3.Mutations{RequestMutations: m})
+}
+
+// keysMaxAge is how long data planes use a key set before they fetch it again. Envoy cannot fetch it
+// for a token with an unknown key.
+func keysMaxAge(config Config) *durationpb.Duration {
+	seconds := 60.0
+	if given := config.GetFields()["jwk_expires_in"].GetNumberValue(); given > 0 {
+		seconds = min(seconds, max(given, 1))
 	}
-	return append(problems, resource.Problem{
-		Path: "discovery", Code: resource.CodeUnsupported, Warning: true,
-		Message: "the discovery document is not fetched: keys are expected at " + provider.keys + ", and the issuer " + provider.issuer,
-		Hint:    "if the document differs, copy its jwks_uri to the field of that name and its issuer to claim_validator.issuer.valid_issuers",
-	})
+	return &durationpb.Duration{Seconds: int64(seconds)}
 }
 
 func compileOpenID(out *Output, config Config) {
 	c := openIDOf(config)
+	if out.level <= level.Oldest {
+		c.Verify = config.GetFields()["ssl_verify"].GetBoolValue() // the default of that level is false
+	}
 	known, _ := providerOf(c.Discovery)
+	if config.GetFields()["end_session_endpoint"] != nil {
+		known.logout = "" // an empty one says that the provider has none
+	}
+	if !c.BearerOnly {
+		if out.conflict = c.missingEndpoints(known); out.conflict != nil {
+			return
+		}
+	}
+	c.clearTokenHeaders(out)
 	provider := &jwtv3.JwtProvider{
 		Forward: true,
 	}
@@ -258,15 +285,12 @@ func compileOpenID(out *Output, config Config) {
 			},
 			AsyncFetch: &jwtv3.JwksAsyncFetch{FastListener: true},
 		}}
+		if out.level > level.Oldest { // older gateways reject the field
+			provider.GetRemoteJwks().CacheDuration = keysMaxAge(config)
+		}
 	}
 	if c.Claims.Audience.Match || !c.BearerOnly { // an ID token is for the client
 		provider.Audiences = []string{c.ClientID}
-	}
-	if c.BearerOnly && c.AccessToken && !c.InAuthorization {
-		out.RequestHeaders = append(out.RequestHeaders, &corev3.HeaderValueOption{
-			Header:       &corev3.HeaderValue{Key: "x-access-token", Value: "%CEL(" + wire.TokenExpression + ")%"},
-			AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,
-		})
 	}
 	issuers := c.Claims.Issuer.Valid
 	if len(issuers) == 0 {
@@ -288,5 +312,4 @@ func compileOpenID(out *Output, config Config) {
 	name := out.owner.String()
 	out.share("openid-connect", out.filter("openid-connect"), &jwtv3.JwtAuthentication{RequirementMap: map[string]*jwtv3.JwtRequirement{name: requirement}})
 	out.enable("openid-connect", &jwtv3.PerRouteConfig{RequirementSpecifier: &jwtv3.PerRouteConfig_RequirementName{RequirementName: name}})
-	out.Guards = true
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	matcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	faultv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/fault/v3"
@@ -22,6 +23,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -86,7 +89,7 @@ func loginPath(uri string) string {
 var plainURI = regexp.MustCompile(`^(?:https?://[A-Za-z0-9.:\[\]-]+)?/[A-Za-z0-9._~/?=:@!*()+-]*$`)
 
 // checkLogin finds what keeps browsers from logging in.
-func checkLogin(c openIDConfig, provider openIDProvider, where resource.Where) resource.Problems {
+func checkLogin(c openIDConfig, where resource.Where) resource.Problems {
 	var problems resource.Problems
 	add := func(path, code, message, hint string) {
 		problems = append(problems, problemAt(path, code, message, hint)...)
@@ -114,15 +117,10 @@ func checkLogin(c openIDConfig, provider openIDProvider, where resource.Where) r
 	if c.AfterLogout != "" && (parseURL(c.AfterLogout) == nil || !plainURI.MatchString(c.AfterLogout)) {
 		add("post_logout_redirect_uri", resource.CodeInvalid, "is not a plain URL with a path", "for example https://shop.example.com/bye; at most one parameter, and no %")
 	}
-	const named = "copy it from the discovery document"
-	if c.Authorize == "" && provider.authorize == "" || c.Authorize != "" && parseURL(c.Authorize) == nil {
-		add("authorization_endpoint", resource.CodeRequired, "is required for this provider, as a URL", named)
-	}
-	if c.Token == "" && provider.token == "" || c.Token != "" && parseURL(c.Token) == nil {
-		add("token_endpoint", resource.CodeRequired, "is required for this provider, as a URL", named)
-	}
-	if c.EndSession != "" && parseURL(c.EndSession) == nil {
-		add("end_session_endpoint", resource.CodeInvalid, "is not a valid URL", named)
+	for _, field := range [][2]string{{"authorization_endpoint", c.Authorize}, {"token_endpoint", c.Token}, {"end_session_endpoint", c.EndSession}} {
+		if field[1] != "" && parseURL(field[1]) == nil {
+			add(field[0], resource.CodeInvalid, "is not a valid URL", "copy it from the discovery document")
+		}
 	}
 	if !slices.Contains(strings.Fields(c.Scope), "openid") {
 		add("scope", resource.CodeInvalid, "lacks openid, without which there is no ID token to verify", "write openid profile email")
@@ -144,6 +142,18 @@ func checkLogin(c openIDConfig, provider openIDProvider, where resource.Where) r
 	return problems
 }
 
+// missingEndpoints is not part of checkLogin, which also sees objects before a discovery document
+// completes them.
+func (c openIDConfig) missingEndpoints(provider openIDProvider) (problems resource.Problems) {
+	for _, field := range [][2]string{{"authorization_endpoint", c.Authorize + provider.authorize}, {"token_endpoint", c.Token + provider.token}} {
+		if field[1] == "" {
+			problems = append(problems, problemAt(field[0], resource.CodeRequired, "is required for this provider, as the servers have not read it from the discovery document",
+				"copy it from there; or add the provider to the servers' discovery_hosts, for a group of level 3")...)
+		}
+	}
+	return problems
+}
+
 // loginCookies begins the names of the cookies of a client of a provider. Routes with the same one
 // share the session.
 func (c openIDConfig) loginCookies() string {
@@ -158,6 +168,9 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	if secret == "" { // the same on all data planes, and not the client's own
 		sum := sha256.Sum256([]byte("muster session\n" + c.Secret))
 		secret = hex.EncodeToString(sum[:])
+	}
+	if c.ClientAuth == "client_secret_basic" && out.level > level.Oldest {
+		c.Secret = strings.ReplaceAll(url.QueryEscape(c.Secret), "+", "%20") // RFC 6749, section 2.3.1; data planes send it as it is
 	}
 	endpoints := []*string{&c.Authorize, &c.Token, &c.EndSession}
 	for i, known := range []string{provider.authorize, provider.token, provider.logout} {
@@ -215,13 +228,20 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	case "deny":
 		config.DenyRedirectMatcher = []*routev3.HeaderMatcher{{Name: ":path", HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true}}}
 	case "pass": // without a cookie of the login
+		known := `.*` + cookies + `.*`
+		if out.level > level.Oldest { // those of unfinished logins do not count
+			known = `.*(?:` + cookies + `(?:access|id|refresh|session)[ \t]*=|` + openid.CallbackCookie + `).*`
+		}
 		config.PassThroughMatcher = []*routev3.HeaderMatcher{{
 			Name: "cookie", InvertMatch: true, TreatMissingHeaderAsEmpty: true,
-			HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: regexMatcher(`(?:.*; *)?` + cookies + `.*`)},
+			HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: regexMatcher(known)},
 		}}
 	}
 	out.chooseConfig("openid-connect", LoginFilter, wire.LoginHeader, &oauth2v3.OAuth2{Config: config})
 	out.changeNames(c.loginHeaders())
+	if out.level > level.Oldest { // older gateways reject the expressions
+		out.changeNames(c.sessionHeaders())
+	}
 	c.tellTokens(out, cookies)
 	return cookies + "id"
 }
@@ -229,9 +249,6 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 // loginHeaders are changed before the login, and in its responses.
 func (c openIDConfig) loginHeaders() *headermutationv3.Mutations {
 	m := &headermutationv3.Mutations{}
-	for _, header := range []string{"x-access-token", "x-id-token", "x-userinfo"} { // only the gateway tells them
-		m.RequestMutations = append(m.RequestMutations, removal(header))
-	}
 	if c.RedirectURI == "" {
 		back := "%CEL(" + wire.PlainPathExpression + ")%" + returnSuffix
 		m.RequestMutations = append(m.RequestMutations, addition(wire.ReturnHeader, back, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
@@ -247,18 +264,35 @@ func (c openIDConfig) loginHeaders() *headermutationv3.Mutations {
 	return m
 }
 
+// sessionHeaders bound the cookies of unfinished logins, and mark requests for unauth_action and for the
+// redirect of a session without an ID token.
+func (c openIDConfig) sessionHeaders() *headermutationv3.Mutations {
+	const replace, add = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS, corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD
+	m := &headermutationv3.Mutations{
+		RequestMutations: []*mutationrulesv3.HeaderMutation{addition(openid.CookiesHeader, c.loginCookies(), corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)},
+		ResponseMutations: []*mutationrulesv3.HeaderMutation{
+			addition("set-cookie", "%CEL("+openid.NoFlowExpression+")%", replace),
+			addition("set-cookie", "%CEL("+openid.DropStateExpression+")%", add),
+			addition("set-cookie", "%CEL("+openid.DropVerifierExpression+")%", add),
+		},
+	}
+	if c.Unauthorized == "pass" {
+		callback := fmt.Sprintf(openid.CallbackExpression, " == ", loginPath(c.RedirectURI))
+		if c.RedirectURI == "" {
+			callback = fmt.Sprintf(openid.CallbackExpression, ".endsWith", returnSuffix)
+		}
+		m.RequestMutations = append(m.RequestMutations, addition("cookie", "%CEL("+callback+")%", add))
+	}
+	return m
+}
+
 // tellTokens tells the upstream about the session. Envoy leaves the tokens in the cookies.
 func (c openIDConfig) tellTokens(out *Output, cookies string) {
-	tell := func(header, value string) {
-		out.RequestHeaders = append(out.RequestHeaders, &corev3.HeaderValueOption{
-			Header: &corev3.HeaderValue{Key: header, Value: value}, AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,
-		})
-	}
 	if c.AccessToken && !c.InAuthorization {
-		tell("x-access-token", fmt.Sprintf(wire.CookieExpression, cookies+"access"))
+		out.establish("x-access-token", fmt.Sprintf(wire.CookieExpression, cookies+"access"))
 	}
 	if c.Userinfo && c.IDToken {
-		tell("x-id-token", "%REQ(x-userinfo)%")
+		out.establish("x-id-token", "%REQ(x-userinfo)%")
 	}
 }
 

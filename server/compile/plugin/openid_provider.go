@@ -19,8 +19,8 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// openIDProvider is what a discovery document would say, from its URL alone: the compiler reads
-// nothing, and data planes cannot.
+// openIDProvider is what a discovery document would say, from its URL alone. It applies to the fields
+// that neither the user nor a stored document has set.
 type openIDProvider struct {
 	keys string // URL
 	// issuer is empty where it need not be compared, since only its tokens have these keys.
@@ -30,7 +30,7 @@ type openIDProvider struct {
 	authorize, token, logout string
 	// shared reports whether others have the same keys, while the issuer is not known.
 	shared bool
-	// guessed reports whether the provider is none of those that are known.
+	// guessed reports whether the provider is none of those that are known, or seems to be at an internal address.
 	guessed bool
 }
 
@@ -49,7 +49,8 @@ func providerOf(discovery string) (openIDProvider, bool) {
 	switch segments := strings.Split(strings.Trim(u.Path, "/"), "/"); {
 	case strings.Contains(u.Path, "/realms/"): // Keycloak
 		base += "/protocol/openid-connect"
-		return openIDProvider{keys: base + "/certs", authorize: base + "/auth", token: base + "/token", logout: base + "/logout"}, true
+		usual := strings.HasPrefix(strings.TrimPrefix(u.Path, "/auth"), "/realms/") && u.Scheme == "https" && u.Port() == "" && strings.Contains(host, ".")
+		return openIDProvider{keys: base + "/certs", authorize: base + "/auth", token: base + "/token", logout: base + "/logout", guessed: !usual}, true
 	case host == "accounts.google.com":
 		return openIDProvider{keys: "https://www.googleapis.com/oauth2/v3/certs", issuer: base, authorize: base + "/o/oauth2/v2/auth", token: "https://oauth2.googleapis.com/token"}, true
 	case host == "login.microsoftonline.com":

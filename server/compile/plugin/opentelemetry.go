@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +13,8 @@ import (
 	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -23,8 +26,7 @@ const OpenTelemetry = "opentelemetry"
 func openTelemetry() Plugin {
 	const fraction = `"fraction": {"type": "number", "default": 0, "description": "The fraction of requests to sample, from 0 to 1, for trace_id_ratio."}`
 	return Plugin{
-		Name:    OpenTelemetry,
-		Watches: true,
+		Name: OpenTelemetry,
 		Text: "Sends a span for all or a sample of requests to an OpenTelemetry collector.\n\n" +
 			"`plugin_metadata` configures the collector: without it nothing is traced. [logs.md](logs.md#traces) describes\n" +
 			"the spans.\n\n" +
@@ -52,7 +54,7 @@ global_rules:
 						}}
 					}}
 				}},
-				"additional_attributes": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "[Variables](logs.md#variables), without a $, to add as span attributes."},
+				"additional_attributes": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "[Variables](variables.md), without a $, to add as span attributes."},
 				"additional_header_prefix_attributes": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Headers to add as span attributes, each by its full name."}
 			}
 		}`).on(`{
@@ -190,6 +192,9 @@ func warnOpenTelemetry(config Config) resource.Problems {
 func compileOpenTelemetry(out *Output, config Config) {
 	var c tracesConfig
 	config.decode(&c)
+	if out.level <= level.Oldest { // its gateways would refuse them
+		c.Variables = slices.DeleteFunc(c.Variables, func(name string) bool { return catalog.VariableNamed(name).Added&catalog.InLogFiles != 0 })
+	}
 	if out.global() {
 		text, _ := json.Marshal(c) // a checked configuration always has a form
 		out.add(Part{Plugin: OpenTelemetry, Name: OpenTelemetry, Unique: "all", Config: text})

@@ -3,6 +3,7 @@ package plugin
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -44,23 +46,43 @@ type Output struct {
 	RateLimits []*routev3.RateLimit
 	// RequestHeaders are added to what is sent upstream, after all filters.
 	RequestHeaders []*corev3.HeaderValueOption
+	// PrivateHeaders are removed from what is sent upstream, after all filters.
+	PrivateHeaders []string
 	// ResponseHeaders are added to responses.
 	ResponseHeaders []*corev3.HeaderValueOption
 	// Guards reports whether a plugin keeps some callers out. Requests that only the
-	// upstream would take for the route's are refused then.
+	// upstream would take for the route's are refused then. It is set for the catalog's guards;
+	// other plugins set it if a configuration makes them one.
 	Guards bool
 	// BodyBuffer is how much of a request's body Envoy must be able to hold, nil for what the connection allows.
 	BodyBuffer *wrapperspb.UInt64Value
+	// MaxBody is the limit of client-control on a request's body, 0 for none.
+	MaxBody uint32
+	// Origins are those that may read the Answers, nil without cors.
+	Origins *Origins
 	// Preflight is the filter that answers preflight requests, "" without one.
 	Preflight string
+	// PreflightHeaders is a filter that must see the responses of that one, "" if none must.
+	PreflightHeaders string
 	// Parts are what the object adds to shared configurations.
 	Parts []Part
 	// Skipped are the problems of plugins that were left out without harm (Plugin.Watches).
 	Skipped resource.Problems
+	// Warnings say where the plugins together behave differently from APISIX. They refuse nothing.
+	Warnings resource.Problems
 
 	// object is what is compiled, owner the object that has the plugin being compiled:
 	// a route or its service.
 	object, owner resource.Key
+	// configs are the object's plugins, and plugin is the one being compiled.
+	configs []Configured
+	plugin  string
+	// enabled are the filters that this plugin has configured.
+	enabled []string
+	// own is nil unless the object is a consumer, a consumer group or a credential.
+	own *ownPlugins
+	// level is the feature level of the group.
+	level level.Level
 	// route is the object if that is a route, with its service if it has one.
 	route   *musterv1.Route
 	service *musterv1.Service
@@ -99,6 +121,8 @@ type Answer struct {
 	Body     string
 	// Headers replace those of the response. An empty value removes one.
 	Headers map[string]string // values are written as Envoy's substitution format
+	// Filters, unless nil, replace the route's PerFilter.
+	Filters map[string]*anypb.Any
 }
 
 // Answered reports whether no request goes upstream.
@@ -155,6 +179,8 @@ type Tuning struct {
 	MaxDuration time.Duration
 	// Breaker keeps requests from nodes that fail.
 	Breaker *Breaker
+	// Cookie describes the cookie that data planes set for an upstream that hashes one. It has no name.
+	Cookie *routev3.RouteAction_HashPolicy_Cookie
 }
 
 // Breaker says when a node has failed: after so many answers in a row with these statuses.
@@ -176,12 +202,42 @@ type Part struct {
 	// Alike: other objects may have the same value with the same configuration, which then
 	// counts once.
 	Alike bool
+	// Tolerated: a clash is refused in changed objects only, since stored ones may have it.
+	Tolerated bool
 	// Config is encoded: appended to the resource's own, it merges with it.
 	Config []byte
+	// Anonymous, if set, is the consumer that Config admits callers as. While the group does not serve
+	// it, Otherwise replaces Config, or the part is left out if that is nil.
+	Anonymous string
+	Otherwise []byte
 }
 
 // global reports whether a global rule is compiled.
 func (o *Output) global() bool { return o.object.Kind == musterv1.Kind_KIND_GLOBAL_RULE }
+
+// sharesExpressions reports whether the object leaves CEL and Lua to the filters, and gives them only
+// parameters. Envoy builds every route again when one changes. A global rule has no metadata, and is built once.
+func (o *Output) sharesExpressions() bool { return o.ordered() && !o.global() }
+
+// warn has lint and apply report a difference from APISIX at a field of the plugin being compiled, or
+// at the plugin if field is "". Use it for what Plugin.CheckNew cannot see: other plugins, and the level.
+func (o *Output) warn(field, message, hint string) {
+	o.Warnings = append(o.Warnings, resource.Problem{
+		Object: o.owner, Path: strings.TrimSuffix("plugins."+o.plugin+"."+field, "."),
+		Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true,
+	})
+}
+
+// refuseNew refuses a field of the plugin being compiled that would admit requests which APISIX refuses.
+// A stored object keeps serving at level 2, and is closed from level 3 on.
+func (o *Output) refuseNew(field, message, hint string) {
+	o.conflict = append(o.conflict, resource.Problem{Path: field, Code: resource.CodeConflict, Message: message, Hint: hint, Warning: !o.ordered()})
+}
+
+// has reports whether any of the plugins is enabled for the same requests.
+func (o *Output) has(plugins ...string) bool {
+	return slices.ContainsFunc(o.configs, func(c Configured) bool { return slices.Contains(plugins, c.Name) && !c.Disabled() })
+}
 
 // filter is the name of a plugin's filter for the object.
 func (o *Output) filter(name string) string {
@@ -203,6 +259,7 @@ func (o *Output) enable(name string, config proto.Message) {
 func switchedOn() proto.Message { return &routev3.FilterConfig{Config: &anypb.Any{}} }
 
 func (o *Output) configure(filter string, config proto.Message) {
+	o.enabled = append(o.enabled, filter)
 	if o.PerFilter == nil {
 		o.PerFilter = map[string]*anypb.Any{}
 	}

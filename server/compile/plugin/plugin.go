@@ -1,16 +1,19 @@
 package plugin
 
 import (
+	"slices"
+
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 )
 
 // All lists the plugins that muster knows. Within a phase their filters have this order.
 func All() []Plugin {
-	return []Plugin{
+	all := []Plugin{
 		gzip(),
 		brotli(),
 		basicAuth(),
@@ -40,6 +43,10 @@ func All() []Plugin {
 		openIDConnect(),
 		openTelemetry(),
 		forwardAuth(),
+		authRequest(),
+		clientCertAuth(),
+		htpasswdAuth(),
+		affinityCookie(),
 		hmacAuth(),
 		opa(),
 		authzKeycloak(),
@@ -61,6 +68,10 @@ func All() []Plugin {
 		uriBlocker(),
 		zipkin(),
 	}
+	for i, p := range all {
+		all[i].Watches = catalog.PluginNamed(p.Name).Is(catalog.Optional)
+	}
+	return all
 }
 
 // Plugin is everything that muster knows of one of API7's plugins.
@@ -90,7 +101,7 @@ type Plugin struct {
 	Defaults func(Config) Part
 	// Watches is set for a plugin without which every request is answered the same. A stored
 	// object keeps its routes when the plugin cannot be compiled: earlier versions took such a
-	// plugin without looking at it.
+	// plugin without looking at it. All sets it from the catalog.
 	Watches bool
 	// Parts are fields, each an object for itself, whose `vars` say which requests see them.
 	Parts []string
@@ -102,10 +113,10 @@ type Plugin struct {
 	Stream func(Config) *listenerv3.Filter
 }
 
-// Phase orders plugins in the chain of HTTP filters. Responses pass it backwards.
+// Phase groups the plugins in the chain of HTTP filters. Responses pass it backwards.
 type Phase int
 
-// The phases, as a route's plugins pass them.
+// The phases. Requests pass Rewriting before Restricting from feature level 3 on.
 const (
 	Outermost      Phase = iota // sees every response, refusals included
 	Early                       // needs to know nothing about the caller
@@ -113,12 +124,20 @@ const (
 	Restricting                 // keeps callers and requests out
 	Rewriting                   // changes what is sent upstream
 	Limiting                    // counts requests
-	phases
 )
 
-// ofRules is the order in which plugins of global rules come: they count what the
-// client sent, not what they make of it.
-var ofRules = []Phase{Outermost, Early, Authentication, Restricting, Limiting, Rewriting}
+// stage is a part of the chain: the filters of some phases, for global rules or for routes.
+type stage struct {
+	global bool
+	phases []Phase
+}
+
+// stages returns APISIX's order: its rewrite phase for global rules and then for the route, and its
+// access phase likewise.
+func stages() []stage {
+	rewrite, access := []Phase{Outermost, Early, Authentication, Rewriting}, []Phase{Restricting, Limiting}
+	return []stage{{true, rewrite}, {false, rewrite}, {true, access}, {false, access}}
+}
 
 // GlobalPrefix begins the names of the filters that global rules switch on. They have
 // filters of their own because a route's configuration of a filter replaces that of
@@ -133,8 +152,15 @@ type Filter struct {
 	// ECDS: see Shared.
 	Config proto.Message
 	// Common stands in the route configuration, for all routes, while an object needs
-	// it (Output.need) or has a part in Shared. Such a filter has no twin.
+	// it (Output.need) or has a part in Shared. Such a filter has no twin, unless twin names one.
 	Common proto.Message
+	twin   string
+	// required is set if routes refuse their requests without Common: see Output.require.
+	required bool
+	// with is another filter that is on while Common is in the route configuration.
+	with string
+	// own is the private header by which a filter finds a consumer's own configuration: see ownFilter.
+	own string
 	// When, with Common, names a header. Requests without it pass the filter by: a script costs
 	// them some µs.
 	When string
@@ -172,31 +198,36 @@ const FewBytes = 3 << 10
 // comes by ECDS, once for all filter chains.
 const inlineBytes = 16
 
+// FixedPart is the Plugin of the parts that are appended to the Fixed configuration of the filter that they name.
+const FixedPart = "fixed"
+
 // ChainFilter is a filter as the listeners have it.
 type ChainFilter struct {
 	Name string
 	// Config is its configuration, or the type of the one that comes by ECDS.
 	Config     *anypb.Any
 	Discovered bool
-	// Fixed is the configuration of a discovered filter to which no object adds.
+	// Fixed is the configuration of a discovered filter that is not Shared. See FixedPart.
 	Fixed proto.Message
 	// Anchor filters stand in the plaintext listener only.
 	Anchor bool
 }
 
 // chain derives the filters of the listeners, in the order in which requests pass.
-func chain(plugins []Plugin) []ChainFilter {
+func chain(plugins []Plugin, stages []stage) []ChainFilter {
 	var out []ChainFilter
-	add := func(phase Phase, prefix string) {
+	add := func(phase Phase, global bool) {
 		for _, p := range plugins {
 			for _, f := range p.Filters {
-				if p.Phase != phase || f.Anchor || f.First || f.Before != "" || prefix != "" && (f.Common != nil || f.Single) {
-					continue
+				switch {
+				case p.Phase != phase || f.Anchor || f.First || f.Before != "":
+				case !global:
+					out = append(append(out, before(plugins, f.Name)...), p.chainFilter("", f))
+				case f.twin != "":
+					out = append(out, p.chainFilter("", Filter{Name: f.twin, Config: f.Config}))
+				case f.Common == nil && !f.Single:
+					out = append(out, p.chainFilter(GlobalPrefix, f))
 				}
-				if prefix == "" {
-					out = append(out, before(plugins, f.Name)...)
-				}
-				out = append(out, p.chainFilter(prefix, f))
 			}
 		}
 	}
@@ -214,13 +245,23 @@ func chain(plugins []Plugin) []ChainFilter {
 			}
 		}
 	}
-	for _, phase := range ofRules {
-		add(phase, GlobalPrefix)
-	}
-	for phase := range phases {
-		add(phase, "")
+	for _, s := range stages {
+		for _, phase := range s.phases {
+			add(phase, s.global)
+		}
 	}
 	return out
+}
+
+// moved moves a filter directly before another.
+func moved(all []ChainFilter, filter, before string) []ChainFilter {
+	index := func(name string) int {
+		return slices.IndexFunc(all, func(f ChainFilter) bool { return f.Name == name })
+	}
+	from := index(filter)
+	one := all[from]
+	all = slices.Delete(all, from, from+1)
+	return slices.Insert(all, index(before), one)
 }
 
 // before lists the filters that stand before another.

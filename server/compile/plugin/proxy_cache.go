@@ -1,12 +1,14 @@
 package plugin
 
 import (
-	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -16,16 +18,25 @@ func proxyCache() Plugin {
 		Name: "proxy-cache",
 		Text: `Caches upstream responses.
 
-Apisix-Cache-Status reports HIT, MISS or BYPASS, and the method PURGE removes a cached response. Each data
-plane caches 64 MiB in memory, of responses up to 1 MiB, separately for each route and with one variant (Vary)
-per key. Responses marked private, no-store or no-cache are not cached. Local rate limits do not count hits.
+Apisix-Cache-Status reports HIT, MISS, EXPIRED, STALE or BYPASS, and the method PURGE removes a cached response.
+Each data plane caches 64 MiB in memory, of responses up to 1 MiB, separately for each route and for each
+variant (Vary). Responses marked private, no-store, no-cache or X-Accel-Expires: 0 are not cached.
+
+The cache follows RFC 9111. A hit honors If-None-Match, If-Modified-Since and Range. A response's Age counts
+against its max-age or Expires, but not against cache_ttl. A successful POST, PUT, PATCH or DELETE removes the
+responses for its URI from the data plane that handles it, unless the method is in cache_method. Expired
+responses are fetched again, not revalidated. On Envoy a hit without a Content-Type has an empty one.
+
+Local rate limits do not count hits. In APISIX they do with cache_strategy disk, so from feature level 3 a route
+with disk and a local limit-count or limit-req is not cached. Use memory, or a shared limit.
 
 With consumer_isolation the key also includes forward-auth's request_headers and upstream_headers and, with
-opa, Cookie and send_headers_upstream. If a policy or the upstream identifies callers by something else, add
-that to cache_key.
+opa or auth-request, Cookie and the headers that they send upstream. It includes the user of htpasswd-auth and the
+certificate of client-cert-auth. If a policy or the upstream identifies callers by something else, such as an API
+key, add that to cache_key.
 
-A hit would be served before a route's restrictions and csrf, so such a route is not cached and reports
-BYPASS. Restrictions in global rules run first and do not prevent caching. In a global rule the plugin has no
+At feature level 2 a hit would be served before a route's restrictions and csrf, so such a route is not cached
+and reports BYPASS. Restrictions in global rules do not prevent caching. In a global rule the plugin has no
 effect.
 
 Envoy needs [an agent](extensions.md) for this plugin; without one every request goes upstream.`,
@@ -42,12 +53,12 @@ services:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"cache_strategy": {"type": "string", "default": "disk", "enum": ["disk", "memory"], "description": "With disk, a response's Cache-Control or Expires takes precedence over cache_ttl. Both cache in memory."},
+				"cache_strategy": {"type": "string", "default": "disk", "enum": ["disk", "memory"], "description": "With disk, a response's X-Accel-Expires, Cache-Control or Expires takes precedence over cache_ttl. Both cache in memory."},
 				"cache_ttl": {"type": "integer", "minimum": 1, "description": "How long a response is cached, in seconds: by default 300 with memory, 10 with disk."},
 				"cache_key": {"type": "array", "minItems": 1, "default": ["$host", "$request_uri"], "items": {"type": "string"}, "description": "Strings and variables that form the cache key. The body is not part of the key."},
 				"cache_method": {"type": "array", "minItems": 1, "default": ["GET", "HEAD"], "items": {"type": "string", "enum": ["GET", "HEAD", "POST"]}, "description": "The methods that are cached."},
 				"cache_http_status": {"type": "array", "minItems": 1, "default": [200, 301, 404], "items": {"type": "integer", "minimum": 200, "maximum": 599}, "description": "The status codes that are cached."},
-				"cache_bypass": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Variables. If one is neither empty nor 0, the request goes upstream."},
+				"cache_bypass": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Variables. If one is neither empty nor 0, the request goes upstream and its response is not cached."},
 				"no_cache": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Variables. If one is neither empty nor 0, the response is not cached."},
 				"cache_control": {"type": "boolean", "default": false, "description": "Whether only the response's headers determine how long it is cached, and the request's Cache-Control is respected."},
 				"cache_set_cookie": {"type": "boolean", "default": false, "description": "Whether responses that set cookies are cached."},
@@ -56,20 +67,15 @@ services:
 				` + unused(`cache_zone max_resp_body_size`) + `
 			}
 		}`),
-		Watches: true,
-		Check:   checkCacheVariables,
-		CheckNew: func(config Config) resource.Problems {
-			if config.where != resource.WhereGlobalRule {
-				return nil
-			}
-			return resource.Problems{{Code: resource.CodeUnsupported, Warning: true, Message: "has no effect: hits would be served before the routes' restrictions", Hint: "use the plugin on services"}}
-		},
+		Check:    checkCacheVariables,
+		CheckNew: checkCacheDifferences,
 		Compile: func(out *Output, config Config) {
 			if out.object.Kind != musterv1.Kind_KIND_ROUTE {
 				return
 			}
+			bypass := cacheMustBeBypassed(out, config)
 			out.owner = out.object // routes of one service may guard the same URL differently
-			if !out.restricted {
+			if !bypass {
 				out.call("proxy-cache", config.withDefaults(), failOpen)
 				return
 			}
@@ -80,16 +86,77 @@ services:
 	}
 }
 
-// cacheVariable matches what extension.Request.Var knows. Another would be empty, and mix responses up.
-var cacheVariable = regexp.MustCompile(`^\$(remote_addr|consumer_name|host|scheme|request_method|request_uri|uri|args|query_string|(http|arg|cookie)_\w+)$`)
+// cacheMustBeBypassed reports whether a hit would skip a plugin that it has to pass in APISIX, and warns of that.
+// There a hit from disk comes after the rate limits, and one from memory before them.
+func cacheMustBeBypassed(out *Output, config Config) bool {
+	if out.restricted {
+		out.warn("", "has no effect: hits would be served before the route's restrictions", "raise the group to level 3")
+		return true
+	}
+	if u, is := rewrittenCacheVariable(out, config); is {
+		if out.ordered() {
+			out.warn(u.path, "the route is not cached: proxy-rewrite changes $"+u.name+" first, so different requests could share a response", "use a variable that proxy-rewrite leaves alone")
+			return true
+		}
+		out.warn(u.path, "from level 3 the route is not cached, because proxy-rewrite changes $"+u.name+" first", "use a variable that proxy-rewrite leaves alone")
+	}
+	if !out.hasLocalLimit() || config.GetFields()["cache_strategy"].GetStringValue() == "memory" {
+		return false
+	}
+	const hint = "set cache_strategy: memory, with which APISIX does not count hits either, or give the limit policy: group"
+	if out.level <= level.Oldest {
+		out.warn("cache_strategy", "local rate limits do not count hits, unlike in APISIX; from level 3 the route is not cached", hint)
+		return false
+	}
+	out.warn("cache_strategy", "the route is not cached: local rate limits cannot count hits, as they do in APISIX with disk", hint)
+	return true
+}
 
+// rewrittenCacheVariable returns a variable of the cache that the route's proxy-rewrite changes.
+func rewrittenCacheVariable(out *Output, config Config) (use, bool) {
+	for _, c := range out.configs {
+		for _, u := range uses("proxy-cache", config) {
+			if c.Name == "proxy-rewrite" && slices.Contains(c.Sets(), Canonical(u.name)) {
+				return u, true
+			}
+		}
+	}
+	return use{}, false
+}
+
+// checkCacheDifferences warns of the fields that act differently in APISIX.
+func checkCacheDifferences(config Config) (problems resource.Problems) {
+	warn := func(path, message, hint string) {
+		problems = append(problems, resource.Problem{Path: path, Code: resource.CodeUnsupported, Warning: true, Message: message, Hint: hint})
+	}
+	if config.where == resource.WhereGlobalRule {
+		warn("", "has no effect: hits would be served before the routes' restrictions", "use the plugin on services")
+		return problems
+	}
+	fields := config.GetFields()
+	if size := fields["max_resp_body_size"]; size != nil && size.GetNumberValue() != 1<<20 {
+		warn("max_resp_body_size", "has no effect: responses of up to 1 MiB are cached", "remove it")
+	}
+	if fields["cache_strategy"].GetStringValue() == "memory" {
+		return problems
+	}
+	// With disk, APISIX caches for 10 seconds unless the response says otherwise.
+	for _, name := range []string{"cache_ttl", "cache_control", "cache_set_cookie"} {
+		if v := fields[name]; v.GetBoolValue() || v.GetNumberValue() != 0 && v.GetNumberValue() != 10 {
+			warn(name, "takes effect, but APISIX ignores it with cache_strategy disk", "set cache_strategy: memory, or remove it")
+		}
+	}
+	return problems
+}
+
+// checkCacheVariables refuses unknown variables: they would be empty, and mix responses up.
 func checkCacheVariables(config Config) resource.Problems {
 	var problems resource.Problems
 	for _, field := range []string{"cache_key", "cache_bypass", "no_cache"} {
 		for i, v := range config.GetFields()[field].GetListValue().GetValues() {
-			if text := v.GetStringValue(); strings.HasPrefix(text, "$") && !cacheVariable.MatchString(text) {
+			if name, is := strings.CutPrefix(v.GetStringValue(), "$"); is && (!plainName.MatchString(name) || !catalog.VariableNamed(name).UsableIn(catalog.InCacheKeys)) {
 				problems = append(problems, problemAt(field+"["+strconv.Itoa(i)+"]", resource.CodeUnsupported, "data planes do not support this variable",
-					"supported variables are $host, $uri, $request_uri, $args, $scheme, $remote_addr, $consumer_name, $http_..., $arg_... and $cookie_...")...)
+					"supported variables are "+catalog.VariablesIn(catalog.InCacheKeys))...)
 			}
 		}
 	}

@@ -2,18 +2,19 @@ package plugin
 
 import (
 	"cmp"
+	_ "embed" // the script
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	luav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/lua/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -22,8 +23,8 @@ import (
 // header_mutation filter for headers.
 func proxyRewrite() Plugin {
 	const headers = `"headers": {
-		"type": "object", "description": "Header changes. Keys other than add, set and remove are headers to set.",
-		"properties": {
+		"type": "object", "description": "Header changes. Keys other than the following are headers to set.",
+		"properties": {` + conditionalSchema + `
 			"add":    {"type": "object", "additionalProperties": {}, "description": "Headers that are added to what the client sent."},
 			"set":    {"type": "object", "additionalProperties": {}, "description": "Headers that replace what the client sent."},
 			"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers to remove."}
@@ -40,9 +41,11 @@ func proxyRewrite() Plugin {
 		Text: `Changes what is sent upstream: the method, the path, the Host and headers; in a global rule the method
 and headers only. On a consumer or consumer group it changes the headers of the consumer's requests, after the
 route's plugin has. Other callers can send such a header themselves, unless the route's plugin removes it.
+APISIX skips a consumer's plugin on a route that has its own, so that combination gets a warning. It is rejected
+if a later plugin, such as forward-auth, decides by a header that a consumer's plugin changes.
 
-Values of headers may hold $remote_addr, $host, $scheme, $uri, $request_uri, $request_method, $consumer_name
-and $http_<header>.
+Values of headers may contain [variables](variables.md). Setting a header to a value that is empty removes it.
+Setting or removing X-Tenant also removes the client's x_tenant, which many upstreams take for the same header.
 
 X-Real-IP can be set, added to or removed like other headers. What the client sent in it is never kept, and
 the upstream does not get X-Envoy-External-Address unless the plugin is in a global rule.`,
@@ -63,7 +66,7 @@ global_rules:
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
-				"uri": {"type": "string", "minLength": 1, "maxLength": 4096, "pattern": "^/", "description": "The path that is sent upstream. The query string is preserved."},
+				"uri": {"type": "string", "minLength": 1, "maxLength": 4096, "pattern": "^/", "description": "The path that is sent upstream, in which $uri is the request's. The query string is preserved."},
 				"regex_uri": {"type": "array", "minItems": 2, "items": {"type": "string"}, "description": "A regular expression and the replacement for its first match in the path; $1 is its first group. With several pairs, the first that matches applies."},
 				"host": {"type": "string", "pattern": "^[0-9a-zA-Z-._]+(:[0-9]{1,5})?$", "description": "The Host that is sent upstream."},
 				`+method+headers+`
@@ -88,18 +91,22 @@ global_rules:
 		}`, resource.WhereConsumer, resource.WhereConsumerGroup),
 		Check: checkProxyRewrite,
 		CheckNew: func(config Config) resource.Problems {
-			return append(checkHeaderLengths(config), hostHeaders(config)...)
+			return slices.Concat(checkHeaderLengths(config), hostHeaders(config), mixedHeaders(config), escapedRegexes(config))
 		},
 		Filters: []Filter{
 			{Name: "proxy-rewrite", Config: &headermutationv3.HeaderMutation{}},
-			{Name: "proxy-rewrite-method", Config: scripted()},
-			{Name: consumerHeadersFilter, Common: switchedOn()},
+			{Name: methodFilter, Config: scripted(), Common: script(newMethodScript, nil), When: wire.NewMethodHeader, twin: GlobalPrefix + methodFilter, required: true},
+			// Its ECDS update exempts a consumer from the routes' restrictions before the route configuration arrives.
+			{Name: consumerHeadersFilter, Common: switchedOn(), with: ownRestrictions},
 		},
 		Shared:   []Shared{{Name: consumerHeadersFilter, Config: noConsumerHeaders}},
 		Identify: compileConsumerHeaders,
 		Compile:  compileProxyRewrite,
 	}
 }
+
+// oldPath matches the variable uri.
+var oldPath = regexp.MustCompile(`\$uri\b|\$\{uri\}`)
 
 func checkProxyRewrite(config Config) resource.Problems {
 	var problems resource.Problems
@@ -108,8 +115,8 @@ func checkProxyRewrite(config Config) resource.Problems {
 		problems = append(problems, problemAt("", resource.CodeRequired, "needs at least one field", "uri, regex_uri, host or headers")...)
 	}
 	uri := fields["uri"].GetStringValue()
-	if problems = append(problems, checkPath("uri", uri)...); strings.Contains(uri, "$") {
-		problems = append(problems, problemAt("uri", resource.CodeUnsupported, "variables in the new path are not supported", "use regex_uri to reuse parts of the old path")...)
+	if problems = append(problems, checkPath("uri", uri)...); strings.Contains(oldPath.ReplaceAllString(uri, ""), "$") {
+		problems = append(problems, problemAt("uri", resource.CodeUnsupported, "variables in the new path are not supported, except $uri: Envoy cannot escape them", "use regex_uri to reuse parts of the old path")...)
 	}
 	if pair := fields["regex_uri"].GetListValue().GetValues(); pair != nil {
 		if fields["uri"] != nil {
@@ -122,23 +129,11 @@ func checkProxyRewrite(config Config) resource.Problems {
 			problems = append(problems, one.check("regex_uri", 2*i)...)
 		}
 	}
-	changes, found := mutations(fields["headers"].GetStructValue())
+	changes, found := mutations(fields["headers"].GetStructValue(), catalog.InRequestHeaders)
 	if config.where == resource.WhereConsumer || config.where == resource.WhereConsumerGroup {
 		found = append(found, checkConsumerHeaders(changes)...)
 	}
 	return append(problems, found...)
-}
-
-// checkHeaderLengths refuses headers that are too long for Envoy.
-func checkHeaderLengths(config Config) resource.Problems {
-	var problems resource.Problems
-	found, _ := mutations(config.GetFields()["headers"].GetStructValue())
-	for _, m := range found {
-		if h := m.GetAppend().GetHeader(); resource.HeaderFault(h.GetValue()) != "" {
-			problems = append(problems, problemAt("headers", resource.CodeInvalid, "the value of "+h.GetKey()+" "+resource.HeaderFault(h.GetValue()), "")...)
-		}
-	}
-	return problems
 }
 
 // hostHeaders warns of a Host among the headers. API7 sends another in its place.
@@ -173,6 +168,20 @@ func checkPath(field, path string) resource.Problems {
 	}
 	return nil
 }
+
+// escapedRegexes warns of regular expressions for characters that a path carries escaped.
+func escapedRegexes(config Config) resource.Problems {
+	var problems resource.Problems
+	for i, r := range regexes(config.GetFields()["regex_uri"]) {
+		if needsDecoding.MatchString(r.Pattern) {
+			problems = append(problems, difference(fmt.Sprintf("regex_uri[%d]", 2*i),
+				"is applied to the escaped path, and in APISIX to the decoded one", "write characters as requests carry them, such as %20 for a space")...)
+		}
+	}
+	return problems
+}
+
+var needsDecoding = regexp.MustCompile(`[^!-~]|\\[sp]`)
 
 // maxGroups leaves three of the ten groups that a replacement can name.
 const maxGroups = 6
@@ -268,7 +277,13 @@ func regexes(list *structpb.Value) []Regex {
 	return out
 }
 
-// methodScript changes the method, which no other filter of Envoy can.
+// methodFilter changes the method, which only a script can.
+const methodFilter = "proxy-rewrite-method"
+
+//go:embed new_method.lua
+var newMethodScript string // begins with wire.NewMethodScript
+
+// methodScript is the script of an object that does not share newMethodScript.
 func methodScript(method string) *luav3.LuaPerRoute {
 	return script(wire.MethodScript+method+"\nfunction envoy_on_request(request) request:headers():replace(\":method\", \""+method+"\") end\n", nil)
 }
@@ -279,127 +294,18 @@ func compileProxyRewrite(out *Output, config Config) {
 	out.Rewrite.Path = fields["uri"].GetStringValue()
 	if out.Rewrite.Path == "" {
 		out.Rewrite.Regexes = regexes(fields["regex_uri"])
+	} else if oldPath.MatchString(out.Rewrite.Path) {
+		out.Rewrite.Path, out.Rewrite.Regexes = "", []Regex{{"^.*$", oldPath.ReplaceAllLiteralString(out.Rewrite.Path, "${0}")}}
 	}
-	if method := fields["method"].GetStringValue(); method != "" {
-		out.enable("proxy-rewrite-method", methodScript(method))
+	switch method := fields["method"].GetStringValue(); {
+	case method == "":
+	case out.sharesExpressions():
+		out.require(methodFilter)
+		out.mutate("proxy-rewrite", addition(wire.NewMethodHeader, method, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
+	default:
+		out.enable(methodFilter, methodScript(method))
 	}
-	if found, _ := mutations(fields["headers"].GetStructValue()); len(found) > 0 {
+	if found := out.requestMutations(fields["headers"].GetStructValue()); len(found) > 0 {
 		out.enable("proxy-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{RequestMutations: out.keepRealIP(found)}})
 	}
-}
-
-// mutations translates headers, in API7's order: add, set, remove.
-func mutations(headers *structpb.Struct) ([]*mutationrulesv3.HeaderMutation, resource.Problems) {
-	var out []*mutationrulesv3.HeaderMutation
-	var problems resource.Problems
-	var put func(path, name string, v *structpb.Value, action corev3.HeaderValueOption_HeaderAppendAction)
-	put = func(path, name string, v *structpb.Value, action corev3.HeaderValueOption_HeaderAppendAction) {
-		if isHost(name) {
-			return // Envoy does not let a filter change it, and API7 sends another
-		}
-		if values := v.GetListValue().GetValues(); len(values) > 0 {
-			for i, one := range values {
-				put(path+"["+strconv.Itoa(i)+"]", name, one, action)
-				action = corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD
-			}
-			return
-		}
-		value, why := headerValue(v)
-		if why == "" {
-			why = badHeader(name)
-		}
-		if why != "" {
-			problems = append(problems, problemAt(path, resource.CodeUnsupported, why, variablesHint)...)
-			return
-		}
-		out = append(out, &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Append{Append: &corev3.HeaderValueOption{
-			Header: &corev3.HeaderValue{Key: strings.ToLower(name), Value: value}, AppendAction: action,
-			// Envoy drops a mutation whose value comes out empty, which would leave
-			// the client's own header where it was to be replaced.
-			KeepEmptyValue: value == "" || strings.Contains(value, "%REQ("),
-		}}})
-	}
-	fields := headers.GetFields()
-	add, set, remove := fields["add"].GetStructValue().GetFields(), fields["set"].GetStructValue().GetFields(), fields["remove"].GetListValue().GetValues()
-	for _, name := range sortedKeys(add) {
-		put(below("headers.add", name), name, add[name], corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD)
-	}
-	for i, v := range fields["add"].GetListValue().GetValues() { // as response-rewrite has it
-		name, value, _ := strings.Cut(v.GetStringValue(), ":")
-		put("headers.add["+strconv.Itoa(i)+"]", strings.TrimSpace(name), structpb.NewStringValue(strings.TrimSpace(value)), corev3.HeaderValueOption_APPEND_IF_EXISTS_OR_ADD)
-	}
-	for _, name := range sortedKeys(set) {
-		put(below("headers.set", name), name, set[name], corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
-	}
-	for _, name := range sortedKeys(fields) {
-		if name != "add" && name != "set" && name != "remove" {
-			put(below("headers", name), name, fields[name], corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
-		}
-	}
-	for i, v := range remove {
-		name := v.GetStringValue()
-		if isHost(name) {
-			continue
-		}
-		if why := badHeader(name); why != "" {
-			problems = append(problems, problemAt("headers.remove["+strconv.Itoa(i)+"]", resource.CodeUnsupported, why, "")...)
-			continue
-		}
-		out = append(out, &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Remove{Remove: strings.ToLower(name)}})
-	}
-	return out, problems
-}
-
-const variablesHint = "supported variables are $remote_addr, $host, $scheme, $uri, $request_uri, $request_method, $consumer_name and $http_<header>"
-
-var headerName = regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z]+$")
-
-func badHeader(name string) string {
-	switch {
-	case !headerName.MatchString(name):
-		return "not a valid header name"
-	case strings.EqualFold(name, "host"):
-		return "Envoy does not let a filter change Host; use host"
-	}
-	return ""
-}
-
-// headerValue writes a value as Envoy's substitution format.
-func headerValue(v *structpb.Value) (value, why string) {
-	switch k := v.GetKind().(type) {
-	case *structpb.Value_NumberValue:
-		return number(k.NumberValue), ""
-	case *structpb.Value_StringValue:
-		value = k.StringValue
-	default:
-		return "", "must be a string or a number"
-	}
-	if strings.ContainsAny(value, "\x00\r\n") {
-		return "", "must not contain line breaks"
-	}
-	value = strings.ReplaceAll(value, "%", "%%")
-	value = combinedVariable.ReplaceAllStringFunc(value, func(variable string) string {
-		name := strings.Trim(variable, "${}")
-		switch {
-		case name == "remote_addr":
-			return "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"
-		case name == "host":
-			return "%REQ(" + wire.HostHeader + "?:AUTHORITY)%"
-		case name == "request_method":
-			return "%REQ(:METHOD)%"
-		case name == "consumer_name":
-			return "%REQ(" + ConsumerHeader + ")%"
-		case name == "uri":
-			return "%PATH(NQ:PATH)%"
-		case name == "request_uri":
-			return "%REQ(:PATH)%"
-		case name == "scheme":
-			return "%REQ(X-FORWARDED-PROTO)%"
-		case strings.HasPrefix(name, "http_") && len(name) > len("http_"):
-			return "%REQ(" + strings.ToUpper(strings.ReplaceAll(name[len("http_"):], "_", "-")) + ")%"
-		}
-		why = "the variable " + variable + " is not supported"
-		return variable
-	})
-	return value, why
 }

@@ -2,6 +2,8 @@ package plugin
 
 import (
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
@@ -16,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -33,9 +36,10 @@ func realIP() Plugin {
 		Name: RealIP,
 		Text: `Takes the client IP address from a header, for routes behind their own proxy.
 
-The address applies to ip-restriction, to limits by remote_addr and to X-Real-IP. The access log, vars,
-hashing, global rules and consumers' limits still use the connection's address. For proxies in front of all
-routes, list them in the group's settings under trusted_proxies: then all of these use the client's address.
+A port after the address is ignored. Later plugins see the address, also those of global rules and consumers,
+and so does the upstream in X-Real-IP. The access log and hashing still use the connection's address, and
+conditions on remote_addr in the route's plugins are rejected. For proxies in front of all routes, list them in
+the group's settings under trusted_proxies: then all of these use the client's address.
 
 In a global rule the plugin is equivalent to that setting, and the setting takes precedence. The proxies are
 also trusted for X-Forwarded-Proto, -Host and -Port. As with the setting, changing the rule drains
@@ -81,28 +85,76 @@ services:
 			}}
 		},
 		// While a route has the plugin, the filter is on for all: see Output.need.
-		Filters: []Filter{{Name: RealIP, Config: &setfilterstatev3.Config{}, Common: switchedOn()}},
+		Filters: []Filter{
+			{Name: realIPSource, Config: addressReader(), Single: true},
+			{Name: RealIP, Config: &setfilterstatev3.Config{}, Common: addressReader(), required: true},
+		},
 		Compile: func(out *Output, config Config) {
 			if out.global() {
 				out.share(ProxiesPart, ProxiesPart, trustedProxies(config))
 				return
 			}
-			const connection = "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"
 			name, _ := sourceHeader(config)
-			told := fmt.Sprintf(wire.AddressExpression, name)
-			if name == "x-forwarded-for" {
-				told = "%CEL(" + wire.LastForwardedExpression + ")%"
+			formats := []string{clientAddress, out.claimedAddress(name)} // the last that gives an address counts
+			state := &setfilterstatev3.Config{}
+			for _, key := range [][2]string{{wire.RealClient, "envoy.network.ip"}, {wire.RealClientText, "envoy.string"}} {
+				for _, format := range formats {
+					v := clientState(key[0], key[1], format)
+					v.GetFormatString().OmitEmptyValues = out.ordered() // or a missing address gives a dash
+					state.OnRequestHeaders = append(state.OnRequestHeaders, v)
+				}
 			}
 			out.need(RealIP)
-			out.configure(RealIP, &setfilterstatev3.Config{OnRequestHeaders: []*filterstatev3.FilterStateValue{
-				clientState(wire.RealClient, "envoy.network.ip", connection), clientState(wire.RealClient, "envoy.network.ip", told),
-				clientState(wire.RealClientText, "envoy.string", connection), clientState(wire.RealClientText, "envoy.string", told),
-			}})
+			out.configure(RealIP, state)
 			out.changeNames(&headermutationv3.Mutations{RequestMutations: []*mutationrulesv3.HeaderMutation{
 				addition(wire.ClientHeader, wire.RealClientFormat, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD),
 			}})
 		},
 	}
+}
+
+// realIPSource is the filter that reads the address. Draining chains of level 2 lack it, so RealIP reads the address
+// too. That alone would not do: the route configuration loses it before the last route with the plugin is gone.
+const realIPSource = "real-ip-source"
+
+// addressReader writes wire.ClaimedClient.
+func addressReader() *setfilterstatev3.Config {
+	v := clientState(wire.ClaimedClient, "envoy.string", "%CEL("+wire.RouteAddressExpression+")%")
+	v.GetFormatString().OmitEmptyValues = true
+	return &setfilterstatev3.Config{OnRequestHeaders: []*filterstatev3.FilterStateValue{v}}
+}
+
+// claimedAddress returns the format of the address in a header, and switches on what that needs.
+func (o *Output) claimedAddress(header string) string {
+	switch {
+	case !o.ordered() && header == "x-forwarded-for": // gateways of level 2 know only these expressions
+		return "%CEL(" + wire.LastForwardedExpression + ")%"
+	case !o.ordered():
+		return fmt.Sprintf(wire.AddressExpression, header)
+	}
+	spellings := catalog.Spellings(header)
+	o.note(wire.RealIP, map[string]*structpb.Value{
+		wire.HeaderKey: structpb.NewStringValue(header), wire.SpellingKey: structpb.NewStringValue(spellings[min(1, len(spellings)-1)]),
+	})
+	o.enable(realIPSource, nil)
+	return wire.ClaimedClientFormat
+}
+
+// WithoutClientPort is the format of X-Forwarded-For without the port in the client's entry, which the entries
+// of so many proxies follow. It is empty if there is no port. Envoy would ignore such an entry.
+func WithoutClientPort(proxies uint32) string {
+	entry := `(?:([0-9.]+):\d+|\[([0-9.:a-fA-F]+)\](?::\d+)?)`
+	if proxies == 0 {
+		return extraction("x-forwarded-for", ":", `((?:\C*,)? *)`+entry, `\1\2\3`)
+	}
+	return extraction("x-forwarded-for", ":", fmt.Sprintf(`((?:\C*,)? *)%s( *(?:,[ .-~]*){%d})`, entry, proxies), `\1\2\3\4`)
+}
+
+// extraction is a format that rewrites a header which contains a text and matches a regular expression, and
+// is empty otherwise. Envoy compiles the expression for each use, and limits the size of its program.
+// \C matches any byte: a client's invalid UTF-8 must not hide what a proxy has appended.
+func extraction(header, contains, regex, rewrite string) string {
+	return fmt.Sprintf(`%%CEL(request.headers['%s'].contains('%s') ? re.extract(request.headers['%[1]s'], r'^%[3]s$', r'%[4]s') : '')%%`, header, contains, regex, rewrite)
 }
 
 // trustedProxies is the setting that a global rule stands for.
@@ -139,32 +191,78 @@ func (c Configured) trusted() *structpb.Value {
 	return c.Config.GetFields()["trusted_addresses"]
 }
 
-// from matches clients in a range.
-func (o *Output) from(address string, bits int) *rbacconfigv3.Principal {
-	length := wrapperspb.UInt32(uint32(bits))
-	if !o.realIP {
-		return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_RemoteIp{RemoteIp: &corev3.CidrRange{AddressPrefix: address, PrefixLen: length}}}
+// mayHaveRealIP reports whether the object's plugins act on many routes, after the real-ip of those that have it.
+func (o *Output) mayHaveRealIP() bool { return o.ordered() && (o.global() || o.own != nil) }
+
+// from returns the alternatives that match clients in any of the ranges.
+func (o *Output) from(ranges []netip.Prefix) []*rbacconfigv3.Principal {
+	if o.realIP {
+		return []*rbacconfigv3.Principal{toldFrom(ranges...)}
+	}
+	var connected []*rbacconfigv3.Principal
+	for _, p := range ranges {
+		connected = append(connected, &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_RemoteIp{
+			RemoteIp: &corev3.CidrRange{AddressPrefix: p.Addr().String(), PrefixLen: wrapperspb.UInt32(uint32(p.Bits()))},
+		}})
+	}
+	if !o.mayHaveRealIP() {
+		return connected
+	}
+	told := toldFrom(netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0"))
+	return []*rbacconfigv3.Principal{toldFrom(ranges...), {Identifier: &rbacconfigv3.Principal_AndIds{
+		AndIds: &rbacconfigv3.Principal_Set{Ids: []*rbacconfigv3.Principal{notFrom(told), fromAny(connected...)}},
+	}}}
+}
+
+// toldFrom matches requests for which real-ip has noted an address in any of the ranges.
+func toldFrom(ranges ...netip.Prefix) *rbacconfigv3.Principal {
+	match := &matcherv3.AddressMatcher{}
+	for _, p := range ranges {
+		match.Ranges = append(match.Ranges, &xdscorev3.CidrRange{AddressPrefix: p.Addr().String(), PrefixLen: wrapperspb.UInt32(uint32(p.Bits()))})
 	}
 	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
-		Key: wire.RealClient,
-		Matcher: &matcherv3.FilterStateMatcher_AddressMatch{AddressMatch: &matcherv3.AddressMatcher{
-			Ranges: []*xdscorev3.CidrRange{{AddressPrefix: address, PrefixLen: length}},
-		}},
+		Key: wire.RealClient, Matcher: &matcherv3.FilterStateMatcher_AddressMatch{AddressMatch: match},
 	}}}
+}
+
+// noteClient writes the client's address into wire.ClientHeader, where real-ip may replace it.
+func (o *Output) noteClient() {
+	o.mutate(requestIDFilter, addition(wire.ClientHeader, clientAddress, corev3.HeaderValueOption_ADD_IF_ABSENT))
 }
 
 // counted are the actions of a limit, which counts by the client's address.
 func (o *Output) counted(actions []*routev3.RateLimit_Action) []*routev3.RateLimit_Action {
-	if !o.realIP {
+	byAddress := slices.ContainsFunc(actions, func(a *routev3.RateLimit_Action) bool { return a.GetRemoteAddress() != nil })
+	if !byAddress || !o.realIP && !o.mayHaveRealIP() {
 		return actions
+	}
+	if o.global() {
+		o.noteClient()
 	}
 	out := make([]*routev3.RateLimit_Action, len(actions))
 	for i, a := range actions {
 		if out[i] = a; a.GetRemoteAddress() != nil {
-			out[i] = &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_RequestHeaders_{
-				RequestHeaders: &routev3.RateLimit_Action_RequestHeaders{HeaderName: wire.ClientHeader, DescriptorKey: "remote_address"},
-			}}
+			out[i] = notedAddress()
 		}
 	}
 	return out
+}
+
+// notedAddress is remoteAddress for requests with wire.ClientHeader.
+func notedAddress() *routev3.RateLimit_Action {
+	return &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_RequestHeaders_{
+		RequestHeaders: &routev3.RateLimit_Action_RequestHeaders{HeaderName: wire.ClientHeader, DescriptorKey: "remote_address"},
+	}}
+}
+
+// withRealIP has $remote_addr in changes of request headers give the address that real-ip has found.
+func (o *Output) withRealIP(changes []*mutationrulesv3.HeaderMutation) {
+	if !o.ordered() || !o.realIP && o.own == nil {
+		return
+	}
+	for _, m := range changes {
+		if h := m.GetAppend().GetHeader(); h != nil {
+			h.Value = strings.ReplaceAll(h.Value, clientAddress, "%REQ("+wire.ClientHeader+"?"+externalAddress+")%")
+		}
+	}
 }

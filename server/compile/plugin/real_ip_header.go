@@ -6,6 +6,8 @@ import (
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+
+	"github.com/musterhq/muster/wire"
 )
 
 // The route configuration overwrites X-Real-IP after all filters, so that no client can forge it.
@@ -37,6 +39,7 @@ func RealIPFormat(has func(part string) bool) string {
 // keepRealIP completes the mutations of proxy-rewrite so that their X-Real-IP reaches the
 // upstream, and the client's never does.
 func (o *Output) keepRealIP(changes []*mutationrulesv3.HeaderMutation) []*mutationrulesv3.HeaderMutation {
+	changes = o.forLaterPlugins(changes)
 	first := func(header string) int {
 		return slices.IndexFunc(changes, func(m *mutationrulesv3.HeaderMutation) bool {
 			return cmp.Or(m.GetRemove(), m.GetAppend().GetHeader().GetKey()) == header
@@ -44,6 +47,9 @@ func (o *Output) keepRealIP(changes []*mutationrulesv3.HeaderMutation) []*mutati
 	}
 	const overwrite = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
 	at := first(realIPHeader)
+	if o.ordered() && (at >= 0 || first(externalAddress) >= 0) { // the agent reads the address later
+		changes = append(changes, addition(wire.ClientHeader, clientAddress, corev3.HeaderValueOption_ADD_IF_ABSENT))
+	}
 	if at < 0 {
 		if first(externalAddress) >= 0 { // there may be nothing left to copy
 			changes = append(changes, addition(realIPHeader, clientAddress, overwrite))

@@ -9,6 +9,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -20,8 +21,9 @@ func redirect() Plugin {
 host; $host there is the request's host, with its port unless another follows.
 
 With http_to_https, GET and HEAD get 301 and other methods 308; the new URL uses the default port, 443.
-Requests that already arrived over HTTPS, including at a trusted proxy, are not redirected. The route's other
-plugins run first, and a route with uri needs no upstream.`,
+Requests that already arrived over HTTPS, including at a trusted proxy, are not redirected. As in APISIX, the
+route's authentication runs first, and its restrictions, limits and forward-auth do not run; below feature level
+3 they do. A route with uri needs no upstream.`,
 		Example: `
 services:
   - name: shop
@@ -34,7 +36,7 @@ services:
 			"type": "object",
 			"properties": {
 				"http_to_https": {"type": "boolean", "default": false, "description": "Whether plain HTTP requests are redirected to the same URL with HTTPS."},
-				"uri": {"type": "string", "minLength": 2, "pattern": "^[!-~]+$", "description": "The redirect target, which may contain the variables of proxy-rewrite."},
+				"uri": {"type": "string", "minLength": 2, "pattern": "^[!-~]+$", "description": "The redirect target, which may contain [variables](variables.md)."},
 				"ret_code": {"type": "integer", "default": 302, "minimum": 300, "maximum": 399, "description": "The status code for uri and regex_uri."},
 				"encode_uri": {"type": "boolean", "default": false, "description": "Has no effect: variables are already escaped."},
 				"append_query_string": {"type": "boolean", "default": false, "description": "Whether the request's query string is appended to the redirect target."},
@@ -43,15 +45,23 @@ services:
 			},
 			"oneOf": [{"required": ["http_to_https"]}, {"required": ["uri"]}, {"required": ["regex_uri"]}]
 		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
-		Check:   checkRedirect,
+		Check: checkRedirect,
+		CheckNew: func(config Config) resource.Problems {
+			problems := escapedRegexes(config)
+			if pair := regexes(config.GetFields()["regex_uri"]); pair != nil && !strings.HasPrefix(pair[0].Substitution, "http") {
+				problems = append(problems, difference("regex_uri[1]", "the Location also has the request's scheme and host; in APISIX it is the path alone",
+					"write the whole URL if clients use another host or port than the gateway sees")...)
+			}
+			return problems
+		},
 		Compile: compileRedirect,
 	}
 }
 
 func checkRedirect(config Config) resource.Problems {
 	if uri := config.GetFields()["uri"]; uri != nil {
-		if _, why := headerValue(uri); why != "" {
-			return problemAt("uri", resource.CodeUnsupported, why, variablesHint)
+		if _, why := headerValue(uri, catalog.InRequestHeaders); why != "" {
+			return problemAt("uri", resource.CodeUnsupported, why, variablesHint(catalog.InRequestHeaders))
 		}
 	}
 	if config.GetFields()["regex_uri"] != nil {
@@ -116,27 +126,26 @@ func compileRedirect(out *Output, config Config) {
 		return
 	}
 	if uri := config.GetFields()["uri"]; uri != nil {
-		location, _ := headerValue(uri)
+		location, _ := headerValue(uri, catalog.InRequestHeaders)
 		if c.Query && strings.Contains(uri.GetStringValue(), "?") {
 			location += "&%CEL(" + wire.QueryExpression + ")%"
 		} else if c.Query {
 			location += "%CEL(" + wire.QueryMarkExpression + ")%%CEL(" + wire.QueryExpression + ")%"
 		}
-		out.Answers = append([]Answer{{Status: c.Status, Headers: map[string]string{"location": location}}}, out.Answers...)
+		out.Answers = append([]Answer{{Status: c.Status, Headers: map[string]string{"location": out.answerValue(location)}}}, out.Answers...)
 		return
 	}
 	if !c.ToHTTPS {
 		return
 	}
-	header := func(name, regex string) *routev3.HeaderMatcher {
-		return &routev3.HeaderMatcher{Name: name, HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: &matcherv3.StringMatcher{
-			MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: regex}},
-		}}}
+	header := func(name string, match *matcherv3.StringMatcher) *routev3.HeaderMatcher {
+		return &routev3.HeaderMatcher{Name: name, HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: match}}
 	}
-	plain := header("x-forwarded-proto", "http")
+	plain := header("x-forwarded-proto", &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: "https"}})
+	plain.InvertMatch = true // a trusted proxy may report any scheme
 	secure := map[string]string{"location": "https://%REQ(" + wire.HostHeader + "?:AUTHORITY)%%REQ(:PATH)%"}
 	out.Answers = append([]Answer{
-		{Match: []*routev3.HeaderMatcher{plain, header(":method", "GET|HEAD")}, Status: 301, Headers: secure},
+		{Match: []*routev3.HeaderMatcher{plain, header(":method", regexMatcher("GET|HEAD"))}, Status: 301, Headers: secure},
 		{Match: []*routev3.HeaderMatcher{plain}, Status: 308, Headers: secure},
 	}, out.Answers...) // as in API7, before mocking
 }

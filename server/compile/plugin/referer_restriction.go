@@ -10,7 +10,7 @@ import (
 
 func refererRestriction() Plugin {
 	const host = `"pattern": "^\\*?[0-9a-zA-Z-._\\[\\]:]+$"`
-	return Plugin{
+	return forConsumers(Plugin{
 		Name: "referer-restriction",
 		Text: `Allows or denies requests by the host in their Referer header. Rejected requests get 403 with message.`,
 		Example: `
@@ -51,7 +51,7 @@ services:
 			}
 			out.refuse("referer-restriction", 403, said("message", c.Message), refused...)
 		},
-	}
+	})
 }
 
 // refererFrom matches URLs by a regex of their host.

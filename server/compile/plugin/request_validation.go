@@ -53,6 +53,7 @@ services:
 			}
 			return problems
 		},
-		Compile: guardCall("request-validation", "body_schema"),
+		CheckNew: warnOfBodySize,
+		Compile:  guardCall("request-validation", "body_schema"),
 	}
 }

@@ -8,7 +8,9 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
 func responseRewrite() Plugin {
@@ -16,13 +18,14 @@ func responseRewrite() Plugin {
 		Name: "response-rewrite",
 		Text: `Changes the status, headers and body of responses, including those from other plugins, such as a 403.
 
-Header values may contain the variables of proxy-rewrite. While any route of the group changes status or body,
-Envoy runs a Lua script for each response, which costs a few µs.
+Header values may contain [variables](variables.md); an empty value removes the header. While any route of the
+group changes status or body, or has vars on the status, Envoy runs a Lua script for each response, which costs
+a few µs.
 
-filters buffer the whole body, and abort a response larger than 8 MiB. The upstream is asked for the whole
-body without compression; if it compresses anyway, the client gets 502. gRPC responses, empty bodies, and
-rejections by authentication and by other plugins in the agent pass unchanged. For filters, Envoy needs [an
-agent](extensions.md); without one it responds with 503.`,
+filters buffer the whole body, or each event of a text/event-stream, and abort a response if that is larger
+than 8 MiB. The upstream is asked for the whole body without compression; if it compresses anyway, the
+client gets 502. gRPC responses, empty bodies, and rejections by authentication, restrictions and other plugins
+in the agent pass unchanged. For filters, Envoy needs [an agent](extensions.md); without one it responds with 503.`,
 		Example: `
 services:
   - name: shop
@@ -47,8 +50,8 @@ services:
 				"body": {"type": "string", "description": "The new body."},
 				"body_base64": {"type": "boolean", "default": false, "description": "Whether body is encoded in base64."},
 				"headers": {
-					"type": "object", "description": "Header changes. Keys other than add, set and remove are headers to set.",
-					"properties": {
+					"type": "object", "description": "Header changes. Keys other than the following are headers to set.",
+					"properties": {` + conditionalSchema + `
 						"add":    {"type": "array", "items": {"type": "string", "pattern": "^[^:]+:", "x-secret": true}, "description": "Headers that are added to those of the response, each as \"name: value\"."},
 						"set":    {"type": "object", "additionalProperties": {}, "description": "Headers that replace those of the response."},
 						"remove": {"type": "array", "items": {"type": "string", "minLength": 1}, "description": "Names of headers to remove."}
@@ -66,32 +69,47 @@ services:
 					"required": ["regex", "replace"]
 				}},
 				` + unused(`max_resp_body_size`) + `,
-				"vars": {"x-unsupported": "Envoy's filters are enabled per route; use a separate route with vars"}
+				"vars": {"type": "array", "items": {}, "description": "Expressions as in a route's vars, which may also compare status. The plugin changes only responses that match them. A global rule can compare status only."}
 			}
 		}`),
-		Check:    checkResponseRewrite,
-		CheckNew: checkHeaderLengths,
-		Filters:  []Filter{{Name: "response-rewrite", Config: &headermutationv3.HeaderMutation{}}, responsesFilter()},
-		Compile: func(out *Output, config Config) {
-			if found, _ := mutations(config.GetFields()["headers"].GetStructValue()); len(found) > 0 {
-				out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: found}})
-			}
-			if filters := config.withDefaults()["filters"]; filters != nil {
-				out.Guards = true // they may be there to hide something
-				out.call("response-rewrite", map[string]any{"filters": filters}, failClosed)
-			}
-			changes := map[string]*structpb.Value{}
-			if status := config.GetFields()["status_code"]; status != nil {
-				out.NewStatus = !out.global()
-				changes["status"] = structpb.NewStringValue(strconv.Itoa(int(status.GetNumberValue())))
-			}
-			if body, given, _ := newBody(config); given {
-				changes["body"] = structpb.NewStringValue(scriptText(body))
-			}
-			if len(changes) > 0 {
-				out.changeResponses(changes)
-			}
+		Check: checkResponseRewrite,
+		CheckNew: func(config Config) resource.Problems {
+			return append(checkHeaderLengths(config), mixedHeaders(config)...)
 		},
+		Filters: []Filter{{Name: "response-rewrite", Config: &headermutationv3.HeaderMutation{}}, responsesFilter()},
+		Compile: compileResponseRewrite,
+	}
+}
+
+func compileResponseRewrite(out *Output, config Config) {
+	changes := map[string]any{}
+	statuses := responseVarsOf(config.Struct).statuses()
+	switch headers := out.responseMutations(config.GetFields()["headers"].GetStructValue()); {
+	case statuses != nil:
+		changes["when"], changes["headers"] = statuses, out.conditionalHeaders(headers)
+	case len(headers) > 0:
+		out.enable("response-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{ResponseMutations: headers}})
+	}
+	if filters := config.withDefaults()["filters"]; filters != nil {
+		step := map[string]any{"filters": filters}
+		if statuses != nil {
+			step["statuses"] = statuses
+		}
+		out.Guards = true // they may be there to hide something
+		out.call("response-rewrite", step, failClosed)
+	}
+	if status := config.GetFields()["status_code"]; status != nil {
+		out.NewStatus = !out.global()
+		changes["status"] = strconv.Itoa(int(status.GetNumberValue()))
+	}
+	if body, given, _ := newBody(config); given {
+		changes["body"] = scriptText(body)
+		if !out.global() { // without the script the client would get the body that this one hides
+			out.require(wire.Responses)
+		}
+	}
+	if all, _ := structpb.NewStruct(changes); len(changes) > 0 { // of valid strings and numbers
+		out.changeResponses(all.GetFields())
 	}
 }
 
@@ -106,7 +124,11 @@ func newBody(config Config) (body string, given bool, err error) {
 }
 
 func checkResponseRewrite(config Config) resource.Problems {
-	_, problems := mutations(config.GetFields()["headers"].GetStructValue())
+	_, problems := mutations(config.GetFields()["headers"].GetStructValue(), catalog.InResponseHeaders)
+	problems = append(problems, checkResponseVars(config)...)
+	if conditional, _ := conditionalMutations(config.GetFields()["headers"].GetStructValue(), catalog.InResponseHeaders); conditional != nil && responseVarsOf(config.Struct).status != nil {
+		problems = append(problems, problemAt("headers", resource.CodeConflict, "set_if_present and set_if_absent cannot be combined with vars on the status", "use set or add")...)
+	}
 	if _, _, err := newBody(config); err != nil {
 		problems = append(problems, problemAt("body", resource.CodeInvalid, "is not valid base64", "remove body_base64 if it is plain text")...)
 	}

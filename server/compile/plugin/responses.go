@@ -19,7 +19,7 @@ var responsesScript string // begins with wire.ResponsesScript
 // filter of Envoy can. The script stands in the route configuration, where one Lua state for
 // each of Envoy's threads serves all routes and chains. There it runs for all responses.
 func responsesFilter() Filter {
-	return Filter{Name: wire.Responses, Config: scripted(), Common: responsesConfig(nil)}
+	return Filter{Name: wire.Responses, Config: scripted(), Common: responsesConfig(nil), required: true}
 }
 
 func responsesConfig(ofRules *structpb.Struct) *luav3.LuaPerRoute {

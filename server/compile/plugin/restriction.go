@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -22,31 +23,75 @@ import (
 // versions have it, too, for ip-restriction alone.
 const restrictions = "ip-restriction"
 
+// uriBlockerFilter is another for uri-blocker, which runs before authentication.
+const uriBlockerFilter = "uri-blocker"
+
 // refusedStatuses are those for which the listener has a mapper: see wire.RefusalText.
 const refusedStatuses = `"x-only": [401, 403, 404], "x-reason": "the status codes of rejections are fixed in the listener"`
 
 // refuse has requests that meet any of the conditions answered with a status and a body, "" or
 // a JSON object.
 func (o *Output) refuse(plugin string, status int, body string, when ...*rbacconfigv3.Permission) {
-	anyone := []*rbacconfigv3.Principal{{Identifier: &rbacconfigv3.Principal_Any{Any: true}}}
-	o.refusePolicy(plugin, status, body, &rbacconfigv3.Policy{Permissions: when, Principals: anyone})
+	o.refusePolicy(plugin, status, body, anyClient(when...))
 }
 
 func (o *Output) refusePolicy(plugin string, status int, body string, policy *rbacconfigv3.Policy) {
 	name := fmt.Sprintf("%d:%s", status, plugin)
 	switch {
 	case body == "":
-	case o.global():
+	case o.global() || o.own != nil:
 		// No metadata belongs to all routes, so that the name holds the text. Envoy replaces
 		// blanks in it.
 		name += strings.ReplaceAll(body, " ", `\u0020`)
 	default:
 		o.say(name, body)
 	}
-	o.Guards = true
-	o.enable(restrictions, &rbacv3.RBACPerRoute{Rbac: &rbacv3.RBAC{Rules: &rbacconfigv3.RBAC{
-		Action: rbacconfigv3.RBAC_DENY, Policies: map[string]*rbacconfigv3.Policy{name: policy},
-	}}})
+	switch {
+	case o.own != nil:
+		o.own.policies[name] = policy
+	case !o.ordered():
+		o.enable(restrictions, denying(name, policy))
+	case o.plugin == "uri-blocker":
+		o.enable(uriBlockerFilter, denying(name, policy))
+	default:
+		if !o.global() && slices.Contains(replaceable, o.plugin) {
+			policy.Permissions = []*rbacconfigv3.Permission{both(anyOf(policy.Permissions), except(replacedByConsumer(o.plugin)))}
+		}
+		o.enable(restrictions, denying(name, policy))
+	}
+}
+
+func denying(name string, policy *rbacconfigv3.Policy) *rbacv3.RBACPerRoute {
+	return &rbacv3.RBACPerRoute{Rbac: denyingAll(map[string]*rbacconfigv3.Policy{name: policy})}
+}
+
+func denyingAll(policies map[string]*rbacconfigv3.Policy) *rbacv3.RBAC {
+	return &rbacv3.RBAC{Rules: &rbacconfigv3.RBAC{Action: rbacconfigv3.RBAC_DENY, Policies: policies}}
+}
+
+// anyRequest matches all requests of any of the clients.
+func anyRequest(clients ...*rbacconfigv3.Principal) *rbacconfigv3.Policy {
+	return &rbacconfigv3.Policy{Permissions: []*rbacconfigv3.Permission{{Rule: &rbacconfigv3.Permission_Any{Any: true}}}, Principals: clients}
+}
+
+// anyClient matches the requests that meet any of the conditions.
+func anyClient(when ...*rbacconfigv3.Permission) *rbacconfigv3.Policy {
+	return &rbacconfigv3.Policy{Permissions: when, Principals: []*rbacconfigv3.Principal{{Identifier: &rbacconfigv3.Principal_Any{Any: true}}}}
+}
+
+func notFrom(p *rbacconfigv3.Principal) *rbacconfigv3.Principal {
+	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_NotId{NotId: p}}
+}
+
+func fromAny(all ...*rbacconfigv3.Principal) *rbacconfigv3.Principal {
+	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_OrIds{OrIds: &rbacconfigv3.Principal_Set{Ids: all}}}
+}
+
+func anyOf(rules []*rbacconfigv3.Permission) *rbacconfigv3.Permission {
+	if len(rules) == 1 {
+		return rules[0]
+	}
+	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_OrRules{OrRules: &rbacconfigv3.Permission_Set{Rules: rules}}}
 }
 
 // say sets the body of the route's responses with some response code details, or by which a
@@ -87,6 +132,12 @@ func headerMissing(name string) *rbacconfigv3.Permission {
 	return except(&rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Header{Header: &routev3.HeaderMatcher{
 		Name: name, HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
 	}}})
+}
+
+// unreadable matches a header that is not UTF-8 on Envoy 1.37, whose regular expressions find nothing
+// in it. Other data planes match bytes.
+func unreadable(name string) *rbacconfigv3.Permission {
+	return both(except(headerMissing(name)), except(headerIs(name, regexMatcher(`(?s:.*)`))))
 }
 
 func except(p *rbacconfigv3.Permission) *rbacconfigv3.Permission {

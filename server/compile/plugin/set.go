@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -9,8 +10,11 @@ import (
 	"sync"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -21,6 +25,10 @@ type Plugins struct {
 	byName map[string]*Plugin
 	chain  []ChainFilter
 	meta   *Schema
+	level  level.Level
+	// allAtLevel2 and chainAtLevel2 replace all and chain at that level.
+	allAtLevel2   []Plugin
+	chainAtLevel2 []ChainFilter
 }
 
 var (
@@ -35,22 +43,41 @@ func Set() *Plugins { return set() }
 var set = sync.OnceValue(newSet)
 
 func newSet() *Plugins {
-	s := &Plugins{all: All(), byName: map[string]*Plugin{}, meta: metaSchema()}
+	s := &Plugins{all: All(), byName: map[string]*Plugin{}, meta: metaSchema(), level: level.Newest}
 	for i := range s.all {
 		s.byName[s.all[i].Name] = &s.all[i]
 	}
-	s.chain = chain(s.all)
+	s.chain = orderedChain(s.all)
+	s.allAtLevel2 = level2Plugins(s.all)
+	s.chainAtLevel2 = level2Chain(s.allAtLevel2)
 	return s
+}
+
+// AtLevel returns the set as it compiles for a group of a feature level. Set compiles for the newest.
+func (s *Plugins) AtLevel(l level.Level) *Plugins {
+	at := *s
+	at.level = l
+	return &at
 }
 
 // Names lists the plugins in order.
 func (s *Plugins) Names() []string { return sortedKeys(s.byName) }
 
 // All lists the plugins as the function All does. The caller must not change them.
-func (s *Plugins) All() []Plugin { return s.all }
+func (s *Plugins) All() []Plugin {
+	if s.level <= level.Oldest {
+		return s.allAtLevel2
+	}
+	return s.all
+}
 
 // Chain lists the filters of the listeners, in the order in which requests pass them.
-func (s *Plugins) Chain() []ChainFilter { return s.chain }
+func (s *Plugins) Chain() []ChainFilter {
+	if s.level <= level.Oldest {
+		return s.chainAtLevel2
+	}
+	return s.chain
+}
 
 // PublicFields implements resource.PluginFields.
 func (s *Plugins) PublicFields(plugin string, where resource.Where) map[string]bool {
@@ -78,14 +105,13 @@ func metaSchema() *Schema {
 // Check implements resource.PluginSet. It refuses more than Faults: what never worked
 // may be stored, and must not keep the rest of its object from being served.
 func (s *Plugins) Check(plugin string, where resource.Where, config *structpb.Struct) resource.Problems {
-	faults := s.Faults(plugin, where, config)
+	c, faults := s.checked(plugin, where, config)
 	if refused, _ := faults.Warnings(); len(refused) > 0 {
 		return faults
 	}
 	if why := s.withoutEffect(plugin); why != "" {
 		return resource.Problems{{Code: resource.CodeUnsupported, Message: "has no effect: muster does not support the plugin " + plugin, Hint: why, Warning: true}}
 	}
-	c := s.config(plugin, where, config)
 	problems := append(faults, c.schema.unused("", structpb.NewStructValue(c.Struct))...)
 	if config.GetFields()["_meta"].GetStructValue().GetFields()["priority"] != nil {
 		problems = append(problems, resource.Problem{
@@ -95,21 +121,31 @@ func (s *Plugins) Check(plugin string, where resource.Where, config *structpb.St
 	if check := s.byName[plugin].CheckNew; check != nil {
 		problems = append(problems, check(c)...)
 	}
+	for _, u := range uses(plugin, c) {
+		problems = append(problems, u.differencesAt(plugin, where)...)
+	}
 	return problems
 }
 
 // Faults returns why a configuration cannot be compiled.
 func (s *Plugins) Faults(plugin string, where resource.Where, config *structpb.Struct) resource.Problems {
+	_, problems := s.checked(plugin, where, config)
+	return problems
+}
+
+// checked is Faults that also returns the Config, with what the checks decoded. The Config is valid
+// if the plugin has an effect and the problems are only warnings.
+func (s *Plugins) checked(plugin string, where resource.Where, config *structpb.Struct) (Config, resource.Problems) {
 	p, found := s.byName[plugin]
 	if s.withoutEffect(plugin) != "" {
-		return nil
+		return Config{}, nil
 	}
 	if !found {
-		return resource.Problems{s.notKnown(plugin)}
+		return Config{}, resource.Problems{s.notKnown(plugin)}
 	}
 	c := s.config(plugin, where, config)
 	if c.schema == nil || c.schema.Unsupported != "" {
-		return resource.Problems{p.notHere(where)}
+		return Config{}, resource.Problems{p.notHere(where)}
 	}
 	var problems resource.Problems
 	if meta := config.GetFields()["_meta"]; meta != nil {
@@ -125,7 +161,10 @@ func (s *Plugins) Faults(plugin string, where resource.Where, config *structpb.S
 	if len(problems) == 0 && p.Check != nil {
 		problems = append(problems, p.Check(c)...)
 	}
-	return problems
+	if len(problems) == 0 && s.level <= level.Oldest {
+		problems = newerVariables(plugin, c)
+	}
+	return c, problems
 }
 
 // notHere is the problem with a plugin at a place where it cannot be used.
@@ -165,7 +204,14 @@ func (s *Plugins) CompileRoute(service *musterv1.Service, route *musterv1.Route,
 // Identify translates the plugins by which a consumer is known, which are its own or a
 // credential's.
 func (s *Plugins) Identify(object resource.Key, username string, configs []Configured) (*Output, resource.Problems) {
-	return s.compile(object, configs, func(p *Plugin, out *Output, c Config) { p.Identify(out, username, c) })
+	own := &ownPlugins{policies: map[string]*rbacconfigv3.Policy{}}
+	out, problems := s.compile(object, configs, func(p *Plugin, out *Output, c Config) {
+		out.own = own
+		p.Identify(out, username, c)
+	})
+	out.own = own
+	out.finishConsumer(username)
+	return out, problems
 }
 
 // Streams translates the plugins of a stream route, and those of its service that it does not
@@ -182,24 +228,26 @@ func (s *Plugins) Streams(service *musterv1.Service, route *musterv1.StreamRoute
 }
 
 func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*Plugin, *Output, Config)) (*Output, resource.Problems) {
-	out := &Output{object: object}
-	out.realIP = !out.global() && slices.ContainsFunc(configs, func(c Configured) bool { return c.Name == RealIP && !disabled(c.Config) })
-	out.restricted = slices.ContainsFunc(configs, func(c Configured) bool {
-		return s.byName[c.Name] != nil && s.byName[c.Name].Phase == Restricting && !disabled(c.Config)
-	})
+	out := &Output{object: object, configs: configs, level: s.level}
+	out.realIP = !out.global() && out.has(RealIP)
+	out.restricted = out.restrictedAtLevel2()
 	var problems resource.Problems
 	var needed []string // filter state of the chains that can run the guards
 	for _, c := range configs {
 		c.Config = asStored(c.Name, c.Config)
-		found, _ := s.Faults(c.Name, c.Where, c.Config).Warnings()
+		config, faults := s.checked(c.Name, c.Where, c.Config)
+		found, _ := faults.Warnings()
 		if len(found) == 0 && !disabled(c.Config) && s.withoutEffect(c.Name) == "" {
 			// An unknown field that Check refuses was stored by a version that knows it. Other
 			// unknown fields were accepted with a warning.
-			config := s.config(c.Name, c.Where, c.Config)
 			if found, _ = config.schema.unused("", structpb.NewStructValue(config.Struct)).Warnings(); len(found) == 0 {
-				out.owner, out.conflict = c.Origin, nil
+				out.owner, out.plugin, out.conflict = c.Origin, c.Name, nil
 				p := s.byName[c.Name]
-				needed = append(needed, out.guardKeysOf(p, func() { one(p, out, config) })...)
+				needed = append(needed, out.guardKeysOf(p, func() {
+					out.Guards = c.guards()
+					one(p, out, config)
+					out.checkOrder(config)
+				})...)
 				found = out.conflict
 			}
 		}
@@ -214,9 +262,13 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 		}
 	}
 	if out.Guards && out.realIP { // it tells guards who the client is
-		needed = append(needed, guardKeys(s.byName[RealIP], nil)...)
+		needed = append(needed, out.guardKeys(s.byName[RealIP], nil)...)
+		if out.ordered() { // without the reader, the proxy would count as the client
+			out.require(RealIP)
+		}
 	}
 	out.requireState(needed)
+	out.guardCacheAtLevel2()
 	return out, problems
 }
 
@@ -228,6 +280,12 @@ type Configured struct {
 	Where  resource.Where
 	// Part is the only one that this is, of a plugin with several (Plugin.Parts); "" for all.
 	Part string
+}
+
+// guards reports whether the plugin restricts access to routes. On a consumer it says who that is.
+func (c Configured) guards() bool {
+	onRoutes := c.Where == resource.WhereRoute || c.Where == resource.WhereService || c.Where == resource.WhereGlobalRule
+	return onRoutes && catalog.PluginNamed(c.Name).Is(catalog.Guard)
 }
 
 // Of lists the plugins of an object.
@@ -255,10 +313,18 @@ type Config struct {
 	*structpb.Struct
 	schema *Schema
 	where  resource.Where
+	cache  *decoded // may be nil
+}
+
+// decoded caches what is derived from a Config, because many checks and the translation each read it.
+// A Config that has one is for a single goroutine.
+type decoded struct {
+	json  []byte
+	limit *limitCountConfig
 }
 
 func (s *Plugins) config(plugin string, where resource.Where, config *structpb.Struct) Config {
-	c := Config{config, s.byName[plugin].Schemas[where], where}
+	c := Config{Struct: config, schema: s.byName[plugin].Schemas[where], where: where, cache: &decoded{}}
 	if _, found := config.GetFields()["_meta"]; found {
 		c.Struct = &structpb.Struct{Fields: maps.Clone(config.GetFields())}
 		delete(c.Fields, "_meta")
@@ -282,9 +348,11 @@ func (c Config) withDefaults() map[string]any {
 
 // decode reads a configuration that was found good, with the schema's defaults.
 func (c Config) decode(into any) {
-	if text, err := json.Marshal(c.withDefaults()); err == nil {
-		_ = json.Unmarshal(text, into) // its schema made sure of the types
+	cache := cmp.Or(c.cache, &decoded{})
+	if cache.json == nil {
+		cache.json, _ = json.Marshal(c.withDefaults()) // nil on an error, which decodes to nothing
 	}
+	_ = json.Unmarshal(cache.json, into) // its schema made sure of the types
 }
 
 // Enabled lists the plugins that are not switched off, in order.

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -14,8 +15,9 @@ func trafficSplit() Plugin {
 		Name: "traffic-split",
 		Text: `Splits traffic between upstreams, by weight or by conditions, for example for canary releases.
 
-The first matching rule applies. Its conditions see the original request, before proxy-rewrite. The route's
-connect timeout applies only to the route's own upstream.`,
+The first matching rule applies. Its conditions are evaluated before any plugin runs, so a condition on something
+that an earlier plugin sets, such as a header from forward-auth, is rejected. The route's connect timeout applies
+only to the route's own upstream.`,
 		Example: `
 upstreams:
   - {id: new, nodes: [{host: 10.0.0.6, port: 8080}]}
@@ -39,7 +41,7 @@ services:
 						"vars": {"type": "array", "items": {}, "description": "Expressions that must all match, as in a route's vars."}
 					}}},
 					"weighted_upstreams": {"type": "array", "minItems": 1, "maxItems": 20, "description": "The upstreams for the rule's requests; an entry without upstream and upstream_id is the route's own upstream.", "items": {"type": "object", "properties": {
-						"upstream_id": {"description": "The id of one of the group's upstreams."},
+						"upstream_id": {"description": "The id of one of the group's upstreams or, from level 3 on, of one of the service's."},
 						"upstream": {"type": "object", "additionalProperties": {}, "description": "An inline upstream, as on a route."},
 						"headers": {"type": "object", "description": "Header changes for requests to this upstream, applied after proxy-rewrite.", "properties": {
 							"add": {"type": "object", "additionalProperties": {}, "description": "Headers that are added."},
@@ -94,10 +96,11 @@ func shareOf(out *Output, at string, to *structpb.Struct) (Share, resource.Probl
 	if w := fields["weight"]; w != nil {
 		share.Weight = uint32(w.GetNumberValue())
 	}
-	changes, problems := mutations(fields["headers"].GetStructValue())
+	changes, problems := mutations(fields["headers"].GetStructValue(), catalog.InRequestHeaders)
 	if problems = append(problems, checkHeaderLengths(Config{Struct: to})...); len(problems) > 0 {
 		return share, under(at, problems)
 	}
+	out.withRealIP(changes)
 	for _, change := range changes {
 		if change.GetAppend() != nil {
 			share.Add = append(share.Add, change.GetAppend())
@@ -105,6 +108,8 @@ func shareOf(out *Output, at string, to *structpb.Struct) (Share, resource.Probl
 			share.Remove = append(share.Remove, change.GetRemove())
 		}
 	}
+	out.noteIDs(changes)
+	share.Remove = append(share.Remove, unreadSpellings(changes)...)
 	inline := fields["upstream"].GetStructValue()
 	if inline == nil {
 		return share, nil

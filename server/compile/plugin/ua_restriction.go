@@ -7,7 +7,7 @@ import (
 )
 
 func uaRestriction() Plugin {
-	return Plugin{
+	return forConsumers(Plugin{
 		Name: "ua-restriction",
 		Text: `Allows or denies clients by their User-Agent header. Rejected requests get 403 with message.`,
 		Example: `
@@ -40,13 +40,13 @@ services:
 				refused = append(refused, missing)
 			}
 			if c.Denied != nil {
-				refused = append(refused, headerIs("user-agent", containing(c.Denied)))
+				refused = append(refused, headerIs("user-agent", containing(c.Denied)), unreadable("user-agent"))
 			} else {
 				refused = append(refused, both(except(missing), except(headerIs("user-agent", containing(c.Allowed)))))
 			}
 			out.refuse("ua-restriction", 403, said("message", c.Message), refused...)
 		},
-	}
+	})
 }
 
 type uaRestrictionConfig struct {

@@ -1,14 +1,19 @@
 package plugin
 
-import "github.com/musterhq/muster/resource"
+import (
+	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
+	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
+
+	"github.com/musterhq/muster/resource"
+)
 
 func uriBlocker() Plugin {
 	return Plugin{
 		Name: "uri-blocker",
 		Text: `Blocks requests by their path and query string.
 
-Rules match the normalized URI, without dot segments and repeated slashes, and run after authentication: a
-blocked request without a key gets 401.`,
+Rules match the normalized URI, without dot segments and repeated slashes. They match the path however it is
+percent-encoded, and the query as the client sent it. If the path has an escape, they also match the decoded query.`,
 		Example: `
 services:
   - name: shop
@@ -16,7 +21,8 @@ services:
     plugins: {uri-blocker: {block_rules: ["\\.php$", "^/internal/"], rejected_code: 404}}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Restricting,
+		Phase:   Early,
+		Filters: []Filter{{Name: uriBlockerFilter, Config: &rbacv3.RBAC{}}},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -37,11 +43,11 @@ services:
 			if c.Message != "" {
 				body = said("error_msg", c.Message)
 			}
-			match := containing(c.Rules)
-			if c.AnyCase {
-				match.GetSafeRegex().Regex = "(?i)" + match.GetSafeRegex().GetRegex()
+			blocked := []*rbacconfigv3.Permission{c.matching(c.Rules)}
+			if escaped := withEscapes(c.Rules); escaped != nil { // APISIX decodes the path, but not the query
+				blocked = append(blocked, both(headerIs(":path", regexMatcher(`[^?]*%(?s:.*)`)), c.matching(escaped)))
 			}
-			out.refuse("uri-blocker", c.Status, body, headerIs(":path", match))
+			out.refuse("uri-blocker", c.Status, body, append(blocked, unreadable(":path"))...)
 		},
 	}
 }
@@ -51,6 +57,15 @@ type uriBlockerConfig struct {
 	AnyCase bool     `json:"case_insensitive"`
 	Status  int      `json:"rejected_code"`
 	Message string   `json:"rejected_msg"`
+}
+
+// matching selects the requests in whose path and query one of the rules finds something.
+func (c uriBlockerConfig) matching(rules []string) *rbacconfigv3.Permission {
+	match := containing(rules)
+	if c.AnyCase {
+		match.GetSafeRegex().Regex = "(?i)" + match.GetSafeRegex().GetRegex()
+	}
+	return headerIs(":path", match)
 }
 
 func uriBlockerOf(config Config) (c uriBlockerConfig) {

@@ -11,8 +11,7 @@ import (
 // exclude opentelemetry, and each change would drain connections.
 func zipkin() Plugin {
 	return Plugin{
-		Name:    "zipkin",
-		Watches: true,
+		Name: "zipkin",
 		Text: `Sends spans for all or a sample of requests to Zipkin or a collector with a Zipkin-compatible API.
 
 A request continues the trace in its B3 headers, and the upstream gets X-B3 headers. It has the spans
@@ -43,6 +42,7 @@ global_rules:
 			}
 			return problems
 		},
+		CheckNew: warnOfSpanVersion,
 		Compile: func(out *Output, config Config) {
 			fields := config.withDefaults()
 			// Spans leave as the entries of an http-logger do.

@@ -32,10 +32,10 @@ type Timing struct {
 	// need. Envoy itself waits up to 15 s for endpoints. Default 5s.
 	Gate time.Duration
 	// Linger is how long a gRPC client keeps clusters that it still asks for after it
-	// acknowledged the routes that no longer use them. Default 1s.
+	// acknowledged the routes that no longer use them, and Envoy unused shards of API keys. Default 1s.
 	Linger time.Duration
 	// WarmUp is how long grpc-go has to ask for a new cluster and its endpoints before its
-	// routes switch to the cluster; a tenth of that once it acknowledged both. Default 500ms.
+	// routes switch to the cluster; a tenth of that once it acknowledged both. Default 2s.
 	WarmUp time.Duration
 	// Retry is how long after a refusal the same content is sent again: the reason may
 	// pass. It doubles each time, up to five minutes. Default 1s.
@@ -59,7 +59,7 @@ type Timing struct {
 func (t Timing) WithDefaults() Timing {
 	t.Gate = cmp.Or(t.Gate, 5*time.Second)
 	t.Linger = cmp.Or(t.Linger, time.Second)
-	t.WarmUp = cmp.Or(t.WarmUp, 500*time.Millisecond)
+	t.WarmUp = cmp.Or(t.WarmUp, 2*time.Second)
 	t.Retry = cmp.Or(t.Retry, time.Second)
 	t.Settle = cmp.Or(t.Settle, 2*time.Second)
 	t.CatchUp = cmp.Or(t.CatchUp, 10*time.Second)

@@ -34,6 +34,10 @@ func (s *Session) sendable(t *typeState) *snapshot.Snapshot {
 		if t.phase == phaseManifest && !s.allSentBut(t) {
 			return nil
 		}
+	case t.typeURL == wire.RuntimeType && (s.order.extensionsSent != nil || s.settling(s.began)):
+		// With the routes, so that an Envoy counts requests for a rollout's cohort only once it has the
+		// candidate. A new Envoy does not wait: it asks for nothing else until it has its runtime layers.
+		to = s.order.extensionsSent
 	case s.ordered() && t.phase == phaseRoutes:
 		to = s.order.clustersReady
 		if !t.removedLast {
@@ -105,7 +109,7 @@ func (s *Session) updateExtensionsSent(now time.Time) {
 // gateDeadline returns when routes cease to wait for the answer to the responses of a type;
 // zero when none waits.
 func (s *Session) gateDeadline(t *typeState) time.Time {
-	if !s.ordered() || !slices.ContainsFunc(s.types, func(t *typeState) bool { return t.phase == phaseRoutes }) {
+	if !s.ordered() || !s.asksForRoutes() {
 		return time.Time{}
 	}
 	ready := s.order.clustersReady
@@ -118,6 +122,11 @@ func (s *Session) gateDeadline(t *typeState) time.Time {
 	return time.Time{}
 }
 
+// asksForRoutes reports whether the client subscribes to a type that waits for clusters.
+func (s *Session) asksForRoutes() bool {
+	return slices.ContainsFunc(s.types, func(t *typeState) bool { return t.phase == phaseRoutes })
+}
+
 // settling reports whether an Envoy that came back may not have asked for all its types yet.
 func (s *Session) settling(now time.Time) bool {
 	return s.client.Family == Envoy && s.order.returning && s.client.OnlyType == "" && now.Before(s.began.Add(s.cfg.Timing.Settle))
@@ -125,6 +134,9 @@ func (s *Session) settling(now time.Time) bool {
 
 // settleDeadline returns when routes cease to wait for such an Envoy; zero when none waits.
 func (s *Session) settleDeadline() time.Time {
+	if !s.asksForRoutes() {
+		return time.Time{}
+	}
 	end := s.began.Add(s.cfg.Timing.Settle)
 	before := end.Add(-1)
 	if s.order.clustersReady == nil && (s.awaitsClusters(before) || s.awaitsEndpoints(before)) ||

@@ -3,6 +3,7 @@ package session
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/musterhq/muster/server/snapshot"
@@ -72,7 +73,7 @@ func (s *Session) takeUnused(now time.Time, t *typeState, routes wire.Version) (
 			continue
 		case routes.Less(l.gone) || s.usedByRefused(name):
 			continue
-		case s.client.Family != GRPC:
+		case s.client.Family != GRPC && !isKeyShard(t, name):
 			// A client that came back may not have asked yet for everything that it has.
 			l.removeAt = s.began.Add(s.cfg.Timing.Settle)
 		case l.removeAt.IsZero():
@@ -89,6 +90,12 @@ func (s *Session) takeUnused(now time.Time, t *typeState, routes wire.Version) (
 		names = append(names, name)
 	}
 	return names
+}
+
+// isKeyShard reports whether a resource is a shard of API keys. Those linger, because Envoy crashes if
+// it removes one just when the last request that uses the replaced key-auth filter ends.
+func isKeyShard(t *typeState, name string) bool {
+	return t.typeURL == wire.ExtensionConfigType && strings.HasPrefix(name, wire.KeyShardPrefix)
 }
 
 // mustRemove reports whether the client still has a resource that it is to lose.

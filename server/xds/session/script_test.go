@@ -89,7 +89,7 @@ func newConversation(t *testing.T) *conversation {
 var shortTypes = map[string]string{
 	"CDS": wire.ClusterType, "EDS": wire.EndpointType, "SDS": wire.SecretType,
 	"ECDS": wire.ExtensionConfigType, "LDS": wire.ListenerType, "RDS": wire.RouteConfigurationType,
-	"VHDS": wire.VirtualHostType, "SRDS": ScopedRouteType, "Manifest": wire.ManifestType,
+	"VHDS": wire.VirtualHostType, "RTDS": wire.RuntimeType, "SRDS": ScopedRouteType, "Manifest": wire.ManifestType,
 }
 
 func longType(s string) string {

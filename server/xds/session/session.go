@@ -341,6 +341,8 @@ func (s *Session) advanceType(now time.Time, t *typeState) {
 func (s *Session) completePush(t *typeState, set *snapshot.Set, of *snapshot.Snapshot) {
 	t.acked.set, t.acked.snapshot, t.acked.floor = set, of, of
 	t.push, t.accepted = push{}, nil
+	// lookup may have taken a resource from a newer snapshot than the type was at.
+	maps.DeleteFunc(t.acked.leftovers, func(name string, _ leftover) bool { return hasName(set, name) })
 	for _, name := range slices.Sorted(maps.Keys(t.quarantine)) {
 		if _, kept := t.acked.leftovers[name]; !kept && !hasName(set, name) {
 			s.clearRefusal(t, name) // the client never had it, so nothing is left to remove
@@ -399,6 +401,9 @@ func (s *Session) reportSynced() {
 	for _, t := range s.types {
 		if t.acked.snapshot != s.newest || t.busy() || len(t.requested) > 0 || s.mustRemove(t) {
 			return
+		}
+		if t.phase == phaseManifest && len(t.quarantine) > 0 {
+			return // it has refused the whole revision, and serves an earlier one
 		}
 	}
 	s.synced = s.newest.Version()

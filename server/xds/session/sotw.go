@@ -206,8 +206,8 @@ func (s *Session) partialSotW(t *typeState, set *snapshot.Set, c *composition) [
 	}
 	steps := [][]*snapshot.Resource{c.upserts}
 	if t.typeURL == wire.ExtensionConfigType && t.acked.set != nil {
-		added, known := t.acked.set.Partition(c.upserts) // others may refer to the new ones
-		steps = [][]*snapshot.Resource{added, known}
+		first, rest := t.acked.set.Prerequisites(c.upserts)
+		steps = [][]*snapshot.Resource{first, rest}
 	}
 	for _, upserts := range steps {
 		size, from := 0, 0

@@ -42,6 +42,8 @@ var knownTypes = [...]typeRules{
 	{typeURL: ScopedRouteType, phase: phaseRoutes, complete: true, legacyWildcard: true},
 	{typeURL: wire.RouteConfigurationType, phase: phaseRoutes},
 	{typeURL: wire.VirtualHostType, phase: phaseRoutes, legacyWildcard: true},
+	// Envoy asks for these first, so nothing may depend on their request. See sendable.
+	{typeURL: wire.RuntimeType, phase: phaseAny},
 }
 
 // ScopedRouteType is the type of SRDS, which muster serves and does not compile.

@@ -45,6 +45,7 @@ type Planes struct {
 	violations []string
 	snapshots  int
 	resources  int
+	upgrading  bool
 	// at is each plane's newest version, named each plane's newest version of a
 	// resource.
 	at    map[string]Version
@@ -115,7 +116,7 @@ func (p *Planes) Saw(s Snapshot) {
 		sum := sha256.Sum256(r.Body)
 		now.bodies[r.TypeURL+" "+r.Name] = fmt.Sprintf("%x (version %s)", sum[:6], r.Version)
 	}
-	if was, ok := p.contents[key]; ok && was.sum != now.sum {
+	if was, ok := p.contents[key]; ok && was.sum != now.sum && (!p.upgrading || was.values != now.values) {
 		p.violate("I3: %s has two contents, at data planes %s and %s: %s", key, was.plane, s.Plane, was.difference(now))
 	}
 	p.contents[key] = now
@@ -133,7 +134,7 @@ func (p *Planes) Received(plane, group string, r Resource) {
 		return
 	}
 	key := plane + " " + r.TypeURL + " " + r.Name
-	if was := p.named[key]; v.Below(was.Version) && hash != was.hash {
+	if was := p.named[key]; v.Below(was.Version) && hash != was.hash && !p.upgrading {
 		p.violate("I2: data plane %s went from %s of %s %q back to %s", plane, was.Version, r.TypeURL, r.Name, v)
 	}
 	p.named[key] = held{v, hash}
@@ -168,6 +169,14 @@ func (p *Planes) Acknowledged(ops []Op) {
 			p.violate("I3: data plane %s holds %#x at the revision of %s", c.plane, c.values, op)
 		}
 	}
+}
+
+// SetUpgrading says whether servers of two releases run. They compile one revision to different
+// resources, so only the slots' values are compared meanwhile.
+func (p *Planes) SetUpgrading(upgrading bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.upgrading = upgrading
 }
 
 // Forget is for a data plane that has lost its configuration.

@@ -51,6 +51,8 @@ type Step struct {
 	// Headers are sent; a list sends the header several times.
 	Headers map[string]Values `yaml:"headers"`
 	Body    string            `yaml:"body"`
+	// BodyBytes replaces Body by one of this length.
+	BodyBytes int `yaml:"body_bytes"`
 	// HTTP2 speaks HTTP/2, by prior knowledge or ALPN.
 	HTTP2 bool `yaml:"http2"`
 	// HTTP10 speaks HTTP/1.0; the Host is left out when the URL has none.
@@ -128,6 +130,8 @@ type Expect struct {
 	// and those of its resource. A backend has to have seen the request.
 	Traced map[string]*string `yaml:"traced"`
 	// Metrics are values of metrics for Prometheus, by name and labels: `name{code="200"}`.
+	// Cases share data planes, and Envoy publishes histograms up to 5 s late. A case that expects a
+	// histogram therefore needs a route name that no other case with prometheus uses.
 	Metrics map[string]float64 `yaml:"metrics"`
 	// ServedCert is the common name of the certificate that was presented.
 	ServedCert string `yaml:"served_cert"`

@@ -65,6 +65,9 @@ type answer struct {
 	cert    string
 	elapsed time.Duration
 	err     error // no answer at all
+
+	sent       target
+	sentHeader http.Header
 }
 
 // send sends the step's request once; n numbers repeated requests.
@@ -85,10 +88,13 @@ func (w *World) send(ctx context.Context, gate Gate, s Step, n int) answer {
 	return a
 }
 
-func (w *World) sendTimed(ctx context.Context, gate Gate, s Step, n int) answer {
+func (w *World) sendTimed(ctx context.Context, gate Gate, s Step, n int) (a answer) {
 	t, err := s.target()
 	if err != nil {
 		return answer{err: err}
+	}
+	if s.BodyBytes > 0 {
+		s.Body = strings.Repeat("x", s.BodyBytes)
 	}
 	header := http.Header{}
 	for name, values := range s.Headers {
@@ -98,6 +104,9 @@ func (w *World) sendTimed(ctx context.Context, gate Gate, s Step, n int) answer 
 			}
 			header.Add(name, v)
 		}
+	}
+	if t.host, err = w.Expand(t.host); err != nil {
+		return answer{err: err}
 	}
 	if t.path, err = w.withTokens(t.path); err != nil {
 		return answer{err: err}
@@ -114,6 +123,7 @@ func (w *World) sendTimed(ctx context.Context, gate Gate, s Step, n int) answer 
 			header.Set(name, value)
 		}
 	}
+	defer func() { a.sent, a.sentHeader = t, header }()
 	conn, err := w.connect(ctx, endpointOf(gate, s, t), s)
 	if err != nil {
 		return answer{err: err}

@@ -11,6 +11,9 @@
 // were opened before the latest change. A configuration that changes listeners must say why in a
 // line "# drains: REASON"; the requests after it use new connections.
 //
+// A configuration with a line "# convert" is in a format of another gateway, and is applied as `muster
+// convert` writes it. Kubernetes Services become 127.0.0.1.
+//
 // In configurations a dollar sign marks a value that the test supplies:
 //
 //	$a $b $c        the port on 127.0.0.1 of an HTTP backend
@@ -20,6 +23,7 @@
 //	$idp            the port of an identity provider with the keys of the realm test
 //	$idpkey         its public key, in PEM
 //	$rsakey         the public key of $jwt(rsa=1), in PEM
+//	$policy         the port of a service for forward-auth, opa and authz-keycloak; see random.Policy
 //	$logs           the port of a log store that speaks HTTP
 //	$store(NAME)    the port of a log store; the name begins with tcp, udp or kafka
 //	$redis          the port of a Redis; without redis-server the case is skipped

@@ -18,8 +18,8 @@ const (
 	tokenPath = "/realms/test/protocol/openid-connect/token"
 )
 
-// clientSecret is that of every client of the provider.
-const clientSecret = "secret-of-the-shop"
+// Every client of the provider has both secrets.
+const clientSecret, oddSecret = "secret-of-the-shop", "a+b %41/c=:d"
 
 // grant is what the provider promised a client: by a code or by a refresh token, each good once.
 type grant struct{ client, back, challenge, scope string }
@@ -75,16 +75,17 @@ func (p *idp) redeem(code string) *grant {
 }
 
 // giveTokens gives tokens for a code or a refresh token. With the scope `short` they are good for two
-// seconds, with `once` there is no refresh token.
+// seconds, with `once` there is no refresh token, and with `plain` a refresh gives no ID token.
 func (p *idp) giveTokens(w http.ResponseWriter, r *http.Request) {
 	client, secret, basic := r.BasicAuth()
+	secret, _ = url.QueryUnescape(secret) // RFC 6749, section 2.3.1; an error leaves no secret
 	if !basic {
 		client, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
 	}
 	code := r.PostFormValue("code") + r.PostFormValue("refresh_token")
 	g := p.redeem(code)
 	switch {
-	case g == nil || g.client != client || secret != clientSecret:
+	case g == nil || g.client != client || secret != clientSecret && secret != oddSecret:
 		http.Error(w, `{"error":"invalid_client"}`, http.StatusUnauthorized)
 		return
 	case r.PostFormValue("grant_type") == "authorization_code" &&
@@ -106,6 +107,9 @@ func (p *idp) giveTokens(w http.ResponseWriter, r *http.Request) {
 	tokens := map[string]any{"access_token": access, "id_token": id, "expires_in": seconds, "token_type": "Bearer"}
 	if !slices.Contains(scopes, "once") {
 		tokens["refresh_token"] = p.promise(*g)
+	}
+	if slices.Contains(scopes, "plain") && r.PostFormValue("grant_type") == "refresh_token" {
+		delete(tokens, "id_token")
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(tokens)

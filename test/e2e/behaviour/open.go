@@ -201,9 +201,18 @@ func (w *World) dial(ctx context.Context, to endpoint) (net.Conn, error) {
 type earlyConnections struct {
 	mu    sync.Mutex
 	gates []Gate // those that get such connections
-	idle  map[endpoint][]net.Conn
+	idle  map[endpoint][]earlyConnection
 	taken int
 }
+
+type earlyConnection struct {
+	net.Conn
+	opened time.Time
+}
+
+// prefaceTime is how long a connection that has negotiated HTTP/2 may wait for its request. The
+// embedded gateway closes it after 10 s without a preface.
+const prefaceTime = 5 * time.Second
 
 func (e *earlyConnections) use(gate Gate) {
 	e.close(gate)
@@ -222,9 +231,9 @@ func (e *earlyConnections) put(to endpoint, conn net.Conn) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.idle == nil {
-		e.idle = map[endpoint][]net.Conn{}
+		e.idle = map[endpoint][]earlyConnection{}
 	}
-	e.idle[to] = append(e.idle[to], conn)
+	e.idle[to] = append(e.idle[to], earlyConnection{conn, time.Now()})
 }
 
 // take returns nil if there is none.
@@ -232,12 +241,12 @@ func (e *earlyConnections) take(to endpoint) net.Conn {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	idle := e.idle[to]
-	if len(idle) == 0 {
+	if len(idle) == 0 || to.http2 && time.Since(idle[0].opened) > prefaceTime {
 		return nil
 	}
 	e.idle[to] = idle[1:]
 	e.taken++
-	return idle[0]
+	return idle[0].Conn
 }
 
 // close closes the idle connections to some data planes.

@@ -132,6 +132,7 @@ func (w *World) request(ctx context.Context, gate Gate, s Step) error {
 		}
 		from[a.echo.From]++
 	}
+	w.record(s, answers)
 	if failed != s.Expect.Failed {
 		return fmt.Errorf("%d requests had no answer, want %d", failed, s.Expect.Failed)
 	}

@@ -14,13 +14,14 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/musterhq/muster/test/e2e/internal/random"
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/test/e2e/redisserver"
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
 
-var backendNames = []string{"a", "b", "c", "tls", "mtls", "newtls", "grpc", "idp", "collector", "logs"}
+var backendNames = []string{"a", "b", "c", "tls", "mtls", "newtls", "grpc", "idp", "collector", "logs", "policy"}
 
 // World holds the backends and certificates of one case. It is not safe for concurrent use.
 type World struct {
@@ -35,6 +36,7 @@ type World struct {
 	browsers  map[string]http.CookieJar // by name
 	ports     map[string]int            // of data planes, by name
 
+	exchanges     []Exchange
 	early         earlyConnections
 	metricsBefore map[Gate]string // what data planes had counted before the case
 }
@@ -95,6 +97,8 @@ func (w *World) start(name string) (*upstream.Backend, error) {
 		cfg.Handler = upstream.GRPCHealth()
 	case "idp":
 		cfg.Handler = w.idp
+	case "policy":
+		cfg.Handler = random.Policy()
 	case "logs":
 		cfg.Handler = w.stores
 	case "collector":
@@ -156,6 +160,9 @@ func (w *World) Expand(config string) (string, error) {
 		}
 		return value
 	})
+	if len(problems) == 0 && convertComment.MatchString(config) {
+		return converted(expanded)
+	}
 	return expanded, errors.Join(problems...)
 }
 

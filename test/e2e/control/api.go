@@ -31,10 +31,12 @@ type API struct {
 	// AdminAddrs and XDSAddrs are host:port of the servers.
 	AdminAddrs, XDSAddrs []string
 
-	Admin musterv1.AdminServiceClient
-	Fleet musterv1.FleetServiceClient
-	Peers musterv1.ClusterServiceClient
-	conn  *grpc.ClientConn
+	Admin    musterv1.AdminServiceClient
+	Fleet    musterv1.FleetServiceClient
+	Peers    musterv1.ClusterServiceClient
+	Inspect  musterv1.InspectServiceClient
+	Rollouts musterv1.RolloutServiceClient
+	conn     *grpc.ClientConn
 }
 
 func dial(api API) (*API, error) {
@@ -64,6 +66,8 @@ func dial(api API) (*API, error) {
 	}
 	api.Admin, api.Fleet = musterv1.NewAdminServiceClient(api.conn), musterv1.NewFleetServiceClient(api.conn)
 	api.Peers = musterv1.NewClusterServiceClient(api.conn)
+	api.Inspect = musterv1.NewInspectServiceClient(api.conn)
+	api.Rollouts = musterv1.NewRolloutServiceClient(api.conn)
 	return &api, nil
 }
 
@@ -121,6 +125,12 @@ func (e *CLIError) Error() string {
 // CLI runs the command line against the servers and returns standard output.
 // A non-zero exit is a *CLIError.
 func (a *API) CLI(ctx context.Context, stdin string, args ...string) (string, error) {
+	stdout, _, err := a.CLIOutputs(ctx, stdin, args...)
+	return stdout, err
+}
+
+// CLIOutputs is CLI, and also returns what the command wrote to stderr.
+func (a *API) CLIOutputs(ctx context.Context, stdin string, args ...string) (string, string, error) {
 	vars := map[string]string{
 		"MUSTER_ADDR": strings.Join(a.AdminAddrs, ","), "MUSTER_API_KEY": a.Key, "NO_COLOR": "1", "XDG_CONFIG_HOME": a.Home,
 		"MUSTER_CA_FILE": a.CAFile,
@@ -132,9 +142,9 @@ func (a *API) CLI(ctx context.Context, stdin string, args ...string) (string, er
 			LookupEnv: func(name string) (string, bool) { v, ok := vars[name]; return v, ok },
 		})
 		if code != 0 {
-			return stdout.String(), &CLIError{Args: args, Code: code, Stderr: stderr.String()}
+			return stdout.String(), stderr.String(), &CLIError{Args: args, Code: code, Stderr: stderr.String()}
 		}
-		return stdout.String(), nil
+		return stdout.String(), stderr.String(), nil
 	}
 	cmd := exec.CommandContext(ctx, a.Binary, args...)
 	cmd.Env = os.Environ()
@@ -148,5 +158,5 @@ func (a *API) CLI(ctx context.Context, stdin string, args ...string) (string, er
 	if errors.As(err, &exit) {
 		err = &CLIError{Args: args, Code: exit.ExitCode(), Stderr: stderr.String()}
 	}
-	return stdout.String(), err
+	return stdout.String(), stderr.String(), err
 }

@@ -70,6 +70,8 @@ type Config struct {
 	Dir string
 	// Concurrency is the number of worker threads; 0 means 1.
 	Concurrency int
+	// DrainSeconds is how long the connections of a replaced listener stay open; 0 means 1.
+	DrainSeconds int
 }
 
 // Process is a running Envoy.
@@ -100,13 +102,13 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 		return nil, err
 	}
 	defer log.Close()
-	concurrency := max(cfg.Concurrency, 1)
+	concurrency, drain := max(cfg.Concurrency, 1), max(cfg.DrainSeconds, 1)
 	cmd := exec.Command(cfg.Binary.Path,
 		"-c", bootstrap,
 		"--concurrency", fmt.Sprint(concurrency),
 		"--disable-hot-restart",
-		"--drain-time-s", "1",
-		"--parent-shutdown-time-s", "2",
+		"--drain-time-s", fmt.Sprint(drain),
+		"--parent-shutdown-time-s", fmt.Sprint(drain+1),
 		"--log-level", "warning",
 		"--file-flush-interval-msec", "50",
 	)
@@ -141,6 +143,9 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 	}
 	return p, nil
 }
+
+// Pid returns the process id.
+func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
 func (p *Process) waitAdmin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)

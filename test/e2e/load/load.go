@@ -8,7 +8,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -36,7 +38,7 @@ type Report struct {
 	Failed int
 	// Failures describes the first hundred of them.
 	Failures []string
-	// Connections counts the connections that were made.
+	// Connections counts the connections that were made, except to replace one that the client gave up.
 	Connections int
 	// Slowest is the longest time an answer took.
 	Slowest time.Duration
@@ -80,13 +82,20 @@ func (l *Load) Report() Report {
 }
 
 func (l *Load) repeat(ctx context.Context, interval time.Duration, r Request) {
-	var dialer net.Dialer
+	var (
+		dialer net.Dialer
+		// On a busy machine, net/http closes a good connection if its writing goroutine is 50 ms late.
+		pooled, gaveUp atomic.Bool
+	)
+	trace := &httptrace.ClientTrace{PutIdleConn: func(error) { pooled.Store(true) }}
 	transport := &http.Transport{
 		TLSClientConfig: r.TLS,
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			l.mu.Lock()
-			l.report.Connections++
-			l.mu.Unlock()
+			if !gaveUp.Swap(false) {
+				l.mu.Lock()
+				l.report.Connections++
+				l.mu.Unlock()
+			}
 			return dialer.DialContext(ctx, network, r.Addr)
 		},
 		MaxIdleConnsPerHost: 1,
@@ -113,7 +122,8 @@ func (l *Load) repeat(ctx context.Context, interval time.Duration, r Request) {
 		}
 		began := time.Now()
 		// A pending request is finished after Stop.
-		err := once(context.WithoutCancel(ctx), transport, scheme+"://"+r.Host+r.Path, r.Header, want, r.Or)
+		err := once(httptrace.WithClientTrace(context.WithoutCancel(ctx), trace), transport, scheme+"://"+r.Host+r.Path, r.Header, want, r.Or)
+		gaveUp.Store(!pooled.Swap(false) && err == nil && r.Header.Get("Connection") != "close")
 		l.note(r, began, err)
 		ticker.Reset(interval) // after a slow answer the next tick is due at once
 	}

@@ -1,6 +1,8 @@
 package load
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -42,5 +44,21 @@ func TestLoad_ReportsWrongAnswers(t *testing.T) {
 	}
 	if len(r.Failures) != min(r.Failed, 100) {
 		t.Errorf("%d failures are described, %d were counted", len(r.Failures), r.Failed)
+	}
+}
+
+func TestLoad_CountsAConnectionThatWasClosedWhileIdle(t *testing.T) {
+	s := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(s.Close)
+	l := Start(t.Context(), 20*time.Millisecond, Request{Addr: s.Listener.Addr().String(), Host: "x.test", Path: "/", Want: http.StatusNotFound})
+	defer l.Stop()
+	for closes := 0; l.Report().Connections < 2; closes++ {
+		if closes == 20 {
+			t.Fatalf("no reconnection was counted: %+v", l.Report())
+		}
+		for want := l.Report().Sent + 2; l.Report().Sent < want; {
+			time.Sleep(time.Millisecond)
+		}
+		s.CloseClientConnections()
 	}
 }

@@ -56,7 +56,10 @@ func pages() []page {
 		}},
 		{"docs/tour.md", nil, []rule{
 			{match: "muster dev --servers", until: "grep -q '" + devReady + "' cluster.log"},
+			{match: "muster dev --gateways", until: "grep -q '" + devReady + "' fleet.log"},
 			{match: "muster dev", terminal: devReady},
+			{match: "muster apply --rollout 25%", exit: 8},
+			{match: "curl -si", poll: true},
 			{match: "sed -e 's/port", exit: 2},
 			{match: "muster diff", exit: 1},
 			{match: "## Add an Envoy", envoy: true, poll: true},
@@ -71,10 +74,12 @@ func pages() []page {
 			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
 			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
 		}},
+		{"docs/ca.md", withBuiltInCA, nil},
 		{"docs/upgrade.md", withOldGroup, []rule{
 			{match: "systemctl", skip: "needs systemd"},
 		}},
 		{"docs/troubleshooting.md", withServer, nil},
+		apiPage(),
 		{"docs/operations.md", nil, nil},
 		{"docs/secrets.md", nil, nil},
 		{"docs/load-balancer.md", nil, nil},
@@ -101,6 +106,14 @@ func withServer(s *shell) {
 	s.must("muster dev --api-key manual > dev.log &")
 	s.until("grep -q '" + devReady + "' dev.log")
 	s.must("muster group create shop && muster apply -g shop -f examples/shop.yaml && ! MUSTER_API_KEY=wrong muster get")
+}
+
+// withBuiltInCA starts a server that creates a CA.
+func withBuiltInCA(s *shell) {
+	s.must("export MUSTER_API_KEY=$(muster api-key create first --role admin --all-groups --api-keys-file api-keys.json)")
+	s.must("export MUSTER_ADDR=https://127.0.0.1:7443 MUSTER_CA_FILE=ca.pem")
+	s.must("muster server --server-id a --data-dir a --api-keys-file api-keys.json --bootstrap 2> a.log &")
+	s.until("cp a/tls/ca.pem . && muster ca status")
 }
 
 func withOldGroup(s *shell) {

@@ -1,6 +1,7 @@
-# A route for each plugin, on which every request passes. From one revision to the next ROUND rises
-# by one, FLIP turns between true and false, and NODE between two backends. Dollar signs are as in
-# the behaviour cases; the backend b allows all as Keycloak does, c as OPA does.
+# A route for each plugin, on which every request passes, except that client-cert-auth refuses all. From
+# one revision to the next ROUND rises by one, FLIP turns between true and false, and NODE between two
+# backends. Dollar signs are as in the behaviour cases; the backend b allows all as Keycloak does, c as
+# OPA does.
 plugin_metadata:
   opentelemetry: {collector: {address: "127.0.0.1:$collector"}}
 ssls:
@@ -33,10 +34,13 @@ services:
 - name: http
   upstream: {nodes: [{host: 127.0.0.1, port: NODE}]}
   routes:
+  - {name: affinity-cookie, uris: [/affinity-cookie], upstream: {type: chash, hash_on: cookie, key: route, nodes: [{host: 127.0.0.1, port: NODE}]}, plugins: {affinity-cookie: {max_age: ROUND}}}
   - {name: api-breaker, uris: [/api-breaker], plugins: {api-breaker: {break_response_code: 503, unhealthy: {failures: ROUND}}}}
+  - {name: auth-request, uris: [/auth-request], plugins: {auth-request: {uri: "http://127.0.0.1:$c/ROUND"}}}
   - {name: authz-keycloak, uris: [/authz-keycloak], plugins: {authz-keycloak: {token_endpoint: "http://127.0.0.1:$b/", timeout: 10000, client_id: shop, permissions: [pROUND]}}}
   - {name: basic-auth, uris: [/basic-auth], plugins: {basic-auth: {hide_credentials: FLIP}}}
   - {name: brotli, uris: [/brotli], plugins: {brotli: {types: "*", _meta: {disable: FLIP}}}}
+  - {name: client-cert-auth, uris: [/client-cert-auth], plugins: {client-cert-auth: {subject_regex: CN=ROUND}}}
   - {name: client-control, uris: [/client-control], plugins: {client-control: {max_body_size: ROUND000}}}
   - {name: consumer-restriction, uris: [/consumer-restriction], plugins: {consumer-restriction: {whitelist: [steady, new-ROUND]}, key-auth: {}}}
   - {name: cors, uris: [/cors], plugins: {cors: {max_age: ROUND}}}
@@ -48,6 +52,7 @@ services:
   - {name: forward-auth, uris: [/forward-auth], plugins: {forward-auth: {uri: "http://127.0.0.1:$c/ROUND", timeout: 10000}}}
   - {name: gzip, uris: [/gzip], plugins: {gzip: {types: "*", _meta: {disable: FLIP}}}}
   - {name: hmac-auth, uris: [/hmac-auth], plugins: {hmac-auth: {clock_skew: ROUND, anonymous_consumer: steady}}}
+  - {name: htpasswd-auth, uris: [/htpasswd-auth], plugins: {htpasswd-auth: {realm: rROUND, users: [{username: ann, hash: "$$apr1$$saltsalt$$xx013OFx2cRtDjpNeiZXf."}]}}}
   - {name: http-logger, uris: [/http-logger], plugins: {http-logger: {uri: "http://127.0.0.1:$c/ROUND"}}}
   - {name: ip-restriction, uris: [/ip-restriction], plugins: {ip-restriction: {blacklist: ["2001:db8::ROUND"]}}}
   - {name: jwt-auth, uris: [/jwt-auth], plugins: {jwt-auth: {hide_credentials: FLIP}}}

@@ -219,6 +219,9 @@ func (b *Backend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
+	if _, err := io.Copy(io.Discard, r.Body); err != nil { // the rest is not echoed
+		return
+	}
 	echo := b.echo(r)
 	echo.Body = string(body)
 	b.mu.Lock()

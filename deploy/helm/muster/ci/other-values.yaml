@@ -7,7 +7,36 @@ server:
   settings: {log_level: debug, min_free_bytes: 100000000}
   oidc: {issuer: "http://127.0.0.1:5556", client_id: muster, roles: [{members_of: [ops], role: admin, all_groups: true}]}
   pod: {nodeSelector: {disk: ssd}}
+  podAnnotations: {example.org/of: server}
+controller:
+  podLabels: {team: edge}
+setup:
+  podAnnotations: {sidecar.istio.io/inject: "false"}
+metrics:
+  annotations: true
+  podMonitor: {enabled: true, labels: {release: prometheus}, interval: 15s}
+networkPolicy:
+  enabled: true
+  metricsFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
 groups:
   default: null
-  nodes: {kind: DaemonSet, ingressClass: nodes}
-  files: {replicas: 1, imageTag: v1.37.0, service: {type: ClusterIP}}
+  nodes: {kind: DaemonSet, ingressClass: nodes, gatewayClass: false, pod: {hostNetwork: true}}
+  files: {replicas: 1, imageTag: v1.37.0, hostPorts: {http: 8080}, service: {type: ClusterIP}}
+  cloud:
+    ingressClass: cloud
+    defaultIngressClass: true
+    gatewayClass: true
+    defaultCertificate: wildcard
+    trustedProxies: {addresses: [10.0.0.0/8, "fd00::/8"], hops: 2}
+    proxyProtocol: true
+    autoscaling: {enabled: true, maxReplicas: 20, behavior: {scaleDown: {stabilizationWindowSeconds: 600}}}
+    ports: {http: 8080}
+    podAnnotations: {example.org/of: envoy}
+    service:
+      annotations: {example.org/of: service}
+      labels: {team: edge}
+      loadBalancerSourceRanges: [192.0.2.0/24]
+      loadBalancerIP: 192.0.2.1
+      loadBalancerClass: example.org/balancer
+      nodePorts: {http: 30080, https: 30443}
+      ipFamilyPolicy: PreferDualStack

@@ -1,3 +1,8 @@
+{{/*
+The templates must render the same without a cluster: no lookup, no random values. `helm upgrade
+--reuse-values` ignores the defaults of a new chart, so values added since 4413781 may be absent.
+*/}}
+
 {{/* The labels that select the pods of a component. Takes the root and the component. */}}
 {{- define "muster.labels" -}}
 {app.kubernetes.io/name: muster, app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}, app.kubernetes.io/component: {{ last . }}}
@@ -30,14 +35,39 @@ metadata:
 {{- if or (not (regexMatch "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$" $id)) (gt (len (print $.Release.Name $id)) 45) }}
 {{- fail (printf "groups.%s: an id may contain lower-case letters, digits and -, and at most 45 characters together with the release name" $id) }}
 {{- end }}
-{{- range $field, $_ := $own }}
-{{- if not (hasKey $.Values.groupDefaults $field) }}
-{{- fail (printf "groups.%s.%s is not a field of groupDefaults" $id $field) }}
-{{- end }}
-{{- end }}
 {{ quote $id }}: {{ mergeOverwrite (deepCopy $.Values.groupDefaults) $own | toJson }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The ports of a group's pods, as YAML. Takes the group. */}}
+{{- define "muster.ports" -}}
+{{ mergeOverwrite (dict "http" 80 "https" 443 "metrics" 9902) (.ports | default dict) | toYaml }}
+{{- end }}
+
+{{/* The metadata of pods. Takes the root, the component, its values, and the chart's annotations. */}}
+{{- define "muster.podMetadata" -}}
+{{- $own := index . 2 -}}
+labels: {{ merge (include "muster.labels" (slice . 0 2) | fromYaml) ($own.podLabels | default dict) | toJson }}
+{{- with merge (deepCopy ($own.podAnnotations | default dict)) (last .) }}
+annotations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The annotations that make Prometheus scrape a pod, as YAML. Takes the root, the port and the path. */}}
+{{- define "muster.scrape" -}}
+{{- if ((first .).Values.metrics).annotations -}}
+{prometheus.io/scrape: "true", prometheus.io/port: "{{ index . 1 }}", prometheus.io/path: {{ last . }}}
+{{- end }}
+{{- end }}
+
+{{- define "muster.gate" -}}
+{{ sha256sum .Values.image | trunc 12 }}
+{{- end }}
+
+{{/* A variable for which a container waits until the job has seen the servers upgraded. Takes the root and the group's id. */}}
+{{- define "muster.afterServers" -}}
+{name: SERVERS_UPGRADED, valueFrom: {secretKeyRef: {name: {{ (first .).Release.Name }}-group-{{ last . }}, key: upgraded-{{ include "muster.gate" (first .) }}}}}
 {{- end }}
 
 {{/* What the specs of all pods have. Takes the root, the component, and fields that go before these. */}}
@@ -64,8 +94,9 @@ topologySpreadConstraints:
 {{- end }}
 {{- end }}
 
+{{/* The security context of a container. Takes the capabilities that it needs. */}}
 {{- define "muster.restricted" -}}
-securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]{{ with . }}, add: {{ toJson . }}{{ end }}}}
 {{- end }}
 
 {{- define "muster.image" -}}

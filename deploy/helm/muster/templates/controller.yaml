@@ -1,14 +1,32 @@
+{{- $defaultClass := "" }}
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
-{{- if $g.ingressClass }}
+{{- $proxies := $g.trustedProxies | default dict }}
+{{- if not $g.ingressClass }}
+{{- if or $g.defaultIngressClass $g.defaultCertificate $proxies.addresses $g.proxyProtocol }}
+{{- fail (printf "groups.%s has no ingressClass, so defaultIngressClass, defaultCertificate, trustedProxies and proxyProtocol do not apply: unset them for this group, and use muster apply" $id) }}
+{{- end }}
+{{- else }}
+{{- if and $g.defaultIngressClass $defaultClass }}
+{{- fail (printf "groups.%s and groups.%s both set defaultIngressClass: a cluster has one default class" $defaultClass $id) }}
+{{- else if $g.defaultIngressClass }}
+{{- $defaultClass = $id }}
+{{- end }}
+{{- if or (and $proxies.hops $proxies.header) (and (or $proxies.hops $proxies.header) (not $proxies.addresses)) }}
+{{- fail (printf "groups.%s.trustedProxies needs addresses, and at most one of hops and header" $id) }}
+{{- end }}
 {{- $it := list $ (print "ingress-" $id) }}
 {{- $name := print $.Release.Name "-ingress-" $id }}
-{{- $envoys := print $.Release.Name "-envoy-" $id }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
-metadata: {name: {{ quote $g.ingressClass }}, labels: {{ include "muster.labels" $it }}}
+metadata:
+  name: {{ quote $g.ingressClass }}
+  labels: {{ include "muster.labels" $it }}
+  {{- if $g.defaultIngressClass }}
+  annotations: {ingressclass.kubernetes.io/is-default-class: "true"}
+  {{- end }}
 spec: {controller: github.com/musterhq/muster/{{ $id }}}
-{{- if $.Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1/GatewayClass" }}
+{{- if kindIs "bool" $g.gatewayClass | ternary $g.gatewayClass ($.Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1/GatewayClass") }}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
@@ -25,7 +43,6 @@ rules:
   - {apiGroups: [""], resources: [services], verbs: [create, patch, delete]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [muster-ingress-{{ $id }}], verbs: [get, update]}
-  - {apiGroups: [apps], resources: [{{ lower $g.kind }}s], resourceNames: [{{ $envoys }}], verbs: [get, patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -63,26 +80,40 @@ spec:
   selector: {matchLabels: {{ include "muster.labels" $it }}}
   template:
     metadata:
-      labels: {{ include "muster.labels" $it }}
+      {{- $scrape := include "muster.scrape" (list $ 7086 "/metrics") | fromYaml }}
+      {{- include "muster.podMetadata" (concat $it (list $.Values.controller $scrape)) | nindent 6 }}
     spec:
       {{- include "muster.pod" (append $it $.Values.controller.pod) | nindent 6 }}
       serviceAccountName: {{ $name }}
       containers:
         - name: controller
           {{ include "muster.image" $ }}
-          {{ include "muster.restricted" $ }}
+          {{ include "muster.restricted" list }}
           args:
             - ingress
             - --group={{ $id }}
             - --addr={{ $.Release.Name }}-admin.{{ include "muster.domain" $ }}:7443
             - --ca-file=/authority/ca.pem
             - --api-key-file=/group/api-key
-            - --service={{ $envoys }}
-            - --workload={{ lower $g.kind }}/{{ $envoys }}
+            - --service={{ $.Release.Name }}-envoy-{{ $id }}
+            {{- with $g.defaultCertificate }}
+            - --default-certificate={{ contains "/" . | ternary . (print $.Release.Namespace "/" .) }}
+            {{- end }}
+            # Set even when off, so that a rollback removes the setting.
+            - {{ print "--trusted-proxies=" (join "," $proxies.addresses) | quote }}
+            - --proxy-protocol={{ not (empty $g.proxyProtocol) }}
+            {{- with $proxies.hops }}
+            - --trusted-proxy-hops={{ . }}
+            {{- end }}
+            {{- with $proxies.header }}
+            - {{ print "--trusted-proxy-header=" . | quote }}
+            {{- end }}
             - --status-addr=:7086
             - --log-format=json
+          env: [{{ include "muster.afterServers" (list $ $id) }}]
+          ports: [{name: metrics, containerPort: 7086}]
           livenessProbe: {httpGet: {path: /healthz, port: 7086}, timeoutSeconds: 5}
-          readinessProbe: {httpGet: {path: /readyz, port: 7086}, periodSeconds: 2}
+          readinessProbe: {httpGet: {path: /readyz, port: 7086}, periodSeconds: 2, timeoutSeconds: 5}
           resources: {{ toJson $.Values.controller.resources }}
           volumeMounts: [{name: authority, mountPath: /authority}, {name: group, mountPath: /group}]
       volumes:

@@ -1,31 +1,53 @@
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
 {{- $it := list $ (print "envoy-" $id) }}
-{{- if not (has $g.kind (list "Deployment" "DaemonSet")) }}
-{{- fail (printf "groups.%s.kind is neither Deployment nor DaemonSet" $id) }}
+{{- $ports := include "muster.ports" $g | fromYaml }}
+{{- $hostNetwork := ($g.pod).hostNetwork }}
+{{- $autoscaling := $g.autoscaling | default dict }}
+{{- if and $hostNetwork $g.hostPorts }}
+{{- fail (printf "groups.%s.hostPorts does not apply to the host network: set ports instead" $id) }}
 {{- end }}
-{{- /* A controller sets the tag to the group's; an upgrade must not set it back. */}}
-{{- $tag := $g.imageTag }}
-{{- if $g.ingressClass }}
-{{- with lookup "apps/v1" $g.kind $.Release.Namespace (print $.Release.Name "-envoy-" $id) }}
-{{- $tag = (first .spec.template.spec.containers).image | splitList "@" | first | splitList ":" | last }}
+{{- if and $autoscaling.enabled (ne $g.kind "Deployment") }}
+{{- fail (printf "groups.%s.autoscaling needs the kind Deployment" $id) }}
+{{- end }}
+
+{{- $preStop := int (default 15 $g.preStopSeconds) }}
+{{- $drain := int (default 60 $g.drainSeconds) }}
+{{- /* The shutdown delay and Envoy's exit take up to 25 s. */}}
+{{- $pod := dict "terminationGracePeriodSeconds" (add $preStop $drain 25) }}
+{{- $capabilities := list }}
+{{- if not $hostNetwork }}
+{{- $_ := set $pod "securityContext" (fromYaml `sysctls: [{name: net.ipv4.ip_unprivileged_port_start, value: "0"}]`) }}
+{{- else }}
+{{- $_ := set $pod "dnsPolicy" "ClusterFirstWithHostNet" }}
+{{- if lt (min $ports.http $ports.https $ports.metrics) 1024 }}
+{{- /* A pod cannot set the node's sysctls, and Kubernetes makes capabilities effective only for root. */}}
+{{- $_ := set $pod "securityContext" (dict "runAsNonRoot" false "runAsUser" 0) }}
+{{- $capabilities = list "NET_BIND_SERVICE" }}
 {{- end }}
 {{- end }}
-{{- $lowPorts := fromYaml `securityContext: {sysctls: [{name: net.ipv4.ip_unprivileged_port_start, value: "0"}]}` }}
----
-apiVersion: v1
-kind: Service
-{{ include "muster.metadata" $it }}
-  annotations: {{ toJson $g.service.annotations }}
-spec:
-  type: {{ $g.service.type }}
-  {{- if ne $g.service.type "ClusterIP" }}
-  externalTrafficPolicy: {{ $g.service.externalTrafficPolicy }}
-  {{- end }}
-  selector: {{ include "muster.labels" $it }}
-  ports: [{name: http, port: 80}, {name: https, port: 443}]
+{{- /* A new pod cannot start beside an old one that holds the node's ports. */}}
+{{- $rolling := or $hostNetwork $g.hostPorts | empty | ternary (eq $g.kind "Deployment" | ternary "{maxUnavailable: 0}" "{maxUnavailable: 0, maxSurge: 1}") "{maxUnavailable: 1, maxSurge: 0}" }}
 {{- if eq $g.kind "Deployment" }}
 ---
 {{ include "muster.budget" $it }}
+{{- end }}
+{{- if $autoscaling.enabled }}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+{{ include "muster.metadata" $it }}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ $.Release.Name }}-envoy-{{ $id }}}
+  minReplicas: {{ default 2 $autoscaling.minReplicas }}
+  maxReplicas: {{ default 10 $autoscaling.maxReplicas }}
+  {{- with $autoscaling.metrics }}
+  metrics: {{ toJson . }}
+  {{- else }}
+  metrics: [{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: {{ default 80 $autoscaling.targetCPUUtilizationPercentage }}}}}]
+  {{- end }}
+  {{- with $autoscaling.behavior }}
+  behavior: {{ toJson . }}
+  {{- end }}
 {{- end }}
 ---
 apiVersion: apps/v1
@@ -33,38 +55,51 @@ kind: {{ $g.kind }}
 {{ include "muster.metadata" $it }}
 spec:
   {{- if eq $g.kind "Deployment" }}
+  {{- if not (or $autoscaling.enabled (kindIs "invalid" $g.replicas)) }}
   replicas: {{ $g.replicas }}
-  strategy: {rollingUpdate: {maxUnavailable: 0}}
+  {{- end }}
+  strategy: {rollingUpdate: {{ $rolling }}}
   {{- else }}
-  updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
+  updateStrategy: {rollingUpdate: {{ $rolling }}}
   {{- end }}
   selector: {matchLabels: {{ include "muster.labels" $it }}}
   template:
     metadata:
-      labels: {{ include "muster.labels" $it }}
+      {{- $scrape := include "muster.scrape" (list $ $ports.metrics "/stats/prometheus") | fromYaml }}
+      {{- include "muster.podMetadata" (concat $it (list $g $scrape)) | nindent 6 }}
     spec:
-      {{- include "muster.pod" (append $it (mergeOverwrite $lowPorts $g.pod)) | nindent 6 }}
+      {{- include "muster.pod" (append $it (mergeOverwrite $pod ($g.pod | default dict))) | nindent 6 }}
       automountServiceAccountToken: false
       initContainers:
         # The agent starts Envoy, so it runs in Envoy's image.
         - name: agent
           {{ include "muster.image" $ }}
-          {{ include "muster.restricted" $ }}
+          {{ include "muster.restricted" list }}
           args: [chart, copy, /muster, /agent]
+          env: [{{ include "muster.afterServers" (list $ $id) }}]
           resources: {{ toJson $g.resources }}
           volumeMounts: [{name: agent, mountPath: /agent}]
       containers:
         - name: envoy
-          image: {{ print $g.image ":" $tag | quote }}
-          {{ include "muster.restricted" $ }}
+          image: {{ print $g.image ":" $g.imageTag | quote }}
+          {{ include "muster.restricted" $capabilities }}
           command:
             - /agent/muster
             - agent
             - --node-id=$(POD)
             - --data-dir=/data/muster
             - --envoy=/usr/local/bin/envoy
-            - --http-port=80
-            - --https-port=443
+            - --http-port={{ $ports.http }}
+            - --https-port={{ $ports.https }}
+            - --ops-addr=:{{ $ports.metrics }}
+            {{- if $hostNetwork }}
+            - --admin-port=0 # another group's pod may be on the node
+            {{- end }}
+            {{- if $g.ingressClass }}
+            - --require-revision
+            {{- end }}
+            - --shutdown-delay=5s
+            - --drain-time={{ $drain }}s
             - --log-format=json
             - --
             - --concurrency
@@ -72,11 +107,17 @@ spec:
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: MUSTER_JOIN_TOKEN, valueFrom: {secretKeyRef: {name: {{ $.Release.Name }}-group-{{ $id }}, key: join-token}}}
-          ports: [{name: http, containerPort: 80}, {name: https, containerPort: 443}]
-          # Envoy listens once it has its configuration.
-          readinessProbe: {tcpSocket: {port: 80}, periodSeconds: 2}
-          # Load balancers take some seconds to send no more connections.
-          lifecycle: {preStop: {sleep: {seconds: 15}}}
+          ports:
+            {{- range $name, $port := $ports }}
+            - {name: {{ $name }}, containerPort: {{ $port }}{{ with get ($g.hostPorts | default dict) $name }}, hostPort: {{ . }}{{ end }}}
+            {{- end }}
+          # The port opens once the agent has joined, which takes as long as the servers are down.
+          startupProbe: {httpGet: {path: /healthz, port: {{ $ports.metrics }}}, periodSeconds: 2, failureThreshold: 2147483647}
+          livenessProbe: {httpGet: {path: /livez, port: {{ $ports.metrics }}}, periodSeconds: 10, timeoutSeconds: 8, failureThreshold: 12}
+          readinessProbe: {httpGet: {path: /readyz, port: {{ $ports.metrics }}}, periodSeconds: 2, timeoutSeconds: 5}
+          # Load balancers take some seconds to stop sending connections. The pod must stay ready meanwhile,
+          # or kube-proxy drops them. After the hook, SIGTERM makes the agent drain Envoy.
+          lifecycle: {preStop: {sleep: {seconds: {{ $preStop }}}}}
           resources: {{ toJson $g.resources }}
           volumeMounts: [{name: agent, mountPath: /agent, readOnly: true}, {name: data, mountPath: /data}]
       volumes:

@@ -39,9 +39,8 @@ spec:
   selector: {matchLabels: {{ include "muster.labels" $it }}}
   template:
     metadata:
-      labels: {{ include "muster.labels" $it }}
-      annotations:
-        checksum/settings: {{ toJson .Values.server.settings | sha256sum | quote }}
+      {{- $checksum := dict "checksum/settings" (toJson .Values.server.settings | sha256sum) }}
+      {{- include "muster.podMetadata" (list . "server" .Values.server $checksum) | nindent 6 }}
     spec:
       {{- include "muster.pod" (append $it .Values.server.pod) | nindent 6 }}
       automountServiceAccountToken: false
@@ -49,14 +48,14 @@ spec:
         # A server refuses key files that its group can read, as those of a Secret.
         - name: keys
           {{ include "muster.image" . }}
-          {{ include "muster.restricted" . }}
+          {{ include "muster.restricted" list }}
           args: [chart, copy, /secret/api-keys.json, /secret/at-rest.key, /keys]
           resources: {{ toJson .Values.server.resources }}
           volumeMounts: [{name: secret, mountPath: /secret}, {name: keys, mountPath: /keys}]
       containers:
         - name: server
           {{ include "muster.image" . }}
-          {{ include "muster.restricted" . }}
+          {{ include "muster.restricted" list }}
           args:
             - server
             - --config=/config/server.yaml

@@ -1,13 +1,18 @@
 {{- define "muster.setup" }}
 {{- $groups := dict }}
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
-{{- $_ := set $groups $id (dict "ingress" (not (empty $g.ingressClass)) "imageTag" $g.imageTag "level" (int $g.level)) }}
+{{- $group := dict "ingress" (not (empty $g.ingressClass)) "imageTag" $g.imageTag "level" (int $g.level) }}
+{{- if $g.ingressClass }}
+{{- $_ := set $group "workload" (printf "%ss/%s-envoy-%s" (lower $g.kind) $.Release.Name $id) }}
+{{- $_ := set $group "direct" (not (or ($g.trustedProxies).addresses $g.proxyProtocol)) }}
+{{- end }}
+{{- $_ := set $groups $id $group }}
 {{- end }}
 {{- $admin := printf "%s-admin.%s:7443" .Release.Name (include "muster.domain" .) }}
 {{- $xds := include "muster.servers" (list . 7943) | splitList "," -}}
 template:
   metadata:
-    labels: {{ include "muster.labels" (list . "setup") }}
+    {{- include "muster.podMetadata" (list . "setup" (.Values.setup | default dict) dict) | nindent 4 }}
   spec:
     {{- include "muster.pod" (list . "setup" .Values.controller.pod) | nindent 4 }}
     serviceAccountName: {{ .Release.Name }}-setup
@@ -15,17 +20,17 @@ template:
     containers:
       - name: setup
         {{ include "muster.image" . }}
-        {{ include "muster.restricted" . }}
+        {{ include "muster.restricted" list }}
         args:
           - chart
           - setup
-          - {{ dict "name" .Release.Name "certManager" .Values.certManager.enabled "admin" $admin "xds" $xds "groups" $groups | toJson | quote }}
+          - {{ dict "name" .Release.Name "certManager" .Values.certManager.enabled "admin" $admin "xds" $xds "groups" $groups "metrics" true "gate" (include "muster.gate" .) | toJson | quote }}
         resources: {{ toJson .Values.controller.resources }}
 {{- end }}
 
 {{- $it := list . "setup" }}
 {{- $job := include "muster.setup" . }}
-{{- $secrets := ternary (list "keys") (list "keys" "authority") .Values.certManager.enabled }}
+{{- $secrets := ternary (list "keys" "metrics") (list "keys" "metrics" "authority") .Values.certManager.enabled }}
 {{- range $id, $_ := include "muster.groups" . | fromYaml }}
 {{- $secrets = append $secrets (print "group-" $id) }}
 {{- end }}
@@ -35,7 +40,7 @@ template:
 apiVersion: v1
 kind: Secret
 {{ include "muster.metadata" (list $ .) }}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false"}
 ---
 {{- end }}
 {{ include "muster.account" $it }}
@@ -52,6 +57,12 @@ rules:
       {{- range $secrets }}
       - {{ $.Release.Name }}-{{ . }}
       {{- end }}
+  # To remove the controller of an earlier chart from the managers of Envoy's image.
+  {{- range $id, $g := include "muster.groups" . | fromYaml }}
+  {{- if $g.ingressClass }}
+  - {apiGroups: [apps], resources: [{{ lower $g.kind }}s], resourceNames: [{{ $.Release.Name }}-envoy-{{ $id }}], verbs: [get, patch]}
+  {{- end }}
+  {{- end }}
 ---
 # No hook: the servers wait for its first part, and its second part for them. A Job cannot change, so
 # its name does.
@@ -61,12 +72,13 @@ kind: Job
 spec:
   {{- $job | nindent 2 }}
 ---
-# Replaces the join tokens long before they expire.
+# Repairs the release after the loss of volumes, and replaces the join tokens long before they expire.
 apiVersion: batch/v1
 kind: CronJob
 {{ include "muster.metadata" $it }}
 spec:
-  schedule: "@weekly"
+  schedule: {{ (.Values.setup).schedule | default "*/5 * * * *" | quote }}
+  successfulJobsHistoryLimit: 1
   concurrencyPolicy: Replace
   jobTemplate:
     spec:

@@ -1,0 +1,212 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/musterhq/muster/test/e2e/control"
+)
+
+// routeLab is a development server with one Envoy.
+type routeLab struct {
+	name  string // of its column
+	dev   *control.Dev
+	envoy *proxy
+}
+
+// routes measures what kinds of requests cost Envoy, and what other routes add to a change of one. With
+// -earlier it alternates between this build and that one.
+func (r *runner) routes(ctx context.Context) error {
+	if r.muster == "" || r.envoy == "" {
+		return errors.New("it needs -muster and -envoy")
+	}
+	dir, err := os.MkdirTemp("", "muster-bench-")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "%100s", "") }))
+	defer node.Close()
+	config := fmt.Sprintf(`upstreams: [{id: u, nodes: {"%s": 1}}]
+routes:
+- {id: open, host: %[2]s, uri: /s0/x, upstream_id: u}
+- {id: key, host: %[2]s, uri: /key, upstream_id: u, plugins: {key-auth: {}}}
+- {id: address, host: %[2]s, uri: /address, upstream_id: u, plugins: {ip-restriction: {blacklist: [127.0.0.0/8]}}}
+`, node.Listener.Addr(), gatewayHost)
+	var labs []routeLab
+	for _, build := range [][2]string{{"muster", r.muster}, {"Earlier release", r.earlier}} {
+		if build[1] == "" {
+			continue
+		}
+		lab := routeLab{name: build[0]}
+		if lab.dev, err = control.StartDev(ctx, control.DevConfig{Binary: build[1], DataDir: filepath.Join(dir, lab.name)}); err != nil {
+			return err
+		}
+		defer lab.dev.Close()
+		if _, err := lab.dev.CLI(ctx, config, "apply", "-f", "-"); err != nil {
+			return err
+		}
+		lab.envoy, err = startProxy(ctx, filepath.Join(dir, lab.name+".out"), r.envoy, func(port int) ([]string, error) {
+			text, err := lab.dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--xds-address", lab.dev.XDSAddr(),
+				"--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(port), "--admin-port", "0")
+			if err != nil {
+				return nil, err
+			}
+			return (&proxyRun{dir: dir}).envoyArguments(lab.name+".yaml", text)
+		})
+		if err != nil {
+			return err
+		}
+		defer lab.envoy.stop()
+		labs = append(labs, lab)
+	}
+	if err := r.requestKinds(labs); err != nil {
+		return err
+	}
+	return r.neighbours(ctx, labs)
+}
+
+// alternate takes samples of n measurements in turn, after one round that warms up.
+func (r *runner) alternate(n int, measure func(i, round int) (float64, error)) ([][]float64, error) {
+	samples := make([][]float64, n)
+	for round := range r.samples + 1 {
+		for i := range samples {
+			got, err := measure(i, round)
+			if err != nil {
+				return nil, err
+			}
+			if round > 0 {
+				samples[i] = append(samples[i], got)
+			}
+		}
+	}
+	return samples, nil
+}
+
+// spent returns the CPU time in seconds that Envoy takes while f runs.
+func (l routeLab) spent(f func() error) (float64, error) {
+	before, early := cpuOf(l.envoy.cmd.Process.Pid)
+	err := f()
+	after, late := cpuOf(l.envoy.cmd.Process.Pid)
+	return after - before, errors.Join(early, err, late)
+}
+
+// send sends a request n times, and checks the status of each response.
+func (l routeLab) send(host, path string, status, n int) error {
+	c := l.envoy.conns[0]
+	for range n {
+		if _, err := fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", path, host); err != nil {
+			return err
+		}
+		resp, err := http.ReadResponse(c.in, nil)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(io.Discard, resp.Body)
+		if err = errors.Join(err, resp.Body.Close()); err != nil {
+			return err
+		}
+		if resp.StatusCode != status {
+			return fmt.Errorf("%s%s: status %d, want %d", host, path, resp.StatusCode, status)
+		}
+	}
+	return nil
+}
+
+func (r *runner) requestKinds(labs []routeLab) error {
+	kinds := []struct {
+		name, path string
+		withPort   bool
+		status     int
+	}{
+		{"Proxied", "/s0/x", false, http.StatusOK},
+		{"Proxied, with the listener's port in Host", "/s0/x", true, http.StatusOK},
+		{"401 of key-auth", "/key", false, http.StatusUnauthorized},
+		{"403 of ip-restriction", "/address", false, http.StatusForbidden},
+	}
+	n := r.size(500, 200)
+	cpu, err := r.alternate(len(labs)*len(kinds), func(i, _ int) (float64, error) {
+		lab, k, host := labs[i/len(kinds)], kinds[i%len(kinds)], gatewayHost
+		if k.withPort {
+			host += strings.TrimPrefix(lab.envoy.conns[0].RemoteAddr().String(), "127.0.0.1")
+		}
+		got, err := lab.spent(func() error { return lab.send(host, k.path, k.status, n) })
+		return got * 1e6 / float64(n), err
+	})
+	if err != nil {
+		return err
+	}
+	for i, samples := range cpu {
+		r.report.set("kinds", kinds[i%len(kinds)].name, labs[i/len(kinds)].name, "µs", samples)
+	}
+	r.report.gate("kinds", "with a port / without", median(cpu[1])/median(cpu[0]), 1.05)
+	r.report.gate("kinds", "403 / 401", median(cpu[3])/median(cpu[2]), 1.4)
+	return nil
+}
+
+// applyServices applies services with one route each, and waits for the data planes.
+func (l routeLab) applyServices(ctx context.Context, from, to int, plugins string) error {
+	var b strings.Builder
+	b.WriteString("services:\n")
+	for i := from; i < to; i++ {
+		fmt.Fprintf(&b, "- {name: n%d, hosts: [%s], upstream_id: u, routes: [{name: r, uris: [/n%[1]d/*], plugins: {%[3]s}}]}\n", i, gatewayHost, plugins)
+	}
+	_, err := l.dev.CLI(ctx, b.String(), "apply", "--wait", "--timeout", "5m", "-f", "-")
+	return err
+}
+
+func (r *runner) neighbours(ctx context.Context, labs []routeLab) error {
+	few := r.size(1000, 200)
+	var keys float64
+	for _, row := range []struct {
+		routes         int
+		plugin, config string
+	}{
+		{few, "key-auth", "{}"},
+		{few, "basic-auth", "{}"},
+		{few, "jwt-auth", "{}"},
+		{few, "real-ip", "{source: http_x_client}"},
+		{few, "proxy-rewrite", "{method: POST}"},
+		{few, "redirect", "{http_to_https: true}"},
+		{5 * few, "", ""},
+	} {
+		name, plugins := "no plugin", ""
+		if row.plugin != "" {
+			name, plugins = row.plugin, row.plugin+": "+row.config
+		}
+		for _, lab := range labs {
+			if err := lab.applyServices(ctx, 1, row.routes, plugins); err != nil {
+				return err
+			}
+		}
+		cpu, err := r.alternate(len(labs), func(i, round int) (float64, error) {
+			got, err := labs[i].spent(func() error {
+				return labs[i].applyServices(ctx, 0, 1, fmt.Sprintf("proxy-rewrite: {uri: /%d}", round))
+			})
+			return got * 1e3, err
+		})
+		if err != nil {
+			return err
+		}
+		for i, lab := range labs {
+			r.report.set("neighbours", fmt.Sprintf("%d routes with %s", row.routes, name), lab.name, "ms", cpu[i])
+		}
+		switch {
+		case row.plugin == "key-auth":
+			keys = median(cpu[0])
+		case row.plugin != "":
+			r.report.gate("neighbours", name+" / key-auth", median(cpu[0])/keys, 1.7)
+		case len(labs) > 1:
+			r.report.gate("neighbours", "no plugin / earlier release", median(cpu[0])/median(cpu[1]), 0.67)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,99 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// Commit sends one transaction of up to 400,000 changes and 60 MiB, in parts if it is too large for one
+// request. It refuses objects and rollout plans that an older server would not understand.
+func (c *Client) Commit(ctx context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
+	resp, err := c.commit(ctx, req)
+	return resp, typed(ctx, err, req.GetChanges())
+}
+
+func (c *Client) commit(ctx context.Context, req *musterv1.CommitRequest) (resp *musterv1.CommitResponse, err error) {
+	if req = withChanges(req, req.GetChanges()); req.RequestId == "" {
+		req.RequestId = rand.Text()
+	}
+	size := proto.Size(req)
+	if err := failover.CheckSize(len(req.Changes), size); err != nil {
+		return nil, err
+	}
+	if err := failover.CheckLevel(ctx, c.conn, req.Changes); err != nil {
+		return nil, err
+	}
+	if plan := req.GetRollout(); plan != "" && plan != "none" { // an older server would change all data planes at once
+		if err := failover.Require(ctx, c.conn, level.Newest, "a rollout"); err != nil {
+			return nil, err
+		}
+	}
+	if size <= failover.MaxRequest {
+		return musterv1.NewAdminServiceClient(c.conn).Commit(ctx, req)
+	}
+	err = failover.Upload(ctx, c.conn, func(ctx context.Context) (err error) {
+		resp, err = c.commitInParts(ctx, req)
+		return err
+	})
+	return resp, err
+}
+
+func (c *Client) commitInParts(ctx context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
+	stream, err := musterv1.NewAdminServiceClient(c.conn).CommitInParts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	part := withChanges(req, nil)
+	for rest := req.Changes; len(rest) > 0; part = new(musterv1.CommitRequest) {
+		n := 1
+		for size := proto.Size(rest[0]); n < len(rest); n++ {
+			if size += proto.Size(rest[n]); size > failover.MaxRequest/2 {
+				break
+			}
+		}
+		part.Changes, rest = rest[:n], rest[n:]
+		if stream.Send(&musterv1.CommitInPartsRequest{Part: part}) != nil {
+			break // CloseAndRecv says why
+		}
+	}
+	resp, err := stream.CloseAndRecv()
+	return resp.GetCommit(), err
+}
+
+// withChanges returns a shallow copy of req with other changes.
+func withChanges(req *musterv1.CommitRequest, changes []*musterv1.Change) *musterv1.CommitRequest {
+	out := &musterv1.CommitRequest{}
+	req.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		out.ProtoReflect().Set(field, v)
+		return true
+	})
+	out.Changes = changes
+	return out
+}
+
+// List returns all pages of a listing as one response. They are of one revision, even if others are
+// committed meanwhile. The default page size is 1,000.
+func (c *Client) List(ctx context.Context, req *musterv1.ListResourcesRequest) (*musterv1.ListResourcesResponse, error) {
+	page := &musterv1.ListResourcesRequest{PageSize: 1000}
+	proto.Merge(page, req)
+	var all []*musterv1.StoredResource
+	for {
+		resp, err := musterv1.NewAdminServiceClient(c).ListResources(ctx, page)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, resp.GetResources()...)
+		if resp.GetNextPageToken() == "" {
+			resp.Resources = all
+			return resp, nil
+		}
+		page.Revision, page.PageToken = resp.GetRevision(), resp.GetNextPageToken()
+	}
+}

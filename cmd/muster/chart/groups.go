@@ -1,0 +1,98 @@
+package chart
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/auth"
+)
+
+// group creates a group. It sets the image tag only when the chart's has changed, so that one of
+// `muster group update` stays.
+func (r Release) group(ctx context.Context, conn *grpc.ClientConn, id string, has data) (data, error) {
+	admin, want := musterv1.NewAdminServiceClient(conn), &musterv1.Group{Id: id, Type: state.TypeGateway, ImageTag: r.Groups[id].ImageTag, Level: r.Groups[id].Level}
+	added := data{"image-tag": []byte(want.GetImageTag())}
+	if r.Groups[id].Ingress {
+		want.Type = state.TypeIngressController
+		if has["api-key"] == nil { // stored before the cluster knows it, so that it cannot get lost
+			added["api-key"] = []byte(auth.GenerateKey())
+		}
+	}
+	got, err := admin.GetGroup(ctx, &musterv1.GetGroupRequest{Group: id})
+	if status.Code(err) == codes.NotFound {
+		_, err = admin.CreateGroup(ctx, &musterv1.CreateGroupRequest{Group: want})
+	} else if err == nil && (string(has["image-tag"]) != want.GetImageTag() || got.GetGroup().GetType() != want.GetType()) {
+		_, err = admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{Group: want, UpdateMask: []string{"image_tag"}}) // refuses another type
+	}
+	return added, err
+}
+
+// level sets a group's feature level once no older data plane is connected. Those that are offline do
+// not count, unlike on the command line: they are pods that a rollout has replaced.
+func (r Release) level(ctx context.Context, conn *grpc.ClientConn, id string, _ data) (data, error) {
+	want := r.Groups[id].Level
+	if want == 0 {
+		return nil, nil
+	}
+	admin := musterv1.NewAdminServiceClient(conn)
+	got, err := admin.GetGroup(ctx, &musterv1.GetGroupRequest{Group: id})
+	if err != nil || got.GetGroup().GetLevel() == want {
+		return nil, err
+	}
+	fleet, err := musterv1.NewFleetServiceClient(conn).ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: id})
+	if err != nil {
+		return nil, err
+	}
+	older := slices.ContainsFunc(fleet.GetRelays(), func(r *musterv1.Relay) bool { return r.GetConnected() && r.GetLevel() < want }) ||
+		slices.ContainsFunc(fleet.GetDataPlanes(), func(dp *musterv1.DataPlane) bool {
+			return dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE && dp.GetLevel() != 0 && dp.GetLevel() < want
+		})
+	_, err = admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{
+		Group: &musterv1.Group{Id: id, Level: want}, UpdateMask: []string{"level"}, Force: !older,
+	})
+	return nil, err
+}
+
+const gatePrefix = "upgraded-"
+
+// gate lets the group's pods of the release's image start. The keys of earlier images stay, for their
+// remaining pods and for rollbacks.
+func (r Release) gate(ctx context.Context, conn *grpc.ClientConn, id string, has data) (data, error) {
+	key := gatePrefix + r.Gate
+	if r.Gate == "" || has[key] != nil {
+		return nil, nil
+	}
+	first := !slices.ContainsFunc(slices.Collect(maps.Keys(has)), func(key string) bool { return strings.HasPrefix(key, gatePrefix) })
+	if first && r.Groups[id].Direct {
+		if err := checkDirect(ctx, conn, id); err != nil {
+			return nil, err
+		}
+	}
+	list, err := musterv1.NewClusterServiceClient(conn).ListPeers(ctx, &musterv1.ListPeersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	return data{key: []byte("true")}, checkUpgraded(list.GetPeers())
+}
+
+// checkDirect fails if a group has proxy settings. Earlier charts had no values for them, so they were
+// applied by hand, and removing them would break the traffic from the load balancer.
+func checkDirect(ctx context.Context, conn *grpc.ClientConn, id string) error {
+	list, err := musterv1.NewAdminServiceClient(conn).ListResources(ctx, &musterv1.ListResourcesRequest{Group: id, Kinds: []musterv1.Kind{musterv1.Kind_KIND_SETTINGS}})
+	for _, stored := range list.GetResources() {
+		if s := stored.GetResource().GetSettings(); s.GetTrustedProxies() != nil || s.GetProxyProtocol() {
+			return fmt.Errorf("the new controller would remove trusted_proxies and proxy_protocol from the group's settings: "+
+				"copy them to the values groups.%s.trustedProxies and groups.%[1]s.proxyProtocol", id)
+		}
+	}
+	return err
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"archive/zip"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/atomicfile"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+func (a *app) debugCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "debug",
+		Short: "Collect diagnostics for a maintainer",
+		Args:  noArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	bundle := &cobra.Command{
+		Use:   "bundle [FILE]",
+		Short: "Write the state of the cluster and its data planes to a zip file",
+		Long: `Write a zip file with the findings of muster doctor, the status of the servers and data
+planes, the list of groups, and each server's metrics and goroutines. It contains no objects,
+keys, tokens or secrets, but it has names, addresses and error messages.
+
+It works without a quorum. What cannot be collected is listed in missing.txt. Metrics and
+goroutines need the role admin. FILE defaults to muster-debug-TIME.zip.`,
+		Example: "  muster debug bundle\n  muster debug bundle incident.zip",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	bundle.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+		name := "muster-debug-" + a.env.Now().UTC().Format("20060102T150405Z") + ".zip"
+		if len(args) > 0 {
+			name = args[0]
+		}
+		if _, err := os.Lstat(a.env.path(name)); err == nil {
+			return &failure{err: fmt.Errorf("%s exists", name), code: exitConflict, try: "another name"}
+		}
+		c.preferLed(cmd.Context())
+		b, err := c.collectBundle(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if err := atomicfile.WriteFunc(a.env.path(name), 0o600, b.write); err != nil {
+			return fmt.Errorf("write the bundle: %w", err)
+		}
+		for _, line := range b.missing {
+			a.say("Missing: %s", line)
+		}
+		a.say("Wrote %s. It has no secrets, but it names groups, objects, authors and addresses.", name)
+		return nil
+	})
+	cmd.AddCommand(bundle)
+	return cmd
+}
+
+// debugBundle is the content of a bundle.
+type debugBundle struct {
+	files   []bundleFile
+	missing []string
+}
+
+type bundleFile struct {
+	name    string
+	content []byte
+}
+
+// collectBundle fails only if no server responds or the key is refused.
+func (c *client) collectBundle(ctx context.Context) (*debugBundle, error) {
+	peers, err := c.cluster.ListPeers(ctx, &musterv1.ListPeersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	b, doctor := &debugBundle{}, musterv1.NewDoctorServiceClient(c.servers)
+	version, err := json.MarshalIndent(readBuildVersion(), "", "  ")
+	b.add("client.json", version, err)
+	b.json("peers.json")(peers, nil)
+	b.json("cluster.json")(c.cluster.GetClusterStatus(ctx, &musterv1.GetClusterStatusRequest{}))
+	b.json("doctor.json")(doctor.Diagnose(ctx, &musterv1.DiagnoseRequest{}))
+	b.json("groups.json")(c.ListGroups(ctx, &musterv1.ListGroupsRequest{Stale: true}))
+	b.json("data-planes.json")(c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true, Types: true}))
+	for _, p := range peers.GetPeers() {
+		info, err := doctor.GetDebugInfo(ctx, &musterv1.GetDebugInfoRequest{ServerId: p.GetId()})
+		b.add("server-"+p.GetId()+"-metrics.txt.gz", info.GetMetrics(), err)
+		b.add("server-"+p.GetId()+"-goroutines.txt.gz", info.GetGoroutines(), err)
+	}
+	if len(b.missing) > 0 {
+		b.add("missing.txt", []byte(strings.Join(b.missing, "\n")+"\n"), nil)
+	}
+	return b, ctx.Err()
+}
+
+func (b *debugBundle) add(name string, content []byte, err error) {
+	if err != nil {
+		b.missing = append(b.missing, name+": "+message(err))
+		return
+	}
+	b.files = append(b.files, bundleFile{name, content})
+}
+
+// json returns a function that adds the result of a call.
+func (b *debugBundle) json(name string) func(proto.Message, error) {
+	return func(m proto.Message, callErr error) {
+		if callErr != nil {
+			b.add(name, nil, callErr)
+			return
+		}
+		var indented bytes.Buffer
+		raw, err := messageJSON(m)
+		err = errors.Join(err, json.Indent(&indented, raw, "", "  "))
+		b.add(name, indented.Bytes(), err)
+	}
+}
+
+func (b *debugBundle) write(file *os.File) error {
+	archive := zip.NewWriter(file)
+	for _, f := range b.files {
+		w, err := archive.Create(f.name)
+		if err != nil {
+			return err
+		}
+		if _, err := w.Write(f.content); err != nil {
+			return err
+		}
+	}
+	return archive.Close()
+}

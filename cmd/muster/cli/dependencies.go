@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"fmt"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// dependencyLines describes each failing dependency of data planes once, with its oldest failure.
+func (a *app) dependencyLines(dps []*musterv1.DataPlane) []string {
+	type failing struct {
+		oldest *musterv1.FailingDependency
+		ids    []string
+	}
+	var order []*failing
+	byService := map[[2]string]*failing{}
+	for _, dp := range dps {
+		for _, d := range dp.GetFailingDependencies() {
+			service := [2]string{d.GetKind(), d.GetAddress()}
+			f := byService[service]
+			if f == nil {
+				f = &failing{oldest: d}
+				byService[service], order = f, append(order, f)
+			}
+			if d.GetSince().AsTime().Before(f.oldest.GetSince().AsTime()) {
+				f.oldest = d
+			}
+			f.ids = append(f.ids, dp.GetId())
+		}
+	}
+	var lines []string
+	for _, f := range order {
+		lines = append(lines, a.dependencyLine(f.oldest, several(f.ids)))
+	}
+	return lines
+}
+
+func (a *app) serverDependencyLines(failing []*musterv1.FailingDependency) []string {
+	var lines []string
+	for _, d := range failing {
+		lines = append(lines, a.dependencyLine(d, "group "+d.GetGroup()))
+	}
+	return lines
+}
+
+func (a *app) dependencyLine(d *musterv1.FailingDependency, who string) string {
+	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, a.ago(d.GetSince()), d.GetCause())
+}

@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"archive/zip"
+	"compress/gzip"
+	"io"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+)
+
+const withACredential = `consumers:
+  - username: ann
+    credentials: [{name: main, type: key-auth, config: {key: anns-secret-key}}]
+`
+
+// bundleText returns the content of each file in a bundle.
+func bundleText(t *testing.T, path string) map[string]string {
+	t.Helper()
+	archive, err := zip.OpenReader(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer archive.Close()
+	files := map[string]string{}
+	for _, f := range archive.File {
+		var r io.Reader
+		if r, err = f.Open(); err == nil && strings.HasSuffix(f.Name, ".gz") {
+			r, err = gzip.NewReader(r)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := io.ReadAll(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[f.Name] = string(text)
+	}
+	return files
+}
+
+func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.write("ann.yaml", withACredential)
+	for _, group := range []string{"shop", "private"} {
+		c.muster("group", "create", group)
+		c.muster("apply", "-g", group, "-f", "ann.yaml")
+	}
+	finds := func(code int, patterns ...string) {
+		t.Helper()
+		var out string
+		defer func() { t.Log(out) }()
+		c.eventually(strings.Join(patterns, "; "), func() bool {
+			var got int
+			got, out, _ = run(t, c.dir, c.vars, "doctor")
+			for _, pattern := range patterns {
+				if !regexp.MustCompile(pattern).MatchString(out) {
+					return false
+				}
+			}
+			return got == code
+		})
+	}
+	finds(exitOK, `OK +quorum +\w leads, 3 of 3`, `OK +servers`, `OK +clocks`, `WARN +backups`, `\nshop +\d`)
+	c.muster("snapshot", "save", "manual.snap")
+	finds(exitOK, `OK +backups +muster snapshot save last ran`)
+
+	c.muster("group", "update", "private", "--min-data-planes", "1")
+	finds(exitTimeout, `FAIL +data-planes +group private: 0 data planes connected, but the group requires 1\n +-> Start more`)
+	c.write("tenant.key", c.muster("api-key", "create", "tenant", "--role", "editor", "--group", "shop", "--expires", "10d"))
+	var out string
+	c.eventually("the server knows the tenant's key", func() bool {
+		var code int
+		code, out, _ = run(t, c.dir, c.vars, "doctor", "-o", "json", "--api-key-file", "tenant.key")
+		return code == exitOK
+	})
+	if !strings.Contains(out, `"shop"`) || regexp.MustCompile(`private|disks|api_key`).MatchString(out) {
+		t.Errorf("a tenant gets\n%s", out)
+	}
+
+	c.muster("debug", "bundle", "healthy.zip")
+	c.fails(exitConflict, "debug", "bundle", "healthy.zip")
+	files := bundleText(t, filepath.Join(c.dir, "healthy.zip"))
+	for name, want := range map[string]string{
+		"doctor.json": "requires 1", "groups.json": "shop", "server-b-metrics.txt.gz": "muster_store_term", "server-c-goroutines.txt.gz": "goroutine profile",
+	} {
+		if !strings.Contains(files[name], want) {
+			t.Errorf("%s lacks %q; missing: %s", name, want, files["missing.txt"])
+		}
+	}
+	for name, text := range files {
+		if strings.Contains(text, "anns-secret-key") || strings.Contains(text, c.vars["MUSTER_API_KEY"]) {
+			t.Errorf("%s has a secret", name)
+		}
+	}
+
+	c.members["b"].stop()
+	c.members["c"].stop()
+	c.vars["MUSTER_ADDR"] = c.members["a"].admin
+	finds(exitTimeout, `FAIL +quorum`, `FAIL +servers +server b is unreachable`)
+	c.muster("debug", "bundle", "broken.zip")
+	files = bundleText(t, filepath.Join(c.dir, "broken.zip"))
+	if !strings.Contains(files["missing.txt"], "server-b-metrics") || files["server-a-metrics.txt.gz"] == "" || !strings.Contains(files["doctor.json"], "no quorum") {
+		t.Errorf("without a quorum the bundle has %d files, and is missing:\n%s", len(files), files["missing.txt"])
+	}
+}
+
+func TestBackups_AScheduledOneInABucketRestores(t *testing.T) {
+	t.Parallel()
+	s3, err := fakeS3()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s3.Close)
+	identity, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &testCluster{t: t, dir: t.TempDir(), vars: map[string]string{}, members: map[string]member{}}
+	c.write("aws", "[default]\naws_access_key_id = id\naws_secret_access_key = secret\n")
+	c.write("backup.key", identity.String())
+	if said := c.fails(exitInvalid, "server", "--server-id", "x", "--data-dir", "x", "--insecure", "--backup-store", "backups"); !strings.Contains(said, "backup_recipient") {
+		t.Errorf("backups without a key: %s", said)
+	}
+	c.start("a", "--bootstrap", "--backup-store", "s3://edge-config/prod", "--backup-store-endpoint", s3.URL, "--backup-store-credentials-file", "aws",
+		"--backup-recipient", identity.Recipient().String(), "--backup-interval", "10s")
+	c.muster("group", "create", "shop")
+
+	store, err := openFakeS3(s3.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	c.eventually("doctor names a backup that has the group", func() bool {
+		_, out, _ := run(t, c.dir, c.vars, "doctor")
+		name := regexp.MustCompile(`muster-\S+\.snap`).FindString(out)
+		if name == "" {
+			return false
+		}
+		file, err := store.Get(t.Context(), name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.write("scheduled.snap", string(file))
+		return strings.Contains(c.muster("snapshot", "inspect", "scheduled.snap", "--identity-file", "backup.key"), "shop")
+	})
+	c.muster("group", "delete", "shop", "--yes")
+	c.muster("snapshot", "restore", "scheduled.snap", "--identity-file", "backup.key", "--yes")
+	c.muster("group", "get", "shop")
+}

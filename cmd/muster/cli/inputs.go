@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// maxFile bounds one input file.
+const maxFile = 64 << 20
+
+// expand returns the argument, or for a directory its YAML and JSON files, sorted by path. It follows
+// symbolic links and lists each file once. Whatever could hide a file is an error, because sync would
+// delete that file's objects.
+func (a *app) expand(arg string) ([]string, error) {
+	if arg == "-" {
+		return []string{"-"}, nil
+	}
+	info, err := os.Stat(a.env.path(arg))
+	if err != nil {
+		return nil, fmt.Errorf("read files: %w", err)
+	}
+	if !info.IsDir() {
+		return []string{arg}, nil
+	}
+	root := a.realPath(arg)
+	w := &walk{app: a, root: root, seen: map[string]bool{root: true}}
+	if err := w.directory(arg, root); err != nil {
+		return nil, fmt.Errorf("read files: %w", err)
+	}
+	if len(w.names) == 0 {
+		return nil, usagef("%s has no .yaml, .yml or .json file", arg)
+	}
+	slices.Sort(w.names)
+	return w.names, nil
+}
+
+// realPath returns the absolute path of a file without symbolic links, or the name if it has no
+// such path, like stdin or a pipe.
+func (a *app) realPath(name string) string {
+	if name == "-" {
+		return name
+	}
+	path, err := filepath.EvalSymlinks(a.env.path(name))
+	if err != nil {
+		return name
+	}
+	if filepath.IsAbs(path) {
+		return path
+	}
+	// The working directory may be reached by a link too.
+	dir, err := os.Getwd()
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil {
+		return path
+	}
+	return filepath.Join(dir, path)
+}
+
+// walk collects the files of a directory tree.
+type walk struct {
+	*app
+	root  string          // resolved
+	seen  map[string]bool // resolved files and directories
+	names []string
+}
+
+// directory reads the directory that the user knows as name, and that resolves to path.
+func (w *walk) directory(name, path string) error {
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		// A mounted ConfigMap keeps its versions in ..data and ..TIMESTAMP, and links to them.
+		if strings.HasPrefix(entry.Name(), ".") {
+			continue
+		}
+		if err := w.entry(filepath.Join(name, entry.Name()), filepath.Join(path, entry.Name()), entry.Type()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *walk) entry(name, path string, mode fs.FileMode) error {
+	if mode&fs.ModeSymlink != 0 {
+		info, err := os.Stat(path)
+		if err != nil {
+			return fmt.Errorf("%s is a broken link; fix or remove it: %w", name, err)
+		}
+		target := w.realPath(path)
+		if !w.seen[target] && (isWithin(path, target) || isWithin(w.root, target)) {
+			return fmt.Errorf("%s is a link to the parent directory %s; remove it, or link to the files that you need", name, target)
+		}
+		path, mode = target, info.Mode()
+	}
+	switch {
+	case w.seen[path]:
+	case mode.IsDir():
+		w.seen[path] = true
+		return w.directory(name, path)
+	case !slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name))):
+	case !mode.IsRegular():
+		return fmt.Errorf("%s is not a regular file; pass it as an argument, or remove it", name)
+	default:
+		w.seen[path] = true
+		w.names = append(w.names, name)
+	}
+	return nil
+}
+
+// isWithin reports whether a path is in a directory, at any depth.
+func isWithin(path, dir string) bool {
+	rel, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(rel)
+}
+
+func (a *app) readInput(name string) ([]byte, error) {
+	var r io.Reader = a.env.Stdin
+	if name != "-" {
+		f, err := os.Open(a.env.path(name))
+		if err != nil {
+			return nil, fmt.Errorf("read files: %w", err)
+		}
+		defer f.Close()
+		r = f
+	}
+	data, err := io.ReadAll(io.LimitReader(r, maxFile+1))
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	if len(data) > maxFile {
+		return nil, usagef("%s is larger than %d MiB", name, maxFile>>20)
+	}
+	return data, nil
+}
+
+// stateOf describes the regular files of arguments. It changes when one is added, removed or written,
+// or when a link leads elsewhere.
+func (a *app) stateOf(args []string) (string, error) {
+	var b strings.Builder
+	for _, arg := range args {
+		if arg == "-" {
+			continue
+		}
+		names, err := a.expand(arg)
+		if err != nil {
+			return "", err
+		}
+		for _, name := range names {
+			info, err := os.Stat(a.env.path(name))
+			if err != nil {
+				return "", fmt.Errorf("read files: %w", err)
+			}
+			if info.Mode().IsRegular() {
+				fmt.Fprintln(&b, name, a.realPath(name), info.Size(), info.ModTime().UnixNano())
+			}
+		}
+	}
+	return b.String(), nil
+}

@@ -1,0 +1,199 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/plan"
+	"github.com/musterhq/muster/internal/promote"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// promotion is one use of the promote command.
+type promotion struct {
+	*app
+	from, to    string
+	only, files []string
+	yes         bool
+	write       writeFlags
+}
+
+func (a *app) promoteCommand() *cobra.Command {
+	p := &promotion{app: a}
+	cmd := &cobra.Command{
+		Use:   "promote --from GROUP --to GROUP",
+		Short: "Copy services, routes, plugin configs and global rules to another group",
+		Long: `Copy services, routes, plugin configs and global rules from one group to another, as one
+transaction whose message records the source revision. The command shows the changes and asks
+for confirmation. It deletes nothing.
+
+The target keeps its own hosts, upstream nodes and secret values. An object for which it has
+none is refused until a file gives them: write the object there, and only those fields are
+taken from it. The file may also add shared upstreams. Consumers, credentials and certificates
+are never copied.`,
+		Example: `  muster promote --from staging --to production
+  muster promote --from staging --to production --only service/shop --rollout 5%:2m,100%
+  muster promote --from staging --to production -f production-nodes.yaml --yes`,
+		Args: noArgs,
+	}
+	fl := cmd.Flags()
+	fl.StringVar(&p.from, "from", "", "the group to copy from")
+	fl.StringVar(&p.to, "to", "", "the group to change")
+	fl.StringSliceVar(&p.only, "only", nil, "copy only KIND/NAME, a service with its routes; may be repeated")
+	fl.BoolVarP(&p.yes, "yes", "y", false, "do not ask for confirmation")
+	a.filesFlag(cmd, &p.files)
+	p.write.add(cmd)
+	p.write.addRollout(cmd, false)
+	a.outputFlag(cmd)
+	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+		if p.from == "" || p.to == "" || p.from == p.to {
+			return usagef("--from and --to must name two groups")
+		}
+		return p.run(cmd.Context(), c)
+	})
+	return cmd
+}
+
+// objects lists what a promotion reads of a group, with masked secrets.
+func (c *client) objects(ctx context.Context, group string) (promote.Objects, uint64, error) {
+	c.group = group
+	stored, revision, err := c.list(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
+	objects := promote.Objects{}
+	for key, sr := range plan.ByKey(stored) {
+		objects[key] = sr.GetResource()
+	}
+	return objects, revision, err
+}
+
+func (p *promotion) run(ctx context.Context, c *client) error {
+	source, sourceRevision, err := c.objects(ctx, p.from)
+	if err != nil {
+		return err
+	}
+	newest, err := c.getRollout(ctx, 0)
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	// One that has ended since the listing may have been reverted.
+	if r := newest.GetRollout(); r != nil && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > sourceRevision) {
+		return &failure{err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), code: exitConflict, try: "muster rollout status --watch -g " + shellQuote(p.from)}
+	}
+	named, err := p.named(ctx, c, sourceRevision, source)
+	if err != nil {
+		return err
+	}
+	target, seen, err := c.objects(ctx, p.to)
+	if err != nil {
+		return err
+	}
+	changes, err := p.changes(promote.Select(source, named), source, target)
+	if err != nil {
+		return err
+	}
+	expected, err := p.write.base(seen)
+	if err != nil {
+		return err
+	}
+	p.write.message = strings.TrimSuffix(fmt.Sprintf("promoted from %s %s: %s", p.from, rev(sourceRevision), p.write.message), ": ")
+	req := p.write.request()
+	req.Changes, req.ExpectedRevision, req.DryRun = changes, expected, true
+	preview, err := c.commit(ctx, req, nil)
+	if err != nil {
+		return err
+	}
+	t := &table{colour: p.env.colour()}
+	printDiff(t, preview.GetChanges())
+	if err := t.flush(p.env.Stderr); err != nil {
+		return err
+	}
+	called := names{}.learnChanges(preview.GetChanges())
+	resp := preview
+	if !p.write.dryRun && different(nil, preview.GetChanges()) != nil {
+		action := fmt.Sprintf("promote %s %s to group %s (%s)", p.from, rev(sourceRevision), p.to, summary(preview.GetChanges()))
+		if err := p.confirm(p.yes, action, p.to, p.command()); err != nil {
+			return err
+		}
+		req.DryRun, req.RequestId = false, requestID()
+		if resp, err = c.commit(ctx, req, nil); err != nil {
+			return err
+		}
+	}
+	if err := p.printChanges(p.to, resp, called, p.write.dryRun); err != nil {
+		return err
+	}
+	return p.write.waitFor(ctx, c, resp)
+}
+
+// command returns a command line that makes the same change.
+func (p *promotion) command() string {
+	line := "muster promote --from " + shellQuote(p.from) + " --to " + shellQuote(p.to)
+	for _, only := range p.only {
+		line += " --only " + shellQuote(only)
+	}
+	for _, file := range p.files {
+		line += " -f " + shellQuote(file)
+	}
+	return line + p.write.rolloutFlags()
+}
+
+// named resolves --only in the source group.
+func (p *promotion) named(ctx context.Context, c *client, revision uint64, source promote.Objects) (keys []resource.Key, _ error) {
+	for _, text := range p.only {
+		key, err := resource.ParseKey(text)
+		if err != nil {
+			return nil, usagef("--only: %s", err)
+		}
+		found, err := c.find(ctx, key, revision, false)
+		if err != nil {
+			return nil, c.noResource(err, key)
+		}
+		if key = resource.KeyOf(found.GetResource()); len(promote.Select(source, []resource.Key{key})) == 0 {
+			return nil, usagef("--only %s: only services, routes, plugin configs and global rules are promoted", text)
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
+}
+
+// changes returns the transaction for the target.
+func (p *promotion) changes(keys []resource.Key, source, target promote.Objects) ([]*musterv1.Change, error) {
+	given := promote.Objects{}
+	var puts []*musterv1.Resource
+	if len(p.files) > 0 {
+		src, err := p.read(p.files, nil)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range src.resources {
+			resource.Normalize(r)
+			switch key := resource.KeyOf(r); {
+			case key.Kind == musterv1.Kind_KIND_UPSTREAM:
+				puts = append(puts, r)
+			case source[key] == nil:
+				return nil, usagef("the files have %s, which group %s does not promote", namesOf(src.resources).of(key), p.from)
+			default:
+				given[key] = r
+			}
+		}
+	}
+	promoted, problems := promote.Promote(keys, source, target, given)
+	if len(problems) > 0 {
+		lines, called := []string{fmt.Sprintf("group %s lacks values that are never copied; nothing was changed", p.to)}, namesOf(promoted)
+		for _, problem := range problems {
+			lines = append(lines, fmt.Sprintf("  %s: %s", called.of(problem.Object), problem.Path))
+		}
+		return nil, &failure{err: errors.New(strings.Join(lines, "\n")), code: exitInvalid, try: "-f FILE, with these objects and the target's values"}
+	}
+	var changes []*musterv1.Change
+	for _, r := range append(puts, promoted...) {
+		changes = append(changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+	}
+	return changes, nil
+}

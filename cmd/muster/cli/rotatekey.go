@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+func (a *app) clusterRotateKeyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rotate-at-rest-key [ID...]",
+		Short: "Encrypt the servers' data directories with new keys",
+		Long: `Encrypt the data directories of all servers, or of those given, with new keys. The servers
+keep serving, and afterwards no file in their data directories needs an old key.
+
+A server that generated its own key file replaces the key in it. If you supply the file with
+at_rest_key_file, add the new key above the old one first, and remove the old one when this
+command or "muster cluster status" says that it can be removed.`,
+		Example:           "  muster cluster rotate-at-rest-key\n  muster cluster rotate-at-rest-key b",
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: a.completePeers,
+	}
+	a.outputFlag(cmd)
+	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+		c.preferLed(cmd.Context())
+		resp, err := c.cluster.RotateAtRestKey(cmd.Context(), &musterv1.RotateAtRestKeyRequest{Ids: args})
+		if err != nil {
+			return err
+		}
+		var failed []string
+		for _, one := range resp.GetServers() {
+			if one.GetError() != "" || !rotated(one) {
+				failed = append(failed, one.GetId())
+			}
+		}
+		err = a.print(resp, func(t *table) {
+			for _, one := range resp.GetServers() {
+				switch {
+				case one.GetError() != "":
+					t.text("server/%s failed: %s", one.GetId(), one.GetError())
+				case !rotated(one):
+					t.text("server/%s has no new key: add one above the old one in its at_rest_key_file", one.GetId())
+				default:
+					t.text("server/%s uses the key %s", one.GetId(), describeKey(one.GetKey()))
+				}
+			}
+		})
+		if err == nil && len(failed) > 0 {
+			ids := strings.Join(failed, " ")
+			return &failure{err: fmt.Errorf("the key was not rotated on: %s", ids), code: exitConflict, try: cmd.CommandPath() + " " + ids}
+		}
+		return err
+	})
+	return cmd
+}
+
+// rotated reports whether a server has a new key. One that was restarted with it already used it before.
+func rotated(r *musterv1.AtRestKeyRotation) bool {
+	return r.GetChanged() || r.GetKey().GetOldKeys() > 0
+}
+
+func describeKey(k *musterv1.AtRestKeyStatus) string {
+	text := fmt.Sprintf("%.62s", k.GetPublicKey()) // a post-quantum key has about 2,000 characters
+	switch old := plural(int(k.GetOldKeys()), "old key"); {
+	case k.GetOldKeysNeeded():
+		text += fmt.Sprintf("; %s still needed: run muster cluster rotate-at-rest-key", old)
+	case k.GetOldKeys() > 0:
+		text += fmt.Sprintf("; %s can be removed from the key file", old)
+	}
+	return text
+}

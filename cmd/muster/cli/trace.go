@@ -1,0 +1,209 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/routing"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/admin"
+)
+
+func (a *app) traceCommand() *cobra.Command {
+	var files []string
+	req := &musterv1.TraceRequestRequest{}
+	cmd := &cobra.Command{
+		Use:   "trace URL",
+		Short: "Show which route, plugins and upstream would handle a request, without sending it",
+		Long: `Show the listener, route and service that would handle a request, its plugins in the order in
+which they run and where each is set, and the upstream with its nodes. If no route matches,
+show the nearest routes and why each does not.
+
+The request is not sent and no plugin runs, so credentials and limits are not checked.
+With --file the answer is for the group as "muster apply" would leave it; nothing is changed.`,
+		Example: `  muster trace https://api.example.com/orders/42 -g edge
+  muster trace -X POST -H 'X-Version: 2' http://api.example.com/orders
+  muster trace -f shop.yaml http://api.example.com/orders -o json`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	fl := cmd.Flags()
+	fl.StringVarP(&req.Method, "method", "X", "GET", "HTTP method")
+	fl.StringArrayVarP(&req.Headers, "header", "H", nil, "request header as 'Name: value'; may be repeated")
+	fl.StringVar(&req.ClientAddress, "client-address", "", "IP address that the connection comes from (default 192.0.2.1)")
+	fl.StringVar(&req.Listener, "listener", "", "id of the listener (default: the one with the URL's port, else http or https)")
+	a.filesFlag(cmd, &files)
+	a.groupFlag(cmd)
+	a.outputFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if req.Url = args[0]; !strings.Contains(req.Url, "://") && !strings.HasPrefix(req.Url, "/") {
+			req.Url = "http://" + req.Url // as curl does
+		}
+		if _, err := routing.Parse(req); err != nil {
+			return usagef("%v", err)
+		}
+		var src *source
+		if len(files) > 0 {
+			var err error
+			if src, err = a.readForGroup(cmd.Context(), files); err != nil {
+				return err
+			}
+		}
+		c, err := a.connect()
+		if err != nil {
+			return err
+		}
+		defer c.close()
+		resp, err := c.trace(cmd.Context(), req, src)
+		if err != nil {
+			return err
+		}
+		return a.print(resp, func(t *table) { traceTable(t, req, resp) })
+	}
+	return cmd
+}
+
+// trace traces a request, with the changes that src would apply unless it is nil.
+func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, src *source) (*musterv1.TraceRequestResponse, error) {
+	req.Group = c.group
+	if src != nil {
+		d, err := c.compare(ctx, src, false)
+		if err != nil {
+			return nil, err
+		}
+		if req.Changes = d.Puts; proto.Size(req) > admin.MaxRequest {
+			return nil, &failure{
+				err:  fmt.Errorf("the changed resources exceed the %d MiB that a trace can have", admin.MaxRequest>>20),
+				code: exitInvalid, try: "muster trace with only the files that concern this request",
+			}
+		}
+	}
+	resp, err := musterv1.NewInspectServiceClient(c.servers).TraceRequest(ctx, req)
+	if err != nil && src != nil {
+		err = src.explain(err, req.GetChanges())
+	}
+	return resp, c.inspectError(ctx, err, "muster trace")
+}
+
+// inspectError explains an error of InspectService. Older servers refuse an unknown method in several ways.
+func (c *client) inspectError(ctx context.Context, err error, command string) error {
+	if code := status.Code(err); code == codes.Unimplemented || code == codes.PermissionDenied {
+		return cmp.Or(c.requireServer(ctx, level.Newest, command), err)
+	}
+	return c.noGroup(err)
+}
+
+// idOrName returns what users call an object: its id, unless that was generated from its name.
+func idOrName(id, name string) string {
+	if name != "" && generated.MatchString(id) {
+		return name
+	}
+	return id
+}
+
+func sourceName(key *musterv1.ResourceKey, name string) string {
+	if key == nil {
+		return "-"
+	}
+	return resource.KindName(key.GetKind()) + "/" + idOrName(key.GetId(), name)
+}
+
+// upstreamName is the name of a cluster, with the name of its object in place of a generated id.
+func upstreamName(cluster string, source *musterv1.ResourceKey, name string) string {
+	return strings.Replace(cluster, source.GetId(), idOrName(source.GetId(), name), 1)
+}
+
+func traceTable(t *table, req *musterv1.TraceRequestRequest, resp *musterv1.TraceRequestResponse) {
+	result, colour := "forwarded, unless a plugin rejects it", green
+	if resp.GetOutcome() != musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED {
+		result, colour = resp.GetReason(), yellow
+	}
+	if resp.GetStatus() != 0 {
+		result = fmt.Sprintf("%d, %s", resp.GetStatus(), result)
+	}
+	t.row("Result:", t.paint(colour, result))
+	basis := rev(resp.GetRevision())
+	if n := len(req.GetChanges()); n > 0 {
+		basis += " with " + plural(n, "change") + ", not applied"
+	}
+	t.row("Group:", req.GetGroup()+", "+basis)
+	for _, row := range [][2]string{
+		{"Listener:", resp.GetListener()}, {"Certificate:", resp.GetSsl()}, {"Path:", resp.GetPath()},
+		{"Service:", idOrName(resp.GetRoute().GetServiceId(), resp.GetRoute().GetServiceName())},
+		{"Route:", idOrName(resp.GetRoute().GetId(), resp.GetRoute().GetName())}, {"URI:", resp.GetRoute().GetUri()},
+	} {
+		if row[1] != "" {
+			t.row(row[:]...)
+		}
+	}
+	pluginTable(t, resp.GetPlugins())
+	upstreamTable(t, resp.GetUpstreams())
+	for i, r := range resp.GetNearMisses() {
+		if i == 0 {
+			t.text("")
+			t.header("NEAREST ROUTE", "SERVICE", "FIELD", "WHY NOT")
+		}
+		route, service := idOrName(r.GetId(), r.GetName()), orDash(idOrName(r.GetServiceId(), r.GetServiceName()))
+		for _, m := range r.GetMismatches() {
+			t.row(route, service, m.GetField(), oneLine(m.GetReason()))
+			route, service = "", ""
+		}
+	}
+	for _, note := range resp.GetNotes() {
+		t.text("\n%s", note)
+	}
+}
+
+func pluginTable(t *table, plugins []*musterv1.TracedPlugin) {
+	if len(plugins) == 0 {
+		return
+	}
+	t.text("")
+	t.header("ORDER", "PLUGIN", "SET ON", "CONFIGURATION")
+	runs := 0
+	for _, p := range plugins {
+		order, config := "-", "skipped: "+p.GetSkipped()
+		if p.GetSkipped() == "" {
+			runs++
+			text, _ := json.Marshal(p.GetConfig().AsMap()) // AsMap has only JSON values
+			order, config = strconv.Itoa(runs), oneLine(string(text))
+		}
+		t.row(order, p.GetName(), sourceName(p.GetSource(), p.GetSourceName()), config)
+	}
+}
+
+func upstreamTable(t *table, upstreams []*musterv1.TracedUpstream) {
+	const most = 20
+	for i, up := range upstreams {
+		if i == 0 {
+			t.text("")
+			t.header("UPSTREAM", "SHARE", "PATH", "NODE", "WEIGHT")
+		}
+		cells := []string{upstreamName(up.GetCluster(), up.GetSource(), up.GetSourceName()), fmt.Sprintf("%g%%", up.GetPercent()), up.GetPath()}
+		nodes := up.GetNodes()
+		for _, n := range nodes[:min(len(nodes), most)] {
+			weight := strconv.FormatUint(uint64(n.GetWeight()), 10)
+			if n.GetBackup() {
+				weight += " (backup)"
+			}
+			t.row(append(cells, n.GetAddress(), weight)...)
+			cells = []string{"", "", ""}
+		}
+		if len(nodes) == 0 {
+			t.row(append(cells, "-", "-")...)
+		} else if len(nodes) > most {
+			t.row(append(cells, fmt.Sprintf("and %d more", len(nodes)-most), "")...)
+		}
+	}
+}

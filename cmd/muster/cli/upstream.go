@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+func (a *app) upstreamCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "upstream",
+		Short: "Watch the upstream nodes of a group",
+		Args:  noArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(a.upstreamStatusCommand())
+	return cmd
+}
+
+func (a *app) upstreamStatusCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show which upstream nodes are down, and for which data planes",
+		Long: `Show the upstream nodes that fail active or passive health checks, and the upstreams that have
+no address, with the data planes that report each. Embedded gateways and agents that run their
+Envoy report this. Other data planes are counted as unknown. Nothing is known about the nodes
+of an upstream without health checks.`,
+		Example: `  muster upstream status -g edge
+  muster upstream status -o json | jq '.down[].address'`,
+		Args: noArgs,
+	}
+	a.groupFlag(cmd)
+	a.outputFlag(cmd)
+	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+		resp, err := musterv1.NewInspectServiceClient(c.servers).GetUpstreamStatus(cmd.Context(), &musterv1.GetUpstreamStatusRequest{Group: c.group})
+		if err != nil {
+			return c.inspectError(cmd.Context(), err, "muster upstream status")
+		}
+		return a.print(resp, func(t *table) { a.upstreamStatusTable(t, resp) })
+	})
+	return cmd
+}
+
+func (a *app) upstreamStatusTable(t *table, resp *musterv1.GetUpstreamStatusResponse) {
+	connected := resp.GetReporting() + resp.GetUnknown()
+	switch {
+	case len(resp.GetDown()) > 0:
+		t.header("UPSTREAM", "NODE", "REASON", "SINCE", "DOWN FOR", "DATA PLANES")
+		for _, n := range resp.GetDown() {
+			t.row(upstreamName(n.GetCluster(), n.GetSource(), n.GetSourceName()), orDash(n.GetAddress()), strings.Join(each(n.GetReasons(), downReason), ", "),
+				a.ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
+		}
+		if more := int(resp.GetDownTotal()) - len(resp.GetDown()); more > 0 {
+			t.text("and %d more", more)
+		}
+	case resp.GetReporting() > 0:
+		t.text("No node is reported down.")
+	default:
+		t.text("The health of the nodes is unknown: no data plane reports it.")
+	}
+	t.text("\nData planes: %d reporting, %d unknown, %d offline", resp.GetReporting(), resp.GetUnknown(), resp.GetOffline())
+	if resp.GetUnknown() > 0 {
+		t.text("Unknown: %s (see Upstream nodes that are down in docs/troubleshooting.md)", someOf(resp.GetUnknownIds(), resp.GetUnknown()))
+	}
+	t.text("Upstreams: %d with health checks, %d without (their nodes may be down unnoticed)", resp.GetCheckedUpstreams(), resp.GetUncheckedUpstreams())
+}
+
+func downReason(r musterv1.DownReason) string {
+	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(r.String(), "DOWN_REASON_")), "_", " ")
+}
+
+// someOf lists a few of the first ids of a total.
+func someOf(ids []string, total uint32) string {
+	const few = 3
+	ids = ids[:min(len(ids), few)]
+	if more := int(total) - len(ids); more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(ids, ", "), more)
+	}
+	return strings.Join(ids, ", ")
+}

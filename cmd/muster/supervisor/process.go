@@ -1,0 +1,139 @@
+package supervisor
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// process is an Envoy that was started. A nil process is one that does not run.
+type process struct {
+	pid     int
+	epoch   int // counts hot restarts
+	program *program
+	began   time.Time
+	done    chan struct{} // closed when it has exited
+	err     error         // how it exited; set before done is closed
+
+	listeners map[string]bool // those that were active when a successor started
+	rescued   bool            // a successor has failed, and its own program was started in that one's place
+}
+
+func (p *process) running() bool {
+	if p == nil {
+		return false
+	}
+	select {
+	case <-p.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// stop terminates the process without draining it, and waits for it. It signals the process group,
+// because the program may be a wrapper script.
+func (p *process) stop() {
+	if !p.running() {
+		return
+	}
+	_ = syscall.Kill(-p.pid, syscall.SIGTERM)
+	select {
+	case <-p.done:
+	case <-time.After(stopTime): // vet:allow an unreferenced timer is garbage collected
+		_ = syscall.Kill(-p.pid, syscall.SIGKILL)
+		<-p.done
+	}
+}
+
+// start runs s.program as the current process: by a hot restart if there is a parent.
+func (s *Supervisor) start(parent *process) error {
+	p := &process{program: s.program, began: time.Now(), done: make(chan struct{})}
+	if parent != nil {
+		p.epoch = parent.epoch + 1
+	}
+	args, err := s.prepare(p)
+	if err != nil {
+		return fmt.Errorf("start Envoy: %w", err)
+	}
+	cmd := exec.Command(p.program.path(), args...)
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = s.cfg.Output, s.cfg.Output, time.Second
+	// Envoy's configuration can read its environment, and has no use for the join token or the cache key.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "MUSTER_") })
+	// Envoy must not get the signals of a terminal, which are for the supervisor.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start Envoy: %w", err)
+	}
+	p.pid = cmd.Process.Pid
+	s.cfg.Logger.Info("Envoy started", "program", cmd.Path, "pid", p.pid, "epoch", p.epoch)
+	s.current, s.parent = p, parent
+	go func() {
+		defer close(p.done)
+		p.err = cmd.Wait()
+		s.cfg.Logger.Info("Envoy exited", "pid", p.pid, "epoch", p.epoch)
+	}()
+	return nil
+}
+
+// prepare writes the bootstrap of a process and returns its arguments.
+func (s *Supervisor) prepare(p *process) ([]string, error) {
+	text, err := s.cfg.Bootstrap(p.began)
+	if err != nil {
+		return nil, err
+	}
+	file, idFile := filepath.Join(s.cfg.Dir, "envoy.yaml"), filepath.Join(s.cfg.Dir, "envoy-base-id")
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		return nil, err
+	}
+	drain := int(math.Ceil(s.cfg.DrainTime.Seconds()))
+	args := []string{"-c", file, "--restart-epoch", strconv.Itoa(p.epoch),
+		"--drain-time-s", strconv.Itoa(drain), "--parent-shutdown-time-s", strconv.Itoa(drain + 5)}
+	if p.epoch == 0 {
+		args = append(args, "--use-dynamic-base-id", "--base-id-path", idFile)
+	} else {
+		text, err := os.ReadFile(idFile)
+		if err != nil {
+			return nil, err
+		}
+		id := strings.TrimSpace(string(text))
+		clearInitializing(id)
+		args = append(args, "--base-id", id)
+	}
+	// The logger "misc" warns of each deprecated field in each resource, which operators cannot change.
+	// Envoy refuses a flag that is given twice.
+	const levels = "--component-log-level"
+	if !slices.ContainsFunc(s.cfg.Args, func(arg string) bool { return strings.HasPrefix(arg, levels) }) {
+		args = append(args, levels, "misc:error")
+	}
+	return append(args, s.cfg.Args...), nil
+}
+
+// clearInitializing resets the flag that a starting Envoy sets in the shared memory of its base id.
+// One that fails to start leaves the flag set, and every later hot restart would fail with "previous
+// envoy process is still initializing". No Envoy of that base id may be starting.
+//
+// The flags are the last 64-bit word. If they cannot be reset, the hot restart fails and is reported.
+func clearInitializing(baseID string) {
+	f, err := os.OpenFile("/dev/shm/envoy_shared_memory_"+baseID+"0", os.O_RDWR|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return
+	}
+	var flags [8]byte
+	at := info.Size() - int64(len(flags))
+	if _, err := f.ReadAt(flags[:], at); err == nil && flags == [8]byte{1} {
+		_, _ = f.WriteAt([]byte{0}, at)
+	}
+}

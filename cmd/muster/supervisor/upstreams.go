@@ -1,0 +1,113 @@
+package supervisor
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/musterhq/muster/internal/nodehealth"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// Envoy lists all clusters in its main thread. The pause between two lists is clustersPauseFactor times as
+// long as the last one took, within these bounds.
+const (
+	minClustersPause, maxClustersPause = 2 * time.Second, time.Minute
+	clustersPauseFactor                = 50
+	clustersTimeout                    = 30 * time.Second
+)
+
+// UpstreamHealth returns the nodes that Envoy considered down when it was last asked, or nil if it did not
+// respond. It does not block. The caller must not modify the result.
+func (s *Supervisor) UpstreamHealth() *musterv1.UpstreamHealth { return s.health.Load() }
+
+// watchUpstreams keeps UpstreamHealth current until stop is called.
+func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // Envoy serves while it drains
+	var task sync.WaitGroup
+	task.Go(func() {
+		defer s.health.Store(nil)
+		var last *musterv1.UpstreamHealth
+		timer := time.NewTimer(minClustersPause)
+		defer timer.Stop()
+		for s.cfg.AdminSocket != "" {
+			select {
+			case <-ctx.Done():
+				return
+			case <-timer.C:
+			}
+			began := time.Now()
+			if down, err := s.admin.downNodes(ctx); err != nil {
+				s.health.Store(nil)
+			} else {
+				last = nodehealth.Next(last, down, began)
+				s.health.Store(last)
+			}
+			timer.Reset(min(max(minClustersPause, clustersPauseFactor*time.Since(began)), maxClustersPause))
+		}
+	})
+	return func() { cancel(); task.Wait() }
+}
+
+func (a admin) downNodes(ctx context.Context) ([]*musterv1.DownNode, error) {
+	ctx, cancel := context.WithTimeout(ctx, clustersTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://envoy/clusters", nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := a.transport.RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("GET /clusters: status %d", resp.StatusCode)
+	}
+	return parseClusters(resp.Body)
+}
+
+// parseClusters reads the text form of /clusters, which unlike JSON can be read line by line. Each cluster has a
+// line NAME::added_via_api::BOOL, and after it a line NAME::ADDRESS::health_flags::FLAGS for each node. Clusters
+// of the bootstrap are no upstreams.
+func parseClusters(r io.Reader) ([]*musterv1.DownNode, error) {
+	var down []*musterv1.DownNode
+	var cluster string
+	empty := false
+	end := func() {
+		if empty {
+			down = append(down, &musterv1.DownNode{Cluster: cluster, Reason: nodehealth.NoAddress})
+		}
+		cluster, empty = "", false
+	}
+	lines := bufio.NewScanner(r)
+	for lines.Scan() {
+		if name, dynamic, found := bytes.Cut(lines.Bytes(), []byte("::added_via_api::")); found {
+			if end(); string(dynamic) == "true" {
+				cluster, empty = string(name), true
+			}
+		}
+		node, flags, found := bytes.Cut(lines.Bytes(), []byte("::health_flags::"))
+		if !found || cluster == "" {
+			continue
+		}
+		empty = false
+		n := &musterv1.DownNode{Cluster: cluster, Address: string(bytes.TrimPrefix(node, []byte(cluster+"::")))}
+		switch {
+		case bytes.Contains(flags, []byte("/failed_active_hc")):
+			n.Reason = nodehealth.Active
+		case bytes.Contains(flags, []byte("/failed_outlier_check")):
+			n.Reason = nodehealth.Passive
+		default:
+			continue
+		}
+		down = append(down, n)
+	}
+	end()
+	return down, lines.Err()
+}

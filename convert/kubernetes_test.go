@@ -1,0 +1,315 @@
+package convert_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/rogpeppe/go-internal/txtar"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/internal/closed"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// novelty is the name of what no gateway has.
+const novelty = "novelty"
+
+// manifestSets returns the Kubernetes objects of the golden files and of the behaviour cases, by file.
+func manifestSets(t *testing.T) map[string][]any {
+	t.Helper()
+	golden, _ := filepath.Glob("testdata/*.txtar")
+	cases, _ := filepath.Glob("../test/e2e/behaviour/testdata/*ingress_*.txtar")
+	placeholder := regexp.MustCompile(`\$\$|\$\w+(\([^)]*\))?`)
+	sets := map[string][]any{}
+	for _, name := range slices.Concat(golden, cases) {
+		archive, err := txtar.ParseFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range archive.Files {
+			if f.Name == "config.yaml" {
+				f.Data = placeholder.ReplaceAllFunc(f.Data, func(found []byte) []byte {
+					if found[1] == '$' {
+						return found[1:]
+					}
+					return []byte("80")
+				})
+			}
+			decoder := yaml.NewDecoder(bytes.NewReader(f.Data))
+			for document := map[string]any(nil); decoder.Decode(&document) == nil; document = nil {
+				if items, isList := document["items"].([]any); isList {
+					sets[name] = append(sets[name], items...)
+				} else if document["apiVersion"] != nil {
+					sets[name] = append(sets[name], document)
+				}
+			}
+		}
+	}
+	return sets
+}
+
+// addition is a way to add something unknown to a manifest.
+type addition struct {
+	to    map[string]any
+	name  string
+	value any
+}
+
+func additionsTo(object map[string]any) (all []addition) {
+	kind, _ := object["kind"].(string)
+	if !slices.Contains([]string{"Ingress", "HTTPRoute", "GRPCRoute", "Gateway", "ApisixRoute", "ApisixPluginConfig", "ApisixConsumer", "ApisixTls", "ApisixGlobalRule"}, kind) {
+		return nil
+	}
+	metadata := object["metadata"].(map[string]any)
+	annotations, _ := metadata["annotations"].(map[string]any)
+	if annotations == nil {
+		annotations = map[string]any{}
+		metadata["annotations"] = annotations
+	}
+	for _, domain := range []string{"nginx.ingress.kubernetes.io", "k8s.apisix.apache.org", "konghq.com"} {
+		all = append(all, addition{annotations, domain + "/" + novelty, "on"})
+	}
+	if snippet := "nginx.ingress.kubernetes.io/configuration-snippet"; kind == "Ingress" && annotations["nginx.ingress.kubernetes.io/canary"] == nil {
+		before, _ := annotations[snippet].(string)
+		all = append(all, addition{annotations, snippet, before + "\n" + novelty + " on;"})
+	}
+	var visit func(v any)
+	visit = func(v any) {
+		switch v := v.(type) {
+		case []any:
+			for _, item := range v {
+				visit(item)
+			}
+		case map[string]any:
+			all = append(all, addition{v, novelty, "on"})
+			for _, name := range slices.Sorted(maps.Keys(v)) {
+				if list, isList := v[name].([]any); isList && name == "plugins" {
+					all = append(all, addition{v, name, append(slices.Clone(list), map[string]any{"name": novelty, "enable": true})})
+				}
+				// The plugin set checks the fields of plugins.
+				if !slices.Contains([]string{"config", "authParameter", "keyAuth", "jwtAuth"}, name) {
+					visit(v[name])
+				}
+			}
+		}
+	}
+	visit(object["spec"])
+	return append(all, addition{object, novelty, "on"}, addition{metadata, novelty, "on"})
+}
+
+func convertObjects(t *testing.T, objects []any) *convert.Result {
+	t.Helper()
+	data, err := json.MarshalIndent(map[string]any{"apiVersion": "v1", "kind": "List", "items": objects}, "", " ")
+	if err != nil {
+		t.Fatal(err)
+	}
+	result, err := convert.Files([]convert.File{{Name: "all.json", Data: data}}, convert.Options{Plugins: lacking{novelty}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+// guardsByMatch returns the access controls for each URI that routes match, "closed" for closed routes.
+// Routes that only choose a canary's side are left out: they have those of the route beside them.
+func guardsByMatch(resources []*musterv1.Resource) map[string]string {
+	parents, guards := map[string]*musterv1.Service{}, map[string]string{}
+	for _, r := range resources {
+		if s := r.GetService(); s != nil {
+			parents[s.GetId()] = s
+		} else if c := r.GetPluginConfig(); c != nil {
+			parents[c.GetId()] = &musterv1.Service{Plugins: c.GetPlugins()}
+		}
+	}
+	for _, object := range resources {
+		r := object.GetRoute()
+		if r == nil || strings.Contains(r.GetName(), " canary") || strings.Contains(r.GetName(), " stable") {
+			continue
+		}
+		s, found := parents[r.GetServiceId()], map[string]any{}
+		state := ""
+		for _, plugins := range []*musterv1.Service{s, parents[r.GetPluginConfigId()], {Plugins: r.GetPlugins()}} {
+			if closed.Is(plugins.GetPlugins()) {
+				state = "closed"
+			}
+			for name, config := range plugins.GetPlugins() {
+				if convert.IsGuard(name) {
+					found[name] = config.AsMap()
+				}
+			}
+		}
+		if state == "" {
+			state = fmt.Sprint(found)
+		}
+		for _, uri := range r.GetUris() {
+			guards[fmt.Sprint(slices.Concat(s.GetHosts(), r.GetHosts()), uri, r.GetMethods(), r.GetVars().AsSlice(), r.GetPriority())] = state
+		}
+	}
+	return guards
+}
+
+// TestKubernetes_UnknownPartsAreReportedAndOpenNothing adds unknown annotations, directives, fields and
+// plugins, each alone and then in seeded combinations.
+func TestKubernetes_UnknownPartsAreReportedAndOpenNothing(t *testing.T) {
+	sets := manifestSets(t)
+	if len(sets) < 10 {
+		t.Fatalf("only %d files have manifests", len(sets))
+	}
+	for name, objects := range sets {
+		t.Run(filepath.Base(name), func(t *testing.T) {
+			var additions []addition
+			for _, object := range objects {
+				additions = append(additions, additionsTo(object.(map[string]any))...)
+			}
+			base := convertObjects(t, objects)
+			before := guardsByMatch(base.Resources)
+			try := func(chosen ...addition) {
+				for _, a := range chosen {
+					was, had := a.to[a.name]
+					a.to[a.name] = a.value
+					defer func() {
+						if a.to[a.name] = was; !had {
+							delete(a.to, a.name)
+						}
+					}()
+				}
+				result := convertObjects(t, objects)
+				if !strings.Contains(result.Problems.Error(), novelty) && !isSkipped(base, objects, chosen[0]) {
+					t.Errorf("%v is not reported", chosen[0].to)
+				}
+				after := guardsByMatch(result.Resources)
+				for match, guards := range after {
+					if guards != "closed" && guards != before[match] {
+						t.Errorf("with %v, %s has %s instead of %q", chosen[0].to, match, guards, before[match])
+					}
+				}
+				for match := range before {
+					if after[match] == "" {
+						t.Errorf("with %v, %s has no route", chosen[0].to, match)
+					}
+				}
+			}
+			for _, a := range additions {
+				try(a)
+			}
+			random := rand.New(rand.NewPCG(30, uint64(len(additions))))
+			for range min(30, len(additions)) {
+				try(additions[random.IntN(len(additions))], additions[random.IntN(len(additions))], additions[random.IntN(len(additions))])
+			}
+		})
+	}
+}
+
+// isSkipped reports whether an addition is in a part that has a note even without it, or in a disabled plugin.
+func isSkipped(base *convert.Result, objects []any, a addition) bool {
+	var find func(v any, path string) bool
+	find = func(v any, path string) bool {
+		switch v := v.(type) {
+		case []any:
+			for i, item := range v {
+				if find(item, fmt.Sprintf("%s[%d]", path, i)) {
+					return true
+				}
+			}
+		case map[string]any:
+			if fmt.Sprintf("%p", v) == fmt.Sprintf("%p", a.to) {
+				return slices.ContainsFunc(base.Problems, func(p resource.Problem) bool {
+					return strings.HasPrefix(path+"."+a.name, p.Path) || strings.Contains(p.Path, a.name)
+				})
+			}
+			for name, field := range v {
+				if find(field, path+"."+name) {
+					return true
+				}
+			}
+		}
+		return false
+	}
+	return a.to["enable"] == false || find(objects, "items")
+}
+
+func ingressJSON(name, host, path, annotations, spec string) convert.File {
+	return convert.File{Name: name, Data: fmt.Appendf(nil, `{"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+ "metadata": {"name": %q, "namespace": "shop", "annotations": {%s}},
+ "spec": {%s "rules": [{"host": %q, "http": {"paths": [{"path": %q, "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}}]}}]}}`,
+		name, strings.ReplaceAll(annotations, "N/", "nginx.ingress.kubernetes.io/"), spec, host, path)}
+}
+
+func TestCluster_OneIngressAtATime(t *testing.T) {
+	files := []convert.File{
+		ingressJSON("root", "h.test", "/", `"N/server-alias": "alias.test"`, `"tls": [{"hosts": ["h.test"]}],`),
+		ingressJSON("regex", "h.test", "/v[0-9]", `"N/use-regex": "true", "N/auth-tls-secret": "ca"`, ""),
+		ingressJSON("admin", "h.test", "/admin", `"N/whitelist-source-range": "10.0.0.0/8"`, ""),
+	}
+	cluster := convert.Cluster{
+		Namespace: "shop", Plugins: lacking{}, DefaultCertificate: &musterv1.Ssl{Cert: "default", Key: "key"},
+		Node: func(_, name, _ string) (*musterv1.Node, error) { return &musterv1.Node{Host: name}, nil },
+		Find: func(kind, name string) []byte {
+			return map[string][]byte{"Secret/ca": []byte(`{"apiVersion": "v1", "stringData": {"ca.crt": "authority"}}`)}[kind+"/"+name]
+		},
+	}
+	together := cluster.Objects(files)
+	if len(together.Problems) > 0 {
+		t.Error(together.Problems)
+	}
+	if ssl := together.Resources[len(together.Resources)-1].GetSsl(); ssl.GetCert() != "default" || ssl.GetClient().GetCa() != "authority" || !slices.Equal(ssl.GetSnis(), []string{"h.test", "alias.test"}) {
+		t.Errorf("got %v, want the default certificate with the CA, for the host and its alias", ssl)
+	}
+	var host convert.Host
+	for _, f := range files {
+		host = host.Merge(cluster.Hosts(f)["h.test"])
+	}
+	cluster.Host = func(string) convert.Host { return host }
+	alone := map[string]string{}
+	for _, f := range files {
+		maps.Copy(alone, guardsByMatch(cluster.Objects([]convert.File{f}).Resources))
+	}
+	maps.DeleteFunc(alone, func(match, _ string) bool { return strings.HasSuffix(match, " -2") }) // the 404 behind the root
+	if diff := cmp.Diff(guardsByMatch(together.Resources), alone); diff != "" || len(alone) != 6 {
+		t.Errorf("%d routes (-together +alone)\n%s", len(alone), diff)
+	}
+}
+
+// manyIngresses returns n Ingresses: a mix of own and shared hosts, certificates, canaries and missing Secrets.
+func manyIngresses(n int) []convert.File {
+	files := make([]convert.File, n)
+	for i := range files {
+		name, host := fmt.Sprint("i", i), fmt.Sprintf("h%d.test", i)
+		switch tls := fmt.Sprintf(`"tls": [{"hosts": [%q], "secretName": %q}],`, host, name); i % 4 {
+		case 0:
+			files[i] = ingressJSON(name, host, "/", `"N/enable-cors": "true"`, tls)
+		case 1:
+			files[i] = ingressJSON(name, fmt.Sprintf("h%d.test", i-1), "/", `"N/canary": "true", "N/canary-weight": "10"`, "")
+		case 2:
+			files[i] = ingressJSON(name, host, "/", `"N/auth-tls-secret": "ca"`, tls)
+		default:
+			files[i] = ingressJSON(name, "shared.test", "/"+name+"/(.*)", `"N/rewrite-target": "/$1"`, "")
+		}
+	}
+	return files
+}
+
+func BenchmarkIngresses(b *testing.B) {
+	for _, n := range []int{500, 5000} {
+		files := manyIngresses(n)
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, err := convert.Files(files, convert.Options{Plugins: lacking{}}); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

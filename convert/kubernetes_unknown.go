@@ -1,0 +1,239 @@
+package convert
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/musterhq/muster/resource"
+)
+
+// refuse closes an object for each of the refusals.
+func (k *kubernetes) refuse(to plugins, where resource.Where, refusals []refusal) {
+	for _, r := range refusals {
+		k.close(to, where, r.name, r.reason, r.from)
+	}
+}
+
+// unknownFields returns the fields below a value that the conversion has not read or could not read,
+// and marks them as read. Any of them may be a condition or an access control.
+func unknownFields(v *value) (refusals []refusal) {
+	v.unread(func(field *value) {
+		reason := "the field is unknown, and may restrict access"
+		if field.invalid() {
+			reason, field.expected = "it must be "+field.expected, ""
+		}
+		field.plain()
+		refusals = append(refusals, refusal{field.path[strings.LastIndexByte(field.path, '.')+1:], reason, field})
+	})
+	return refusals
+}
+
+// metadataFields are those of every Kubernetes object, but for annotations.
+var metadataFields = strings.Fields(`name generateName namespace labels uid selfLink resourceVersion generation clusterName
+	creationTimestamp deletionTimestamp deletionGracePeriodSeconds ownerReferences finalizers managedFields`)
+
+// unknownBesideSpec returns the unknown fields of an object and its metadata, such as annotations with
+// the wrong indentation.
+func (m *manifest) unknownBesideSpec() (refusals []refusal) {
+	m.ignore("status")
+	m.get("metadata").ignore(metadataFields...)
+	for _, field := range slices.Concat(m.fields(), m.get("metadata").fields()) {
+		isAnnotations := field.value == m.peek("metadata").peek("annotations") && (field.fields() != nil || field.empty())
+		if field.value != m.peek("spec") && field.value != m.peek("metadata") && !isAnnotations {
+			field.read = field.read && field.name != "annotations"
+			refusals = append(refusals, unknownFields(field.value)...)
+		}
+	}
+	return refusals
+}
+
+// routeGroups are the API groups of the kinds that have routes.
+var routeGroups = map[string]string{"Ingress": "networking.k8s.io", "HTTPRoute": gatewayAPI, "GRPCRoute": gatewayAPI, "ApisixRoute": apisixGroup}
+
+// correctKind closes an object with routes whose kind has the wrong case, or whose group is another one of
+// Kubernetes itself. If it were skipped, wider routes would take its requests.
+func (m *manifest) correctKind() {
+	for kind, group := range routeGroups {
+		known := m.group == group || m.group == "extensions" && kind == "Ingress"
+		builtIn := !strings.Contains(m.group, ".") || strings.HasSuffix(m.group, ".k8s.io")
+		if strings.EqualFold(m.kind, kind) && (known && m.kind != kind || !known && builtIn) {
+			m.kind, m.group = kind, group
+			m.refusals = append(m.refusals, refusal{"kind", "it must be " + kind + ", of the API group " + group, m.get("kind")})
+		}
+	}
+}
+
+// namedKinds are used by their name, so that there can be only one object of a name.
+var namedKinds = strings.Fields("ApisixConsumer ApisixPluginConfig ApisixUpstream ConfigMap Consumer Gateway IngressClass PluginConfig Secret Service")
+
+// repeat handles an object with the name of an earlier one. If they differ, either may be the one in
+// force: the routes of the second are closed, or those that use the first.
+func (k *kubernetes) repeat(first, m *manifest) {
+	differ := slices.ContainsFunc([]func(*manifest) *value{
+		func(m *manifest) *value { return m.peek("spec") },
+		func(m *manifest) *value { return m.peek("metadata").peek("annotations") },
+	}, func(part func(*manifest) *value) bool {
+		return !reflect.DeepEqual(part(first).content(), part(m).content())
+	})
+	same := first.file + ":" + strconv.Itoa(first.line) + " is the same " + m.kind
+	conflict := refusal{"name", same + ", with other contents; pass only one environment's manifests", m.value}
+	if differ && !slices.Contains(namedKinds, m.kind) {
+		m.repeated, m.refusals = true, append(m.refusals, conflict)
+		k.manifests = append(k.manifests, m)
+		return
+	}
+	if m.kind == "Service" { // only its annotations can restrict access
+		first.refusals = append(first.refusals, k.review(m)...)
+	} else if differ {
+		first.refusals = append(first.refusals, conflict)
+	}
+	k.left(m.value, "is skipped: "+same, "pass only one environment's manifests to muster convert")
+	if m.kind == "ConfigMap" { // it may be that of ingress-nginx
+		k.other(m)
+	}
+	m.plain()
+}
+
+// content is plain, but marks nothing as read.
+func (v *value) content() any {
+	if v == nil || v.empty() {
+		return nil
+	}
+	switch data := v.data.(type) {
+	case []*value:
+		items := make([]any, len(data))
+		for i, item := range data {
+			items[i] = item.content()
+		}
+		return items
+	case []member:
+		object := map[string]any{}
+		for _, m := range data {
+			object[m.name] = m.content()
+		}
+		return object
+	}
+	return v.data
+}
+
+// harmlessPolicies are kinds that refer to routes, Gateways or Services, and admit or reject nobody.
+var harmlessPolicies = []string{"DNSPolicy", "HealthCheckPolicy", "ObservabilityPolicy", "Telemetry", "TLSPolicy"}
+
+// other handles an object that is not converted, and reports whether that needs a note.
+func (k *kubernetes) other(m *manifest) bool {
+	defer m.plain()
+	labels := m.get("metadata", "labels")
+	if m.kind == "ConfigMap" && (labels.get("app.kubernetes.io/name").text() == "ingress-nginx" || strings.HasSuffix(m.name, "ingress-nginx-controller") ||
+		slices.ContainsFunc(nginxAccessSettings, m.get("data").has)) {
+		k.nginxConfigMap(m)
+	}
+	guards := func(p *value) bool { return IsGuard(p.get("name").text()) && p.get("enabled").text() != "false" }
+	if m.kind == "KongClusterPlugin" && labels.get("global").text() == "true" || m.kind == "GatewayProxy" && slices.ContainsFunc(m.get("spec", "plugins").items(), guards) {
+		k.policies[[2]string{}] = append(k.policies[[2]string{}], m)
+	}
+	ofKubernetes := !strings.Contains(m.group, ".") || strings.HasSuffix(m.group, ".k8s.io") && m.group != gatewayAPI
+	if ofKubernetes || m.kind == "GatewayClass" || m.kind == "ReferenceGrant" {
+		return false
+	}
+	for _, ref := range slices.Concat(m.get("spec", "targetRefs").items(), m.get("spec", "targetRef").items(), m.get("spec", "targetSelectors").items()) {
+		if target := [2]string{ref.get("kind").text(), ref.get("name").text()}; target[0] != "" && !slices.Contains(harmlessPolicies, m.kind) {
+			k.policies[target] = append(k.policies[target], m)
+		}
+	}
+	return true
+}
+
+// policiesFor returns the objects that apply to one of a kind and name; one that selects by labels
+// applies to the whole kind. Without a kind it returns those that apply to all routes.
+func (k *kubernetes) policiesFor(kind, name string) (refusals []refusal) {
+	for _, m := range slices.Concat(k.policies[[2]string{kind, name}], k.policies[[2]string{kind}]) {
+		m.applied = true
+		refusals = append(refusals, refusal{m.kind, "objects of this kind are not converted", m.value})
+	}
+	return refusals
+}
+
+// serviceRefusals returns what closes the routes to a Service, which from refers to: its annotations and
+// the policies for it.
+func (k *kubernetes) serviceRefusals(namespace, name string, from *value) []refusal {
+	if name == "" {
+		return nil
+	}
+	service, refusals := k.find("Service", namespace, name), k.policiesFor("Service", name)
+	if service != nil {
+		refusals = append(refusals, service.refusals...)
+	}
+	for _, a := range service.field("metadata", "annotations").fields() {
+		switch t, reason := treatmentOf("Service", a.name, a.text()); {
+		case t >= closing:
+			refusals = append(refusals, refusal{a.name + " of the Service " + name, reason, from})
+		case t == reported:
+			k.left(from, a.name+" of the Service "+name+" is skipped: "+reason, "")
+		}
+	}
+	return refusals
+}
+
+// nginxAccessSettings are the keys of ingress-nginx's ConfigMap that restrict access to all Ingresses.
+var nginxAccessSettings = []string{
+	"global-auth-url", "whitelist-source-range", "denylist-source-range", "block-cidrs", "block-user-agents", "block-referers",
+	"enable-modsecurity", "enable-owasp-modsecurity-crs",
+}
+
+// nginxConfigMap reports the settings of ingress-nginx itself.
+func (k *kubernetes) nginxConfigMap(m *manifest) {
+	for _, setting := range m.get("data").members() {
+		text := setting.text()
+		switch snippet := slices.Contains([]string{"http-snippet", "server-snippet", "location-snippet"}, setting.name); {
+		case text == "" || setting.name == "allow-snippet-annotations" || setting.name == "annotations-risk-level":
+		case slices.Contains(nginxAccessSettings, setting.name) && text != "false", snippet && parseSnippet(text).refused != "":
+			k.nginxSettings = append(k.nginxSettings, refusal{setting.name, "global settings of ingress-nginx are not converted", setting.value})
+		default:
+			k.left(setting.value, "is skipped: global settings of ingress-nginx are not converted", "")
+		}
+	}
+}
+
+// class returns the name of an object's IngressClass.
+func (m *manifest) class() string {
+	return cmp.Or(m.get("spec", "ingressClassName").text(), m.get("metadata", "annotations", "kubernetes.io/ingress.class").text())
+}
+
+// usualClasses are the names under which controllers are installed by default.
+var usualClasses = []string{"apisix", "haproxy", "kong", "muster", "nginx", "traefik"}
+
+// separateClasses handles files with several IngressClasses. Each was served at an address of its own,
+// and all would share one now. A class with a name of its own may have been a private one, so its routes
+// are closed, unless it is the default class.
+func (k *kubernetes) separateClasses(manifests []*manifest) {
+	classOf := func(m *manifest) string {
+		if k.live != nil || m.kind != "Ingress" && m.kind != "ApisixRoute" {
+			return ""
+		}
+		return m.class()
+	}
+	var seen, first string // first is the first class that is served
+	several := false
+	for _, m := range manifests {
+		class := classOf(m)
+		seen = cmp.Or(seen, class)
+		several = several || class != "" && class != seen
+	}
+	for _, m := range manifests {
+		class := classOf(m)
+		from := cmp.Or(m.peek("spec").peek("ingressClassName"), m.value)
+		isDefault := k.byName[[3]string{"IngressClass", "default", class}].field("metadata", "annotations", "ingressclass.kubernetes.io/is-default-class")
+		switch {
+		case class == "" || !several:
+		case !slices.Contains(usualClasses, class) && isDefault.text() != "true":
+			m.private, m.refusals = true, append(m.refusals, refusal{"ingressClassName", "the class " + class + " may be private, and the files have others; convert each class for a gateway group of its own", from})
+		case first == "":
+			first = class
+		case class != first:
+			k.left(from, "the class "+class+" now shares its listeners with "+first, "convert each class for a gateway group of its own")
+		}
+	}
+}

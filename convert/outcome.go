@@ -1,0 +1,161 @@
+package convert
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/musterhq/muster/internal/closed"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// State says how well an object was converted.
+type State string
+
+// The states of an object.
+const (
+	// Exact objects have no notes, and neither has their service.
+	Exact State = "exact"
+	// Changed objects work, with the differences that the notes describe.
+	Changed State = "changed"
+	// Closed objects admit nobody: a route responds with 503, and any other object was left out.
+	Closed State = "closed"
+)
+
+// Outcome is what became of one object.
+type Outcome struct {
+	Key   resource.Key
+	Name  string
+	State State
+	// Place is the object's source, as a problem without a message.
+	Place resource.Problem
+	// Notes are those of [Result.Problems] that are about this object.
+	Notes resource.Problems
+}
+
+// Outcomes returns one outcome for each of the resources, in order, then those of the objects that were
+// left out. A problem that concerns no object, such as an unknown section, is in none of them.
+func (r *Result) Outcomes() []Outcome {
+	rest := maps.Clone(r.outcomes)
+	all := make([]Outcome, 0, len(r.Resources))
+	services := map[string]State{}
+	for _, object := range r.Resources {
+		key := resource.KeyOf(object)
+		o := Outcome{Key: key, Name: nameOf(object), State: Exact, Place: r.Places[key]}
+		if known := rest[key]; known != nil {
+			o.State, o.Notes = known.State, known.Notes
+			delete(rest, key)
+		}
+		if closed.Is(object.GetService().GetPlugins()) || closed.Is(object.GetRoute().GetPlugins()) {
+			o.State = Closed
+		}
+		if key.Kind == musterv1.Kind_KIND_SERVICE {
+			services[key.ID] = o.State
+		}
+		all = append(all, o)
+	}
+	for i, object := range r.Resources {
+		if inherited := services[object.GetRoute().GetServiceId()]; inherited == Closed || inherited == Changed && all[i].State == Exact {
+			all[i].State = inherited
+		}
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(rest), compareKeys) {
+		all = append(all, *rest[key])
+	}
+	return all
+}
+
+func compareKeys(a, b resource.Key) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), strings.Compare(a.ID, b.ID))
+}
+
+func nameOf(r *musterv1.Resource) string {
+	return cmp.Or(r.GetService().GetName(), r.GetRoute().GetName(), r.GetStreamRoute().GetName(), r.GetUpstream().GetName(),
+		r.GetConsumerGroup().GetName(), r.GetPluginConfig().GetName(), strings.Join(r.GetSsl().GetSnis(), ","), resource.KeyOf(r).ID)
+}
+
+// Close removes what a validator has refused in the resources, and adds notes that say so. Routes stay
+// and respond with 503, so that no wider route takes their requests. It reports whether anything
+// changed; the caller then validates again.
+func (r *Result) Close(refused resource.Problems) bool {
+	reasons := map[resource.Key]resource.Problem{}
+	for _, p := range slices.Backward(refused) {
+		if !p.Warning {
+			reasons[p.Object] = p
+		}
+	}
+	kept, done := closed.Objects(r.Resources, refused)
+	if r.outcomes == nil {
+		r.outcomes = map[resource.Key]*Outcome{}
+	}
+	for _, object := range r.Resources {
+		key := resource.KeyOf(object)
+		action, affected := done[key]
+		if !affected {
+			continue
+		}
+		reason, note := reasons[action.Cause], r.Places[key]
+		note.Code, note.Message = reason.Code, "is skipped: "
+		if action.Closed {
+			note.Message = "is closed: "
+		}
+		switch {
+		case action.Cause != key:
+			note.Message += "it depends on the " + resource.KindName(action.Cause.Kind) + " at " + cmp.Or(r.Places[action.Cause].Path, "the top") + ", which is skipped"
+		case reason.Path != "":
+			note.Message, note.Hint = note.Message+reason.Path+": "+reason.Message, reason.Hint
+		default:
+			note.Message, note.Hint = note.Message+reason.Message, reason.Hint
+		}
+		o := cmp.Or(r.outcomes[key], &Outcome{Key: key})
+		o.Name, o.State, o.Place, o.Notes = nameOf(object), Closed, r.Places[key], append(o.Notes, note)
+		r.outcomes[key], r.Problems = o, append(r.Problems, note)
+	}
+	r.Resources = kept
+	r.Problems.Sort()
+	return len(done) > 0
+}
+
+// uses records that the objects made of a value depend on a part that is not below it, so that the
+// notes on that part count for them.
+func (c *converter) uses(object, part *value) {
+	if users := c.users[part]; part != nil && (len(users) == 0 || users[len(users)-1] != object) {
+		c.users[part] = append(users, object)
+	}
+}
+
+// omit records an object that is left out. The caller reports why.
+func (c *converter) omit(kind musterv1.Kind, name string, from *value) {
+	key := resource.Key{Kind: kind, ID: name}
+	if _, taken := c.places[key]; !taken {
+		c.made[from] = append(c.made[from], key)
+		c.omitted = append(c.omitted, Outcome{Key: key, Name: name, State: Closed, Place: from.place()})
+	}
+}
+
+// outcomes gives each note to the objects that were made of its value or of the nearest one above it.
+func (c *converter) outcomes() map[resource.Key]*Outcome {
+	all := map[resource.Key]*Outcome{}
+	for i, o := range c.omitted {
+		all[o.Key] = &c.omitted[i]
+	}
+	for _, p := range c.problems {
+		v := c.noted[p]
+		for v != nil && c.made[v] == nil && c.users[v] == nil {
+			v = v.parent
+		}
+		for _, source := range append([]*value{v}, c.users[v]...) {
+			for _, key := range c.made[source] {
+				if all[key] == nil {
+					all[key] = &Outcome{Key: key, State: Changed}
+				}
+				if notes := all[key].Notes; len(notes) == 0 || notes[len(notes)-1] != p {
+					all[key].Notes = append(notes, p)
+				}
+			}
+		}
+	}
+	return all
+}

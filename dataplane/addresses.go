@@ -1,0 +1,105 @@
+package dataplane
+
+import (
+	"context"
+	"crypto/tls"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Servers returns the current servers, in the order given.
+func (u *Upstream) Servers() []string {
+	var servers []string
+	if u.current != nil {
+		servers = u.current()
+	}
+	if len(servers) == 0 {
+		servers = u.servers
+	}
+	return slices.Clone(servers)
+}
+
+// Addresses returns the servers to try, at least one: those of Servers, with "host:port (ip:port)" for each
+// address of a DNS name that has several. Use, Heard, Leave, Status and Hooks name servers in this form.
+func (u *Upstream) Addresses(ctx context.Context) []string {
+	targets := u.Servers()
+	addresses, ok := u.resolved.get(ctx, strings.Join(targets, " "), func() (out []string) {
+		for _, e := range u.lookup.Resolve(ctx, targets) {
+			out = append(out, e.String())
+		}
+		return out
+	})
+	if !ok {
+		return targets
+	}
+	return slices.Clone(addresses)
+}
+
+// Fingerprint changes with the servers and with the client certificate. Earlier failures then say nothing
+// about the next attempt, so whoever waits to retry should check it every second.
+func (u *Upstream) Fingerprint(ctx context.Context) string {
+	fingerprint, _ := u.fingerprint.get(ctx, "", func() string {
+		return strings.Join(u.Servers(), " ") + "\n" + string(u.certificate())
+	})
+	return fingerprint
+}
+
+// certificate returns the client certificate of the next connection, in DER; nil if there is none.
+func (u *Upstream) certificate() []byte {
+	config, err := u.tls()
+	if err != nil || config == nil {
+		return nil
+	}
+	var cert *tls.Certificate
+	switch {
+	case config.GetClientCertificate != nil:
+		cert, _ = config.GetClientCertificate(&tls.CertificateRequestInfo{}) // a handshake reports the error
+	case len(config.Certificates) > 0:
+		cert = &config.Certificates[0]
+	}
+	if cert == nil || len(cert.Certificate) == 0 {
+		return nil
+	}
+	return cert.Certificate[0]
+}
+
+// memoTime is how long a memo keeps a result.
+const memoTime = 500 * time.Millisecond
+
+// memo shares recent results among the clients of an Upstream, so that a relay with a thousand groups
+// makes no more lookups and probes than one with a few.
+type memo[T any] struct {
+	turn    chan struct{} // a lock that a caller can stop waiting for
+	results map[string]memoResult[T]
+}
+
+type memoResult[T any] struct {
+	value T
+	at    time.Time
+}
+
+func newMemo[T any]() memo[T] {
+	return memo[T]{make(chan struct{}, 1), map[string]memoResult[T]{}}
+}
+
+// get returns the recent result for a key, or computes it. It reports false if ctx ends first.
+func (m memo[T]) get(ctx context.Context, key string, compute func() T) (value T, ok bool) {
+	select {
+	case m.turn <- struct{}{}:
+		defer func() { <-m.turn }()
+	case <-ctx.Done():
+		return value, false
+	}
+	maps.DeleteFunc(m.results, func(_ string, r memoResult[T]) bool { return time.Since(r.at) > memoTime })
+	if r, ok := m.results[key]; ok {
+		return r.value, true
+	}
+	computed := compute()
+	if ctx.Err() != nil {
+		return value, false
+	}
+	m.results[key] = memoResult[T]{computed, time.Now()}
+	return computed, true
+}

@@ -1,0 +1,38 @@
+package gateway
+
+import (
+	"github.com/musterhq/muster/internal/nodehealth"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// upstreamHealth returns the nodes that are down now.
+func (g *Gateway) upstreamHealth() *musterv1.UpstreamHealth {
+	var down []*musterv1.DownNode
+	g.table.Load().clusters.Root().Walk(func(_ []byte, c *cluster) bool {
+		down = c.appendDown(down)
+		return false
+	})
+	next := nodehealth.Next(g.health.Load(), down, g.now())
+	g.health.Store(next)
+	return next
+}
+
+func (c *cluster) appendDown(down []*musterv1.DownNode) []*musterv1.DownNode {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.hosts) == 0 {
+		return append(down, &musterv1.DownNode{Cluster: c.cfg.name, Reason: nodehealth.NoAddress})
+	}
+	if c.cfg.check == nil && c.cfg.outlier == nil {
+		return down
+	}
+	for _, e := range c.resolved {
+		switch h := c.hosts[e.hostKey]; {
+		case c.cfg.check != nil && (h.failed.Load() || h.pending()):
+			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: nodehealth.Active})
+		case h.ejected.Load():
+			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: nodehealth.Passive})
+		}
+	}
+	return down
+}

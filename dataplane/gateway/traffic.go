@@ -1,0 +1,42 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/traffic"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
+)
+
+// rolloutSide is the rollout that a table's requests count for. Its id is 0 if they do not count.
+type rolloutSide struct {
+	id        uint64
+	candidate bool
+}
+
+// rolloutOf returns the side of a state, if the gateway is in the sample of that side.
+func (g *Gateway) rolloutOf(s *dataplane.State) rolloutSide {
+	if s == nil {
+		return rolloutSide{}
+	}
+	for _, t := range s.Manifest().GetTypes() {
+		if t.GetTypeUrl() == wire.TrafficType && wire.ParseSample(t.GetDigest()).Has(t.GetCount(), wire.Draw(g.cfg.NodeID)) {
+			return rolloutSide{t.GetCount(), s.Candidate()}
+		}
+	}
+	return rolloutSide{}
+}
+
+// countForRollout counts a request for the side that routed it.
+func (x *exchange) countForRollout() {
+	var route string
+	if x.route != nil {
+		route = wire.TrafficRoute(x.route.metadata[wire.AboutRoute].GetFields()["service"].GetStringValue(), x.route.name)
+	}
+	x.gw.traffic.Count(x.gw.cfg.Group, x.table.rollout.id, x.table.rollout.candidate, route, x.status, x.gw.now().Sub(x.started))
+}
+
+func (g *Gateway) reportTraffic(ctx context.Context, t *musterv1.RolloutTraffic) error {
+	return traffic.Report(ctx, g.client.Conn, &musterv1.ReportTrafficRequest{Node: g.cfg.NodeID, Traffic: t})
+}

@@ -1,0 +1,35 @@
+{{- $monitor := (.Values.metrics).podMonitor | default dict }}
+{{- if $monitor.enabled }}
+{{- /* Servers serve their metrics on the admin port, to a key that the job creates. */}}
+{{- $secret := print .Release.Name "-metrics" }}
+{{- $endpoints := dict "server" (list (dict "port" "admin" "scheme" "https"
+  "authorization" (dict "credentials" (dict "name" $secret "key" "api-key"))
+  "tlsConfig" (dict "serverName" (print .Release.Name "-admin") "ca" (dict "secret" (dict "name" $secret "key" "ca.crt"))))) }}
+{{- /* Without its own label, Envoy's target would have the same series `up` as the agent's. */}}
+{{- $envoy := dict "port" "metrics" "path" "/stats/prometheus" "relabelings" (list (dict "action" "replace" "targetLabel" "endpoint" "replacement" "envoy")) }}
+{{- range $id, $g := include "muster.groups" . | fromYaml }}
+{{- $_ := set $endpoints (print "envoy-" $id) (list $envoy (dict "port" "metrics")) }}
+{{- if $g.ingressClass }}
+{{- $_ := set $endpoints (print "ingress-" $id) (list (dict "port" "metrics")) }}
+{{- end }}
+{{- end }}
+{{- range $component, $list := $endpoints }}
+{{- $it := list $ $component }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $.Release.Name }}-{{ $component }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels: {{ merge (include "muster.labels" $it | fromYaml) ($monitor.labels | default dict) | toJson }}
+spec:
+  selector: {matchLabels: {{ include "muster.labels" $it }}}
+  podMetricsEndpoints:
+    {{- range $list }}
+    {{- if $monitor.interval }}
+    {{- $_ := set . "interval" $monitor.interval }}
+    {{- end }}
+    - {{ toJson . }}
+    {{- end }}
+{{- end }}
+{{- end }}

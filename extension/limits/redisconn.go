@@ -1,0 +1,52 @@
+package limits
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// redisDialer makes the connections of one client, and can make its pools discard them.
+type redisDialer struct {
+	timeout time.Duration
+	tls     *tls.Config // nil for plaintext
+	// generation is that of the connections that may be reused.
+	generation atomic.Uint64
+}
+
+func (d *redisDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	plain := &net.Dialer{Timeout: d.timeout}
+	dial, generation := plain.DialContext, d.generation.Load()
+	if d.tls != nil {
+		dial = (&tls.Dialer{NetDialer: plain, Config: d.tls}).DialContext
+	}
+	conn, err := dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return &redisConn{conn, d, generation}, nil
+}
+
+type redisConn struct {
+	net.Conn
+	dialer     *redisDialer
+	generation uint64
+}
+
+// SyscallConn is called by go-redis before it reuses a connection, to check whether Redis has closed the
+// socket. It cannot do that with a tls.Conn. After an error it discards the connection.
+func (c *redisConn) SyscallConn() (syscall.RawConn, error) {
+	conn := c.Conn
+	if secure, ok := conn.(*tls.Conn); ok {
+		conn = secure.NetConn()
+	}
+	socket, ok := conn.(syscall.Conn)
+	if !ok || c.generation != c.dialer.generation.Load() {
+		return nil, errors.New("the connection must not be reused")
+	}
+	return socket.SyscallConn()
+}

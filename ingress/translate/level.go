@@ -1,0 +1,37 @@
+package translate
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// lacks returns the first part of an object that the group's level does not allow, empty if there is none.
+func (o Options) lacks(r *musterv1.Resource) string {
+	if o.Level == 0 {
+		return ""
+	}
+	return level.Level(o.Level).Lacks(r)
+}
+
+// levelPlugins are the plugins that the routes of the group can have. With them package convert uses
+// what an older level has for an annotation, if anything. Otherwise servers would refuse the route.
+type levelPlugins struct{ Options }
+
+func (p levelPlugins) Check(name string, where resource.Where, config *structpb.Struct) resource.Problems {
+	problems := p.Plugins.Check(name, where, config)
+	if where != resource.WhereRoute && where != resource.WhereService {
+		return problems
+	}
+	if path := p.lacks(routeResource(&musterv1.Route{Plugins: plugins{name: config}})); path != "" {
+		problems = append(problems, resource.Problem{
+			Path: strings.TrimPrefix(strings.TrimPrefix(path, "route.plugins."+name), "."), Code: resource.CodeUnsupported,
+			Message: "needs feature level " + level.Newest.String() + ", and the group has level " + level.Level(p.Level).String(),
+		})
+	}
+	return problems
+}

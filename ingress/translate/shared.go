@@ -1,0 +1,141 @@
+package translate
+
+import (
+	"math"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// uriUse describes a route for a host and URI. Among such routes data planes go by priority and
+// conditions, but between namespaces age must decide.
+type uriUse struct {
+	namespace string
+	ingress   bool
+	// partial is set if the route takes only some of the requests. Only then do the other fields matter.
+	partial  bool
+	priority int32
+	methods  string
+}
+
+// parameterName matches the names in a URI, which do not affect what it matches.
+var parameterName = regexp.MustCompile(`(/[:*])[^/]+`)
+
+func uriTopic(host, uri string) Key {
+	if _, parameters := resource.SplitURI(uri); parameters != "" {
+		uri = parameterName.ReplaceAllString(uri, "$1")
+	}
+	if plain, err := url.PathUnescape(strings.ReplaceAll(uri, "%2A", "%252A")); err == nil {
+		uri = plain
+	}
+	return Key{Kind: uriUsers, Name: strings.TrimSuffix(strings.ToLower(host), ".") + " " + uri}
+}
+
+func hasConditions(r *musterv1.Route) bool {
+	return len(r.Methods)+len(r.RemoteAddrs)+len(r.GetVars().GetValues()) > 0
+}
+
+// stateURIs states which requests a route takes. from is the path of an Ingress that it is made of, if any.
+func (t *translator) stateURIs(u *unit, from path, r *musterv1.Route) {
+	whole := uriUse{namespace: u.Namespace, ingress: u.Kind == "Ingress"}
+	if whole.ingress && r.GetPriority() < 0 { // it is for what no path matches
+		return
+	}
+	part := uriUse{whole.namespace, whole.ingress, true, r.GetPriority(), strings.Join(r.Methods, " ")}
+	for _, host := range hostsOf(r) {
+		for _, uri := range r.Uris {
+			if hasConditions(r) {
+				t.state(uriTopic(host, uri), part)
+			} else {
+				t.state(uriTopic(host, uri), whole)
+			}
+			if literal, parameters := resource.SplitURI(uri); parameters != "" {
+				t.state(uriTopic(host, literal+"*"), part)
+			}
+		}
+		if len(from.text) > 1 && from.kind != "Exact" && from.kind != "default" { // its URIs may be shorter
+			t.state(uriTopic(host, from.text), whole)
+			t.state(uriTopic(host, from.text+"/*"), whole)
+		}
+	}
+}
+
+// rival returns an object of an older namespace with which a route conflicts at a host and URI, and
+// whether that leaves some of the requests. Conflicts between Ingresses are up to loses.
+func (t *translator) rival(u *unit, r *musterv1.Route, host, uri string) (winner origin, partial bool) {
+	_, parameters := resource.SplitURI(uri)
+	older, own := map[string]bool{}, false
+	for _, f := range t.stated(uriTopic(host, uri)) {
+		use := f.value.(uriUse)
+		if own = own || use.namespace == u.Namespace || f.compare(t.origin) > 0; !own {
+			older[use.namespace] = true
+		}
+		switch {
+		case !older[use.namespace], use.ingress && u.Kind == "Ingress":
+		case !use.partial:
+			return f.origin, false
+		case r.GetPriority() < use.priority, r.GetPriority() == use.priority && !hasConditions(r) && parameters == "": // it comes later
+		case use.methods != "" && len(r.Methods) > 0 && !slices.ContainsFunc(strings.Fields(use.methods), func(m string) bool { return slices.Contains(r.Methods, m) }):
+		case !partial:
+			winner, partial = f.origin, true
+		}
+	}
+	return winner, partial
+}
+
+// yield adds a route without the hosts and URIs that older namespaces have. The requests that those leave
+// go to a closed route, since a wider one may lack this one's guards.
+func (t *translator) yield(u *unit, item Item) {
+	r := item.Resource.GetRoute()
+	if u.Kind == "Ingress" && (r.GetPriority() == notFoundPriority || matchesByRegex(r)) {
+		t.add(item)
+		return
+	}
+	add := func(id string, hosts, uris []string, closed bool) {
+		if len(hosts) == 0 || len(uris) == 0 {
+			return
+		}
+		part := routeResource(proto.CloneOf(r))
+		if closed {
+			part = Closed(r)
+			part.GetRoute().Priority = new(int32(math.MinInt32))
+		}
+		if part.GetRoute().Id, part.GetRoute().Uris = id, uris; len(r.Hosts) > 0 {
+			part.GetRoute().Hosts = hosts
+		}
+		item.set(part)
+		t.add(item)
+	}
+	var free []string
+	for _, host := range hostsOf(r) {
+		var kept, closed []string
+		for _, uri := range r.Uris {
+			switch winner, partial := t.rival(u, r, host, uri); {
+			case winner == origin{}:
+				kept = append(kept, uri)
+			case partial:
+				closed = append(closed, uri)
+				fallthrough
+			default:
+				t.report(u.Object).warn(lostTo(host+uri, winner))
+			}
+		}
+		if len(kept) == len(r.Uris) {
+			free = append(free, host)
+			continue
+		}
+		add(routeID(u.Object, "path", r.Id, host), []string{host}, kept, false)
+		add(routeID(u.Object, "lost", r.Id, host), []string{host}, closed, true)
+	}
+	if len(free) == len(hostsOf(r)) {
+		t.add(item)
+	} else {
+		add(r.Id, free, r.Uris, false)
+	}
+}

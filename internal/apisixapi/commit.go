@@ -1,0 +1,178 @@
+package apisixapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/httpapi"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+const (
+	// writeTimeout bounds all attempts of one write.
+	writeTimeout = 30 * time.Second
+	// patience is how long a write waits for a quota or a leader. The tools never retry, and adc gives up
+	// after 10 seconds.
+	patience = 8 * time.Second
+	// noRollout turns the group's plan off. A sync is many writes, and its first would block the others.
+	noRollout = "none"
+)
+
+// transaction is one attempt of a write.
+type transaction struct {
+	*call
+	req      *musterv1.CommitRequest
+	kept     []string // the fields that the request omitted and the object keeps
+	warnings []*musterv1.Warning
+	// within is the path of the request's object inside the resource that is put.
+	within string
+}
+
+// load returns a resource with masked secrets, or nil. The commit fails if it changes meanwhile.
+func (tx *transaction) load(ctx context.Context, key resource.Key) (*musterv1.GetResourceResponse, error) {
+	resp, err := tx.fetch(ctx, key, 0)
+	tx.req.Preconditions = append(tx.req.Preconditions, &musterv1.Precondition{Key: key.Proto(), Revision: resp.GetResource().GetRevision()})
+	return resp, err
+}
+
+// target loads the resource under the request's address, and checks the request's conditions on it.
+func (tx *transaction) target(ctx context.Context, at address) (*musterv1.Resource, error) {
+	resp, err := tx.load(ctx, at.key())
+	if err != nil {
+		return nil, err
+	}
+	holder, tag := resp.GetResource().GetResource(), ""
+	if at.in(holder) != nil {
+		tag = etag(resp.GetEpoch(), resp.GetResource().GetRevision())
+	}
+	return holder, tx.checkMatch(tag)
+}
+
+func (tx *transaction) put(r *musterv1.Resource) {
+	tx.req.Changes = append(tx.req.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+}
+
+func (tx *transaction) delete(key resource.Key) {
+	tx.req.Changes = append(tx.req.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
+}
+
+// commit stores the changes that build makes, and waits for the data planes if the request asks for that.
+func (c *call) commit(ctx context.Context, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
+	wait, err := c.waitRequest()
+	if err != nil {
+		return nil, err
+	}
+	resp, err := c.retry(ctx, build)
+	if err != nil {
+		return nil, err
+	}
+	c.w.Header().Set("Muster-Revision", strconv.FormatUint(resp.GetRevision(), 10))
+	httpapi.Warn(c.w, resp.GetWarnings())
+	if wait != nil {
+		wait.Revision = resp.GetRevision()
+		err = c.wait(ctx, wait)
+	}
+	return resp, err
+}
+
+// retry attempts a write until no other write interferes. It also waits briefly when the server asks for that.
+func (c *call) retry(ctx context.Context, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	patient, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	s, err := c.currentSeries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for queued := false; ; {
+		resp, err := c.attempt(ctx, s, build)
+		if status.Code(err) == codes.Aborted && ctx.Err() == nil {
+			continue
+		}
+		delay := retryDelay(err)
+		if deadline, _ := patient.Deadline(); delay <= 0 || delay > time.Until(deadline) {
+			return resp, err
+		}
+		if !queued { // in order of arrival, so that no request of a sync starves
+			select {
+			case s.turn <- struct{}{}:
+				defer func() { <-s.turn }()
+				queued = true
+				continue
+			case <-patient.Done():
+				return nil, err
+			}
+		}
+		pause, stop := context.WithTimeout(ctx, delay)
+		<-pause.Done()
+		stop()
+	}
+}
+
+func (c *call) attempt(ctx context.Context, s *series, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
+	// The request id lets a server forward the commit again when the leader changes.
+	tx := &transaction{call: c, req: &musterv1.CommitRequest{Group: c.group, RequestId: uuid.NewString(), SeriesBase: s.base, Message: "Admin API", Rollout: noRollout}}
+	tx.req.Lint = c.tool != adc // it visits every route, and adc shows no warnings
+	if s.base > 0 {
+		tx.req.Message += fmt.Sprintf(", in a series after r%d", s.base)
+	}
+	if err := build(ctx, tx); err != nil {
+		return nil, err
+	}
+	resp, err := c.admin.Commit(ctx, tx.req)
+	if problems := violations(err); len(problems) > 0 {
+		return nil, tx.rejected(problems)
+	} else if err != nil {
+		return nil, err
+	}
+	resp.Warnings = slices.Concat(tx.warnings, resp.GetWarnings())
+	if s.plan != "" && slices.ContainsFunc(resp.GetChanges(), stageable) {
+		resp.Warnings = append(resp.Warnings, &musterv1.Warning{
+			Message: "this API ignores the group's rollout plan, so the change reaches all data planes at once", Hint: "use muster apply or sync to stage it",
+		})
+	}
+	return resp, nil
+}
+
+// stageable reports whether a group's plan would have staged a change.
+func stageable(c *musterv1.ResourceChange) bool {
+	kind := c.GetKey().GetKind()
+	return c.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED &&
+		kind != musterv1.Kind_KIND_CONSUMER && kind != musterv1.Kind_KIND_CREDENTIAL && kind != musterv1.Kind_KIND_SSL
+}
+
+// rejected words the server's problems in terms of the request.
+func (tx *transaction) rejected(problems []problem) error {
+	for i, p := range problems {
+		problems[i].field = strings.TrimPrefix(p.field, tx.within)
+	}
+	if len(tx.kept) > 0 {
+		return invalid("%s. These fields are kept from the stored object unless they are set to null: %s", tx.summary(problems), strings.Join(tx.kept, ", "))
+	}
+	return invalid("%s", tx.summary(problems))
+}
+
+// warn adds a commit's warnings to a response.
+func (c *call) warn(body object, resp *musterv1.CommitResponse) {
+	var texts []string
+	for _, w := range resp.GetWarnings() {
+		texts = append(texts, c.describeWarning(problemAt(w.GetField(), w.GetMessage(), w.GetHint())))
+	}
+	if len(texts) > 0 {
+		body["warnings"] = texts
+	}
+}
+
+func (c *call) describeWarning(p problem) string {
+	return strings.Replace(c.describe(p), "Error at ", "At ", 1)
+}

@@ -1,0 +1,65 @@
+package apisixapi
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// adc addresses a global rule by the name of its plugin, and sees only the first plugin of a rule. Other
+// clients choose ids freely, and put several plugins into one rule. These functions change only the named plugin.
+
+// ruleWith returns the address of the rule that has the plugin at.id, or at if there is none.
+func (c *call) ruleWith(ctx context.Context, at address) (address, error) {
+	resp, err := c.admin.ListResources(ctx, &musterv1.ListResourcesRequest{Group: c.group, Kinds: []musterv1.Kind{at.kind}})
+	found := at
+	for _, stored := range resp.GetResources() {
+		if rule := stored.GetResource().GetGlobalRule(); rule.GetPlugins()[at.id] != nil {
+			if found.id = rule.GetId(); found == at {
+				break
+			}
+		}
+	}
+	return found, err
+}
+
+func (c *call) putGlobalPlugin(ctx context.Context, at address, sent *musterv1.Resource) (reply, error) {
+	rule, err := c.ruleWith(ctx, at)
+	if err != nil {
+		return reply{}, err
+	}
+	return c.store(ctx, rule, func(_ *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
+		r := proto.CloneOf(sent)
+		if len(old.GetGlobalRule().GetPlugins()) > 0 {
+			r = proto.CloneOf(old)
+			proto.Merge(r, sent) // replaces the plugin's entry
+		}
+		r.GetGlobalRule().Id = rule.id
+		return r, nil
+	})
+}
+
+func (tx *transaction) deleteGlobalPlugin(ctx context.Context, at address) error {
+	rule, err := tx.ruleWith(ctx, at)
+	if err != nil {
+		return err
+	}
+	resp, err := tx.load(ctx, rule.key())
+	if err != nil {
+		return err
+	}
+	r := resp.GetResource().GetResource()
+	switch plugins := r.GetGlobalRule().GetPlugins(); {
+	case plugins[at.id] == nil:
+		return tx.notFound(at.kind, at.id)
+	case len(plugins) == 1:
+		tx.delete(resource.KeyOf(r))
+	default:
+		delete(plugins, at.id)
+		tx.put(r)
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package apisixapi
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// put serves PUT and POST.
+func (c *call) put(ctx context.Context, k collection) (reply, error) {
+	sent, err := c.decode(k.kind, c.body)
+	if err != nil {
+		return reply{}, err
+	}
+	at, creates := c.address(k), c.r.Method == http.MethodPost
+	if at.id = cmp.Or(at.id, idOf(sent)); at.id == "" {
+		if !creates || k.kind == musterv1.Kind_KIND_CONSUMER || k.kind == musterv1.Kind_KIND_PLUGIN_METADATA {
+			return reply{}, invalid("Error at %q: is required, in the body or in the URL", "/"+idField(k.kind))
+		}
+		at.id = uuid.NewString()
+	}
+	if err := identify(sent, at); err != nil {
+		return reply{}, err
+	}
+	if c.tool == adc && k.kind == musterv1.Kind_KIND_GLOBAL_RULE && len(sent.GetGlobalRule().GetPlugins()) == 1 && sent.GetGlobalRule().GetPlugins()[at.id] != nil {
+		return c.putGlobalPlugin(ctx, at, sent)
+	}
+	fields, _ := parse(c.body).(object)
+	return c.store(ctx, at, func(tx *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
+		if creates && old != nil {
+			return nil, fail(http.StatusConflict, "%s %q already exists; replace it with PUT", resource.KindName(k.kind), at.id)
+		}
+		r := proto.CloneOf(sent)
+		tx.kept = c.keep(r, old, fields)
+		return r, nil
+	})
+}
+
+func (c *call) patch(ctx context.Context, k collection) (reply, error) {
+	at := c.address(k)
+	return c.store(ctx, at, func(_ *transaction, old *musterv1.Resource) (*musterv1.Resource, error) {
+		if old == nil {
+			return nil, c.notFound(at.kind, at.id)
+		}
+		fields, err := c.encode(old)
+		if err != nil {
+			return nil, err
+		}
+		data, err := patched(fields, c.r.PathValue("path"), c.body)
+		if err != nil {
+			return nil, err
+		}
+		r, err := c.decode(at.kind, data)
+		if err != nil {
+			return nil, err
+		}
+		return r, identify(r, at)
+	})
+}
+
+// store replaces the object at an address by what edit makes of it, and responds with the result.
+// The old object is nil if there is none. edit may run several times, and must not modify it.
+func (c *call) store(ctx context.Context, at address, edit func(tx *transaction, old *musterv1.Resource) (*musterv1.Resource, error)) (reply, error) {
+	var old, r *musterv1.Resource
+	resp, err := c.commit(ctx, func(ctx context.Context, tx *transaction) error {
+		holder, err := tx.target(ctx, at)
+		if err != nil {
+			return err
+		}
+		if holder == nil && at.parent != "" {
+			if err := c.checkParent(ctx, at); err != nil {
+				return err
+			}
+		}
+		old = at.in(holder)
+		if r, err = edit(tx, old); err != nil {
+			return err
+		}
+		if at.named {
+			return tx.putUpstream(at, holder, r.GetUpstream())
+		}
+		tx.put(r)
+		return tx.reserveUpstreams(ctx, r)
+	})
+	if err != nil {
+		return reply{}, err
+	}
+	// The response has the secrets that the request had, and the times and revisions of the stored object.
+	// The write has succeeded even if those cannot be read.
+	now, _ := c.fetch(ctx, at.key(), resp.GetRevision())
+	if stored := at.in(now.GetResource().GetResource()); stored != nil {
+		c.w.Header().Set("ETag", etag(now.GetEpoch(), now.GetResource().GetRevision()))
+		copyFields(messageOf(r), messageOf(stored), "create_time", "update_time")
+	}
+	body, err := c.envelope(at, r, now.GetResource())
+	if err != nil {
+		return reply{}, err
+	}
+	if c.warn(body, resp); old == nil {
+		return reply{http.StatusCreated, body}, nil
+	}
+	return ok(body)
+}
+
+func (c *call) delete(ctx context.Context, k collection) (reply, error) {
+	at := c.address(k)
+	force, err := c.flag("force")
+	if err != nil {
+		return reply{}, err
+	}
+	resp, err := c.commit(ctx, func(ctx context.Context, tx *transaction) error {
+		holder, err := tx.target(ctx, at)
+		switch {
+		case err != nil:
+			return err
+		case k.kind == musterv1.Kind_KIND_GLOBAL_RULE && (c.api7 && holder == nil || c.tool == adc && holder.GetGlobalRule().GetPlugins()[at.id] != nil):
+			return tx.deleteGlobalPlugin(ctx, at)
+		case at.in(holder) == nil:
+			return c.notFound(at.kind, at.id)
+		case at.named:
+			return tx.putUpstream(at, holder, nil)
+		}
+		tx.delete(at.key())
+		if k.kind == musterv1.Kind_KIND_SERVICE && !c.api7 && !force {
+			return tx.checkNoRoutes(ctx, at.id)
+		}
+		return nil
+	})
+	if err != nil {
+		return reply{}, err
+	}
+	body := object{}
+	if !c.api7 {
+		body = object{"key": at.storeKey(), "deleted": "1"}
+	}
+	c.warn(body, resp)
+	return ok(body)
+}
+
+// checkNoRoutes rejects the deletion of a service that has routes, as APISIX does. API7 deletes them with it.
+func (tx *transaction) checkNoRoutes(ctx context.Context, service string) error {
+	resp, err := tx.admin.ListResources(ctx, &musterv1.ListResourcesRequest{
+		Group: tx.group, Kinds: []musterv1.Kind{musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE}, Parent: service, PageSize: 1,
+	})
+	if err != nil {
+		return err
+	}
+	if routes := resp.GetResources(); len(routes) > 0 {
+		key := resource.KeyOf(routes[0].GetResource())
+		return invalid("can not delete this service directly, %s [%s] is still using it now; force=true deletes its routes too", resource.KindName(key.Kind), key.ID)
+	}
+	tx.req.ExpectedRevision = proto.Uint64(resp.GetRevision())
+	return nil
+}
+
+// checkMatch evaluates If-Match and If-None-Match. The tag is empty if the object does not exist.
+func (c *call) checkMatch(tag string) error {
+	matches := func(header string) (sent, found bool) {
+		for _, list := range c.r.Header.Values(header) {
+			for candidate := range strings.SplitSeq(list, ",") {
+				candidate = strings.TrimSpace(candidate)
+				sent, found = true, found || tag != "" && (candidate == tag || candidate == "*")
+			}
+		}
+		return sent, found
+	}
+	if sent, found := matches("If-Match"); sent && !found {
+		return fail(http.StatusPreconditionFailed, "If-Match does not match: the object has changed or does not exist; read it again")
+	}
+	if _, found := matches("If-None-Match"); found {
+		return fail(http.StatusPreconditionFailed, "If-None-Match matches: the object already exists")
+	}
+	return nil
+}

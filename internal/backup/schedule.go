@@ -1,0 +1,209 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/musterhq/muster/dataplane"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/atrest"
+)
+
+const (
+	// A backup is named muster-TIME-SERIES.snap.
+	namePrefix = "muster-"
+	timeLayout = "20060102T150405Z"
+	// attemptTimeout bounds one backup, with its upload.
+	attemptTimeout = 30 * time.Minute
+)
+
+// Store holds backups. A bucket is one.
+type Store interface {
+	List(ctx context.Context, prefix string) ([]dataplane.Object, error)
+	Put(ctx context.Context, name string, content []byte) error
+	Delete(ctx context.Context, name string) error
+}
+
+// Config configures a Schedule. All fields are required.
+type Config struct {
+	Store Store
+	// Keys encrypt the backups.
+	Keys *atrest.Keys
+	// Interval is the time between backups, and Keep their number.
+	Interval time.Duration
+	Keep     int
+	// Series identifies the cluster. Backups of another series are ignored, so that a rebuilt, empty cluster
+	// never deletes the backups that it should be restored from.
+	Series func() string
+	// Save writes a snapshot of everything that is committed.
+	Save func(context.Context, io.Writer) error
+	// Leads reports whether this server is the leader. The others wait longer, so that only one of the
+	// servers that share a store takes a backup.
+	Leads  func() bool
+	Logger *slog.Logger
+}
+
+// Schedule takes backups. It is a prometheus.Collector, and safe for concurrent use.
+type Schedule struct {
+	cfg      Config
+	lastTime *prometheus.Desc
+	interval prometheus.Gauge
+	failures prometheus.Counter
+
+	mu     sync.Mutex
+	newest entry
+	err    error
+}
+
+// entry is a backup in the store.
+type entry struct {
+	name string
+	at   time.Time
+}
+
+// New returns a Schedule, which does nothing before Run.
+func New(cfg Config) *Schedule {
+	s := &Schedule{
+		cfg: cfg,
+		lastTime: prometheus.NewDesc("muster_backup_last_timestamp_seconds",
+			"When the cluster's newest backup in this server's store was taken, in Unix time; 0 if there is none.", nil, nil),
+		interval: prometheus.NewGauge(prometheus.GaugeOpts{Name: "muster_backup_interval_seconds", Help: "The configured time between backups."}),
+		failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "muster_backup_failures_total", Help: "Failed attempts to list, take or delete backups."}),
+	}
+	s.interval.Set(cfg.Interval.Seconds())
+	return s
+}
+
+// Run takes backups until ctx ends. A failed attempt is retried at the next check.
+func (s *Schedule) Run(ctx context.Context) {
+	every := min(s.cfg.Interval/10, time.Minute)
+	ticker := time.NewTicker(every)
+	defer ticker.Stop()
+	for {
+		maxAge := s.cfg.Interval
+		if !s.cfg.Leads() {
+			maxAge += 2 * every
+		}
+		err := s.check(ctx, maxAge)
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			s.failures.Inc()
+			s.cfg.Logger.Warn("scheduled backup failed", "error", err)
+		}
+		s.mu.Lock()
+		s.err = err
+		s.mu.Unlock()
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// check takes a backup if the newest is older than maxAge. It deletes old ones only if a fresh one exists.
+func (s *Schedule) check(ctx context.Context, maxAge time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	suffix := "-" + s.cfg.Series() + ".snap"
+	kept, err := s.list(ctx, suffix)
+	if err != nil {
+		return fmt.Errorf("list backups: %w", err)
+	}
+	s.found(kept)
+	if now := time.Now().UTC().Truncate(time.Second); len(kept) == 0 || now.Sub(kept[0].at) >= maxAge {
+		taken := entry{namePrefix + now.Format(timeLayout) + suffix, now}
+		if err := s.take(ctx, taken.name); err != nil {
+			return fmt.Errorf("take backup %s: %w", taken.name, err)
+		}
+		s.cfg.Logger.Info("backup taken", "name", taken.name)
+		kept = slices.Insert(kept, 0, taken)
+		s.found(kept)
+	}
+	for _, old := range kept[min(len(kept), s.cfg.Keep):] {
+		if err := s.cfg.Store.Delete(ctx, old.name); err != nil {
+			return fmt.Errorf("delete backup %s: %w", old.name, err)
+		}
+	}
+	return nil
+}
+
+// list returns the backups of a series, newest first. It ignores those that a wrong clock dated far into
+// the future, because they would stop the schedule.
+func (s *Schedule) list(ctx context.Context, suffix string) ([]entry, error) {
+	objects, err := s.cfg.Store.List(ctx, namePrefix)
+	var kept []entry
+	for _, o := range objects {
+		stamp, ours := strings.CutSuffix(strings.TrimPrefix(o.Name, namePrefix), suffix)
+		if at, err := time.Parse(timeLayout, stamp); ours && err == nil && time.Until(at) < s.cfg.Interval {
+			kept = append(kept, entry{o.Name, at})
+		}
+	}
+	slices.SortFunc(kept, func(a, b entry) int { return b.at.Compare(a.at) })
+	return kept, err
+}
+
+func (s *Schedule) take(ctx context.Context, name string) error {
+	var file bytes.Buffer
+	secret, err := s.cfg.Keys.Encrypt(&file)
+	if err != nil {
+		return err
+	}
+	if err := s.cfg.Save(ctx, secret); err != nil {
+		return err
+	}
+	if err := secret.Close(); err != nil {
+		return err
+	}
+	return s.cfg.Store.Put(ctx, name, file.Bytes())
+}
+
+func (s *Schedule) found(kept []entry) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.newest = entry{}
+	if len(kept) > 0 {
+		s.newest = kept[0]
+	}
+}
+
+// Status returns the newest backup and the outcome of the last attempt.
+func (s *Schedule) Status() *musterv1.BackupStatus {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	status := &musterv1.BackupStatus{Interval: durationpb.New(s.cfg.Interval), Newest: s.newest.name}
+	if s.newest.name != "" {
+		status.NewestAt = timestamppb.New(s.newest.at)
+	}
+	if s.err != nil {
+		status.Error = s.err.Error()
+	}
+	return status
+}
+
+// Describe implements prometheus.Collector.
+func (s *Schedule) Describe(ch chan<- *prometheus.Desc) {
+	ch <- s.lastTime
+	s.interval.Describe(ch)
+	s.failures.Describe(ch)
+}
+
+// Collect implements prometheus.Collector.
+func (s *Schedule) Collect(ch chan<- prometheus.Metric) {
+	ch <- prometheus.MustNewConstMetric(s.lastTime, prometheus.GaugeValue, float64(s.Status().GetNewestAt().GetSeconds()))
+	s.interval.Collect(ch)
+	s.failures.Collect(ch)
+}

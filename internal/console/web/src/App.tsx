@@ -1,0 +1,170 @@
+// The frame of every view: top bar, navigation, and the banners about the connection.
+import { effect, signal } from "@preact/signals";
+import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
+import { useAction } from "./api/hooks";
+import { token } from "./api/http";
+import { asOf, connected, hasLeader, summaries } from "./api/live";
+import { caller, signedIn, signInError, signOut } from "./api/session";
+import { DataPlanes } from "./fleet/DataPlanes";
+import { Topology } from "./fleet/Topology";
+import { GroupPage } from "./group/GroupPage";
+import { NewGroup } from "./group/Settings";
+import { Access } from "./pages/Access";
+import { Audit } from "./pages/Audit";
+import { Overview } from "./pages/Overview";
+import { SignIn } from "./pages/SignIn";
+import { param, segments, url } from "./router";
+import { Banner, Empty, Failure, Header } from "./ui/Page";
+import { Status } from "./ui/Status";
+
+/** The entries of the navigation: path, title, and the outline of an icon. */
+const sections = [
+  ["", "Overview", "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z"],
+  ["data-planes", "Data planes", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1"],
+  ["topology", "Topology", "M6 2h4v3.5H6zM1.5 10.5h4V14h-4zM10.5 10.5h4V14h-4zM8 5.5V8M3.5 10.5V8h9v2.5"],
+  ["access", "Access", "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2M8 9.5v2"],
+  ["audit", "Audit", "M3 2h10v12H3zM5.5 5h5M5.5 8h5M5.5 11h3"],
+] as const;
+
+const themeKey = "muster-console-theme";
+const theme = signal(localStorage.getItem(themeKey));
+effect(() => {
+  document.documentElement.style.colorScheme = theme.value ?? "";
+});
+
+function toggleTheme() {
+  const dark = theme.value ? theme.value === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  theme.value = dark ? "light" : "dark";
+  localStorage.setItem(themeKey, theme.value);
+}
+
+function focusSearch(event: KeyboardEvent) {
+  const typing = event
+    .composedPath()
+    .some((e) => e instanceof HTMLElement && e.matches("input, textarea, select, [contenteditable]"));
+  const search = document.querySelector<HTMLInputElement>("input[type=search]");
+  if (event.key !== "/" || typing || !search) return;
+  event.preventDefault();
+  search.focus();
+}
+
+export function App() {
+  return (
+    <>
+      {!signedIn.value && (!token.value || Boolean(signInError.value)) && <SignIn />}
+      {caller.value && (
+        <div hidden={!signedIn.value}>
+          <Frame />
+        </div>
+      )}
+    </>
+  );
+}
+
+function Frame() {
+  const [menu, setMenu] = useState(false);
+  const leaving = useAction();
+  const main = useRef<HTMLElement>(null);
+  const { pathname } = url.value;
+  const firstPath = useRef<string | undefined>(pathname);
+  useEffect(() => {
+    if (pathname === firstPath.current) return;
+    firstPath.current = undefined;
+    setMenu(false);
+    main.current?.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  }, [pathname]);
+  useEffect(() => {
+    addEventListener("keydown", focusSearch);
+    return () => removeEventListener("keydown", focusSearch);
+  }, []);
+  const section = segments.value[0] === "groups" ? "" : (segments.value[0] ?? "");
+  const time = asOf.value && new Date(asOf.value).toLocaleTimeString();
+
+  return (
+    <div class="frame">
+      <header class="top">
+        <button type="button" class="skip" onClick={() => main.current?.focus()}>
+          Skip to content
+        </button>
+        <button type="button" class="menu" aria-expanded={menu} onClick={() => setMenu(!menu)}>
+          Menu
+        </button>
+        <a class="brand" href="/console/">
+          <img src="/console/assets/icon.svg" alt="" width={22} height={22} />
+          muster
+        </a>
+        {!connected.value ? <Status tone="warn">Not live</Status> : summaries.value && <Status tone="ok">Live</Status>}
+        <span class="who">{caller.value?.name}</span>
+        <button type="button" class="icon" aria-label="Switch between light and dark" onClick={toggleTheme}>
+          <svg viewBox="0 0 16 16" aria-hidden="true">
+            <path d="M13.5 9.5a5.8 5.8 0 1 1-7-7 5 5 0 0 0 7 7z" />
+          </svg>
+        </button>
+        <button type="button" onClick={() => leaving.run(signOut)}>
+          Sign out
+        </button>
+      </header>
+      <nav class={menu ? "side open" : "side"} aria-label="Main">
+        {sections.map(([path, title, icon]) => (
+          <a key={path} href={`/console/${path}`} aria-current={path === section ? "page" : undefined}>
+            <svg viewBox="0 0 16 16" aria-hidden="true">
+              <path d={icon} />
+            </svg>
+            {title}
+          </a>
+        ))}
+        <a class="licences" href="/console/assets/licenses.txt" target="_blank" rel="noopener">
+          Licences
+        </a>
+      </nav>
+      <main ref={main} tabIndex={-1}>
+        <Failure error={leaving.error} />
+        {!connected.value && (
+          <Banner tone="warn">
+            The connection to the server is lost. {time && `This is the status as of ${time}.`} Retrying…
+          </Banner>
+        )}
+        {connected.value && !hasLeader.value && (
+          <Banner tone="warn">
+            <strong>Read-only: this server has no leader.</strong> What you see may be out of date. Data planes keep serving their
+            last configuration.
+          </Banner>
+        )}
+        <View key={pathname} />
+      </main>
+    </div>
+  );
+}
+
+function View() {
+  const [error] = useErrorBoundary();
+  const [section, id, ...rest] = segments.value;
+  if (error) return <Failure error={error} />;
+  if (section === "groups" && id) return <GroupPage id={id} path={rest} />;
+  switch (section) {
+    case undefined:
+      return <Overview />;
+    case "new-group":
+      return <NewGroup />;
+    case "data-planes":
+      return (
+        <>
+          <Header title="Data planes" />
+          <DataPlanes group={param("group")} chooseGroup />
+        </>
+      );
+    case "topology":
+      return <Topology />;
+    case "access":
+      return <Access />;
+    case "audit":
+      return <Audit />;
+  }
+  return (
+    <>
+      <Header title="Not found" />
+      <Empty title="There is no such page" action={<a href="/console/">Go to the overview</a>} />
+    </>
+  );
+}

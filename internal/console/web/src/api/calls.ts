@@ -1,0 +1,55 @@
+// The methods of the JSON API that the console calls.
+import { type Options, path, type Query, request } from "./http";
+import type * as t from "./types";
+
+const call = <T>(method: string, url: string, options?: Options) => request<T>(method, `api/v1/${url}`, options);
+const get = <T>(url: string, query?: Query) => call<T>("GET", url, { query });
+const post = <T>(url: string, body: unknown) => call<T>("POST", url, { body });
+const remove = (url: string, query?: Query) => call<unknown>("DELETE", url, { query });
+
+export const whoAmI = () => get<t.Caller>("whoami");
+export const canI = (verb: string, kind: string, group?: string) => get<t.Permission>("can-i", { verb, kind, group });
+export const serverInfo = () => get<t.ServerInfo>("server");
+export const peers = () => get<t.Peers>("cluster/peers");
+export const diagnose = () => get<t.Diagnosis>("doctor");
+export const audit = (query: Query) => get<t.AuditRecords>("audit", query);
+
+export const createGroup = (group: t.Group) => post<t.GroupResponse>("groups", group);
+/** Replaces the fields that `changed` has, unless the settings are no longer those of `read`. */
+export const updateGroup = (read: t.Group, changed: t.Group) =>
+  call<t.GroupResponse>("PATCH", path`groups/${read.id}`, { body: changed, query: { expected_updated_at: read.updated_at } });
+export const deleteGroup = (group: string, force: boolean) => remove(path`groups/${group}`, { force });
+
+// Reads with `stale` also work without a leader.
+export const resources = (group: string, query: Query) =>
+  get<t.Resources>(path`groups/${group}/resources`, { stale: true, ...query });
+export const objectText = (group: string, kind: string, id: string) =>
+  get<t.ObjectText>(path`groups/${group}/resources/${kind}/${id}/text`, { stale: true });
+export const revisions = (group: string, query: Query) =>
+  get<t.Revisions>(path`groups/${group}/revisions`, { stale: true, ...query });
+export const diff = (group: string, query: Query) => get<t.Diff>(path`groups/${group}/diff`, { stale: true, ...query });
+export const checkText = (group: string, text: string, reported?: t.TextProblem[]) =>
+  post<t.CheckedText>(path`groups/${group}/check-text`, { text, reported });
+export const describe = (group: string, changes: t.ResourceChange[]) =>
+  post<t.Descriptions>(path`groups/${group}/describe-changes`, { changes });
+export const commit = (group: string, req: t.CommitRequest) => post<t.CommitResponse>(path`groups/${group}/commit`, req);
+export const rollback = (group: string, req: t.RollbackRequest) => post<t.CommitResponse>(path`groups/${group}/rollback`, req);
+export const rollout = (group: string, id?: string) => get<t.RolloutStatus>(path`groups/${group}/rollout`, { id });
+export const changeRollout = (group: string, req: t.RolloutChange) => post(path`groups/${group}/rollout`, req);
+export const trace = (group: string, req: t.TraceRequest) => post<t.Trace>(path`groups/${group}/trace`, req);
+export const upstreamStatus = (group: string) => get<t.UpstreamStatus>(path`groups/${group}/upstream-status`);
+
+/** Lists the data planes of a group, or of all groups. */
+export const dataPlanes = (group: string | undefined, query: Query) =>
+  group
+    ? get<t.DataPlanes>(path`groups/${group}/data-planes`, query)
+    : get<t.DataPlanes>("data-planes", { all_groups: true, ...query });
+export const dataPlane = (group: string, id: string) => get<t.DataPlaneDetails>(path`groups/${group}/data-planes/${id}`);
+export const forgetDataPlane = (group: string, id: string) => remove(path`groups/${group}/data-planes`, { id });
+
+export const apiKeys = () => get<t.ApiKeys>("api-keys");
+export const createApiKey = (key: t.ApiKey) => post("api-keys", key);
+export const revokeApiKey = (name: string) => remove(path`api-keys/${name}`);
+export const joinTokens = () => get<t.JoinTokens>("join-tokens");
+export const createJoinToken = (req: t.JoinTokenRequest) => post<t.CreatedJoinToken>("join-tokens", req);
+export const revokeJoinToken = (sha256?: string) => post("join-tokens/revoke", { sha256 });

@@ -1,0 +1,84 @@
+// Requests to the console's server.
+import { signal } from "@preact/signals";
+import type { TextProblem } from "./types";
+
+const tokenKey = "muster-console-token";
+
+/** The session's CSRF token, shared by all tabs. It is useless without the session's cookie. */
+export const token = signal(localStorage.getItem(tokenKey));
+addEventListener("storage", () => {
+  token.value = localStorage.getItem(tokenKey);
+});
+
+export function setToken(value: string | null) {
+  if (value) localStorage.setItem(tokenKey, value);
+  else localStorage.removeItem(tokenKey);
+  token.value = value;
+}
+
+/** The gRPC status codes that the console handles. */
+export const Code = { NotFound: 5, PermissionDenied: 7, Aborted: 10, Unavailable: 14, Unauthenticated: 16 } as const;
+
+interface Status {
+  code?: number;
+  message?: string;
+  details?: { field_violations?: { field?: string; description?: string; localized_message?: { message?: string } }[] }[];
+}
+
+export class ApiError extends Error {
+  readonly code: number;
+  /** The fields of the request that are at fault. */
+  readonly problems: TextProblem[];
+
+  constructor(status: Status) {
+    super(status.message);
+    this.code = status.code ?? 0;
+    this.problems = (status.details ?? [])
+      .flatMap((detail) => detail.field_violations ?? [])
+      .map((v) => ({ field: v.field, message: v.description, hint: v.localized_message?.message }));
+  }
+}
+
+export const hasCode = (error: unknown, code: number) => error instanceof ApiError && error.code === code;
+
+export type Query = Record<string, string | number | boolean | null | undefined>;
+
+/** Returns `?a=1`, without the parameters that are null or undefined. */
+export function queryString(query: Query = {}): string {
+  const text = new URLSearchParams(Object.entries(query).flatMap(([name, value]) => (value == null ? [] : [[name, `${value}`]])));
+  return text.size ? `?${text}` : "";
+}
+
+export interface Options {
+  query?: Query;
+  body?: unknown;
+  signal?: AbortSignal;
+}
+
+/** Sends a request to a path below /console/. It throws an ApiError unless the response is a success. */
+export async function send(method: string, path: string, { query, body, signal }: Options = {}): Promise<Response> {
+  // The browser would resolve such an id, and so address another object.
+  if (/\/\.\.?(\/|$)/.test(path)) throw new ApiError({ message: "This id cannot be part of a URL. Use the command line." });
+  const sent = token.peek();
+  const response = await fetch(`/console/${path}${queryString(query)}`, {
+    method,
+    signal,
+    headers: { "Content-Type": "application/json", "X-Console-Token": sent ?? "" },
+    body: body === undefined ? undefined : JSON.stringify(body),
+  }).catch(() => {
+    throw new ApiError({ code: Code.Unavailable, message: "The server cannot be reached." });
+  });
+  if (response.ok) return response;
+  // Another tab may have signed in since.
+  if (response.status === 401 && path.startsWith("api/") && sent === localStorage.getItem(tokenKey)) setToken(null);
+  throw new ApiError(await response.json().catch(() => ({ message: `The server responded with status ${response.status}.` })));
+}
+
+export async function request<T>(method: string, path: string, options?: Options): Promise<T> {
+  return (await send(method, path, options)).json();
+}
+
+/** A template tag that escapes each value as one segment of a path. */
+export function path(parts: TemplateStringsArray, ...values: (string | undefined)[]): string {
+  return String.raw(parts, ...values.map((value) => encodeURIComponent(value ?? "")));
+}

@@ -1,0 +1,115 @@
+import { useState } from "preact/hooks";
+import * as api from "../api/calls";
+import { useCan, useQuery } from "../api/hooks";
+import type { CreatedJoinToken, ServerInfo } from "../api/types";
+import { type Argument, command } from "../format";
+import { Field, Form, type Values } from "../ui/Form";
+import { Banner, Command, Loaded, Panel, Time } from "../ui/Page";
+
+/** Proposes the addresses at which another machine reaches the xDS ports, for the user to correct. */
+function xdsAddresses({ address = "", cluster_addresses = [] }: ServerInfo["xds"] = {}): string {
+  const loopback = (hostport: string) => /^(127\.|localhost:|\[::1\])/.test(hostport);
+  const own = location.hostname + address.slice(address.lastIndexOf(":"));
+  return [...new Set([own, ...cluster_addresses.filter((other) => loopback(own) || !loopback(other))])].join(",");
+}
+
+export function AddDataPlane({ group }: { group: string }) {
+  const server = useQuery([], api.serverInfo);
+  return (
+    <>
+      <Panel title="Add a data plane">
+        <Loaded query={server}>
+          {({ xds }) =>
+            xds?.tls ? (
+              <WithToken group={group} servers={xdsAddresses(xds)} />
+            ) : (
+              <StartCommands
+                note="This server accepts plaintext on loopback, so no join token is needed. Run one of these on the same machine."
+                connection={[
+                  ["-g", group],
+                  ["--servers", xds?.address],
+                ]}
+              />
+            )
+          }
+        </Loaded>
+      </Panel>
+      {server.data?.xds?.tls && <Command text={command("join-token create --for data-plane", ["-g", group])} />}
+    </>
+  );
+}
+
+function WithToken({ group, servers }: { group: string; servers: string }) {
+  const [created, setCreated] = useState<CreatedJoinToken>();
+  const allowed = useCan("write", "join-token", group);
+  async function create({ addresses = "", ttl, uses }: Values) {
+    const list = addresses.split(",").map((address) => address.trim());
+    setCreated(
+      await api.createJoinToken({
+        role: "JOIN_ROLE_DATA_PLANE",
+        group,
+        servers: list,
+        ttl,
+        uses: uses ? Number(uses) : undefined,
+      }),
+    );
+  }
+  if (created) {
+    return (
+      <>
+        <Banner tone="ok">
+          The join token expires <Time at={created.kept?.expires_at} /> and is not shown again. Whoever has it can read this
+          group's configuration, including its private keys.
+        </Banner>
+        <StartCommands note="Run one of these on the new machine." connection={[["--join-token", created.token]]} />
+      </>
+    );
+  }
+  return (
+    <Form submit="Create join token" disabled={!allowed} onSubmit={create}>
+      {allowed === false && <p>Only an admin of this group can create join tokens.</p>}
+      <Field
+        label="Server addresses"
+        name="addresses"
+        required
+        initial={servers}
+        hint="The xDS ports of servers or relays, as the new machine reaches them."
+      />
+      <Field
+        label="Valid for"
+        name="ttl"
+        options={[
+          ["3600s", "1 hour"],
+          ["86400s", "1 day"],
+          ["2592000s", "30 days"],
+        ]}
+      />
+      <Field
+        label="Uses"
+        name="uses"
+        type="number"
+        min={1}
+        initial="1"
+        hint="How many machines may join with it. Empty: any number."
+      />
+    </Form>
+  );
+}
+
+function StartCommands({ note, connection }: { note: string; connection: Argument[] }) {
+  return (
+    <div class="form">
+      <p>{note} The data plane is listed as soon as it connects.</p>
+      <h3>Envoy, run by an agent</h3>
+      <Command
+        label="Command for Envoy"
+        text={command("agent", ...connection, ["--data-dir", "muster-agent"], ["--envoy", "envoy"])}
+      />
+      <h3>Embedded gateway</h3>
+      <Command
+        label="Command for the embedded gateway"
+        text={command("gateway", ...connection, ["--cache-dir", "muster-gateway"])}
+      />
+    </div>
+  );
+}

@@ -1,0 +1,135 @@
+// A text on its way to a revision: checked while it is typed, then reviewed, then published.
+import { useEffect, useState } from "preact/hooks";
+import * as api from "../api/calls";
+import { ApiError, token } from "../api/http";
+import { readOnly } from "../api/live";
+import type { CommitResponse, ResourceKey, TextProblem } from "../api/types";
+import { keyOf } from "../objects";
+import { unsaved } from "../router";
+import { Failure, Panel } from "../ui/Page";
+import { Status } from "../ui/Status";
+import { YamlEditor } from "../ui/YamlEditor";
+import { Review, type SendOptions } from "./Review";
+
+interface Props {
+  group: string;
+  title: string;
+  /** The stored object that the text replaces. Any other object in the text must be new. */
+  editing?: { key: ResourceKey; revision?: string };
+  original: string;
+  text: string;
+  onInput: (text: string) => void;
+  /** See useRestriction. */
+  restriction?: string;
+  blocked?: boolean;
+  onPublished: (response: CommitResponse) => void;
+}
+
+const checkAfterMs = 300;
+
+export function Draft({ group, title, editing, original, text, onInput, restriction, blocked, onPublished }: Props) {
+  const [checked, setChecked] = useState<{ text?: string; problems?: TextProblem[]; error?: unknown }>({});
+  const [reviewed, setReviewed] = useState<string>();
+  const edited = text !== original;
+  const signedIn = Boolean(token.value);
+
+  useEffect(() => {
+    unsaved.value = edited;
+    return () => {
+      unsaved.value = false;
+    };
+  }, [edited]);
+
+  useEffect(() => {
+    let current = signedIn;
+    const timer = setTimeout(async () => {
+      if (!current) return;
+      const result = await api.checkText(group, text).catch((error) => ({ error }));
+      if (current) setChecked((old) => (old.text === text && !old.error ? old : { text, ...result }));
+    }, checkAfterMs);
+    return () => {
+      current = false;
+      clearTimeout(timer);
+    };
+  }, [group, text, signedIn]);
+
+  async function send(options: SendOptions): Promise<CommitResponse> {
+    const { changes, problems } = await api.checkText(group, text);
+    setChecked({ text, problems });
+    if (!changes)
+      throw new Error(problems ? "Correct the problems that are listed below the text." : "The text declares no object.");
+    const preconditions = changes
+      .map(({ put }) => keyOf(put))
+      .map((key) => (editing && editing.key.kind === key.kind && editing.key.id === key.id ? editing : { key, revision: "0" }));
+    try {
+      return await api.commit(group, { ...options, changes, preconditions });
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.problems.length === 0) throw error;
+      setChecked({ text, ...(await api.checkText(group, text, error.problems)) });
+      throw new Error("Correct the problems that are listed below the text.");
+    }
+  }
+
+  const problems = checked.problems ?? [];
+  const reviewing = reviewed === text && !blocked;
+  const mayReview = restriction === "" && (edited || !editing) && !blocked && !readOnly.value;
+  const review = () => mayReview && setReviewed(text);
+  return (
+    <>
+      <Panel
+        title={title}
+        actions={
+          restriction === "" && (
+            <>
+              <button type="button" disabled={!edited} onClick={() => onInput(original)}>
+                Reset
+              </button>
+              <button type="button" class="primary" disabled={!mayReview || reviewing} title="Ctrl+Enter" onClick={review}>
+                Review changes
+              </button>
+            </>
+          )
+        }
+      >
+        {restriction && <p class="toolbar muted">Read-only. {restriction}</p>}
+        <YamlEditor
+          text={text}
+          problems={checked.text === text ? checked.problems : undefined}
+          readOnly={restriction !== ""}
+          onInput={onInput}
+          onSubmit={review}
+        />
+        <Failure error={checked.error} />
+        <ul class="list problems" aria-label="Problems" aria-live="polite">
+          {problems.map(({ line, field, message, hint, warning }) => (
+            <li key={`${line} ${field} ${message}`}>
+              <Status tone={warning ? "warn" : "bad"}>
+                {warning ? "Warning" : "Error"}
+                {line && ` in line ${line}`}
+              </Status>{" "}
+              {field && <code>{field}: </code>}
+              {message} {hint && <span class="muted">({hint})</span>}
+            </li>
+          ))}
+          {problems.length === 0 && !checked.error && (
+            <li class="muted">{checked.text === text ? "No problems found" : "Checking…"}</li>
+          )}
+        </ul>
+      </Panel>
+      {reviewing && (
+        <Review
+          key={editing?.revision}
+          group={group}
+          title="Review"
+          submit="Publish"
+          send={send}
+          onCancel={() => setReviewed(undefined)}
+          onDone={(response) => {
+            setReviewed(undefined);
+            onPublished(response);
+          }}
+        />
+      )}
+    </>
+  );
+}

@@ -1,0 +1,116 @@
+// The header and tabs of a group, and the views below them.
+import { summaries } from "../api/live";
+import type { Group } from "../api/types";
+import { AddDataPlane } from "../fleet/AddDataPlane";
+import { DataPlanePage } from "../fleet/DataPlanePage";
+import { DataPlanes } from "../fleet/DataPlanes";
+import { Upstreams } from "../fleet/Upstreams";
+import { rev } from "../format";
+import { RolloutMark } from "../rollout/marks";
+import { RolloutPage } from "../rollout/RolloutPage";
+import { groupUrl, revisionUrl } from "../router";
+import { Banner, Empty, Header, Loading, Tags, useTitle } from "../ui/Page";
+import { Share } from "../ui/Status";
+import { History, RevisionDiff, Rollback } from "./History";
+import { NewObject, ObjectPage } from "./ObjectPage";
+import { Objects } from "./Objects";
+import { Problems } from "./Problems";
+import { Settings } from "./Settings";
+import { TracePage } from "./Trace";
+
+const tabs = [
+  ["objects", "Objects"],
+  ["history", "History"],
+  ["rollout", "Rollout"],
+  ["data-planes", "Data planes"],
+  ["upstreams", "Upstream health"],
+  ["trace", "Trace"],
+  ["settings", "Settings"],
+] as const;
+
+export function GroupPage({ id, path }: { id: string; path: string[] }) {
+  const summary = summaries.value?.get(id);
+  const [view = "objects"] = path;
+  const tab = { new: "objects", "add-data-plane": "data-planes" }[view] ?? view;
+  useTitle([path.at(-1), summary?.group?.name ?? id].filter(Boolean).join(" · "));
+  if (!summaries.value) return <Loading />;
+  if (!summary?.group) {
+    return (
+      <>
+        <Header title={id} />
+        <Empty title="There is no such group" action={<a href="/console/">Go to the overview</a>}>
+          It may have been deleted, or you have no role in it.
+        </Empty>
+      </>
+    );
+  }
+  const { group } = summary;
+  return (
+    <>
+      <div class="header">
+        <div>
+          <div class="inline">
+            <h1>{group.name}</h1>
+            {group.revision && (
+              <a class="tag" href={revisionUrl(id, group.revision)}>
+                {rev(group.revision)}
+              </a>
+            )}
+            <span>
+              <Tags of={Object.entries(group.labels ?? {}).map(([name, value]) => `${name}=${value}`)} />
+            </span>
+          </div>
+          {group.description && <p class="muted">{group.description}</p>}
+        </div>
+        <div class="actions">
+          <RolloutMark of={summary} />
+          <Problems of={summary} />
+          <Share counts={summary.data_planes} />
+        </div>
+      </div>
+      <nav class="tabs" aria-label="Group">
+        {tabs.map(([name, title]) => (
+          <a
+            key={name}
+            href={groupUrl(id, name === "objects" ? "" : `/${name}`)}
+            aria-current={name === tab ? "page" : undefined}
+          >
+            {title}
+          </a>
+        ))}
+      </nav>
+      {summary.withheld && <Banner tone="bad">The newest revision is not published: {summary.withheld}</Banner>}
+      <View id={id} group={group} path={path} />
+    </>
+  );
+}
+
+function View({ id, group, path: [view = "objects", first, second] }: { id: string; group: Group; path: string[] }) {
+  switch (view) {
+    case "objects":
+      return first && second ? <ObjectPage group={id} kind={first} id={second} /> : <Objects group={id} />;
+    case "new":
+      return <NewObject group={id} />;
+    case "history":
+      return first === "diff" ? (
+        <RevisionDiff group={id} />
+      ) : first === "rollback" ? (
+        <Rollback group={id} />
+      ) : (
+        <History group={id} />
+      );
+    case "rollout":
+      return <RolloutPage group={id} />;
+    case "data-planes":
+      return first ? <DataPlanePage group={id} id={first} /> : <DataPlanes group={id} />;
+    case "add-data-plane":
+      return <AddDataPlane group={id} />;
+    case "upstreams":
+      return <Upstreams group={id} />;
+    case "trace":
+      return <TracePage group={id} />;
+    case "settings":
+      return <Settings group={group} />;
+  }
+  return <Empty title="There is no such page" />;
+}

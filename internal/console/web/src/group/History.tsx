@@ -1,0 +1,174 @@
+import * as api from "../api/calls";
+import { useQuery } from "../api/hooks";
+import { command, number, plural, rev } from "../format";
+import { titleOf } from "../objects";
+import { RolloutEventLink } from "../rollout/marks";
+import { groupUrl, navigate, param, revisionUrl } from "../router";
+import { Search } from "../ui/Filters";
+import { valuesOf } from "../ui/Form";
+import { Banner, Command, Empty, Loaded, Panel, Time } from "../ui/Page";
+import { Pager, pageSize, Table } from "../ui/Table";
+import { Changes, changesPerPage } from "./Changes";
+import { Review } from "./Review";
+import { summaryOf, useRestriction, versionOf } from "./state";
+
+const currentOf = (group: string) => summaryOf(group)?.group?.revision ?? "0";
+const previous = (revision: string) => `${Math.max(0, Number(revision) - 1)}`;
+const rollbackUrl = (group: string, to?: string) => groupUrl(group, "/history/rollback", { to });
+
+/** A form that leads to the diff of any two revisions. */
+function Compare({ group, from, to }: { group: string; from: string; to: string }) {
+  return (
+    <form
+      class="actions"
+      onSubmit={(event) => {
+        event.preventDefault();
+        navigate(groupUrl(group, "/history/diff", valuesOf(event.currentTarget)));
+      }}
+    >
+      <label>
+        From <input class="short" type="number" name="from" min={0} required defaultValue={from} />
+      </label>
+      <label>
+        To <input class="short" type="number" name="to" min={1} required defaultValue={to} />
+      </label>
+      <button type="submit">Compare</button>
+    </form>
+  );
+}
+
+export function History({ group }: { group: string }) {
+  const query = { search: param("q"), limit: pageSize, max_changes: 3, page_token: param("page") };
+  const list = useQuery([group, query], () => api.revisions(group, query), { refresh: versionOf(group), keep: true });
+  const mayRollBack = useRestriction(group, "write", "*") === "";
+  const current = currentOf(group);
+  return (
+    <>
+      <Panel>
+        <div class="toolbar">
+          <Search label="Search author, message or object" />
+          <Compare group={group} from={previous(current)} to={current} />
+        </div>
+        <Loaded query={list}>
+          {({ revisions, omitted_changes = {}, next_page_token }) =>
+            revisions ? (
+              <>
+                <Table
+                  steady
+                  label="Revisions"
+                  rows={revisions}
+                  id={({ revision = "" }) => revision}
+                  columns={[
+                    {
+                      title: "Revision",
+                      cell: ({ revision }) => (
+                        <a class="name" href={revisionUrl(group, revision)}>
+                          {rev(revision)}
+                        </a>
+                      ),
+                    },
+                    { title: "Time", class: "optional", cell: (r) => <Time at={r.committed_at} /> },
+                    { title: "Author", cell: (r) => r.author },
+                    {
+                      title: "Message",
+                      class: "text message",
+                      cell: (r) =>
+                        [
+                          r.rollout && <RolloutEventLink key="rollout" group={group} event={r.rollout} />,
+                          r.rollback_to && `Rollback to ${rev(r.rollback_to)}`,
+                          r.message,
+                        ]
+                          .filter(Boolean)
+                          .flatMap((part, index) => (index ? [": ", part] : [part])),
+                    },
+                    {
+                      title: "Objects",
+                      class: "optional fill muted",
+                      cell: ({ revision = "", changes = [] }) =>
+                        changes.map(({ key = {} }) => titleOf(key)).join(", ") +
+                        (omitted_changes[revision] ? ` and ${number(omitted_changes[revision])} more` : ""),
+                    },
+                    mayRollBack && {
+                      title: "Action",
+                      cell: ({ revision }) =>
+                        revision === current ? (
+                          <span class="muted">Current</span>
+                        ) : (
+                          <a href={rollbackUrl(group, revision)}>Roll back to {rev(revision)}</a>
+                        ),
+                    },
+                  ]}
+                />
+                <Pager shown={revisions.length} next={next_page_token} />
+              </>
+            ) : (
+              <Empty title="No revisions">
+                {query.search ? "No kept revision matches." : "Publishing the first object creates r1."}
+              </Empty>
+            )
+          }
+        </Loaded>
+      </Panel>
+      <Command text={command("history", ["-g", group])} />
+    </>
+  );
+}
+
+export function RevisionDiff({ group }: { group: string }) {
+  const to = param("to") ?? currentOf(group);
+  const from = param("from") ?? previous(to);
+  const query = { from, to, page_size: changesPerPage, page_token: param("page") };
+  const diff = useQuery([group, query], () => api.diff(group, query), { refresh: diffExists(group, to) });
+  const mayRollBack = useRestriction(group, "write", "*") === "";
+  return (
+    <>
+      <Panel
+        title={`Changes from ${rev(from)} to ${rev(to)}`}
+        actions={<Compare key={`${from} ${to}`} group={group} from={from} to={to} />}
+      >
+        <Loaded query={diff}>
+          {({ changes, total, next_page_token }) =>
+            changes ? (
+              <>
+                <div class="toolbar">
+                  <span class="muted">{plural(total, "object")}</span>
+                  {mayRollBack && from !== "0" && <a href={rollbackUrl(group, from)}>Roll back to {rev(from)}</a>}
+                </div>
+                <Changes group={group} changes={changes} />
+                <Pager shown={changes.length} total={total} next={next_page_token} />
+              </>
+            ) : (
+              <Empty title="No differences" />
+            )
+          }
+        </Loaded>
+      </Panel>
+      <Command text={command("diff", rev(from), rev(to), ["-g", group])} />
+    </>
+  );
+}
+
+/** A follower may not have a revision yet that the leader has just confirmed. */
+const diffExists = (group: string, to: string) => Number(to) <= Number(currentOf(group));
+
+export function Rollback({ group }: { group: string }) {
+  const to = param("to");
+  const running = summaryOf(group)?.rollout;
+  return (
+    <>
+      {running && <Banner tone="warn">This also aborts rollout {running.id}. A rollback reaches all data planes at once.</Banner>}
+      <Review
+        key={to}
+        group={group}
+        title={`Roll back to ${rev(to)}`}
+        submit="Roll back"
+        danger
+        wholeGroup
+        send={(options) => api.rollback(group, { ...options, to_revision: to })}
+        onCancel={() => navigate(groupUrl(group, "/history"))}
+        onDone={() => navigate(groupUrl(group, "/history"))}
+      />
+      <Command text={command("rollback", ["--to", rev(to)], ["-g", group])} />
+    </>
+  );
+}

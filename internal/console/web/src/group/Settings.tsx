@@ -1,0 +1,204 @@
+// Creating a group, and changing or deleting it.
+import { useEffect, useState } from "preact/hooks";
+import * as api from "../api/calls";
+import { useCan } from "../api/hooks";
+import { summaries } from "../api/live";
+import type { Group } from "../api/types";
+import { type Argument, command, plural } from "../format";
+import { groupUrl, navigate } from "../router";
+import { Field, Form, type Values } from "../ui/Form";
+import { Banner, Command, Facts, Header, Panel, Time } from "../ui/Page";
+
+const lines = (text = "") => text.split("\n").flatMap((line) => line.trim() || []);
+
+/** Converts the values of a form, whose names are those of the group's fields. */
+function groupOf({ labels, history_limit, min_data_planes, ...texts }: Values): Group {
+  const pairs = lines(labels).map((line) => [line.split("=")[0], line.split("=").slice(1).join("=")]);
+  return {
+    ...texts,
+    ...(labels !== undefined && { labels: Object.fromEntries(pairs) }),
+    ...(history_limit !== undefined && { history_limit: Number(history_limit) }),
+    ...(min_data_planes !== undefined && { min_data_planes: Number(min_data_planes) }),
+  };
+}
+
+function flagsOf({ id: _, labels, ...fields }: Values): Argument[] {
+  const flags = Object.entries(fields).map(([name, value]): Argument => [`--${name.replaceAll("_", "-")}`, value]);
+  return [...flags, ...lines(labels).map((label): Argument => ["--label", label])];
+}
+
+export function NewGroup() {
+  const [values, setValues] = useState<Values>({});
+  const [created, setCreated] = useState<string>();
+  // The group's page reads the watch, which follows a moment later.
+  const listed = created !== undefined && summaries.value?.has(created);
+  useEffect(() => {
+    if (listed) navigate(groupUrl(created), { replace: true });
+  }, [listed, created]);
+  return (
+    <>
+      <Header title="New group" />
+      <Panel>
+        <Form
+          submit="Create group"
+          disabled={created !== undefined}
+          onChange={setValues}
+          onSubmit={async (values) => setCreated((await api.createGroup(groupOf(values))).group?.id)}
+        >
+          <Field
+            label="ID"
+            name="id"
+            required
+            placeholder="edge"
+            hint="Letters, digits, -, _ and . It cannot be changed later."
+          />
+          <Field label="Name" name="name" hint="Default: the ID." />
+          <Field label="Description" name="description" />
+          <Field
+            label="Type"
+            name="type"
+            hint="It cannot be changed later."
+            options={[
+              ["", "Gateway"],
+              ["api7_ingress_controller", "Kubernetes ingress controller"],
+            ]}
+          />
+          <Field
+            label="Key prefix"
+            name="control_plane_key_prefix"
+            placeholder={`/gateway_groups/${values.id || "edge"}`}
+            hint="It cannot be changed later."
+          />
+          <Field label="Image tag" name="image_tag" hint="The version that the group's data planes should run." />
+          <Field label="Labels" name="labels" type="lines" hint="One name=value per line." />
+        </Form>
+      </Panel>
+      <Command text={command("group create", values.id || "ID", ...flagsOf(values))} />
+    </>
+  );
+}
+
+function valuesFrom(group: Group): Values {
+  return {
+    name: group.name ?? "",
+    description: group.description ?? "",
+    image_tag: group.image_tag ?? "",
+    labels: Object.entries(group.labels ?? {})
+      .map(([name, value]) => `${name}=${value}`)
+      .join("\n"),
+    history_limit: `${group.history_limit ?? ""}`,
+    min_data_planes: `${group.min_data_planes ?? 0}`,
+    rollout: group.rollout ?? "",
+  };
+}
+
+export function Settings({ group }: { group: Group }) {
+  const id = group.id ?? "";
+  const [mayWrite, mayDelete] = [useCan("write", "group", id), useCan("delete", "group", id)];
+  // The form keeps the settings as it read them, so that saving fails if they changed meanwhile.
+  const [read, setRead] = useState(group);
+  const [changed, setChanged] = useState<Values>({});
+  const [saved, setSaved] = useState(false);
+  const initial = valuesFrom(read);
+  const edited = Object.keys(changed).length > 0;
+  const outdated = Date.parse(group.updated_at ?? "") > Date.parse(read.updated_at ?? "");
+  function load(from: Group) {
+    setRead(from);
+    setChanged({});
+  }
+  useEffect(() => {
+    if (outdated && !edited) load(group);
+  });
+  async function save() {
+    if (edited) load((await api.updateGroup(read, groupOf(changed))).group ?? group);
+    setSaved(true);
+  }
+  const reload = (
+    <button type="button" onClick={() => load(group)}>
+      Load their settings
+    </button>
+  );
+  return (
+    <>
+      {saved && !edited && <Banner tone="ok">The settings are saved.</Banner>}
+      {outdated && edited && (
+        <Banner tone="warn" actions={reload}>
+          Somebody changed these settings while you were editing.
+        </Banner>
+      )}
+      <div class="columns wide-first">
+        <Panel title="Settings">
+          <Form
+            key={read.updated_at}
+            submit="Save"
+            disabled={!mayWrite}
+            onChange={(values) =>
+              setChanged(Object.fromEntries(Object.entries(values).filter(([name, value]) => value !== initial[name])))
+            }
+            onSubmit={save}
+          >
+            <Field label="Name" name="name" initial={initial.name} required />
+            <Field label="Description" name="description" type="lines" initial={initial.description} />
+            <Field
+              label="Image tag"
+              name="image_tag"
+              initial={initial.image_tag}
+              hint="The version that the group's data planes should run."
+            />
+            <Field label="Labels" name="labels" type="lines" initial={initial.labels} hint="One name=value per line." />
+            <Field label="Revisions to keep" name="history_limit" type="number" min={1} initial={initial.history_limit} />
+            <Field
+              label="Minimum of connected data planes"
+              name="min_data_planes"
+              type="number"
+              min={0}
+              initial={initial.min_data_planes}
+            />
+            <Field
+              label="Rollout plan"
+              name="rollout"
+              initial={initial.rollout}
+              placeholder="5%:2m,100%"
+              hint="Stages changes in these steps. Without one, they reach all data planes at once."
+            />
+          </Form>
+        </Panel>
+        <div class="stack">
+          <Panel title="Details">
+            <Facts
+              of={{
+                ID: id,
+                Type: group.type,
+                "Key prefix": <code>{group.control_plane_key_prefix}</code>,
+                "Feature level": group.level,
+                "Managed by": group.managed_by,
+                Created: <Time at={group.created_at} />,
+              }}
+            />
+          </Panel>
+          {mayDelete && <DeleteGroup group={group} />}
+        </div>
+      </div>
+      <Command text={edited ? command("group update", id, ...flagsOf(changed)) : command("group get", id)} />
+    </>
+  );
+}
+
+function DeleteGroup({ group: { id = "", resources = "0", data_planes } }: { group: Group }) {
+  async function remove({ confirmation }: Values) {
+    if (confirmation !== id) throw new Error(`That is not the group's ID, ${id}.`);
+    await api.deleteGroup(id, true);
+    navigate("/console/");
+  }
+  return (
+    <Panel title="Delete this group">
+      <Form danger submit="Delete group" onSubmit={remove}>
+        <p>
+          This deletes {plural(Number(resources), "object")} and the history, and cannot be undone. The group has{" "}
+          {plural(data_planes, "connected data plane")}.
+        </p>
+        <Field label="Type the group's ID to confirm" name="confirmation" required />
+      </Form>
+    </Panel>
+  );
+}

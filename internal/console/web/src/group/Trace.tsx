@@ -1,0 +1,172 @@
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import * as api from "../api/calls";
+import { useQuery } from "../api/hooks";
+import type { ResourceKey, Trace } from "../api/types";
+import { type Argument, capitalize, command, rev } from "../format";
+import { keyFrom, titleOf } from "../objects";
+import { objectUrl, param, setParams } from "../router";
+import { valuesOf } from "../ui/Form";
+import { Banner, Command, Empty, Loaded, Panel } from "../ui/Page";
+import { Table } from "../ui/Table";
+import { versionOf } from "./state";
+
+export function TracePage({ group }: { group: string }) {
+  const [url, method = "GET"] = [param("url"), param("method")];
+  // Headers stay out of the page's URL, because they may hold credentials.
+  const [headers, setHeaders] = useState<string[]>([]);
+  const request = { url, method, headers };
+  const trace = useQuery([group, request], async () => url && api.trace(group, request), { refresh: versionOf(group) });
+  return (
+    <>
+      <Panel>
+        <form
+          class="toolbar"
+          onSubmit={(event) => {
+            event.preventDefault();
+            const { headers = "", ...rest } = valuesOf(event.currentTarget);
+            setHeaders(headers.split("\n").flatMap((line) => line.trim() || []));
+            setParams(rest);
+          }}
+        >
+          <input class="short" name="method" aria-label="Method" required defaultValue={method} />
+          <input
+            class="grow"
+            name="url"
+            aria-label="URL"
+            type="url"
+            required
+            placeholder="https://shop.example.com/orders/17"
+            defaultValue={url}
+          />
+          <button type="submit" class="primary">
+            Trace
+          </button>
+          <textarea
+            name="headers"
+            aria-label="Headers"
+            rows={2}
+            spellcheck={false}
+            placeholder="Headers, one Name: value per line"
+          />
+        </form>
+      </Panel>
+      {url ? (
+        <Loaded query={trace}>{(data) => data && <Result group={group} trace={data} />}</Loaded>
+      ) : (
+        <Empty title="Which route takes a request?">
+          Enter a URL to see its route, plugins and upstream. No request is sent.
+        </Empty>
+      )}
+      <Command
+        text={command("trace", method !== "GET" && ["-X", method], ...headers.map((h): Argument => ["-H", h]), url ?? "URL", [
+          "-g",
+          group,
+        ])}
+      />
+    </>
+  );
+}
+
+function Step({ title, children }: { title: string; children: ComponentChildren }) {
+  return (
+    <li class="panel">
+      <span class="label">{title}</span>
+      {children}
+    </li>
+  );
+}
+
+function Result({ group, trace }: { group: string; trace: Trace }) {
+  const { route, plugins = [], upstreams = [], near_misses: misses, outcome } = trace;
+  const link = (key?: ResourceKey, name?: string) => key?.id && <a href={objectUrl(group, key)}>{titleOf(key, name)}</a>;
+  const forwarded = outcome === "TRACE_OUTCOME_FORWARDED";
+  const running = plugins.filter((plugin) => !plugin.skipped);
+  return (
+    <>
+      <Banner tone={forwarded || outcome === "TRACE_OUTCOME_RESPONDED" ? "ok" : "warn"}>
+        <strong>{forwarded ? "Forwarded" : trace.status ? `Status ${trace.status}` : "Rejected"}</strong> at {rev(trace.revision)}
+        {forwarded && running.length > 0 && ", unless a plugin refuses it"}. {capitalize(trace.reason ?? "")}
+        {trace.notes?.map((note) => (
+          <div key={note}>{capitalize(note)}</div>
+        ))}
+      </Banner>
+      <ol class="flow" aria-label="Path of the request">
+        <Step title="Listener">
+          <strong>{trace.listener || "None"}</strong>
+          {link(keyFrom("ssl", trace.ssl))}
+          <code>{trace.path}</code>
+        </Step>
+        <Step title="Route">
+          <strong>{link(keyFrom("route", route?.id), route?.name) || "None"}</strong>
+          <code>{route?.uri}</code>
+          {link(keyFrom("service", route?.service_id), route?.service_name)}
+        </Step>
+        <Step title="Plugins">
+          {running.length === 0 && <strong>None</strong>}
+          {running.map(({ name, source }, index) => (
+            <span key={`${name} ${source?.kind} ${source?.id}`}>
+              {index + 1}. {name}
+            </span>
+          ))}
+        </Step>
+        <Step title="Upstream">
+          {upstreams.length === 0 && <strong>None</strong>}
+          {upstreams.map(({ cluster, source, source_name, percent, path, nodes = [] }) => (
+            <div key={cluster}>
+              <strong>{link(source, source_name) || cluster}</strong>{" "}
+              {upstreams.length > 1 && `${Number(percent ?? 0).toFixed(0)} %`}
+              {nodes.map(({ address, backup }) => (
+                <div key={address}>
+                  <code>{address}</code> {backup && "(backup)"}
+                </div>
+              ))}
+              <span class="muted">receives</span> <code>{path}</code>
+            </div>
+          ))}
+        </Step>
+      </ol>
+      {plugins.length > 0 && (
+        <Panel title="Plugins, in order">
+          <Table
+            label="Plugins"
+            rows={plugins}
+            id={(_, index) => `${index}`}
+            columns={[
+              { title: "Plugin", cell: (p) => p.name },
+              { title: "Set in", cell: (p) => link(p.source, p.source_name) },
+              {
+                title: "Configuration",
+                class: "text fill",
+                cell: (p) => (p.skipped ? `Does not run: ${p.skipped}` : <code>{JSON.stringify(p.config)}</code>),
+              },
+            ]}
+          />
+        </Panel>
+      )}
+      {misses && (
+        <Panel title="Nearest routes">
+          <Table
+            label="Nearest routes"
+            rows={misses}
+            id={(r) => r.id ?? ""}
+            columns={[
+              { title: "Route", cell: (r) => link(keyFrom("route", r.id), r.name) },
+              { title: "URI", cell: (r) => <code>{r.uri}</code> },
+              {
+                title: "Why it does not match",
+                class: "text fill",
+                cell: (r) =>
+                  r.mismatches?.map(({ field, reason }) => (
+                    <div key={field}>
+                      <code>{field}</code>: {reason}
+                    </div>
+                  )),
+              },
+            ]}
+          />
+        </Panel>
+      )}
+    </>
+  );
+}

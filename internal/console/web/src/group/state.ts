@@ -1,0 +1,20 @@
+// What the views of a group need from its live summary.
+import { useCan } from "../api/hooks";
+import { summaries } from "../api/live";
+
+export const summaryOf = (group: string) => summaries.value?.get(group);
+
+/** Returns a value that changes with the group's content, to refresh a query by. */
+export function versionOf(group: string): string {
+  const { epoch, revision } = summaryOf(group)?.group ?? {};
+  return `${epoch}.${revision}`;
+}
+
+/** Returns why the caller cannot change objects of a kind: empty if they can, undefined while that is unknown. */
+export function useRestriction(group: string, verb: "write" | "delete", kind: string): string | undefined {
+  const allowed = useCan(verb, kind, group);
+  const manager = summaryOf(group)?.group?.managed_by;
+  if (manager && manager !== "manual") return `The controller ${manager} manages this group, and would undo changes made here.`;
+  if (allowed === undefined) return undefined;
+  return allowed ? "" : "Your role does not allow changes here.";
+}

@@ -1,0 +1,97 @@
+// How objects are named and summarized. Their rules are the server's.
+import type { Resource, ResourceKey, Upstream } from "./api/types";
+
+/** The kinds in the order of their tabs, each with the text that a new object starts from. */
+export const kinds: Record<string, { title: string; example?: string }> = {
+  service: {
+    title: "Services",
+    example: `services:
+  - id: example
+    name: example
+    upstream:
+      nodes:
+        - {host: 10.0.0.1, port: 8080}
+    routes:
+      - id: example
+        name: example
+        uris: [/example/*]
+`,
+  },
+  route: {
+    title: "Routes",
+    example: "routes:\n  - id: example\n    name: example\n    service_id: example\n    uris: [/example/*]\n",
+  },
+  consumer: {
+    title: "Consumers",
+    example:
+      "consumers:\n  - username: example\n    credentials:\n      - name: key\n        type: key-auth\n        config:\n          key:\n",
+  },
+  ssl: {
+    title: "Certificates",
+    example: "ssls:\n  - id: example\n    snis: [example.com]\n    certificates:\n      - certificate:\n        key:\n",
+  },
+  global_rule: { title: "Global rules", example: "global_rules:\n  request-id: {}\n" },
+  credential: { title: "Credentials" },
+  upstream: { title: "Upstreams" },
+  stream_route: { title: "Stream routes" },
+  plugin_config: { title: "Plugin configs" },
+  consumer_group: { title: "Consumer groups" },
+  listener: { title: "Listeners" },
+  plugin_metadata: { title: "Plugin metadata" },
+  xds_resource: { title: "xDS resources" },
+  settings: { title: "Settings" },
+};
+
+/** The fields that objects are recognized by. Each kind has some of them. */
+interface Body {
+  id?: string;
+  name?: string;
+  desc?: string;
+  username?: string;
+  consumer?: string;
+  hosts?: string[];
+  snis?: string[];
+  methods?: string[];
+  uris?: string[];
+  path_prefix?: string;
+  service_id?: string;
+  upstream_id?: string;
+  upstream?: Upstream;
+  nodes?: Upstream["nodes"];
+  status?: number;
+  plugins?: object;
+}
+
+export const bodyOf = (resource: Resource = {}) => (Object.values(resource)[0] ?? {}) as Body;
+
+export const kindOf = (key: ResourceKey) => key.kind?.slice("KIND_".length).toLowerCase() ?? "";
+
+export const keyFrom = (kind: string, id?: string) => ({ kind: `KIND_${kind.toUpperCase()}`, id }) as ResourceKey;
+
+export function keyOf(resource: Resource = {}): ResourceKey {
+  const [kind = "", { id, username, consumer }] = [Object.keys(resource)[0], bodyOf(resource)];
+  return keyFrom(kind, kind === "settings" ? "group" : kind === "credential" ? `${consumer}/${id}` : (username ?? id));
+}
+
+/** Returns the id, or the name if the id is a hash of it. */
+export function labelOf(key: ResourceKey, name?: string): string {
+  const id = key.id ?? "";
+  return id.replace(/[0-9a-f]{40}$/, (hash) => name ?? `${hash.slice(0, 8)}…`);
+}
+
+export const nameOf = (resource?: Resource) => bodyOf(resource).name ?? bodyOf(resource).snis?.join(",");
+
+/** Returns `route/pay`. */
+export const titleOf = (key: ResourceKey, name?: string) => `${kindOf(key)}/${labelOf(key, name)}`;
+
+const few = (values: string[] = []) => values.slice(0, 3).join(", ") + (values.length > 3 ? ` +${values.length - 3}` : "");
+
+/** Returns which requests an object matches. */
+export function matchOf(body: Body): string {
+  return [body.methods?.join(","), few(body.hosts ?? body.snis), body.path_prefix, few(body.uris)].filter(Boolean).join(" ");
+}
+
+/** Returns the addresses of an object's own nodes. */
+export function nodesOf(body: Body): string {
+  return few((body.upstream?.nodes ?? body.nodes)?.map(({ host, port }) => (port ? `${host}:${port}` : `${host}`)));
+}

@@ -1,0 +1,171 @@
+import { useState } from "preact/hooks";
+import * as api from "../api/calls";
+import { useCan, useQuery } from "../api/hooks";
+import { summaries } from "../api/live";
+import { caller } from "../api/session";
+import type { ApiKey, Grant } from "../api/types";
+import { command, enumWord, every } from "../format";
+import { ConfirmButton, Field, Form, type Values } from "../ui/Form";
+import { Banner, Command, Empty, Header, Loaded, Panel, Tags, Time } from "../ui/Page";
+import { type Column, Table } from "../ui/Table";
+
+function grantColumns<T>(grantOf: (row: T) => Grant | undefined): Column<T>[] {
+  const scope = ({ all_groups, groups, labels = {} }: Grant = {}) =>
+    all_groups ? "All groups" : <Tags of={groups ?? Object.entries(labels).map(([name, value]) => `${name}=${value}`)} />;
+  const role = ({ role, rules = [] }: Grant = {}) =>
+    [enumWord(role, "ROLE_"), ...rules.map((r) => `${r.verb}:${r.kind}`)].join(" + ");
+  return [
+    { title: "Role", cell: (row) => role(grantOf(row)) },
+    { title: "Groups", class: "text fill", cell: (row) => scope(grantOf(row)) },
+  ];
+}
+
+export function Access() {
+  const admin = useCan("write", "api-key");
+  const grants = caller.value?.grants ?? [];
+  return (
+    <>
+      <Header title="Access" />
+      <Panel title={`Your roles as ${caller.value?.name}`}>
+        <Table label="Your roles" rows={grants} id={(_, index) => `${index}`} columns={grantColumns<Grant>((grant) => grant)} />
+      </Panel>
+      {admin && <ApiKeys />}
+      {grants.some((grant) => grant.role === "ROLE_ADMIN") && <JoinTokens />}
+      {admin === false && <p class="muted">Only an admin of all groups can see and create API keys.</p>}
+      <Command
+        text={admin ? `${command("api-key list")} && ${command("join-token list")}` : command("auth can-i", "write", "route")}
+      />
+    </>
+  );
+}
+
+const base64 = (bytes: Uint8Array) => btoa(String.fromCharCode(...bytes));
+
+/** Creates a key. As on the command line, the server gets only its hash. */
+async function createKey({ name, role, group, days }: Values): Promise<string> {
+  const secret = `mst-${base64(crypto.getRandomValues(new Uint8Array(24)))
+    .replaceAll("+", "-")
+    .replaceAll("/", "_")}`;
+  await api.createApiKey({
+    name,
+    sha256: base64(new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(secret)))),
+    grant: { role: role as Grant["role"], ...(group === "*" ? { all_groups: true } : { groups: [group ?? ""] }) },
+    expires_at: days ? new Date(Date.now() + Number(days) * 86_400_000).toISOString() : undefined,
+  });
+  return secret;
+}
+
+function ApiKeys() {
+  const keys = useQuery([], api.apiKeys, { refresh: every(30) });
+  const [creating, setCreating] = useState(false);
+  const [secret, setSecret] = useState("");
+  const groups = [...(summaries.value?.keys() ?? [])].sort().map((id): [string, string] => [id, id]);
+  const roles = ["VIEWER", "SECRETS_READER", "EDITOR", "ADMIN"].map((r): [string, string] => [`ROLE_${r}`, enumWord(r, "")]);
+  async function create(values: Values) {
+    setSecret(await createKey(values));
+    setCreating(false);
+    keys.reload();
+  }
+  const revoke = ({ name = "", revoked }: ApiKey) =>
+    revoked ? (
+      "revoked"
+    ) : (
+      <ConfirmButton
+        question={`Revoke the API key ${name}? Whatever uses it loses access at once.`}
+        run={() => api.revokeApiKey(name).then(keys.reload)}
+      >
+        Revoke
+      </ConfirmButton>
+    );
+  return (
+    <Panel
+      title="API keys"
+      actions={
+        <button type="button" aria-expanded={creating} onClick={() => setCreating(!creating)}>
+          {creating ? "Cancel" : "New key"}
+        </button>
+      }
+    >
+      {creating && (
+        <Form submit="Create key" onSubmit={create}>
+          <Field label="Name" name="name" required hint="Appears as the author in the history and the audit log." />
+          <Field label="Role" name="role" options={roles} />
+          <Field label="Group" name="group" options={[...groups, ["*", "All groups and the cluster"]]} />
+          <Field label="Expires after days" name="days" type="number" min={1} initial="90" hint="Empty: until it is revoked." />
+        </Form>
+      )}
+      {secret && (
+        <Banner tone="ok">
+          Copy the new key now. It is not shown again.
+          <Command text={secret} label="New API key" prompt={false} />
+        </Banner>
+      )}
+      <Loaded query={keys}>
+        {({ keys: stored = [], file_keys: inFile = [] }) => (
+          <Table
+            label="API keys"
+            rows={[...stored, ...inFile]}
+            id={(key, index) => `${key.name} ${key.created_at ?? index}`}
+            columns={[
+              { title: "Name", cell: (key) => key.name },
+              ...grantColumns<ApiKey>((key) => key.grant),
+              {
+                title: "Created by",
+                class: "optional",
+                cell: (key) => (inFile.includes(key) ? "this server's key file" : key.created_by),
+              },
+              { title: "Last used (to the hour)", class: "optional", cell: (key) => <Time at={key.used_at} /> },
+              { title: "Expires", cell: (key) => (key.expires_at ? <Time at={key.expires_at} /> : "never") },
+              { title: "Action", class: "text", cell: revoke },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Panel>
+  );
+}
+
+/** The id by which the command line names a token: the first four bytes of its hash. */
+const tokenId = (sha256 = "") =>
+  Array.from(atob(sha256).slice(0, 4), (c) => c.charCodeAt(0).toString(16).padStart(2, "0")).join("");
+
+function JoinTokens() {
+  const query = useQuery([], api.joinTokens, { refresh: every(30) });
+  return (
+    <Panel title="Join tokens">
+      <Loaded query={query}>
+        {({ tokens }) =>
+          tokens ? (
+            <Table
+              label="Join tokens"
+              rows={tokens}
+              id={(token) => token.sha256 ?? ""}
+              columns={[
+                { title: "ID", cell: (token) => <code>{tokenId(token.sha256)}</code> },
+                { title: "For", cell: (token) => enumWord(token.role, "JOIN_ROLE_") },
+                { title: "Group", class: "fill", cell: (token) => token.group },
+                { title: "Created by", class: "optional", cell: (token) => token.created_by },
+                { title: "Uses left", class: "optional", cell: (token) => token.uses ?? "any" },
+                { title: "Expires", cell: (token) => <Time at={token.expires_at} /> },
+                {
+                  title: "Action",
+                  class: "text",
+                  cell: ({ sha256 }) => (
+                    <ConfirmButton
+                      question={`Revoke the join token ${tokenId(sha256)}? Certificates that it gave stay valid.`}
+                      run={() => api.revokeJoinToken(sha256).then(query.reload)}
+                    >
+                      Revoke
+                    </ConfirmButton>
+                  ),
+                },
+              ]}
+            />
+          ) : (
+            <Empty title="No valid join tokens">To create one, open a group and choose Add a data plane.</Empty>
+          )
+        }
+      </Loaded>
+    </Panel>
+  );
+}

@@ -1,0 +1,155 @@
+// The overview's servers, relays and findings. They are not in the watch, so they are polled.
+import type { ComponentChildren } from "preact";
+import * as api from "../api/calls";
+import { useQuery } from "../api/hooks";
+import type { Diagnosis, Peer } from "../api/types";
+import { mergeRelays, RelayStatus } from "../fleet/relays";
+import { every, number, plural } from "../format";
+import { groupUrl } from "../router";
+import { Loaded, Panel } from "../ui/Page";
+import { Status } from "../ui/Status";
+import { Table } from "../ui/Table";
+
+export function Stat({
+  title,
+  value,
+  of,
+  children,
+}: {
+  title: string;
+  value?: string;
+  of?: number;
+  children?: ComponentChildren;
+}) {
+  return (
+    <section class="stat" aria-label={title}>
+      <span class="label">{title}</span>
+      <strong>
+        {value ?? "–"}
+        {of ? <span class="muted"> / {number(of)}</span> : null}
+      </strong>
+      <div class="inline">{children}</div>
+    </section>
+  );
+}
+
+export function useCluster() {
+  const peers = useQuery([], async () => (await api.peers()).peers ?? [], { refresh: every(10) });
+  const relays = useQuery([], async () => mergeRelays((await api.dataPlanes(undefined, { facets: true, page_size: 1 })).relays), {
+    refresh: every(15),
+  });
+  const diagnosis = useQuery([], api.diagnose, { refresh: every(30) });
+  const leader = peers.data?.find((peer) => peer.leader);
+  const lostRelays = relays.data?.filter((relay) => !relay.connected).length ?? 0;
+  const stats = (
+    <>
+      <Stat
+        title="Servers ready"
+        value={peers.data && number(peers.data.filter((peer) => peer.ready).length)}
+        of={peers.data?.length}
+      >
+        {leader ? <span class="muted">Leader: {leader.id}</span> : peers.data && <Status tone="bad">No leader</Status>}
+      </Stat>
+      <Stat title="Relays connected" value={relays.data && number(relays.data.length - lostRelays)} of={relays.data?.length}>
+        {lostRelays > 0 && <Status tone="off">{number(lostRelays)} offline</Status>}
+        {lostRelays === 0 && relays.data && <span class="muted">{relays.data.length ? "None offline" : "None in use"}</span>}
+      </Stat>
+    </>
+  );
+  return { peers, relays, diagnosis, stats };
+}
+
+const mostRelays = 10;
+
+export function ClusterPanels({ cluster: { peers, relays, diagnosis } }: { cluster: ReturnType<typeof useCluster> }) {
+  return (
+    <div class="columns">
+      <Panel title="Doctor">
+        <Loaded query={diagnosis}>{(data) => <Findings diagnosis={data} />}</Loaded>
+      </Panel>
+      <div class="stack">
+        <Panel title="Servers">
+          <Loaded query={peers}>
+            {(rows) => (
+              <Table
+                label="Servers"
+                rows={rows}
+                id={(peer) => peer.id ?? ""}
+                columns={[
+                  { title: "Server", cell: (peer) => peer.id },
+                  { title: "State", cell: (peer) => <PeerStatus of={peer} /> },
+                  { title: "Role", cell: (peer) => (peer.voter ? peer.role : "non-voter") },
+                  { title: "Version", class: "optional fill", cell: (peer) => peer.version },
+                ]}
+              />
+            )}
+          </Loaded>
+        </Panel>
+        {relays.data?.length !== 0 && (
+          <Panel title="Relays" actions={<a href="/console/topology">Topology</a>}>
+            <Loaded query={relays}>
+              {(rows) => (
+                <>
+                  <Table
+                    label="Relays"
+                    rows={rows.slice(0, mostRelays)}
+                    id={(relay) => relay.id}
+                    columns={[
+                      {
+                        title: "Relay",
+                        cell: ({ id }) => <a href={`/console/data-planes?relay=${encodeURIComponent(id)}`}>{id}</a>,
+                      },
+                      { title: "State", cell: (relay) => <RelayStatus of={relay} /> },
+                      { title: "Data planes", cell: (relay) => number(relay.dataPlanes) },
+                      { title: "Connected to", class: "optional fill", cell: (relay) => relay.upstream },
+                    ]}
+                  />
+                  {rows.length > mostRelays && <p class="pager muted">and {number(rows.length - mostRelays)} more</p>}
+                </>
+              )}
+            </Loaded>
+          </Panel>
+        )}
+      </div>
+    </div>
+  );
+}
+
+function PeerStatus({ of: peer }: { of: Peer }) {
+  if (!peer.reachable) return <Status tone="bad">unreachable</Status>;
+  if (peer.disk_full) return <Status tone="bad">disk full</Status>;
+  return peer.ready ? <Status tone="ok">ready</Status> : <Status tone="warn">{peer.not_ready_reason || "not ready"}</Status>;
+}
+
+function Findings({ diagnosis: { findings = [] } }: { diagnosis: Diagnosis }) {
+  const problems = findings.filter((finding) => finding.severity !== "SEVERITY_OK");
+  const passed = findings.filter((finding) => finding.severity === "SEVERITY_OK");
+  return (
+    <ul class="list">
+      {problems.map(({ severity, check, group, message = "", action = "" }) => (
+        <li key={`${check} ${group} ${message}`}>
+          <div class="inline">
+            <Status tone={severity === "SEVERITY_FAILURE" ? "bad" : "warn"}>
+              {severity === "SEVERITY_FAILURE" ? "Failure" : "Warning"}: {check}
+            </Status>
+            {group && <a href={groupUrl(group)}>{group}</a>}
+          </div>
+          <div>{message}</div>
+          <div class="muted">To do: {action}</div>
+        </li>
+      ))}
+      <li>
+        <details open={problems.length === 0}>
+          <summary>
+            <Status tone="ok">{plural(passed.length, "check")} passed</Status>
+          </summary>
+          {passed.map(({ check, message }) => (
+            <div key={`${check} ${message}`}>
+              {check}: <span class="muted">{message}</span>
+            </div>
+          ))}
+        </details>
+      </li>
+    </ul>
+  );
+}

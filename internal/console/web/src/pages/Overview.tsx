@@ -1,0 +1,145 @@
+import { useCan } from "../api/hooks";
+import { summaries } from "../api/live";
+import type { Summary } from "../api/types";
+import { RefusalBanner } from "../fleet/Refusals";
+import { command, number, plural, rev } from "../format";
+import { lostOf, Problems, problemsOf, worstFirst } from "../group/Problems";
+import { RolloutMark } from "../rollout/marks";
+import { groupUrl, param, revisionUrl } from "../router";
+import { Search } from "../ui/Filters";
+import { Command, Empty, Header, Loading, Panel, Time } from "../ui/Page";
+import { connectedOf, Share, Status } from "../ui/Status";
+import { Pager, pageSize, Table } from "../ui/Table";
+import { ClusterPanels, Stat, useCluster } from "./Cluster";
+
+export function Overview() {
+  const mayCreate = useCan("write", "group");
+  const create = mayCreate && (
+    <a class="button primary" href="/console/new-group">
+      New group
+    </a>
+  );
+  return (
+    <>
+      <Header title="Overview">{create}</Header>
+      {summaries.value ? <Content groups={[...summaries.value.values()].sort(worstFirst)} mayCreate={mayCreate} /> : <Loading />}
+    </>
+  );
+}
+
+function Content({ groups, mayCreate }: { groups: Summary[]; mayCreate?: boolean }) {
+  const cluster = useCluster();
+  const sum = (count: (summary: Summary) => number | undefined) =>
+    groups.reduce((total, summary) => total + (count(summary) ?? 0), 0);
+  const [connected, synced, lost] = [sum((s) => connectedOf(s.data_planes)), sum((s) => s.data_planes?.synced), sum(lostOf)];
+  const [nacked, stale] = [sum((s) => s.data_planes?.nacked), sum((s) => s.data_planes?.stale)];
+  const troubled = groups.filter((summary) => problemsOf(summary).length > 0).length;
+  return (
+    <>
+      <div class="stats">
+        <Stat title="Groups" value={number(groups.length)}>
+          {troubled > 0 ? <Status tone="warn">{number(troubled)} with problems</Status> : <span class="muted">No problems</span>}
+        </Stat>
+        <Stat title="Data planes synced" value={number(synced)} of={connected}>
+          {nacked > 0 && <Status tone="bad">{number(nacked)} refusing</Status>}
+          {stale > 0 && <Status tone="warn">{number(stale)} stale</Status>}
+          {lost > 0 && <Status tone="off">{number(lost)} lost</Status>}
+          {nacked + stale + lost === 0 && <span class="muted">{connected ? "All up to date" : "None connected"}</span>}
+        </Stat>
+        {cluster.stats}
+      </div>
+      <Panel title="Groups" actions={groups.length > 0 && <Search label="Search groups" />}>
+        {groups.length > 0 ? (
+          <Groups groups={groups} />
+        ) : (
+          <Empty
+            title="No groups yet"
+            action={mayCreate && <Command text={command("group create", "edge")} label="Command that creates a group" />}
+          >
+            A group is a set of data planes that share one configuration.{" "}
+            {mayCreate ? <a href="/console/new-group">Create the first one.</a> : "Ask an admin for a role in one."}
+          </Empty>
+        )}
+      </Panel>
+      {groups
+        .flatMap((summary) => summary.refusals ?? [])
+        .slice(0, 3)
+        .map(({ group, refusal, data_planes }) => (
+          <RefusalBanner
+            key={`${group} ${refusal?.resource_name}`}
+            group={group}
+            refusal={refusal}
+            count={data_planes}
+            nameGroup
+          />
+        ))}
+      <ClusterPanels cluster={cluster} />
+      <Command text={`${command("group list")} && ${command("doctor")}`} />
+    </>
+  );
+}
+
+function matches({ group = {} }: Summary, search: string): boolean {
+  const labels = Object.entries(group.labels ?? {}).map(([name, value]) => `${name}=${value}`);
+  const text = [group.id, group.name, group.description, ...labels].join(" ").toLowerCase();
+  return search.split(" ").every((word) => text.includes(word.toLowerCase()));
+}
+
+/** Fewer than on other pages, so that the panels below the table stay in reach. */
+const groupsPerPage = pageSize / 4;
+
+function Groups({ groups }: { groups: Summary[] }) {
+  const found = groups.filter((summary) => matches(summary, param("q") ?? ""));
+  const start = Number(param("page")) || 0;
+  const rows = found.slice(start, start + groupsPerPage);
+  if (found.length === 0) return <Empty title="No group matches">Search by id, name, description or label.</Empty>;
+  return (
+    <>
+      <Table
+        steady
+        label="Groups"
+        rows={rows}
+        id={({ group }) => group?.id ?? ""}
+        columns={[
+          {
+            title: "Group",
+            cell: ({ group }) => (
+              <a class="name" href={groupUrl(group?.id)}>
+                {group?.name}
+              </a>
+            ),
+          },
+          { title: "Revision", class: "optional", cell: ({ group }) => rev(group?.revision) },
+          { title: "Acknowledged", cell: ({ data_planes }) => <Share counts={data_planes} /> },
+          {
+            title: "Problems",
+            class: "text",
+            cell: (summary) => (
+              <>
+                <Problems of={summary} />
+                <RolloutMark of={summary} />
+              </>
+            ),
+          },
+          {
+            title: "Last change",
+            class: "optional fill",
+            cell: ({ group, last_change: change, changed_objects }) =>
+              change && (
+                <a href={revisionUrl(group?.id, change.revision)}>
+                  {change.message || `${plural(changed_objects, "object")} changed`}
+                </a>
+              ),
+          },
+          { title: "Author", class: "optional", cell: ({ last_change }) => last_change?.author },
+          { title: "When", class: "optional muted", cell: ({ last_change }) => <Time at={last_change?.committed_at} /> },
+        ]}
+      />
+      <Pager
+        shown={rows.length}
+        total={found.length}
+        next={start + rows.length < found.length ? `${start + rows.length}` : undefined}
+      />
+    </>
+  );
+}

@@ -1,0 +1,34 @@
+import { useAction, useQuery } from "../api/hooks";
+import { caller, signIn, signInAtProvider, signInError, signInMethods } from "../api/session";
+import { Field, Form } from "../ui/Form";
+import { Banner, Failure } from "../ui/Page";
+
+export function SignIn() {
+  const methods = useQuery([], signInMethods);
+  const leaving = useAction();
+  return (
+    <main class="sign-in">
+      <div class="brand">
+        <img src="/console/assets/icon.svg" alt="" width={32} height={32} />
+        <h1>Sign in to muster</h1>
+      </div>
+      {caller.value && <Banner tone="warn">Your session has ended. Sign in again to continue where you were.</Banner>}
+      <Failure error={leaving.error ?? signInError.value} />
+      <div class="panel">
+        {methods.data?.provider && (
+          <div class="form">
+            <button type="button" disabled={leaving.busy} onClick={() => leaving.run(signInAtProvider)}>
+              Sign in with single sign-on
+            </button>
+          </div>
+        )}
+        <Form reads submit="Sign in" onSubmit={({ key = "" }) => signIn({ key: key.trim() })}>
+          <Field label="API key" name="key" type="password" required hint="The console does not store the key in this browser." />
+        </Form>
+      </div>
+      <p class="muted">
+        An admin creates keys with <code>muster api-key create</code>.
+      </p>
+    </main>
+  );
+}

@@ -1,0 +1,117 @@
+// The traffic of the cohort beside that of the rest, over time. An interval without requests is a gap, never a zero.
+import type { RolloutPoint, RouteTraffic } from "../api/types";
+import { duration, plural } from "../format";
+import { Empty } from "../ui/Page";
+import { useWidth } from "../ui/useWidth";
+
+const sides = ["cohort", "rest"] as const;
+
+/** The upper bounds of RouteTraffic.latency in milliseconds. The last bucket has none, and is drawn at twice the one before. */
+const bounds = [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 20_000];
+
+interface Measure {
+  title: string;
+  /** Returns the value for some intervals together; undefined without requests. */
+  of: (traffic: RouteTraffic[]) => number | undefined;
+  /** The possible tops of the axis. */
+  tops: number[];
+  text: (value: number) => string;
+}
+
+const sum = (values: (string | undefined)[]) => values.reduce((total, value) => total + Number(value ?? 0), 0);
+const requests = (traffic: RouteTraffic[]) => sum(traffic.map((t) => t.requests));
+
+const share = (title: string, field: "errors" | "denied"): Measure => ({
+  title,
+  of: (traffic) => (requests(traffic) ? Math.min(100, (100 * sum(traffic.map((t) => t[field]))) / requests(traffic)) : undefined),
+  tops: [2, 10, 20, 50, 100],
+  text: (value) => `${Number(value.toFixed(1))} %`,
+});
+
+function percentile90(traffic: RouteTraffic[]) {
+  const counts = bounds.map((_, bucket) => sum(traffic.map((t) => t.latency?.[bucket])));
+  let left = 0.9 * counts.reduce((a, b) => a + b);
+  if (!left) return undefined;
+  return bounds.find((_, bucket) => {
+    left -= counts[bucket] ?? 0;
+    return left <= 0;
+  });
+}
+
+const measures: Measure[] = [
+  share("5xx responses", "errors"),
+  share("401, 403 and 404", "denied"),
+  { title: "Latency, 90th percentile", of: percentile90, tops: [10, 50, 100, 500, 1000, 5000, 20_000], text: duration },
+];
+
+export function Charts({ points }: { points: RolloutPoint[] }) {
+  const totals = sides.map((side) => requests(points.map((point) => point[side] ?? {})));
+  if (!totals.some(Boolean))
+    return <Empty title="No requests were reported">Counts arrive a few seconds after the requests.</Empty>;
+  return (
+    <div class="compare">
+      {measures.map((measure) => (
+        <Chart key={measure.title} points={points} measure={measure} />
+      ))}
+      <p class="inline legend chart">
+        {sides.map((side, index) => (
+          <span key={side} class="inline">
+            <svg width={28} height={8} aria-hidden="true">
+              <path class={`line ${side}`} d="M0 4H28" />
+            </svg>
+            {side}, {plural(totals[index], "request")}
+          </span>
+        ))}
+      </p>
+    </div>
+  );
+}
+
+const [height, left, right, top, bottom] = [150, 56, 12, 10, 24];
+const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+
+function Chart({ points, measure: { title, of, tops, text } }: { points: RolloutPoint[]; measure: Measure }) {
+  const [box, width] = useWidth();
+  const times = points.map(({ at = "" }) => Date.parse(at));
+  const [first = 0, last = 0] = [times[0], times.at(-1)];
+  const series = sides.map((side) => {
+    const traffic = points.map((point) => point[side] ?? {});
+    return { side, values: traffic.map((t) => of([t])), overall: of(traffic) };
+  });
+  const highest = Math.max(...series.flatMap(({ values }) => values.map((value) => value ?? 0)));
+  const max = tops.find((candidate) => candidate >= highest) ?? highest;
+  const x = (time = 0) => Math.round(left + ((width - left - right) * (time - first)) / Math.max(1, last - first));
+  const y = (value: number) => height - bottom - ((height - top - bottom) * value) / max;
+  const path = (values: (number | undefined)[], command: (index: number) => string, suffix = "") =>
+    values
+      .map((value, index) => (value === undefined ? "" : `${command(index)}${x(times[index])} ${y(value)}${suffix}`))
+      .join("");
+  const summary = series.map(({ side, overall }) => `${side} ${overall === undefined ? "without requests" : text(overall)}`);
+  return (
+    <div ref={box} class="chart">
+      <h3>{title}</h3>
+      <svg width={width} height={height} role="img" aria-label={`${title}: ${summary.join(", ")}`}>
+        {[0, max / 2, max].map((value) => (
+          <g key={value}>
+            <path class="grid" d={`M${left} ${y(value)}H${width - right}`} />
+            <text x={left - 8} y={y(value) + 4} text-anchor="end">
+              {text(value)}
+            </text>
+          </g>
+        ))}
+        <text x={left} y={height - 4}>
+          {clock.format(first)}
+        </text>
+        <text x={width - right} y={height - 4} text-anchor="end">
+          {clock.format(last)}
+        </text>
+        {series.map(({ side, values }) => (
+          <g key={side}>
+            <path class={`line ${side}`} d={path(values, (index) => (values[index - 1] === undefined ? "M" : "L"))} />
+            <path class={`line dots ${side}`} d={path(values, () => "M", "h0")} />
+          </g>
+        ))}
+      </svg>
+    </div>
+  );
+}

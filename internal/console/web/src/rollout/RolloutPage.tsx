@@ -1,0 +1,237 @@
+// A group's running rollout, or how one ended.
+import type { ComponentChildren } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import * as api from "../api/calls";
+import { useAction, useCan, useQuery } from "../api/hooks";
+import { readOnly } from "../api/live";
+import type { Rollout, RolloutChange, RolloutGate, RolloutProgress, RolloutStep } from "../api/types";
+import { capitalize, command, duration, number, plural, rev } from "../format";
+import { versionOf } from "../group/state";
+import { kindOf, labelOf, nameOf } from "../objects";
+import { dataPlaneUrl, groupUrl, param, revisionUrl } from "../router";
+import { Banner, Command, Empty, Facts, Failure, Loaded, Panel, Tags, Time } from "../ui/Page";
+import { Status, type Tone } from "../ui/Status";
+import { Table } from "../ui/Table";
+import { Charts } from "./Charts";
+import { stateOf, stepOf, toneOf } from "./marks";
+
+const refreshMs = 2000;
+const maxNames = 12;
+
+export function RolloutPage({ group }: { group: string }) {
+  const id = param("id");
+  const query = useQuery([group, id], () => api.rollout(group, id), { refresh: versionOf(group) });
+  const running = query.data?.rollout && !query.data.rollout.ended_revision;
+  // The progress changes without a revision.
+  useEffect(() => {
+    const timer = running ? setInterval(query.reload, refreshMs) : undefined;
+    return () => clearInterval(timer);
+  }, [running]);
+  return (
+    <>
+      <Loaded query={query}>
+        {({ rollout, progress }) =>
+          rollout ? (
+            <Details group={group} rollout={rollout} progress={progress} />
+          ) : (
+            <Panel>
+              <Empty title={id ? `The history has no rollout ${id}` : "No rollout yet"}>
+                A rollout gives a change to a few data planes first, and reverts it if they fail. To stage every change, set a
+                plan in the <a href={groupUrl(group, "/settings")}>settings</a>.
+              </Empty>
+            </Panel>
+          )
+        }
+      </Loaded>
+      <Command text={command("rollout status", ["-g", group])} />
+    </>
+  );
+}
+
+interface Props {
+  group: string;
+  rollout: Rollout;
+  progress?: RolloutProgress;
+}
+
+/** Returns a function that replaces generated ids in a text by the names of the rollout's first objects. */
+function useNames(group: string, { id = "1" }: Rollout) {
+  const { data } = useQuery([group, id], () => api.diff(group, { from: Number(id) - 1, to: id, page_size: 100 }));
+  const names = new Map(data?.changes?.map(({ key, before, after }) => [key?.id, nameOf(after ?? before)]));
+  return (text: string) => text.replace(/\b[0-9a-f]{40}\b/g, (hash) => labelOf({ id: hash }, names.get(hash)));
+}
+
+function Details({ group, rollout, progress }: Props) {
+  const { ended_revision: ended, reason, plan = {}, cohort = [], staged = [] } = rollout;
+  const named = useNames(group, rollout);
+  const planes = (ids: string[]) => <Some of={ids}>{(id) => <a href={dataPlaneUrl(group, id)}>{id}</a>}</Some>;
+  return (
+    <>
+      <Banner tone={toneOf(rollout)}>
+        <strong>
+          Rollout {rollout.id} {ended ? `${stateOf(rollout)} in ${rev(ended)}` : `is ${stateOf(rollout)}`}, at {stepOf(rollout)}.
+        </strong>{" "}
+        {ended ? capitalize(named(reason ?? "")) : <Waiting rollout={rollout} progress={progress} />}
+      </Banner>
+      {progress?.offline && (
+        <Banner tone="warn">
+          {ended ? "Offline at the end" : "Offline"}: {planes(progress.offline)}. They keep what they have until they reconnect.
+        </Banner>
+      )}
+      {!ended && <Controls key={rollout.id} group={group} rollout={rollout} />}
+      <div class="columns">
+        <Panel title="Change" actions={<a href={revisionUrl(group, rollout.id)}>Show the diff</a>}>
+          <Facts
+            of={{
+              Message: rollout.message,
+              Started: (
+                <>
+                  <Time at={rollout.started_at} /> by {rollout.author}
+                </>
+              ),
+              Staged: staged.length > 0 && <Some of={staged.map((key) => `${kindOf(key)}/${key.id}`)}>{named}</Some>,
+              Plan: <code>{plan.text}</code>,
+              Cohort: cohort.length > 0 && planes(cohort),
+              Acknowledged: !ended && progress && `${number(progress.acked)} of ${number(progress.cohort)}`,
+              Rest:
+                !ended &&
+                progress &&
+                plural(progress.rest, "data plane") +
+                  (progress.ineligible ? `, of which ${number(progress.ineligible)} cannot take part` : ""),
+            }}
+          />
+        </Panel>
+        <Panel title="Steps">
+          <Steps rollout={rollout} />
+        </Panel>
+      </div>
+      {progress?.gates && (
+        <>
+          <Panel title={ended ? "Gates at the end" : "Gates of this step"}>
+            <Gates rollout={rollout} gates={progress.gates} />
+          </Panel>
+          <Panel title="Cohort against rest, on all routes">
+            <Charts points={progress.points ?? []} />
+          </Panel>
+        </>
+      )}
+    </>
+  );
+}
+
+function Waiting({ rollout, progress }: Omit<Props, "group">) {
+  if (!progress?.status) return <>No leader has looked at this step yet.</>;
+  if (stateOf(rollout) === "paused") return <>It can still revert itself.</>;
+  return progress.status === "paused" ? null : <>{capitalize(progress.status)}.</>;
+}
+
+/** Lists the first names, and counts the others. */
+function Some({ of: names, children }: { of: string[]; children: (name: string) => ComponentChildren }) {
+  return (
+    <>
+      {names.slice(0, maxNames).map((name, index) => [index > 0 && ", ", children(name)])}
+      {names.length > maxNames && ` and ${number(names.length - maxNames)} more`}
+    </>
+  );
+}
+
+function Controls({ group, rollout }: Props) {
+  const [mayWrite, mayDelete] = [useCan("write", "*", group), useCan("delete", "*", group)];
+  const [message, setMessage] = useState("");
+  const { busy, error, run } = useAction();
+  if (!mayWrite) return null;
+  const { id, step = 0, approved } = rollout;
+  const send = (change: RolloutChange) =>
+    run(() => api.changeRollout(group, { ...change, id, message, request_id: crypto.randomUUID() }).then(() => setMessage("")));
+  const button = (title: string, onClick: () => unknown, style?: string) => (
+    <button type="button" class={style} disabled={busy || Boolean(readOnly.value)} title={readOnly.value} onClick={onClick}>
+      {title}
+    </button>
+  );
+  const abort = () => confirm("Put the staged objects back on all data planes?") && send({ action: "ROLLOUT_ACTION_ABORT" });
+  return (
+    <Panel>
+      <div class="toolbar">
+        <label>
+          Reason{" "}
+          <input value={message} placeholder="For the history" onInput={(event) => setMessage(event.currentTarget.value)} />
+        </label>
+        <div class="actions">
+          {stateOf(rollout) === "paused"
+            ? button("Resume", () => send({ action: "ROLLOUT_ACTION_RESUME" }))
+            : button("Pause", () => send({ action: "ROLLOUT_ACTION_PAUSE" }))}
+          {/* With the step, so that a late click does not approve the next one. */}
+          {!approved && button(`Approve step ${step + 1}`, () => send({ action: "ROLLOUT_ACTION_APPROVE", step }), "primary")}
+          {mayDelete && button("Abort", abort, "danger")}
+        </div>
+      </div>
+      <Failure error={error} />
+    </Panel>
+  );
+}
+
+function Steps({ rollout }: { rollout: Rollout }) {
+  const { step: current = 0, plan, ended_revision: ended } = rollout;
+  const finished = stateOf(rollout) === "finished";
+  // The finish gives the change to all.
+  const steps: (RolloutStep & { index: number })[] = [...(plan?.steps ?? []), {}].map((step, index) => ({ ...step, index }));
+  const state = (index: number) => {
+    if (finished || index < current) return <Status tone="ok">done</Status>;
+    if (index > current) return <span class="muted">{ended ? "not reached" : "pending"}</span>;
+    return <Status tone={toneOf(rollout)}>{stateOf(rollout)}</Status>;
+  };
+  return (
+    <Table
+      label="Steps"
+      rows={steps}
+      id={({ index }) => `${index}`}
+      columns={[
+        { title: "Step", cell: ({ index }) => (index + 1 < steps.length ? index + 1 : "Finish") },
+        {
+          title: "Data planes",
+          class: "text",
+          cell: ({ percent = 100, selector }) =>
+            selector ? <Tags of={Object.entries(selector).map((label) => label.join("="))} /> : `${percent} %`,
+        },
+        {
+          title: "Waits for",
+          cell: ({ approve, hold }) => (approve ? "approval" : hold && duration(1000 * Number.parseFloat(hold))),
+        },
+        { title: "State", cell: ({ index }) => state(index) },
+      ]}
+    />
+  );
+}
+
+const gateTitles: Record<string, string> = { errors: "5xx responses", denied: "401, 403 and 404", latency: "Slow requests" };
+/** Any other result, such as too little traffic, is a warning. */
+const gateTones: Record<string, Tone> = { pass: "ok", fail: "bad", off: "off" };
+
+function Gates({ rollout: { plan = {} }, gates }: { rollout: Rollout; gates: RolloutGate[] }) {
+  const margins: Record<string, unknown> = { errors: plan.errors, denied: plan.denied, latency: plan.latency };
+  const side = (share: unknown, requests?: string) =>
+    requests ? (
+      `${(100 * Number(share ?? 0)).toFixed(1)} % of ${number(Number(requests))}`
+    ) : (
+      <span class="muted">No requests</span>
+    );
+  return (
+    <Table
+      label="Gates"
+      rows={gates}
+      id={({ name = "" }) => name}
+      columns={[
+        { title: "Gate", class: "wraps", cell: ({ name = "" }) => gateTitles[name] ?? name },
+        {
+          title: "Result",
+          class: "wraps",
+          cell: ({ result = "" }) => <Status tone={gateTones[result] ?? "warn"}>{result}</Status>,
+        },
+        { title: "Route", class: "optional", cell: ({ route }) => (route === "*" ? "All" : (route ?? "None")) },
+        { title: "Cohort", class: "wraps", cell: (gate) => side(gate.cohort_share, gate.cohort_requests) },
+        { title: "Rest", class: "wraps", cell: (gate) => side(gate.rest_share, gate.rest_requests) },
+        { title: "Allowed excess", class: "optional", cell: ({ name = "" }) => (margins[name] ? `${margins[name]} points` : "") },
+      ]}
+    />
+  );
+}

@@ -1,0 +1,65 @@
+// The URL is the state of the console: its path selects the view, and its query holds the filters.
+import { computed, signal } from "@preact/signals";
+import { path, type Query, queryString } from "./api/http";
+import type { ResourceKey } from "./api/types";
+import { kindOf } from "./objects";
+
+export const url = signal(new URL(location.href));
+
+/** The decoded segments of the path after /console/. */
+export const segments = computed(() => url.value.pathname.split("/").slice(2).filter(Boolean).map(decode));
+
+function decode(segment: string): string {
+  try {
+    return decodeURIComponent(segment);
+  } catch {
+    return segment;
+  }
+}
+
+export const param = (name: string) => url.value.searchParams.get(name) ?? undefined;
+
+/** Set while the page has text that leaving it would lose. */
+export const unsaved = signal(false);
+
+const mayLeave = (to: URL) =>
+  to.pathname === url.value.pathname || !unsaved.value || confirm("Discard your unpublished changes?");
+
+export function navigate(href: string, { replace = false } = {}) {
+  const to = new URL(href, location.href);
+  if (!mayLeave(to)) return;
+  history[replace ? "replaceState" : "pushState"](null, "", to);
+  url.value = to;
+}
+
+/** Returns the current URL with other parameters, at the first page unless they name one. */
+export function withParams(params: Query): string {
+  return url.value.pathname + queryString({ ...Object.fromEntries(url.value.searchParams), page: undefined, ...params });
+}
+
+export const setParams = (params: Query) => navigate(withParams(params), { replace: true });
+
+export const groupUrl = (group?: string, rest = "", query?: Query) => path`/console/groups/${group}` + rest + queryString(query);
+export const objectUrl = (group: string | undefined, key: ResourceKey) =>
+  groupUrl(group, path`/objects/${kindOf(key)}/${key.id}`);
+export const dataPlaneUrl = (group?: string, id?: string) => groupUrl(group, path`/data-planes/${id}`);
+export const revisionUrl = (group: string | undefined, revision?: string) => groupUrl(group, "/history/diff", { to: revision });
+
+export function startRouter() {
+  addEventListener("popstate", () => {
+    const to = new URL(location.href);
+    if (mayLeave(to)) url.value = to;
+    else history.pushState(null, "", url.value);
+  });
+  addEventListener("beforeunload", (event) => {
+    if (unsaved.value) event.preventDefault();
+  });
+  addEventListener("click", (event) => {
+    const link = event.target instanceof Element && event.target.closest("a");
+    if (!link || link.target || event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey)
+      return;
+    if (!link.getAttribute("href")?.startsWith("/console/")) return;
+    event.preventDefault();
+    navigate(link.href);
+  });
+}

@@ -1,0 +1,90 @@
+// CodeMirror, set up for YAML.
+import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
+import { yaml } from "@codemirror/lang-yaml";
+import { HighlightStyle, syntaxHighlighting } from "@codemirror/language";
+import { type Diagnostic, setDiagnostics } from "@codemirror/lint";
+import { Compartment, EditorState, type Text } from "@codemirror/state";
+import { EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
+import { tags } from "@lezer/highlight";
+import type { TextProblem } from "../api/types";
+
+const theme = EditorView.theme({
+  "&": { color: "var(--text)" },
+  "&.cm-focused": { outline: "2px solid var(--link)", outlineOffset: "-2px" },
+  ".cm-scroller": { font: "13px/20px var(--mono)" },
+  ".cm-content": { minHeight: "200px", padding: "8px 0", caretColor: "var(--text)" },
+  ".cm-line": { paddingLeft: "12px" },
+  ".cm-gutters": { background: "var(--page)", color: "var(--muted)", borderColor: "var(--line)" },
+  ".cm-lineNumbers .cm-gutterElement": { minWidth: "40px", paddingRight: "8px" },
+  ".cm-tooltip": { background: "var(--panel)", borderColor: "var(--edge)" },
+  ".cm-lintRange-error": { backgroundColor: "color-mix(in srgb, var(--bad) 10%, transparent)" },
+});
+
+const highlighting = HighlightStyle.define([
+  { tag: tags.propertyName, color: "var(--link)" },
+  { tag: tags.string, color: "var(--ok)" },
+  { tag: [tags.comment, tags.punctuation], color: "var(--muted)" },
+]);
+
+/** Marks a problem from its position to the end of the word there. */
+function diagnosticOf(doc: Text, { line = 0, column = 1, message = "", hint, warning }: TextProblem): Diagnostic[] {
+  if (line < 1) return [];
+  const { from: start, text } = doc.line(Math.min(line, doc.lines));
+  const offset = [...text].slice(0, Math.max(0, column - 1)).join("").length; // columns count code points
+  const word = text.slice(offset).match(/^[^\s,]*/)?.[0] ?? "";
+  const from = start + offset;
+  return [
+    { from, to: from + word.length, severity: warning ? "warning" : "error", message: hint ? `${message} (${hint})` : message },
+  ];
+}
+
+export type Editor = ReturnType<typeof createEditor>;
+
+export function createEditor(
+  host: HTMLElement,
+  { onInput, onSubmit }: { onInput: (text: string) => void; onSubmit: () => void },
+) {
+  // In a shadow root CodeMirror adopts style sheets. Elsewhere it adds a style element, which the CSP forbids.
+  const root = host.attachShadow({ mode: "open" });
+  const readOnly = new Compartment();
+  let replacing = false;
+  const submit = () => {
+    onSubmit();
+    return true;
+  };
+  const view = new EditorView({
+    root,
+    parent: root,
+    extensions: [
+      lineNumbers(),
+      highlightSpecialChars(),
+      history(),
+      yaml(),
+      syntaxHighlighting(highlighting),
+      theme,
+      // Tab is left to the browser, so that the keyboard can leave the editor.
+      keymap.of([{ key: "Mod-Enter", run: submit }, ...defaultKeymap, ...historyKeymap]),
+      readOnly.of([]),
+      EditorView.lineWrapping,
+      EditorView.contentAttributes.of({ "aria-label": "YAML" }),
+      EditorView.updateListener.of((update) => update.docChanged && !replacing && onInput(update.state.doc.toString())),
+    ],
+  });
+  return {
+    setText(text: string) {
+      if (text === view.state.doc.toString()) return;
+      replacing = true;
+      view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: text } });
+      replacing = false;
+    },
+    setReadOnly: (value: boolean) => view.dispatch({ effects: readOnly.reconfigure(EditorState.readOnly.of(value)) }),
+    setProblems: (problems: TextProblem[]) =>
+      view.dispatch(
+        setDiagnostics(
+          view.state,
+          problems.flatMap((problem) => diagnosticOf(view.state.doc, problem)),
+        ),
+      ),
+    destroy: () => view.destroy(),
+  };
+}

@@ -1,0 +1,200 @@
+package doctor_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/musterhq/muster/internal/doctor"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+const day = 24 * time.Hour
+
+func in(d time.Duration) *timestamppb.Timestamp {
+	return timestamppb.New(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).Add(d))
+}
+
+// healthy returns three servers with fresh backups, and one gateway.
+func healthy() *doctor.Facts {
+	now := in(0).AsTime()
+	f := &doctor.Facts{Now: now, LearnAddresses: true, Fleet: &musterv1.ListDataPlanesResponse{DataPlanes: []*musterv1.DataPlane{
+		{Id: "gw", Group: "shop", Server: "a", Level: 3, State: musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED},
+	}}}
+	for _, id := range []string{"a", "b", "c"} {
+		f.Servers = append(f.Servers, doctor.Server{
+			Peer: &musterv1.Peer{Id: id, Address: id + ":7100", Leader: id == "a", Voter: true, Reachable: true, Ready: true, Version: "1"},
+			Report: &musterv1.ServerReport{Time: in(0), FreeBytes: 10 << 30, Backups: &musterv1.BackupStatus{
+				Interval: durationpb.New(time.Hour), Newest: "x.snap", NewestAt: in(-time.Hour),
+			}},
+			Asked: now, Answered: now,
+		})
+	}
+	return f
+}
+
+func down(s *doctor.Server) { s.Reachable, s.Report = false, nil }
+
+func unscheduled(f *doctor.Facts) {
+	for _, s := range f.Servers {
+		s.Report.Backups = nil
+	}
+}
+
+func offline(f *doctor.Facts, reason musterv1.OfflineReason) {
+	f.Fleet.DataPlanes[0].State, f.Fleet.DataPlanes[0].OfflineReason = musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE, reason
+}
+
+func expiring(kind string, warning, end time.Duration) func(*doctor.Facts) {
+	return func(f *doctor.Facts) {
+		f.Expirations = []*musterv1.Expiration{{Kind: kind, Name: "x", WarningAt: in(warning), ExpiresAt: in(end)}}
+	}
+}
+
+// staging adds rollout 5, which began its only step some time ago. One that has ended did so in revision 7.
+func staging(state musterv1.RolloutState, step *musterv1.RolloutStep, ago time.Duration) func(*doctor.Facts) {
+	return func(f *doctor.Facts) {
+		r := &musterv1.Rollout{Id: 5, State: state, StartedAt: in(-ago), StepStartedAt: in(-ago), Plan: &musterv1.RolloutPlan{Steps: []*musterv1.RolloutStep{step}}}
+		if state >= musterv1.RolloutState_ROLLOUT_STATE_FINISHED {
+			r.EndedRevision = 7
+		}
+		f.Rollouts = map[string][]*musterv1.Rollout{"shop": {r}}
+	}
+}
+
+// lostAt loses the gateway at a revision, in a group whose rollout began an hour ago and has ended.
+func lostAt(revision uint64, ago time.Duration, state musterv1.RolloutState) func(*doctor.Facts) {
+	return func(f *doctor.Facts) {
+		staging(state, nil, time.Hour)(f)
+		offline(f, musterv1.OfflineReason_OFFLINE_REASON_LOST)
+		dp := f.Fleet.DataPlanes[0]
+		dp.Stageable, dp.Revision, dp.LastSeen = true, revision, in(-ago)
+	}
+}
+
+// actionable returns the findings that have an action, and fails for a problem without one.
+func actionable(t *testing.T, f *doctor.Facts) (lines []string) {
+	t.Helper()
+	for _, found := range doctor.Diagnose(f).GetFindings() {
+		line := fmt.Sprintf("%s %s: %s", strings.TrimPrefix(found.GetSeverity().String(), "SEVERITY_"), found.GetCheck(), found.GetMessage())
+		if found.GetAction() != "" {
+			lines = append(lines, line)
+		} else if found.GetSeverity() != musterv1.Severity_SEVERITY_OK {
+			t.Errorf("no action for %s", line)
+		}
+	}
+	return lines
+}
+
+func TestDiagnose(t *testing.T) {
+	route := &musterv1.ResourceKey{Kind: musterv1.Kind_KIND_ROUTE, Id: "pay"}
+	const (
+		running, paused    = musterv1.RolloutState_ROLLOUT_STATE_RUNNING, musterv1.RolloutState_ROLLOUT_STATE_PAUSED
+		finished, reverted = musterv1.RolloutState_ROLLOUT_STATE_FINISHED, musterv1.RolloutState_ROLLOUT_STATE_REVERTED
+		stalled            = " at step 1 of 1, which began 3 hours ago; until it ends, its objects cannot be changed"
+		lost               = "FAILURE data-planes: 1 data plane (gw) lost"
+		cutOff             = "WARNING rollouts: 1 data plane (gw) lost during rollout 5, whose change was undone but may still be served there"
+	)
+	for _, c := range []struct {
+		name   string
+		change func(*doctor.Facts)
+		want   []string
+	}{
+		{"healthy", func(*doctor.Facts) {}, nil},
+		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, []string{
+			"FAILURE servers: server b is unreachable at b:7100", "WARNING quorum: one more failure stops writes: 2 of 3 voters reachable",
+		}},
+		{"a tenant without a quorum", func(f *doctor.Facts) { down(&f.Servers[1]); down(&f.Servers[2]); f.Tenant = true }, []string{
+			"FAILURE quorum: no quorum or no leader, so writes fail: 1 of 3 voters reachable",
+		}},
+		{"an older server", func(f *doctor.Facts) { f.Servers[2].Report, f.Servers[2].Version = nil, "0" }, []string{
+			"WARNING servers: server c sent no report, so its disk, clock, certificates and backups were not checked",
+			"WARNING versions: the servers run different versions: 0, 1",
+		}},
+		{"disks", func(f *doctor.Facts) { f.Servers[0].Report.LogBytes, f.Servers[1].DiskFull = 11<<30, true }, []string{
+			"FAILURE disks: the disk of server b is full", "WARNING disks: server a has 10 GiB free, beside a log of 11 GiB",
+		}},
+		{"clocks", func(f *doctor.Facts) {
+			f.Servers[1].Report.Time, f.Servers[2].Report.Time = in(3*time.Second), in(-time.Hour)
+		}, []string{
+			"FAILURE clocks: the clock of server c is 60 minutes behind that of the responding server",
+			"WARNING clocks: the clock of server b is 3 seconds ahead of that of the responding server",
+		}},
+		{"a slow response is no skew", func(f *doctor.Facts) { f.Servers[1].Asked = in(-9 * time.Second).AsTime() }, nil},
+		{"backups fail", func(f *doctor.Facts) {
+			f.Servers[0].Report.Backups.Error = "denied"
+			f.Servers[1].Report.Backups.NewestAt = in(-3 * time.Hour)
+		}, []string{"FAILURE backups: the newest backup of server b is 3 hours old", "WARNING backups: the last attempt of server a failed: denied"}},
+		{"no backups", unscheduled, []string{"WARNING backups: no backups are scheduled, and the audit log has no muster snapshot save"}},
+		{"a manual backup", func(f *doctor.Facts) { unscheduled(f); f.ManualBackup = in(-time.Hour).AsTime() }, nil},
+		{"a certificate is not due", expiring("stored_certificate", day, 15*day), nil},
+		{"a certificate is due", expiring("stored_certificate", -day, 13*day), []string{"WARNING expiry: a certificate in x expires in 13 days"}},
+		{"a CA has expired", expiring("ca", -93*day, -3*day), []string{"FAILURE expiry: CA x expired 3 days ago"}},
+		{"a short-lived token", expiring("join_token", -time.Minute, 14*time.Minute), nil},
+		{"a stopped data plane", func(f *doctor.Facts) { offline(f, musterv1.OfflineReason_OFFLINE_REASON_STOPPED) }, nil},
+		{"a lost data plane and relay", func(f *doctor.Facts) {
+			offline(f, musterv1.OfflineReason_OFFLINE_REASON_LOST)
+			f.Relays = map[string][]*musterv1.Relay{"shop": {{Id: "eu"}, {Id: "gw", Agent: true}}}
+		}, []string{"FAILURE data-planes: 1 relay (eu) lost", "FAILURE data-planes: 1 data plane (gw) lost"}},
+		{"a recent change", func(f *doctor.Facts) { f.Fleet.DataPlanes[0].State = musterv1.DataPlaneState_DATA_PLANE_STATE_STALE }, nil},
+		{"a stuck data plane", func(f *doctor.Facts) {
+			f.Fleet.DataPlanes[0].State, f.Fleet.DataPlanes[0].Lag = musterv1.DataPlaneState_DATA_PLANE_STATE_STALE, durationpb.New(time.Hour)
+		}, []string{"FAILURE data-planes: 1 data plane (gw) without the current revision for more than 30 seconds"}},
+		{"objects", func(f *doctor.Facts) {
+			f.Fleet.DataPlanes[0].Refusals = []*musterv1.Refusal{{Objects: []*musterv1.ResourceKey{route}, Revision: 7, Author: "ci"}}
+			f.Fleet.CompileReports = []*musterv1.CompileReport{{Group: "shop", Total: 1, Faults: []*musterv1.CompileFault{{Object: route}}}}
+		}, []string{"FAILURE objects: 1 object cannot be served as stored: route/pay", "FAILURE objects: 1 data plane (gw) refused route/pay, of revision 7 by ci"}},
+		{"secrets and dependencies", func(f *doctor.Facts) {
+			f.Fleet.FailingDependencies = []*musterv1.FailingDependency{{Kind: "secret-manager", Address: "vault/1", Cause: "sealed", Since: in(-time.Hour)}}
+			f.Fleet.DataPlanes[0].FailingDependencies = []*musterv1.FailingDependency{{Kind: "redis", Address: "r:6379"}}
+		}, []string{"WARNING secrets: the secrets of vault/1 have been stale for 60 minutes: sealed", "WARNING dependencies: 1 data plane (gw) cannot use redis r:6379"}},
+		{"an Envoy without an agent", func(f *doctor.Facts) { f.Fleet.DataPlanes[0].Level = 0 }, []string{
+			"OK addresses: connected to server a, and limited to their configured addresses: gw",
+		}},
+		{"a long step", staging(running, &musterv1.RolloutStep{Hold: durationpb.New(day)}, day), nil},
+		{"an overdue step", staging(running, &musterv1.RolloutStep{}, 3*time.Hour), []string{"WARNING rollouts: rollout 5 is overdue" + stalled}},
+		{"a forgotten approval", staging(running, &musterv1.RolloutStep{Approve: true}, 3*time.Hour), []string{"WARNING rollouts: rollout 5 waits for approval" + stalled}},
+		{"a forgotten pause", staging(paused, &musterv1.RolloutStep{}, 3*time.Hour), []string{"WARNING rollouts: rollout 5 is paused" + stalled}},
+		{"a canary missed the revert", lostAt(5, time.Minute, reverted), []string{lost, cutOff}},
+		{"a canary was lost before it acknowledged", lostAt(4, time.Minute, reverted), []string{lost, cutOff}},
+		{"lost before the rollout", lostAt(4, day, reverted), []string{lost}},
+		{"lost after the revert", lostAt(7, time.Minute, reverted), []string{lost}},
+		{"lost during a rollout that finished", lostAt(5, time.Minute, finished), []string{lost}},
+		{"a large group", func(f *doctor.Facts) {
+			f.Costs = []*musterv1.GroupCost{{CompiledBytes: 9 << 20, CompiledLimitBytes: 10 << 20}}
+		}, []string{
+			"WARNING cost: the compiled size is 9.0 MiB; writes are refused above 10 MiB",
+		}},
+		{"an unknown fleet", func(f *doctor.Facts) { f.Fleet, f.FleetError = nil, "behind" }, []string{
+			"FAILURE data-planes: data planes, objects, secrets and versions were not checked: behind",
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := healthy()
+			c.change(f)
+			if got := actionable(t, f); !slices.Equal(got, c.want) {
+				t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(c.want, "\n"))
+			}
+		})
+	}
+}
+
+func TestDiagnose_IsBoundedAndKeepsTheWorst(t *testing.T) {
+	f := healthy()
+	for i := range 1000 {
+		f.Expirations = append(f.Expirations, &musterv1.Expiration{Kind: "ca", Name: fmt.Sprint(i), WarningAt: in(-day), ExpiresAt: in(time.Duration(998-i) * day)})
+		f.Costs = append(f.Costs, &musterv1.GroupCost{Group: fmt.Sprint(i), CompileTime: durationpb.New(time.Duration(i))})
+	}
+	lines, d := actionable(t, f), doctor.Diagnose(f)
+	if len(lines) != 11 || !strings.HasPrefix(lines[0], "FAILURE expiry: CA 999 expired") || lines[10] != "WARNING expiry: 990 more findings of this check are not shown" {
+		t.Errorf("findings:\n%s", strings.Join(lines, "\n"))
+	}
+	if len(d.GetExpirations()) != 10 || d.GetExpirations()[0].GetName() != "999" || len(d.GetCosts()) != 5 || d.GetCosts()[0].GetGroup() != "999" {
+		t.Errorf("expirations %v, costs %v", d.GetExpirations(), d.GetCosts())
+	}
+}

@@ -1,0 +1,222 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// staleAfter is the lag at which a data plane is more than busy with a recent change.
+const staleAfter = 30 * time.Second
+
+// problem is something that several data planes of a group can have in common.
+type problem struct {
+	severity               musterv1.Severity
+	group, message, action string
+}
+
+// affected collects the names that have each problem.
+type affected map[problem][]string
+
+func (a affected) add(name string, p problem) { a[p] = append(a[p], name) }
+
+// report adds one finding for each problem.
+func (a affected) report(out *findings, noun string) {
+	for _, p := range slices.SortedFunc(maps.Keys(a), func(x, y problem) int {
+		return cmp.Or(cmp.Compare(x.group, y.group), cmp.Compare(x.message, y.message))
+	}) {
+		names := slices.Compact(slices.Sorted(slices.Values(a[p])))
+		out.add(p.severity, p.group, p.action, "%s (%s) %s", count(len(names), noun), some(names), p.message)
+	}
+}
+
+func connected(dp *musterv1.DataPlane) bool {
+	return dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE
+}
+
+// offline returns the problem of something that is not connected, unless it stopped cleanly.
+func offline(group string, reason musterv1.OfflineReason) (p problem, found bool) {
+	status := "muster dp status -g " + group
+	if reason == musterv1.OfflineReason_OFFLINE_REASON_REJECTED {
+		return problem{failure, group, "rejected when connecting", status + " has the reason and the remedy."}, true
+	}
+	return problem{failure, group, "lost", "Check the process and its network. If it is gone for good, run muster dp forget -g " + group + " ID."},
+		reason != musterv1.OfflineReason_OFFLINE_REASON_STOPPED
+}
+
+func (f *Facts) checkDataPlanes(out *findings) string {
+	if f.Fleet == nil {
+		out.add(failure, "", "Run muster doctor against another server.", "data planes, objects, secrets and versions were not checked: %s", f.FleetError)
+		return ""
+	}
+	planes, relays, strangers, live := affected{}, affected{}, affected{}, 0
+	for _, dp := range f.Fleet.GetDataPlanes() {
+		group := dp.GetGroup()
+		if !connected(dp) {
+			if p, found := offline(group, dp.GetOfflineReason()); found {
+				planes.add(dp.GetId(), p)
+			}
+			continue
+		}
+		live++
+		show := "Run muster dp show -g " + group + " ID."
+		if dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_STALE && dp.GetLag().AsDuration() >= staleAfter {
+			planes.add(dp.GetId(), problem{failure, group, "without the current revision for more than " + span(staleAfter), show})
+		}
+		if len(dp.GetWarnings()) > 0 {
+			planes.add(dp.GetId(), problem{warning, group, "with a warning: " + dp.GetWarnings()[0], show})
+		}
+	}
+	for group, list := range f.Relays {
+		for _, r := range list {
+			if p, found := offline(group, r.GetOfflineReason()); found && !r.GetConnected() && !r.GetAgent() {
+				relays.add(r.GetId(), p)
+			}
+		}
+	}
+	for _, t := range f.Fleet.GetTurnedAway() {
+		strangers.add(cmp.Or(t.GetId(), t.GetAddress()), problem{warning, "", "refused at the xDS port within the last hour", "muster dp status -A has the reasons."})
+	}
+	relays.report(out, "relay")
+	planes.report(out, "data plane")
+	strangers.report(out, "client")
+	for _, s := range f.Fleet.GetShortfalls() {
+		out.add(failure, s.GetGroup(), "Start more, or lower the minimum with muster group update --min-data-planes.",
+			"%s connected, but the group requires %d", count(int(s.GetConnected()), "data plane"), s.GetMinDataPlanes())
+	}
+	return count(live, "data plane") + " connected, none lost"
+}
+
+func (f *Facts) checkVersions(out *findings) string {
+	const action = "Finish the upgrade; see docs/upgrade.md."
+	var versions []string
+	for _, s := range f.Servers {
+		if s.GetVersion() != "" && !f.Tenant {
+			versions = append(versions, s.GetVersion())
+		}
+	}
+	if versions = slices.Compact(slices.Sorted(slices.Values(versions))); len(versions) > 1 {
+		out.add(warning, "", action, "the servers run different versions: %s", some(versions))
+	}
+	for _, line := range f.Fleet.GetUpgrades() {
+		out.add(warning, "", action, "%s", line)
+	}
+	return "nothing needs an upgrade"
+}
+
+// checkAddresses says who would be stranded if a server were removed. Data planes do not report the
+// addresses that they were configured with, so it names those that cannot learn others.
+func (f *Facts) checkAddresses(out *findings) string {
+	fixed := map[string][]string{}
+	learns := func(l uint32) bool { return f.LearnAddresses && level.Level(l) > level.Oldest }
+	for _, dp := range f.Fleet.GetDataPlanes() {
+		if connected(dp) && dp.GetRelay() == "" && !learns(dp.GetLevel()) {
+			fixed[dp.GetServer()] = append(fixed[dp.GetServer()], dp.GetId())
+		}
+	}
+	for _, list := range f.Relays {
+		for _, r := range list {
+			if r.GetConnected() && r.GetRelay() == "" && !learns(r.GetLevel()) {
+				fixed[r.GetServer()] = append(fixed[r.GetServer()], r.GetId())
+			}
+		}
+	}
+	for _, server := range slices.Sorted(maps.Keys(fixed)) {
+		out.add(ok, "", "Before you remove the server, make sure that their configuration lists another one.",
+			"connected to server %s, and limited to their configured addresses: %s", server, some(slices.Compact(slices.Sorted(slices.Values(fixed[server])))))
+	}
+	return "no connected data plane or relay depends on the address of one server"
+}
+
+func keyName(k *musterv1.ResourceKey) string { return resource.KindName(k.GetKind()) + "/" + k.GetId() }
+
+func (f *Facts) checkObjects(out *findings) string {
+	for _, r := range f.Fleet.GetCompileReports() {
+		action := "Fix the object, roll back, or upgrade the server; muster dp status -g " + r.GetGroup() + " lists all."
+		if r.GetWithheld() != "" {
+			out.add(failure, r.GetGroup(), action, "revision %d is withheld: %s", r.GetRevision(), r.GetWithheld())
+			continue
+		}
+		var names []string
+		for _, fault := range r.GetFaults()[:min(len(r.GetFaults()), maxNames)] {
+			names = append(names, keyName(fault.GetObject()))
+		}
+		out.add(failure, r.GetGroup(), action, "%s cannot be served as stored: %s", count(int(r.GetTotal()), "object"), strings.Join(names, ", "))
+	}
+	refusing := affected{}
+	for _, dp := range f.Fleet.GetDataPlanes() {
+		for _, r := range dp.GetRefusals() {
+			what := r.GetResourceName()
+			if len(r.GetObjects()) > 0 {
+				what = keyName(r.GetObjects()[0])
+			}
+			if connected(dp) {
+				refusing.add(dp.GetId(), problem{
+					failure, dp.GetGroup(), fmt.Sprintf("refused %s, of revision %d by %s", what, r.GetRevision(), cmp.Or(r.GetAuthor(), "an unknown author")),
+					"muster dp status -g " + dp.GetGroup() + " has the error. Fix the object, or run muster rollback.",
+				})
+			}
+		}
+	}
+	refusing.report(out, "data plane")
+	return "every object compiles, and no data plane refuses one"
+}
+
+func (f *Facts) checkSecrets(out *findings) string {
+	for _, d := range f.Fleet.GetFailingDependencies() {
+		since := span(f.Now.Sub(d.GetSince().AsTime()))
+		switch d.GetKind() {
+		case "secret":
+			out.add(failure, d.GetGroup(), "Restore the secret at its manager, or change the objects that use it.", "a secret of %s has been unusable for %s: %s", d.GetAddress(), since, d.GetCause())
+		case "secret-manager":
+			out.add(warning, d.GetGroup(), "Check the manager and the leader's access to it. Until then, rotations do not take effect.",
+				"the secrets of %s have been stale for %s: %s", d.GetAddress(), since, d.GetCause())
+		}
+	}
+	return "no lookup of a secret is failing"
+}
+
+func (f *Facts) checkDependencies(out *findings) string {
+	action := func(group string) string {
+		return "Check that service; muster dp status -g " + group + " has the cause."
+	}
+	for _, d := range f.Fleet.GetFailingDependencies() {
+		if d.GetKind() != "secret" && d.GetKind() != "secret-manager" {
+			out.add(warning, d.GetGroup(), action(d.GetGroup()), "the servers cannot use %s %s", d.GetKind(), d.GetAddress())
+		}
+	}
+	failing := affected{}
+	for _, dp := range f.Fleet.GetDataPlanes() {
+		for _, d := range dp.GetFailingDependencies() {
+			failing.add(dp.GetId(), problem{warning, dp.GetGroup(), "cannot use " + d.GetKind() + " " + d.GetAddress(), action(dp.GetGroup())})
+		}
+	}
+	failing.report(out, "data plane")
+	return "no external service is reported as failing"
+}
+
+// costs returns the groups, those with the most compile time first.
+func (f *Facts) costs() []*musterv1.GroupCost {
+	return slices.SortedFunc(slices.Values(f.Costs), func(a, b *musterv1.GroupCost) int {
+		return cmp.Or(cmp.Compare(b.GetCompileTime().AsDuration(), a.GetCompileTime().AsDuration()), cmp.Compare(a.GetGroup(), b.GetGroup()))
+	})
+}
+
+func checkCosts(out *findings, costs []*musterv1.GroupCost) string {
+	for _, c := range costs {
+		if size, limit := c.GetCompiledBytes(), c.GetCompiledLimitBytes(); limit > 0 && size > limit/5*4 {
+			out.add(warning, c.GetGroup(), "Split the group, or raise its limit with muster group quota.",
+				"the compiled size is %s; writes are refused above %s", humanize.IBytes(size), humanize.IBytes(limit))
+		}
+	}
+	return "no group is close to its limit on the compiled size"
+}

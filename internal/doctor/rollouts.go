@@ -1,0 +1,60 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// overdueAfter is how long a step may outlast its duration.
+const overdueAfter = time.Hour
+
+func (f *Facts) checkRollouts(out *findings) string {
+	for _, group := range slices.Sorted(maps.Keys(f.Rollouts)) {
+		for _, r := range f.Rollouts[group] {
+			if r.GetEndedRevision() == 0 {
+				f.checkStep(out, group, r)
+			}
+		}
+	}
+	cutOff := affected{}
+	for _, dp := range f.Fleet.GetDataPlanes() {
+		for _, r := range f.Rollouts[dp.GetGroup()] {
+			if missedUndo(dp, r) {
+				cutOff.add(dp.GetId(), problem{
+					warning, dp.GetGroup(), fmt.Sprintf("lost during rollout %d, whose change was undone but may still be served there", r.GetId()),
+					"Reconnect or stop it, or take it out of the load balancer.",
+				})
+			}
+		}
+	}
+	cutOff.report(out, "data plane")
+	return "no rollout is overdue"
+}
+
+func (f *Facts) checkStep(out *findings, group string, r *musterv1.Rollout) {
+	steps := r.GetPlan().GetSteps()
+	step, age := steps[r.GetStep()], f.Now.Sub(r.GetStepStartedAt().AsTime())
+	if age < step.GetHold().AsDuration()+overdueAfter {
+		return
+	}
+	state, action := "is overdue", "muster rollout status -g %s says what it waits for; approve or abort it."
+	if r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED {
+		state, action = "is paused", "Run muster rollout resume -g %s, or abort it."
+	} else if step.GetApprove() && !r.GetApproved() {
+		state, action = "waits for approval", "Run muster rollout approve -g %s, or abort it."
+	}
+	out.add(warning, group, fmt.Sprintf(action, group), "rollout %d %s at step %d of %d, which began %s ago; until it ends, its objects cannot be changed",
+		r.GetId(), state, r.GetStep()+1, len(steps), span(age))
+}
+
+// missedUndo reports whether a data plane was lost between the start of a rollout and its abort. The history does
+// not record the cohort, so that includes those on the stable side.
+func missedUndo(dp *musterv1.DataPlane, r *musterv1.Rollout) bool {
+	_, lost := offline("", dp.GetOfflineReason())
+	return !connected(dp) && lost && dp.GetStageable() && r.GetState() != musterv1.RolloutState_ROLLOUT_STATE_FINISHED &&
+		dp.GetRevision() < r.GetEndedRevision() && (dp.GetRevision() >= r.GetId() || dp.GetLastSeen().AsTime().After(r.GetStartedAt().AsTime()))
+}

@@ -1,0 +1,151 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/dustin/go-humanize"
+)
+
+const (
+	// lowDisk is the free space below which a disk gets a warning, unless the log is larger: a snapshot
+	// may need as much again.
+	lowDisk = 1 << 30
+	// Beyond skewWarning, times in the history and the audit log are out of order. Beyond skewFailure, new
+	// certificates are not valid yet on some servers.
+	skewWarning = 2 * time.Second
+	skewFailure = 5 * time.Minute
+	// manualBackupAge is the age at which a backup without a schedule counts as old.
+	manualBackupAge = 25 * time.Hour
+)
+
+func (f *Facts) checkQuorum(out *findings) string {
+	var leader string
+	var voters, up int
+	for _, s := range f.Servers {
+		if s.GetLeader() && s.GetReachable() {
+			leader = s.GetId()
+		}
+		if s.GetVoter() {
+			voters++
+			if s.GetReachable() {
+				up++
+			}
+		}
+	}
+	state, spare := fmt.Sprintf("%d of %s reachable", up, count(voters, "voter")), up-(voters/2+1)
+	switch {
+	case voters == 0:
+		out.add(failure, "", "Check its join setting; muster cluster peers shows its attempts.", "the responding server is not in a cluster")
+	case leader == "" || spare < 0:
+		out.add(failure, "", "Start the missing servers. If they are lost, see \"Recovering from quorum loss\" in docs/troubleshooting.md.",
+			"no quorum or no leader, so writes fail: %s", state)
+	case up < voters && spare == 0:
+		out.add(warning, "", "Start or replace the missing servers before you restart another one.", "one more failure stops writes: %s", state)
+	case voters%2 == 0:
+		out.add(warning, "", "Add or remove one server.", "%d voters tolerate no more failures than %d", voters, voters-1)
+	}
+	return fmt.Sprintf("%s leads, %s; tolerates %s", leader, state, count(spare, "failure"))
+}
+
+func (f *Facts) checkServers(out *findings) string {
+	for _, s := range f.Servers {
+		switch id := s.GetId(); {
+		case !s.GetReachable():
+			out.add(failure, "", "Start it or check the network. If it is gone for good, run muster cluster remove "+id+".", "server %s is unreachable at %s", id, s.GetAddress())
+		case !s.GetReady():
+			out.add(failure, "", "Read its log; docs/troubleshooting.md explains servers that are behind or differ.",
+				"server %s is not ready: %s", id, cmp.Or(s.GetNotReadyReason(), "it is catching up"))
+		case s.Report == nil:
+			out.add(warning, "", "Upgrade it if it is older than the others; otherwise read its log.",
+				"server %s sent no report, so its disk, clock, certificates and backups were not checked", id)
+		case !s.GetVoter():
+			out.add(warning, "", "Wait until it has caught up. If this lasts, check its disk and network.", "server %s has no vote yet", id)
+		}
+	}
+	return count(len(f.Servers), "server") + " ready"
+}
+
+func (f *Facts) checkDisks(out *findings) string {
+	passed := "no server reported its free space"
+	var least uint64
+	for _, s := range f.Servers {
+		const action = "Free some space in its data directory, or enlarge the disk."
+		switch free := s.Report.GetFreeBytes(); {
+		case s.GetDiskFull():
+			out.add(failure, "", action, "the disk of server %s is full", s.GetId())
+		case free == 0: // not known
+		case free < max(lowDisk, s.Report.GetLogBytes()):
+			out.add(warning, "", action, "server %s has %s free, beside a log of %s", s.GetId(), humanize.IBytes(free), humanize.IBytes(s.Report.GetLogBytes()))
+		case least == 0 || free < least:
+			least, passed = free, fmt.Sprintf("the fullest disk, of server %s, has %s free", s.GetId(), humanize.IBytes(free))
+		}
+	}
+	return passed
+}
+
+// checkClocks reports only the offset that the round trip cannot explain.
+func (f *Facts) checkClocks(out *findings) string {
+	const action = "Synchronize the clocks of all servers, for example with NTP."
+	for _, s := range f.Servers {
+		if s.Report == nil {
+			continue
+		}
+		theirs := s.Report.GetTime().AsTime()
+		skew, direction := theirs.Sub(s.Answered), "ahead of"
+		if theirs.Before(s.Asked) {
+			skew, direction = s.Asked.Sub(theirs), "behind"
+		}
+		if skew >= skewWarning {
+			severity := warning
+			if skew >= skewFailure {
+				severity = failure
+			}
+			out.add(severity, "", action, "the clock of server %s is %s %s that of the responding server", s.GetId(), span(skew), direction)
+		}
+	}
+	return "the servers' clocks agree within " + span(skewWarning)
+}
+
+func (f *Facts) checkBackups(out *findings) string {
+	var newest time.Time
+	var passed string
+	scheduled := false
+	for _, s := range f.Servers {
+		b := s.Report.GetBackups()
+		if b == nil {
+			continue
+		}
+		scheduled = true
+		const action = "Check the server's backup settings, its access to the store, and its log."
+		at, cause := b.GetNewestAt().AsTime(), ""
+		if b.GetError() != "" {
+			cause = ": " + b.GetError()
+		}
+		switch age := f.Now.Sub(at); {
+		case b.GetNewest() == "" && cause == "":
+			out.add(warning, "", "Wait for its first backup to finish.", "server %s has no backup of this cluster yet", s.GetId())
+		case b.GetNewest() == "":
+			out.add(failure, "", action, "server %s has no backup of this cluster%s", s.GetId(), cause)
+		case age > 2*b.GetInterval().AsDuration():
+			out.add(failure, "", action, "the newest backup of server %s is %s old%s", s.GetId(), span(age), cause)
+		case cause != "":
+			out.add(warning, "", action, "the last attempt of server %s failed%s", s.GetId(), cause)
+		case at.After(newest):
+			newest, passed = at, fmt.Sprintf("the newest backup of this cluster is %s old: %s", span(age), b.GetNewest())
+		}
+	}
+	if scheduled {
+		return passed
+	}
+	const action = "Set backup_store and backup_recipient on the servers; see docs/backup.md."
+	age := f.Now.Sub(f.ManualBackup)
+	switch {
+	case f.ManualBackup.IsZero():
+		out.add(warning, "", action, "no backups are scheduled, and the audit log has no muster snapshot save")
+	case age > manualBackupAge:
+		out.add(warning, "", action, "no backups are scheduled, and muster snapshot save last ran %s ago", span(age))
+	}
+	return fmt.Sprintf("muster snapshot save last ran %s ago", span(age))
+}

@@ -1,0 +1,115 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// The limits of a transaction, as in package server/admin.
+const (
+	maxChanges     = 400_000
+	maxTransaction = 60 << 20
+	// MaxRequest is how many bytes of a transaction fit into one request.
+	MaxRequest = 7 << 20
+)
+
+// CheckSize refuses a transaction that is too large for the servers.
+func CheckSize(changes, bytes int) error {
+	if changes <= maxChanges && bytes <= maxTransaction {
+		return nil
+	}
+	noun := "changes"
+	if changes == 1 {
+		noun = "change"
+	}
+	msg := fmt.Sprintf("%d %s with %.1f MiB: one transaction can have at most %d changes and %d MiB; nothing was sent",
+		changes, noun, float64(bytes)/(1<<20), maxChanges, maxTransaction>>20)
+	return &Error{Cause: TooLarge, message: msg, status: status.Error(codes.InvalidArgument, msg)}
+}
+
+// olderServer is a server that is older than this program.
+type olderServer struct {
+	id, version string
+	level       level.Level
+}
+
+// older returns the current server if it is older than this program. If it cannot be asked, the
+// call that follows will say why.
+func older(ctx context.Context, conn grpc.ClientConnInterface) (olderServer, bool) {
+	info, err := musterv1.NewAdminServiceClient(conn).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
+	l := level.OrOldest(info.GetLevel())
+	if info.GetLevel() == 0 && info.GetXds() == nil {
+		l = level.First
+	}
+	return olderServer{info.GetServerId(), info.GetVersion(), l}, err == nil && l < level.Newest
+}
+
+func (o olderServer) lacks(what string, cause Cause, st error) error {
+	msg := fmt.Sprintf("server %s (version %s, level %s) is older than this command and does not support %s", o.id, o.version, o.level, what)
+	return &Error{Cause: cause, message: msg, status: st}
+}
+
+// Require refuses what needs a level that the server lacks.
+func Require(ctx context.Context, conn grpc.ClientConnInterface, need level.Level, what string) error {
+	if o, ok := older(ctx, conn); ok && o.level < need {
+		return o.lacks(what, MissingFeature, status.Error(codes.FailedPrecondition, what))
+	}
+	return nil
+}
+
+// explainUnimplemented names the server's version when it lacks a method.
+func explainUnimplemented(ctx context.Context, conn grpc.ClientConnInterface, method string, err error) error {
+	if status.Code(err) == codes.Unimplemented && method != musterv1.AdminService_GetServerInfo_FullMethodName {
+		if o, ok := older(ctx, conn); ok {
+			return o.lacks(method[1:], MissingMethod, err)
+		}
+	}
+	return err
+}
+
+// CheckLevel refuses objects that the server would not understand: one of level 1 would store unknown
+// fields and ignore them. Like a server's refusal, the status has a violation for each such object.
+func CheckLevel(ctx context.Context, conn grpc.ClientConnInterface, changes []*musterv1.Change) error {
+	need := level.First
+	for _, change := range changes {
+		need = level.Of(change.GetPut(), need)
+	}
+	if need == level.First {
+		return nil
+	}
+	o, ok := older(ctx, conn)
+	if !ok || o.level >= need {
+		return nil
+	}
+	first, bad := "", &errdetails.BadRequest{}
+	for i, change := range changes {
+		path := o.level.Lacks(change.GetPut())
+		if path == "" {
+			continue
+		}
+		if first == "" {
+			first = fmt.Sprintf("%s in %s", path, resource.KeyOf(change.GetPut()))
+		}
+		bad.FieldViolations = append(bad.FieldViolations, &errdetails.BadRequest_FieldViolation{
+			Field: fmt.Sprintf("changes[%d].put.%s", i, path), Reason: resource.CodeUnsupported,
+			Description: fmt.Sprintf("is not supported by server %s, which has level %s", o.id, o.level),
+		})
+	}
+	if first == "" {
+		return nil
+	}
+	st, err := status.New(codes.FailedPrecondition, first).WithDetails(bad)
+	if err != nil {
+		return fmt.Errorf("describe the unsupported objects: %w", err)
+	}
+	return o.lacks(first, MissingFeature, st.Err())
+}

@@ -1,0 +1,277 @@
+package failover
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/musterhq/muster/internal/endpoints"
+	"github.com/musterhq/muster/internal/level"
+)
+
+const (
+	// MaxMessage bounds one response; a group of 10,000 services is a few megabytes.
+	MaxMessage = 256 << 20
+	// ResponseTimeout is how long one of several servers may take to respond before the next is called:
+	// longer than an election. It doubles each time, as some calls take long.
+	ResponseTimeout = 3 * time.Second
+	// DefaultTimeout is the default for Config.Timeout.
+	DefaultTimeout = time.Minute
+
+	dnsScheme = "dns:///"
+)
+
+// Config configures a Conn.
+type Config struct {
+	Addresses Addresses
+	// TLS is used if the addresses use TLS. Nil trusts the system's CAs.
+	TLS *tls.Config
+	// Secret returns the API key or ID token for one call, or "" for none.
+	Secret func(context.Context) (string, error)
+	// Timeout bounds one unary call, including its retries.
+	Timeout   time.Duration
+	UserAgent string
+	// Keepalive pings the server during calls, so that streams notice a server that hangs.
+	Keepalive bool
+	// Slow, if set, is called once for a call that has been failing for half a second.
+	Slow func()
+	// Lookup resolves names. Nil is the system's resolver.
+	Lookup endpoints.Lookup
+}
+
+// Conn calls one server at a time. It moves on to the next when one cannot be reached, cannot serve (it
+// has no leader, or is starting) or does not respond: another may still be part of a majority. It is
+// safe for concurrent use.
+type Conn struct {
+	cfg Config
+
+	mu       sync.Mutex
+	servers  []*Server // replaced, never modified
+	current  *Server
+	turn     int // how often the server was changed
+	resolved time.Time
+	closed   bool
+}
+
+// Server is one address of a name. Calls to it have the credentials, and are not repeated.
+type Server struct {
+	// HostPort is the configured address.
+	HostPort string
+
+	endpoint endpoints.Endpoint
+	conn     *grpc.ClientConn
+	owner    *Conn
+}
+
+// Dial resolves the addresses. A server is connected when it is first called.
+func Dial(ctx context.Context, cfg Config) (*Conn, error) {
+	if cfg.Lookup == nil {
+		cfg.Lookup = net.DefaultResolver.LookupNetIP
+	}
+	c := &Conn{cfg: cfg}
+	if err := c.resolve(ctx); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// resolve replaces the servers by the current addresses of the names, and keeps the connections to
+// those that remain.
+func (c *Conn) resolve(ctx context.Context) error {
+	var targets []string
+	for _, a := range c.cfg.Addresses {
+		targets = append(targets, dnsScheme+a.HostPort)
+	}
+	found := c.cfg.Lookup.Resolve(context.WithoutCancel(ctx), targets) // a canceled lookup would drop servers
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return nil
+	}
+	var servers []*Server
+	for _, e := range found {
+		if i := slices.IndexFunc(c.servers, func(s *Server) bool { return s.endpoint == e }); i >= 0 {
+			servers = append(servers, c.servers[i])
+			continue
+		}
+		conn, err := e.Dial(c.dialOptions()...)
+		if err != nil {
+			closeExcept(servers, c.servers)
+			return fmt.Errorf("connect: %w", err)
+		}
+		servers = append(servers, &Server{HostPort: strings.TrimPrefix(e.Target(), dnsScheme), endpoint: e, conn: conn, owner: c})
+	}
+	closeExcept(c.servers, servers)
+	c.servers, c.resolved = servers, time.Now()
+	if !slices.Contains(servers, c.current) {
+		c.current, c.turn = servers[0], c.turn+1
+	}
+	return nil
+}
+
+func closeExcept(servers, kept []*Server) {
+	for _, s := range servers {
+		if !slices.Contains(kept, s) {
+			_ = s.conn.Close() // fails only if it is closed already
+		}
+	}
+}
+
+func (c *Conn) dialOptions() []grpc.DialOption {
+	creds := insecure.NewCredentials()
+	if c.cfg.Addresses[0].TLS {
+		creds = credentials.NewTLS(c.cfg.TLS)
+	}
+	opts := []grpc.DialOption{
+		grpc.WithTransportCredentials(creds),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage)),
+		grpc.WithDisableRetry(), // Retry is the one place that retries
+		grpc.WithDisableServiceConfig(),
+		grpc.WithUserAgent(c.cfg.UserAgent),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
+			MinConnectTimeout: ResponseTimeout,
+		}),
+	}
+	if c.cfg.Keepalive { // servers allow a ping every 10 s
+		opts = append(opts, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 15 * time.Second, Timeout: 10 * time.Second}))
+	}
+	return opts
+}
+
+// Close ends the connections and the calls in progress.
+func (c *Conn) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
+	closeExcept(c.servers, nil)
+}
+
+// Servers returns the servers in the order of their addresses. The caller must not modify the slice.
+func (c *Conn) Servers() []*Server {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.servers
+}
+
+// Select makes s the server of the next calls.
+func (c *Conn) Select(s *Server) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.Contains(c.servers, s) {
+		c.current = s
+	}
+}
+
+// selected returns the server to call, and its turn.
+func (c *Conn) selected() (s *Server, turn int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.current, c.turn
+}
+
+// next moves on to the next server, unless another call has done so since that turn.
+func (c *Conn) next(turn int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.turn == turn {
+		c.current, c.turn = c.servers[(slices.Index(c.servers, c.current)+1)%len(c.servers)], turn+1
+	}
+}
+
+// Invoke implements grpc.ClientConnInterface. A request with an empty request_id gets one, so a repeated
+// write returns the first response.
+func (c *Conn) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
+	authorized, err := c.authorize(ctx)
+	if err != nil {
+		return err
+	}
+	req = withRequestID(req)
+	wait := ResponseTimeout
+	err = c.Retry(ctx, func() error {
+		s, _ := c.selected()
+		if len(c.Servers()) == 1 {
+			return s.conn.Invoke(authorized, method, req, reply, opts...)
+		}
+		attempt, cancel := context.WithTimeout(authorized, wait)
+		defer cancel()
+		err := s.conn.Invoke(attempt, method, req, reply, opts...)
+		if status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
+			wait *= 2
+			return ErrSilent
+		}
+		return err
+	})
+	return explainUnimplemented(ctx, c, method, c.orTimeout(err))
+}
+
+// withRequestID returns req, or a copy with a request_id if it has that field and it is empty.
+func withRequestID(req any) any {
+	m, ok := req.(proto.Message)
+	if !ok {
+		return req
+	}
+	field := m.ProtoReflect().Descriptor().Fields().ByName("request_id")
+	if field == nil || field.Kind() != protoreflect.StringKind || !m.ProtoReflect().IsValid() || m.ProtoReflect().Has(field) {
+		return req
+	}
+	m = proto.Clone(m)
+	m.ProtoReflect().Set(field, protoreflect.ValueOfString(rand.Text()))
+	return m
+}
+
+// NewStream implements grpc.ClientConnInterface. Callers that can resume wrap it in Retry.
+func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	s, _ := c.selected()
+	return s.NewStream(ctx, desc, method, opts...)
+}
+
+// Invoke implements grpc.ClientConnInterface.
+func (s *Server) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	ctx, err := s.owner.authorize(ctx)
+	if err != nil {
+		return err
+	}
+	return s.conn.Invoke(ctx, method, req, reply, opts...)
+}
+
+// NewStream implements grpc.ClientConnInterface.
+func (s *Server) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	ctx, err := s.owner.authorize(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s.conn.NewStream(ctx, desc, method, opts...)
+}
+
+// authorize adds the secret, and the level of this program, to the calls of ctx.
+func (c *Conn) authorize(ctx context.Context) (context.Context, error) {
+	secret, err := c.cfg.Secret(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx = metadata.AppendToOutgoingContext(ctx, level.Header, level.Newest.String())
+	if secret == "" {
+		return ctx, nil
+	}
+	return metadata.AppendToOutgoingContext(ctx, "x-api-key", secret), nil
+}

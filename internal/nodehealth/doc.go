@@ -1,0 +1,2 @@
+// Package nodehealth builds and bounds a data plane's report of the upstream nodes that are down.
+package nodehealth

@@ -1,0 +1,75 @@
+package nodehealth
+
+import (
+	"cmp"
+	"math"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+const (
+	// maxDown bounds the nodes of one report.
+	maxDown = 64
+	// maxName bounds the name of a cluster, in bytes.
+	maxName = 512
+)
+
+// Short names of the reasons.
+const (
+	Active    = musterv1.DownReason_DOWN_REASON_ACTIVE_CHECK
+	Passive   = musterv1.DownReason_DOWN_REASON_PASSIVE_CHECK
+	NoAddress = musterv1.DownReason_DOWN_REASON_NO_ADDRESS
+)
+
+// Next returns the report that follows previous, which may be nil. It takes over down, in any order. The
+// same nodes give an equal report, so that nothing has to be sent.
+func Next(previous *musterv1.UpstreamHealth, down []*musterv1.DownNode, now time.Time) *musterv1.UpstreamHealth {
+	slices.SortFunc(down, compare)
+	down = slices.CompactFunc(down, func(a, b *musterv1.DownNode) bool { return compare(a, b) == 0 })
+	next := &musterv1.UpstreamHealth{Down: slices.Clone(down[:min(len(down), maxDown)]), Omitted: uint32(max(0, len(down)-maxDown))}
+	for _, n := range next.Down {
+		n.Since = timestamppb.New(now)
+		if at, found := slices.BinarySearchFunc(previous.GetDown(), n, compare); found {
+			n.Since = previous.GetDown()[at].GetSince()
+		}
+	}
+	return next
+}
+
+// compare puts upstreams without an address last: many may be empty on purpose, and must not displace failures.
+func compare(a, b *musterv1.DownNode) int {
+	return cmp.Or(
+		cmp.Compare(min(1, len(b.GetAddress())), min(1, len(a.GetAddress()))),
+		cmp.Compare(a.GetCluster(), b.GetCluster()), cmp.Compare(a.GetAddress(), b.GetAddress()),
+	)
+}
+
+// Sanitize returns what may be kept of a report, nil for nil. Nodes that are dropped count as omitted.
+func Sanitize(reported *musterv1.UpstreamHealth) *musterv1.UpstreamHealth {
+	if reported == nil {
+		return nil
+	}
+	kept := &musterv1.UpstreamHealth{}
+	for _, n := range reported.GetDown() {
+		if len(kept.Down) < maxDown && valid(n) && !slices.ContainsFunc(kept.Down, func(o *musterv1.DownNode) bool { return compare(n, o) == 0 }) {
+			kept.Down = append(kept.Down, &musterv1.DownNode{
+				Cluster: n.GetCluster(), Address: n.GetAddress(), Reason: n.GetReason(), Since: timestamppb.New(n.GetSince().AsTime()),
+			})
+		}
+	}
+	kept.Omitted = uint32(min(math.MaxUint32, uint64(reported.GetOmitted())+uint64(len(reported.GetDown())-len(kept.Down))))
+	return kept
+}
+
+func valid(n *musterv1.DownNode) bool {
+	address, err := netip.ParseAddrPort(n.GetAddress())
+	return n.GetSince().IsValid() && (n.GetAddress() == "" || err == nil && address.Addr().Zone() == "") &&
+		len(n.GetCluster()) <= maxName && !strings.ContainsFunc(n.GetCluster(), func(r rune) bool { return !unicode.IsPrint(r) })
+}

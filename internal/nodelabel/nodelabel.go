@@ -1,0 +1,61 @@
+package nodelabel
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// limit is the number of labels that a data plane can have.
+const limit = 16
+
+// word matches a key or value. It excludes the characters that separate the parts of a rollout plan.
+var word = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z_./-]{0,62}$`)
+
+// Check returns an error if there are too many labels or one is invalid.
+func Check(labels map[string]string) error {
+	if len(labels) > limit {
+		return fmt.Errorf("%d labels: a data plane can have at most %d", len(labels), limit)
+	}
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		if !word.MatchString(key) || !word.MatchString(labels[key]) {
+			return fmt.Errorf("label %.130q: keys and values have 1 to 63 letters, digits and _ . / -, and begin with a letter or digit", key+"="+labels[key])
+		}
+	}
+	return nil
+}
+
+// Parse reads labels that are written as KEY=VALUE.
+func Parse(pairs []string) (map[string]string, error) {
+	labels := map[string]string{}
+	for _, pair := range pairs {
+		key, value, ok := strings.Cut(pair, "=")
+		if !ok {
+			return nil, fmt.Errorf("label %q: write KEY=VALUE", pair)
+		}
+		if _, repeated := labels[key]; repeated {
+			return nil, fmt.Errorf("label %q: the key is given twice", pair)
+		}
+		labels[key] = value
+	}
+	return labels, Check(labels)
+}
+
+// Sanitize returns reported labels if they are valid, and else none.
+func Sanitize(labels map[string]string) map[string]string {
+	if len(labels) == 0 || Check(labels) != nil {
+		return nil
+	}
+	return labels
+}
+
+// Metadata returns labels as a value of node metadata.
+func Metadata(labels map[string]string) map[string]any {
+	values := make(map[string]any, len(labels))
+	for key, value := range labels {
+		values[key] = value
+	}
+	return values
+}

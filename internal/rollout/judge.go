@@ -1,0 +1,285 @@
+package rollout
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+const (
+	// lostAfter is how long a member may be offline, which includes a failover of its server or relay;
+	// stuckAfter how long it may be connected without the candidate.
+	lostAfter  = 30 * time.Second
+	stuckAfter = 5 * time.Minute
+	// A cohort that drops out maxDrops times within stuckAfter is crashing. Rolling restarts cause fewer.
+	maxDrops = 5
+	// pointEvery and maxPoints shape the chart.
+	pointEvery = 5 * time.Second
+	maxPoints  = 120
+	maxNames   = 20
+)
+
+// Judge watches one rollout. Its observations are in memory only: a new leader makes a new Judge, which
+// begins the step's hold and gates again. It is not safe for concurrent use.
+type Judge struct {
+	id      uint64
+	changed []string
+
+	step         uint32
+	cohort, rest side
+	acked        time.Time            // since when the cohort has had the candidate; zero before
+	missing      map[string]time.Time // since when each member has been offline or without it
+	dropped      map[string]bool      // the members that went offline during the hold
+	drops        []time.Time          // when too many had, recently
+
+	open   *musterv1.RolloutPoint
+	points []*musterv1.RolloutPoint
+}
+
+// NewJudge returns the Judge of a rollout. changed lists the routes that it adds or changes, which
+// need traffic for the gates to pass; nil means that any route counts.
+func NewJudge(r *musterv1.Rollout, changed []string) *Judge {
+	return &Judge{id: r.GetId(), changed: changed, step: r.GetStep(), cohort: side{}, rest: side{}, dropped: map[string]bool{}, open: newPoint()}
+}
+
+func newPoint() *musterv1.RolloutPoint {
+	return &musterv1.RolloutPoint{Cohort: &musterv1.RouteTraffic{}, Rest: &musterv1.RouteTraffic{}}
+}
+
+// Add counts traffic, unless it is of another rollout.
+func (j *Judge) Add(t *musterv1.RolloutTraffic) {
+	if t.GetId() != j.id {
+		return
+	}
+	j.cohort.add(t.GetCohort())
+	j.rest.add(t.GetRest())
+	for _, route := range t.GetCohort() {
+		addTraffic(j.open.GetCohort(), route)
+	}
+	for _, route := range t.GetRest() {
+		addTraffic(j.open.GetRest(), route)
+	}
+}
+
+// Verdict is what to do now.
+type Verdict struct {
+	// Progress is never nil. Its status is the reason for the transition.
+	Progress *musterv1.RolloutProgress
+	// Transition is nil if the rollout waits.
+	Transition *musterv1.RolloutTransition
+	// AskWebhook is set if the transition needs the consent of the plan's webhook.
+	AskWebhook bool
+}
+
+// Decide returns the verdict on a running rollout, given the epoch and the data planes of its group.
+func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.DataPlane, now time.Time) Verdict {
+	plan := r.GetPlan()
+	step := plan.GetSteps()[r.GetStep()]
+	c := j.count(r, planes, now)
+	p := c.progress
+	if j.step != r.GetStep() {
+		j.step, j.cohort, j.acked = r.GetStep(), side{}, time.Time{}
+		clear(j.dropped)
+		if step.GetPercent() != 100 && p.GetRest() > p.GetIneligible() { // otherwise there is no rest, and the last one is the baseline
+			j.rest = side{}
+		}
+	}
+	j.restartHold(plan, p.GetCohort(), now)
+	p.Gates, p.Points = evaluate(plan, j.cohort, j.rest, j.changed), j.chart(now, pointEvery)
+	act := func(action musterv1.RolloutAction, cohort []string, format string, args ...any) Verdict {
+		p.Status = fmt.Sprintf(format, args...)
+		return Verdict{Progress: p, Transition: &musterv1.RolloutTransition{Action: action, Id: r.GetId(), Step: r.GetStep(), Cohort: cohort}}
+	}
+	if reason := j.failure(r, epoch, c); reason != "" {
+		p.Points = j.chart(now, time.Nanosecond) // with the requests that failed a gate
+		return act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, nil, "%s", reason)
+	}
+	if p.GetCohort() == c.lost && r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_RUNNING {
+		if more := joining(r.GetId(), step, r.GetCohort(), planes); len(more) > 0 {
+			j.acked = time.Time{}
+			return act(musterv1.RolloutAction_ROLLOUT_ACTION_EXTEND, more, "the cohort's data planes are gone; %d others join it", len(more))
+		}
+	}
+	if p.Status = j.waitingFor(r, c, now); p.GetStatus() != "" {
+		return Verdict{Progress: p}
+	}
+	how := "passed"
+	if r.GetApproved() {
+		how = "was approved"
+	} else if isQuiet(p) {
+		how = "passed with too little traffic for its gates"
+	}
+	v := act(musterv1.RolloutAction_ROLLOUT_ACTION_FINISH, nil, "step %d %s", r.GetStep()+1, how)
+	if next := int(r.GetStep()) + 1; next < len(plan.GetSteps()) {
+		if why := unmatched(plan.GetSteps()[next], planes); why != "" { // the step would pass on the earlier cohort alone
+			p.Status = "waiting for the next step: " + why
+			return Verdict{Progress: p}
+		}
+		v.Transition.Action, v.Transition.Cohort = musterv1.RolloutAction_ROLLOUT_ACTION_ADVANCE, joining(r.GetId(), plan.GetSteps()[next], r.GetCohort(), planes)
+	}
+	v.AskWebhook = plan.GetWebhook() != "" && !r.GetApproved()
+	return v
+}
+
+// restartHold begins the step's duration again if too many members went offline during it. A data plane that
+// crashes reports no errors, and may be back before it counts as lost.
+func (j *Judge) restartHold(plan *musterv1.RolloutPlan, cohort uint32, now time.Time) {
+	j.drops = slices.DeleteFunc(j.drops, func(at time.Time) bool { return now.Sub(at) >= stuckAfter })
+	if float64(len(j.dropped))*100 > plan.GetLost()*float64(cohort) {
+		j.acked, j.drops = time.Time{}, append(j.drops, now)
+		clear(j.dropped)
+	}
+}
+
+// census is the state of the cohort.
+type census struct {
+	progress *musterv1.RolloutProgress
+	lost     uint32
+	lostIDs  []string
+	refusal  string
+}
+
+// count compares the fleet with the stored cohort, so that a change which kills its canaries does not pass.
+// Members that stopped cleanly or now get the stable side through an older relay do not take part.
+func (j *Judge) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, now time.Time) *census {
+	p := &musterv1.RolloutProgress{Id: r.GetId(), Step: r.GetStep()}
+	c := &census{progress: p}
+	members := map[string]*musterv1.DataPlane{}
+	for _, dp := range planes {
+		switch inCohort := member(r.GetCohort(), dp); {
+		case connected(dp) && !dp.GetStageable():
+			p.Rest, p.Ineligible = p.GetRest()+1, p.GetIneligible()+1
+		case connected(dp) && !inCohort:
+			p.Rest++
+		}
+		members[dp.GetId()] = dp
+	}
+	missing := map[string]time.Time{}
+	for _, id := range r.GetCohort() {
+		dp := members[id]
+		online := dp != nil && connected(dp)
+		if online && !dp.GetStageable() || dp.GetOfflineReason() == musterv1.OfflineReason_OFFLINE_REASON_STOPPED {
+			continue
+		}
+		p.Cohort++
+		if refusal := refusalOf(r, dp); refusal != "" {
+			c.refusal = refusal
+		}
+		if online && dp.GetEpoch() == r.GetEpoch() && dp.GetRevision() >= r.GetStepRevision() {
+			p.Acked++
+			continue
+		}
+		// Going offline starts the clock again, and so does coming back.
+		key, limit := "offline "+id, lostAfter
+		if online {
+			key, limit = "online "+id, stuckAfter
+		} else if len(p.GetOffline()) < maxNames {
+			p.Offline = append(p.Offline, id)
+		}
+		since, known := j.missing[key]
+		if !known {
+			since = now
+			if !online && !j.acked.IsZero() {
+				j.dropped[id] = true
+			}
+		}
+		if missing[key] = since; now.Sub(since) >= limit {
+			c.lost, c.lostIDs = c.lost+1, append(c.lostIDs, id)
+		}
+	}
+	j.missing = missing
+	return c
+}
+
+// refusalOf describes a data plane's refusal of the candidate; empty if it has none. Refusals that were there
+// before, or are of other writes, are not the rollout's.
+func refusalOf(r *musterv1.Rollout, dp *musterv1.DataPlane) string {
+	staged := func(k *musterv1.ResourceKey) bool {
+		return slices.ContainsFunc(r.GetStaged(), func(s *musterv1.ResourceKey) bool { return proto.Equal(s, k) })
+	}
+	for _, refusal := range dp.GetRefusals() {
+		what, revision := refusal.GetResourceName(), refusal.GetRevision()
+		if objects := refusal.GetObjects(); len(objects) > 0 {
+			what = resource.KeyFromProto(objects[0]).String()
+		}
+		recent := revision > r.GetId() || revision == 0 && refusal.GetAt().AsTime().After(r.GetStartedAt().AsTime())
+		if revision == r.GetId() || recent && (len(refusal.GetObjects()) == 0 || slices.ContainsFunc(refusal.GetObjects(), staged)) {
+			return fmt.Sprintf("%s refused %s: %s", dp.GetId(), what, refusal.GetDetail())
+		}
+	}
+	return ""
+}
+
+// failure returns why the rollout must be reverted; empty if it need not.
+func (j *Judge) failure(r *musterv1.Rollout, epoch uint64, c *census) string {
+	switch {
+	case epoch != r.GetEpoch():
+		return "the cluster was restored or recovered"
+	case c.refusal != "":
+		return c.refusal
+	case float64(c.lost)*100 > r.GetPlan().GetLost()*float64(c.progress.GetCohort()):
+		return fmt.Sprintf("%d of the cohort's %d data planes are lost or do not acknowledge: %s",
+			c.lost, c.progress.GetCohort(), strings.Join(c.lostIDs[:min(len(c.lostIDs), 5)], ", "))
+	case len(j.drops) >= maxDrops:
+		return fmt.Sprintf("the cohort's data planes went offline %d times within %v", len(j.drops), stuckAfter)
+	}
+	for _, g := range c.progress.GetGates() {
+		if g.GetResult() != fail {
+			continue
+		}
+		where := "route " + g.GetRoute()
+		if g.GetRoute() == allRoutes || g.GetRoute() == "" {
+			where = "all routes"
+		}
+		return fmt.Sprintf("gate %s failed on %s: %.1f%% of %d requests in the cohort, %.1f%% of %d in the rest",
+			g.GetName(), where, 100*g.GetCohortShare(), g.GetCohortRequests(), 100*g.GetRestShare(), g.GetRestRequests())
+	}
+	return ""
+}
+
+// waitingFor returns why the step has not passed; empty if it has.
+func (j *Judge) waitingFor(r *musterv1.Rollout, c *census, now time.Time) string {
+	p, step := c.progress, r.GetPlan().GetSteps()[r.GetStep()]
+	complete := p.GetAcked() > 0 && p.GetAcked()+c.lost == p.GetCohort()
+	if complete && j.acked.IsZero() {
+		j.acked = now
+	}
+	left := step.GetHold().AsDuration() - min(now.Sub(j.acked), now.Sub(r.GetStepStartedAt().AsTime()))
+	switch {
+	case r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED:
+		return "paused"
+	case p.GetCohort() == c.lost:
+		return "waiting for a data plane that can take part"
+	case !complete:
+		return fmt.Sprintf("waiting for the cohort: %d of %d have acknowledged", p.GetAcked(), p.GetCohort())
+	case r.GetApproved():
+	case step.GetApprove():
+		return "waiting for approval"
+	case left > 0:
+		return "holding for " + left.Round(time.Second).String()
+	case isQuiet(p) && !r.GetPlan().GetProceedWhenQuiet():
+		return fmt.Sprintf("too little traffic: the changed routes had %d requests in the cohort and the rest had %d, but each needs %d; approve the step to proceed",
+			j.cohort.requests(j.changed), j.rest.requests(nil), r.GetPlan().GetRequests())
+	}
+	return ""
+}
+
+func isQuiet(p *musterv1.RolloutProgress) bool {
+	return slices.ContainsFunc(p.GetGates(), func(g *musterv1.RolloutGate) bool { return g.GetResult() == quiet })
+}
+
+// chart closes the open point if it has reached an age, and returns the points, which are never modified.
+func (j *Judge) chart(now time.Time, age time.Duration) []*musterv1.RolloutPoint {
+	if n := len(j.points); n == 0 || now.Sub(j.points[n-1].GetAt().AsTime()) >= age {
+		j.open.At = timestamppb.New(now)
+		j.points, j.open = append(slices.Clone(j.points[max(0, n+1-maxPoints):]), j.open), newPoint()
+	}
+	return j.points
+}

@@ -1,0 +1,69 @@
+package traffic
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+
+	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
+	metricsv1 "go.opentelemetry.io/proto/otlp/metrics/v1"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
+)
+
+// Sender returns the group and node that an Envoy's export names.
+func Sender(export *metricsv1.ResourceMetrics) (group, node string) {
+	attributes := export.GetResource().GetAttributes()
+	return attribute(attributes, wire.MetadataGroup), attribute(attributes, wire.TrafficNode)
+}
+
+// FromEnvoy returns the requests in an Envoy's export, without a group and rollout.
+func FromEnvoy(export *metricsv1.ResourceMetrics) *musterv1.RolloutTraffic {
+	cohort, rest := side{}, side{}
+	sides := map[string]side{wire.TrafficPrefix + "." + wire.TrafficCohort: cohort, wire.TrafficPrefix + "." + wire.TrafficRest: rest}
+	for _, scope := range export.GetScopeMetrics() {
+		for _, m := range scope.GetMetrics() {
+			h := m.GetHistogram()
+			if s := sides[m.GetName()]; s != nil && h.GetAggregationTemporality() == metricsv1.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA {
+				for _, point := range h.GetDataPoints() {
+					s.addPoint(point)
+				}
+			}
+		}
+	}
+	return &musterv1.RolloutTraffic{Cohort: slices.Collect(maps.Values(cohort)), Rest: slices.Collect(maps.Values(rest))}
+}
+
+func (s side) addPoint(point *metricsv1.HistogramDataPoint) {
+	tags, bounds := point.GetAttributes(), point.GetExplicitBounds()
+	route := wire.TrafficRoute(tag(tags, wire.TrafficService), tag(tags, wire.TrafficRouteName))
+	status, _ := strconv.Atoi(tag(tags, wire.TrafficStatus)) // 0 without a response
+	for i, n := range point.GetBucketCounts() {
+		bound := math.Inf(1)
+		if i < len(bounds) {
+			bound = bounds[i]
+		}
+		if n > 0 {
+			count(s.of(route), status, bound, n)
+		}
+	}
+}
+
+// tag returns the value of a tag. Envoy writes a dash for none.
+func tag(tags []*commonv1.KeyValue, key string) string {
+	if value := attribute(tags, key); value != "-" {
+		return value
+	}
+	return ""
+}
+
+func attribute(all []*commonv1.KeyValue, key string) string {
+	for _, a := range all {
+		if a.GetKey() == key {
+			return a.GetValue().GetStringValue()
+		}
+	}
+	return ""
+}

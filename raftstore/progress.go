@@ -1,0 +1,137 @@
+package raftstore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A server can be in contact with its leader and still receive no changes: its disk is full or hangs, its
+// state machine is stuck, or the network drops large packets. So it measures progress, whatever the cause.
+
+// watchProgress marks the server as behind while it does not apply committed entries within BehindAfter,
+// until ctx ends.
+func (s *Store) watchProgress(ctx context.Context) {
+	for sleep(ctx, s.cfg.Autopilot.interval) == nil {
+		target := max(s.committed.Load(), s.clusterIndex(ctx))
+		s.committedAt.Store(time.Now().UnixNano())
+		s.committed.Store(target)
+		wait, cancel := context.WithTimeout(ctx, s.cfg.BehindAfter)
+		behind := s.waitIndex(wait, target) != nil
+		cancel()
+		switch {
+		case ctx.Err() != nil || s.behind.Swap(behind) == behind:
+		case behind:
+			s.logger.Warn("this server is behind its cluster and is not ready", "reason", s.behindError())
+		default:
+			s.logger.Info("this server has caught up with its cluster")
+		}
+	}
+}
+
+// clusterIndex returns an index that the cluster has committed: the leader's or, failing that, the highest
+// that a ready server has applied.
+func (s *Store) clusterIndex(ctx context.Context) uint64 {
+	read, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	index, err := s.readIndexOnce(read)
+	if err == nil {
+		return index
+	}
+	peers, _ := s.Peers(ctx) // none if the store stops
+	index = 0
+	for _, p := range peers {
+		if p.Ready {
+			index = max(index, p.AppliedIndex)
+		}
+	}
+	return index
+}
+
+func (s *Store) behindError() error {
+	err := fmt.Errorf("%w: it has been behind for more than %s, with log index %d applied and %d committed",
+		ErrNotReady, s.cfg.BehindAfter, s.State().Index(), s.committed.Load())
+	if full := s.dog.check(); full != nil {
+		return fmt.Errorf("%w; %s", err, full.Error())
+	}
+	return err
+}
+
+// Behind reports whether this server has been missing committed changes for Config.BehindAfter.
+func (s *Store) Behind() bool { return s.behind.Load() }
+
+// replicationDelay is longer than a healthy server takes to apply a committed entry.
+const replicationDelay = 250 * time.Millisecond
+
+// MayLag is an early form of Behind: the server is late with a committed entry, or cannot store entries. It
+// does not block.
+func (s *Store) MayLag() bool {
+	late := s.State().Index() < s.committed.Load() && time.Since(time.Unix(0, s.committedAt.Load())) > replicationDelay
+	return late || s.behind.Load() || s.log.spent.Load() && s.leader.term.Load() == 0
+}
+
+// unfit returns why this server should not lead; nil if nothing speaks against it.
+func (s *Store) unfit() error {
+	if err := s.Diverged(); err != nil {
+		return err
+	}
+	if s.behind.Load() {
+		return s.behindError()
+	}
+	return s.dog.check()
+}
+
+// yieldLeadership transfers leadership while this server is unfit and another voter is not, until ctx ends.
+// If all are unfit, the leader stays.
+func (s *Store) yieldLeadership(ctx context.Context) {
+	for sleep(ctx, s.cfg.Autopilot.interval) == nil {
+		why := s.unfit()
+		if why == nil || s.raft.State() != raft.Leader {
+			continue
+		}
+		peers, _ := s.Peers(ctx) // none if the store stops
+		id := successor(peers)
+		if id == "" {
+			continue
+		}
+		s.logger.Warn("transferring leadership", "to", id, "reason", why)
+		step, cancel := context.WithTimeout(ctx, handOverTimeout)
+		if err := s.transfer(step, id); err != nil && ctx.Err() == nil {
+			s.logger.Warn("cannot transfer leadership", "to", id, "error", err)
+		}
+		cancel()
+	}
+}
+
+// successor returns the ready voter with the most free space; empty if none has enough. Servers of level 2 do
+// not report their space, so they come last.
+func successor(peers []Peer) string {
+	var best Peer
+	for _, p := range peers {
+		if p.Voter && p.Ready && !p.Self && !p.DiskFull && (best.ID == "" || p.FreeBytes > best.FreeBytes) {
+			best = p
+		}
+	}
+	return best.ID
+}
+
+// behindReadWait is how long a read waits at a follower that is behind, before it fails so that the client
+// tries another server.
+const behindReadWait = time.Second
+
+// waitReadable is waitIndex for a linearizable read.
+func (s *Store) waitReadable(ctx context.Context, index uint64) error {
+	if s.behind.Load() && s.raft.State() != raft.Leader {
+		wait, cancel := context.WithTimeout(ctx, behindReadWait)
+		defer cancel()
+		if s.waitIndex(wait, index) != nil {
+			return s.behindError()
+		}
+	}
+	if err := s.waitIndex(ctx, index); err != nil {
+		return err
+	}
+	return s.Diverged()
+}

@@ -1,0 +1,185 @@
+package state
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+func upstream(desc string, node int) *musterv1.Change {
+	u := &musterv1.Upstream{Id: "u", Desc: desc, Nodes: []*musterv1.Node{{Host: "pod" + itoa(node)}}}
+	return put(&musterv1.Resource{Kind: &musterv1.Resource_Upstream{Upstream: u}})
+}
+
+func by(author string, second int, c *musterv1.CommitCommand) *musterv1.Command {
+	cmd := command(c)
+	cmd.Author, cmd.Time = author, at(int64(second))
+	return cmd
+}
+
+func keptRevisions(g *Group) string {
+	var kept []string
+	for r := range g.Revisions() {
+		kept = append(kept, fmt.Sprint(r.GetRevision()))
+	}
+	slices.Reverse(kept)
+	return strings.Join(kept, " ")
+}
+
+func TestHistory_WhichRevisionsAreDropped(t *testing.T) {
+	const hour = 3600
+	edit := func(i int) *musterv1.Change { return put(service("a", itoa(i))) }
+	for _, c := range []struct {
+		name  string
+		level uint32
+		pause int // in seconds, between the revisions from 4 on
+		next  func(i int) *musterv1.Change
+		want  string
+	}{
+		{"a burst", 3, 1, edit, "1 2 3 96 97 98 99 100"},
+		{"endpoints", 3, hour, func(i int) *musterv1.Change { return upstream("", i) }, "1 2 3 96 97 98 99 100"},
+		{"an edit among endpoints", 3, 1, func(i int) *musterv1.Change {
+			if i == 50 {
+				return edit(i)
+			}
+			return upstream("", i)
+		}, "2 3 50 96 97 98 99 100"},
+		{"separate edits", 3, hour, edit, "93 94 95 96 97 98 99 100"},
+		{"endpoints with another field", 3, hour, func(i int) *musterv1.Change { return upstream(itoa(i), i) }, "93 94 95 96 97 98 99 100"},
+		{"a burst at level 2", 2, 1, edit, "93 94 95 96 97 98 99 100"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 8, Level: c.level},
+				by("ann", 1, commit("g", upstream("", 0))), by("bob", 2, commit("g", edit(2))), by("ann", 3, commit("g", edit(3))))
+			for i := 4; i <= 100; i++ {
+				s = do(t, s, by("robot", i*c.pause, commit("g", c.next(i))))
+			}
+			if got := keptRevisions(group(t, s, "g")); got != c.want {
+				t.Fatalf("kept %s, want %s", got, c.want)
+			}
+			if !strings.HasPrefix(c.want, "1 ") {
+				return
+			}
+			err := fails(t, s, &musterv1.CommitCommand{Group: "g", RollbackTo: 20})
+			if want := "revision 20 of group \"g\" is no longer retained; `muster history` lists those that are"; err.Error() != want {
+				t.Errorf("rollback into a gap: %v", err)
+			}
+			s = do(t, s, &musterv1.CommitCommand{Group: "g", RollbackTo: 3})
+			if got := descAt(t, group(t, s, "g"), 101); got != "3" {
+				t.Errorf("after the rollback the service is that of revision %s", got)
+			}
+		})
+	}
+}
+
+func TestHistory_EndpointsOfSeveralAuthors(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		authors []string // take turns from revision 4 on
+		want    string
+	}{
+		{"the revision before a run stays", []string{"robot"}, "1 2 3 96 97 98 99 100"},
+		{"alternating authors displace nothing", []string{"one", "two"}, "1 2 95 96 97 98 99 100"},
+		{"nor do short runs", []string{"one", "one", "two", "two"}, "1 2 95 96 97 98 99 100"},
+	} {
+		s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 8, Level: 3},
+			by("ann", 1, commit("g", upstream("", 0))), by("bob", 2, commit("g", put(service("a", "")))), by("ann", 3, commit("g", upstream("", 3))))
+		for i := 4; i <= 100; i++ {
+			s = do(t, s, by(c.authors[i%len(c.authors)], i, commit("g", upstream("", i))))
+		}
+		if got := keptRevisions(group(t, s, "g")); got != c.want {
+			t.Errorf("%s: kept %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestChecksum_CoversTheHistoryBeforeAGap(t *testing.T) {
+	var sums [2][32]byte
+	for n, author := range []string{"ann", "bob"} {
+		s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 8, Level: 3}, by(author, 1, commit("g", upstream("", 0))))
+		for i := 2; i <= 20; i++ {
+			s = do(t, s, by("robot", i, commit("g", upstream("", i))))
+		}
+		sums[n], _ = s.Checksum()
+	}
+	if sums[0] == sums[1] {
+		t.Error("histories whose first revisions differ have the same checksum")
+	}
+}
+
+// describe prints all that data planes and clients can see of a view.
+func describe(v View) string {
+	var b strings.Builder
+	for e := range v.Entries() {
+		fmt.Fprintln(&b, e.Key, fingerprint(e.Resource), e.Revision, e.Created, e.Author)
+	}
+	return b.String()
+}
+
+// One server never restarts; the other packs its history and restarts from snapshots.
+func TestHistory_GapsAreTheSameOnEveryServer(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		steady, _ := New().Apply(command(&musterv1.Group{Id: "g", Level: 3, HistoryLimit: rapid.Uint32Range(1, 9).Draw(t, "limit")}))
+		restarted, seconds, was := steady, 0, map[uint64]string{}
+		for i := range 40 {
+			seconds += rapid.SampledFrom([]int{1, 1, 1, 600}).Draw(t, "pause")
+			cmd := by(rapid.SampledFrom([]string{"robot", "robot", "robot", "ann"}).Draw(t, "author"), seconds, commit("g", drawChange(t)))
+			switch rapid.IntRange(0, 40).Draw(t, "kind") {
+			case 1, 2, 3, 4, 5, 6, 7, 8:
+				cmd.GetCommit().Changes = []*musterv1.Change{upstream("", i)}
+			case 39:
+				cmd.GetCommit().Level = rapid.Uint32Range(2, 3).Draw(t, "level")
+			case 40:
+				cmd = update(&musterv1.Group{Id: "g", HistoryLimit: rapid.Uint32Range(1, 9).Draw(t, "new limit")})
+			}
+			steady, _ = steady.Apply(cmd)
+			restarted, _ = packed(restarted).Apply(cmd)
+			if !bytes.Equal(encoded(t, steady), encoded(t, restarted)) {
+				t.Fatal("the snapshots differ")
+			}
+			var err error
+			if restarted, err = RestoreEncoded(restarted.Encoded()); err != nil {
+				t.Fatal(err)
+			}
+			g, _ := steady.Group("g")
+			was[g.Revision()] = describe(g.View())
+		}
+		old, err := RestoreEncoded(steady.EncodedFor(level.Oldest))
+		if err != nil {
+			t.Fatalf("a backup for level 2: %v", err)
+		}
+		for _, s := range []*State{steady, restarted, packed(restarted), old} {
+			g, _ := s.Group("g")
+			checkRevisions(t, g, was)
+		}
+	})
+}
+
+// checkRevisions checks that each kept revision, and the one before it, has the content that it had.
+func checkRevisions(t *rapid.T, g *Group, was map[uint64]string) {
+	for r := range g.Revisions() {
+		for _, n := range []uint64{r.GetRevision() - 1, r.GetRevision()} {
+			v, ok := g.At(n)
+			if !ok || describe(v) != was[n] {
+				t.Fatalf("revision %d of %s (kept: %t) is\n%s\nand was\n%s", n, keptRevisions(g), ok, describe(v), was[n])
+			}
+			changes, _ := g.Changes(g.Revision(), n)
+			tx := g.View().txn()
+			for _, c := range changes {
+				if tx.remove(c.Key); c.After != nil {
+					tx.set(c.After)
+				}
+			}
+			if got := describe(tx.commit()); got != was[n] {
+				t.Fatalf("the changes back to revision %d give\n%s\nwant\n%s", n, got, was[n])
+			}
+		}
+	}
+}

@@ -1,0 +1,341 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/musterhq/muster/internal/openid"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+const (
+	actionStart   = musterv1.RolloutAction_ROLLOUT_ACTION_START
+	actionAdvance = musterv1.RolloutAction_ROLLOUT_ACTION_ADVANCE
+	actionExtend  = musterv1.RolloutAction_ROLLOUT_ACTION_EXTEND
+	actionPause   = musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE
+	actionResume  = musterv1.RolloutAction_ROLLOUT_ACTION_RESUME
+	actionApprove = musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE
+	actionFinish  = musterv1.RolloutAction_ROLLOUT_ACTION_FINISH
+	actionAbort   = musterv1.RolloutAction_ROLLOUT_ACTION_ABORT
+	actionRevert  = musterv1.RolloutAction_ROLLOUT_ACTION_REVERT
+
+	running = musterv1.RolloutState_ROLLOUT_STATE_RUNNING
+	paused  = musterv1.RolloutState_ROLLOUT_STATE_PAUSED
+)
+
+// staging is a running rollout. The group's view is the candidate side; the stable side has the same
+// content except at the staged keys. It is immutable.
+type staging struct {
+	info   *musterv1.Rollout
+	staged map[resource.Key]bool
+	stable View
+}
+
+// RolloutError says that a transaction conflicts with the group's rollout, or with the lack of one.
+type RolloutError struct{ Group, Reason string }
+
+func (e *RolloutError) Error() string { return fmt.Sprintf("group %q: %s", e.Group, e.Reason) }
+
+// Rollout returns the running or paused rollout, or nil. It is shared; do not modify it.
+func (g *Group) Rollout() *musterv1.Rollout {
+	if g.staging == nil {
+		return nil
+	}
+	return g.staging.info
+}
+
+// Stable returns the group as data planes outside the cohort get it, without history. Without a rollout
+// that is g itself.
+func (g *Group) Stable() *Group {
+	if g.staging == nil {
+		return g
+	}
+	return &Group{meta: g.meta, view: g.staging.stable, history: history{base: g.staging.stable, baseRev: g.Revision()}}
+}
+
+// Staged returns the changes that lead from the stable side to the candidate, in key order.
+func (g *Group) Staged() []Change {
+	var changes []Change
+	for _, k := range g.Rollout().GetStaged() {
+		key := resource.KeyFromProto(k)
+		before, _ := g.staging.stable.Get(key)
+		after, _ := g.view.Get(key)
+		changes = append(changes, Change{key, before, after})
+	}
+	return changes
+}
+
+// StableChanges returns the changes of the stable side since another state of the group. It costs O(resources).
+func (g *Group) StableChanges(since *Group) []Change {
+	return slices.Collect(differences(since.Stable().view, g.Stable().view))
+}
+
+// NeverStaged reports whether changes of a kind reach both sides at once, so that a revoked or replaced
+// credential stops working everywhere, and no abort brings it back.
+func NeverStaged(kind musterv1.Kind) bool {
+	return kind == musterv1.Kind_KIND_CONSUMER || kind == musterv1.Kind_KIND_CREDENTIAL
+}
+
+// Urgent reports whether a change is of a kind that is never staged, or only renews a certificate.
+func (c Change) Urgent() bool {
+	if c.Key.Kind != musterv1.Kind_KIND_SSL || c.Before == nil || c.After == nil {
+		return NeverStaged(c.Key.Kind)
+	}
+	before, after := proto.CloneOf(c.Before.Resource.GetSsl()), c.After.Resource.GetSsl()
+	before.Cert, before.Key, before.Certs, before.Keys, before.UpdateTime = after.GetCert(), after.GetKey(), after.GetCerts(), after.GetKeys(), after.GetUpdateTime()
+	return proto.Equal(before, after)
+}
+
+// stageable excludes new consumer groups too, because consumers on both sides may refer to them.
+func (c Change) stageable() bool {
+	return c.edited() && !c.Urgent() && (c.Key.Kind != musterv1.Kind_KIND_CONSUMER_GROUP || c.Before != nil)
+}
+
+// edited is false for a resource of which only a secret changed.
+func (c Change) edited() bool {
+	return c.Before == nil || c.After == nil || c.Before.Resource != c.After.Resource
+}
+
+// reverts reports whether a command puts the staged keys back. A rollback replaces the whole content instead.
+func reverts(cmd *musterv1.CommitCommand) bool {
+	action := cmd.GetRollout().GetAction()
+	return (action == actionAbort || action == actionRevert) && cmd.GetRollbackTo() == 0
+}
+
+// unfinishedAt returns the rollout that ran at a revision, or 0 if there was none or it has finished. The
+// history keeps the candidate side, so a rollback to that revision would give it to all data planes.
+func (g *Group) unfinishedAt(revision uint64) uint64 {
+	if revision == 0 {
+		return 0
+	}
+	if r := g.Rollout(); r != nil && revision >= r.GetId() {
+		return r.GetId()
+	}
+	for info := range g.Revisions() {
+		r := info.GetRollout().GetRollout()
+		if r.GetId() <= revision && revision < r.GetEndedRevision() && r.GetState() != musterv1.RolloutState_ROLLOUT_STATE_FINISHED {
+			return r.GetId()
+		}
+	}
+	return 0
+}
+
+// checkTransition refuses a command that does not fit the state of the group's rollout.
+func (g *Group) checkTransition(cmd *musterv1.CommitCommand) error {
+	t, r := cmd.GetRollout(), g.Rollout()
+	refuse := func(format string, args ...any) error { return &RolloutError{g.ID(), fmt.Sprintf(format, args...)} }
+	action := t.GetAction()
+	switch {
+	case cmd.GetLevel() != 0 && (r != nil || t != nil):
+		return refuse("the level cannot change during a rollout")
+	case g.unfinishedAt(cmd.GetRollbackTo()) != 0:
+		id := g.unfinishedAt(cmd.GetRollbackTo())
+		return refuse("revision %d has the changes of rollout %d, which did not finish; roll back to revision %d, or apply them again", cmd.GetRollbackTo(), id, id-1)
+	case t == nil:
+		return nil
+	case action < actionStart || action > actionRevert:
+		return &InvalidError{"rollout.action", "is missing or unknown"}
+	case action != actionAbort && (cmd.GetRollbackTo() != 0 || action != actionStart && len(cmd.GetChanges()) > 0):
+		return &InvalidError{"rollout.action", "cannot be combined with changes or a rollback"}
+	case action == actionStart && len(t.GetPlan().GetSteps()) == 0:
+		return &InvalidError{"rollout.plan", "has no steps"}
+	case action == actionStart:
+		return nil
+	case r == nil:
+		return refuse("no rollout is running")
+	case t.GetId() != r.GetId() || t.GetStep() != r.GetStep():
+		return refuse("rollout %d is at step %d, not rollout %d at step %d", r.GetId(), r.GetStep()+1, t.GetId(), t.GetStep()+1)
+	}
+	step := r.GetPlan().GetSteps()[r.GetStep()]
+	passes := action == actionAdvance || action == actionFinish
+	switch {
+	case passes && r.GetState() == paused:
+		return refuse("rollout %d is paused", r.GetId())
+	case passes && step.GetApprove() && !r.GetApproved():
+		return refuse("step %d of rollout %d is not approved", r.GetStep()+1, r.GetId())
+	case action == actionAdvance && int(r.GetStep())+1 == len(r.GetPlan().GetSteps()):
+		return refuse("rollout %d is at its last step", r.GetId())
+	}
+	return nil
+}
+
+// withStable adds the changes that put the staged keys back, except where the given ones take precedence. The
+// secrets come from the stable side, so an abort needs no secret manager.
+func (g *Group) withStable(changes []*musterv1.Change, secrets map[string]string) ([]*musterv1.Change, map[string]string) {
+	put, deleted := map[resource.Key]bool{}, map[resource.Key]bool{}
+	for _, c := range changes {
+		if c.GetDelete() != nil {
+			deleted[resource.KeyFromProto(c.GetDelete())] = true
+		} else {
+			put[resource.KeyOf(c.GetPut())] = true
+		}
+	}
+	var back []Change
+	for _, c := range g.Staged() {
+		if c.Before != nil {
+			if _, parent := parentOf(c.Before); deleted[parent] && parent.ID != "" {
+				c.Before = nil // it goes with its service
+			}
+		}
+		if !put[c.Key] && !deleted[c.Key] && c.Before != c.After {
+			back = append(back, Change{c.Key, c.After, c.Before})
+		}
+	}
+	puts, deletes, needed := g.staging.stable.redoing(back, secrets)
+	// The given deletions may be of objects that only the stable side has: those stay deleted.
+	changes = slices.DeleteFunc(slices.Clone(changes), func(c *musterv1.Change) bool {
+		key := resource.KeyFromProto(c.GetDelete())
+		_, exists := g.view.Get(key)
+		return g.staging.staged[key] && !exists
+	})
+	isPut := func(c *musterv1.Change) bool { return c.GetPut() != nil }
+	givenDeletes := slices.DeleteFunc(slices.Clone(changes), isPut)
+	givenPuts := slices.DeleteFunc(changes, func(c *musterv1.Change) bool { return !isPut(c) })
+	return slices.Concat(givenPuts, puts, givenDeletes, deletes), needed
+}
+
+// redoing returns the commands that make changes in another view, and the given secrets with those of v
+// that the puts need. Puts must come first, so that no cascade deletes a route that only moved.
+func (v View) redoing(changes []Change, secrets map[string]string) (puts, deletes []*musterv1.Change, needed map[string]string) {
+	needed = map[string]string{}
+	for _, c := range changes {
+		if c.After == nil {
+			deletes = append(deletes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: c.Key.Proto()}})
+			continue
+		}
+		puts = append(puts, &musterv1.Change{Action: &musterv1.Change_Put{Put: proto.CloneOf(c.After.Resource)}})
+		for _, ref := range append(resource.SecretRefs(c.After.Resource), openid.DocumentURL(c.After.Resource)) {
+			if secret, known := v.storedSecret(ref); known {
+				needed[ref] = secret
+			}
+		}
+	}
+	maps.Copy(needed, secrets)
+	return puts, deletes, needed
+}
+
+// stage sets what a finished transaction makes of the group's rollout.
+func (t *transaction) stage(g *Group, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) error {
+	t.staging = g.staging
+	switch action := cmd.GetRollout().GetAction(); {
+	case action == actionStart:
+		if err := t.start(g, cmd, at); err != nil {
+			return err
+		}
+	case action != 0:
+		t.transition(action, cmd, at)
+	case cmd.GetRollbackTo() != 0:
+		t.transition(actionAbort, cmd, at)
+	}
+	if t.staging == nil {
+		return nil
+	}
+	return t.mirror(g, secretsOf(cmd))
+}
+
+// start begins a rollout, unless the transaction has nothing to stage.
+func (t *transaction) start(g *Group, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) error {
+	s := &staging{staged: map[resource.Key]bool{}, stable: g.view, info: &musterv1.Rollout{
+		Id: t.stamp.revision, Epoch: g.Epoch(), State: running, Plan: cmd.GetRollout().GetPlan(), Author: t.stamp.author, StartedAt: at, Message: cmd.GetMessage(),
+		DataPlanes: cmd.GetRollout().GetDataPlanes(),
+	}}
+	for _, c := range t.differ {
+		if c.stageable() {
+			s.staged[c.Key], s.info.Staged = true, append(s.info.Staged, c.Key.Proto())
+		}
+	}
+	switch {
+	case len(s.staged) == 0:
+	case g.staging != nil:
+		return &RolloutError{g.ID(), fmt.Sprintf("rollout %d is still running; wait for it, abort it, or apply the change with --now", g.Rollout().GetId())}
+	default:
+		t.staging = s
+		t.transition(actionStart, cmd, at)
+	}
+	return nil
+}
+
+// started returns the id of the rollout that the transaction starts, or 0.
+func (t *transaction) started() uint64 {
+	if t.event.GetAction() != actionStart {
+		return 0
+	}
+	return t.stamp.revision
+}
+
+// transition changes or ends the rollout. A repeated pause, resume or approval changes nothing.
+func (t *transaction) transition(action musterv1.RolloutAction, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) {
+	r := proto.CloneOf(t.staging.info)
+	if action <= actionExtend {
+		r.StepRevision = t.stamp.revision
+		r.Cohort = slices.Compact(slices.Sorted(slices.Values(append(r.Cohort, cmd.GetRollout().GetCohort()...))))
+	}
+	switch action {
+	case actionStart:
+		r.StepStartedAt = at
+	case actionAdvance:
+		r.Step, r.StepStartedAt, r.Approved = r.GetStep()+1, at, false
+	case actionPause:
+		r.State = paused
+	case actionResume:
+		if r.GetState() == paused {
+			r.State, r.StepStartedAt = running, at
+		}
+	case actionApprove:
+		r.Approved = true
+	case actionFinish:
+		r.State = musterv1.RolloutState_ROLLOUT_STATE_FINISHED
+	case actionAbort:
+		r.State = musterv1.RolloutState_ROLLOUT_STATE_ABORTED
+	case actionRevert:
+		r.State = musterv1.RolloutState_ROLLOUT_STATE_REVERTED
+	}
+	if proto.Equal(r, t.staging.info) {
+		return
+	}
+	if action >= actionFinish {
+		r.EndedRevision, r.Reason, t.staging = t.stamp.revision, cmd.GetMessage(), nil
+	} else {
+		t.staging = &staging{r, t.staging.staged, t.staging.stable}
+	}
+	t.event = &musterv1.RolloutEvent{Action: action, Rollout: proto.CloneOf(r), CohortSize: uint32(len(r.GetCohort()))}
+	t.event.Rollout.Cohort, t.event.Rollout.Staged = nil, nil
+}
+
+// mirror repeats the transaction's other changes, and its secrets, on the stable side. It refuses a
+// transaction that changes a staged object on either side.
+func (t *transaction) mirror(g *Group, secrets map[string]string) error {
+	s := t.staging
+	refuse := func(what string) error {
+		return &RolloutError{g.ID(), fmt.Sprintf("%s rollout %d; wait for it, abort it, or apply the change with --now", what, s.info.GetId())}
+	}
+	var both []Change
+	for _, c := range t.differ {
+		switch {
+		case !c.edited():
+		case !s.staged[c.Key]:
+			both = append(both, c)
+		case t.started() == 0:
+			return refuse(named(c.Key) + " is staged in")
+		}
+	}
+	puts, deletes, needed := t.view.redoing(both, secrets)
+	stable := newTransaction(s.stable, t.stamp)
+	if err := stable.run(g.ID(), append(puts, deletes...), needed); err != nil {
+		return refuse(fmt.Sprintf("%v on the stable side of", err))
+	}
+	for _, c := range stable.differ {
+		if c.edited() && s.staged[c.Key] {
+			return refuse(named(c.Key) + " would be deleted with its service, but is staged in")
+		}
+	}
+	if len(stable.differ) > 0 {
+		t.staging = &staging{s.info, s.staged, stable.view}
+	}
+	return nil
+}

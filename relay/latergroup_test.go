@@ -1,0 +1,127 @@
+package relay
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/join"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/auth"
+)
+
+// issued returns a certificate and its key, PEM, for a subject that is admitted now.
+func issued(t *testing.T, ca *join.Authority, to join.Subject) []byte {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	to.Admitted = time.Now()
+	chain, err := ca.Issue(to, key.Public(), time.Now(), time.Hour)
+	der, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	if err := errors.Join(err, keyErr); err != nil {
+		t.Fatal(err)
+	}
+	return append(chain, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
+}
+
+func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
+	t.Parallel()
+	ca, err := join.NewAuthority("example.org", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	own := filepath.Join(t.TempDir(), "all.pem")
+	if err := os.WriteFile(own, issued(t, ca, join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: "site", Hosts: []string{"127.0.0.1"}}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	joined := func(id string) func(*dataplane.Config) {
+		both := issued(t, ca, join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: id, Group: "edge"})
+		cert, err := tls.X509KeyPair(both, both)
+		if err != nil {
+			t.Fatal(err)
+		}
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(ca.PEM())
+		return func(cfg *dataplane.Config) {
+			cfg.TLS = &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{cert}}
+		}
+	}
+	c := newCentre(t)
+	c.group("edge", nil)
+	c.service("edge", "first", 1001)
+	store := storeAt(t, s3(t))
+	region := newRelay(t, "region", []string{c.addr()}, func(cfg *Config) { cfg.FallbackStore, cfg.WriteFallbackStore = store, true })
+	dir := t.TempDir()
+	serveTLS := func(cfg *Config) {
+		cfg.DataDir, cfg.Insecure, cfg.TrustDomain, cfg.TLS = dir, false, "example.org", auth.TLSFiles{CertFile: own, KeyFile: own, ClientCAFile: own}
+	}
+	var list stall
+	site := newRelay(t, "site", []string{region.addr()}, serveTLS, list.of("Attend"))
+	oldCertificate, cache := joined("old"), t.TempDir()
+	withCache := func(cfg *dataplane.Config) { cfg.CacheDir = cache }
+	old := newPlane(t, "old", "edge", []string{site.addr()}, oldCertificate, withCache)
+	eventually(t, "it has the first group", old.has("first"))
+
+	// The site's relay gets the new group's revision, but never the list that announces the group.
+	list.Store(true)
+	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "edge", Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	c.group("edge", nil)
+	rev := c.service("edge", "second", 1001)
+	refused := func(where string, p *plane) {
+		t.Helper()
+		eventually(t, "it is refused "+where, func() bool {
+			err := p.Status().LastError
+			return p.has("second")() || err != nil && strings.Contains(err.Error(), "was deleted")
+		})
+		if p.has("second")() {
+			t.Fatalf("%s, a data plane of the deleted group got the next one", where)
+		}
+		if err := p.run.stop(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	refused("on its open stream", old)
+	newCertificate := joined("new")
+	eventually(t, "the new group's data plane is served", newPlane(t, "new", "edge", []string{site.addr()}, newCertificate).has("second"))
+
+	if err := site.run.stop(); err != nil {
+		t.Fatal(err)
+	}
+	site = newRelay(t, "site", []string{nobody}, serveTLS)
+	refused("after a restart from disk", newPlane(t, "old", "edge", []string{site.addr()}, oldCertificate))
+
+	eventually(t, "the fallback store has the new group", func() bool {
+		kept, _ := store.Snapshots(t.Context(), "edge")
+		return len(kept) > 0 && kept[0].Revision == rev
+	})
+	for _, tc := range []struct {
+		name  string
+		proof func(*dataplane.Config)
+		gets  bool
+	}{{"old-certificate", oldCertificate, false}, {"old-cache", withCache, false}, {"new-certificate", newCertificate, true}} {
+		var read atomic.Pointer[dataplane.FallbackStoreRead]
+		newPlane(t, tc.name, "edge", []string{nobody}, tc.proof, func(cfg *dataplane.Config) {
+			cfg.FallbackStore = store
+			cfg.Hooks.FallbackStoreRead = func(r dataplane.FallbackStoreRead) { read.Store(&r) }
+		})
+		eventually(t, "it reads the fallback store", func() bool { return read.Load() != nil })
+		if r := read.Load(); r.Err != nil || (r.Revision == rev) != tc.gets {
+			t.Errorf("%s: read %+v from the fallback store; the new group is at %d", tc.name, r, rev)
+		}
+	}
+}

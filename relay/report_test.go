@@ -1,0 +1,92 @@
+package relay
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/xds"
+	"github.com/musterhq/muster/wire"
+)
+
+// reporting is a reporter with two data planes, whose upstream has confirmed the first report.
+type reporting struct {
+	reporter
+	streams []*xds.Stream
+	now     time.Time
+	acked   uint64
+}
+
+func newReporting(accepts bool) *reporting {
+	r := &reporting{now: time.Unix(1000, 0)}
+	r.reporter = reporter{id: "relay", groups: &subscriptions{subscriber: &subscriber{}}, goodbye: newGoodbye(), fleet: fleet.New(fleet.Config{Now: func() time.Time { return r.now }})}
+	r.fleet.Published("g", wire.NewVersion(1, 1))
+	for i := range 2 {
+		s := &xds.Stream{ID: uint64(i + 1), Group: "g", Node: fmt.Sprint("dp-", i)}
+		r.fleet.Connected(s)
+		r.fleet.Subscribed(s, xds.Subscribed{TypeURL: wire.ClusterType})
+		r.streams = append(r.streams, s)
+	}
+	r.answered(&musterv1.AttendResponse{AcceptsCohorts: accepts})
+	r.answered(&musterv1.AttendResponse{AcceptsCohorts: accepts, Received: r.due(true, r.now).GetNumber()})
+	return r
+}
+
+// next returns the report that follows an acknowledgement of all data planes.
+func (r *reporting) next() *musterv1.RelayReport {
+	r.acked++
+	for _, s := range r.streams {
+		r.fleet.Synced(s, wire.NewVersion(1, r.acked))
+	}
+	for ; ; r.now = r.now.Add(reportUrgent) {
+		if report := r.due(true, r.now); report != nil {
+			return report
+		}
+	}
+}
+
+func TestReporter_UsesCohortsOnlyIfTheUpstreamAcceptsThem(t *testing.T) {
+	if report := newReporting(false).next(); report.GetCohorts() != nil || len(report.GetDataPlanes()) != 2 {
+		t.Errorf("to an older upstream: %v", report)
+	}
+	r := newReporting(true)
+	report := r.next()
+	if len(report.GetCohorts().GetCohorts()) != 1 || len(report.GetDataPlanes()) != 0 {
+		t.Fatalf("to a new upstream: %v", report)
+	}
+	r.answered(&musterv1.AttendResponse{Received: report.GetNumber(), Unknown: []*musterv1.DataPlaneSet{report.GetCohorts().GetCohorts()[0].GetMembers()}})
+	if report = r.next(); len(report.GetDataPlanes()) != 2 {
+		t.Errorf("after the upstream did not know the members: %v", report)
+	}
+	r.begin()
+	r.answered(&musterv1.AttendResponse{})
+	if report = r.next(); report.GetCohorts() != nil || len(report.GetDataPlanes()) != 2 {
+		t.Errorf("after a move to an older upstream: %v", report)
+	}
+}
+
+func TestStatus_CohortsPassThroughNestedRelays(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	c.group("edge", nil)
+	region := newRelay(t, "region", []string{c.addr()})
+	site := newRelay(t, "site", []string{region.addr()})
+	const planes = 4
+	for i := range planes {
+		newPlane(t, fmt.Sprint("dp-", i), "edge", []string{site.addr()})
+	}
+	for port := range int32(3) {
+		revision := c.service("edge", "s", 80+port)
+		eventually(t, "all are synced", func() bool {
+			n := 0
+			for _, dp := range c.planes("edge").GetDataPlanes() {
+				if isSynced(dp) && dp.GetRevision() == revision && len(dp.GetHops()) == 2 && dp.GetHops()[1].GetRevision() == revision {
+					n++
+				}
+			}
+			return n == planes
+		})
+	}
+}

@@ -1,0 +1,74 @@
+package relay
+
+import (
+	"crypto/tls"
+	"errors"
+	"net/url"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	collectorv1 "go.opentelemetry.io/proto/otlp/collector/metrics/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/test/e2e/pki"
+)
+
+func TestTraffic_OnlyForTheGroupOfTheCertificate(t *testing.T) {
+	t.Parallel()
+	ca, err := pki.New("traffic")
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, err := ca.Leaf("127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	leaf, err := ca.Brief("gw", time.Hour, &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/group/mine/node/gw"})
+	pem := filepath.Join(t.TempDir(), "all.pem")
+	if err := errors.Join(err, os.WriteFile(pem, []byte(own.CertPEM+ca.CertPEM+own.KeyPEM), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	c := newCentre(t)
+	for _, group := range []string{"mine", "other"} {
+		c.group(group, nil)
+		c.service(group, "a", 80)
+	}
+	r := newRelay(t, "r", []string{c.addr()}, func(cfg *Config) {
+		cfg.Insecure, cfg.TrustDomain, cfg.TLS = false, "example.org", auth.TLSFiles{CertFile: pem, KeyFile: pem, ClientCAFile: pem}
+	})
+	conn, err := grpc.NewClient(r.addr(), grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{leaf.TLS}})))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	report := func(group, node string, relay bool) error {
+		_, err := musterv1.NewTrafficServiceClient(conn).ReportTraffic(t.Context(), &musterv1.ReportTrafficRequest{
+			Node: node, Relay: relay, Traffic: &musterv1.RolloutTraffic{Group: group, Id: 1},
+		})
+		return err
+	}
+	export := func(group, node string) error {
+		req := &collectorv1.ExportMetricsServiceRequest{}
+		if err := protojson.Unmarshal([]byte(`{"resourceMetrics": [{
+			"resource": {"attributes": [{"key": "muster.group", "value": {"stringValue": "`+group+`"}}, {"key": "muster.node", "value": {"stringValue": "`+node+`"}}]},
+			"scopeMetrics": [{"metrics": [{"name": "muster_rollout.rest", "histogram": {"aggregationTemporality": 1, "dataPoints": [{"bucketCounts": [1]}]}}]}]}]}`), req); err != nil {
+			t.Fatal(err)
+		}
+		_, err := collectorv1.NewMetricsServiceClient(conn).Export(t.Context(), req)
+		return err
+	}
+	eventually(t, "the relay accepts reports", func() bool { return report("mine", "gw", false) == nil && export("mine", "gw") == nil })
+	for i, err := range []error{report("other", "gw", false), report("other", "gw", true), report("mine", "gw-2", false), export("other", "gw"), export("mine", "gw-2")} {
+		if status.Code(err) != codes.PermissionDenied {
+			t.Errorf("call %d: %v", i, err)
+		}
+	}
+}

@@ -1,0 +1,101 @@
+#!/usr/bin/env bash
+# Lints the Helm chart, and checks what it renders and which values it refuses. Needs helm, but no cluster.
+# Usage: scripts/chart.sh RELEASE, the commit whose values must still work.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+chart=deploy/helm/muster
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+failed=0
+
+fail() {
+  echo "chart: $*" >&2
+  failed=1
+}
+
+template() { helm template muster "$chart" --namespace edge --set image=muster "$@"; }
+
+# render ARG...: renders the chart for has and lacks.
+render() {
+  rendered="$*"
+  template "$@" >"$work/out"
+}
+
+has() { for text; do grep -qF -- "$text" "$work/out" || fail "with '$rendered', the output lacks $text"; done; }
+lacks() { for text; do ! grep -qF -- "$text" "$work/out" || fail "with '$rendered', the output has $text"; done; }
+
+# refuses VALUES TEXT: the error must contain TEXT.
+refuses() {
+  if template --set "$1" >/dev/null 2>"$work/err"; then
+    fail "$1 is accepted"
+  elif ! grep -qF -- "$2" "$work/err"; then
+    fail "the error for $1 lacks $2: $(<"$work/err")"
+  fi
+}
+
+other=--values=$chart/ci/other-values.yaml
+for values in --set=image=muster "$other"; do
+  helm lint --quiet --strict "$chart" "$values"
+  cmp <(template "$values") <(template "$values") || fail "with $values, two renderings differ"
+done
+! grep -rnE '\{\{.*\b(lookup|rand[A-Z][A-Za-z]*|uuidv4|now|gen[A-Z][A-Za-z]*|Release\.(Revision|Is[A-Za-z]*))\b' "$chart/templates" ||
+  fail "the templates depend on more than the values"
+
+render
+has 'image: "envoyproxy/envoy:v1.40.0"' --require-revision 'path: /livez' '"--trusted-proxies="' --proxy-protocol=false
+lacks --workload GatewayClass is-default-class PodMonitor NetworkPolicy prometheus.io NET_BIND_SERVICE helm.sh/hook
+render --api-versions gateway.networking.k8s.io/v1/GatewayClass
+has 'kind: GatewayClass'
+render --api-versions gateway.networking.k8s.io/v1/GatewayClass --set groups.default.gatewayClass=false
+lacks 'kind: GatewayClass'
+render "$other"
+has 'loadBalancerSourceRanges: ["192.0.2.0/24"]' 'loadBalancerIP: "192.0.2.1"' 'loadBalancerClass: "example.org/balancer"' \
+  'nodePort: 30080' 'nodePort: 30443' 'hostPort: 8080' --http-port=8080 'ipFamilyPolicy: PreferDualStack' \
+  '"example.org/of":"service"' '"example.org/of":"envoy"' '"example.org/of":"server"' '"team":"edge"' sidecar.istio.io/inject \
+  'kind: GatewayClass' is-default-class --default-certificate=edge/wildcard --trusted-proxies=10.0.0.0/8,fd00::/8 \
+  --trusted-proxy-hops=2 --proxy-protocol=true 'maxReplicas: 20' stabilizationWindowSeconds \
+  '"prometheus.io/port":"9902"' '"prometheus.io/port":"7086"' '"serverName":"muster-admin"' '"interval":"15s"' 'endPort: 9901'
+render --show-only templates/envoy.yaml --set groups.default.autoscaling.enabled=true
+has HorizontalPodAutoscaler
+lacks ' replicas:'
+render --set groups.default.pod.hostNetwork=true
+has ClusterFirstWithHostNet NET_BIND_SERVICE 'runAsUser: 0' 'maxSurge: 0'
+lacks sysctls
+render --set groups.default.pod.hostNetwork=true,groups.default.ports.http=8080,groups.default.ports.https=8443
+lacks sysctls NET_BIND_SERVICE 'runAsUser: 0'
+render --show-only templates/networkpolicy.yaml --set networkPolicy.enabled=true
+lacks 'port: 9902' 'port: 7086'
+render --set groupDefaults.proxyProtocol=true,groups.default.proxyProtocol=false,global.anything=1
+has --proxy-protocol=false
+render --set groups.default.ingressClass=
+lacks --require-revision muster-ingress-default
+
+for key in typo server.typo server.resources.typo controller.typo certManager.typo metrics.podMonitor.typo groupDefaults.typo \
+  groups.default.typo groups.default.service.typo groups.default.service.nodePorts.typo groups.default.trustedProxies.typo; do
+  refuses "$key=1" typo
+done
+refuses groups.default.kind=Pod kind
+refuses groups.UPPER.replicas=1 'lower-case letters'
+refuses 'groupDefaults.service.type=NodePort,groupDefaults.service.loadBalancerSourceRanges={192.0.2.0/24}' 'has no effect'
+refuses groupDefaults.service.type=ClusterIP,groupDefaults.service.nodePorts.http=30080 nodePorts
+refuses groupDefaults.kind=DaemonSet,groupDefaults.autoscaling.enabled=true 'needs the kind Deployment'
+refuses groupDefaults.pod.hostNetwork=true,groupDefaults.hostPorts.http=80 'set ports instead'
+refuses groups.files.proxyProtocol=true 'has no ingressClass'
+refuses groups.default.trustedProxies.hops=2 'needs addresses'
+refuses groupDefaults.defaultIngressClass=true,groups.second.ingressClass=second 'one default class'
+
+# With --reuse-values, the released values.yaml replaces this chart's.
+template >"$work/defaults"
+git show "$1:$chart/ci/other-values.yaml" >"$work/other.yaml"
+cp -r "$chart" "$work/chart"
+git show "$1:$chart/values.yaml" >"$work/chart/values.yaml"
+chart=$work/chart
+cmp <(template) "$work/defaults" || fail "the released values render differently from the defaults"
+render --values "$work/other.yaml"
+has 'kind: DaemonSet'
+render --set groupDefaults.autoscaling.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true
+has 'minReplicas: 2' PodMonitor NetworkPolicy
+
+((!failed)) || exit 1
+echo "chart: it renders as expected"

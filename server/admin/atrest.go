@@ -1,0 +1,56 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore"
+)
+
+// keyRotator is a Cluster whose servers have at-rest keys.
+type keyRotator interface {
+	Members() []string
+	AtRestKey() *musterv1.AtRestKeyStatus
+	RotateAtRestKey(ctx context.Context, id string) (_ *musterv1.AtRestKeyStatus, changed bool, err error)
+}
+
+var _ keyRotator = (*raftstore.Store)(nil)
+
+// RotateAtRestKey implements ClusterService. A failure on one server does not stop the others.
+func (s *Service) RotateAtRestKey(ctx context.Context, req *musterv1.RotateAtRestKeyRequest) (*musterv1.RotateAtRestKeyResponse, error) {
+	cluster, ok := s.cfg.Cluster.(keyRotator)
+	if !ok {
+		return nil, status.Error(codes.Unimplemented, "this store has no at-rest keys")
+	}
+	ids := cluster.Members()
+	if len(ids) == 0 {
+		return nil, toStatus(raftstore.ErrNotReady)
+	}
+	for _, id := range req.GetIds() {
+		if !slices.Contains(ids, id) {
+			return nil, toStatus(fmt.Errorf("server %.128q: %w", id, raftstore.ErrNotMember))
+		}
+	}
+	if len(req.GetIds()) > 0 {
+		ids = slices.DeleteFunc(ids, func(id string) bool { return !slices.Contains(req.GetIds(), id) })
+	}
+	slices.Sort(ids)
+	ctx, cancel := withDeadline(ctx, transferTimeout)
+	defer cancel()
+	s.noteOperation(ctx, "rotate at-rest keys", "ids", ids)
+	resp := &musterv1.RotateAtRestKeyResponse{}
+	for _, id := range ids {
+		key, changed, err := cluster.RotateAtRestKey(ctx, id)
+		one := &musterv1.AtRestKeyRotation{Id: id, Key: key, Changed: changed}
+		if err != nil {
+			one.Error = err.Error()
+		}
+		resp.Servers = append(resp.Servers, one)
+	}
+	return resp, nil
+}

@@ -1,0 +1,180 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/musterhq/muster/internal/discovery"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/openid"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+)
+
+const (
+	// documentsTimeout bounds reading discovery documents for a transaction, whose caller waits.
+	documentsTimeout = 3 * time.Second
+	// maxDocuments is how many a group may use for the leader to read further ones.
+	maxDocuments = 100
+)
+
+// unreadDocuments are the URLs of discovery documents that a transaction needs and has not tried to read.
+type unreadDocuments struct{ urls []string }
+
+func (e *unreadDocuments) Error() string { return "discovery documents have not been read" }
+
+// documentRefusal returns why the leader does not read a new document for a group, or nil.
+func (s *Service) documentRefusal(v state.View, at string, used func() int) error {
+	switch {
+	case at == "":
+		return errors.New("the field is not a plain URL")
+	case !discovery.Hosts(s.cfg.DiscoveryHosts).Allows(at):
+		return discovery.ErrNotAllowed
+	case v.Level() == level.Oldest:
+		return fmt.Errorf("the group has level %s", level.Oldest)
+	case used() > maxDocuments:
+		return fmt.Errorf("the group uses more than %d documents", maxDocuments)
+	}
+	return nil
+}
+
+// documentCount returns a function that counts a group's documents when it is first called.
+func documentCount(v state.View) func() int {
+	return sync.OnceValue(func() int { return len(slices.Collect(v.Documents())) })
+}
+
+// checkDocuments returns *unreadDocuments if changed objects use documents that should be read first.
+func (s *Service) checkDocuments(tx *transaction, after state.Outcome) error {
+	v, unread := after.Group.View(), &unreadDocuments{}
+	used := documentCount(v)
+	for _, c := range after.Changes {
+		if c.After == nil {
+			continue
+		}
+		at := openid.DocumentURL(c.After.Resource)
+		if at == "" {
+			continue
+		}
+		_, tried := tx.documents[at]
+		if _, known := v.Secret(at); !known && !tried && s.documentRefusal(v, at, used) == nil {
+			unread.urls = append(unread.urls, at)
+		}
+	}
+	if len(unread.urls) > 0 {
+		return unread
+	}
+	return nil
+}
+
+// readDocuments adds documents to a transaction, which continues without those that cannot be read. It is
+// called while other transactions of the group can go on.
+func (s *Service) readDocuments(ctx context.Context, tx *transaction, unread *unreadDocuments) {
+	ctx, cancel := context.WithTimeout(ctx, documentsTimeout)
+	defer cancel()
+	if tx.documents == nil {
+		tx.documents = map[string]error{}
+	}
+	if tx.secrets == nil {
+		tx.secrets = map[string]string{}
+	}
+	for at, result := range discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, unread.urls) {
+		if tx.documents[at] = result.Err; result.Err == nil {
+			tx.secrets[at] = result.Summary
+		}
+	}
+}
+
+// openIDWarnings warns of what depends on the servers and the group, which validation does not know.
+func (s *Service) openIDWarnings(tx *transaction, v state.View, changes []*musterv1.Change) (warnings []*musterv1.Warning) {
+	used := documentCount(v)
+	for i, c := range changes {
+		if openid.Config(c.GetPut()) == nil {
+			continue
+		}
+		key := resource.KeyOf(c.GetPut())
+		e, found := v.Get(key)
+		if !found {
+			continue
+		}
+		warn := func(field, message, hint string) {
+			warnings = append(warnings, &musterv1.Warning{Field: putPath(i, key) + ".plugins." + openid.Plugin + "." + field, Message: message, Hint: hint})
+		}
+		at := openid.DocumentURL(e.Resource)
+		if _, known := v.Secret(at); !known && len(openid.Derived(e.Resource)) > 0 {
+			cause := cmp.Or(tx.documents[at], s.documentRefusal(v, at, used), errors.New("the leader tries again every minute"))
+			warn("discovery", fmt.Sprintf("the document was not read (%v); without it muster has to guess %s", cause, strings.Join(openid.Derived(e.Resource), ", ")),
+				"let the servers read it, or copy these to the fields of the same names and the issuer to claim_validator.issuer.valid_issuers")
+		}
+		if v.Level() > level.Oldest {
+			continue
+		}
+		config, raise := openid.Config(e.Served()), fmt.Sprintf("raise the group to level %s", level.Oldest+1)
+		if config["jwk_expires_in"] != nil {
+			warn("jwk_expires_in", "has no effect at level 2: Envoy fetches the keys every 10 minutes", raise)
+		}
+		if !config["bearer_only"].GetBoolValue() && config["token_endpoint_auth_method"].GetStringValue() != "client_secret_post" &&
+			strings.ContainsAny(config["client_secret"].GetStringValue(), "+%") {
+			warn("client_secret", "is sent unencoded at level 2, so the provider may misread it", raise+", or set token_endpoint_auth_method: client_secret_post")
+		}
+	}
+	return warnings
+}
+
+// unverifiedProvider is the field of the fix that verifies a provider's certificate by default.
+func unverifiedProvider(r *musterv1.Resource) string {
+	config := openid.Config(r)
+	offline := config["bearer_only"].GetBoolValue() && config["public_key"] != nil && !config["introspect"].GetBoolValue()
+	mayUseTLS := func(field string) bool {
+		return config[field] != nil && !strings.HasPrefix(config[field].GetStringValue(), "http:")
+	}
+	if config["ssl_verify"] != nil || offline || !slices.ContainsFunc([]string{"discovery", "jwks_uri", "token_endpoint", "introspection_endpoint"}, mayUseTLS) {
+		return ""
+	}
+	return "plugins." + openid.Plugin + ".ssl_verify"
+}
+
+// RefreshDocuments reads the discovery documents of all groups again and commits those that changed.
+// Only the leader does. It returns what failed; those groups keep the documents that they have.
+func (s *Service) RefreshDocuments(ctx context.Context) error {
+	if _, _, leader := s.cfg.Store.Leader(); !leader {
+		return nil
+	}
+	type use struct{ group, url, stored string }
+	var uses []use
+	var urls []string
+	for g := range s.cfg.Store.State().Groups() {
+		used := documentCount(g.View())
+		for _, at := range onBothSides(g, state.View.Documents) {
+			if stored, known := secretOf(g, at); known || s.documentRefusal(g.View(), at, used) == nil {
+				uses, urls = append(uses, use{g.ID(), at, stored}), append(urls, at)
+			}
+		}
+	}
+	results := discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, urls)
+	var errs []error
+	for _, u := range uses {
+		parsed, _ := url.Parse(u.url) // openid.DocumentURL has parsed it
+		result := results[u.url]
+		err := result.Err
+		if err == nil && result.Summary != u.stored {
+			err = s.commitLearned(ctx, u.group, "new discovery document of "+parsed.Host, map[string]string{u.url: result.Summary})
+		}
+		if invalid, ok := errors.AsType[*invalidError](err); ok { // its message may quote a secret
+			err = fmt.Errorf("the new one is not valid for %s, keeping the old one", invalid.violations[0].field)
+		}
+		if err != nil {
+			err = fmt.Errorf("discovery document: %w", err)
+			errs = append(errs, fmt.Errorf("group %q: %s: %w", u.group, parsed.Host, err))
+		}
+		s.reportDependency(u.group, openid.Plugin, u.url, err)
+	}
+	return errors.Join(errs...)
+}

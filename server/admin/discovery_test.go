@@ -1,0 +1,150 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/openid"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// discoveryTest is a group g, and a provider whose document names a host, or fails without one.
+type discoveryTest struct {
+	*harness
+	url   string
+	host  atomic.Value
+	calls atomic.Int64
+}
+
+func newDiscoveryTest(t *testing.T, level uint32, allowed bool) *discoveryTest {
+	d := &discoveryTest{harness: newHarness(t)}
+	d.host.Store("public.test")
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		d.calls.Add(1)
+		if d.host.Load() == "" {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+		fmt.Fprint(w, strings.ReplaceAll(openid.Placeholder, "provider.invalid", d.host.Load().(string)))
+	}))
+	t.Cleanup(provider.Close)
+	d.url, d.svc.cfg.Plugins = provider.URL+"/realms/r/.well-known/openid-configuration", plugin.Set()
+	if allowed {
+		d.svc.cfg.DiscoveryHosts = []string{provider.URL}
+	}
+	d.store.commit(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: level}}})
+	return d
+}
+
+// apply commits a plugin config and returns the warnings, one on each line.
+func (d *discoveryTest) apply(dryRun bool, fields map[string]any) string {
+	d.t.Helper()
+	config, err := structpb.NewStruct(fields)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	r := &musterv1.Resource{Kind: &musterv1.Resource_PluginConfig{PluginConfig: &musterv1.PluginConfig{Id: "p", Plugins: map[string]*structpb.Struct{openid.Plugin: config}}}}
+	tx, err := d.svc.commitOf(&musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: []*musterv1.Change{put(r)}})
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	resp, err := d.svc.write(d.t.Context(), tx)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	var text strings.Builder
+	for _, w := range resp.GetWarnings() {
+		fmt.Fprintf(&text, "%s: %s\n", w.GetField(), w.GetMessage())
+	}
+	return text.String()
+}
+
+func (d *discoveryTest) login(dryRun bool) string {
+	d.t.Helper()
+	return d.apply(dryRun, map[string]any{"discovery": d.url, "client_id": "a", "client_secret": "b", "token_endpoint": "http://inner.test/token"})
+}
+
+func (d *discoveryTest) wantServed(field, want string) {
+	d.t.Helper()
+	g, _ := d.store.State().Group("g")
+	e, _ := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: "p"})
+	if got := openid.Config(e.Served())[field].GetStringValue(); got != want {
+		d.t.Errorf("%s is %q, want %q", field, got, want)
+	}
+}
+
+func TestDiscovery_IsReadOnWriteAndAgain(t *testing.T) {
+	d := newDiscoveryTest(t, 3, true)
+	for _, dryRun := range []bool{true, false} {
+		if warnings := d.login(dryRun); strings.Contains(warnings, "was not read") {
+			t.Error(warnings)
+		}
+	}
+	d.wantServed("authorization_endpoint", "https://public.test/authorize")
+	d.wantServed("token_endpoint", "http://inner.test/token")
+
+	applied := d.store.applied
+	if err := d.svc.RefreshDocuments(t.Context()); err != nil || d.store.applied != applied {
+		t.Errorf("an unchanged document: %v, %d commits", err, d.store.applied-applied)
+	}
+	d.host.Store("moved.test")
+	if err := d.svc.RefreshDocuments(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	d.wantServed("jwks_uri", "https://moved.test/keys")
+
+	d.host.Store("")
+	wantText(t, d.svc.RefreshDocuments(t.Context()), "temporarily unavailable: status 502")
+	d.wantServed("jwks_uri", "https://moved.test/keys")
+	if failing := d.fleet.Dependencies().Failing(); len(failing) != 1 || failing[0].GetGroup() != "g" || !strings.Contains(failing[0].GetCause(), "502") {
+		t.Errorf("failing dependencies: %v", failing)
+	}
+}
+
+func TestDiscovery_AWriteSucceedsWhileTheProviderIsDown(t *testing.T) {
+	d := newDiscoveryTest(t, 3, true)
+	d.host.Store("")
+	if warnings := d.login(false); !strings.Contains(warnings, ".discovery: the document was not read (temporarily unavailable") {
+		t.Error(warnings)
+	}
+	d.wantServed("jwks_uri", "")
+	d.host.Store("public.test")
+	if err := d.svc.RefreshDocuments(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	d.wantServed("jwks_uri", "https://public.test/keys")
+}
+
+func TestDiscovery_NeedsPermissionAndLevel(t *testing.T) {
+	for cause, d := range map[string]*discoveryTest{
+		"the host is not in":    newDiscoveryTest(t, 3, false),
+		"the group has level 2": newDiscoveryTest(t, 2, true),
+	} {
+		if warnings := d.login(false); !strings.Contains(warnings, "was not read ("+cause) {
+			t.Errorf("%s: %s", cause, warnings)
+		}
+		if err := d.svc.RefreshDocuments(t.Context()); err != nil || d.calls.Load() > 0 {
+			t.Errorf("%s: %v, %d requests", cause, err, d.calls.Load())
+		}
+	}
+}
+
+func TestOpenID_Level2WarnsOfWhatItLacks(t *testing.T) {
+	for level, want := range map[uint32]bool{2: true, 3: false} {
+		warnings := newDiscoveryTest(t, level, false).apply(false, map[string]any{
+			"discovery": "https://id.test/realms/r", "client_id": "a", "client_secret": "b+c", "jwk_expires_in": 5,
+		})
+		for _, field := range []string{".ssl_verify: ", ".jwk_expires_in: ", ".client_secret: "} {
+			if strings.Contains(warnings, field) != want {
+				t.Errorf("level %d, %s\n%s", level, field, warnings)
+			}
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"google.golang.org/protobuf/types/known/structpb"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// addressFixes are those for the client's address, and for forward-auth, which passes it on.
+func addressFixes() []fix {
+	return []fix{{
+		level: 3, compiled: true,
+		field: func(r *musterv1.Resource) string {
+			if r.GetSettings().GetTrustedProxies() != nil {
+				return "trusted_proxies"
+			}
+			return pluginWith(r, "real-ip", "source")
+		},
+		fault: "a client whose address the proxy reports with a port is taken for the proxy",
+	}, {
+		level: 3,
+		field: func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "upstream_headers") },
+		fault: "a client's own header can reach the upstream in another spelling, or while allow_degradation applies",
+	}, {
+		level: 3,
+		field: func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "allow_degradation") },
+		fault: "a rejection with a body above 1 MiB is taken for an outage, and the request passes",
+	}}
+}
+
+// pluginWith returns the path of a plugin's field if the object sets it to anything but false, or "".
+func pluginWith(r *musterv1.Resource, plugin, field string) string {
+	for _, plugins := range [...]map[string]*structpb.Struct{
+		r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins(), r.GetGlobalRule().GetPlugins(),
+	} {
+		if v := plugins[plugin].GetFields()[field]; v != nil && v.AsInterface() != false {
+			return "plugins." + plugin + "." + field
+		}
+	}
+	return ""
+}

@@ -1,0 +1,178 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/secrets"
+)
+
+const (
+	// concurrentRefreshes bounds the groups whose secrets are looked up at a time.
+	concurrentRefreshes = 8
+	// confirmAfter is the time between the two lookups that must miss a secret for it to count as deleted.
+	// Some tools replace a secret by deleting it first.
+	confirmAfter = time.Second
+)
+
+// The kinds of dependencies that a refresh reports. The address is the name of the manager.
+const (
+	managerDependency = "secret-manager" // secrets cannot be read, and keep their values
+	secretDependency  = "secret"         // secrets were deleted, or have invalid values
+)
+
+// RefreshSecrets looks up the secrets of all groups again and commits those that changed or were
+// deleted. Only the leader does. It returns what failed; those groups keep the secrets that they have.
+func (s *Service) RefreshSecrets(ctx context.Context) error {
+	var mu sync.Mutex
+	var errs []error
+	var groups errgroup.Group
+	groups.SetLimit(concurrentRefreshes)
+	for g := range s.cfg.Store.State().Groups() {
+		if _, _, leader := s.cfg.Store.Leader(); !leader || ctx.Err() != nil {
+			s.resetDependencies()
+			break
+		}
+		if refs := onBothSides(g, state.View.SecretRefs); len(refs) > 0 {
+			groups.Go(func() error {
+				err := s.refreshGroup(ctx, g, refs)
+				mu.Lock()
+				defer mu.Unlock()
+				errs = append(errs, err)
+				return nil
+			})
+		}
+	}
+	_ = groups.Wait()
+	return errors.Join(errs...)
+}
+
+func (s *Service) refreshGroup(ctx context.Context, g *state.Group, refs []string) error {
+	found, failed := s.lookUpAgain(ctx, g, refs)
+	changed, unreadable, unusable := map[string]string{}, map[string]error{}, map[string]error{}
+	var deleted []string
+	for _, ref := range refs {
+		old, known := secretOf(g, ref)
+		switch err := failed[ref]; {
+		case errors.Is(err, secrets.ErrNotFound):
+			unusable[ref] = err
+			if known {
+				deleted = append(deleted, ref)
+			}
+		case err != nil:
+			unreadable[ref] = err
+		case !known || old != found[ref]:
+			changed[ref] = found[ref]
+		}
+	}
+	if len(deleted) > 0 {
+		if err := s.commitDeletions(ctx, g.ID(), deleted); err != nil {
+			for _, ref := range deleted {
+				unusable[ref] = fmt.Errorf("it was deleted, but is still in use: %w", err)
+			}
+		}
+	}
+	if len(changed) > 0 {
+		s.commitSecrets(ctx, g.ID(), changed, unusable)
+	}
+	return errors.Join(s.reportSecrets(g.ID(), managerDependency, refs, unreadable), s.reportSecrets(g.ID(), secretDependency, refs, unusable))
+}
+
+// lookUpAgain looks up secrets, and those that have just disappeared twice.
+func (s *Service) lookUpAgain(ctx context.Context, g *state.Group, refs []string) (map[string]string, map[string]error) {
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	found, failed := s.cfg.Secrets.Lookup(ctx, g.ID(), refs)
+	gone := slices.DeleteFunc(slices.Clone(refs), func(ref string) bool {
+		_, known := secretOf(g, ref)
+		return !known || !errors.Is(failed[ref], secrets.ErrNotFound)
+	})
+	if len(gone) == 0 {
+		return found, failed
+	}
+	pause, cancel := context.WithTimeout(ctx, confirmAfter)
+	defer cancel()
+	<-pause.Done()
+	back, stillFailed := s.cfg.Secrets.Lookup(ctx, g.ID(), gone)
+	for _, ref := range gone {
+		failed[ref] = stillFailed[ref]
+	}
+	all := map[string]string{}
+	maps.Copy(all, found)
+	maps.Copy(all, back)
+	return all, failed
+}
+
+// reportSecrets reports the first failure of each manager, or that it has none, and returns the failures.
+func (s *Service) reportSecrets(group, kind string, refs []string, failures map[string]error) error {
+	byManager := map[string][]string{}
+	for _, ref := range refs {
+		manager := secrets.ManagerOf(ref)
+		byManager[manager] = append(byManager[manager], ref)
+	}
+	var errs []error
+	for manager, refs := range byManager {
+		refs = slices.DeleteFunc(refs, func(ref string) bool { return failures[ref] == nil })
+		var err error
+		if len(refs) > 0 {
+			which := refs[0]
+			if len(refs) > 1 {
+				which += fmt.Sprintf(" and %d more", len(refs)-1)
+			}
+			err = fmt.Errorf("%s: %w", which, failures[refs[0]])
+			errs = append(errs, fmt.Errorf("group %q: %w", group, err))
+		}
+		s.reportDependency(group, kind, manager, err)
+	}
+	return errors.Join(errs...)
+}
+
+// commitDeletions makes secrets stop working.
+func (s *Service) commitDeletions(ctx context.Context, group string, refs []string) error {
+	if err := s.requireServers(ctx, level.Newest, "removing a secret"); err != nil {
+		return err
+	}
+	return s.commitLearned(ctx, group, secretsMessage("deleted", refs), nil, refs...)
+}
+
+// commitSecrets commits new secrets; if one of several is faulty, each by itself. It adds those that it
+// cannot commit to failures.
+func (s *Service) commitSecrets(ctx context.Context, group string, changed map[string]string, failures map[string]error) {
+	refs := slices.Sorted(maps.Keys(changed))
+	err := s.commitLearned(ctx, group, secretsMessage("new", refs), changed)
+	invalid, isInvalid := errors.AsType[*invalidError](err)
+	for _, ref := range refs {
+		switch {
+		case !isInvalid:
+			failures[ref] = err
+		case len(refs) == 1:
+			// A message may quote the secret, and this one is logged.
+			failures[ref] = fmt.Errorf("the new secret is not valid for %s, keeping the old one", invalid.violations[0].field)
+		default:
+			s.commitSecrets(ctx, group, map[string]string{ref: changed[ref]}, failures)
+		}
+	}
+}
+
+func secretsMessage(what string, refs []string) string {
+	if message := what + " secrets: " + strings.Join(refs, ", "); len(message) <= state.MaxMessage {
+		return message
+	}
+	return fmt.Sprintf("%d %s secrets", len(refs), what)
+}
+
+// onlyLearns reports whether a commit is the leader's, with new secrets or documents and no changes.
+func onlyLearns(commit *musterv1.CommitCommand) bool {
+	return len(commit.GetChanges()) == 0 && commit.GetRollbackTo() == 0 && commit.GetLevel() == 0
+}

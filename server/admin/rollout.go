@@ -1,0 +1,170 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/discovery"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/rollout"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/fleet"
+)
+
+// parsePlan refuses a webhook that no administrator has allowed, because the leader calls it.
+func (s *Service) parsePlan(field, text string) (*musterv1.RolloutPlan, error) {
+	plan, err := rollout.Parse(text)
+	if err != nil {
+		return nil, &state.InvalidError{Field: field, Reason: err.Error()}
+	}
+	if hook := plan.GetWebhook(); hook != "" && !discovery.Hosts(s.cfg.RolloutWebhookHosts).Allows(hook) {
+		return nil, &state.InvalidError{Field: field, Reason: "the host of the webhook is not in the servers' rollout_webhook_hosts"}
+	}
+	return plan, nil
+}
+
+// checkDefaultPlan refuses a plan that does not parse, or that an older server would ignore.
+func (s *Service) checkDefaultPlan(ctx context.Context, plan string) error {
+	if plan == "" {
+		return nil
+	}
+	if _, err := s.parsePlan("group.rollout", plan); err != nil {
+		return err
+	}
+	return s.requireServers(ctx, level.Newest, "group.rollout")
+}
+
+// chooseCohort returns the start of a rollout with its first cohort. Without one, the start is refused
+// only if the transaction turns out to stage something.
+func (s *Service) chooseCohort(g *state.Group, plan *musterv1.RolloutPlan) (*musterv1.RolloutTransition, error) {
+	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{})
+	cohort, err := rollout.Start(g.Revision()+1, plan, planes)
+	if err != nil {
+		err = &state.RolloutError{Group: g.ID(), Reason: err.Error()}
+	}
+	var connected uint32
+	for _, p := range planes {
+		if p.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
+			connected++
+		}
+	}
+	return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: plan, Cohort: cohort, DataPlanes: connected}, err
+}
+
+// GetRollout implements RolloutService.
+func (s *Service) GetRollout(ctx context.Context, req *musterv1.GetRolloutRequest) (*musterv1.GetRolloutResponse, error) {
+	leader, _, _ := s.cfg.Store.Leader()
+	g, err := s.readGroup(ctx, req.GetGroup(), leader == "")
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	r := rolloutOf(g, req.GetId())
+	resp := &musterv1.GetRolloutResponse{Rollout: r}
+	if r != nil && leader != "" && s.cfg.RolloutProgress != nil {
+		if p := s.cfg.RolloutProgress(ctx, g.ID()); p.GetId() == r.GetId() && p.GetStep() == r.GetStep() {
+			resp.Progress = p
+		}
+	}
+	return resp, nil
+}
+
+// rolloutOf returns a running or ended rollout, with 0 the newest; nil if the history has none.
+func rolloutOf(g *state.Group, id uint64) *musterv1.Rollout {
+	if r := g.Rollout(); r != nil && (id == 0 || id == r.GetId()) {
+		return r
+	}
+	for revision := range g.Revisions() {
+		if r := revision.GetRollout().GetRollout(); r.GetEndedRevision() != 0 && (id == 0 || id == r.GetId()) {
+			return r
+		}
+	}
+	return nil
+}
+
+// briefRollout returns the running rollout without its lists; nil if there is none.
+func briefRollout(g *state.Group) *musterv1.Rollout {
+	r := proto.CloneOf(g.Rollout())
+	if r != nil {
+		r.Cohort, r.Staged = nil, nil
+	}
+	return r
+}
+
+// ChangeRollout implements RolloutService.
+func (s *Service) ChangeRollout(ctx context.Context, req *musterv1.ChangeRolloutRequest) (*musterv1.ChangeRolloutResponse, error) {
+	tx, err := changeRolloutOf(req)
+	if err == nil {
+		err = s.requireServers(ctx, level.Newest, "a rollout")
+	}
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	resp, err := s.write(ctx, tx)
+	auth.NoteChange(ctx, auth.Change{Group: s.groupID(req.GetGroup()), Revision: resp.GetRevision(), Objects: describeAction(req.GetAction(), req.GetMessage())})
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	return &musterv1.ChangeRolloutResponse{Revision: resp.GetRevision()}, nil
+}
+
+func changeRolloutOf(req *musterv1.ChangeRolloutRequest) (*transaction, error) {
+	switch req.GetAction() {
+	case musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE, musterv1.RolloutAction_ROLLOUT_ACTION_RESUME,
+		musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE, musterv1.RolloutAction_ROLLOUT_ACTION_ABORT:
+	default:
+		return nil, &state.InvalidError{Field: "action", Reason: "must be PAUSE, RESUME, APPROVE or ABORT"}
+	}
+	return &transaction{
+		group: req.GetGroup(), requestID: req.GetRequestId(),
+		// Pausing and resuming in turn would otherwise make revisions without limit.
+		counted: req.GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_RESUME,
+		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_ChangeRollout{ChangeRollout: req}},
+		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+			t := &musterv1.RolloutTransition{Action: req.GetAction(), Id: g.Rollout().GetId(), Step: g.Rollout().GetStep()}
+			if req.GetId() != 0 {
+				t.Id = req.GetId()
+			}
+			if req.Step != nil {
+				t.Step = req.GetStep()
+			}
+			return &musterv1.CommitCommand{Message: req.GetMessage(), Rollout: t}, nil, nil
+		},
+	}, nil
+}
+
+// TransitionRollout commits the leader's decision on a group's rollout, in the name of the servers. The reason
+// may quote data planes.
+func (s *Service) TransitionRollout(ctx context.Context, group string, t *musterv1.RolloutTransition, reason string) error {
+	reason = strings.Map(func(r rune) rune {
+		if resource.IsUnprintable(r) || r == '\n' {
+			return ' '
+		}
+		return r
+	}, strings.ToValidUTF8(reason[:min(len(reason), state.MaxMessage)], ""))
+	ctx, cancel := context.WithTimeout(auth.WithIdentity(ctx, auth.Identity{Name: secretsAuthor}), commitTimeout)
+	defer cancel()
+	resp, err := s.commit(ctx, &transaction{
+		group: group, counted: true,
+		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+			return &musterv1.CommitCommand{Message: reason, Rollout: t}, nil, nil
+		},
+	})
+	if err == nil && s.cfg.Audit != nil {
+		s.cfg.Audit(ctx, auth.Record{
+			Call:   auth.Call{Caller: auth.Identity{Name: secretsAuthor}, Method: musterv1.RolloutService_ChangeRollout_FullMethodName},
+			Change: &auth.Change{Group: group, Revision: resp.GetRevision(), Objects: describeAction(t.GetAction(), reason)},
+		})
+	}
+	return err
+}
+
+func describeAction(action musterv1.RolloutAction, reason string) string {
+	name := strings.ToLower(strings.TrimPrefix(action.String(), "ROLLOUT_ACTION_"))
+	return strings.TrimSuffix(fmt.Sprintf("%s: %.300s", name, reason), ": ")
+}

@@ -1,0 +1,58 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+)
+
+// This file serves clients that read and write one object at a time.
+
+// errPrecondition refuses a transaction because an object is not as the caller read it.
+var errPrecondition = errors.New("has changed since it was read")
+
+// checkServersKnow refuses preconditions and series while a server would ignore them.
+func (s *Service) checkServersKnow(ctx context.Context, req *musterv1.CommitRequest) error {
+	if len(req.GetPreconditions()) == 0 && req.GetSeriesBase() == 0 {
+		return nil
+	}
+	return s.requireServers(ctx, level.Newest, "a write with preconditions or a series, such as any write of the API7 Admin API,")
+}
+
+func checkPreconditions(g *state.Group, preconditions []*musterv1.Precondition) error {
+	for i, p := range preconditions {
+		key := resource.KeyFromProto(p.GetKey())
+		if resource.KindName(key.Kind) == "unknown" || key.ID == "" {
+			return requiredField(fmt.Sprintf("preconditions[%d].key", i))
+		}
+		var revision uint64
+		if e, found := g.View().Get(key); found {
+			revision = e.Revision
+		}
+		if revision != p.GetRevision() {
+			return fmt.Errorf("group %q: %s %w", g.ID(), key, errPrecondition)
+		}
+	}
+	return nil
+}
+
+// listed yields the resources of a kind by id: all of them, or those that belong to a parent.
+func listed(view state.View, kind musterv1.Kind, parent string) iter.Seq[*state.Entry] {
+	switch {
+	case parent == "":
+		return view.All(kind)
+	case kind == musterv1.Kind_KIND_ROUTE:
+		return view.RoutesOf(parent)
+	case kind == musterv1.Kind_KIND_STREAM_ROUTE:
+		return view.StreamRoutesOf(parent)
+	case kind == musterv1.Kind_KIND_CREDENTIAL:
+		return view.Credentials(parent)
+	}
+	return state.View{}.All(kind)
+}

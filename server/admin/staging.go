@@ -1,0 +1,141 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+)
+
+// noRollout is the plan that turns the group's default off.
+const noRollout = "none"
+
+// checkRolloutRequest runs at the server that gets a request, because an older leader would ignore the
+// fields and change all data planes at once.
+func (s *Service) checkRolloutRequest(ctx context.Context, req *musterv1.CommitRequest) error {
+	switch plan := req.GetRollout(); {
+	case plan == "" || plan == noRollout:
+		return nil
+	case req.GetNow():
+		return &state.InvalidError{Field: "now", Reason: "cannot be combined with a rollout plan"}
+	}
+	return s.requireServers(ctx, level.Newest, "a rollout")
+}
+
+// transitionFor returns how a request changes the group's rollout; nil if it does not. A start may come with an
+// error; see chooseCohort.
+func (s *Service) transitionFor(g *state.Group, req *musterv1.CommitRequest) (*musterv1.RolloutTransition, error) {
+	plan, running := req.GetRollout(), g.Rollout()
+	switch {
+	case req.GetNow() && running != nil:
+		return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: running.GetId(), Step: running.GetStep()}, nil
+	case req.GetNow() || plan == noRollout:
+		return nil, nil
+	case plan != "" && req.GetManager() != "":
+		return nil, &state.InvalidError{Field: "rollout", Reason: "is not available to controllers, whose endpoint changes must not wait"}
+	case plan == "" && running == nil && req.GetManager() == "" && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
+		plan = g.Meta().GetRollout()
+	}
+	if plan == "" {
+		return nil, nil
+	}
+	parsed, err := s.parsePlan("rollout", plan)
+	if err != nil {
+		return nil, err
+	}
+	return s.chooseCohort(g, parsed)
+}
+
+// refreshForCohort fetches the other servers' data planes if a transaction may start a rollout, so that
+// those that have just connected can be in its cohort. Other writes do not wait for that.
+func (s *Service) refreshForCohort(ctx context.Context, tx *transaction) {
+	req := tx.forward.GetCommit()
+	g, found := s.cfg.Store.State().Group(tx.group)
+	if !found || g.Rollout() != nil || req.GetNow() || req.GetManager() != "" || req.GetRollout() == noRollout {
+		return
+	}
+	if req.GetRollout() != "" || g.Meta().GetRollout() != "" && slices.ContainsFunc(req.GetChanges(), stagedByDefault) {
+		s.cfg.Refresh(ctx)
+	}
+}
+
+// stagedByDefault reports whether a change starts the group's default rollout. Certificates alone do not,
+// because their rotation may be urgent.
+func stagedByDefault(c *musterv1.Change) bool {
+	kind := kindOf(c)
+	return !state.NeverStaged(kind) && kind != musterv1.Kind_KIND_SSL
+}
+
+func kindOf(c *musterv1.Change) musterv1.Kind {
+	if c.GetDelete() != nil {
+		return c.GetDelete().GetKind()
+	}
+	return resource.KeyOf(c.GetPut()).Kind
+}
+
+// unstagedWarnings says which changes reach all data planes at once although the caller may expect otherwise.
+func unstagedWarnings(before *state.Group, req *musterv1.CommitRequest, after state.Outcome) []*musterv1.Warning {
+	changed := func(c state.Change) bool { return c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED }
+	urgent := slices.ContainsFunc(after.Changes, func(c state.Change) bool { return changed(c) && c.Urgent() })
+	switch plan := req.GetRollout(); {
+	case plan == noRollout || req.GetNow():
+	case urgent && (plan != "" || after.Answer.GetRollout() != 0):
+		return []*musterv1.Warning{{Message: "consumers, credentials and renewed certificates are never staged: their changes reach all data planes at once"}}
+	case plan == "" && before.Rollout() != nil && before.Meta().GetRollout() != "" && len(after.Changes) > 0 && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
+		return []*musterv1.Warning{{
+			Message: fmt.Sprintf("rollout %d is running, so this change is not staged and reaches all data planes at once", before.Rollout().GetId()),
+			Hint:    "pass --rollout to have it refused instead",
+		}}
+	}
+	return nil
+}
+
+// onlyTransition reports whether a command does nothing but change the rollout. Its content was validated
+// before, and neither a quota nor a secret manager may prevent an abort.
+func onlyTransition(commit *musterv1.CommitCommand) bool {
+	return commit.GetRollout() != nil && len(commit.GetChanges()) == 0 && commit.GetRollbackTo() == 0
+}
+
+// checkStable validates what a transaction does to the stable side of a rollout.
+func (s *Service) checkStable(ctx context.Context, tx *transaction, before, after *state.Group, learns bool) (resource.Problems, error) {
+	if after.Rollout() == nil {
+		return nil, nil
+	}
+	outcome := state.Outcome{Group: after.Stable(), Changes: after.StableChanges(before)}
+	if len(outcome.Changes) == 0 {
+		return nil, nil
+	}
+	if err := s.checkRoom(before.Stable(), outcome.Group); err != nil { // an abort checks nothing
+		return nil, err
+	}
+	problems, err := s.checkSecrets(outcome.Group, outcome.Changes, learns)
+	if problems = append(problems, s.checkReferences(outcome.Group.View(), outcome.Changes)...); err == nil && len(problems) == 0 {
+		_, problems, err = s.trial(ctx, tx, nil, before.Stable(), outcome)
+	}
+	for i := range problems {
+		problems[i].Message = fmt.Sprintf("on the stable side of rollout %d: %s", after.Rollout().GetId(), problems[i].Message)
+	}
+	return problems, err
+}
+
+// onBothSides returns the references of the group, and during a rollout also those of its stable side.
+func onBothSides(g *state.Group, references func(state.View) iter.Seq[string]) []string {
+	refs := slices.Collect(references(g.View()))
+	if g.Rollout() == nil {
+		return refs
+	}
+	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(refs, references(g.Stable().View())))))
+}
+
+// secretOf returns a secret or discovery document that either side has.
+func secretOf(g *state.Group, ref string) (string, bool) {
+	if secret, known := g.View().Secret(ref); known {
+		return secret, true
+	}
+	return g.Stable().View().Secret(ref)
+}

@@ -1,0 +1,158 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/routing"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/wire"
+)
+
+const (
+	// freshReadTimeout is how long an inspection waits for the leader before it uses this server's state.
+	freshReadTimeout = time.Second
+	// publishPoll is how often it checks whether a committed revision has been compiled.
+	publishPoll = 10 * time.Millisecond
+)
+
+// publishedCompiler is a Compiler that keeps what it serves, as the publisher does.
+type publishedCompiler interface {
+	// Current returns the state that this server serves for a group and its compilation, or nil.
+	Current(group string) (*state.Group, *compile.Compiled)
+}
+
+// inspector implements InspectService.
+type inspector struct {
+	musterv1.UnimplementedInspectServiceServer
+	*Service
+	// traces lets a group have one trace at a time. Its pipelines never have pending commits.
+	traces pipelines
+}
+
+// TraceRequest implements InspectService.
+func (s *inspector) TraceRequest(ctx context.Context, req *musterv1.TraceRequestRequest) (*musterv1.TraceRequestResponse, error) {
+	ctx, cancel := withDeadline(ctx, commitTimeout)
+	defer cancel()
+	resp, err := s.trace(ctx, req)
+	if field, ok := errors.AsType[*routing.FieldError](err); ok {
+		err = &state.InvalidError{Field: field.Field, Reason: field.Reason}
+	}
+	return resp, toStatus(err)
+}
+
+func (s *inspector) trace(ctx context.Context, req *musterv1.TraceRequestRequest) (*musterv1.TraceRequestResponse, error) {
+	if s.cfg.Matcher == nil {
+		return nil, status.Error(codes.Unimplemented, "this server does not trace requests")
+	}
+	request, err := routing.Parse(req)
+	if err != nil {
+		return nil, err
+	}
+	g, compiled, basis, err := s.traced(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	turn, _, err := s.traces.begin(ctx, g.ID())
+	if err != nil {
+		return nil, err
+	}
+	defer turn.end()
+	resp, err := compiled.Trace(g.View(), request, s.cfg.Matcher)
+	if _, invalid := errors.AsType[*routing.FieldError](err); invalid {
+		return nil, err
+	} else if err != nil {
+		return nil, status.Errorf(codes.FailedPrecondition, "the request cannot be traced, because the embedded gateway does not support this configuration: %v", err)
+	}
+	resp.Revision, resp.Notes = basis.revision, append(resp.Notes, basis.texts...)
+	if r := g.Rollout(); r != nil {
+		resp.Notes = append(resp.Notes, fmt.Sprintf("This is the candidate of rollout %d. Data planes outside its cohort still serve the staged objects as they were before.", r.GetId()))
+	}
+	return resp, nil
+}
+
+// traceBasis says which revision a trace is based on, and how that differs from what data planes get.
+type traceBasis struct {
+	revision uint64
+	texts    []string
+}
+
+// traced returns the state to trace and its compilation. Without changes that is what this server serves,
+// which needs no quorum.
+func (s *inspector) traced(ctx context.Context, req *musterv1.TraceRequestRequest) (*state.Group, *compile.Compiled, traceBasis, error) {
+	if len(req.GetChanges()) > 0 {
+		tx, err := s.commitOf(&musterv1.CommitRequest{Group: req.GetGroup(), Changes: req.GetChanges(), DryRun: true})
+		if err == nil {
+			err = s.checkServers(ctx, req.GetChanges())
+		}
+		if err != nil {
+			return nil, nil, traceBasis{}, err
+		}
+		e, err := s.preview(ctx, tx)
+		if err != nil {
+			return nil, nil, traceBasis{}, err
+		}
+		if e.compiled != nil {
+			return e.outcome.Group, e.compiled, traceBasis{revision: e.outcome.Group.Revision() - 1}, nil
+		}
+	}
+	g, compiled, err := s.published(ctx, req.GetGroup())
+	if err != nil {
+		return nil, nil, traceBasis{}, err
+	}
+	basis := traceBasis{revision: g.Revision()}
+	if why := s.cfg.Compiler.Withheld(g.ID()); why != "" {
+		basis.texts = []string{"Data planes are not receiving the newest revision: " + why}
+	}
+	return g, compiled, basis, nil
+}
+
+// catchUp waits briefly for writes through other servers. Without a quorum this server's state counts.
+func (s *inspector) catchUp(ctx context.Context) {
+	if leader, _, _ := s.cfg.Store.Leader(); leader != "" {
+		ctx, cancel := context.WithTimeout(ctx, freshReadTimeout)
+		defer cancel()
+		_ = s.cfg.Store.ReadIndex(ctx)
+	}
+}
+
+// published returns the state that this server serves for a group, and its compilation. It waits for a
+// revision that is committed and still being compiled.
+func (s *inspector) published(ctx context.Context, idOrName string) (*state.Group, *compile.Compiled, error) {
+	publisher, ok := s.cfg.Compiler.(publishedCompiler)
+	if !ok {
+		return nil, nil, status.Error(codes.Unimplemented, "this server does not keep compiled groups")
+	}
+	if err := s.checkCurrent(); err != nil {
+		return nil, nil, err
+	}
+	s.catchUp(ctx)
+	want, err := s.readGroup(ctx, idOrName, true)
+	if err != nil {
+		return nil, nil, err
+	}
+	poll := time.NewTicker(publishPoll)
+	defer poll.Stop()
+	for {
+		g, compiled := publisher.Current(want.ID())
+		why := s.cfg.Compiler.Withheld(want.ID())
+		switch {
+		case g != nil && (why != "" || !wire.NewVersion(g.Epoch(), g.Revision()).Less(wire.NewVersion(want.Epoch(), want.Revision()))):
+			return g, compiled, nil
+		case why != "":
+			return nil, nil, status.Errorf(codes.FailedPrecondition, "group %q has no published revision: %s", want.ID(), why)
+		}
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+			return nil, nil, fmt.Errorf("group %q: revision %d is still being compiled: %w", want.ID(), want.Revision(), ctx.Err())
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/fleet"
+)
+
+// Limits of a GetUpstreamStatusResponse.
+const (
+	maxDownNodes = 1000
+	maxNamedIDs  = 20
+)
+
+// GetUpstreamStatus implements InspectService.
+func (s *inspector) GetUpstreamStatus(ctx context.Context, req *musterv1.GetUpstreamStatusRequest) (*musterv1.GetUpstreamStatusResponse, error) {
+	ctx, cancel := withDeadline(ctx, commitTimeout)
+	defer cancel()
+	g, compiled, err := s.published(ctx, req.GetGroup())
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	s.cfg.Refresh(ctx)
+	resp := upstreamStatus(s.cfg.Fleet.List(g.ID(), fleet.ListOptions{Health: true}))
+	resp.CheckedUpstreams, resp.UncheckedUpstreams = compiled.CountUpstreams()
+	for _, n := range resp.GetDown() {
+		compiled.DescribeNode(g.View(), n)
+	}
+	return resp, nil
+}
+
+// upstreamStatus merges the reports of data planes, which are sorted by id.
+func upstreamStatus(planes []*musterv1.DataPlane) *musterv1.GetUpstreamStatusResponse {
+	resp := &musterv1.GetUpstreamStatusResponse{}
+	nodes := map[[2]string]*musterv1.DownNodeStatus{}
+	for _, dp := range planes {
+		health := dp.GetUpstreamHealth()
+		switch {
+		case dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE:
+			resp.Offline++
+			continue
+		case health == nil, health.GetOmitted() > 0, dp.GetRevision() == 0 && dp.GetGroupRevision() > 0: // it has no upstreams yet
+			resp.Unknown++
+			resp.UnknownIds = appendID(resp.UnknownIds, dp)
+		default:
+			resp.Reporting++
+		}
+		for _, down := range health.GetDown() {
+			key := [2]string{down.GetCluster(), down.GetAddress()}
+			n := nodes[key]
+			if n == nil {
+				n = &musterv1.DownNodeStatus{Cluster: down.GetCluster(), Address: down.GetAddress(), Since: down.GetSince()}
+				nodes[key] = n
+			}
+			n.DataPlanes++
+			n.DataPlaneIds = appendID(n.DataPlaneIds, dp)
+			if down.GetSince().AsTime().Before(n.GetSince().AsTime()) {
+				n.Since = down.GetSince()
+			}
+			if at, found := slices.BinarySearch(n.Reasons, down.GetReason()); !found && down.GetReason().Descriptor().Values().ByNumber(down.GetReason().Number()) != nil {
+				n.Reasons = slices.Insert(n.Reasons, at, down.GetReason())
+			}
+		}
+	}
+	down := slices.SortedFunc(maps.Values(nodes), func(a, b *musterv1.DownNodeStatus) int {
+		return cmp.Or(cmp.Compare(b.GetDataPlanes(), a.GetDataPlanes()), cmp.Compare(a.GetCluster(), b.GetCluster()), cmp.Compare(a.GetAddress(), b.GetAddress()))
+	})
+	resp.Down, resp.DownTotal = down[:min(len(down), maxDownNodes)], uint32(len(down))
+	return resp
+}
+
+func appendID(ids []string, dp *musterv1.DataPlane) []string {
+	if len(ids) >= maxNamedIDs {
+		return ids
+	}
+	return append(ids, dp.GetId())
+}

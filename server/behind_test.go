@@ -1,0 +1,39 @@
+package server
+
+import (
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+)
+
+func TestBehind_StuckPublisherSendsDataPlanesElsewhere(t *testing.T) {
+	t.Parallel()
+	var stuck atomic.Pointer[Server]
+	c := startTrio(t, func(cfg *Config) {
+		cfg.CutOffAfter = 300 * time.Millisecond
+		cfg.HTTP = func(s *Server) http.Handler { // called before the watch starts
+			s.published = func(st *state.State) bool { return stuck.Load() != s && s.pub.Published(st) }
+			return http.NotFoundHandler()
+		}
+	})
+	c.nodes[0].group("g")
+	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()
+	n := c.followers()[0]
+	dp := n.returningDataPlane("dp", "g", rev)
+	stuck.Store(n.srv)
+	eventually(t, "it is not ready", func() bool { return n.srv.Ready() != nil && n.srv.route().GetBehind() })
+	eventually(t, "its status says why", func() bool {
+		st, err := n.ops.GetClusterStatus(n.ctx(), &musterv1.GetClusterStatusRequest{})
+		return err == nil && !st.GetReady() && strings.Contains(st.GetNotReadyReason(), "not published")
+	})
+	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
+	// A data plane that has no other server is still served.
+	eventually(t, "a data plane is served", func() bool { return n.srv.serves() == nil })
+	stuck.Store(nil)
+	eventually(t, "it is ready again", func() bool { return n.srv.Ready() == nil })
+}

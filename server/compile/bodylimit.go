@@ -1,0 +1,71 @@
+package compile
+
+import (
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
+)
+
+// The filter of client-control holds a request until its body is complete, or passes the body through the
+// agent. These routes spare the requests that do not need it. A request that matches none of them still
+// meets the filter.
+
+// unbuffered returns copies of a route with a body limit, without the filter: for requests with
+// Content-Length, which tooLarge has checked, and for WebSockets, which never end.
+func unbuffered(route *routev3.Route) []*routev3.Route {
+	if route.TypedPerFilterConfig[plugin.BodyLimit] == nil && route.TypedPerFilterConfig[plugin.StreamedBodyLimit] == nil {
+		return nil
+	}
+	out := []*routev3.Route{withoutBuffer(route, "content-length")}
+	if len(route.GetRoute().GetUpgradeConfigs()) > 0 {
+		socket := withoutBuffer(route, "upgrade") // Envoy has removed the header from other requests
+		socket.Match.Headers = append(socket.Match.Headers, absent(wire.ChunkedHeader))
+		out = append(out, socket)
+	}
+	return out
+}
+
+// tooLarge returns the routes that refuse a Content-Length above the limit without waiting for the body.
+func (c *routeCompiler) tooLarge(route *routev3.Route, o *plugin.Output) []*routev3.Route {
+	if o.MaxBody == 0 {
+		return nil
+	}
+	above := &routev3.HeaderMatcher{Name: "content-length", InvertMatch: true, HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{
+		StringMatch: &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: plugin.AtMost(o.MaxBody)}}},
+	}}
+	refusal := plugin.Answer{Match: []*routev3.HeaderMatcher{above}, Status: 413, Body: "Payload Too Large"}
+	out := c.answers(route, []plugin.Answer{refusal}, o.Origins)
+	for _, r := range out {
+		removeBodyFilter(r)
+	}
+	return out
+}
+
+// tooLargeReply gives the refusals of plugin.BodyLength their status.
+func tooLargeReply() *hcmv3.ResponseMapper {
+	return &hcmv3.ResponseMapper{
+		Filter:     detailed("response.code_details.startsWith('rbac_access_denied_matched_policy[" + plugin.TooLargePolicy + "')"),
+		StatusCode: wrapperspb.UInt32(413),
+		Body:       inline("Payload Too Large"),
+	}
+}
+
+func withoutBuffer(route *routev3.Route, header string) *routev3.Route {
+	one := proto.CloneOf(route)
+	removeBodyFilter(one)
+	one.Match.Headers = append(one.Match.Headers, &routev3.HeaderMatcher{
+		Name: header, HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
+	})
+	return one
+}
+
+func removeBodyFilter(route *routev3.Route) {
+	delete(route.TypedPerFilterConfig, plugin.BodyLimit)
+	delete(route.TypedPerFilterConfig, plugin.BodyLength)
+	delete(route.TypedPerFilterConfig, plugin.StreamedBodyLimit)
+}

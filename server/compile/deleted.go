@@ -1,0 +1,31 @@
+package compile
+
+import (
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// deletedSecrets returns a problem for each secret that an object needs and that was deleted at its manager.
+func (t *txn) deletedSecrets(key resource.Key) (problems resource.Problems) {
+	if e, found := t.view.Get(key); found {
+		for _, ref := range t.view.DeletedSecrets(e) {
+			problems = append(problems, resource.Problem{Object: key, Code: resource.CodeReference, Message: "the secret " + ref + " was deleted at its manager"})
+		}
+	}
+	return problems
+}
+
+// closeRoutesOfRules closes all routes while a global rule lacks a deleted secret. Withholding the
+// revision, as for other faults of a rule, would keep the secret in use.
+func (t *txn) closeRoutesOfRules() {
+	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
+		if causes := t.deletedSecrets(e.Key); t.fail(e.Key, closesDependents, causes) {
+			t.closedByRules = append(t.closedByRules, causes...)
+		}
+	}
+	if len(t.closedByRules) > 0 {
+		for e := range t.view.All(musterv1.Kind_KIND_ROUTE) {
+			t.todo[e.Key.ID] = struct{}{}
+		}
+	}
+}

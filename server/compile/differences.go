@@ -1,0 +1,160 @@
+package compile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/musterhq/muster/internal/catalog"
+	levels "github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// upstreamDifferences returns warnings of where a route's use of an upstream differs from APISIX's. The
+// upstream is defined in owner, at path.
+func upstreamDifferences(at levels.Level, u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) resource.Problems {
+	var warnings resource.Problems
+	warn := func(field, message, hint string) {
+		warnings = append(warnings, resource.Problem{
+			Object: owner, Path: strings.TrimPrefix(path+"."+field, "."), Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true,
+		})
+	}
+	switch {
+	case u.GetChecks() != nil || retriesOf(u) == 0 || len(tierSizes(u)) < 2:
+	case u.GetType() == "chash":
+		warn("nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out")
+	case at <= levels.Oldest:
+		warn("nodes", "at level 2, Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
+	}
+	if o.Tuning.Breaker != nil && len(u.GetNodes()) > 1 {
+		warn("nodes", "api-breaker counts failures for each node and rejects requests only when all have failed; APISIX counts them for each URI",
+			"allow for that in unhealthy.failures")
+	}
+	if o.Tuning.Breaker != nil && u.GetChecks().GetPassive() != nil {
+		warn("checks.passive", "has no effect on a route with api-breaker, which replaces it; APISIX applies both", "remove one of them")
+	}
+	if hashes(u, "host") {
+		warn("key", "Envoy hashes the host with the client's capitals; APISIX lowers them", "")
+	}
+	if sch, _ := schemeOf(u); sch.http2 && o.PerFilter[plugin.BodyLimit] != nil {
+		warn("scheme", "client-control holds a gRPC call until the client has sent all its messages, so bidirectional streams stall",
+			"use a route without the plugin for streams")
+	}
+	return warnings
+}
+
+// hashes reports whether an upstream chooses its node by a variable.
+func hashes(u *musterv1.Upstream, variable string) bool {
+	switch on := u.GetHashOn(); {
+	case u.GetType() != "chash":
+		return false
+	case on == "vars_combinations":
+		return slices.Contains(catalog.References(u.GetKey()), variable)
+	default:
+		return (on == "" || on == "vars") && cmp.Or(u.GetKey(), "remote_addr") == variable
+	}
+}
+
+func (c *routeCompiler) warn(object resource.Key, path, message, hint string) {
+	c.warnings = append(c.warnings, resource.Problem{Object: object, Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true})
+}
+
+// checkReadTimeout warns of a read timeout that the send timeout extends. The upstream is defined in owner, at path.
+func (c *routeCompiler) checkReadTimeout(u *musterv1.Upstream, owner resource.Key, path string) {
+	read := c.route.GetTimeout().GetRead()
+	if read > 0 {
+		owner, path = c.key, ""
+	} else {
+		read = u.GetTimeout().GetRead()
+	}
+	if idle := c.idleTimeout(u); read > 0 && seconds(read, 0) < idle {
+		c.warn(owner, strings.TrimPrefix(path+".timeout.read", "."),
+			"the send timeout of "+idle.String()+" applies instead: the larger of the two is the idle timeout of a request", "set send to the same value")
+	}
+}
+
+// The pseudo-variables under which the index (established.go) lists the plugins of global rules that treat a
+// route's own responses differently from APISIX.
+const (
+	corsOfRules   = "cors"
+	guardsOfRules = "before-redirects"
+)
+
+// affectsAnswers returns the pseudo-variable for a plugin of a global rule, "" if it has none.
+func affectsAnswers(p plugin.Configured) string {
+	switch {
+	case p.Disabled():
+	case p.Name == "cors":
+		return corsOfRules
+	case strings.HasSuffix(p.Name, "-restriction"), p.IsLocalLimit():
+		return guardsOfRules
+	}
+	return ""
+}
+
+// checkCombinations warns of plugins that differ from APISIX's because of the route, its upstream or global
+// rules. o is what all plugins compile to. It returns the route's index entries.
+func (c *routeCompiler) checkCombinations(configs []plugin.Configured, o *plugin.Output) []plugin.Part {
+	var parts []plugin.Part
+	for _, p := range configs {
+		if p.Disabled() {
+			continue
+		}
+		warn := func(message, hint string) { c.warn(p.Origin, "plugins."+p.Name, message, hint) }
+		// besideRule warns at both plugins, since only the warnings of changed objects are shown.
+		besideRule := func(variable, message, hint string) {
+			parts = append(parts, plugin.Part{Name: readsPrefix + variable})
+			for _, entry := range partsAt(c.index.Root(), "\x00"+setsPart(musterv1.Kind_KIND_GLOBAL_RULE, variable)+"\x00") {
+				id, name, _ := strings.Cut(string(entry.config), " ")
+				text := fmt.Sprintf(message, name, p.Name)
+				warn(text, hint)
+				c.warn(resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, "plugins."+name, text, hint)
+			}
+		}
+		if (p.Name == "redirect" || p.Name == "mocking") && o.Preflight == "" {
+			besideRule(corsOfRules, "%s in a global rule adds no headers to the responses of %s; in APISIX it does", "add cors to the routes with that plugin")
+		}
+		switch {
+		case p.Name == "redirect":
+			besideRule(guardsOfRules, "%s in a global rule runs before a route's %s; APISIX redirects first", "")
+		case p.Name == plugin.RealIP && hashes(c.upstreamOfRoute(), "remote_addr"):
+			warn("the upstream hashes the connection's address; in APISIX it hashes the one from this plugin", "list the proxies in the group's settings under trusted_proxies instead")
+		case p.Name == "traffic-split" && c.route.GetTimeout().GetConnect() > 0 && slices.ContainsFunc(o.Splits, leavesRoute):
+			warn("the route's timeout.connect does not apply to the upstreams of this plugin", "set timeout.connect on each of them")
+		case p.Name == "limit-conn" && o.Tuning.MaxRequests > 0 && !strings.Contains(p.Config.GetFields()["key"].GetStringValue(), "route_") && c.shared(p.Origin):
+			warn("each route counts separately; in APISIX the routes that get the plugin from here share one counter", "set policy: group")
+		}
+	}
+	return parts
+}
+
+func leavesRoute(s plugin.Split) bool {
+	return slices.ContainsFunc(s.To, func(to plugin.Share) bool { return to.Weight > 0 && (to.ID != "" || to.Upstream != nil) })
+}
+
+// upstreamOfRoute returns the route's upstream or else its service's, nil if there is none.
+func (c *routeCompiler) upstreamOfRoute() *musterv1.Upstream {
+	own, _ := upstreamOf(c.view, c.route.GetUpstream(), c.route.GetUpstreamId())
+	inherited, _ := upstreamOf(c.view, c.service.GetUpstream(), c.service.GetUpstreamId())
+	return cmp.Or(own, inherited)
+}
+
+// shared reports whether an object is a service or plugin config that another route uses too.
+func (c *routeCompiler) shared(object resource.Key) bool {
+	if object == c.key {
+		return false
+	}
+	users := c.view.Referrers(object)
+	if object.Kind == musterv1.Kind_KIND_SERVICE {
+		users = c.view.RoutesOf(object.ID)
+	}
+	for e := range users {
+		if e.Key != c.key {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,127 @@
+package compile_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile"
+)
+
+const (
+	splitByRole = `traffic-split: {rules: [{match: [{vars: [[http_x_role, ==, admin]]}], weighted_upstreams: [{weight: 1}]}]}`
+	askForRole  = `forward-auth: {uri: "http://auth.test/", upstream_headers: [X-Role]}`
+)
+
+func withPlugins(plugins string) string {
+	return `routes: [{id: r, uri: /a, upstream: {nodes: []}, plugins: {` + plugins + `}}]`
+}
+
+func storeOfLevel(t *testing.T, level uint32) *store {
+	s := newStore(t)
+	if level > 2 {
+		s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: level}}})
+	}
+	return s
+}
+
+// nextWith commits a file and compiles the change.
+func nextWith(s *store, c *compile.Compiled, text string) (*compile.Compiled, resource.Problems) {
+	s.t.Helper()
+	file, problems := resource.DecodeFile("case.yaml", []byte("{"+text+"}"))
+	if len(problems) > 0 {
+		s.t.Fatal(problems)
+	}
+	next, _, problems := c.Next(s.commit(file.Resources))
+	return next, problems
+}
+
+func TestNext_RefusesConditionsOnWhatEarlierPluginsSet(t *testing.T) {
+	const consumer = `consumers: [{username: ann, plugins: {proxy-rewrite: {headers: {set: {X-Role: guest}}}}}]`
+	for _, c := range []struct {
+		name, first, second string
+		refused             bool
+	}{
+		{"forward-auth", "", withPlugins(splitByRole + "," + askForRole), true},
+		{"another spelling", "", withPlugins(splitByRole + `, opa: {host: "http://opa.test", policy: p, send_headers_upstream: [x_ROLE]}`), true},
+		{"another header", "", withPlugins(splitByRole + "," + strings.Replace(askForRole, "Role", "User", 1)), false},
+		{"the service", "", `services: [{id: s, name: s, plugins: {` + askForRole + `}}], ` + strings.Replace(withPlugins(splitByRole), "uri:", "service_id: s, uri:", 1), true},
+		{"a global rule first", `global_rules: {` + askForRole + `}`, withPlugins(splitByRole), true},
+		{"a global rule later", withPlugins(splitByRole), `global_rules: {` + askForRole + `}`, true},
+		{"a consumer first", consumer, withPlugins(splitByRole + ", key-auth: {}"), true},
+		{"a consumer later", withPlugins(splitByRole + ", key-auth: {}"), consumer, true},
+		{"a route without consumers", withPlugins(splitByRole), consumer, false},
+		{"a filter after real-ip", "", withPlugins(`real-ip: {source: http_x_client}, key-auth: {_meta: {filter: [[remote_addr, ipmatch, 10.0.0.1]]}}`), true},
+		{"real-ip's own proxies", "", withPlugins(`real-ip: {source: http_x_client, trusted_addresses: [10.0.0.1]}`), false},
+		{"a filter before forward-auth", "", withPlugins(askForRole + `, key-auth: {_meta: {filter: [[http_x_role, ==, a]]}}`), false},
+		{"a filter before a global forward-auth", `global_rules: {` + askForRole + `}`, withPlugins(`key-auth: {_meta: {filter: [[http_x_role, ==, a]]}}`), false},
+	} {
+		for level := uint32(2); level <= 3; level++ {
+			s, compiled := storeOfLevel(t, level), compile.Empty()
+			var problems resource.Problems
+			if c.first != "" {
+				if compiled, problems = nextWith(s, compiled, c.first); len(problems) > 0 {
+					t.Fatalf("%s: %v", c.name, problems)
+				}
+			}
+			compiled, problems = nextWith(s, compiled, c.second)
+			other := slices.ContainsFunc(problems, func(p resource.Problem) bool { return !strings.Contains(p.Message, "as the client sent it") })
+			if other || len(problems) > 0 != c.refused {
+				t.Errorf("%s at level %d: problems %v, want refused: %v", c.name, level, problems, c.refused)
+			}
+			full, _, _ := compile.Full(s.group().View())
+			for _, one := range []*compile.Compiled{compiled, full} {
+				if closed := one.Report(0).GetTotal() > 0; closed != (c.refused && level == 3) {
+					t.Errorf("%s, stored at level %d: %v", c.name, level, one.Report(5))
+				}
+			}
+		}
+	}
+}
+
+func TestNext_RefusesUnequalSharedLimitsOfAGroupAndServesStoredOnes(t *testing.T) {
+	limit := func(id, fields string) string {
+		return `routes: [{id: ` + id + `, uri: /` + id + `, upstream: {nodes: []}, plugins: {limit-count: {group: g, time_window: 60, ` + fields + `}}}]`
+	}
+	for fields, refused := range map[string]bool{
+		"count: 20, policy: group, rejected_code: 429": false,
+		"count: 30, policy: group":                     true,
+		"count: 20, policy: group, key: http_x":        true,
+		"count: 20":                                    true,
+	} {
+		s := newStore(t)
+		compiled, _ := nextWith(s, compile.Empty(), limit("a", "count: 20, policy: group"))
+		_, problems := nextWith(s, compiled, limit("b", fields))
+		if len(problems) > 0 != refused || refused && problems[0].Path != "plugins.limit-count.group" {
+			t.Errorf("%s: %v", fields, problems)
+		}
+		if full, _, _ := compile.Full(s.group().View()); full.Report(0).GetTotal() > 0 {
+			t.Errorf("%s, stored: %v", fields, full.Report(5))
+		}
+	}
+}
+
+func TestNext_RoutesAnnounceTheirIdsOnceAConsumerNamesThem(t *testing.T) {
+	s := storeOfLevel(t, 3)
+	compiled, _ := nextWith(s, compile.Empty(), withPlugins("key-auth: {}"))
+	file, _ := resource.DecodeFile("case.yaml", []byte(`consumers: [{username: ann, plugins: {consumer-restriction: {type: route_id, blacklist: [r]}}}]`))
+	_, delta, problems := compiled.Next(s.commit(file.Resources))
+	if len(problems) > 0 || !slices.ContainsFunc(delta.Upsert, func(r compile.Resource) bool {
+		return r.Name == compile.CatchAll && strings.Contains(string(r.Body), "x-muster-route-id")
+	}) {
+		t.Errorf("the route was not sent again with its id; problems: %v", problems)
+	}
+}
+
+func TestWarnings_AreThoseOfTheChangedObjects(t *testing.T) {
+	s := newStore(t)
+	compiled, problems := nextWith(s, compile.Empty(), withPlugins(askForRole+", redirect: {http_to_https: true}"))
+	if w := compiled.Warnings(); len(problems) > 0 || len(w) != 1 || w[0].Path != "plugins.forward-auth" || !strings.Contains(w[0].Message, "at level 2") {
+		t.Errorf("warnings %v, problems %v", w, problems)
+	}
+	if compiled, _ = nextWith(s, compiled, `upstreams: [{id: u, nodes: []}]`); len(compiled.Warnings()) > 0 {
+		t.Errorf("an unrelated change has the warnings %v", compiled.Warnings())
+	}
+}

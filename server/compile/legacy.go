@@ -1,0 +1,93 @@
+package compile
+
+import (
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	compressorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/compressor/v3"
+	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/proto"
+
+	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
+)
+
+// ClientCertificatesForEnvoy returns the extension config ClientCertificates for Envoys, and whether
+// it differs from body.
+//
+// Filter chains of feature level 1 have the name of their ssl even if they demand no certificate.
+// While Envoy drains them, the name does not prove that the client presented one, so the rules must
+// check that too. Embedded gateways of level 2 reject this check and have no such chains.
+func ClientCertificatesForEnvoy(body []byte) ([]byte, bool) {
+	extension, config := &corev3.TypedExtensionConfig{}, &rbacv3.RBAC{}
+	if proto.Unmarshal(body, extension) != nil || extension.GetTypedConfig().UnmarshalTo(config) != nil ||
+		len(config.GetRules().GetPolicies()) == 0 {
+		return body, false
+	}
+	notEmpty := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: ".+"}}}
+	trusted := &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_OrIds{OrIds: &rbacconfigv3.Principal_Set{Ids: []*rbacconfigv3.Principal{
+		{Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
+			Key: plugin.PortKey, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: notEmpty},
+		}}},
+		{Identifier: &rbacconfigv3.Principal_Authenticated_{Authenticated: &rbacconfigv3.Principal_Authenticated{PrincipalName: notEmpty}}},
+	}}}}
+	for _, policy := range config.Rules.Policies {
+		policy.Principals = append(policy.Principals, &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_NotId{NotId: trusted}})
+	}
+	extension.TypedConfig = packed(config)
+	return marshal(extension), true
+}
+
+// managerAt removes what gateways of level 2 refuse: custom methods, ignored upgrades and the
+// mapper of api-breaker, which is the first. It gives refusals the format that those gateways know.
+func managerAt(at levels.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConnectionManager {
+	if at <= levels.Oldest {
+		m.HttpProtocolOptions.AllowCustomMethods, m.HttpProtocolOptions.IgnoreHttp_11Upgrade = false, nil
+		m.LocalReplyConfig.Mappers = m.LocalReplyConfig.Mappers[1:]
+		for _, mapper := range m.LocalReplyConfig.Mappers {
+			if text := mapper.GetBodyFormatOverride().GetTextFormatSource(); text.GetInlineString() == wire.BytewiseRefusalText {
+				text.Specifier = inline(wire.RefusalText).Specifier
+			}
+		}
+	}
+	return m
+}
+
+// targetExpressionsAt returns the expressions for the Host without its port, and the path without parameters.
+func targetExpressionsAt(at levels.Level) (host, path string) {
+	if at <= levels.Oldest {
+		return wire.HostExpression, wire.PathExpression
+	}
+	return wire.BytewiseHostExpression, wire.CheckedPathExpression
+}
+
+// removedByRoute returns the headers that each route removes. From level 3 the route configuration does that.
+func removedByRoute(at levels.Level) []string {
+	if at <= levels.Oldest {
+		return []string{wire.RouteKeyHeader}
+	}
+	return nil
+}
+
+// retryPolicyAt removes retry_priority, which gateways of level 2 refuse.
+func retryPolicyAt(at levels.Level, p *routev3.RetryPolicy) *routev3.RetryPolicy {
+	if at <= levels.Oldest {
+		p.RetryPriority = nil
+	}
+	return p
+}
+
+// compressorAt returns a filter's configuration without the fields of compressors that gateways of
+// level 2 refuse.
+func compressorAt(at levels.Level, config proto.Message) proto.Message {
+	c, ok := config.(*compressorv3.Compressor)
+	if !ok || at > levels.Oldest {
+		return config
+	}
+	c = proto.CloneOf(c)
+	c.ResponseDirectionConfig = &compressorv3.Compressor_ResponseDirectionConfig{CommonConfig: c.GetResponseDirectionConfig().GetCommonConfig()}
+	return c
+}

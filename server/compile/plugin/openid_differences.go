@@ -1,0 +1,87 @@
+package plugin
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/resource"
+)
+
+// checkNewOpenID reports where a configuration does not mean what it means in APISIX. It refuses
+// settings that would end a session earlier than data planes do.
+func checkNewOpenID(config Config) resource.Problems {
+	c, fields := openIDOf(config), config.GetFields()
+	login, fetchesKeys := !c.BearerOnly, c.PublicKey == "" && (!c.Introspect || !c.BearerOnly)
+	local := c.PublicKey != "" || fields["use_jwks"].GetBoolValue()
+	var problems resource.Problems
+	report := func(warning bool) func(bool, string, string, string) {
+		return func(applies bool, path, message, hint string) {
+			if applies {
+				problems = append(problems, resource.Problem{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: warning})
+			}
+		}
+	}
+	warn, refuse := report(true), report(false)
+	ignored := func(applies bool, name, why string) {
+		warn(applies && isSet(fields[name]), name, "has no effect: "+why, "remove it")
+	}
+
+	provider, _ := providerOf(c.Discovery)
+	const unread = "unless the servers may read the document (their setting discovery_hosts), "
+	const copyThem = "or copy the document's URLs to the fields of the same names, and its issuer to claim_validator.issuer.valid_issuers"
+	switch derivesLogin := login && (c.Authorize == "" || c.Token == ""); {
+	case derivesLogin && provider.authorize == "":
+		warn(true, "discovery", unread+"a login needs authorization_endpoint and token_endpoint", "allow the host, "+copyThem)
+	case derivesLogin && provider.guessed:
+		warn(true, "discovery", unread+"browsers are sent to "+provider.authorize, "allow the host, "+copyThem)
+	case fetchesKeys && c.JWKS == "" && provider.guessed:
+		warn(true, "discovery", unread+"keys are expected at "+provider.keys, "allow the host, "+copyThem)
+	}
+
+	warn(c.Endpoint != "" && !c.Introspect, "introspection_endpoint", "has no effect: tokens are verified with the provider's keys", "set introspect: true to query the provider")
+	warn(c.BearerOnly && !local && !c.Introspect && c.Endpoint == "" && c.JWKS == "", "bearer_only",
+		"tokens are verified with the provider's keys, so a revoked one is accepted until it expires; APISIX would introspect them",
+		"set use_jwks: true to confirm this, or introspect: true")
+	warn(login && (local || c.Endpoint != ""), "bearer_only", "is false, so a token in the Authorization header is not accepted in place of a login, as it is in APISIX",
+		"use a separate route with bearer_only for such requests")
+	warn(login && c.Unauthorized == "pass", "unauth_action", "a browser whose session cannot be refreshed is redirected to the provider; APISIX lets it pass", "")
+	warn(login && c.Schema != nil, "claim_schema", "user holds the claims of the ID token, not those of the userinfo endpoint", "have the provider put the claims into the ID token")
+	warn(login && c.ClientAuth == "client_secret_basic" && strings.ContainsAny(c.ClientID, "+%:"), "client_id",
+		"is sent unencoded in the Authorization header, so the provider may misread it", "set token_endpoint_auth_method: client_secret_post")
+	warn(fields["jwk_expires_in"] != nil && fields["jwk_expires_in"].GetNumberValue() <= 0, "jwk_expires_in", "has no effect: it is not a positive number", "remove it")
+
+	ignored(true, "proxy_opts", "data planes connect to the provider directly")
+	ignored(fetchesKeys, "token_signing_alg_values_expected", "a token may use any algorithm that the provider's keys allow")
+	ignored(true, "accept_none_alg", "unsigned tokens are refused")
+	ignored(login, "iat_slack", "clocks may differ by 60 seconds")
+	ignored(login, "use_nonce", "logins are protected by PKCE and the state parameter")
+	ignored(login, "access_token_expires_leeway", "tokens are refreshed when they have expired")
+	ignored(login, "revoke_tokens_on_logout", "a logout deletes the cookies, and the tokens stay valid until the provider ends the session")
+	ignored(login, "session_contents", "a session holds the access, ID and refresh tokens")
+	ignored(c.Introspect && fields["introspection_expiry_claim"].GetStringValue() != "exp", "introspection_expiry_claim", "results are cached until exp, or for introspection_interval")
+
+	const lasts, limitThere = "is not supported: a session lasts as long as the provider refreshes its tokens", "remove it, and limit the session at the provider"
+	for _, name := range []string{"force_reauthorize", "refresh_session_interval"} {
+		refuse(login && isSet(fields[name]), name, lasts, limitThere)
+	}
+	session := fields["session"].GetStructValue().GetFields()
+	for _, name := range sortedKeys(session) {
+		switch {
+		case name == "secret" || name == "storage":
+		case slices.Contains([]string{"absolute_timeout", "idling_timeout", "rolling_timeout"}, name):
+			refuse(login && isSet(session[name]), "session."+name, lasts, limitThere)
+		case name == "cookie" && isSet(session[name].GetStructValue().GetFields()["lifetime"]):
+			refuse(login, "session.cookie.lifetime", lasts, limitThere)
+		default:
+			warn(login, below("session", name), "has no effect: the names and attributes of the cookies are fixed", "remove it")
+		}
+	}
+	return problems
+}
+
+// isSet reports whether a field is given, and is not false, zero or empty.
+func isSet(v *structpb.Value) bool {
+	return v.GetBoolValue() || v.GetNumberValue() != 0 || v.GetStringValue() != "" || len(v.GetStructValue().GetFields()) > 0
+}

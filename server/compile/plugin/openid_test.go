@@ -1,0 +1,91 @@
+package plugin
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+
+	jwtv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/jwt_authn/v3"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+func compileOpenIDAt(t *testing.T, l level.Level, fields string) (*Output, resource.Problems) {
+	t.Helper()
+	key := resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}
+	return Set().AtLevel(l).Compile(key, []Configured{{Name: "openid-connect", Config: config(t, "{"+fields+"}"), Origin: key, Where: resource.WhereRoute}})
+}
+
+func TestOpenID_NamesDifferencesAtTheirFields(t *testing.T) {
+	const login, bearer = `discovery: "https://id.test/realms/r", client_id: a, client_secret: b, `, `discovery: "https://id.test/realms/r", bearer_only: true, `
+	for fields, want := range map[string]string{ // a refusal ends in !
+		login + `use_pkce: true, use_nonce: false, force_reauthorize: false`: "",
+		bearer + `use_jwks: true, session: {absolute_timeout: 5}`:            "",
+		bearer + `realm: r`: "bearer_only",
+		bearer + `use_jwks: true, proxy_opts: {http_proxy: "http://p"}, jwk_expires_in: soon`: "jwk_expires_in proxy_opts",
+		login + `use_jwks: true, unauth_action: pass`:                                         "bearer_only unauth_action",
+		login + `force_reauthorize: true, revoke_tokens_on_logout: true`:                      "force_reauthorize! revoke_tokens_on_logout",
+		login + `session: {idling_timeout: 5, cookie: {lifetime: 5}, cookie_name: s}`:         "session.cookie.lifetime! session.cookie_name session.idling_timeout!",
+		`discovery: "https://id.test/realms/r", client_id: "a+b", client_secret: b`:           "client_id",
+		`discovery: "http://keycloak:8080/realms/r", client_id: a, client_secret: b`:          "discovery",
+		`discovery: "https://id.test/am/oauth2/realms/root", client_id: a, client_secret: b`:  "discovery",
+		`discovery: "https://id.test", client_id: a, client_secret: b`:                        "discovery",
+	} {
+		var got []string
+		for _, p := range Set().Check("openid-connect", resource.WhereRoute, config(t, "{"+fields+"}")) {
+			got = append(got, p.Path+map[bool]string{false: "!"}[p.Warning])
+		}
+		if slices.Sort(got); strings.Join(got, " ") != want {
+			t.Errorf("%s: %q, want %q", fields, got, want)
+		}
+		if faults := Set().Faults("openid-connect", resource.WhereRoute, config(t, "{"+fields+"}")); len(faults) > 0 {
+			t.Errorf("%s: a stored object would be closed: %v", fields, faults)
+		}
+	}
+}
+
+func TestOpenID_ALoginWithoutEndpointsDoesNotCompile(t *testing.T) {
+	_, problems := compileOpenIDAt(t, level.Newest, `discovery: "https://id.test", client_id: a, client_secret: b, authorization_endpoint: "https://id.test/a"`)
+	if len(problems) != 1 || problems[0].Path != "plugins.openid-connect.token_endpoint" {
+		t.Errorf("got %v", problems)
+	}
+}
+
+func TestOpenID_KeysByLevel(t *testing.T) {
+	for _, c := range []struct {
+		level    level.Level
+		fields   string
+		verified bool
+		seconds  int64
+	}{
+		{2, ``, false, 0},
+		{2, `ssl_verify: true, jwk_expires_in: 5`, true, 0},
+		{3, ``, true, 60},
+		{3, `ssl_verify: false, jwk_expires_in: 86400`, false, 60},
+		{3, `jwk_expires_in: 5`, true, 5},
+	} {
+		out, problems := compileOpenIDAt(t, c.level, c.fields+strings.Repeat(",", min(len(c.fields), 1))+`discovery: "https://id.test", bearer_only: true, required_scopes: [a]`)
+		filter, delivered := &jwtv3.JwtAuthentication{}, []byte(nil)
+		for _, p := range out.Parts {
+			if p.Name == "openid-connect" {
+				if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(p.Config, filter); err != nil {
+					t.Fatal(err)
+				}
+			} else if strings.HasPrefix(p.Name, SecretPrefix) {
+				delivered = p.Config
+			}
+		}
+		if len(problems) > 0 || len(filter.GetProviders()) != 1 || bytes.Contains(delivered, []byte(`"ssl_verify":true`)) != c.verified {
+			t.Fatalf("%+v: %v, %v, %s", c, problems, filter, delivered)
+		}
+		for _, p := range filter.GetProviders() {
+			if keys := p.GetRemoteJwks(); strings.HasSuffix(keys.GetHttpUri().GetCluster(), unverified) == c.verified || keys.GetCacheDuration().GetSeconds() != c.seconds {
+				t.Errorf("%+v: %v", c, keys)
+			}
+		}
+	}
+}

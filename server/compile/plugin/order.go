@@ -1,0 +1,233 @@
+package plugin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
+)
+
+// This file has what APISIX's order needs beyond the order of the filters.
+
+// orderedChain returns the filters in APISIX's order.
+func orderedChain(plugins []Plugin) []ChainFilter {
+	// The other ways to authenticate share the filter key-auth. The last to find a consumer decides.
+	first := func(p Plugin) bool { return p.Name == "openid-connect" || p.Name == "hmac-auth" }
+	plugins = slices.Concat(
+		slices.DeleteFunc(slices.Clone(plugins), func(p Plugin) bool { return !first(p) }),
+		slices.DeleteFunc(slices.Clone(plugins), first),
+	)
+	// Responses pass the chain backwards, and APISIX applies the route's response-rewrite last.
+	return moved(chain(plugins, stages()), GlobalPrefix+"response-rewrite", wire.Responses)
+}
+
+// mutate adds changes of the request to a header_mutation filter.
+func (o *Output) mutate(filter string, changes ...*mutationrulesv3.HeaderMutation) {
+	o.enable(filter, &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{RequestMutations: changes}})
+}
+
+// forLaterPlugins adapts the changes of proxy-rewrite, which precedes restrictions, limits and the cache. They
+// must still know the caller, so changes of the gateway's own headers wait until the request goes upstream.
+func (o *Output) forLaterPlugins(changes []*mutationrulesv3.HeaderMutation) []*mutationrulesv3.HeaderMutation {
+	o.withRealIP(changes)
+	if !o.ordered() || o.own != nil {
+		return changes
+	}
+	var now []*mutationrulesv3.HeaderMutation
+	if !o.global() && o.has("proxy-cache") {
+		now = append(now, addition(wire.CallerHeader, "%REQ(authorization)%;%REQ(x-userinfo)%;%REQ(x-access-token)%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
+		o.PrivateHeaders = append(o.PrivateHeaders, wire.CallerHeader)
+	}
+	for _, m := range changes {
+		if o.global() && changedHeader(m) == ConsumerHeader {
+			o.warn("headers", "also changes the X-Consumer-Username that a route's authentication sets; in APISIX that runs later",
+				"remove it: a client's own X-Consumer-Username never reaches the upstream")
+		}
+		switch name := changedHeader(m); {
+		case name != ConsumerHeader && !strings.HasPrefix(name, wire.PrivateHeaderPrefix):
+			now = append(now, m)
+		case m.GetAppend() != nil:
+			o.RequestHeaders = append(o.RequestHeaders, m.GetAppend())
+		default:
+			o.RequestHeaders = slices.DeleteFunc(o.RequestHeaders, func(h *corev3.HeaderValueOption) bool { return h.GetHeader().GetKey() == name })
+			o.PrivateHeaders = append(o.PrivateHeaders, name)
+		}
+	}
+	return now
+}
+
+func changedHeader(m *mutationrulesv3.HeaderMutation) string {
+	return cmp.Or(m.GetRemove(), m.GetAppend().GetHeader().GetKey())
+}
+
+// establish sets a header after authentication, for all later plugins and the upstream.
+func (o *Output) establish(header, value string) {
+	set := addition(header, value, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
+	if !o.ordered() || o.global() {
+		o.RequestHeaders = append(o.RequestHeaders, set.GetAppend())
+		return
+	}
+	const filter = "proxy-rewrite" // whose own changes must follow
+	later := o.PerFilter[filter]
+	delete(o.PerFilter, filter)
+	o.mutate(filter, set)
+	if later != nil {
+		AddFilters(o.PerFilter, map[string]*anypb.Any{filter: later})
+	}
+}
+
+// SkipServices switches off, for a route that redirects, the filters that would ask other services for
+// global rules. Their restrictions and local limits stay: more entries would double the route's size.
+func SkipServices(perFilter map[string]*anypb.Any) {
+	for _, filter := range []string{wire.ForwardAuth, forwardAuthOfRules, GlobalPrefix + wire.AccessFilter} {
+		perFilter[filter] = packed(switchedOff())
+	}
+}
+
+func switchedOff() proto.Message { return &routev3.FilterConfig{Disabled: true} }
+
+// checkOrder reports where the plugin being compiled runs at another time than in APISIX.
+func (o *Output) checkOrder(config Config) {
+	if !o.ordered() {
+		o.warnAtLevel2(config)
+	} else if o.plugin == "hmac-auth" && o.own == nil && o.has("multi-auth") {
+		o.conflict = problemAt("", resource.CodeConflict, "would run before multi-auth, and in APISIX runs after it: the caller could be another consumer", "remove one")
+	}
+	if o.plugin == "request-validation" && o.has("openid-connect", "hmac-auth") {
+		o.warn("", "runs after openid-connect and hmac-auth, and sees their changes to headers; in APISIX it runs before them", "")
+	}
+	if o.plugin == "fault-injection" && o.has("cors") {
+		o.warn("", "does not apply to the preflight requests that cors responds to; in APISIX it does", "")
+	}
+	if o.Guards && catalog.PluginNamed(o.plugin).Phase == catalog.Access && o.has("mocking") {
+		o.warn("", "also applies to the responses of mocking; APISIX sends those before this plugin runs", "")
+	}
+}
+
+// Sets lists the variables to which the plugin gives a value for later plugins, each as [Canonical] has it.
+func (c Configured) Sets() []string {
+	var headers, others []string
+	fields := c.Config.GetFields()
+	listed := func(field string) {
+		for _, v := range fields[field].GetListValue().GetValues() {
+			headers = append(headers, v.GetStringValue())
+		}
+	}
+	switch {
+	case c.Disabled():
+	case c.Name == RealIP:
+		others = []string{"remote_addr"}
+	case c.Name == "client-cert-auth":
+		headers = settings.ClientCertHeaders()
+	case c.Name == "forward-auth", c.Name == "auth-request":
+		listed("upstream_headers")
+	case c.Name == "opa":
+		listed("send_headers_upstream")
+	case c.Name == "openid-connect":
+		headers = []string{"x-access-token", "x-id-token", "x-refresh-token", "x-userinfo"}
+	case c.Name == "request-id":
+		headers = []string{cmp.Or(fields["header_name"].GetStringValue(), "x-request-id")}
+	case c.Name == "proxy-rewrite":
+		changes, _ := mutations(fields["headers"].GetStructValue(), catalog.InRequestHeaders)
+		for _, m := range changes {
+			headers = append(headers, changedHeader(m))
+		}
+		if fields["method"] != nil {
+			others = []string{"request_method"}
+		}
+	case catalog.PluginNamed(c.Name).Is(catalog.Authenticates):
+		headers = []string{ConsumerHeader, "x-credential-identifier", "x-consumer-custom-id"}
+	}
+	for _, name := range headers {
+		others = append(others, Canonical("http_"+name))
+	}
+	return others
+}
+
+// Inspects lists the variables by which a plugin of APISIX's access phase admits requests, each as
+// [Canonical] has it. "http_" stands for all headers.
+func (s *Plugins) Inspects(c Configured) []string {
+	if p := s.byName[c.Name]; p == nil || p.Schemas[c.Where] == nil || c.Disabled() {
+		return nil
+	}
+	return inspected(c.Name, s.config(c.Name, c.Where, c.Config))
+}
+
+func inspected(plugin string, config Config) []string {
+	var all []string
+	switch plugin {
+	case "ua-restriction":
+		all = []string{"http_user-agent"}
+	case "referer-restriction":
+		all = []string{"http_referer"}
+	case "consumer-restriction":
+		if config.GetFields()["allowed_by_methods"] != nil {
+			all = []string{"request_method"}
+		}
+	case "csrf":
+		all = []string{"request_method", "http_cookie", "http_" + fmt.Sprint(config.withDefaults()["name"])}
+	case "authz-keycloak":
+		all = []string{"request_method", "http_authorization"}
+	case "htpasswd-auth":
+		all = []string{"http_authorization"}
+	case "opa", "auth-request":
+		all = []string{"request_method", "http_"}
+	case "forward-auth":
+		all = []string{"request_method"}
+		for _, name := range forwardAuthOf(config).Request {
+			all = append(all, "http_"+name)
+		}
+	case "limit-count", "limit-req", "limit-conn":
+		for _, limit := range limitCountOf(config).all() {
+			all = append(all, limit.variables()...)
+		}
+	}
+	for i, variable := range all {
+		all[i] = Canonical(variable)
+	}
+	return all
+}
+
+// Canonical returns one name for all variables that have their value from the same header.
+func Canonical(variable string) string {
+	switch header, isHeader := strings.CutPrefix(variable, "http_"); {
+	case isHeader:
+		return "http_" + catalog.Dashed(header)
+	case variable == "consumer_name":
+		return "http_" + ConsumerHeader
+	case strings.HasPrefix(variable, "cookie_"):
+		return "http_cookie"
+	}
+	return variable
+}
+
+// Conditions lists the plugin's expressions, with paths from the plugin. They become conditions of routes,
+// which Envoy evaluates before any filter.
+func (c Configured) Conditions() []Vars {
+	if c.Disabled() {
+		return nil
+	}
+	all := slices.Concat(c.When()...)
+	if c.Name == "traffic-split" {
+		var out Output
+		_ = eachSplit(&out, Config{Struct: c.Config}) // Check has reported the problems
+		for _, split := range out.Splits {
+			for _, vars := range split.Match {
+				all = append(all, Vars{strings.TrimPrefix(vars.Path, "plugins.traffic-split."), vars.All})
+			}
+		}
+	}
+	return all
+}

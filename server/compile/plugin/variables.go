@@ -1,0 +1,149 @@
+package plugin
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/resource"
+)
+
+// use is a variable at a field of a configuration.
+type use struct {
+	path, name string
+	place      catalog.Places
+}
+
+// uses lists the variables of a checked configuration, except those in conditions and of log stores.
+func uses(plugin string, c Config) []use {
+	var all []use
+	texts := func(field string, place catalog.Places) {
+		eachString(field, c.GetFields()[field], func(path, text string) {
+			if resource.IsSecretRef(text) || setsHost(path, text) || plugin == "traffic-split" && !strings.Contains(path, ".headers") ||
+				place&(catalog.InLogFiles|catalog.InCacheKeys) != 0 && !strings.HasPrefix(text, "$") {
+				return
+			}
+			for _, name := range append(catalog.References(text), otherSyntax.FindAllString(text, -1)...) {
+				all = append(all, use{path, name, place})
+			}
+		})
+	}
+	switch plugin {
+	case "proxy-rewrite":
+		texts("headers", catalog.InRequestHeaders)
+	case "response-rewrite":
+		texts("headers", catalog.InResponseHeaders)
+	case "traffic-split":
+		texts("rules", catalog.InRequestHeaders)
+	case "redirect":
+		texts("uri", catalog.InRequestHeaders)
+	case "mocking":
+		texts("response_headers", catalog.InRequestHeaders)
+	case "proxy-cache":
+		for _, field := range []string{"cache_key", "cache_bypass", "no_cache"} {
+			texts(field, catalog.InCacheKeys)
+		}
+	case FileLogger:
+		texts("log_format", catalog.InLogFiles)
+	case "limit-count", "limit-req", "limit-conn":
+		return limitUses(plugin, c)
+	}
+	return all
+}
+
+func limitUses(plugin string, c Config) []use {
+	place := catalog.InLocalLimits
+	if isShared(c) {
+		place = catalog.InSharedLimits
+	} else if plugin == "limit-conn" {
+		return nil // it counts by upstream
+	}
+	var all []use
+	limit := limitCountOf(c)
+	for i, one := range limit.all() {
+		path := "key"
+		if limit.Rules != nil {
+			path = fmt.Sprintf("rules[%d].key", i)
+		}
+		for _, name := range one.variables() {
+			if place == catalog.InLocalLimits || !sameForAll(name, c.where) {
+				all = append(all, use{path, name, place})
+			}
+		}
+	}
+	return all
+}
+
+// setsHost reports whether a string at a path is the value of a Host among headers, which has no effect.
+func setsHost(path, text string) bool {
+	field, _, _ := strings.Cut(path[strings.LastIndexByte(path, '.')+1:], "[")
+	name, _, _ := strings.Cut(text, ":")
+	return strings.Contains(path, "headers.") && (strings.EqualFold(field, "host") || field == "add" && strings.EqualFold(name, "host"))
+}
+
+// otherSyntax matches what APISIX reads and muster sends as it is, such as ${arg_a ?? none}.
+var otherSyntax = regexp.MustCompile(`\$\{\w*[^\w}][^}]*\}`)
+
+// eachString visits the strings in a value, in a fixed order.
+func eachString(path string, v *structpb.Value, visit func(path, text string)) {
+	if text := v.GetStringValue(); text != "" {
+		visit(path, text)
+	}
+	for i, item := range v.GetListValue().GetValues() {
+		eachString(fmt.Sprintf("%s[%d]", path, i), item, visit)
+	}
+	fields := v.GetStructValue().GetFields()
+	for _, name := range sortedKeys(fields) {
+		eachString(below(path, name), fields[name], visit)
+	}
+}
+
+// newerVariables refuses the variables that servers and data planes of level 2 lack at their place.
+func newerVariables(plugin string, c Config) resource.Problems {
+	var problems resource.Problems
+	if plugin == "proxy-rewrite" && oldPath.MatchString(c.GetFields()["uri"].GetStringValue()) {
+		problems = problemAt("uri", resource.CodeUnsupported, "the variable uri needs level 3 here", "raise the group's level")
+	}
+	if plugin == "response-rewrite" && c.GetFields()["vars"] != nil {
+		problems = problemAt("vars", resource.CodeUnsupported, "needs level 3", "raise the group's level")
+	}
+	for _, u := range uses(plugin, c) {
+		if v := catalog.VariableNamed(u.name); v.Name != "" && v.Places&u.place == 0 {
+			problems = append(problems, problemAt(u.path, resource.CodeUnsupported, "the variable "+u.name+" needs level 3 here", "raise the group's level")...)
+		}
+	}
+	return problems
+}
+
+// differences warns if the value is not APISIX's.
+func (u use) differences() resource.Problems {
+	if v := catalog.VariableNamed(u.name); v.DiffersIn&u.place != 0 {
+		return difference(u.path, "unlike in APISIX, $"+u.name+" "+v.Difference, "")
+	}
+	return nil
+}
+
+// differencesAt adds to differences those that depend on the plugin and its object.
+func (u use) differencesAt(plugin string, where resource.Where) resource.Problems {
+	switch {
+	case strings.HasPrefix(u.name, "$"):
+		return difference(u.path, u.name+" is not replaced", "write ${name}, with letters, digits and underscores only")
+	case plugin == "redirect" && (u.name == "host" || u.name == "uri"): // the URL means the same
+		return nil
+	case (u.name == "route_id" || u.name == "service_id") && where != resource.WhereRoute && where != resource.WhereService && where != resource.WhereMetadata:
+		return difference(u.path, "outside services and routes, $"+u.name+" is the object's name if it has one", "give the object the same id and name, or use the plugin on services")
+	}
+	return u.differences()
+}
+
+// difference is the warning that a field does not behave as in APISIX.
+func difference(path, message, hint string) resource.Problems {
+	return resource.Problems{{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true}}
+}
+
+func variablesHint(place catalog.Places) string {
+	return "supported variables are " + catalog.VariablesIn(place)
+}

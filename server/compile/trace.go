@@ -1,0 +1,313 @@
+package compile
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/routing"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
+)
+
+// masked replaces a value that depends on a secret.
+const masked = "***"
+
+// requestTrace explains one request.
+type requestTrace struct {
+	*Compiled
+	view  state.View
+	req   routing.Request
+	match routing.Match
+	out   *musterv1.TraceRequestResponse
+}
+
+// Trace explains how data planes handle a request, for the server's TraceRequest. v must be the view that
+// c was compiled from. The result has no secrets, and no revision.
+func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matcher) (*musterv1.TraceRequestResponse, error) {
+	t := &requestTrace{Compiled: c, view: v, req: req, out: &musterv1.TraceRequestResponse{}}
+	listener, err := t.listener()
+	if listener == nil {
+		return t.out, err
+	}
+	routes := c.effective(Key{wire.RouteConfigurationType, RouteConfig})
+	if routes == nil {
+		return nil, errors.New("the group has no route configuration")
+	}
+	if t.match, err = matcher(routing.Config{Listener: listener.Body, RouteConfiguration: routes.Body, VirtualHosts: c.virtualHosts}, req); err != nil {
+		return nil, err
+	}
+	t.out.Ssl, t.out.Path = strings.TrimPrefix(t.match.Certificate, sslSecret("")), t.match.Path
+	if t.match.ProxyProtocol {
+		t.note("The connection must begin with a PROXY protocol header.")
+	}
+	if t.match.ClientCertificate {
+		t.note("The TLS handshake requires a client certificate.")
+	}
+	if host, _, _ := strings.Cut(req.Host, ":"); req.TLS && !strings.EqualFold(strings.TrimSuffix(host, "."), req.ServerName) {
+		t.note("The Host is not the TLS server name. If its own ssl requires client certificates, the response is 421.")
+	}
+	switch {
+	case t.match.NoChain && req.ServerName == "":
+		t.reject(0, "the TLS handshake fails: an IP address is not sent as a server name, and the listener has no default certificate")
+	case t.match.NoChain:
+		t.reject(0, "the TLS handshake fails: the listener has no certificate for "+req.ServerName)
+	case t.match.Rejected != 0:
+		t.reject(t.match.Rejected, "the method, path or headers are invalid or too large")
+	default:
+		err = t.routed()
+	}
+	return t.out, err
+}
+
+func (t *requestTrace) note(format string, args ...any) {
+	t.out.Notes = append(t.out.Notes, fmt.Sprintf(format, args...))
+}
+
+func (t *requestTrace) reject(status int, reason string) {
+	t.out.Outcome, t.out.Status, t.out.Reason = musterv1.TraceOutcome_TRACE_OUTCOME_REJECTED, uint32(status), reason
+}
+
+// listener returns the listener of the request, or nil if that ends the trace.
+func (t *requestTrace) listener() (*Resource, error) {
+	scheme := ListenerHTTP
+	if t.req.TLS {
+		scheme = ListenerHTTPS
+	}
+	id, port := t.req.Listener, int32(t.req.Port)
+	for e := range t.view.All(musterv1.Kind_KIND_LISTENER) {
+		if id == "" && e.Resource.GetListener().GetPort() == port {
+			id = e.Key.ID
+		}
+	}
+	if id == "" && t.effective(Key{wire.ListenerType, streamPrefix + strconv.Itoa(int(port))}) != nil {
+		t.reject(0, fmt.Sprintf("port %d belongs to stream routes, which do not see HTTP requests", port))
+		return nil, nil
+	}
+	t.out.Listener = cmp.Or(id, scheme)
+	l := defaultListener(t.out.Listener)
+	if e, found := t.view.Get(listenerKey(t.out.Listener)); found {
+		l = e.Resource.GetListener()
+	} else if l.GetPort() == 0 {
+		return nil, &routing.FieldError{Field: "listener", Reason: "must be http, https or the id of one of the group's listeners"}
+	}
+	if id == "" && !slices.Contains([]int32{0, 80, 443, l.GetPort()}, port) {
+		t.note("No listener has port %d. The trace assumes that it leads to the listener %s.", port, scheme)
+	}
+	found := t.effective(Key{wire.ListenerType, listenerName(l)})
+	switch protocol := cmp.Or(l.GetProtocol(), ListenerHTTP); {
+	case protocol != scheme:
+		t.reject(0, fmt.Sprintf("the listener's protocol is %s, not %s", protocol, scheme))
+	case found == nil && t.req.TLS:
+		t.reject(0, "the connection fails: the listener has no certificate, so data planes do not open its port")
+	case found == nil:
+		t.reject(0, "the connection fails: the listener cannot be compiled")
+	default:
+		return found, nil
+	}
+	return nil, nil
+}
+
+// virtualHosts yields those of the route configuration, raw ones last.
+func (c *Compiled) virtualHosts(yield func(string, []byte) bool) {
+	prefix, stopped := outKey(Key{wire.VirtualHostType, RouteConfig + "/"}), false
+	visit := func(_ []byte, r *Resource) bool {
+		stopped = stopped || !yield(r.Name, r.Body)
+		return stopped
+	}
+	c.out.Root().WalkPrefix(prefix, visit)
+	c.raw.Root().WalkPrefix(prefix, visit)
+}
+
+// routed explains a request that reaches the routes.
+func (t *requestTrace) routed() error {
+	if len(t.match.Routes) == 0 {
+		t.noRoute()
+		return nil
+	}
+	first := t.match.Routes[0]
+	vhost := t.effective(Key{wire.VirtualHostType, t.match.VirtualHost})
+	var service *musterv1.Service
+	var route *musterv1.Route
+	if p := t.placementOf(vhost, first.Route); p != nil {
+		service, route = t.served(p.route.ID)
+		t.out.Route = tracedRoute(service, route, p.pattern)
+	} else if len(vhost.Origins) > 0 && vhost.Origins[0].Kind == musterv1.Kind_KIND_XDS_RESOURCE {
+		t.note("The request is routed by %s. Its filters are not listed.", vhost.Origins[0])
+	}
+	closed := slices.IndexFunc(t.faults, func(f fault) bool { return f.effect == closedRoute && f.object.ID == route.GetId() })
+	nowhere := first.GetRoute().GetCluster() == missingCluster
+	respond := func(status int, reason string) {
+		t.out.Outcome, t.out.Status, t.out.Reason = musterv1.TraceOutcome_TRACE_OUTCOME_RESPONDED, uint32(status), reason
+	}
+	switch {
+	case nowhere && route == nil:
+		if t.noRoute(); first.RefusesUpgrade {
+			t.out.Status = 403
+		}
+		return nil
+	case first.RefusesUpgrade:
+		respond(403, "the route does not accept WebSockets; see enable_websocket")
+		return nil
+	case first.GetName() == "" && first.Status == 400:
+		t.reject(400, "the request is ambiguous: an upstream could read its path, method or parameters differently, and so bypass a route's conditions or plugins")
+		return nil
+	case closed >= 0:
+		respond(first.Status, "the route cannot be compiled; `muster dp status` shows why")
+		service, route = nil, nil
+	case nowhere && t.match.Meets(anyPath((&conditions{}).preflight())):
+		respond(200, "cors responds to the preflight request")
+	case nowhere:
+		respond(404, "the route has no upstream")
+	case first.Status != 0:
+		respond(first.Status, "the route responds itself, as its plugins specify")
+	default:
+		t.out.Outcome = musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED
+	}
+	t.listPlugins(service, route, first.Route)
+	for _, r := range t.match.Routes {
+		if err := t.addUpstream(r, t.rewritesWithSecret(service, route)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *requestTrace) noRoute() {
+	t.out.Outcome, t.out.Status, t.out.Reason = musterv1.TraceOutcome_TRACE_OUTCOME_NO_ROUTE, 404, "no route matches"
+	t.listPlugins(nil, nil, nil)
+	t.out.NearMisses = t.nearMisses()
+}
+
+// placementOf returns the placement that an Envoy route of a virtual host comes from, or nil. Names do not
+// tell, because routes of different services may share one.
+func (t *requestTrace) placementOf(vhost *Resource, r *routev3.Route) (best *placement) {
+	encoded, levels := encodedRoutes(r), levelsOf(t.match.Host)
+	for _, key := range vhost.Origins {
+		if key.Kind != musterv1.Kind_KIND_ROUTE {
+			continue
+		}
+		placed, _ := t.routes.Get([]byte(key.ID))
+		for _, p := range placed.placements {
+			rank := slices.Index(levels, p.level)
+			if rank < 0 || !bytes.Contains(p.body, encoded) && !bytes.Contains(p.open, encoded) {
+				continue
+			}
+			if best == nil || cmp.Or(cmp.Compare(rank, slices.Index(levels, best.level)), byOrder(p, best)) < 0 {
+				best = p
+			}
+		}
+	}
+	return best
+}
+
+// served returns a route and its service, which may be nil, with their secrets.
+func (t *requestTrace) served(id string) (service *musterv1.Service, route *musterv1.Route) {
+	if e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: id}); found {
+		route = e.Served().GetRoute()
+	}
+	if e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}); found {
+		service = e.Served().GetService()
+	}
+	return service, route
+}
+
+func tracedRoute(service *musterv1.Service, route *musterv1.Route, p pattern) *musterv1.TracedRoute {
+	return &musterv1.TracedRoute{Id: route.GetId(), Name: route.GetName(), ServiceId: service.GetId(), ServiceName: service.GetName(), Uri: p.String()}
+}
+
+// anyPath returns a match of conditions alone.
+func anyPath(c *conditions) *routev3.RouteMatch {
+	m := &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{Prefix: "/"}}
+	c.apply(m)
+	return m
+}
+
+// addUpstream adds where a route forwards to, if it does.
+func (t *requestTrace) addUpstream(r routing.Route, secretPath bool) error {
+	name := r.GetRoute().GetCluster()
+	if name == "" || name == missingCluster {
+		return nil
+	}
+	up := &musterv1.TracedUpstream{Cluster: name, Percent: math.Round(r.Share*1e4) / 100, Path: r.UpstreamPath}
+	if secretPath {
+		up.Path = masked
+	}
+	t.out.Upstreams = append(t.out.Upstreams, up)
+	found := t.effective(Key{wire.ClusterType, name})
+	if found == nil {
+		t.note("The cluster %s does not exist, so the response is 503.", name)
+		return nil
+	}
+	up.Source, up.SourceName = sourceOf(t.view, found)
+	cluster := &clusterv3.Cluster{}
+	err := proto.Unmarshal(found.Body, cluster)
+	assignment := cluster.GetLoadAssignment()
+	if endpoints := t.effective(Key{wire.EndpointType, name}); endpoints != nil && assignment == nil {
+		assignment = &endpointv3.ClusterLoadAssignment{}
+		err = errors.Join(err, proto.Unmarshal(endpoints.Body, assignment))
+	}
+	if err != nil {
+		return fmt.Errorf("cluster %s: %w", name, err)
+	}
+	for _, locality := range assignment.GetEndpoints() {
+		for _, e := range locality.GetLbEndpoints() {
+			socket := e.GetEndpoint().GetAddress().GetSocketAddress()
+			address := net.JoinHostPort(socket.GetAddress(), strconv.Itoa(int(socket.GetPortValue())))
+			up.Nodes = append(up.Nodes, &musterv1.TracedNode{
+				Address: publicAddress(t.view, found, address), Weight: max(1, e.GetLoadBalancingWeight().GetValue()), Backup: locality.GetPriority() > 0,
+			})
+		}
+	}
+	if len(up.Nodes) == 0 {
+		t.note("The upstream %s has no nodes, so the response is 503.", name)
+	}
+	return nil
+}
+
+// sourceOf returns the key and name of the object that a resource comes from; nil if it has none.
+func sourceOf(v state.View, r *Resource) (*musterv1.ResourceKey, string) {
+	if len(r.Origins) == 0 {
+		return nil, ""
+	}
+	return r.Origins[0].Proto(), nameOf(v, r.Origins[0])
+}
+
+// nameOf returns the name of an object that has plugins or an upstream; "" if it has none.
+func nameOf(v state.View, key resource.Key) string {
+	e, found := v.Get(key)
+	if !found {
+		return ""
+	}
+	r := e.Resource
+	return cmp.Or(r.GetRoute().GetName(), r.GetService().GetName(), r.GetPluginConfig().GetName(), r.GetUpstream().GetName(), r.GetStreamRoute().GetName())
+}
+
+// publicAddress masks the address of a cluster's node if it comes from a secret, as it can in a plugin.
+func publicAddress(v state.View, cluster *Resource, address string) string {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil || len(cluster.Origins) == 0 {
+		return address
+	}
+	if e, found := v.Get(cluster.Origins[0]); found {
+		for _, ref := range resource.SecretRefs(e.Resource) {
+			if secret, _ := v.Secret(ref); strings.Contains(lower(secret), lower(host)) {
+				return masked
+			}
+		}
+	}
+	return address
+}

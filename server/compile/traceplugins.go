@@ -1,0 +1,142 @@
+package compile
+
+import (
+	"cmp"
+	"slices"
+
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/catalog"
+	levels "github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
+)
+
+// sharedLimit is the entry in runOrder for the limits that package extension counts.
+const sharedLimit = "shared limit"
+
+// runOrder lists the plugins that act on a request, in the order of docs/extensions.md. Global rules run the
+// first list, then the route does, and likewise the second. Other plugins follow, in the catalog's order.
+var runOrder = [2][]string{{
+	"opentelemetry", "zipkin", "request-id", "cors", "fault-injection", "real-ip", "uri-blocker", "openid-connect", "hmac-auth",
+	"request-validation", "multi-auth", "basic-auth", "jwt-auth", "key-auth", "proxy-rewrite", "redirect",
+}, {
+	"ip-restriction", "ua-restriction", "referer-restriction", "consumer-restriction", "csrf", "forward-auth", "client-cert-auth", "htpasswd-auth",
+	"auth-request", "opa", "authz-keycloak", sharedLimit, "proxy-cache", "degraphql", "limit-count", "limit-req", "client-control", "mocking",
+	"traffic-split", "limit-conn", "api-breaker", "proxy-mirror", "proxy-buffering", "proxy-control",
+}}
+
+func isSharedLimit(c plugin.Configured) bool {
+	policy := c.Config.GetFields()["policy"].GetStringValue()
+	return slices.Contains([]string{"limit-count", "limit-req", "limit-conn"}, c.Name) && policy != "" && policy != "local"
+}
+
+// runsAt returns a plugin's step of the request, and its place within the step.
+func runsAt(c plugin.Configured) (step, place int) {
+	name, ofRoute := c.Name, 1
+	if isSharedLimit(c) {
+		name = sharedLimit
+	}
+	if c.Where == resource.WhereGlobalRule {
+		ofRoute = 0
+	}
+	for i, list := range runOrder {
+		if at := slices.Index(list, name); at >= 0 {
+			return 2*i + ofRoute, at
+		}
+	}
+	return 2*len(runOrder) + ofRoute, 0
+}
+
+func compareRuns(a, b plugin.Configured) int {
+	stepA, placeA := runsAt(a)
+	stepB, placeB := runsAt(b)
+	return cmp.Or(cmp.Compare(stepA, stepB), cmp.Compare(placeA, placeB), catalog.CompareOrder(a.Name, b.Name))
+}
+
+// listPlugins lists those of global rules and of a route, which may be nil. matched is its Envoy route.
+func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Route, matched *routev3.Route) {
+	var all []plugin.Configured
+	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
+		all = append(all, plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())...)
+	}
+	if route != nil {
+		all = append(all, pluginsOf(t.view, service, route)...)
+	}
+	slices.SortStableFunc(all, compareRuns)
+	authenticates := false
+	for _, c := range all {
+		p := &musterv1.TracedPlugin{
+			Name: c.Name, Source: c.Origin.Proto(), SourceName: nameOf(t.view, c.Origin), Config: t.publicConfig(c), Skipped: t.skipped(c, matched),
+		}
+		t.out.Plugins = append(t.out.Plugins, p)
+		authenticates = authenticates || p.Skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates)
+	}
+	if authenticates {
+		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
+	}
+	if len(all) > 1 && t.view.Level() <= levels.Oldest {
+		t.note("The group is at level 2, where plugins run in an older order than listed; see docs/extensions.md.")
+	}
+}
+
+// skipped returns why a plugin does not see the request; "" if it does.
+func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route) string {
+	row, global := catalog.PluginNamed(c.Name), c.Where == resource.WhereGlobalRule
+	// Only redirectEarly gives a route settings for a filter of global rules.
+	early := matched.GetTypedPerFilterConfig()[plugin.GlobalPrefix+wire.AccessFilter] != nil
+	callsService := c.Name == "forward-auth" || row.Agent == catalog.Always || isSharedLimit(c)
+	switch {
+	case c.Disabled():
+		return "it is disabled"
+	case !row.Present():
+		return "muster does not implement it"
+	case early && row.Phase == catalog.Access && (!global || callsService):
+		return "the route responds before it"
+	case !global && c.Name != "cors" && matched.GetRoute().GetCluster() == missingCluster && t.out.Status == 200:
+		return "cors responds before it"
+	}
+	for _, part := range t.fixed.plugins.Parts([]plugin.Configured{c}) {
+		for _, all := range part.When() {
+			if !slices.ContainsFunc(all, func(vars plugin.Vars) bool { return !t.holds(vars.All...) }) {
+				return ""
+			}
+		}
+	}
+	return "the request does not meet its conditions"
+}
+
+// holds reports whether the request meets all the expressions.
+func (t *requestTrace) holds(vars ...resource.Condition) bool {
+	c := &conditions{}
+	_ = c.addAll(vars) // what cannot be compiled counts as true, as in a closed route
+	return t.meets(c)
+}
+
+func (t *requestTrace) meets(c *conditions) bool {
+	return slices.ContainsFunc(c.each(), func(one *conditions) bool { return t.match.Meets(anyPath(one)) })
+}
+
+// publicConfig returns a plugin's configuration as it is stored, with secrets masked.
+func (t *requestTrace) publicConfig(c plugin.Configured) *structpb.Struct {
+	e, found := t.view.Get(c.Origin)
+	if !found {
+		return nil
+	}
+	r := resource.Redact(e.Resource)
+	return cmp.Or(r.GetRoute().GetPlugins()[c.Name], r.GetService().GetPlugins()[c.Name], r.GetPluginConfig().GetPlugins()[c.Name], r.GetGlobalRule().GetPlugins()[c.Name])
+}
+
+// rewritesWithSecret reports whether the path for the upstream would reveal something that publicConfig hides.
+func (t *requestTrace) rewritesWithSecret(service *musterv1.Service, route *musterv1.Route) bool {
+	return slices.ContainsFunc(pluginsOf(t.view, service, route), func(c plugin.Configured) bool {
+		hidden := func(field string) bool {
+			return !proto.Equal(c.Config.GetFields()[field], t.publicConfig(c).GetFields()[field])
+		}
+		return c.Name == "proxy-rewrite" && (hidden("uri") || hidden("regex_uri"))
+	})
+}

@@ -1,0 +1,44 @@
+package compile
+
+import (
+	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
+	statsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stats/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	runtimev3 "github.com/envoyproxy/go-control-plane/envoy/service/runtime/v3"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/wire"
+)
+
+// addTrafficLoggers adds a logger for each side of a rollout. They are always there, and off: adding them
+// at the start of a rollout would drain the listener.
+func addTrafficLoggers(m *hcmv3.HttpConnectionManager) {
+	for _, side := range []string{wire.TrafficCohort, wire.TrafficRest} {
+		config := &statsv3.Config{Histograms: []*statsv3.Config_Histogram{{
+			Unit: statsv3.Config_Histogram_Milliseconds, ValueFormat: "%DURATION%",
+			Stat: &statsv3.Config_Stat{Name: side, Tags: []*statsv3.Config_Tag{
+				{Name: wire.TrafficService, ValueFormat: "%METADATA(ROUTE:" + wire.AboutRoute + ":service)%"},
+				{Name: wire.TrafficRouteName, ValueFormat: "%ROUTE_NAME%"},
+				{Name: wire.TrafficStatus, ValueFormat: "%RESPONSE_CODE%"},
+			}},
+		}}}
+		//lint:ignore SA1019 older Envoys know nothing else
+		config.StatPrefix = wire.TrafficPrefix
+		on := &accesslogv3.RuntimeFilter{RuntimeKey: wire.TrafficPrefix + "." + side, UseIndependentRandomness: true}
+		m.AccessLog = append(m.AccessLog, &accesslogv3.AccessLog{
+			Name:       "rollout",
+			Filter:     &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_RuntimeFilter{RuntimeFilter: on}},
+			ConfigType: &accesslogv3.AccessLog_TypedConfig{TypedConfig: packed(config)},
+		})
+	}
+}
+
+// TrafficLayer returns the runtime layer that switches on the logger of wire.TrafficCohort or wire.TrafficRest,
+// or none for an empty side.
+func TrafficLayer(side string) []byte {
+	layer := &structpb.Struct{}
+	if side != "" {
+		layer.Fields = map[string]*structpb.Value{wire.TrafficPrefix + "." + side: structpb.NewNumberValue(100)}
+	}
+	return marshal(&runtimev3.Runtime{Name: wire.TrafficLayer, Layer: layer})
+}

@@ -1,0 +1,180 @@
+package server
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"io"
+	"runtime/pprof"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/musterhq/muster/internal/doctor"
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/auth"
+)
+
+// reportTimeout bounds the wait for another server's report.
+const reportTimeout = 10 * time.Second
+
+// doctorService gathers the facts for package doctor. It reads what it can through the admin API's
+// methods, which leave out what the caller may not see.
+type doctorService struct {
+	musterv1.UnimplementedDoctorServiceServer
+	s *Server
+}
+
+// Diagnose implements DoctorService.
+func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest) (*musterv1.DiagnoseResponse, error) {
+	s := d.s
+	caller, _ := auth.FromContext(ctx)
+	peers, err := s.admin.ListPeers(ctx, &musterv1.ListPeersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	f := &doctor.Facts{
+		Tenant: !caller.Sees(nil), LearnAddresses: s.own != nil,
+		Servers: make([]doctor.Server, len(peers.GetPeers())), Relays: map[string][]*musterv1.Relay{}, Rollouts: map[string][]*musterv1.Rollout{},
+	}
+	var wg sync.WaitGroup
+	for i, p := range peers.GetPeers() {
+		server := &f.Servers[i]
+		if server.Peer = p; p.GetReachable() && !f.Tenant {
+			wg.Go(func() {
+				server.Asked = time.Now()
+				server.Report, _ = s.reportOf(ctx, p.GetId(), &musterv1.ServerReportRequest{}) // a missing one is a finding
+				server.Answered = time.Now()
+			})
+		}
+	}
+	wg.Wait()
+	if f.Fleet, err = s.admin.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true}); err != nil {
+		f.FleetError = status.Convert(err).Message()
+	}
+	visible := map[string]bool{}
+	for g := range s.store.State().Groups() {
+		if !caller.Sees(g.Meta()) {
+			continue
+		}
+		visible[g.ID()], f.Relays[g.ID()] = true, s.fleet.Relays(g.ID())
+		if r := g.Rollout(); r != nil {
+			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
+		}
+		for revision := range g.Revisions() {
+			if r := revision.GetRollout().GetRollout(); r.GetEndedRevision() != 0 {
+				f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
+			}
+		}
+		if cost := s.pub.Cost(g); cost != nil {
+			cost.DataPlanes = uint32(s.fleet.Live(g.ID()))
+			f.Costs = append(f.Costs, cost)
+		}
+	}
+	f.Expirations = slices.DeleteFunc(s.clusterExpirations(), func(e *musterv1.Expiration) bool {
+		return f.Tenant && (!visible[e.GetGroup()] || e.GetKind() == "join_token")
+	})
+	if !f.Tenant {
+		f.ManualBackup = lastManualBackup(s.store.State())
+	}
+	f.Now = time.Now()
+	return doctor.Diagnose(f), nil
+}
+
+// lastManualBackup returns the zero time if the audit log has none.
+func lastManualBackup(st *state.State) time.Time {
+	for batch := range st.Audit() {
+		records := &musterv1.AuditRecords{}
+		_ = proto.Unmarshal(batch.GetRecords(), records) // ListAuditRecords reports a damaged batch
+		for _, r := range slices.Backward(records.GetRecords()) {
+			if r.GetAction() == "save-snapshot" && r.GetResult() == "ok" {
+				return r.GetAt().AsTime()
+			}
+		}
+	}
+	return time.Time{}
+}
+
+// GetDebugInfo implements DoctorService.
+func (d doctorService) GetDebugInfo(ctx context.Context, req *musterv1.GetDebugInfoRequest) (*musterv1.GetDebugInfoResponse, error) {
+	id := req.GetServerId()
+	if id == "" {
+		id = d.s.cfg.ServerID
+	} else if id != d.s.cfg.ServerID && !d.s.store.Member(id) {
+		return nil, status.Errorf(codes.NotFound, "the cluster has no server %q", id)
+	}
+	report, err := d.s.reportOf(ctx, id, &musterv1.ServerReportRequest{Debug: true})
+	if err != nil {
+		// Not Unavailable, which would make clients try the other servers.
+		return nil, status.Errorf(codes.FailedPrecondition, "server %s is unreachable or below level %s: %v", id, level.Newest, err)
+	}
+	return report.GetDebug(), nil
+}
+
+// reportOf returns the report of a server, which may be this one.
+func (s *Server) reportOf(ctx context.Context, id string, req *musterv1.ServerReportRequest) (*musterv1.ServerReport, error) {
+	if id == s.cfg.ServerID {
+		return s.report(req)
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	message, err := proto.Marshal(&musterv1.PeerMessage{Message: &musterv1.PeerMessage_ServerReportRequest{ServerReportRequest: req}})
+	if err != nil {
+		return nil, err
+	}
+	response, err := s.store.Call(ctx, id, message)
+	if err != nil {
+		return nil, err
+	}
+	m := &musterv1.PeerMessage{}
+	if err := proto.Unmarshal(response, m); err != nil {
+		return nil, err
+	}
+	return m.GetServerReport(), nil
+}
+
+// report returns what only this server knows.
+func (s *Server) report(req *musterv1.ServerReportRequest) (*musterv1.ServerReport, error) {
+	st, err := s.store.Status()
+	if err != nil {
+		return nil, err
+	}
+	report := &musterv1.ServerReport{Time: timestamppb.Now(), LogBytes: st.LogBytes, FreeBytes: st.FreeBytes, Expirations: s.ownExpirations()}
+	if s.backups != nil {
+		report.Backups = s.backups.Status()
+	}
+	if !req.GetDebug() {
+		return report, nil
+	}
+	metrics, metricsErr := compressed(s.writeMetrics)
+	// With debug=1 the stacks have no arguments, which could be parts of secrets.
+	goroutines, err := compressed(func(w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) })
+	report.Debug = &musterv1.GetDebugInfoResponse{Metrics: metrics, Goroutines: goroutines}
+	return report, errors.Join(metricsErr, err)
+}
+
+func (s *Server) writeMetrics(w io.Writer) error {
+	families, err := s.metrics.Gather()
+	for _, family := range families {
+		if _, err := expfmt.MetricFamilyToText(w, family); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+func compressed(write func(io.Writer) error) ([]byte, error) {
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	err := errors.Join(write(w), w.Close())
+	return b.Bytes(), err
+}

@@ -1,0 +1,199 @@
+package fleet
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// reportBytes bounds one report, which is one message.
+const reportBytes = 1 << 20
+
+// Report is the data planes of a registry that changed, for a relay's upstream or another server.
+type Report struct {
+	// DataPlanes are reported singly, in the order of their changes.
+	DataPlanes []*musterv1.DataPlane
+	// Cohorts is nil unless it was requested.
+	Cohorts *musterv1.Cohorts
+	// Until is the next call's since.
+	Until uint64
+	// More is set when the report is cut, and the next call should follow at once.
+	More bool
+}
+
+// change is one entry of a report: a data plane or a cohort.
+type change struct {
+	seq    uint64
+	g      *group
+	p      *plane
+	cohort *musterv1.Cohort
+}
+
+// Report returns the data planes of this server and its relays that changed after since; 0 requests
+// all. With inCohorts, which must be the same for all calls since 0, those that only made progress
+// are in cohorts, and the cohorts of relays are passed on without visiting their members.
+func (r *Registry) Report(since uint64, inCohorts bool) Report {
+	r.expireRelays(r.cfg.Now())
+	// Read first: a change during this call is then reported twice, not missed.
+	out := Report{Until: r.seq.Load()}
+	collect := (*group).singleChanges
+	if inCohorts {
+		collect, out.Cohorts = (*group).cohortChanges, &musterv1.Cohorts{}
+	}
+	var changes []change
+	for _, g := range r.allGroups() {
+		g.mu.Lock()
+		changes = append(changes, collect(g, since)...)
+		g.mu.Unlock()
+	}
+	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.seq, b.seq) })
+	now := r.cfg.Now()
+	size := 0
+	for i, c := range changes {
+		if c.cohort != nil {
+			out.Cohorts.Cohorts = append(out.Cohorts.Cohorts, c.cohort)
+			size += proto.Size(c.cohort)
+		} else {
+			c.g.mu.Lock()
+			// It may have moved to another relay or to this server.
+			p := cmp.Or(c.g.findLocal(c.p.id), c.p)
+			m, number := p.message(c.g, now, true), p.number()
+			m.UpstreamHealth = p.currentHealth()
+			c.g.mu.Unlock()
+			out.DataPlanes = append(out.DataPlanes, m)
+			if inCohorts {
+				out.Cohorts.Numbers = append(out.Cohorts.Numbers, number)
+			}
+			size += proto.Size(m)
+		}
+		if size > reportBytes && i < len(changes)-1 {
+			out.Until, out.More = min(out.Until, c.seq), true
+			break
+		}
+	}
+	return out
+}
+
+// changedAfter returns the data planes with a change of their own after since, the newest first.
+func (g *group) changedAfter(since uint64) (planes []*plane) {
+	for e := g.changes.Back(); e != nil && e.Value.(*plane).seq > since; e = e.Prev() {
+		planes = append(planes, e.Value.(*plane))
+	}
+	return planes
+}
+
+// singleChanges returns the changes after since for a receiver that does not understand cohorts.
+func (g *group) singleChanges(since uint64) (changes []change) {
+	for _, p := range g.changedAfter(since) {
+		changes = append(changes, change{seq: p.seq, g: g, p: p})
+	}
+	for _, ro := range g.rosters {
+		for _, c := range ro.cohorts {
+			if c.seq <= since {
+				continue
+			}
+			for place := range c.members.all() {
+				if p, seq := ro.planes[place], c.seq-uint64(place); seq > since && p.seq <= since {
+					changes = append(changes, change{seq: seq, g: g, p: p})
+				}
+			}
+		}
+	}
+	return changes
+}
+
+// cohortChanges returns the changes after since. A data plane is in a cohort only if the receiver
+// has all else about it: an acknowledgement without the refusal before it would show it as synced.
+func (g *group) cohortChanges(since uint64) (changes []change) {
+	single := map[*roster]bitset{}
+	alike := map[string]*[]*plane{}
+	var key []byte
+	for _, p := range g.changedAfter(since) {
+		if p.described > since {
+			changes = append(changes, change{seq: p.described, g: g, p: p})
+			if p.roster != nil {
+				places := single[p.roster]
+				places.add(p.place)
+				single[p.roster] = places
+			}
+			continue
+		}
+		key = p.appendCohortKey(key[:0], g)
+		planes := alike[string(key)]
+		if planes == nil {
+			planes = new([]*plane)
+			alike[string(key)] = planes
+		}
+		*planes = append(*planes, p)
+	}
+	for _, planes := range alike {
+		changes = append(changes, g.changeOf(*planes))
+	}
+	for _, ro := range g.rosters {
+		for _, c := range ro.cohorts {
+			if c.seq <= since {
+				continue
+			}
+			members := slices.Clone(c.members)
+			if members.removeAll(single[ro]); !members.empty() {
+				changes = append(changes, change{seq: c.seq, cohort: g.cohortMessage(ro, members, c.state)})
+			}
+		}
+	}
+	return changes
+}
+
+// changeOf returns one change for data planes with the same cohort key, given the newest first.
+func (g *group) changeOf(planes []*plane) change {
+	first := planes[len(planes)-1]
+	if len(planes) == 1 {
+		return change{seq: first.seq, g: g, p: first}
+	}
+	var members bitset
+	for _, p := range planes {
+		members.add(p.place)
+	}
+	earliest := slices.MinFunc(planes, func(a, b *plane) int { return a.seen.Compare(b.seen) })
+	cohort := g.cohortMessage(first.roster, members, earliest)
+	cohort.State.AckedAt = stamp(slices.MaxFunc(planes, func(a, b *plane) int { return a.ackedAt.Compare(b.ackedAt) }).ackedAt)
+	return change{seq: first.seq, cohort: cohort}
+}
+
+// appendCohortKey appends what the members of a cohort have in common: the roster and all that
+// cohortMessage reports, with seen to the second.
+func (p *plane) appendCohortKey(key []byte, g *group) []byte {
+	add := func(text string, numbers ...uint64) {
+		key = append(binary.AppendUvarint(key, uint64(len(text))), text...)
+		for _, n := range numbers {
+			key = binary.AppendUvarint(key, n)
+		}
+	}
+	types := p.types()
+	add("", p.roster.id, p.newest().Epoch, p.newest().Revision, uint64(p.seen.Unix()), uint64(len(types)))
+	for _, t := range types {
+		wildcard := uint64(0)
+		if t.wildcard {
+			wildcard = 1
+		}
+		add(t.url, t.acked.Revision, t.sent.Revision, uint64(t.subscriptions), wildcard)
+	}
+	for _, w := range p.warn(g) {
+		add(w)
+	}
+	return key
+}
+
+func (g *group) cohortMessage(ro *roster, members bitset, state *plane) *musterv1.Cohort {
+	m := &musterv1.DataPlane{
+		GroupCreatedAt: stamp(g.created), Epoch: state.newest().Epoch, Revision: state.newest().Revision,
+		Warnings: state.warn(g), LastSeen: stamp(state.seen), AckedAt: stamp(state.ackedAt),
+	}
+	for _, t := range state.types() {
+		m.Types = append(m.Types, t.message())
+	}
+	return &musterv1.Cohort{Members: &musterv1.DataPlaneSet{Group: g.id, Roster: ro.id, Words: members}, State: m}
+}

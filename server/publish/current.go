@@ -1,0 +1,17 @@
+package publish
+
+import (
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/compile"
+)
+
+// Current returns the state that this server serves for a group, and what it compiles to. Both are nil
+// if it serves none. During a rollout that is the candidate.
+func (p *Publisher) Current(id string) (*state.Group, *compile.Compiled) {
+	if g := p.group(id); g != nil {
+		if pub := g.current.Load(); pub != nil {
+			return pub.source(), pub.compiled
+		}
+	}
+	return nil, nil
+}

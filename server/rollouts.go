@@ -1,0 +1,187 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/musterhq/muster/internal/rollout"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/wire"
+)
+
+const (
+	// rolloutInterval is the time between the leader's decisions on a rollout.
+	rolloutInterval = 500 * time.Millisecond
+	// A decision lists all data planes of the group, so a larger group waits one more interval for each
+	// planesPerInterval of them, and at most maxSkipped more.
+	planesPerInterval, maxSkipped = 2000, 9
+)
+
+// rollouts runs the groups' rollouts while this server leads. Each has its own goroutine, so that one tenant's
+// webhook delays no other's revert.
+type rollouts struct {
+	s *Server
+
+	mu      sync.Mutex
+	watches map[string]*rolloutWatch // by group; the last one stays for its progress
+}
+
+// rolloutWatch is the leader's state of one rollout.
+type rolloutWatch struct {
+	id      uint64
+	mu      sync.Mutex
+	judge   *rollout.Judge // nil when the watch has ended
+	lastSaw *musterv1.RolloutProgress
+}
+
+func (r *rollouts) watchOf(group string) *rolloutWatch {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.watches[group]
+}
+
+// AddTraffic counts the requests that data planes report. It ignores those of a rollout that this server does not run.
+func (r *rollouts) AddTraffic(t *musterv1.RolloutTraffic) {
+	if w := r.watchOf(t.GetGroup()); w != nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.judge != nil {
+			w.judge.Add(t)
+		}
+	}
+}
+
+// progressHere returns this server's last observation of a group's rollout, which may be empty.
+func (r *rollouts) progressHere(group string) *musterv1.RolloutProgress {
+	w := r.watchOf(group)
+	if w == nil {
+		return &musterv1.RolloutProgress{}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.lastSaw
+}
+
+// progress returns the leader's last observation, or nil if the leader does not respond.
+func (r *rollouts) progress(ctx context.Context, group string) *musterv1.RolloutProgress {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	m := &musterv1.PeerMessage{Message: &musterv1.PeerMessage_RolloutProgressRequest{RolloutProgressRequest: &musterv1.GetRolloutRequest{Group: group}}}
+	p, _ := askLeader(ctx, r.s.store, true, m, (*musterv1.PeerMessage).GetRolloutProgress) // the response says that it is absent
+	return p
+}
+
+// run starts a watch for each rollout until ctx ends.
+func (r *rollouts) run(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	return every(ctx, rolloutInterval, func() {
+		watches := map[string]*rolloutWatch{}
+		for g := range r.s.store.State().Groups() {
+			w := r.watchOf(g.ID())
+			if g.Rollout() != nil && r.s.leads() && r.s.Ready() == nil && !w.watches(g.Rollout()) {
+				w = &rolloutWatch{id: g.Rollout().GetId(), judge: rollout.NewJudge(g.Rollout(), changedRoutes(g)), lastSaw: &musterv1.RolloutProgress{}}
+				running.Go(func() { r.watch(ctx, g.ID(), w) })
+			}
+			if w != nil {
+				watches[g.ID()] = w
+			}
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.watches = watches
+	})
+}
+
+func (w *rolloutWatch) watches(r *musterv1.Rollout) bool {
+	if w == nil || w.id != r.GetId() {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.judge != nil
+}
+
+// changedRoutes returns the routes that a rollout adds or changes, or nil if it may affect any route.
+func changedRoutes(g *state.Group) (routes []string) {
+	add := func(e *state.Entry) {
+		var service *musterv1.Service
+		route := e.Resource.GetRoute()
+		if parent, found := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}); found {
+			service = parent.Resource.GetService()
+		}
+		routes = append(routes, wire.TrafficRoute(cmp.Or(service.GetName(), service.GetId()), cmp.Or(route.GetName(), route.GetId())))
+	}
+	for _, c := range g.Staged() {
+		switch c.Key.Kind {
+		case musterv1.Kind_KIND_ROUTE:
+			if c.After != nil {
+				add(c.After)
+			}
+		case musterv1.Kind_KIND_SERVICE:
+			for route := range g.View().RoutesOf(c.Key.ID) {
+				add(route)
+			}
+		default:
+			return nil
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(routes)))
+}
+
+// isGRPCClient reports whether a data plane is a connected proxyless gRPC client.
+func isGRPCClient(dp *musterv1.DataPlane) bool {
+	return strings.HasPrefix(dp.GetUserAgent(), "gRPC") && dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE
+}
+
+// watch decides on a rollout until it ends or this server stops leading.
+func (r *rollouts) watch(ctx context.Context, group string, w *rolloutWatch) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	hook := &webhook{hosts: r.s.cfg.RolloutWebhookHosts}
+	skip := 0
+	_ = every(ctx, rolloutInterval, func() {
+		if skip--; skip >= 0 {
+			return
+		}
+		r.s.present.Refresh(ctx)
+		g, found := r.s.store.State().Group(group)
+		if !found || g.Rollout().GetId() != w.id || !r.s.leads() {
+			stop()
+			return
+		}
+		planes := r.s.fleet.List(group, fleet.ListOptions{Served: true})
+		skip = min(len(planes)/planesPerInterval, maxSkipped)
+		w.mu.Lock()
+		v := w.judge.Decide(g.Rollout(), g.Epoch(), planes, time.Now())
+		w.mu.Unlock()
+		if id, reason := r.s.pub.CandidateError(group, slices.ContainsFunc(planes, isGRPCClient)); id == w.id {
+			v.Progress.Status = "the candidate cannot be compiled: " + reason
+			v.Transition = &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, Id: id, Step: g.Rollout().GetStep()}
+		} else if v.AskWebhook {
+			hook.decide(ctx, group, g.Rollout(), &v)
+		}
+		w.mu.Lock()
+		w.lastSaw = v.Progress
+		w.mu.Unlock()
+		if v.Transition == nil {
+			return
+		}
+		log := r.s.cfg.Logger.With("group", group, "rollout", w.id, "action", v.Transition.GetAction().String(), "reason", v.Progress.GetStatus())
+		if err := r.s.admin.TransitionRollout(ctx, group, v.Transition, v.Progress.GetStatus()); err != nil {
+			log.Warn("cannot change the rollout, retrying", "error", err)
+		} else {
+			log.Info("rollout changed")
+		}
+	})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.judge = nil
+}

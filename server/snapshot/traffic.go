@@ -1,0 +1,75 @@
+package snapshot
+
+import (
+	"sync"
+	"time"
+
+	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/wire"
+)
+
+// RolloutStarted returns when the running rollout started, by the leader's clock; zero without one. s may be nil.
+func (s *Snapshot) RolloutStarted() time.Time {
+	if s == nil || s.cohort == nil {
+		return time.Time{}
+	}
+	return s.cohort.started
+}
+
+// sample returns which data planes of this side count requests. The snapshot must have a rollout.
+func (s *Snapshot) sample() wire.Sample {
+	if _, candidate := s.Side(); candidate {
+		return wire.SampleOf(len(s.cohort.nodes))
+	}
+	return wire.SampleOf(s.cohort.dataPlanes - len(s.cohort.nodes))
+}
+
+// countsFor returns the side for which an Envoy counts requests; empty if it does not count.
+func (s *Snapshot) countsFor(draw uint32) string {
+	switch rollout, candidate := s.Side(); {
+	case rollout == 0 || !s.sample().Has(rollout, draw):
+		return ""
+	case candidate:
+		return wire.TrafficCohort
+	}
+	return wire.TrafficRest
+}
+
+// trafficVariant is the key of the raw runtime layers with the layer of a side.
+type trafficVariant struct{ side string }
+
+// runtimeLayers returns the group's raw runtime layers, and the one that switches an Envoy's counting unless
+// a raw one has its name.
+func (s *Snapshot) runtimeLayers(view View) *Set {
+	side, k := s.countsFor(view.Draw), s.types[wire.RuntimeType]
+	if k == nil {
+		return trafficLayers()[side]
+	}
+	raw := k.view(view.Client)
+	if _, taken := raw.Get(wire.TrafficLayer); taken {
+		return raw
+	}
+	return raw.variants.get(trafficVariant{side}, func() *Set {
+		empty := newSet(&lineage{}, raw.version.Epoch) // its own lineage, because the side changes without a revision of raw
+		e := empty.edit(raw.version)
+		for r := range raw.All() {
+			e.index(r, r.Rev)
+		}
+		layer, _ := trafficLayers()[side].Get(wire.TrafficLayer)
+		e.index(layer, layer.Rev)
+		e.dirty = true
+		return e.commit(empty)
+	})
+}
+
+// trafficLayers returns constant sets, by side. They belong to no revision, so a new one sends none of them again.
+var trafficLayers = sync.OnceValue(func() map[string]*Set {
+	sets := map[string]*Set{}
+	for _, side := range []string{"", wire.TrafficCohort, wire.TrafficRest} {
+		empty := newSet(&lineage{}, 0)
+		e := empty.edit(wire.Version{})
+		e.put(newResource(wire.RuntimeType, wire.TrafficLayer, "", wire.Version{}, compile.TrafficLayer(side), nil, compile.ViewAll))
+		sets[side] = e.commit(empty)
+	}
+	return sets
+})

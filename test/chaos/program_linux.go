@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// program is a muster process that can be started again, with one log for all its runs.
+type program struct {
+	id  string
+	log string // file
+	// old makes it run the binary of the last release.
+	old bool
+
+	mu     sync.Mutex
+	proc   *exec.Cmd
+	exited chan struct{}
+	ended  bool // by us, or on its way to it
+	starts int
+	// deaths are the ends of processes that nobody here ended.
+	deaths []string
+}
+
+// launch starts a program on a host, or beside the clients if h is nil. Its stdout is discarded.
+func (l *lab) launch(p *program, h *host, args []string) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.proc != nil {
+		return fmt.Errorf("%s runs already", p.id)
+	}
+	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	fmt.Fprintf(log, "--- start %d at %s\n", p.starts, time.Now().Format("15:04:05.000"))
+	cmd := exec.Command(l.binary, args...)
+	if p.old {
+		cmd = exec.Command(l.oldBinary, args...)
+	}
+	cmd.Env, cmd.Stderr = append(os.Environ(), "GOTRACEBACK=single"), log
+	if h == nil {
+		err = cmd.Start()
+	} else {
+		cmd.Env = append(cmd.Env, "MUSTER_FAILPOINTS="+h.arms)
+		err = l.net.Start(h.name, cmd)
+	}
+	if err != nil {
+		return fmt.Errorf("start %s: %w", p.id, err)
+	}
+	exited := make(chan struct{})
+	p.proc, p.exited, p.ended = cmd, exited, false
+	p.starts++
+	l.wg.Go(func() {
+		err := cmd.Wait()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if !p.ended {
+			p.deaths = append(p.deaths, fmt.Sprintf("%s exited unexpectedly (%v): %s", p.id, err, excerpt(p.lastRun())))
+		}
+		p.proc = nil
+		close(exited)
+	})
+	return nil
+}
+
+// runs reports whether the program's process is there.
+func (p *program) runs() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.proc != nil
+}
+
+func (p *program) signal(s syscall.Signal) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.proc == nil {
+		return errors.New("it does not run")
+	}
+	if s == syscall.SIGKILL || s == syscall.SIGTERM {
+		p.ended = true
+	}
+	return p.proc.Process.Signal(s)
+}
+
+// done is closed when the process has ended; at once when there is none.
+func (p *program) done() <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.proc == nil {
+		c := make(chan struct{})
+		close(c)
+		return c
+	}
+	return p.exited
+}
+
+// kill ends the process as a crash does.
+func (p *program) kill() {
+	done := p.done()
+	_ = p.signal(syscall.SIGKILL) // it may have ended by itself
+	<-done
+}
+
+// stop ends the process as an operator does.
+func (p *program) stop(ctx context.Context) error {
+	done := p.done()
+	_ = p.signal(syscall.SIGTERM)
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("%s did not stop within a minute of SIGTERM", p.id)
+	}
+}
+
+// logTail returns the end of the program's log.
+func (p *program) logTail(bytes int) string {
+	data, err := os.ReadFile(p.log)
+	if err != nil {
+		return err.Error()
+	}
+	return string(data[max(0, len(data)-bytes):])
+}
+
+// lastRun returns what the program's process logged since it was started last.
+func (p *program) lastRun() string {
+	log := p.logTail(256 << 10)
+	return log[max(0, strings.LastIndex(log, "--- start ")):]
+}
+
+// excerpt is the part of a log that tells why a process ended.
+func excerpt(log string) string {
+	for _, mark := range []string{"panic: ", "fatal error: ", "DATA RACE", "cannot continue", "cannot go on", "is corrupt"} {
+		if i := strings.Index(log, mark); i >= 0 {
+			return log[i:min(len(log), i+1500)]
+		}
+	}
+	return log[max(0, len(log)-800):]
+}
+
+// takeDeaths returns the ends of processes that nobody here ended.
+func (p *program) takeDeaths() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	taken := p.deaths
+	p.deaths = nil
+	return taken
+}
+
+// started is how often the program's process was started.
+func (p *program) started() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.starts
+}

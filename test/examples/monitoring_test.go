@@ -1,0 +1,88 @@
+package examples
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const alertTests = "testdata/alerts_test.yaml"
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// dashboardQueries returns the queries of all panels, with values for Grafana's variables.
+func dashboardQueries(t *testing.T) (queries []string) {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join(examples, "grafana", "*.json"))
+	variables := strings.NewReplacer("$job", "muster", "$group", ".*", "$__rate_interval", "1m")
+	for _, file := range files {
+		var dashboard struct {
+			Panels []struct{ Targets []struct{ Expr string } }
+		}
+		if err := json.Unmarshal([]byte(readText(t, file)), &dashboard); err != nil {
+			t.Fatalf("%s: %v", file, err)
+		}
+		for _, p := range dashboard.Panels {
+			for _, target := range p.Targets {
+				queries = append(queries, variables.Replace(target.Expr))
+			}
+		}
+	}
+	if len(queries) == 0 {
+		t.Fatal("found no dashboard")
+	}
+	return queries
+}
+
+// The tests of the server and the relay check that these pages list exactly what is exported.
+func TestDashboards_UseDocumentedMetrics(t *testing.T) {
+	documented := readText(t, "../../docs/metrics.md") + readText(t, "../../docs/relay.md")
+	for _, query := range dashboardQueries(t) {
+		for _, metric := range regexp.MustCompile(`muster_\w+`).FindAllString(query, -1) {
+			if !strings.Contains(documented, "\n| `"+strings.TrimSuffix(metric, "_bucket")+"` |") {
+				t.Errorf("no page lists %s, which this query uses: %s", metric, query)
+			}
+		}
+	}
+}
+
+func TestAlerts_EachHasATest(t *testing.T) {
+	tests := readText(t, alertTests)
+	for _, m := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(readText(t, filepath.Join(examples, "alerts.yaml")), -1) {
+		if !strings.Contains(tests, "alertname: "+m[1]+",") {
+			t.Errorf("%s has no test of %s", alertTests, m[1])
+		}
+	}
+}
+
+func TestPromtool_AcceptsRulesAndQueries(t *testing.T) {
+	promtool := os.Getenv("MUSTER_PROMTOOL")
+	if promtool == "" {
+		t.Skip("MUSTER_PROMTOOL is not set; run make alerts")
+	}
+	rules := []byte("groups:\n  - name: dashboards\n    rules:\n")
+	for i, query := range dashboardQueries(t) {
+		rules = fmt.Appendf(rules, "      - {record: query%d, expr: %q}\n", i, query)
+	}
+	file := filepath.Join(t.TempDir(), "queries.yaml")
+	if err := os.WriteFile(file, rules, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"check", "rules", file}, {"test", "rules", alertTests}} {
+		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
+			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+	}
+}

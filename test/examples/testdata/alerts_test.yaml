@@ -1,0 +1,225 @@
+# Tests for promtool. Each series is healthy for nine minutes; then something goes wrong.
+rule_files: [../../../examples/alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_leader', values: 1x9 0x9}
+    alert_rule_test:
+      - {alertname: MusterNoLeader, eval_time: 9m}
+      - {alertname: MusterNoLeader, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_ready', values: 1x9 0x9}
+    alert_rule_test:
+      - {alertname: MusterServerNotReady, eval_time: 9m}
+      - {alertname: MusterServerNotReady, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_term', values: 1x9 2+1x9}
+    alert_rule_test:
+      - {alertname: MusterLeadershipWanders, eval_time: 9m}
+      - {alertname: MusterLeadershipWanders, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_last_contact_seconds', values: 0x9 2+60x9}
+    alert_rule_test:
+      - {alertname: MusterLeaderNotHeard, eval_time: 9m}
+      - {alertname: MusterLeaderNotHeard, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_commit_index', values: 50x9 500x9}
+      - {series: 'muster_store_applied_index', values: 50x19}
+    alert_rule_test:
+      - {alertname: MusterServerBehind, eval_time: 9m}
+      - {alertname: MusterServerBehind, eval_time: 18m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_state_mismatches_total', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: MusterStateDiffers, eval_time: 9m}
+      - {alertname: MusterStateDiffers, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_free_bytes', values: 1000000x9 900000-90000x9}
+    alert_rule_test:
+      - {alertname: MusterDiskFull, eval_time: 9m}
+      - {alertname: MusterDiskFull, eval_time: 18m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_non_voters', values: 0x9 1x15}
+    alert_rule_test:
+      - {alertname: MusterServerWithoutVote, eval_time: 9m}
+      - {alertname: MusterServerWithoutVote, eval_time: 22m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_voters', values: 5x9 3x70}
+    alert_rule_test:
+      - {alertname: MusterServerMissing, eval_time: 9m}
+      - {alertname: MusterServerMissing, eval_time: 75m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_store_epoch', values: 1x9 2x9}
+    alert_rule_test:
+      - {alertname: MusterStateReplaced, eval_time: 9m}
+      - {alertname: MusterStateReplaced, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_build_info{version="1"}', values: 1x80}
+      - {series: 'muster_build_info{version="2"}', values: _x10 1x70}
+    alert_rule_test:
+      - {alertname: MusterVersionsDiffer, eval_time: 9m}
+      - {alertname: MusterVersionsDiffer, eval_time: 75m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_backup_last_timestamp_seconds', values: 60x30}
+      - {series: 'muster_backup_interval_seconds', values: 300x30}
+    alert_rule_test:
+      - {alertname: MusterBackupOld, eval_time: 9m}
+      - {alertname: MusterBackupOld, eval_time: 20m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_certificate_warning_timestamp_seconds', values: 600x19}
+    alert_rule_test:
+      - {alertname: MusterCertificateRunsOut, eval_time: 9m}
+      - {alertname: MusterCertificateRunsOut, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_ca_warning_timestamp_seconds{ca="old"}', values: 1x19}
+      - {series: 'muster_ca_warning_timestamp_seconds{ca="new"}', values: 600x19}
+    alert_rule_test:
+      - {alertname: MusterCAExpires, eval_time: 9m}
+      - {alertname: MusterCAExpires, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_fleet_certificate_warning_timestamp_seconds{group="g"}', values: 600x19}
+    alert_rule_test:
+      - {alertname: MusterFleetCertificateExpires, eval_time: 9m}
+      - {alertname: MusterFleetCertificateExpires, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, group: g}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_stored_certificate_warning_timestamp_seconds{group="g"}', values: 600x19}
+    alert_rule_test:
+      - {alertname: MusterStoredCertificateExpires, eval_time: 9m}
+      - {alertname: MusterStoredCertificateExpires, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical, group: g}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_api_key_warning_timestamp_seconds{name="ci"}', values: 600x19}
+      - {series: 'muster_api_key_expiry_timestamp_seconds{name="ci"}', values: 900000x19}
+      - {series: 'muster_api_key_warning_timestamp_seconds{name="short"}', values: 1x19}
+      - {series: 'muster_api_key_expiry_timestamp_seconds{name="short"}', values: 3600x19}
+    alert_rule_test:
+      - {alertname: MusterAPIKeyExpires, eval_time: 9m}
+      - {alertname: MusterAPIKeyExpires, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, name: ci}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_join_token_warning_timestamp_seconds{group="g"}', values: 600x19}
+      - {series: 'muster_join_token_expiry_timestamp_seconds{group="g"}', values: 900000x19}
+    alert_rule_test:
+      - {alertname: MusterJoinTokenExpires, eval_time: 9m}
+      - {alertname: MusterJoinTokenExpires, eval_time: 15m, exp_alerts: [exp_labels: {severity: info, group: g}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_data_planes{state="nacked"}', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: MusterChangeRefused, eval_time: 9m}
+      - {alertname: MusterChangeRefused, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, state: nacked}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_data_planes{state="stale"}', values: 0 0 0 0 0 0 0 9 9 0 1x9}
+    alert_rule_test:
+      - {alertname: MusterDataPlanesStale, eval_time: 9m}
+      - {alertname: MusterDataPlanesStale, eval_time: 18m, exp_alerts: [exp_labels: {severity: warning, state: stale}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_data_planes{state="offline"}', values: 2x9 3x9}
+      - {series: 'muster_data_planes{state="stopped"}', values: 0+1x19}
+    alert_rule_test:
+      - {alertname: MusterDataPlanesOffline, eval_time: 9m}
+      - {alertname: MusterDataPlanesOffline, eval_time: 17m, exp_alerts: [exp_labels: {severity: warning, state: offline}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_data_planes{state="rejected"}', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: MusterDataPlanesRejected, eval_time: 9m}
+      - {alertname: MusterDataPlanesRejected, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, state: rejected}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_publish_failures_total', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: MusterNotPublished, eval_time: 9m}
+      - {alertname: MusterNotPublished, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_xds_limit_refusals_total', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: MusterDataPlanesTurnedAway, eval_time: 9m}
+      - {alertname: MusterDataPlanesTurnedAway, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_xds_connections_ended_total{reason="dead_peer"}', values: 0x9 20x9}
+      - {series: 'muster_xds_connections_ended_total{reason="peer"}', values: 0+50x19}
+    alert_rule_test:
+      - {alertname: MusterConnectionsBreak, eval_time: 9m}
+      - {alertname: MusterConnectionsBreak, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, reason: dead_peer}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_dependency_failing{kind="redis"}', values: _x10 1x9}
+    alert_rule_test:
+      - {alertname: MusterDependencyFailing, eval_time: 9m}
+      - {alertname: MusterDependencyFailing, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, kind: redis}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_data_planes_with_failing_dependency', values: _x10 1x9}
+    alert_rule_test:
+      - {alertname: MusterDataPlaneDependencyFailing, eval_time: 9m}
+      - {alertname: MusterDataPlaneDependencyFailing, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_dependency_failing{kind="secret"}', values: _x10 1x9}
+    alert_rule_test:
+      - {alertname: MusterSecretUnusable, eval_time: 9m}
+      - {alertname: MusterSecretUnusable, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_relay_upstream_attended', values: 1x9 0x9}
+    alert_rule_test:
+      - {alertname: MusterRelayCutOff, eval_time: 9m}
+      - {alertname: MusterRelayCutOff, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_relay_behind', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: MusterRelayBehind, eval_time: 9m}
+      - {alertname: MusterRelayBehind, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_relay_disk_write_failures_total', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: MusterRelayDiskFails, eval_time: 9m}
+      - {alertname: MusterRelayDiskFails, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_relay_fallback_store_writes_total{result="failed"}', values: 0x9 1x9}
+      - {series: 'muster_relay_fallback_store_writes_total{result="written"}', values: 0+1x19}
+    alert_rule_test:
+      - {alertname: MusterFallbackStoreFails, eval_time: 9m}
+      - {alertname: MusterFallbackStoreFails, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning, result: failed}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_agent_envoy_upgrade_failed', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: MusterEnvoyUpgradeFailed, eval_time: 9m}
+      - {alertname: MusterEnvoyUpgradeFailed, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_rollout_changed_timestamp_seconds{state="reverted"}', values: _x10 600x70}
+    alert_rule_test:
+      - {alertname: MusterRolloutReverted, eval_time: 9m}
+      - {alertname: MusterRolloutReverted, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+      - {alertname: MusterRolloutReverted, eval_time: 75m}
+  - interval: 1m
+    input_series:
+      - {series: 'muster_rollout_changed_timestamp_seconds{state="paused"}', values: -85800x19}
+    alert_rule_test:
+      - {alertname: MusterRolloutStalled, eval_time: 9m}
+      - {alertname: MusterRolloutStalled, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
