@@ -69,8 +69,11 @@ func TestLineWriter_DropsWhatNobodyReads(t *testing.T) {
 	for range 20 {
 		l.write(line)
 	}
-	if len(l.held) > maxLines+len(line) {
-		t.Errorf("%d bytes are held", len(l.held))
+	l.mu.Lock()
+	held := len(l.held)
+	l.mu.Unlock()
+	if held > maxLines+len(line) {
+		t.Errorf("%d bytes are held", held)
 	}
 	go func() { _, _ = io.Copy(io.Discard, r) }()
 	l.close()
