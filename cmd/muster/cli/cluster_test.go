@@ -58,8 +58,9 @@ func (c *testCluster) start(id string, args ...string) {
 	if id != "a" {
 		args = append(args, "--api-keys-file", "a/api-keys.json") // which a has made
 	}
+	// The admin port is reserved: commands still dial it after the server stops, and must not reach another test's.
 	args = append([]string{"server", "--server-id", id, "--data-dir", id, "--insecure", "--log-level", "error",
-		"--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0", "--raft-addr", ports.Addr(c.t), "--promote-after", "200ms"}, slices.Concat(c.flags, args)...)
+		"--admin-addr", ports.Addr(c.t), "--xds-addr", "127.0.0.1:0", "--raft-addr", ports.Addr(c.t), "--promote-after", "200ms"}, slices.Concat(c.flags, args)...)
 	_, said, stop := background(c.t, c.dir, nil, args...)
 	if _, ok := c.vars["MUSTER_API_KEY"]; !ok {
 		c.vars["MUSTER_API_KEY"] = said.await(c.t, `shown once[^\n]*\n  (mst-\S+)`)[1]
