@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [static, test, e2e, console, cluster, chaos, bench]
+        suite: [gate, race, e2e, services, console, cluster, chaos, fuzz, timed, bench, packages]
     steps:
       - uses: actions/checkout@v4
         with:
