@@ -334,7 +334,7 @@ timed: envoy ## Run the tests that limit the time of cold starts and rolling res
 
 # What chaos runs: every kind of fault CHAOS_EACH times in an order of the seed, then random faults
 # until CHAOS_TIME has passed.
-CHAOS_SEED  ?= 1
+CHAOS_SEED  ?= $(or $(MUSTER_TEST_SEED),1)
 CHAOS_EACH  ?= 5
 CHAOS_TIME  ?= 45m
 CHAOS_FLAGS ?= -keep .tmp/chaos

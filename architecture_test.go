@@ -112,6 +112,7 @@ var mayImport = map[string][]string{
 	"client":                {"internal/failover", "internal/plan", "resource", "proto"},
 	"internal/push":         nil,
 	"internal/otlp":         {"internal/push"},
+	"internal/testseed":     nil,
 	"internal/ttlguard":     nil,
 	"internal/atomicfile":   nil,
 	"internal/dependency":   {"proto"},
@@ -187,6 +188,15 @@ func TestTestsDoNotImportAgainstTheDirection(t *testing.T) {
 			if in(target, "server", "cmd") {
 				t.Errorf("the tests of %s import %s; dataplane knows no server", p.room(), target)
 			}
+		}
+	}
+}
+
+func TestPropertyTestsHaveAFixedSeed(t *testing.T) {
+	for _, p := range packages(t) {
+		imports := slices.Concat([]string{p.ImportPath}, p.TestImports, p.XTestImports)
+		if slices.Contains(imports, "pgregory.net/rapid") && !slices.Contains(imports, module+"/internal/testseed") {
+			t.Errorf("the tests of %s use rapid with a random seed; call testseed.SetRapid in TestMain", p.room())
 		}
 	}
 }

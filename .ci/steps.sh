@@ -5,6 +5,7 @@
 ci=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 strict=${CI:-false}
 reruns=0 # how many more failed packages test_step may rerun
+current_seed=
 wrapper=() # the command that make runs under
 
 # Outside the checkout, which CI deletes.
@@ -45,6 +46,13 @@ download() {
   local started=$SECONDS result=ok
   retry run "$1" "$@" || fail "$1"
   record "$*"
+}
+
+# seed N sets the seed of the randomized tests in the following steps, and reports a change of it.
+seed() {
+  [[ $current_seed == "$1" ]] || echo "seed              MUSTER_TEST_SEED=$1" | tee -a "$logs/summary"
+  current_seed=$1
+  export MUSTER_TEST_SEED=$1
 }
 
 # retry COMMAND... tries a command three times.

@@ -21,6 +21,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/musterhq/muster/internal/testseed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -28,7 +29,7 @@ import (
 
 var (
 	faults    = flag.Int("faults", 2, "how often each fault of TestRelay_NeverServesOlderRevisionsThroughFaults happens")
-	faultSeed = flag.Uint64("fault-seed", 1, "what the faults' details are drawn from")
+	faultSeed = flag.Uint64("fault-seed", testseed.Value(), "what the faults' details are drawn from")
 )
 
 // relayEnv makes this test's binary a relay: the kill must be of a process.

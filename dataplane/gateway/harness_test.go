@@ -43,9 +43,13 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testseed"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testseed.SetRapid()
+	goleak.VerifyTestMain(m)
+}
 
 // lab is a gateway without a control plane: the test calls Apply itself.
 type lab struct {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/musterhq/muster/internal/testseed"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
@@ -73,23 +74,25 @@ func TestServer_ManyStreamsUnderChurn(t *testing.T) {
 		p := &plane{id: fmt.Sprint("plane", i), vh: map[string]string{}}
 		all = append(all, p)
 		cc := f.dial()
+		random := rand.New(rand.NewPCG(testseed.Value(), uint64(i)))
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				stream, stop := context.WithCancel(ctx)
 				if i%4 == 0 { // this one comes and goes
-					time.AfterFunc(time.Duration(rand.IntN(100))*time.Millisecond, stop)
+					time.AfterFunc(time.Duration(random.IntN(100))*time.Millisecond, stop)
 				}
 				_ = p.run(stream, cc, func() {
 					if i%3 == 0 {
-						time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
+						time.Sleep(time.Duration(random.IntN(3)) * time.Millisecond)
 					}
 				})
 				stop()
 			}
 		})
 	}
+	random := rand.New(rand.NewPCG(testseed.Value(), planes))
 	for rev := range revisions {
-		name := fmt.Sprint("m/", rand.IntN(50))
+		name := fmt.Sprint("m/", random.IntN(50))
 		if rev%5 == 0 {
 			f.publish(wire.VirtualHostType, nil, name)
 		} else {

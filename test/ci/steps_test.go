@@ -18,6 +18,8 @@ killed:
 	@test -n "$(PACKAGES)" || { printf 'FAIL\nFAIL\texample.com/m/p0\t0.1s\n'; kill -9 $$$$; }
 lint:
 	@echo "a.go:1: a finding"; false
+seeded:
+	@echo "with $$MUSTER_TEST_SEED"; false
 fetch:
 	@echo >>tries; test $$(wc -l <tries) -ge 2
 `
@@ -49,6 +51,10 @@ func TestSteps(t *testing.T) {
 		"no failure": {
 			steps: "reruns=5; test_step unit", packages: []string{passes}, passes: true,
 			want: []string{`^ok +\d+ s  unit$`},
+		},
+		"the seed reaches the steps and the summary": {
+			steps: "seed 7; step seeded", packages: []string{passes},
+			want: []string{`^seed +MUSTER_TEST_SEED=7$`, `^FAILED seeded: with 7$`},
 		},
 		"a flaky test passes and is named": {
 			steps: "reruns=5; test_step unit", packages: []string{passes, failsOnce}, passes: true, reruns: 1,

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testseed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/control"
 )
@@ -89,13 +90,15 @@ func unevenLoad(t *testing.T, planes []*plane, key string, perSecond int, d time
 	defer client.CloseIdleConnections()
 	var passed atomic.Int64
 	var all sync.WaitGroup
+	random := rand.New(rand.NewPCG(testseed.Value(), 0))
 	for at, began := time.Duration(0), time.Now(); at < d; at += time.Second / time.Duration(perSecond) {
 		time.Sleep(at - time.Since(began))
 		if time.Since(began)-at > 500*time.Millisecond {
 			continue // no burst after a pause of the machine
 		}
+		p := lots[random.IntN(len(lots))]
 		all.Go(func() {
-			req, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+lots[rand.N(len(lots))].gate.HTTP, nil)
+			req, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+p.gate.HTTP, nil)
 			req.Header.Set("X-Key", key)
 			resp, err := client.Do(req)
 			if err != nil {

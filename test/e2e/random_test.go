@@ -9,13 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testseed"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/internal/model"
 	"github.com/musterhq/muster/test/e2e/internal/random"
 )
 
 var (
-	randomSeed    = flag.Uint64("random.seed", 1, "the seed of the first random configuration")
+	randomSeed    = flag.Uint64("random.seed", testseed.Value(), "the seed of the first random configuration")
 	randomConfigs = flag.Int("random.configs", 12, "the number of random configurations")
 )
 
@@ -36,7 +37,8 @@ func TestBehaviour_Random(t *testing.T) {
 		}
 	}
 	t.Logf("%d requests, of which the gateway admitted %d", l.sent, l.admitted)
-	if *randomConfigs >= 10 && (len(unused) > 0 || l.admitted < l.sent/10) {
+	// Other seeds may leave out a plugin by chance.
+	if *randomSeed == 1 && *randomConfigs >= 10 && (len(unused) > 0 || l.admitted < l.sent/10) {
 		t.Errorf("the test shows little: few requests were admitted, or no accepted configuration had %v", unused)
 	}
 }

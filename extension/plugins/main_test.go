@@ -1,0 +1,12 @@
+package plugins
+
+import (
+	"testing"
+
+	"github.com/musterhq/muster/internal/testseed"
+)
+
+func TestMain(m *testing.M) {
+	testseed.SetRapid()
+	m.Run()
+}

@@ -1,0 +1,12 @@
+package session
+
+import (
+	"testing"
+
+	"github.com/musterhq/muster/internal/testseed"
+)
+
+func TestMain(m *testing.M) {
+	testseed.SetRapid()
+	m.Run()
+}
