@@ -326,11 +326,14 @@ bench-smoke: ## Measure in small and fail when a ratio is far off; for CI.
 	$(GO) -C bench test ./...
 	$(GO) -C bench run . run -smoke
 
+# The tests that read the flag -timed, and their packages.
+timed_tests    = $(shell git grep -hp '\*timed\b' -- '*_test.go' | sed -n 's/^func \(Test[[:alnum:]_]*\).*/\1/p' | paste -sd '|' -)
+timed_packages = $(sort $(addprefix ./,$(dir $(shell git grep -l '\*timed\b' -- '*_test.go'))))
+
 .PHONY: timed
-timed: envoy ## Run the tests that limit the time of cold starts and rolling restarts. Needs an idle machine.
-	$(GO) test -count 1 -vet off ./dataplane -run TestClient_Starts10000 -timed
+timed: envoy ## Run the tests that limit elapsed time, one at a time. Needs an idle machine.
 	MUSTER_E2E_ENVOYS="$(call envoy_binaries,$(ENVOY_VERSIONS))" \
-		$(GO) test -tags e2e -count 1 -vet off ./test/e2e -run 'TestRelay_ColdStart|TestRollingRestart' -timed
+		$(GO) test -tags e2e -count 1 -vet off -p 1 -parallel 1 -run '^($(timed_tests))$$' $(timed_packages) -timed
 
 # What chaos runs: every kind of fault CHAOS_EACH times in an order of the seed, then random faults
 # until CHAOS_TIME has passed.

@@ -1,11 +1,14 @@
 package raftstore
 
 import (
+	"flag"
 	"os"
 	"testing"
 
 	"go.uber.org/goleak"
 )
+
+var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an idle machine")
 
 // Tests that start processes do not call t.Parallel: until it has executed its program, a
 // child holds the ports and file locks that another test may just have released.

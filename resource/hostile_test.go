@@ -61,7 +61,7 @@ func TestTextsOutOfProportionAreRefusedQuickly(t *testing.T) {
 			if len(problems) == 0 {
 				t.Error("the text was accepted as an object")
 			}
-			if took := time.Since(start); took > time.Minute {
+			if took := time.Since(start); *timed && took > time.Minute {
 				t.Errorf("took %v", took)
 			}
 		})
@@ -91,7 +91,7 @@ func TestLargeTextsAreReadInTimeProportionalToTheirSize(t *testing.T) {
 	if problems := (resource.Validator{}).File(file); len(problems) > 0 {
 		t.Fatal(problems)
 	}
-	if took := time.Since(start); took > time.Minute {
+	if took := time.Since(start); *timed && took > time.Minute {
 		t.Errorf("took %v", took)
 	}
 	text, err := resource.EncodeFile(file.Resources)

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"crypto/tls"
+	"flag"
 	"log/slog"
 	"net/http"
 	"testing"
@@ -18,6 +19,8 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
+
+var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an idle machine")
 
 func TestMain(m *testing.M) {
 	testseed.SetRapid()

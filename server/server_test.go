@@ -222,7 +222,7 @@ func TestAdminPort_SilentConnectionBlocksNobody(t *testing.T) {
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(began); took >= sniffTimeout {
+	if took := time.Since(began); *timed && took >= sniffTimeout {
 		t.Fatalf("the server stopped %s after they connected", took)
 	}
 }

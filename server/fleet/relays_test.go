@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,7 +42,12 @@ func TestRelayReported_BoundsMemory(t *testing.T) {
 	}
 }
 
+var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an idle machine")
+
 func TestRelayReported_CostIsIndependentOfFleet(t *testing.T) {
+	if !*timed {
+		t.Skip("run make timed")
+	}
 	r, _ := newRegistry(t)
 	r.Published("g", rev(1))
 	number, _ := r.RelayJoined("relay-1", "test", "127.0.0.1:1")

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"flag"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,8 @@ import (
 	"github.com/musterhq/muster/test/e2e/redisserver"
 )
 
+var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an idle machine")
+
 // The orders in which a case's configuration and its data planes come together.
 const (
 	// configuredFirst starts new data planes in a group that has the configuration.
@@ -28,11 +31,7 @@ const (
 // TestBehaviour runs every behaviour case in both orders, on the embedded gateway and on the
 // Envoys that MUSTER_E2E_ENVOYS names. Subtests are named CASE/ORDER/DATA-PLANE.
 func TestBehaviour(t *testing.T) {
-	cases, err := behaviour.Load("behaviour/testdata")
-	if err != nil {
-		t.Fatal(err)
-	}
-	runCases(t, cases, *certificates, configuredFirst, runningFirst)
+	runCases(t, loadCases(t), *certificates, configuredFirst, runningFirst)
 }
 
 // TestBehaviour_SharedTLS repeats the cases that send requests over TLS in groups with further
@@ -41,13 +40,37 @@ func TestBehaviour_SharedTLS(t *testing.T) {
 	if len(envoys) == 0 {
 		t.Skip("it needs an Envoy")
 	}
+	runCases(t, slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool {
+		return !slices.ContainsFunc(c.Steps, func(s behaviour.Step) bool { return strings.Contains(s.Send+s.WebSocket+s.GRPC, "https://") })
+	}), 3, runningFirst)
+}
+
+// TestBehaviour_TimeLimits repeats the cases that expect a response within a time.
+func TestBehaviour_TimeLimits(t *testing.T) {
+	if !*timed {
+		t.Skip("run make timed")
+	}
+	runCases(t, slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool {
+		return !slices.ContainsFunc(c.Steps, func(s behaviour.Step) bool { return s.Expect.Within != 0 })
+	}), 0, configuredFirst, runningFirst)
+}
+
+// loadCases returns the behaviour cases. They keep `within` only with -timed.
+func loadCases(t *testing.T) []*behaviour.Case {
+	t.Helper()
 	cases, err := behaviour.Load("behaviour/testdata")
 	if err != nil {
 		t.Fatal(err)
 	}
-	runCases(t, slices.DeleteFunc(cases, func(c *behaviour.Case) bool {
-		return !slices.ContainsFunc(c.Steps, func(s behaviour.Step) bool { return strings.Contains(s.Send+s.WebSocket+s.GRPC, "https://") })
-	}), 3, runningFirst)
+	if *timed {
+		return cases
+	}
+	for _, c := range cases {
+		for i := range c.Steps {
+			c.Steps[i].Expect.Within = 0
+		}
+	}
+	return cases
 }
 
 // runCases runs cases in groups that have a number of certificates beside those of the case.

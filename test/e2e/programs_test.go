@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"context"
-	"flag"
 	"fmt"
 
 	"github.com/musterhq/muster/test/e2e/control"
@@ -19,9 +18,6 @@ var (
 	clients    []grpcclient.Client
 	grpcServer string
 )
-
-// timed enables the limits on wall-clock time, which hold on an idle machine only.
-var timed = flag.Bool("timed", false, "fail when a cold start or a pause of writes takes too long; for an idle machine")
 
 func buildPrograms(ctx context.Context, dir string) (err error) {
 	if len(envoys) == 0 {

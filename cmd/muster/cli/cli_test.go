@@ -20,6 +20,8 @@ var noon = time.Date(2026, 11, 24, 12, 0, 0, 0, time.UTC)
 
 // Tests that signal this process or start another do not call t.Parallel: until it has
 // executed its program, a child holds the ports and file locks that another test has released.
+var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an idle machine")
+
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestScripts runs testdata/script/*.txtar, each a conversation with a server of

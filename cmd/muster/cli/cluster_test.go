@@ -368,7 +368,7 @@ func TestServers_IgnoresRemovedServer(t *testing.T) {
 	began := time.Now()
 	c.muster("snapshot", "save", "a.snap")
 	c.muster("group", "get", "default")
-	if took := time.Since(began); took > 20*time.Second { // after which the removed one would give up
+	if took := time.Since(began); *timed && took > 20*time.Second { // after which the removed one would give up
 		t.Errorf("that took %s", took)
 	}
 }
