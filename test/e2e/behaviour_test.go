@@ -1,9 +1,9 @@
 package e2e
 
 import (
-	"flag"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"slices"

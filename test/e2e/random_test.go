@@ -37,8 +37,8 @@ func TestBehaviour_Random(t *testing.T) {
 		}
 	}
 	t.Logf("%d requests, of which the gateway admitted %d", l.sent, l.admitted)
-	// Other seeds may leave out a plugin by chance.
-	if *randomSeed == 1 && *randomConfigs >= 10 && (len(unused) > 0 || l.admitted < l.sent/10) {
+	// With a seed other than the fixed one, a plugin may be left out by chance.
+	if *randomConfigs >= 10 && (*randomSeed == 1 && len(unused) > 0 || l.admitted < l.sent/10) {
 		t.Errorf("the test shows little: few requests were admitted, or no accepted configuration had %v", unused)
 	}
 }

@@ -18,10 +18,10 @@ var rewrite = flag.Bool("rewrite", false, "rewrite the expectations in testdata/
 // noon is when every script happens.
 var noon = time.Date(2026, 11, 24, 12, 0, 0, 0, time.UTC)
 
-// Tests that signal this process or start another do not call t.Parallel: until it has
-// executed its program, a child holds the ports and file locks that another test has released.
 var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an idle machine")
 
+// Tests that signal this process or start another do not call t.Parallel: until it has
+// executed its program, a child holds the ports and file locks that another test has released.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestScripts runs testdata/script/*.txtar, each a conversation with a server of
