@@ -98,7 +98,7 @@ func unevenLoad(t *testing.T, planes []*plane, key string, perSecond int, d time
 		}
 		p := lots[random.IntN(len(lots))]
 		all.Go(func() {
-			req, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+p.gate.HTTP, nil)
+			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.gate.HTTP, nil)
 			req.Header.Set("X-Key", key)
 			resp, err := client.Do(req)
 			if err != nil {
