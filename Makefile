@@ -22,7 +22,7 @@ export CGO_ENABLED := 0
 TEST_FLAGS ?= -p 3 -parallel 6 -vet off -timeout 25m
 
 # The commits that count as released, oldest first.
-RELEASES := 68ca236 4413781
+RELEASES := 68ca236 4413781 17f3e78
 
 # The Envoys that the end-to-end tests run: the newest and the oldest supported
 # one, and for `make e2e-all` those between.

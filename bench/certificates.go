@@ -23,11 +23,11 @@ func (r *runner) certificates(ctx context.Context) error {
 		return errors.New("it needs -muster and -envoy")
 	}
 	few, many := r.size(1000, 10), r.size(10_000, 100)
-	now, err := r.withCertificates(ctx, few, "3", r.samples)
+	now, err := r.withCertificates(ctx, few, "4", r.samples)
 	if err != nil {
 		return err
 	}
-	large, err := r.withCertificates(ctx, many, "3", r.samples)
+	large, err := r.withCertificates(ctx, many, "4", r.samples)
 	if err != nil {
 		return err
 	}

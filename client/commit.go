@@ -31,7 +31,7 @@ func (c *Client) commit(ctx context.Context, req *musterv1.CommitRequest) (resp 
 		return nil, err
 	}
 	if plan := req.GetRollout(); plan != "" && plan != "none" { // an older server would change all data planes at once
-		if err := failover.Require(ctx, c.conn, level.Newest, "a rollout"); err != nil {
+		if err := failover.Require(ctx, c.conn, level.Fourth, "a rollout"); err != nil {
 			return nil, err
 		}
 	}

@@ -205,7 +205,7 @@ func (k *kubernetes) pathAuth(i ingress, r *kubeRoute, shared pathPlugins, name 
 	}
 }
 
-// forwardAuth uses forward-auth where auth-request does not exist, as below feature level 3, and
+// forwardAuth uses forward-auth where auth-request does not exist, as below feature level 4, and
 // reports whether it did.
 func (k *kubernetes) forwardAuth(r *kubeRoute, request map[string]any, from *value) bool {
 	uri, _ := request["uri"].(string)

@@ -143,7 +143,7 @@ func (k *kubernetes) balancing(i ingress, to plugins, up *musterv1.Upstream) {
 			config["secure"] = true
 		}
 		if !k.accepts("affinity-cookie", map[string]any{}) {
-			k.left(affinity, "is skipped: it needs feature level 3", "")
+			k.left(affinity, "is skipped: it needs feature level 4", "")
 			return
 		}
 		k.add(to, resource.WhereService, "affinity-cookie", config, affinity)

@@ -70,37 +70,30 @@ const (
 	// A change of a group's managed_by: older servers must stop at it.
 	typeClaimGroup          = 31
 	typeCommitGatewayFields = 32
-	// A new group of level 3, or a commit that sets a level or deletes secrets: servers below level 3 must stop at it.
-	// Objects of level 3 need no type of their own, because they come only after such an entry.
-	typeLevel3 = 33
 )
 
 // NewestEntry is the newest type of log entry of level 2. Servers report it, because those of level 2
 // recognize each other by it.
 const NewestEntry = typeCommitGatewayFields
 
+// commandType returns the type of a command's entry, or 0 if the command is not set. From level 3 on, each level
+// has one type for all commands that need it. Its objects need none, because they come only after such an entry.
 func commandType(cmd *musterv1.Command) uint16 {
+	if l := commandLevel(cmd); l >= level.Third {
+		return min(l, level.Newest).Release().Entry
+	}
 	switch cmd.GetCommand().(type) {
 	case *musterv1.Command_CreateGroup:
-		if cmd.GetCreateGroup().GetLevel() > uint32(level.Oldest) || cmd.GetCreateGroup().GetMinDataPlanes() > 0 || cmd.GetCreateGroup().GetRollout() != "" {
-			return typeLevel3
-		}
 		return typeCreateGroup
 	case *musterv1.Command_UpdateGroup:
 		return typeUpdateGroup
 	case *musterv1.Command_DeleteGroup:
 		return typeDeleteGroup
 	case *musterv1.Command_Commit:
-		if cmd.GetCommit().GetLevel() != 0 || len(cmd.GetCommit().GetDeletedSecrets()) > 0 || cmd.GetCommit().GetRollout() != nil {
-			return typeLevel3
-		}
 		return typeCommit
 	case *musterv1.Command_RaiseEpoch:
 		return typeRaiseEpoch
 	case *musterv1.Command_ChangeGroup:
-		if slices.Contains(cmd.GetChangeGroup().GetFields(), state.FieldRollout) || slices.Contains(cmd.GetChangeGroup().GetFields(), "min_data_planes") || cmd.GetChangeGroup().GetExpectedUpdatedAt() != nil {
-			return typeLevel3
-		}
 		if slices.Contains(cmd.GetChangeGroup().GetFields(), "managed_by") {
 			return typeClaimGroup
 		}
@@ -108,23 +101,33 @@ func commandType(cmd *musterv1.Command) uint16 {
 	case *musterv1.Command_ChangeApiKeys:
 		return typeChangeAPIKeys
 	case *musterv1.Command_ChangeJoining:
-		if cmd.GetChangeJoining().GetAuthority().GetVersion() != 0 {
-			return typeLevel3
-		}
 		return typeChangeJoining
 	case *musterv1.Command_RevokeCertificates:
 		return typeRevokeCertificates
-	case *musterv1.Command_Readmit:
-		return typeLevel3
 	case *musterv1.Command_AddAudit:
 		return typeAddAudit
 	case *musterv1.Command_SetQuota:
-		if state.QuotaLevel(cmd.GetSetQuota().GetQuota()) > level.Oldest {
-			return typeLevel3
-		}
 		return typeSetQuota
 	}
 	return 0
+}
+
+// commandLevel returns the level that a command needs if that is 3 or higher, and otherwise a lower one.
+func commandLevel(cmd *musterv1.Command) level.Level {
+	created, commit, change := cmd.GetCreateGroup(), cmd.GetCommit(), cmd.GetChangeGroup()
+	l := max(level.Level(created.GetLevel()), state.QuotaLevel(cmd.GetSetQuota().GetQuota()))
+	if commit.GetLevel() != 0 {
+		l = max(level.Third, level.Level(commit.GetLevel()))
+	}
+	switch {
+	case created.GetMinDataPlanes() > 0, created.GetRollout() != "",
+		len(commit.GetDeletedSecrets()) > 0, commit.GetRollout() != nil,
+		slices.Contains(change.GetFields(), state.FieldRollout), slices.Contains(change.GetFields(), state.FieldMinDataPlanes),
+		change.GetExpectedUpdatedAt() != nil,
+		cmd.GetChangeJoining().GetAuthority().GetVersion() != 0, cmd.GetReadmit() != nil:
+		return max(l, level.Fourth)
+	}
+	return l
 }
 
 // isCommit reports whether a type is one of those for a commit that keeps the level.
@@ -212,7 +215,8 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 		return nil, err
 	}
 	version, flags, typ := entry[2], entry[3], binary.BigEndian.Uint16(entry[4:])
-	known := typ >= typeCreateGroup && typ <= typeSetQuota || typ == typeRevokeCertificates || typ >= typeClaimGroup && typ <= typeLevel3
+	known := typ >= typeCreateGroup && typ <= typeSetQuota || typ == typeRevokeCertificates || typ == typeClaimGroup ||
+		typ == typeCommitGatewayFields || level.OfEntry(typ) != 0
 	if version != codecVersion || flags&^flagsKnown != 0 || !known {
 		if flags&flagRequired == 0 {
 			return nil, errSkip
@@ -230,8 +234,8 @@ func decodeCommand(entry []byte) (*musterv1.Command, error) {
 	if err := proto.Unmarshal(body, cmd); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrPoison, err)
 	}
-	if g := cmd.GetCreateGroup(); g != nil && typ == typeCreateGroup {
-		g.Level, g.MinDataPlanes, g.Rollout = 0, 0, "" // an older server passed the fields on without knowing them, and made a group of level 2
+	if g := cmd.GetCreateGroup(); g != nil {
+		state.DropAbove(level.OfEntry(typ), g)
 	}
 	if q := cmd.GetSetQuota().GetQuota(); q != nil && typ == typeSetQuota {
 		q.CompiledBytes, q.DenyXdsResources = nil, nil // an older server passed them on without acting on them

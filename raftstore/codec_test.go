@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -73,6 +74,8 @@ func examples() map[string]*musterv1.Command {
 		}}},
 		"create_group_level3": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 3}}},
 		"set_level":           {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 3}}},
+		"create_group_level4": {Author: "alice", Time: at, Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 4}}},
+		"set_level4":          {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}},
 		"commit_plugin": {Author: "bob", Time: at, Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{
 			Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Route{
 				Route: &musterv1.Route{Id: "r", ServiceId: "s", Plugins: map[string]*structpb.Struct{"jwt-auth": {}}},
@@ -158,7 +161,7 @@ func TestDecodeCommand_ReadsAllStoredEntries(t *testing.T) {
 	}
 }
 
-// Level 1 reads the types 10 to 15. Level 2 also reads 17 as any commit, and stops at 33.
+// Level 1 reads the types 10 to 15. Level 2 also reads 17 as any commit, and stops at 33. Level 3 stops at 34.
 func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 	all := examples()
 	for name, want := range map[string]uint16{
@@ -166,7 +169,8 @@ func TestEncodeCommand_TypeStopsServersThatWouldMisread(t *testing.T) {
 		"commit_plugin": 17, "commit_settings": 17, "commit_shared": 17, "commit_consumer_groups": 17,
 		"commit_secrets": 17, "commit_listeners": 17, "commit_gateway_fields": 17,
 		"create_group_level3": 33, "set_level": 33,
-		"start_rollout": 33, "abort_rollout": 33, "create_group_with_plan": 33, "set_default_plan": 33,
+		"create_group_level4": 34, "set_level4": 34, "readmit": 34,
+		"start_rollout": 34, "abort_rollout": 34, "create_group_with_plan": 34, "set_default_plan": 34,
 	} {
 		entry, err := encodeCommand(all[name])
 		if err != nil {
@@ -190,6 +194,20 @@ func TestDecodeCommand_GroupThatAnOlderServerCreatedWithALevel(t *testing.T) {
 	}
 }
 
+// A server of level 3 logs the fields of level 4 that a client sent, and creates the group without them.
+func TestDecodeCommand_Level3EntryHasNoFieldsOfLevel4(t *testing.T) {
+	body, err := proto.Marshal(&musterv1.Command{Command: &musterv1.Command_CreateGroup{
+		CreateGroup: &musterv1.Group{Id: "g", Level: 3, MinDataPlanes: 2, Rollout: "10%"},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd, err := decodeCommand(sealEntry(codecVersion, flagRequired, 33, body))
+	if err != nil || !proto.Equal(cmd.GetCreateGroup(), &musterv1.Group{Id: "g", Level: 3}) {
+		t.Errorf("read %v, %v", cmd, err)
+	}
+}
+
 func wrapHex(data []byte) string {
 	var out strings.Builder
 	for len(data) > 0 {
@@ -205,7 +223,7 @@ func TestDecodeCommand_GoldenEntryForEachType(t *testing.T) {
 	oneof := (&musterv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("command")
 	for _, cmd := range examples() {
 		seen[commandType(cmd)] = true
-		if commandType(cmd) == typeLevel3 { // the commands that level 3 added share this type
+		if commandType(cmd) == level.Fourth.Release().Entry { // the commands that level 4 added share this type
 			seen[uint16(cmd.ProtoReflect().WhichOneof(oneof).Number())] = true
 		}
 	}
@@ -396,13 +414,13 @@ func FuzzDecodeCommand(f *testing.F) {
 	})
 }
 
-func TestCodec_DeletingASecretNeedsLevel3(t *testing.T) {
+func TestCodec_DeletingASecretNeedsLevel4(t *testing.T) {
 	cmd := &musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", DeletedSecrets: []string{"$env://A"}}}}
 	entry, err := encodeCommand(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || commandType(got) != typeLevel3 {
+	if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || commandType(got) != level.Fourth.Release().Entry {
 		t.Errorf("entry %x decodes to %v, %v", entry[:headerSize], got, err)
 	}
 }

@@ -45,7 +45,14 @@ func fixtureState(t *testing.T, name string, commands ...*musterv1.Command) *sta
 
 func TestReadSnapshot_Format2(t *testing.T) {
 	g, _ := fixtureState(t, "format2.snap", examples()["create_group"], examples()["set_level"]).Group("prod")
-	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Newest || raised.GetLevel() != 3 {
+	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Third || raised.GetLevel() != 3 {
+		t.Errorf("read %v with the revision %v", g.Meta(), raised)
+	}
+}
+
+func TestReadSnapshot_Format3(t *testing.T) {
+	g, _ := fixtureState(t, "format3.snap", examples()["create_group"], examples()["set_level4"]).Group("prod")
+	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Fourth || raised.GetLevel() != 4 {
 		t.Errorf("read %v with the revision %v", g.Meta(), raised)
 	}
 }
@@ -64,7 +71,7 @@ func TestReadSnapshot_RunningRollout(t *testing.T) {
 	if r.GetId() != 2 || !slices.Equal(r.GetCohort(), start.GetCohort()) || !proto.Equal(r.GetPlan(), start.GetPlan()) {
 		t.Fatalf("read the rollout %v", r)
 	}
-	if node(g) != "10.0.0.2" || node(g.Stable()) != "10.0.0.1" || s.Level() != level.Newest {
+	if node(g) != "10.0.0.2" || node(g.Stable()) != "10.0.0.1" || s.Level() != level.Fourth {
 		t.Errorf("the candidate has %s and the stable side %s, at level %s", node(g), node(g.Stable()), s.Level())
 	}
 	s, result := s.Apply(all["abort_rollout"])

@@ -6,17 +6,18 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func TestCodec_QuotaFieldsOfLevel3(t *testing.T) {
+func TestCodec_QuotaFieldsOfLevel4(t *testing.T) {
 	for _, q := range []*musterv1.Quota{{CompiledBytes: proto.Uint64(1)}, {DenyXdsResources: proto.Bool(true)}} {
 		cmd := &musterv1.Command{Command: &musterv1.Command_SetQuota{SetQuota: &musterv1.SetQuotaCommand{Group: "g", Quota: q}}}
 		entry, err := encodeCommand(cmd)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || binary.BigEndian.Uint16(entry[4:]) != typeLevel3 {
+		if got, err := decodeCommand(entry); err != nil || !proto.Equal(got, cmd) || binary.BigEndian.Uint16(entry[4:]) != level.Fourth.Release().Entry {
 			t.Errorf("%v: entry %x decodes to %v, %v", q, entry[:headerSize], got, err)
 		}
 		// A server of level 2 writes the same command with the old type, and ignores the fields.

@@ -115,7 +115,7 @@ func (d doctorService) GetDebugInfo(ctx context.Context, req *musterv1.GetDebugI
 	report, err := d.s.reportOf(ctx, id, &musterv1.ServerReportRequest{Debug: true})
 	if err != nil {
 		// Not Unavailable, which would make clients try the other servers.
-		return nil, status.Errorf(codes.FailedPrecondition, "server %s is unreachable or below level %s: %v", id, level.Newest, err)
+		return nil, status.Errorf(codes.FailedPrecondition, "server %s is unreachable or below level %s: %v", id, level.Fourth, err)
 	}
 	return report.GetDebug(), nil
 }

@@ -18,8 +18,8 @@ func TestPresence_Oldest(t *testing.T) {
 		stored *state.State
 		want   level.Level
 	}{
-		"all are current":                    {want: 3},
-		"upgraded since it last responded":   {last: &musterv1.PresenceResponse{}, want: 3},
+		"all are current":                    {want: level.Newest},
+		"upgraded since it last responded":   {last: &musterv1.PresenceResponse{}, want: level.Newest},
 		"down, and current before":           {last: &musterv1.PresenceResponse{Level: 3}, down: true, want: 3},
 		"down, and at level 2 before":        {last: &musterv1.PresenceResponse{NewestEntry: 32}, down: true, want: 2},
 		"down, and at level 1 before":        {last: &musterv1.PresenceResponse{}, down: true, want: 1},

@@ -57,7 +57,7 @@ const (
 	TokenExpression = `re.capture(request.headers['authorization'], '[Bb]earer (.*)')`
 )
 
-// Expressions of feature level 3. Envoy compiles a regular expression for each call, and one that matches
+// Expressions of feature level 4. Envoy compiles a regular expression for each call, and one that matches
 // bytes (\C) in about two thirds of the time of one that matches UTF-8.
 const (
 	// BytewiseHostExpression gives the same as HostExpression.

@@ -18,7 +18,7 @@ const (
 	RouteStep, GlobalStep = "muster-route-", "muster-global-"
 	// ExtensionFilter is the ext_proc filter that makes the call.
 	ExtensionFilter = "extension"
-	// AccessFilter makes the call for plugins that run after restrictions, from feature level 3 on.
+	// AccessFilter makes the call for plugins that run after restrictions, from feature level 4 on.
 	AccessFilter = "extension-access"
 	// PeerCertHeader holds the client's verified certificate as URL-encoded PEM, and SNIHeader the server
 	// name of the handshake, for client-cert-auth.

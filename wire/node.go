@@ -50,7 +50,7 @@ const (
 // SharedFilters is the name of the only filter in a chain that has the filters of the chain before it.
 // Servers, relays and agents replace it for Envoys. Behind an older one, Envoy rejects the listener and
 // quotes this name.
-const SharedFilters = "shared filters need a relay or agent of level 3"
+const SharedFilters = "shared filters need a relay or agent of level 4"
 
 // Node is an envoy.config.core.v3.Node, as far as GroupOf reads it.
 type Node interface {

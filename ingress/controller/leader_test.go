@@ -151,7 +151,7 @@ type rig struct {
 
 func newRig(t testing.TB, cfg Config) *rig {
 	r := &rig{TB: t, kube: &fakeKube{statuses: map[string]any{}, events: map[string]string{}}, server: &fakeServer{
-		group:     &musterv1.Group{Id: "edge", Type: state.TypeIngressController, Level: 3},
+		group:     &musterv1.Group{Id: "edge", Type: state.TypeIngressController, Level: 4},
 		resources: map[resource.Key]*musterv1.Resource{}, refuses: func(*musterv1.Resource) string { return "" },
 	}}
 	cfg.Kube, cfg.Admin, cfg.Logger, cfg.Group, cfg.Namespace, cfg.Service = r.kube, r.server, slog.New(slog.DiscardHandler), "edge", "muster", "envoy"

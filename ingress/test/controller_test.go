@@ -198,10 +198,10 @@ func (c *shop) olderLevel(t *testing.T) {
 		`{apiVersion: v1, kind: Secret, metadata: {name: users}, stringData: {auth: "ann:$apr1$OFG3Xybp$ckL0FHDAkoXYIlH9.cysT0"}}`,
 		ingressOf("default", "basic", "level.test", "/admin", basic, ""), ingressOf("default", "open", "level.test", "/", "", ""))
 	address := c.await(t, "ingress/open", "{.status.loadBalancer.ingress[0].ip}", ".")
-	c.await(t, "events", "{.items[*].message}", "needs feature level 3")
+	c.await(t, "events", "{.items[*].message}", "needs feature level 4")
 	answers(t, address, "level.test/admin", "503")
 	check(t, answered(address, "level.test/", "200 OK"))
-	must(t, "", "muster", "group", "update", "edge", "--level", "3")
+	must(t, "", "muster", "group", "update", "edge", "--level", "4")
 	eventually(t, "the group has the plugin", func() error {
 		got, err := run("", "muster", "dump", "-g", "edge")
 		return holds(got, err, "htpasswd-auth")

@@ -138,7 +138,7 @@ func groupOf(t *testing.T, plan *translate.Plan) []byte {
 		}
 		lines = append(lines, resource.KindName(key.Kind)+" "+string(must(json.Marshal(json.RawMessage(must(resource.EncodeObject(item.Resource)))))))
 	}
-	s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 3}}})
+	s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: 4}}})
 	s, result := s.Apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
 	group, _ := s.Group("g")
 	if _, _, problems := compile.Full(group.View()); result.Err != nil || len(problems) > 0 {

@@ -30,7 +30,7 @@ type Variable struct {
 	Name, Param string
 	// Meaning is the text of the reference.
 	Meaning string
-	// Places is where the variable has been usable since feature level 2, Added since level 3.
+	// Places is where the variable has been usable since feature level 2, Added since level 4.
 	Places, Added Places
 	// Number is set if logs write the value as a number.
 	Number bool

@@ -24,7 +24,7 @@ func in(d time.Duration) *timestamppb.Timestamp {
 func healthy() *doctor.Facts {
 	now := in(0).AsTime()
 	f := &doctor.Facts{Now: now, LearnAddresses: true, Fleet: &musterv1.ListDataPlanesResponse{DataPlanes: []*musterv1.DataPlane{
-		{Id: "gw", Group: "shop", Server: "a", Level: 3, State: musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED},
+		{Id: "gw", Group: "shop", Server: "a", Level: 4, State: musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED},
 	}}}
 	for _, id := range []string{"a", "b", "c"} {
 		f.Servers = append(f.Servers, doctor.Server{

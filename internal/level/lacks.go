@@ -31,7 +31,13 @@ func (l Level) Lacks(r *musterv1.Resource) string {
 	if path := w.message(r.ProtoReflect()); path != "" {
 		return path[1:]
 	}
-	if path := limitBeyondLevel2(r); path != "" {
+	if l >= Fourth {
+		return ""
+	}
+	if i := slices.Index(r.GetSsl().GetSnis(), "*"); i >= 0 {
+		return "ssl.snis[" + strconv.Itoa(i) + "]"
+	}
+	if path := limitOfLevel4(r); path != "" {
 		return w.kind + path
 	}
 	if s := r.GetUpstream().GetScheme(); s == "tcp" || s == "tls" {

@@ -14,8 +14,13 @@ const (
 	First Level = 1
 	// Oldest is the level of commit 4413781, and the lowest that a group can have.
 	Oldest Level = 2
-	// Newest is the level of this program.
-	Newest Level = 3
+	// Third is the level of commit 17f3e78. Its groups are compiled like those of [Oldest].
+	Third Level = 3
+	// Fourth is not released yet.
+	Fourth Level = 4
+	// Newest is the level of this program. A feature names its own level instead, which stays when
+	// a release is added.
+	Newest = Level(len(releases))
 )
 
 // OrOldest reads a level that is stored or reported as 0 by releases without levels.

@@ -8,18 +8,18 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// dollarKey matches the keys of type var that level 2 refuses, and that later levels count by address.
+// dollarKey matches the keys of type var that levels 1 to 3 refuse, and that later levels count by address.
 var dollarKey = regexp.MustCompile(`^\$\w+$`)
 
-// limitBeyondLevel2 returns the path of a field in a limit that level 2 refuses because of its value or place, or "".
-func limitBeyondLevel2(r *musterv1.Resource) string {
+// limitOfLevel4 returns the path of a field in a limit that levels 1 to 3 refuse because of its value or place, or "".
+func limitOfLevel4(r *musterv1.Resource) string {
 	ofConsumer := r.GetConsumer() != nil || r.GetConsumerGroup() != nil
 	for _, plugins := range []map[string]*structpb.Struct{
 		r.GetConsumer().GetPlugins(), r.GetConsumerGroup().GetPlugins(), r.GetRoute().GetPlugins(),
 		r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins(), r.GetGlobalRule().GetPlugins(),
 	} {
 		for _, name := range []string{"limit-conn", "limit-count", "limit-req"} {
-			if field := fieldBeyondLevel2(plugins[name].GetFields(), ofConsumer); field != "" {
+			if field := fieldOfLevel4(plugins[name].GetFields(), ofConsumer); field != "" {
 				return ".plugins." + name + "." + field
 			}
 		}
@@ -27,7 +27,7 @@ func limitBeyondLevel2(r *musterv1.Resource) string {
 	return ""
 }
 
-func fieldBeyondLevel2(f map[string]*structpb.Value, ofConsumer bool) string {
+func fieldOfLevel4(f map[string]*structpb.Value, ofConsumer bool) string {
 	key, kind, status := f["key"].GetStringValue(), f["key_type"].GetStringValue(), f["rejected_code"].GetNumberValue()
 	switch {
 	case (kind == "" || kind == "var") && dollarKey.MatchString(key):

@@ -2,25 +2,30 @@ package level
 
 import (
 	"cmp"
-	_ "embed"
+	"embed"
 	"regexp"
 	"strings"
 	"sync"
 )
 
-var (
-	//go:embed 1.txt
-	first string
-	//go:embed 2.txt
-	oldest string
-	//go:embed 3.txt
-	newest string
-)
+//go:embed *.txt
+var files embed.FS
 
 // tables holds what each released level knows. It is immutable.
 var tables = sync.OnceValue(func() map[Level]*node {
+	read := func(l Level) *node {
+		text, err := files.ReadFile(l.String() + ".txt")
+		if err != nil {
+			panic(err) // a row of releases without its file
+		}
+		return parse(string(text))
+	}
 	// Level 1 refuses unknown plugin fields; later levels ignore them with a warning.
-	return map[Level]*node{First: parse(first), Oldest: parse(oldest).tolerant(parse(newest))}
+	all, newest := map[Level]*node{First: read(First)}, read(Newest)
+	for l := Oldest; l < Newest; l++ {
+		all[l] = read(l).tolerant(newest)
+	}
+	return all
 })
 
 // node is a scope or a field in a table. A node without children allows any content.

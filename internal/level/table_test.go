@@ -37,7 +37,8 @@ func TestTables_NewestIsCurrent(t *testing.T) {
 // A released level never loses a field: stored objects may hold it.
 func TestTables_NothingReleasedWasRemoved(t *testing.T) {
 	current := fieldsOf(currentTable())
-	for _, file := range []string{"1.txt", "2.txt"} {
+	for l := level.First; l < level.Newest; l++ {
+		file := l.String() + ".txt"
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

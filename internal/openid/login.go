@@ -6,7 +6,7 @@ const CookiesHeader = "x-muster-login-cookies"
 // MaxFlows is how many unfinished logins a browser keeps cookies for. The expressions repeat it.
 const MaxFlows = 8
 
-// CEL expressions of logins, from feature level 3. The embedded gateway recognizes them by their text.
+// CEL expressions of logins, from feature level 4. The embedded gateway recognizes them by their text.
 const (
 	// crowded holds for a redirect to the provider when the browser already has MaxFlows unfinished logins.
 	crowded = `response.code_details == 'oauth.missing_credentials' && 'cookie' in request.headers && ` +

@@ -45,7 +45,7 @@ func TestAudit_AFloodPushesOutOnlyItsOwnRecords(t *testing.T) {
 		"about the cluster":  {Author: "eve"},
 		"in another's group": {Author: "eve", Group: "bank", Outsider: true},
 	} {
-		for groupLevel, owners := range map[uint32]int{0: 1, 3: 3} { // level 2 keeps the rule of its servers
+		for groupLevel, owners := range map[uint32]int{0: 1, 3: 1, 4: 3} { // levels 2 and 3 keep the rule of their servers
 			record := func(i uint64) *musterv1.AuditRecord {
 				r := proto.CloneOf(flood)
 				r.Revision, r.Detail = i, strings.Repeat("x", MaxAuditBytes/4)
@@ -81,7 +81,7 @@ func TestJoinTokens_AreLimitedPerGroup(t *testing.T) {
 	for i := range maxJoinTokens - 1 {
 		tokens.Insert(token("g", i).GetSha256(), token("g", i))
 	}
-	for groupLevel, perGroup := range map[uint32]bool{0: false, 3: true} {
+	for groupLevel, perGroup := range map[uint32]bool{0: false, 3: false, 4: true} {
 		s := do(t, New(), &musterv1.Group{Id: "g", Level: groupLevel})
 		s.joining.tokens = tokens.CommitOnly()
 		for i, c := range []struct {

@@ -364,7 +364,7 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	if t.view.level != g.view.level {
 		info.Level = cmd.GetLevel()
 	}
-	if t.view.Level() > level.Oldest {
+	if t.view.Level() >= level.Fourth {
 		info.SeriesBase = cmd.GetSeriesBase()
 	}
 	for _, c := range t.differ {
@@ -373,7 +373,7 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	next := &Group{meta: proto.CloneOf(g.meta), view: t.view, staging: t.staging}
 	next.meta.Revision, next.meta.Level = t.stamp.revision, t.view.level
 	switch {
-	case t.view.Level() == level.Oldest:
+	case t.view.Level() < level.Fourth:
 		next.meta.KeyShards = nil
 	case cmd.GetKeyShards():
 		next.meta.KeyShards = new(true)

@@ -50,7 +50,7 @@ func TestDigest_SurvivesSnapshot(t *testing.T) {
 // A server of level 2 stores fields of a new group that it does not know, which later servers drop from the
 // same log entry. After its upgrade it must agree with them.
 func TestDigest_SurvivesSnapshotOfAnOlderServer(t *testing.T) {
-	older := do(t, New(), &musterv1.Group{Id: "g", Level: 3, MinDataPlanes: 2})
+	older := do(t, New(), &musterv1.Group{Id: "g", Level: 4, MinDataPlanes: 2})
 	upgraded, err := Restore(func(yield func(*musterv1.SnapshotRecord, error) bool) {
 		sum := newChecksum()
 		for r := range older.records(level.First, false) {

@@ -41,8 +41,8 @@ func TestDocuments_AreKeptFromLevel3(t *testing.T) {
 	}
 	old := do(t, New(), &musterv1.Group{Id: "g", Name: "g"}, commit("g", guarded()), learn())
 	check("level 2", old, false)
-	st := do(t, old, &musterv1.CommitCommand{Group: "g", Level: 3}, learn())
-	check("level 3", st, true)
+	st := do(t, old, &musterv1.CommitCommand{Group: "g", Level: 4}, learn())
+	check("level 4", st, true)
 	if again := do(t, st, learn(), commit("g", guarded())); group(t, again, "g").Revision() != group(t, st, "g").Revision() {
 		t.Error("the same document and object make a revision")
 	}

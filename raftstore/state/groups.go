@@ -89,10 +89,10 @@ var groupFields = map[string]func(dst, src *musterv1.Group){
 // FieldManagedBy may change too, but only by a command that names it.
 const FieldManagedBy = "managed_by"
 
-// FieldMinDataPlanes changes in the same way, and needs servers of level 3.
+// FieldMinDataPlanes changes in the same way, and needs servers of level 4.
 const FieldMinDataPlanes = "min_data_planes"
 
-// FieldRollout changes in the same way, and needs servers of level 3.
+// FieldRollout changes in the same way, and needs servers of level 4.
 const FieldRollout = "rollout"
 
 // ManagedManually is the managed_by of a group that people write and no controller may claim.

@@ -16,7 +16,7 @@ import (
 // object of a few megabytes that changes all day would take hundreds of megabytes.
 const maxOpenHistory = 16 << 20
 
-// history holds the kept revisions, oldest first, and the view before the oldest. Below level 3 they are
+// history holds the kept revisions, oldest first, and the view before the oldest. Below level 4 they are
 // consecutive; retention.go says which are missing otherwise. It is immutable.
 type history struct {
 	base    View
@@ -120,14 +120,14 @@ func (h history) at(revision uint64) (View, bool) {
 
 // with returns the history with one more revision, trimmed to the limit.
 func (h history) with(r *record, limit uint32) history {
-	if r.info.GetLevel() == uint32(level.Oldest) {
+	if l := level.Level(r.info.GetLevel()); l != 0 && l < level.Fourth { // lower levels have no gaps
 		h = h.consecutive()
 	}
 	records := make([]*record, len(h.records)+1)
 	copy(records, h.records)
 	records[len(h.records)] = r
 	h.records, limit = records, max(limit, 1)
-	if len(h.records) > int(limit) && r.view.Level() > level.Oldest {
+	if len(h.records) > int(limit) && r.view.Level() >= level.Fourth {
 		h = h.thinned()
 	}
 	if excess := len(h.records) - int(limit); excess > 0 {

@@ -28,12 +28,26 @@ func checkLevel(l uint32) error {
 	return nil
 }
 
+// DropAbove clears the fields of a group that need more than level l. An older program carries such fields
+// along without acting on them, so they do not count in data that it wrote.
+func DropAbove(l level.Level, g *musterv1.Group) {
+	if l < level.Third {
+		g.Level = 0
+	}
+	if l < level.Fourth {
+		g.MinDataPlanes, g.Rollout, g.KeyShards = 0, "", nil
+		if q := g.GetQuota(); q != nil {
+			q.CompiledBytes, q.DenyXdsResources = nil, nil
+		}
+	}
+}
+
 // Level returns the lowest feature level at which a server understands the whole state. It may
 // visit every kept object.
 func (s *State) Level() level.Level {
 	l := level.First
 	if s.Authority().GetVersion() != 0 {
-		l = level.Newest
+		l = level.Fourth
 	}
 	for g := range s.Groups() {
 		l = max(l, level.Level(g.view.level))
@@ -44,7 +58,7 @@ func (s *State) Level() level.Level {
 // contentLevel is Level without the levels of the groups themselves, and at least l.
 func (s *State) contentLevel(l level.Level) level.Level {
 	if len(s.joining.readmissions()) > 0 || slices.ContainsFunc(s.Revoked().All(), func(r *musterv1.Revocation) bool { return r.Since != nil }) {
-		return level.Newest
+		l = max(l, level.Fourth)
 	}
 	if s.apiKeys.Len() > 0 || s.joining.authority != nil || s.joining.revoked != nil || s.joining.tokens.Len() > 0 {
 		l = max(l, level.Oldest)
@@ -54,7 +68,7 @@ func (s *State) contentLevel(l level.Level) level.Level {
 			l = max(l, QuotaLevel(g.meta.GetQuota()))
 		}
 		if g.meta.GetMinDataPlanes() > 0 || g.view.hasDeletedSecrets() || g.meta.GetRollout() != "" || g.staging != nil {
-			l = level.Newest
+			l = max(l, level.Fourth)
 		}
 		most := g.view.Level()
 		if slices.ContainsFunc(g.history.records, func(r *record) bool { return r.info.GetLevel() != 0 }) {
@@ -70,7 +84,7 @@ func (s *State) contentLevel(l level.Level) level.Level {
 	return l
 }
 
-// keptObjects yields the objects of the kept revisions that a snapshot for level 2 would contain.
+// keptObjects yields the objects of the kept revisions that a snapshot below level 4 would contain.
 func (g *Group) keptObjects() iter.Seq[*musterv1.Resource] {
 	return func(yield func(*musterv1.Resource) bool) {
 		h := g.history.consecutive()

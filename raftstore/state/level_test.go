@@ -46,7 +46,7 @@ func TestCommit_LevelIsARevision(t *testing.T) {
 			}
 		}
 	}
-	for _, command := range []any{setLevel(1), setLevel(4), &musterv1.Group{Id: "h", Level: 4}} {
+	for _, command := range []any{setLevel(1), setLevel(uint32(level.Newest) + 1), &musterv1.Group{Id: "h", Level: uint32(level.Newest) + 1}} {
 		if err := fails(t, s, command); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%v: %v", command, err)
 		}
@@ -79,6 +79,8 @@ func TestSnapshot_IsMarkedWithTheLevelOfItsContent(t *testing.T) {
 		"a quota":                 {[]any{quota}, 2, 1},
 		"a raised level":          {[]any{setLevel(3)}, 3, 2},
 		"a new group of level 3":  {[]any{&musterv1.Group{Id: "h", Level: 3}}, 3, 2},
+		"level 4":                 {[]any{setLevel(4)}, 4, 3},
+		"level 4 lowered to 3":    {[]any{setLevel(4), setLevel(3)}, 3, 2},
 		"a level lowered again":   {[]any{setLevel(3), commit("g", withPlugin("jwt-auth")), setLevel(2)}, 2, 1},
 	} {
 		s := do(t, do(t, New(), &musterv1.Group{Id: "g"}), c.commands...)
@@ -89,14 +91,14 @@ func TestSnapshot_IsMarkedWithTheLevelOfItsContent(t *testing.T) {
 		if format, fenced := marks(t, s.EncodedFor(level.First)); format != 1 || fenced {
 			t.Errorf("%s: an older command line gets format %d, fenced %t", name, format, fenced)
 		}
-		for _, reader := range []level.Level{level.First, level.Newest} {
+		for _, reader := range []level.Level{level.First, level.Oldest, level.Third, level.Newest} {
 			restored, err := RestoreEncoded(s.EncodedFor(reader))
 			if err != nil {
 				t.Fatal(err)
 			}
 			want, _ := s.Checksum()
 			got, _ := restored.Checksum()
-			if lowered := reader < c.level && c.level == 3; (got != want) != lowered || (restored.Level() < c.level) != lowered {
+			if lowered := reader < level.Third && c.level >= level.Third; (got != want) != lowered || (restored.Level() < c.level) != lowered {
 				t.Errorf("%s: saved by level %s, restored at level %s", name, reader, restored.Level())
 			}
 		}
@@ -113,7 +115,7 @@ func TestRestore_DistinguishesNewerFromDamaged(t *testing.T) {
 		records       [][]byte
 		intact, newer bool
 	}{
-		"a later format":                      {[][]byte{header(formatLevel3 + 1)}, true, true},
+		"a later format":                      {[][]byte{header(level.Newest.Release().Format + 1)}, true, true},
 		"an unknown record":                   {[][]byte{header(1), unknown, unknown}, true, true},
 		"an unknown record, a wrong checksum": {[][]byte{header(1), unknown}, false, false},
 		"a record that does not decode":       {[][]byte{header(1), {0xff}}, true, false},
@@ -153,11 +155,11 @@ func TestCommit_KeyShardsStayUntilTheLevelIsLowered(t *testing.T) {
 	}{
 		{"a new group", &musterv1.Group{Id: "g", KeyShards: new(true)}, false},
 		{"set at level 2", keep("a"), false},
-		{"the level raised", setLevel(3), false},
-		{"set at level 3", keep("b"), true},
+		{"the level raised", setLevel(4), false},
+		{"set at level 4", keep("b"), true},
 		{"another commit", commit("g", del("consumer/b")), true},
 		{"a rollback", &musterv1.CommitCommand{Group: "g", RollbackTo: 3}, true},
-		{"the level lowered", setLevel(2), false},
+		{"the level lowered", setLevel(3), false},
 	} {
 		s = do(t, s, step.command)
 		restored, err := RestoreEncoded(s.Encoded())

@@ -10,7 +10,7 @@ import (
 )
 
 // A server of level 2 must refuse such a snapshot, whoever saved it: it would ignore the limits.
-func TestQuota_NeedsLevel3WhileItHasNewerFields(t *testing.T) {
+func TestQuota_NeedsLevel4WhileItHasNewerFields(t *testing.T) {
 	set := func(q *musterv1.Quota) *musterv1.Command {
 		return &musterv1.Command{Command: &musterv1.Command_SetQuota{SetQuota: &musterv1.SetQuotaCommand{Group: "g", Quota: q}}}
 	}
@@ -20,7 +20,7 @@ func TestQuota_NeedsLevel3WhileItHasNewerFields(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if restored.Level() != 3 {
+		if restored.Level() != 4 {
 			t.Errorf("%v: restored at level %s", q, restored.Level())
 		}
 		s = do(t, s, set(&musterv1.Quota{DenyXdsResources: proto.Bool(false), CompiledBytes: proto.Uint64(0)}))

@@ -84,7 +84,7 @@ type builder struct {
 	state  *State
 	sum    *checksum
 	header bool
-	format uint32
+	level  level.Level // the highest that the format allows
 	done   bool
 
 	// group is the one whose resources and revisions are being read.
@@ -155,12 +155,12 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 		return errors.New("is a second header")
 	case h.GetFormat() == 0:
 		return errors.New("has format 0")
-	case h.GetFormat() > formatLevel3:
+	case level.OfFormat(h.GetFormat()) == 0:
 		return newerFormat(h.GetFormat())
 	case h.GetEpoch() == 0 || h.GetEpoch() > maxVersion:
 		return fmt.Errorf("has epoch %d", h.GetEpoch())
 	}
-	b.header, b.format = true, h.GetFormat()
+	b.header, b.level = true, level.OfFormat(h.GetFormat())
 	b.state.epoch, b.state.index, b.state.term = h.GetEpoch(), h.GetIndex(), h.GetTerm()
 	b.state.stale = h.GetStale()
 	for _, batch := range h.GetAudit() {
@@ -173,7 +173,7 @@ func (b *builder) readHeader(h *musterv1.SnapshotHeader) error {
 type newerFormat uint32
 
 func (f newerFormat) Error() string {
-	return fmt.Sprintf("has format %d; this version reads up to %d", uint32(f), formatLevel3)
+	return fmt.Sprintf("has format %d; this version reads up to %d", uint32(f), level.Newest.Release().Format)
 }
 
 func (b *builder) beginGroup(meta *musterv1.Group) error {
@@ -183,12 +183,7 @@ func (b *builder) beginGroup(meta *musterv1.Group) error {
 	if b.tail {
 		return errors.New("is a group after the last one")
 	}
-	if b.format < formatLevel3 {
-		meta.Level, meta.MinDataPlanes, meta.Rollout, meta.KeyShards = 0, 0, "", nil // older servers and command lines carry the fields along without acting on them
-		if q := meta.GetQuota(); q != nil {
-			q.CompiledBytes, q.DenyXdsResources = nil, nil
-		}
-	}
+	DropAbove(b.level, meta)
 	if err := checkGroup(meta); err != nil {
 		return fmt.Errorf("group %q: %w", meta.GetId(), err)
 	}
@@ -291,7 +286,7 @@ func (b *builder) revision(r *musterv1.SnapshotRevision) error {
 
 // allowsGaps reports whether revisions may be missing from the group's history. Resource records between two
 // revisions then hold what the missing ones changed.
-func (b *builder) allowsGaps() bool { return level.OrOldest(b.group.meta.GetLevel()) > level.Oldest }
+func (b *builder) allowsGaps() bool { return level.OrOldest(b.group.meta.GetLevel()) >= level.Fourth }
 
 // setBase ends the resource records: they are the group at a revision.
 func (b *builder) setBase(revision uint64) error {

@@ -67,7 +67,7 @@ func inBurst(r, next *record) bool {
 	return r.info.GetAuthor() == next.info.GetAuthor() && !next.endpoints && pause < int64(burstPause/time.Second)
 }
 
-// consecutive returns the revisions after the last gap, which is all that servers of level 2 can read.
+// consecutive returns the revisions after the last gap, which is all that servers below level 4 can read.
 func (h history) consecutive() history {
 	for i, r := range slices.Backward(h.records) {
 		if r.before != nil {

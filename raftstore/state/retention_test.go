@@ -43,16 +43,16 @@ func TestHistory_WhichRevisionsAreDropped(t *testing.T) {
 		next  func(i int) *musterv1.Change
 		want  string
 	}{
-		{"a burst", 3, 1, edit, "1 2 3 96 97 98 99 100"},
-		{"endpoints", 3, hour, func(i int) *musterv1.Change { return upstream("", i) }, "1 2 3 96 97 98 99 100"},
-		{"an edit among endpoints", 3, 1, func(i int) *musterv1.Change {
+		{"a burst", 4, 1, edit, "1 2 3 96 97 98 99 100"},
+		{"endpoints", 4, hour, func(i int) *musterv1.Change { return upstream("", i) }, "1 2 3 96 97 98 99 100"},
+		{"an edit among endpoints", 4, 1, func(i int) *musterv1.Change {
 			if i == 50 {
 				return edit(i)
 			}
 			return upstream("", i)
 		}, "2 3 50 96 97 98 99 100"},
-		{"separate edits", 3, hour, edit, "93 94 95 96 97 98 99 100"},
-		{"endpoints with another field", 3, hour, func(i int) *musterv1.Change { return upstream(itoa(i), i) }, "93 94 95 96 97 98 99 100"},
+		{"separate edits", 4, hour, edit, "93 94 95 96 97 98 99 100"},
+		{"endpoints with another field", 4, hour, func(i int) *musterv1.Change { return upstream(itoa(i), i) }, "93 94 95 96 97 98 99 100"},
 		{"a burst at level 2", 2, 1, edit, "93 94 95 96 97 98 99 100"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -89,7 +89,7 @@ func TestHistory_EndpointsOfSeveralAuthors(t *testing.T) {
 		{"alternating authors displace nothing", []string{"one", "two"}, "1 2 95 96 97 98 99 100"},
 		{"nor do short runs", []string{"one", "one", "two", "two"}, "1 2 95 96 97 98 99 100"},
 	} {
-		s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 8, Level: 3},
+		s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 8, Level: 4},
 			by("ann", 1, commit("g", upstream("", 0))), by("bob", 2, commit("g", put(service("a", "")))), by("ann", 3, commit("g", upstream("", 3))))
 		for i := 4; i <= 100; i++ {
 			s = do(t, s, by(c.authors[i%len(c.authors)], i, commit("g", upstream("", i))))
@@ -103,7 +103,7 @@ func TestHistory_EndpointsOfSeveralAuthors(t *testing.T) {
 func TestChecksum_CoversTheHistoryBeforeAGap(t *testing.T) {
 	var sums [2][32]byte
 	for n, author := range []string{"ann", "bob"} {
-		s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 8, Level: 3}, by(author, 1, commit("g", upstream("", 0))))
+		s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 8, Level: 4}, by(author, 1, commit("g", upstream("", 0))))
 		for i := 2; i <= 20; i++ {
 			s = do(t, s, by("robot", i, commit("g", upstream("", i))))
 		}
@@ -126,7 +126,7 @@ func describe(v View) string {
 // One server never restarts; the other packs its history and restarts from snapshots.
 func TestHistory_GapsAreTheSameOnEveryServer(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		steady, _ := New().Apply(command(&musterv1.Group{Id: "g", Level: 3, HistoryLimit: rapid.Uint32Range(1, 9).Draw(t, "limit")}))
+		steady, _ := New().Apply(command(&musterv1.Group{Id: "g", Level: 4, HistoryLimit: rapid.Uint32Range(1, 9).Draw(t, "limit")}))
 		restarted, seconds, was := steady, 0, map[uint64]string{}
 		for i := range 40 {
 			seconds += rapid.SampledFrom([]int{1, 1, 1, 600}).Draw(t, "pause")
@@ -135,7 +135,7 @@ func TestHistory_GapsAreTheSameOnEveryServer(t *testing.T) {
 			case 1, 2, 3, 4, 5, 6, 7, 8:
 				cmd.GetCommit().Changes = []*musterv1.Change{upstream("", i)}
 			case 39:
-				cmd.GetCommit().Level = rapid.Uint32Range(2, 3).Draw(t, "level")
+				cmd.GetCommit().Level = rapid.Uint32Range(2, 4).Draw(t, "level")
 			case 40:
 				cmd = update(&musterv1.Group{Id: "g", HistoryLimit: rapid.Uint32Range(1, 9).Draw(t, "new limit")})
 			}

@@ -200,7 +200,7 @@ func checkSides(t *rapid.T, before, after *Group, c *musterv1.CommitCommand) {
 func TestRollout_KeepsItsInvariantsInAnyOrder(t *testing.T) {
 	var first, second Digester
 	rapid.Check(t, func(t *rapid.T) {
-		s := do(discard{}, New(), &musterv1.Group{Id: "g", HistoryLimit: 6, Level: rapid.Uint32Range(2, 3).Draw(t, "level")},
+		s := do(discard{}, New(), &musterv1.Group{Id: "g", HistoryLimit: 6, Level: rapid.Uint32Range(2, 4).Draw(t, "level")},
 			commit("g", put(service("a", "")), put(service("b", "")), put(route("a", "a", "")), put(consumer("a")), put(credential("a", "k1"))))
 		restored := s // a second server, which starts over from snapshots
 		for range rapid.IntRange(10, 60).Draw(t, "steps") {

@@ -19,7 +19,7 @@ func TestHistory_KeepsTheRevisionBeforeASeries(t *testing.T) {
 		{"two series at once", edit, []string{"robot", "other"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 10, Level: 3})
+			s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: 10, Level: 4})
 			for i := 1; i <= 100; i++ {
 				cmd, author := commit("g", c.change(i)), "robot"
 				if i > 4 {

@@ -12,12 +12,9 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// SnapshotFormat is the format of a state that servers of level 2 understand.
+// SnapshotFormat is the format of a state that servers of level 2 understand. Later formats have the same
+// records: their numbers make older servers refuse what they would misread.
 const SnapshotFormat = 1
-
-// formatLevel3 is the format of a state that needs level 3, and the newest that Restore reads. It has
-// the same records: its number makes older servers refuse what they would misread.
-const formatLevel3 = 2
 
 // Snapshot yields the state as records: the header, with the audit records; for each group by id its
 // description, the resources at the revision before its oldest kept one, and
@@ -52,13 +49,13 @@ func (s *State) Encoded() iter.Seq2[[]byte, error] { return s.EncodedFor(level.N
 func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		var needs level.Level
-		if reader >= level.Newest {
+		if reader >= level.Third {
 			needs = s.Level()
 		} else if needs = s.contentLevel(level.Oldest); needs == level.Oldest {
 			needs = level.First
 		}
 		sum := newChecksum()
-		for r := range s.records(needs, needs > level.Oldest) {
+		for r := range s.records(needs, needs >= level.Fourth) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)
@@ -120,10 +117,7 @@ func (c *checksum) trailer() *musterv1.SnapshotRecord {
 // each history begins after its last gap.
 func (s *State) records(needs level.Level, gaps bool) iter.Seq[*musterv1.SnapshotRecord] {
 	return func(yield func(*musterv1.SnapshotRecord) bool) {
-		header := &musterv1.SnapshotHeader{Format: SnapshotFormat, Epoch: s.epoch, Index: s.index, Term: s.term, Stale: s.stale, Audit: s.audit.all()}
-		if needs > level.Oldest {
-			header.Format = formatLevel3
-		}
+		header := &musterv1.SnapshotHeader{Format: needs.Release().Format, Epoch: s.epoch, Index: s.index, Term: s.term, Stale: s.stale, Audit: s.audit.all()}
 		if !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Header{Header: header}}) {
 			return
 		}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -135,7 +136,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 	forge := func(change func(*musterv1.SnapshotRecord) *musterv1.SnapshotRecord) [][]byte {
 		sum := newChecksum()
 		var out [][]byte
-		for r := range rich(t).records(0, false) {
+		for r := range rich(t).records(level.First, false) {
 			r = change(proto.CloneOf(r))
 			if r == nil {
 				continue
@@ -153,7 +154,7 @@ func TestRestore_RefusesInconsistency(t *testing.T) {
 	for name, change := range map[string]func(*musterv1.SnapshotRecord) *musterv1.SnapshotRecord{
 		"format": func(r *musterv1.SnapshotRecord) *musterv1.SnapshotRecord {
 			if r.GetHeader() != nil {
-				r.GetHeader().Format = formatLevel3 + 1
+				r.GetHeader().Format = level.Newest.Release().Format + 1
 			}
 			return r
 		},

@@ -38,8 +38,8 @@ func (s *Service) documentRefusal(v state.View, at string, used func() int) erro
 		return errors.New("the field is not a plain URL")
 	case !discovery.Hosts(s.cfg.DiscoveryHosts).Allows(at):
 		return discovery.ErrNotAllowed
-	case v.Level() == level.Oldest:
-		return fmt.Errorf("the group has level %s", level.Oldest)
+	case v.Level() < level.Fourth:
+		return fmt.Errorf("the group has level %s", v.Level())
 	case used() > maxDocuments:
 		return fmt.Errorf("the group uses more than %d documents", maxDocuments)
 	}
@@ -113,10 +113,10 @@ func (s *Service) openIDWarnings(tx *transaction, v state.View, changes []*muste
 			warn("discovery", fmt.Sprintf("the document was not read (%v); without it muster has to guess %s", cause, strings.Join(openid.Derived(e.Resource), ", ")),
 				"let the servers read it, or copy these to the fields of the same names and the issuer to claim_validator.issuer.valid_issuers")
 		}
-		if v.Level() > level.Oldest {
+		if v.Level() >= level.Fourth {
 			continue
 		}
-		config, raise := openid.Config(e.Served()), fmt.Sprintf("raise the group to level %s", level.Oldest+1)
+		config, raise := openid.Config(e.Served()), fmt.Sprintf("raise the group to level %s", level.Fourth)
 		if config["jwk_expires_in"] != nil {
 			warn("jwk_expires_in", "has no effect at level 2: Envoy fetches the keys every 10 minutes", raise)
 		}

@@ -81,7 +81,7 @@ func (d *discoveryTest) wantServed(field, want string) {
 }
 
 func TestDiscovery_IsReadOnWriteAndAgain(t *testing.T) {
-	d := newDiscoveryTest(t, 3, true)
+	d := newDiscoveryTest(t, 4, true)
 	for _, dryRun := range []bool{true, false} {
 		if warnings := d.login(dryRun); strings.Contains(warnings, "was not read") {
 			t.Error(warnings)
@@ -109,7 +109,7 @@ func TestDiscovery_IsReadOnWriteAndAgain(t *testing.T) {
 }
 
 func TestDiscovery_AWriteSucceedsWhileTheProviderIsDown(t *testing.T) {
-	d := newDiscoveryTest(t, 3, true)
+	d := newDiscoveryTest(t, 4, true)
 	d.host.Store("")
 	if warnings := d.login(false); !strings.Contains(warnings, ".discovery: the document was not read (temporarily unavailable") {
 		t.Error(warnings)
@@ -124,7 +124,7 @@ func TestDiscovery_AWriteSucceedsWhileTheProviderIsDown(t *testing.T) {
 
 func TestDiscovery_NeedsPermissionAndLevel(t *testing.T) {
 	for cause, d := range map[string]*discoveryTest{
-		"the host is not in":    newDiscoveryTest(t, 3, false),
+		"the host is not in":    newDiscoveryTest(t, 4, false),
 		"the group has level 2": newDiscoveryTest(t, 2, true),
 	} {
 		if warnings := d.login(false); !strings.Contains(warnings, "was not read ("+cause) {
@@ -137,7 +137,7 @@ func TestDiscovery_NeedsPermissionAndLevel(t *testing.T) {
 }
 
 func TestOpenID_Level2WarnsOfWhatItLacks(t *testing.T) {
-	for level, want := range map[uint32]bool{2: true, 3: false} {
+	for level, want := range map[uint32]bool{2: true, 3: true, 4: false} {
 		warnings := newDiscoveryTest(t, level, false).apply(false, map[string]any{
 			"discovery": "https://id.test/realms/r", "client_id": "a", "client_secret": "b+c", "jwk_expires_in": 5,
 		})

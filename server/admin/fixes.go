@@ -39,12 +39,12 @@ func generalFixes() []fix {
 		},
 		fault: "connections that were opened before this CA was set are served without a client certificate",
 	}, {
-		level: 3,
+		level: 4,
 		field: requiredClaims,
 		fault: "tokens are accepted without these claims, or with claims that are not numbers",
 	}, {
-		level: 3, compiled: true, field: unverifiedProvider,
-		fault: "the identity provider's certificate is not verified; from level 3 it is, unless ssl_verify is false",
+		level: 4, compiled: true, field: unverifiedProvider,
+		fault: "the identity provider's certificate is not verified; from level 4 it is, unless ssl_verify is false",
 	}}
 }
 

@@ -9,7 +9,7 @@ import (
 // addressFixes are those for the client's address, and for forward-auth, which passes it on.
 func addressFixes() []fix {
 	return []fix{{
-		level: 3, compiled: true,
+		level: 4, compiled: true,
 		field: func(r *musterv1.Resource) string {
 			if r.GetSettings().GetTrustedProxies() != nil {
 				return "trusted_proxies"
@@ -18,11 +18,11 @@ func addressFixes() []fix {
 		},
 		fault: "a client whose address the proxy reports with a port is taken for the proxy",
 	}, {
-		level: 3,
+		level: 4,
 		field: func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "upstream_headers") },
 		fault: "a client's own header can reach the upstream in another spelling, or while allow_degradation applies",
 	}, {
-		level: 3,
+		level: 4,
 		field: func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "allow_degradation") },
 		fault: "a rejection with a body above 1 MiB is taken for an outage, and the request passes",
 	}}

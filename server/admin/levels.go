@@ -143,7 +143,7 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 	if err := s.checkRequestedLevel(ctx, l); err != nil {
 		return err
 	}
-	if err := s.requireServers(ctx, level.Newest, "a change of group.level"); err != nil {
+	if err := s.requireServers(ctx, level.Third, "a change of group.level"); err != nil {
 		return err
 	}
 	if l > g.View().Level() && !req.GetForce() {

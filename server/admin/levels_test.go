@@ -50,7 +50,7 @@ func wantText(t *testing.T, err error, parts ...string) {
 
 func TestCreateGroup_Level(t *testing.T) {
 	h := newHarness(t)
-	if got := h.group("first").GetLevel(); got != 3 {
+	if got := h.group("first").GetLevel(); got != uint32(level.Newest) {
 		t.Errorf("the first group has level %d, want the newest", got)
 	}
 	if _, err := h.admin.CreateGroup(h.as(adminKey), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: "older", Level: 2}}); err != nil {
@@ -137,7 +137,7 @@ func TestUpdateGroup_Level(t *testing.T) {
 	_, err = h.setLevel(3, false)
 	wantCode(t, err, codes.FailedPrecondition, ReasonDataPlanesOlder)
 	wantText(t, err, "north", "gw-old")
-	_, err = h.setLevel(4, true)
+	_, err = h.setLevel(uint32(level.Newest)+1, true)
 	wantCode(t, err, codes.InvalidArgument, ReasonInvalid)
 
 	_, err = h.admin.UpdateGroup(h.as(adminKey), &musterv1.UpdateGroupRequest{

@@ -43,8 +43,8 @@ func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (
 	if err == nil && g.Meta().GetQuota() == nil { // else the log has such entries already
 		err = s.requireServers(ctx, level.Oldest, "a quota")
 	}
-	if err == nil && state.QuotaLevel(req.GetQuota()) > level.Oldest {
-		err = s.requireServers(ctx, level.Newest, "a quota of compiled_bytes or deny_xds_resources")
+	if err == nil && state.QuotaLevel(req.GetQuota()) >= level.Fourth {
+		err = s.requireServers(ctx, level.Fourth, "a quota of compiled_bytes or deny_xds_resources")
 	}
 	if err != nil {
 		return nil, toStatus(err)

@@ -37,7 +37,7 @@ func (s *Service) checkDefaultPlan(ctx context.Context, plan string) error {
 	if _, err := s.parsePlan("group.rollout", plan); err != nil {
 		return err
 	}
-	return s.requireServers(ctx, level.Newest, "group.rollout")
+	return s.requireServers(ctx, level.Fourth, "group.rollout")
 }
 
 // chooseCohort returns the start of a rollout with its first cohort. Without one, the start is refused
@@ -100,7 +100,7 @@ func briefRollout(g *state.Group) *musterv1.Rollout {
 func (s *Service) ChangeRollout(ctx context.Context, req *musterv1.ChangeRolloutRequest) (*musterv1.ChangeRolloutResponse, error) {
 	tx, err := changeRolloutOf(req)
 	if err == nil {
-		err = s.requireServers(ctx, level.Newest, "a rollout")
+		err = s.requireServers(ctx, level.Fourth, "a rollout")
 	}
 	if err != nil {
 		return nil, toStatus(err)

@@ -24,7 +24,7 @@ func (s *Service) checkRolloutRequest(ctx context.Context, req *musterv1.CommitR
 	case req.GetNow():
 		return &state.InvalidError{Field: "now", Reason: "cannot be combined with a rollout plan"}
 	}
-	return s.requireServers(ctx, level.Newest, "a rollout")
+	return s.requireServers(ctx, level.Fourth, "a rollout")
 }
 
 // transitionFor returns how a request changes the group's rollout; nil if it does not. A start may come with an

@@ -311,7 +311,7 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 				return nil, err
 			}
 			if e.compiled != nil {
-				if e.compiled.LeftShards() && g.View().Level() > level.Oldest && !tx.keyShards {
+				if e.compiled.LeftShards() && g.View().Level() >= level.Fourth && !tx.keyShards {
 					tx.keyShards = true // Envoy can crash when a group stops using shards
 					defer func() { tx.keyShards = false }()
 					return s.evaluate(ctx, tx, g, compiled)

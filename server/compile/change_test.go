@@ -177,7 +177,7 @@ func TestNext_FewAndManyKeys(t *testing.T) {
 // A publisher may skip the revision with many keys, and another server may start after it.
 func TestNext_KeyShardsEqualsFull(t *testing.T) {
 	st := newStore(t)
-	st.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 3}}})
+	st.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}})
 	view, _ := st.commit([]*musterv1.Resource{consumer(t, "alice")})
 	few, _, _ := compile.Full(view)
 	revision := st.group().Revision()

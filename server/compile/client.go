@@ -36,7 +36,7 @@ func earlyMutations(at levels.Level, proxies *musterv1.TrustedProxies) []*mutati
 		// proxy.
 		all = append(all, setHeader(scratchHeader, peer), appendHeader(forwardedFor, "%REQ("+header+"?"+scratchHeader+")%"), removeHeader(scratchHeader))
 	}
-	if proxies != nil && at > levels.Oldest { // older gateways do not know the expression
+	if proxies != nil && at >= levels.Fourth { // older gateways do not know the expression
 		all = append(all, setHeader(forwardedFor, plugin.WithoutClientPort(max(uint32(proxies.GetHops()), 1)-1)))
 	}
 	host, path := targetExpressionsAt(at)
@@ -47,7 +47,7 @@ func earlyMutations(at levels.Level, proxies *musterv1.TrustedProxies) []*mutati
 		addHeader(forwardedHost, "%REQ(:AUTHORITY)%"),
 	)
 	local := addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%")
-	if proxies == nil && at > levels.Oldest { // a direct client usually names the local port, which needs no regex
+	if proxies == nil && at >= levels.Fourth { // a direct client usually names the local port, which needs no regex
 		all = append(all, local, setHeader(forwardedPort, "%CEL("+wire.OtherPortExpression+")%"))
 	} else {
 		all = append(all, addHeader(forwardedPort, "%CEL("+wire.PortExpression+")%"), local)

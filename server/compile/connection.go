@@ -117,7 +117,7 @@ func connectionManager(at levels.Level, httpFilters []*hcmv3.HttpFilter, seen te
 			InitialConnectionWindowSize: wrapperspb.UInt32(1 << 20),
 		},
 	}
-	if at > levels.Oldest && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
+	if at >= levels.Fourth && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
 		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginAgain())
 	}
 	seen.trace(m)

@@ -38,7 +38,7 @@ func tlsManagers(v state.View) int {
 	for e := range v.All(musterv1.Kind_KIND_SSL) {
 		switch s := e.Served().GetSsl(); {
 		case !serves(s) || ofListeners(s):
-		case v.Level() > levels.Oldest && s.GetClient().GetCa() == "":
+		case v.Level() >= levels.Fourth && s.GetClient().GetCa() == "":
 			shared = 1
 		default:
 			own++

@@ -22,7 +22,7 @@ func TestNext_WarnsOfSeparateCounters(t *testing.T) {
 		},
 		"certificate first": {{ssl, ""}, {limit("r"), "HTTP and HTTPS"}, {limit("s"), ""}},
 	} {
-		s, c := storeOfLevel(t, 3), compile.Empty()
+		s, c := storeOfLevel(t, 4), compile.Empty()
 		for i, step := range steps {
 			file, _ := resource.DecodeFile("case.yaml", []byte(step.file))
 			c, _, _ = c.Next(s.commit(file.Resources))

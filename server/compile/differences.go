@@ -26,7 +26,7 @@ func upstreamDifferences(at levels.Level, u *musterv1.Upstream, owner resource.K
 	case u.GetChecks() != nil || retriesOf(u) == 0 || len(tierSizes(u)) < 2:
 	case u.GetType() == "chash":
 		warn("nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out")
-	case at <= levels.Oldest:
+	case at < levels.Fourth:
 		warn("nodes", "at level 2, Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
 	}
 	if o.Tuning.Breaker != nil && len(u.GetNodes()) > 1 {

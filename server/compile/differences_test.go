@@ -16,17 +16,17 @@ func TestWarnings_OfARoutesUpstream(t *testing.T) {
 		level       uint32
 		route, want string
 	}{
-		{3, `upstream: {` + backup + `}`, ""},
+		{4, `upstream: {` + backup + `}`, ""},
 		{2, `upstream: {` + backup + `}`, "upstream.nodes: at level 2"},
-		{3, `upstream: {type: chash, ` + backup + `}`, "upstream.nodes: with type chash"},
-		{3, `upstream: {type: chash, checks: {active: {}}, ` + backup + `}`, ""},
-		{3, `upstream: {` + backup + `}, plugins: {api-breaker: {break_response_code: 502}}`, "upstream.nodes: api-breaker"},
-		{3, `upstream: {nodes: [], checks: {active: {}, passive: {}}}, plugins: {api-breaker: {break_response_code: 502}}`, "upstream.checks.passive: has no effect"},
-		{3, `upstream: {type: chash, key: host, nodes: []}`, "upstream.key: Envoy hashes"},
-		{3, `upstream: {nodes: [], timeout: {read: 5}}`, "upstream.timeout.read: the send timeout of 1m0s"},
-		{3, `timeout: {read: 5}, upstream: {nodes: [], timeout: {send: 6}}`, "timeout.read: the send timeout of 6s"},
-		{3, `timeout: {read: 5}, upstream: {nodes: [], timeout: {send: 5}}`, ""},
-		{3, `upstream: {scheme: grpc, nodes: []}, plugins: {client-control: {max_body_size: 1}}`, "upstream.scheme: client-control"},
+		{4, `upstream: {type: chash, ` + backup + `}`, "upstream.nodes: with type chash"},
+		{4, `upstream: {type: chash, checks: {active: {}}, ` + backup + `}`, ""},
+		{4, `upstream: {` + backup + `}, plugins: {api-breaker: {break_response_code: 502}}`, "upstream.nodes: api-breaker"},
+		{4, `upstream: {nodes: [], checks: {active: {}, passive: {}}}, plugins: {api-breaker: {break_response_code: 502}}`, "upstream.checks.passive: has no effect"},
+		{4, `upstream: {type: chash, key: host, nodes: []}`, "upstream.key: Envoy hashes"},
+		{4, `upstream: {nodes: [], timeout: {read: 5}}`, "upstream.timeout.read: the send timeout of 1m0s"},
+		{4, `timeout: {read: 5}, upstream: {nodes: [], timeout: {send: 6}}`, "timeout.read: the send timeout of 6s"},
+		{4, `timeout: {read: 5}, upstream: {nodes: [], timeout: {send: 5}}`, ""},
+		{4, `upstream: {scheme: grpc, nodes: []}, plugins: {client-control: {max_body_size: 1}}`, "upstream.scheme: client-control"},
 	} {
 		s := newStore(t)
 		s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: c.level}}})
@@ -49,7 +49,7 @@ func TestFull_WarnsOfASplitToAnAmbiguousUpstream(t *testing.T) {
 		service: nil,
 		service + `, upstreams: [{id: u, nodes: []}]`: {"route/r plugins.traffic-split.rules[0].weighted_upstreams[0].upstream_id"},
 	} {
-		view, _ := storeOfLevel(t, 3).commitYAML("{" + file + "}")
+		view, _ := storeOfLevel(t, 4).commitYAML("{" + file + "}")
 		compiled, _, problems := compile.Full(view)
 		if got := places(compiled.Warnings()); len(problems) > 0 || !slices.Equal(got, want) {
 			t.Errorf("%s: got %q and %v, want %q", file, got, problems, want)
@@ -76,12 +76,12 @@ func TestNext_RefusesMethodsAfterAnAnonymousConsumer(t *testing.T) {
 		`services: [{id: s, name: s, plugins: {` + first + `}}], routes: [{id: r, uri: /a, service_id: s, upstream: {nodes: []}}]`: {"service/s" + field},
 		withPlugins(`multi-auth: {auth_plugins: [{key-auth: {}}, {basic-auth: {anonymous_consumer: guest}}]}`):                     nil,
 	} {
-		for level := uint32(2); level <= 3; level++ {
+		for level := uint32(2); level <= 4; level++ {
 			compiled, problems := nextWith(storeOfLevel(t, level), compile.Empty(), file)
 			if got := places(problems); !slices.Equal(got, want) {
 				t.Errorf("%s at level %d: refused %q, want %q", file, level, got, want)
 			}
-			if closed := compiled.Report(0).GetTotal() > 0; closed != (want != nil && level == 3) {
+			if closed := compiled.Report(0).GetTotal() > 0; closed != (want != nil && level == 4) {
 				t.Errorf("%s, stored at level %d: %v", file, level, compiled.Report(5))
 			}
 		}
@@ -101,31 +101,31 @@ func TestWarnings_AreAtTheFieldsThatDiffer(t *testing.T) {
 		want         []string
 	}{
 		{2, "", withPlugins(`hmac-auth: {}, basic-auth: {}`), []string{"route/r plugins.hmac-auth"}},
-		{3, "", withPlugins(`hmac-auth: {}, basic-auth: {}`), nil},
-		{3, annRewrites, withPlugins(`key-auth: {}, proxy-rewrite: {uri: /b}`), []string{"route/r plugins.proxy-rewrite"}},
-		{3, withPlugins(`key-auth: {}, proxy-rewrite: {uri: /b}`), annRewrites, []string{"consumer/ann plugins.proxy-rewrite"}},
-		{3, annRewrites, withPlugins(`proxy-rewrite: {uri: /b}`), nil},
-		{3, annRewrites, withPlugins(`key-auth: {}`), nil},
+		{4, "", withPlugins(`hmac-auth: {}, basic-auth: {}`), nil},
+		{4, annRewrites, withPlugins(`key-auth: {}, proxy-rewrite: {uri: /b}`), []string{"route/r plugins.proxy-rewrite"}},
+		{4, withPlugins(`key-auth: {}, proxy-rewrite: {uri: /b}`), annRewrites, []string{"consumer/ann plugins.proxy-rewrite"}},
+		{4, annRewrites, withPlugins(`proxy-rewrite: {uri: /b}`), nil},
+		{4, annRewrites, withPlugins(`key-auth: {}`), nil},
 		{
 			3, `consumer_groups: [{id: gold, plugins: {proxy-rewrite: {headers: {set: {X-A: b}}}}}]`,
 			strings.Replace(annRewrites, "ann,", "ann, group_id: gold,", 1), []string{"consumer/ann plugins.proxy-rewrite"},
 		},
 		{2, "", withPlugins(`proxy-rewrite: {method: PUT}, csrf: {key: k}`), []string{"route/r plugins.csrf"}},
 		{2, "", withPlugins(`proxy-rewrite: {headers: {set: {X-A: b}}}, ua-restriction: {denylist: [bot]}`), nil},
-		{3, "", withPlugins(`proxy-rewrite: {method: PUT}, csrf: {key: k}`), nil},
-		{3, "", withPlugins(`request-validation: {header_schema: {}}, hmac-auth: {}`), []string{"route/r plugins.request-validation"}},
-		{3, "", withPlugins(`request-validation: {header_schema: {}}, key-auth: {}`), nil},
-		{3, "", withPlugins(`fault-injection: {abort: {http_status: 500}}, cors: {}`), []string{"route/r plugins.fault-injection"}},
-		{3, `global_rules: {cors: {}}`, withPlugins(`mocking: {response_example: a}`), []string{"route/r plugins.mocking", "global_rule/cors plugins.cors"}},
-		{3, `global_rules: {cors: {}}`, withPlugins(`mocking: {response_example: a}, cors: {}`), nil},
-		{3, withPlugins(`redirect: {uri: /b}`), `global_rules: {ua-restriction: {denylist: [bot]}}`, []string{"global_rule/ua-restriction plugins.ua-restriction"}},
-		{3, withPlugins(`redirect: {uri: /b}`), `global_rules: {key-auth: {}}`, nil},
-		{3, "", `routes: [{id: r, uri: /a, upstream: {type: chash, nodes: []}, plugins: {real-ip: {source: http_x_client}}}]`, []string{"route/r plugins.real-ip"}},
-		{3, "", withPlugins(`real-ip: {source: http_x_client}`), nil},
-		{3, "", `routes: [{id: r, uri: /a, timeout: {connect: 1}, upstream: {nodes: []}, plugins: {` + splitToOther + `}}]`, []string{"route/r plugins.traffic-split"}},
-		{3, "", withPlugins(splitToOther), nil},
-		{3, "", limitedService, nil},
-		{3, limitedService, `routes: [{id: b, uri: /b, service_id: s}]`, []string{"service/s plugins.limit-conn"}},
+		{4, "", withPlugins(`proxy-rewrite: {method: PUT}, csrf: {key: k}`), nil},
+		{4, "", withPlugins(`request-validation: {header_schema: {}}, hmac-auth: {}`), []string{"route/r plugins.request-validation"}},
+		{4, "", withPlugins(`request-validation: {header_schema: {}}, key-auth: {}`), nil},
+		{4, "", withPlugins(`fault-injection: {abort: {http_status: 500}}, cors: {}`), []string{"route/r plugins.fault-injection"}},
+		{4, `global_rules: {cors: {}}`, withPlugins(`mocking: {response_example: a}`), []string{"route/r plugins.mocking", "global_rule/cors plugins.cors"}},
+		{4, `global_rules: {cors: {}}`, withPlugins(`mocking: {response_example: a}, cors: {}`), nil},
+		{4, withPlugins(`redirect: {uri: /b}`), `global_rules: {ua-restriction: {denylist: [bot]}}`, []string{"global_rule/ua-restriction plugins.ua-restriction"}},
+		{4, withPlugins(`redirect: {uri: /b}`), `global_rules: {key-auth: {}}`, nil},
+		{4, "", `routes: [{id: r, uri: /a, upstream: {type: chash, nodes: []}, plugins: {real-ip: {source: http_x_client}}}]`, []string{"route/r plugins.real-ip"}},
+		{4, "", withPlugins(`real-ip: {source: http_x_client}`), nil},
+		{4, "", `routes: [{id: r, uri: /a, timeout: {connect: 1}, upstream: {nodes: []}, plugins: {` + splitToOther + `}}]`, []string{"route/r plugins.traffic-split"}},
+		{4, "", withPlugins(splitToOther), nil},
+		{4, "", limitedService, nil},
+		{4, limitedService, `routes: [{id: b, uri: /b, service_id: s}]`, []string{"service/s plugins.limit-conn"}},
 	} {
 		s, compiled := storeOfLevel(t, c.level), compile.Empty()
 		if c.before != "" {
@@ -156,13 +156,13 @@ func TestNext_RefusesDecisionsByARewriteThatAPISIXSkips(t *testing.T) {
 		{"another header", annRewrites, withPlugins(rewrite + `ua-restriction: {denylist: [bot]}`), false},
 		{"a route without the plugin", annRewrites, withPlugins(`key-auth: {}, ` + ask), false},
 	} {
-		for level := uint32(2); level <= 3; level++ {
+		for level := uint32(2); level <= 4; level++ {
 			s := storeOfLevel(t, level)
 			compiled, early := nextWith(s, compile.Empty(), c.first)
 			compiled, problems := nextWith(s, compiled, c.second)
 			full, _, _ := compile.Full(s.group().View())
 			var want []string
-			if c.refused && level == 3 {
+			if c.refused && level == 4 {
 				want = []string{"route/r plugins.proxy-rewrite"}
 			}
 			if len(early) > 0 || !slices.Equal(places(problems), want) || int(full.Report(0).GetTotal()) != len(want) || int(compiled.Report(0).GetTotal()) != len(want) {

@@ -58,7 +58,7 @@ func TestNext_RefusesConditionsOnWhatEarlierPluginsSet(t *testing.T) {
 		{"a filter before forward-auth", "", withPlugins(askForRole + `, key-auth: {_meta: {filter: [[http_x_role, ==, a]]}}`), false},
 		{"a filter before a global forward-auth", `global_rules: {` + askForRole + `}`, withPlugins(`key-auth: {_meta: {filter: [[http_x_role, ==, a]]}}`), false},
 	} {
-		for level := uint32(2); level <= 3; level++ {
+		for level := uint32(2); level <= 4; level++ {
 			s, compiled := storeOfLevel(t, level), compile.Empty()
 			var problems resource.Problems
 			if c.first != "" {
@@ -73,7 +73,7 @@ func TestNext_RefusesConditionsOnWhatEarlierPluginsSet(t *testing.T) {
 			}
 			full, _, _ := compile.Full(s.group().View())
 			for _, one := range []*compile.Compiled{compiled, full} {
-				if closed := one.Report(0).GetTotal() > 0; closed != (c.refused && level == 3) {
+				if closed := one.Report(0).GetTotal() > 0; closed != (c.refused && level == 4) {
 					t.Errorf("%s, stored at level %d: %v", c.name, level, one.Report(5))
 				}
 			}
@@ -104,7 +104,7 @@ func TestNext_RefusesUnequalSharedLimitsOfAGroupAndServesStoredOnes(t *testing.T
 }
 
 func TestNext_RoutesAnnounceTheirIdsOnceAConsumerNamesThem(t *testing.T) {
-	s := storeOfLevel(t, 3)
+	s := storeOfLevel(t, 4)
 	compiled, _ := nextWith(s, compile.Empty(), withPlugins("key-auth: {}"))
 	file, _ := resource.DecodeFile("case.yaml", []byte(`consumers: [{username: ann, plugins: {consumer-restriction: {type: route_id, blacklist: [r]}}}]`))
 	_, delta, problems := compiled.Next(s.commit(file.Resources))

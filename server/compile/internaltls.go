@@ -24,7 +24,7 @@ import (
 )
 
 // Envoy builds every HTTP filter, with all API keys and counters, once for each filter chain. From
-// level 3 the listener https is therefore compiled in a compact form, in which [wire.SharedFilters]
+// level 4 the listener https is therefore compiled in a compact form, in which [wire.SharedFilters]
 // replaces the filters of most chains. This file converts that form for Envoys.
 
 // compactMetadata is the key of the listener metadata that marks the compact form.

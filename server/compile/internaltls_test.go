@@ -17,7 +17,7 @@ import (
 // httpsAfter commits each file in turn and returns the listener https after each.
 func httpsAfter(t *testing.T, files ...string) [][]byte {
 	t.Helper()
-	s := storeOfLevel(t, 3)
+	s := storeOfLevel(t, 4)
 	var out [][]byte
 	for _, text := range files {
 		file, _ := resource.DecodeFile("case.yaml", []byte(text))
@@ -94,7 +94,7 @@ func TestHTTPSForEnvoy_Size(t *testing.T) {
 
 func TestFull_ReservesTheInternalListenersName(t *testing.T) {
 	file, _ := resource.DecodeFile("case.yaml", []byte(`xds_resources: [{id: x, resource: {"@type": `+wire.ListenerType+`, name: muster_tls}}]`))
-	for level, want := range map[uint32]int{2: 0, 3: 1} {
+	for level, want := range map[uint32]int{2: 0, 3: 0, 4: 1} {
 		view, _ := storeOfLevel(t, level).commit(file.Resources)
 		if _, _, problems := compile.Full(view); len(problems) != want {
 			t.Errorf("level %d: got %v, want %d problems", level, problems, want)

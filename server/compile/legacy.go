@@ -1,6 +1,8 @@
 package compile
 
 import (
+	"slices"
+
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -41,10 +43,26 @@ func ClientCertificatesForEnvoy(body []byte) ([]byte, bool) {
 	return marshal(extension), true
 }
 
+// oldScriptsMark is among the headers that a route configuration removes if Envoys can run it with the current
+// scripts. Older servers do not set it: their routes lack what these scripts read. It is a header because
+// older gateways reject all other places for a mark.
+const oldScriptsMark = wire.PrivateHeaderPrefix + "level-3-scripts"
+
+// RouteConfigurationForEnvoy returns a route configuration with the current scripts in place of those of level 3,
+// and whether it differs from body.
+func RouteConfigurationForEnvoy(body []byte) ([]byte, bool) {
+	config := &routev3.RouteConfiguration{}
+	if proto.Unmarshal(body, config) != nil || !slices.Contains(config.GetRequestHeadersToRemove(), oldScriptsMark) {
+		return body, false
+	}
+	plugin.UseCurrentScripts(config.GetTypedPerFilterConfig())
+	return marshal(config), true
+}
+
 // managerAt removes what gateways of level 2 refuse: custom methods, ignored upgrades and the
 // mapper of api-breaker, which is the first. It gives refusals the format that those gateways know.
 func managerAt(at levels.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConnectionManager {
-	if at <= levels.Oldest {
+	if at < levels.Fourth {
 		m.HttpProtocolOptions.AllowCustomMethods, m.HttpProtocolOptions.IgnoreHttp_11Upgrade = false, nil
 		m.LocalReplyConfig.Mappers = m.LocalReplyConfig.Mappers[1:]
 		for _, mapper := range m.LocalReplyConfig.Mappers {
@@ -58,15 +76,15 @@ func managerAt(at levels.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConne
 
 // targetExpressionsAt returns the expressions for the Host without its port, and the path without parameters.
 func targetExpressionsAt(at levels.Level) (host, path string) {
-	if at <= levels.Oldest {
+	if at < levels.Fourth {
 		return wire.HostExpression, wire.PathExpression
 	}
 	return wire.BytewiseHostExpression, wire.CheckedPathExpression
 }
 
-// removedByRoute returns the headers that each route removes. From level 3 the route configuration does that.
+// removedByRoute returns the headers that each route removes. From level 4 the route configuration does that.
 func removedByRoute(at levels.Level) []string {
-	if at <= levels.Oldest {
+	if at < levels.Fourth {
 		return []string{wire.RouteKeyHeader}
 	}
 	return nil
@@ -74,7 +92,7 @@ func removedByRoute(at levels.Level) []string {
 
 // retryPolicyAt removes retry_priority, which gateways of level 2 refuse.
 func retryPolicyAt(at levels.Level, p *routev3.RetryPolicy) *routev3.RetryPolicy {
-	if at <= levels.Oldest {
+	if at < levels.Fourth {
 		p.RetryPriority = nil
 	}
 	return p
@@ -84,7 +102,7 @@ func retryPolicyAt(at levels.Level, p *routev3.RetryPolicy) *routev3.RetryPolicy
 // level 2 refuse.
 func compressorAt(at levels.Level, config proto.Message) proto.Message {
 	c, ok := config.(*compressorv3.Compressor)
-	if !ok || at > levels.Oldest {
+	if !ok || at >= levels.Fourth {
 		return config
 	}
 	c = proto.CloneOf(c)

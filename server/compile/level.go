@@ -33,7 +33,7 @@ func (c *Compiled) recompile(v state.View) (*Compiled, Delta, resource.Problems)
 
 // newerVars returns a problem for each condition that the group's level does not have.
 func (c *routeCompiler) newerVars(path string, vars []resource.Condition) resource.Problems {
-	if c.view.Level() > levels.Oldest {
+	if c.view.Level() >= levels.Fourth {
 		return nil
 	}
 	var problems resource.Problems
@@ -50,7 +50,7 @@ func (c *routeCompiler) newerVars(path string, vars []resource.Condition) resour
 			what = "this comparison"
 		}
 		if what != "" {
-			problems = append(problems, *unsupported(path+v.Path, what+" needs level 3", "raise the group's level"))
+			problems = append(problems, *unsupported(path+v.Path, what+" needs level 4", "raise the group's level"))
 		}
 	}
 	return problems

@@ -31,7 +31,7 @@ func TestNext_ChangeOfLevelEqualsAFullCompilation(t *testing.T) {
 	compiled, delta, _ := compile.Full(view)
 	has := apply(map[compile.Key]string{}, delta)
 
-	s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 3}}})
+	s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}})
 	view, changes := s.commit([]*musterv1.Resource{route("new")}, resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "gone"})
 	_, delta, _ = compiled.Next(view, changes)
 	apply(has, delta)

@@ -50,7 +50,7 @@ func httpsListener(at levels.Level, object *musterv1.Listener, settings *musterv
 		return nil
 	}
 	metadata := listenerMetadata(settings, seen)
-	if at > levels.Oldest && isDefault(object) { // older gateways reject it
+	if at >= levels.Fourth && isDefault(object) { // older gateways reject it
 		chains, metadata = compact(chains, offers), withMetadata(metadata, compactMetadata, &structpb.Struct{})
 	}
 	if proxies := settings.GetTrustedProxies(); proxies != nil {

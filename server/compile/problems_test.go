@@ -49,7 +49,7 @@ func TestFull_Problems(t *testing.T) {
 		{"regex_uri under a stripped prefix", `services: [{id: s, name: s, path_prefix: /p, upstream: {nodes: []}, routes: [{id: r, name: r, uris: [/*], plugins: {proxy-rewrite: {regex_uri: [a, b]}}}]}]`, "route/r", "uris[0]", "cannot be combined"},
 		{"traffic-split to a missing upstream", route(`plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: 7}]}]}}`), "route/r", "plugins.traffic-split.rules[0].weighted_upstreams[0].upstream_id", "no upstream 7"},
 		{"traffic-split beside limit-conn", route(`plugins: {limit-conn: {conn: 1, burst: 0, default_conn_delay: 1, key: server_addr}, traffic-split: {rules: [{}]}}`), "route/r", "plugins.traffic-split", "only one upstream"},
-		{"client-control beside WebSockets", route(`enable_websocket: true, plugins: {client-control: {max_body_size: 1}}`), "route/r", "enable_websocket", "needs level 3"},
+		{"client-control beside WebSockets", route(`enable_websocket: true, plugins: {client-control: {max_body_size: 1}}`), "route/r", "enable_websocket", "needs level 4"},
 		{"two texts of limits", route(`plugins: {limit-count: {count: 1, time_window: 1, rejected_msg: a}, limit-req: {rate: 1, burst: 0, key: remote_addr, rejected_msg: b}}`), "route/r", "plugins.limit-req.rejected_msg", "share one"},
 		{"traffic-split with has", route(`plugins: {traffic-split: {rules: [{match: [{vars: [[arg_a, has, "1"]]}]}]}}`), "route/r", "plugins.traffic-split.rules[0].match[0].vars[0][1]", "operator has"},
 		{"traffic-split to what no cluster can be", route(`plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream: {nodes: [], tls: {verify: true}}}]}]}}`), "route/r", "plugins.traffic-split.rules[0].weighted_upstreams[0].upstream.tls", "does not use TLS"},

@@ -74,10 +74,10 @@ func TestFull_RouteRefusesWithoutItsScript(t *testing.T) {
 		{2, forwardAuth, csrf},
 		{2, csrf, forwardAuth},
 		{2, body, csrf},
-		{3, body, csrf},
-		{3, forwardAuth, csrf + "," + method},
-		{3, csrf, forwardAuth + "," + method},
-		{3, method, forwardAuth + "," + csrf},
+		{4, body, csrf},
+		{4, forwardAuth, csrf + "," + method},
+		{4, csrf, forwardAuth + "," + method},
+		{4, method, forwardAuth + "," + csrf},
 	} {
 		own, route := routingOf(t, c.level, withPlugins(c.plugin))
 		if missing := missingHeaders(t, own, route); len(missing) > 0 {
@@ -91,19 +91,19 @@ func TestFull_RouteRefusesWithoutItsScript(t *testing.T) {
 	}
 }
 
-// While a group's level is lowered, Envoy has its routes of level 3 with the route configuration of level 2.
+// While a group's level is lowered, Envoy has its routes of level 4 with the route configuration of level 2.
 func TestFull_GuardedRealIPRouteRefusesWithoutItsReader(t *testing.T) {
 	text := withPlugins(`real-ip: {source: http_x_client_ip}, ip-restriction: {blacklist: [192.0.2.1]}`)
-	own, route := routingOf(t, 3, text)
+	own, route := routingOf(t, 4, text)
 	lowered, _ := routingOf(t, 2, text)
 	if len(missingHeaders(t, own, route)) > 0 || len(missingHeaders(t, lowered, route)) == 0 {
-		t.Errorf("the route lacks %q at level 3 and %q at level 2", missingHeaders(t, own, route), missingHeaders(t, lowered, route))
+		t.Errorf("the route lacks %q at level 4 and %q at level 2", missingHeaders(t, own, route), missingHeaders(t, lowered, route))
 	}
 }
 
 // While consumer-headers is on, an ECDS update alone exempts a consumer from the restrictions of routes.
 func TestFull_ConsumersRestrictionsAreOnBeforeTheFirstArrives(t *testing.T) {
-	for level, want := range map[uint32]bool{2: false, 3: true} {
+	for level, want := range map[uint32]bool{2: false, 3: false, 4: true} {
 		config, _ := routingOf(t, level, `consumers: [{username: ann, plugins: {proxy-rewrite: {headers: {set: {X-Role: guest}}}}}]`)
 		if filters := config.GetTypedPerFilterConfig(); filters["consumer-headers"] == nil || (filters["own-restrictions"] != nil) != want {
 			t.Errorf("level %d: the route configuration has %v", level, filters)

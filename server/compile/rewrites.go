@@ -42,7 +42,7 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 		w.Code, w.Message, w.Warning = resource.CodeUnsupported, "the proxy-rewrite of "+consumer+" applies too; APISIX skips it on a route that has the plugin", true
 		c.warnings = append(c.warnings, w)
 	}
-	if c.view.Level() <= levels.Oldest { // there guards precede both
+	if c.view.Level() < levels.Fourth { // there guards precede both
 		return parts
 	}
 	var variables []string

@@ -228,8 +228,8 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	}
 	if c.route.GetEnableWebsocket() || c.route.EnableWebsocket == nil && c.service.GetEnableWebsocket() {
 		action.UpgradeConfigs = []*routev3.RouteAction_UpgradeConfig{{UpgradeType: "websocket"}}
-		if o.MaxBody > 0 && c.view.Level() <= levels.Oldest { // servers of that level close the route
-			c.problem("enable_websocket", resource.CodeConflict, "client-control on a route for WebSockets needs level 3", "raise the group's level, or use a separate route without the plugin for WebSockets")
+		if o.MaxBody > 0 && c.view.Level() < levels.Fourth { // servers of that level close the route
+			c.problem("enable_websocket", resource.CodeConflict, "client-control on a route for WebSockets needs level 4", "raise the group's level, or use a separate route without the plugin for WebSockets")
 		}
 	}
 	var tracing *routev3.Tracing

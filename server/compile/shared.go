@@ -130,6 +130,9 @@ func (t *txn) globalRules() {
 	if removedByRoute(t.view.Level()) == nil {
 		private = append(private, wire.RouteKeyHeader)
 	}
+	if t.view.Level() < levels.Fourth && plugin.UseScriptsOfLevel3(perFilter) {
+		private = append(private, oldScriptsMark)
+	}
 	t.put(Resource{
 		Key:     Key{wire.RouteConfigurationType, RouteConfig},
 		Origins: origins,
@@ -311,7 +314,7 @@ func rawName(x *musterv1.XdsResource) string {
 // clashes reports raw messages under a name that is taken.
 func (t *txn) clashes(next *Compiled, k Key) {
 	_, compiled := next.out.Get(outKey(k))
-	compiled = compiled || k == Key{wire.ListenerType, wire.InternalTLS} && t.view.Level() > levels.Oldest // in the view for Envoys
+	compiled = compiled || k == Key{wire.ListenerType, wire.InternalTLS} && t.view.Level() >= levels.Fourth // in the view for Envoys
 	var first *Resource
 	next.raw.Root().WalkPrefix(append(outKey(k), 0), func(_ []byte, r *Resource) bool {
 		switch {

@@ -93,7 +93,7 @@ func (c *routeCompiler) whens(split plugin.Split) [][]*conditions {
 // splitUpstream returns the group's upstream with an id and its cluster, or else that of the route's service.
 func (c *routeCompiler) splitUpstream(id string) (*musterv1.Upstream, string) {
 	up, _ := upstreamOf(c.view, nil, id)
-	if named := c.serviceUpstream(id); up == nil && named != nil && c.view.Level() > levels.Oldest { // servers of that level close the route
+	if named := c.serviceUpstream(id); up == nil && named != nil && c.view.Level() >= levels.Fourth { // servers of that level close the route
 		return named, namedCluster(c.service.GetId(), id)
 	}
 	return up, upstreamCluster(id)
@@ -131,8 +131,8 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 			a.route = own()
 		case up == nil:
 			hint := "create it, or refer to another"
-			if c.view.Level() == levels.Oldest && len(c.service.GetUpstreams()) > 0 {
-				hint += "; those of the service need level 3"
+			if c.view.Level() < levels.Fourth && len(c.service.GetUpstreams()) > 0 {
+				hint += "; those of the service need level 4"
 			}
 			c.problems = append(c.problems, resource.Problem{
 				Object: split.Origin, Path: to.Path + ".upstream_id", Code: resource.CodeReference,

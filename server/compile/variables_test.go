@@ -10,7 +10,7 @@ import (
 )
 
 // Servers of level 2 would close these routes, and its gateways refuse some of them.
-func TestVariables_NewUsesNeedLevel3(t *testing.T) {
+func TestVariables_NewUsesNeedLevel4(t *testing.T) {
 	for fields, path := range map[string]string{
 		`vars: [[OR, [arg_a, ==, "1"], [arg_b, ==, "1"]]]`:                                  "vars[0]",
 		`vars: [[AND, [arg_a, ">", 1]]]`:                                                    "vars[0][1]",
@@ -29,13 +29,13 @@ func TestVariables_NewUsesNeedLevel3(t *testing.T) {
 		}
 		s := newStore(t)
 		view, changes := s.commit(file.Resources)
-		if _, _, problems = compile.Empty().Next(view, changes); len(problems) != 1 || problems[0].Path != path || !strings.Contains(problems[0].Message, "level 3") {
+		if _, _, problems = compile.Empty().Next(view, changes); len(problems) != 1 || problems[0].Path != path || !strings.Contains(problems[0].Message, "level 4") {
 			t.Errorf("%s at level 2: %v, want a problem at %s", fields, problems, path)
 		}
-		s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 3}}})
+		s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}})
 		view, _ = s.commit(file.Resources)
 		if _, _, problems = compile.Full(view); len(problems) > 0 {
-			t.Errorf("%s at level 3: %v", fields, problems)
+			t.Errorf("%s at level 4: %v", fields, problems)
 		}
 	}
 }

@@ -28,7 +28,7 @@ type Holder struct {
 	Stopped  bool
 	LastSeen time.Time
 	// Certificate is the last known one. It is nil without TLS, and for a holder that only
-	// servers or relays below level 3 have seen.
+	// servers or relays below level 4 have seen.
 	Certificate *musterv1.ClientCertificate
 }
 

@@ -56,7 +56,7 @@ func TestSet_InternalListenerFollowsHTTPS(t *testing.T) {
 		{name: "another listener", upsert: []Upsert{put(listeners, "http", "2")}, current: "+http", older: "+http", count: 3},
 		{name: "level 2", upsert: []Upsert{put(listeners, "https", "full")}, current: "+https -muster_tls", older: "+https", count: 2},
 		{name: "a raw listener takes the name", upsert: []Upsert{put(listeners, wire.InternalTLS, "raw")}, current: "+muster_tls", older: "+muster_tls", count: 3},
-		{name: "level 3", upsert: []Upsert{compactHTTPS(t, "a")}, remove: []compile.Key{key(listeners, wire.InternalTLS)}, current: "+https +muster_tls", older: "+https -muster_tls", count: 3},
+		{name: "level 4", upsert: []Upsert{compactHTTPS(t, "a")}, remove: []compile.Key{key(listeners, wire.InternalTLS)}, current: "+https +muster_tls", older: "+https -muster_tls", count: 3},
 		{name: "the last certificate goes", remove: []compile.Key{key(listeners, "https")}, current: "+http -https -muster_tls", older: "+http -https", count: 1},
 	} {
 		before := s

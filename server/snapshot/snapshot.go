@@ -307,9 +307,8 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		return s.Set(typeURL, view).withHTTPS(view.InternalTLS)
 	case typeURL == wire.ListenerType && view.Listen != (compile.ListenOptions{}):
 		return set.withListen(view.Listen)
-	case typeURL == wire.RouteConfigurationType && view.Client == compile.ViewSotW:
-		// Virtual hosts are in the delta view. State of the world has no VHDS, so they go here.
-		return s.inline.set(set, s.Set(wire.VirtualHostType, View{Client: compile.ViewDelta}))
+	case typeURL == wire.RouteConfigurationType:
+		return s.routeConfigurations(set, view)
 	}
 	return set
 }

@@ -73,22 +73,32 @@ func (t *Set) withRoots(roots string) *Set {
 	})
 }
 
-// envoyVariant is the key of the result of forEnvoy.
+// envoyVariant is the key of the result of replacedForEnvoy.
 type envoyVariant struct{}
 
 // forEnvoy returns the set of extension configs for Envoys.
 func (t *Set) forEnvoy() *Set {
+	return t.replacedForEnvoy(compile.ClientCertificates, compile.ClientCertificatesForEnvoy)
+}
+
+// withCurrentScripts returns the set of route configurations for Envoys.
+func (t *Set) withCurrentScripts() *Set {
+	return t.replacedForEnvoy(compile.RouteConfig, compile.RouteConfigurationForEnvoy)
+}
+
+// replacedForEnvoy returns the set with another body for one resource, or t if that has not changed.
+func (t *Set) replacedForEnvoy(name string, replace func([]byte) ([]byte, bool)) *Set {
 	return t.variants.get(envoyVariant{}, func() *Set {
-		certificates, ok := t.Get(compile.ClientCertificates)
+		compiled, ok := t.Get(name)
 		if !ok {
 			return t
 		}
-		body, changed := compile.ClientCertificatesForEnvoy(certificates.Body)
+		body, changed := replace(compiled.Body)
 		if !changed {
 			return t
 		}
 		return t.derive(t.version, func(r *Resource) ([]byte, uint64) {
-			if r.Name == certificates.Name {
+			if r.Name == name {
 				return body, r.Rev
 			}
 			return r.Body, r.Rev
@@ -145,15 +155,32 @@ func (t *Set) derive(to wire.Version, body func(*Resource) ([]byte, uint64)) *Se
 	return s
 }
 
-// inlineRoutes is the set of route configurations with their virtual hosts inline. It is
-// derived when a state-of-the-world client first asks, and shared by snapshots between
-// which neither type changed.
-type inlineRoutes struct {
+// routeConfigurations returns the variant of a set of route configurations for a view.
+func (s *Snapshot) routeConfigurations(set *Set, view View) *Set {
+	inline := &s.inline.compiled
+	if view.Envoy {
+		if scripted := set.withCurrentScripts(); scripted != set {
+			set, inline = scripted, &s.inline.scripted
+		}
+	}
+	if view.Client != compile.ViewSotW {
+		return set
+	}
+	// Virtual hosts are in the delta view. State of the world has no VHDS, so they go here.
+	return inline.set(set, s.Set(wire.VirtualHostType, View{Client: compile.ViewDelta}))
+}
+
+// inlineRoutes holds the sets of route configurations with their virtual hosts inline: as compiled, and
+// from withCurrentScripts. Each is derived when a state-of-the-world client first asks, and shared by
+// snapshots between which neither type changed.
+type inlineRoutes struct{ compiled, scripted inlineSet }
+
+type inlineSet struct {
 	once sync.Once
 	made *Set
 }
 
-func (i *inlineRoutes) set(routes, hosts *Set) *Set {
+func (i *inlineSet) set(routes, hosts *Set) *Set {
 	i.once.Do(func() {
 		to := routes.version
 		if to.Less(hosts.version) {

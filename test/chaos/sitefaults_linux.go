@@ -96,5 +96,5 @@ func upgrade(ctx context.Context, w *world, _ *rand.Rand) error {
 		}
 	}
 	defer w.sites.rollouts.enabled.Store(true) // the level cannot change during a rollout
-	return w.operate(ctx, healLimit, "group", "update", shop, "--level", "3")
+	return w.operate(ctx, healLimit, "group", "update", shop, "--level", "4")
 }

@@ -15,7 +15,7 @@ import (
 
 // TestUpgrade_CertificatesAtBothLevels raises and lowers the level of a group with several certificates.
 // Envoys of each protocol and of an older bootstrap serve throughout. Behind an older relay, Envoy rejects
-// the listener of level 3 and keeps the last one.
+// the listener of level 4 and keeps the last one.
 func TestUpgrade_CertificatesAtBothLevels(t *testing.T) {
 	const group = "shop"
 	old, d, s := released(t, "4413781"), &deployment{t: t}, newSiteHere(t)
@@ -64,7 +64,7 @@ func TestUpgrade_CertificatesAtBothLevels(t *testing.T) {
 	}
 	check(false)
 
-	d.run("", "group", "update", group, "--level", "3", "--force")
+	d.run("", "group", "update", group, "--level", "4", "--force")
 	d.await("the NACK behind the older relay", func() error {
 		dp, err := s.status(t.Context(), group, behindOld.id)
 		if err != nil {

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -92,11 +93,21 @@ func (p shopProbe) send(client *http.Client, addr string) error {
 	return fmt.Errorf("%s: status %d, want %d", p.path, resp.StatusCode, p.want)
 }
 
-// TestUpgrade_ServersFirst upgrades a deployment of 4413781 in the documented order, under requests
+// forEachRelease runs a subtest with the binary of each release whose gateways, agents and relays are supported.
+func forEachRelease(t *testing.T, run func(t *testing.T, old string, at level.Level)) {
+	t.Parallel()
+	for l := level.Oldest; l < level.Newest; l++ {
+		commit := l.Release().Commit
+		t.Run(commit, func(t *testing.T) { run(t, released(t, strings.ToUpper(commit)), l) })
+	}
+}
+
+// TestUpgrade_ServersFirst upgrades a deployment of each release in the documented order, under requests
 // and writes: three servers with their own CA, a relay, a gateway at the servers, an agent with Envoy
 // at the relay, and last the group's level.
-func TestUpgrade_ServersFirst(t *testing.T) {
-	old := released(t, "4413781")
+func TestUpgrade_ServersFirst(t *testing.T) { forEachRelease(t, upgradeServersFirst) }
+
+func upgradeServersFirst(t *testing.T, old string, _ level.Level) {
 	d := &deployment{t: t, dir: t.TempDir()}
 	servers := d.startServers(old)
 	_, port, _ := net.SplitHostPort(startBackend(t, "a").Addr())
@@ -168,7 +179,7 @@ func TestUpgrade_ServersFirst(t *testing.T) {
 		settle(p.name)
 	}
 	d.api.Binary = "" // operators now use the new CLI
-	raise := []string{"group", "update", "shop", "--level", "3"}
+	raise := []string{"group", "update", "shop", "--level", level.Newest.String()}
 	for _, p := range planes {
 		d.run("", "wait", "-g", "shop", "--min-data-planes", "2", "--timeout", stepTimeout.String())
 		if _, err := d.poll(raise...); err == nil || !strings.Contains(err.Error(), "--force") || !strings.Contains(err.Error(), p.name) {

@@ -5,23 +5,28 @@ package e2e
 import (
 	"errors"
 	"maps"
+	"net"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/redisserver"
 )
 
-// TestUpgrade_OldGatewayAcceptsLevel2 applies the configuration of every behaviour case, and one with
-// all plugins, to a group of level 2. A gateway of 4413781 must acknowledge each.
-func TestUpgrade_OldGatewayAcceptsLevel2(t *testing.T) {
-	const group = "level-2"
-	old, d := released(t, "4413781"), &deployment{t: t}
+// TestUpgrade_OldDataPlanesAcceptTheirLevel applies the configuration of every behaviour case, and one with
+// all plugins, to a group of a release's level. The gateway of that release, and an Envoy with its agent,
+// must acknowledge each.
+func TestUpgrade_OldDataPlanesAcceptTheirLevel(t *testing.T) { forEachRelease(t, acceptTheirLevel) }
+
+func acceptTheirLevel(t *testing.T, old string, at level.Level) {
+	const group = "old"
+	d := &deployment{t: t, dir: t.TempDir()}
 	cases, err := behaviour.Load("behaviour/testdata")
 	d.check(err)
 	everything, err := os.ReadFile("testdata/everything.yaml")
@@ -35,11 +40,15 @@ func TestUpgrade_OldGatewayAcceptsLevel2(t *testing.T) {
 	s := newSiteHere(t)
 	d.api = s.API
 	s.group(t, group)
-	d.run("", "group", "update", group, "--level", "2")
+	d.run("", "group", "update", group, "--level", at.String())
 	d.start(old, "gateway", "gateway", "-g", group, "--servers", s.XDSAddr(), "--http-addr", d.addr(), "--https-addr", d.addr(), "--status-addr", "", "--log-level", "warn")
-	d.run("", "wait", "-g", group, "--min-data-planes", "1", "--timeout", stepTimeout.String())
+	port := func() string { _, port, _ := net.SplitHostPort(d.addr()); return port }
+	agent := d.start(old, "agent", "agent", "-g", group, "--node-id", "envoy", "--data-dir", d.path("agent"), "--addr", d.addr(), "--servers", s.XDSAddr(),
+		"--envoy", envoys[0].Path, "--listen-address", "127.0.0.9", "--http-port", port(), "--https-port", port(), "--admin-port", "0", "--", "--concurrency", "1")
+	t.Cleanup(func() { _ = agent.Stop() }) // so that it stops its Envoy
+	d.run("", "wait", "-g", group, "--min-data-planes", "2", "--timeout", stepTimeout.String())
 
-	accepted := 0
+	accepted, leftOut := 0, 0
 	for _, c := range cases {
 		w, err := behaviour.NewWorld(c, authority)
 		d.check(err)
@@ -51,7 +60,8 @@ func TestUpgrade_OldGatewayAcceptsLevel2(t *testing.T) {
 			switch refused, _ := errors.AsType[*control.CLIError](err); {
 			case err == nil:
 				accepted++
-			case errors.Is(err, redisserver.ErrMissing), refused != nil && strings.Contains(refused.Stderr, "level 3"):
+			case errors.Is(err, redisserver.ErrMissing), refused != nil && strings.Contains(refused.Stderr, "level "+level.Newest.String()):
+				leftOut++
 				t.Logf("%s/%s is left out: %v", c.Name, name, err)
 			default:
 				w.Close()
@@ -60,16 +70,19 @@ func TestUpgrade_OldGatewayAcceptsLevel2(t *testing.T) {
 		}
 		w.Close()
 	}
-	t.Logf("%d configurations of %d cases accepted", accepted, len(cases))
+	t.Logf("%d configurations accepted, %d left out", accepted, leftOut)
+	if accepted < 2*leftOut {
+		t.Error("too few configurations are of the old level")
+	}
 }
 
-// accepts returns nil when the group's one data plane acknowledges a configuration without a NACK.
+// accepts returns nil when the group's two data planes acknowledge a configuration without a NACK.
 func (s *site) accepts(t *testing.T, group, config string) error {
 	revision, err := s.sync(t.Context(), group, config)
 	if err != nil {
 		return err
 	}
-	waitErr := s.wait(t.Context(), group, revision, 1)
+	waitErr := s.wait(t.Context(), group, revision, 2)
 	list, err := s.Fleet.ListDataPlanes(t.Context(), &musterv1.ListDataPlanesRequest{Group: group})
 	for _, p := range list.GetDataPlanes() {
 		err = errors.Join(err, unless(len(p.GetRefusals()) == 0, p.String()))

@@ -77,7 +77,7 @@ func TestUpgrade_TableOfLevel1IsTrue(t *testing.T) {
 			}
 			_, err := dev.Admin.Commit(t.Context(), req)
 			if lacks == "" && err != nil { // the compiler knows the level of conditions
-				if _, refusal := current.Admin.Commit(t.Context(), req); strings.Contains(status.Convert(refusal).Message(), "needs level 3") {
+				if _, refusal := current.Admin.Commit(t.Context(), req); strings.Contains(status.Convert(refusal).Message(), "needs level 4") {
 					continue
 				}
 			}
@@ -115,13 +115,14 @@ func TestUpgrade_OlderCommandLines(t *testing.T) {
 	command(t, dev, level1, "", "", "dump")
 }
 
-// A server of level 2 stops at a group of level 3, and takes a backup of it once the level is lowered.
-func TestUpgrade_GoingBack(t *testing.T) {
-	old := released(t, "4413781")
+// An older server stops at a group of the newest level, and takes a backup of it once the level is lowered.
+func TestUpgrade_GoingBack(t *testing.T) { forEachRelease(t, goBack) }
+
+func goBack(t *testing.T, old string, at level.Level) {
 	dev := devOf(t, muster)
 	raised, lowered := filepath.Join(t.TempDir(), "raised"), filepath.Join(t.TempDir(), "lowered")
 	command(t, dev, muster, "", "", "snapshot", "save", raised)
-	command(t, dev, muster, "", "", "group", "update", "default", "--level", "2")
+	command(t, dev, muster, "", "", "group", "update", "default", "--level", at.String())
 	command(t, dev, muster, "", "", "snapshot", "save", lowered)
 
 	dev.Kill()
@@ -131,7 +132,8 @@ func TestUpgrade_GoingBack(t *testing.T) {
 	}
 
 	fresh := devOf(t, old)
-	command(t, fresh, old, "format 2", "", "snapshot", "restore", raised, "--yes")
+	command(t, fresh, old, "format 3", "", "snapshot", "restore", raised, "--yes")
 	command(t, fresh, old, "", "", "snapshot", "restore", lowered, "--yes")
-	command(t, fresh, muster, "does not support --level", "", "group", "update", "default", "--level", "3")
+	refusal := map[level.Level]string{level.Oldest: "does not support --level", level.Third: "must be 2 to 3"}[at]
+	command(t, fresh, muster, refusal, "", "group", "update", "default", "--level", level.Newest.String())
 }

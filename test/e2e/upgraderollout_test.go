@@ -136,7 +136,7 @@ func TestUpgrade_RolloutBootstrapWithAnOlderServer(t *testing.T) {
 	command(t, old.Dev, old.Binary, "", "", "wait", "--revision", fmt.Sprint(revision), "--min-data-planes", "4", "--timeout", "2m")
 }
 
-// A backup with a running rollout needs level 3. One with only its history does not.
+// A backup with a running rollout needs level 4. One with only its history does not.
 func TestUpgrade_RolloutGoingBack(t *testing.T) {
 	old, s := released(t, "4413781"), newSite(t, 1)
 	running, ended := filepath.Join(t.TempDir(), "running"), filepath.Join(t.TempDir(), "ended")

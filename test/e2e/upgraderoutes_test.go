@@ -16,7 +16,7 @@ import (
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
-// Routes of level 3 leave their expressions and scripts to filters. A connection that a release configured gets
+// Routes of level 4 leave their expressions and scripts to filters. A connection that a release configured gets
 // such routes while it drains. It must serve them like a new connection, or refuse.
 func TestUpgrade_SharedExpressionsOnDrainingConnections(t *testing.T) {
 	const credentials, none = "Authorization: Basic YWw6cHc=", "Accept: */*"
@@ -95,7 +95,7 @@ func TestUpgrade_SharedExpressionsOnDrainingConnections(t *testing.T) {
 			d.check(server.Start())
 			d.check(cluster.Ready(t.Context(), server))
 			d.await("the level is raised", func() error {
-				_, err := cluster.CLI(t.Context(), "", "group", "update", "shop", "--level", "3", "--force")
+				_, err := cluster.CLI(t.Context(), "", "group", "update", "shop", "--level", "4", "--force")
 				return err
 			})
 			apply(`

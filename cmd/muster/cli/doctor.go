@@ -26,7 +26,7 @@ The exit code is 7 if a check fails. Warnings do not change it.`,
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
 		c.preferLed(cmd.Context())
-		if err := c.requireServer(cmd.Context(), level.Newest, "muster doctor"); err != nil {
+		if err := c.requireServer(cmd.Context(), level.Fourth, "muster doctor"); err != nil {
 			return err
 		}
 		resp, err := musterv1.NewDoctorServiceClient(c.servers).Diagnose(cmd.Context(), &musterv1.DiagnoseRequest{})

@@ -288,7 +288,7 @@ seven days, or when the certificate expires if that is later. One that reconnect
 	a.groupFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
 		if stopped || offline {
-			if err := c.requireServer(cmd.Context(), level.Newest, "dp forget without ids"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.Fourth, "dp forget without ids"); err != nil {
 				return err
 			}
 			resp, err := c.fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.group, AllStopped: stopped, AllOffline: offline})

@@ -94,17 +94,17 @@ func (a *app) groupCreateCommand() *cobra.Command {
 		}
 		defer c.close()
 		if f.level != 0 { // an older server would store the field without acting on it
-			if err := c.requireServer(cmd.Context(), level.Newest, "--level"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.Third, "--level"); err != nil {
 				return err
 			}
 		}
 		if f.minDataPlanes != 0 {
-			if err := c.requireServer(cmd.Context(), level.Newest, "--min-data-planes"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.Fourth, "--min-data-planes"); err != nil {
 				return err
 			}
 		}
 		if f.rollout != "" {
-			if err := c.requireServer(cmd.Context(), level.Newest, "--rollout"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.Fourth, "--rollout"); err != nil {
 				return err
 			}
 		}
@@ -224,7 +224,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		Example: `  muster group update edge --description "Edge, all regions"
   muster group update edge --image-tag 1.40.0 --label env=prod
   muster group update edge --min-data-planes 3
-  muster group update edge --level 3`,
+  muster group update edge --level 4`,
 		Args:              exactArgs("GROUP"),
 		ValidArgsFunction: a.completeGroups,
 	}
@@ -272,13 +272,13 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 			return &failure{err: err, code: exitConflict, try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
 		}
 		if cmd.Flags().Changed("level") {
-			err = c.orOlderServer(cmd.Context(), err, level.Newest, "--level")
+			err = c.orOlderServer(cmd.Context(), err, level.Third, "--level")
 		}
 		if cmd.Flags().Changed("min-data-planes") {
-			err = c.orOlderServer(cmd.Context(), err, level.Newest, "--min-data-planes")
+			err = c.orOlderServer(cmd.Context(), err, level.Fourth, "--min-data-planes")
 		}
 		if cmd.Flags().Changed("rollout") {
-			err = c.orOlderServer(cmd.Context(), err, level.Newest, "--rollout")
+			err = c.orOlderServer(cmd.Context(), err, level.Fourth, "--rollout")
 		}
 		if cmd.Flags().Changed("managed-by") {
 			err = c.orOlderServer(cmd.Context(), err, level.Oldest, "--managed-by")

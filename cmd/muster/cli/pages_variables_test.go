@@ -43,14 +43,14 @@ Request variables have the names and meanings that they have in APISIX. In a str
 	b.WriteString(`
 ## Variables by place
 
-A 3 means that the group needs [feature level](upgrade.md#feature-levels) 3. An asterisk marks a [difference from APISIX](#differences-from-apisix).
+A 4 means that the group needs [feature level](upgrade.md#feature-levels) 4. An asterisk marks a [difference from APISIX](#differences-from-apisix).
 
 ` + head + "\n|" + strings.Repeat(" --- |", len(variablePlaces)+2) + "\n")
 	var differences string
 	for _, v := range catalog.Variables() {
 		fmt.Fprintf(&b, "| ~%s~ | %s |", v, v.Meaning)
 		for _, p := range variablePlaces {
-			cell := map[catalog.Places]string{v.Places & p.place: "yes", v.Added & p.place: "3"}[p.place]
+			cell := map[catalog.Places]string{v.Places & p.place: "yes", v.Added & p.place: "4"}[p.place]
 			if v.DiffersIn&p.place != 0 {
 				cell += `\*`
 			}
@@ -97,7 +97,7 @@ vars:
 | ~in~ | is in the list |
 | ~ipmatch~ | is an address in one of the ranges |
 
-~OR~, ~!AND~, ~!OR~, ~>~, ~>=~, ~<~ and ~<=~ need level 3. So does any use of ~remote_addr~ or ~ipmatch~ other than ~[remote_addr, ipmatch, ...]~.
+~OR~, ~!AND~, ~!OR~, ~>~, ~>=~, ~<~ and ~<=~ need level 4. So does any use of ~remote_addr~ or ~ipmatch~ other than ~[remote_addr, ipmatch, ...]~.
 ~has~ is refused, as are a negated ~server_port~ and a port in a value that ~http_host~ must equal. Each alternative becomes an Envoy route, and an expression can have 64.
 
 A route responds with 400 if APISIX could read a compared value differently, so that no client can bypass the route's plugins. That is the case for

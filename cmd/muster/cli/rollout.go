@@ -83,7 +83,7 @@ prints the progress until the rollout ends, and exits with 8 if it was reverted 
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-		if err := c.requireServer(cmd.Context(), level.Newest, "muster rollout"); err != nil {
+		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
 			return err
 		}
 		resp, err := c.getRollout(cmd.Context(), 0)
@@ -117,7 +117,7 @@ func (a *app) rolloutActionCommand(action musterv1.RolloutAction, help string) *
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-		if err := c.requireServer(cmd.Context(), level.Newest, "muster rollout"); err != nil {
+		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
 			return err
 		}
 		r, err := c.runningRollout(cmd.Context())

@@ -1197,7 +1197,7 @@ type GetQuotaResponse struct {
 	UsedObjects uint64                 `protobuf:"varint,2,opt,name=used_objects,json=usedObjects,proto3" json:"used_objects,omitempty"`
 	UsedBytes   uint64                 `protobuf:"varint,3,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
 	// The limit on the compiled size that applies: the quota's, or the default. Absent from servers
-	// below feature level 3, which have no such limit.
+	// below feature level 4, which have no such limit.
 	MaxCompiledBytes *uint64 `protobuf:"varint,4,opt,name=max_compiled_bytes,json=maxCompiledBytes,proto3,oneof" json:"max_compiled_bytes,omitempty"`
 	// The compiled size of the revision that this server serves.
 	UsedCompiledBytes *uint64 `protobuf:"varint,5,opt,name=used_compiled_bytes,json=usedCompiledBytes,proto3,oneof" json:"used_compiled_bytes,omitempty"`

@@ -360,7 +360,7 @@ type UpdateGroupRequest struct {
 	RequestId  string   `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Raise the level even if the group has older gateways, agents or relays.
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
-	// Refuse with Aborted unless this is the group's updated_at. It needs servers of level 3, and does not
+	// Refuse with Aborted unless this is the group's updated_at. It needs servers of level 4, and does not
 	// apply to a change of the level.
 	ExpectedUpdatedAt *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=expected_updated_at,json=expectedUpdatedAt,proto3" json:"expected_updated_at,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -581,11 +581,11 @@ type CommitRequest struct {
 	// Refuse with Aborted unless the group is at this revision.
 	ExpectedRevision *uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3,oneof" json:"expected_revision,omitempty"`
 	// Refuse with Aborted unless each of these holds. Unlike expected_revision, they let other resources
-	// change meanwhile. Needs servers of level 3.
+	// change meanwhile. Needs servers of level 4.
 	Preconditions []*Precondition `protobuf:"bytes,30,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
 	// Makes the transaction part of a series that began at this revision, such as the single writes of one
 	// sync. When the history is full, it drops the revisions of the series and keeps this one.
-	// Needs servers of level 3, and has an effect only in groups of level 3.
+	// Needs servers of level 4, and has an effect only in groups of level 4.
 	SeriesBase uint64 `protobuf:"varint,31,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
 	// Makes a retry safe: a repeated id returns the first answer.
 	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1095,7 +1095,7 @@ type GetResourceResponse struct {
 	Resource *StoredResource        `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// The revision that was read.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The store's epoch. 0 from servers below level 3.
+	// The store's epoch. 0 from servers below level 4.
 	Epoch         uint64 `protobuf:"varint,30,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1158,7 +1158,7 @@ type ListResourcesRequest struct {
 	// None means all; the settings of the group only if asked for.
 	Kinds []Kind `protobuf:"varint,2,rep,packed,name=kinds,proto3,enum=muster.v1.Kind" json:"kinds,omitempty"`
 	// Only the routes and stream routes of the service with this id, and the credentials of the consumer with
-	// this username. Servers below level 3 ignore it.
+	// this username. Servers below level 4 ignore it.
 	Parent string `protobuf:"bytes,30,opt,name=parent,proto3" json:"parent,omitempty"`
 	// 0 is the current revision.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`

@@ -713,7 +713,7 @@ type ChangeGroupCommand struct {
 	Group *Group `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// The names of Group's fields that are replaced.
 	Fields []string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
-	// If set, the group's updated_at must equal it. It needs level 3.
+	// If set, the group's updated_at must equal it. It needs level 4.
 	ExpectedUpdatedAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expected_updated_at,json=expectedUpdatedAt,proto3" json:"expected_updated_at,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -893,13 +893,13 @@ type CommitCommand struct {
 	Secrets map[string]string `protobuf:"bytes,8,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The group's new feature level; 0 keeps it.
 	Level uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
-	// References whose secrets were deleted at their managers. Needs servers of level 3.
+	// References whose secrets were deleted at their managers. Needs servers of level 4.
 	DeletedSecrets []string `protobuf:"bytes,20,rep,name=deleted_secrets,json=deletedSecrets,proto3" json:"deleted_secrets,omitempty"`
-	// As in CommitRequest. Needs servers of level 3.
+	// As in CommitRequest. Needs servers of level 4.
 	SeriesBase uint64 `protobuf:"varint,30,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
-	// Needs servers of level 3. Only START and ABORT can be combined with changes.
+	// Needs servers of level 4. Only START and ABORT can be combined with changes.
 	Rollout *RolloutTransition `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
-	// Sets the group's key_shards. Ignored below level 3.
+	// Sets the group's key_shards. Ignored below level 4.
 	KeyShards     bool `protobuf:"varint,41,opt,name=key_shards,json=keyShards,proto3" json:"key_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -291,7 +291,7 @@ type DataPlane struct {
 	ConnectedAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=connected_at,json=connectedAt,proto3" json:"connected_at,omitempty"`
 	LastSeen    *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
 	// When it acknowledged its revision, by the clock of the server or relay to which it is connected. Elsewhere
-	// it can be up to a second too late. Absent through servers and relays below level 3.
+	// it can be up to a second too late. Absent through servers and relays below level 4.
 	AckedAt *timestamppb.Timestamp `protobuf:"bytes,40,opt,name=acked_at,json=ackedAt,proto3" json:"acked_at,omitempty"`
 	// The server, and the relay if there is one, to which the data plane is connected.
 	Server   string        `protobuf:"bytes,13,opt,name=server,proto3" json:"server,omitempty"`
@@ -314,20 +314,20 @@ type DataPlane struct {
 	// Set in the state OFFLINE.
 	OfflineReason OfflineReason `protobuf:"varint,22,opt,name=offline_reason,json=offlineReason,proto3,enum=muster.v1.OfflineReason" json:"offline_reason,omitempty"`
 	// Its last known certificate; with an agent, the agent's. Absent without TLS, and through
-	// servers and relays below level 3.
+	// servers and relays below level 4.
 	Certificate *ClientCertificate `protobuf:"bytes,23,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// Whether the last of the hops is the data plane's own agent.
 	Agent bool `protobuf:"varint,24,opt,name=agent,proto3" json:"agent,omitempty"`
 	// The external services that fail for its plugins. Absent while it is offline, and through servers
-	// and relays below level 3.
+	// and relays below level 4.
 	FailingDependencies []*FailingDependency `protobuf:"bytes,25,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
-	// The name of its machine, as an agent or embedded gateway of level 3 reports it.
+	// The name of its machine, as an agent or embedded gateway of level 4 reports it.
 	Hostname string `protobuf:"bytes,30,opt,name=hostname,proto3" json:"hostname,omitempty"`
 	// Absent in lists, while it is offline, and if it does not report.
 	UpstreamHealth *UpstreamHealth `protobuf:"bytes,31,opt,name=upstream_health,json=upstreamHealth,proto3" json:"upstream_health,omitempty"`
 	// Set with `--label`; steps of rollouts select by them.
 	Labels map[string]string `protobuf:"bytes,60,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Whether it gets the candidate of a rollout when it is in the cohort. That needs level 3 of everything on
+	// Whether it gets the candidate of a rollout when it is in the cohort. That needs level 4 of everything on
 	// its way.
 	Stageable     bool `protobuf:"varint,61,opt,name=stageable,proto3" json:"stageable,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -155,17 +155,17 @@ type Group struct {
 	// Example: 3
 	Level uint32 `protobuf:"varint,32,opt,name=level,proto3" json:"level,omitempty"`
 	// How many data planes must be connected for `--wait`, `muster wait` and `muster dp status --exit-code`
-	// to succeed. Only an update that names this field changes it. It needs servers of level 3.
+	// to succeed. Only an update that names this field changes it. It needs servers of level 4.
 	//
 	// Example: 3
 	MinDataPlanes uint32 `protobuf:"varint,40,opt,name=min_data_planes,json=minDataPlanes,proto3" json:"min_data_planes,omitempty"`
 	// The plan of the [rollouts](rollouts.md) that stage changes by default. Only an update that names this
-	// field changes it. It needs servers of level 3.
+	// field changes it. It needs servers of level 4.
 	//
 	// Example: 5%:2m,100%
 	Rollout string `protobuf:"bytes,41,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// Set by the server: the group has shrunk from more than about 60 API keys, and its data planes keep the
-	// configuration for many keys. Only at level 3.
+	// configuration for many keys. Only at level 4.
 	KeyShards     *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -364,11 +364,11 @@ type Quota struct {
 	// Example: 60
 	ChangesPerMinute *uint32 `protobuf:"varint,3,opt,name=changes_per_minute,json=changesPerMinute,proto3,oneof" json:"changes_per_minute,omitempty"`
 	// Maximum [compiled size](capacity.md#compiled-size) of the group in bytes. 0 selects the default.
-	// Needs servers of feature level 3.
+	// Needs servers of feature level 4.
 	//
 	// Example: 1073741824
 	CompiledBytes *uint64 `protobuf:"varint,4,opt,name=compiled_bytes,json=compiledBytes,proto3,oneof" json:"compiled_bytes,omitempty"`
-	// Rejects transactions that create or change `xds_resources`. Needs servers of feature level 3.
+	// Rejects transactions that create or change `xds_resources`. Needs servers of feature level 4.
 	//
 	// Example: true
 	DenyXdsResources *bool `protobuf:"varint,5,opt,name=deny_xds_resources,json=denyXdsResources,proto3,oneof" json:"deny_xds_resources,omitempty"`

@@ -643,7 +643,7 @@ type ClusterAuthority struct {
 	// PKCS #8, DER.
 	Key []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// The time of the last change in Unix nanoseconds, which only grows; 0 before the first. The fields
-	// from here on need level 3.
+	// from here on need level 4.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// In a command: the version that it replaces.
 	Replaces uint64 `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
@@ -1070,7 +1070,7 @@ type Revocation struct {
 	// Who made it.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	// If set, holders who were admitted before this time are not covered. A restore sets it to revoke the
-	// certificates of another group with the same id. It needs level 3; older relays ignore it.
+	// certificates of another group with the same id. It needs level 4; older relays ignore it.
 	Since         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1168,7 +1168,7 @@ type RelayRoute struct {
 	// The relays on the way: the sender, and those between it and the server.
 	Relays []string `protobuf:"bytes,2,rep,name=relays,proto3" json:"relays,omitempty"`
 	// A random number for the process of each of these relays, as ids are not unique across groups.
-	// The list ends before the first relay below level 3.
+	// The list ends before the first relay below level 4.
 	Instances []uint64 `protobuf:"fixed64,10,rep,packed,name=instances,proto3" json:"instances,omitempty"`
 	// With cut_off: the sender, or a source on its route, is known to lack revisions.
 	Behind        bool `protobuf:"varint,3,opt,name=behind,proto3" json:"behind,omitempty"`

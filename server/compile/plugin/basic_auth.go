@@ -15,7 +15,7 @@ func basicAuth() Plugin {
 	return Plugin{
 		Name: "basic-auth",
 		Text: `Requires a consumer's username and password, by HTTP basic authentication. Other requests get 401 with the
-body "Client authentication failed." From feature level 3 on, the word Basic may be in any case.
+body "Client authentication failed." From feature level 4 on, the word Basic may be in any case.
 
 The consumer's name, which may differ from the username, is sent upstream in X-Consumer-Username.`,
 		Example: `
@@ -74,7 +74,7 @@ type basicAuthConfig struct {
 // route, it gives nothing for other schemes.
 func basicFormat(l level.Level, alone bool) string {
 	switch {
-	case l > level.Oldest:
+	case l >= level.Fourth:
 		return "%CEL(" + wire.AnyCaseBasicExpression + ")%"
 	case alone: // gateways of level 2 refuse that expression
 		return "%REQ(authorization)%"

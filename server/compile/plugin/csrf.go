@@ -18,6 +18,8 @@ import (
 //go:embed csrf.lua
 var csrfScript string // begins with wire.CSRFScript
 
+func csrfSource() string { return csrfScript + sha256Script + cookieScript }
+
 // csrfKeyFilter tells the script the key of a route, which route and listener do not show.
 const csrfKeyFilter = "csrf-key"
 
@@ -59,7 +61,7 @@ services:
 		},
 		Filters: []Filter{
 			{Name: csrfKeyFilter, Single: true},
-			{Name: wire.CSRF, Config: scripted(), Common: script(csrfScript+sha256Script+cookieScript, nil), required: true},
+			{Name: wire.CSRF, Config: scripted(), Common: script(csrfSource(), nil), required: true},
 		},
 		Shared: []Shared{{Name: csrfKeyFilter, Config: func(bool) proto.Message { return keyRefuser() }}},
 		Compile: func(out *Output, config Config) {

@@ -20,7 +20,7 @@ const PortKey = "muster.port"
 var level1Guards = []string{"key-auth", "ip-restriction"}
 
 // keyGuards use the filters of key-auth, which chains of feature level 1 have. There they send no challenge, and
-// jwt-auth finds no key and responds with 401. From level 3 their routes have no policy, which is the
+// jwt-auth finds no key and responds with 401. From level 4 their routes have no policy, which is the
 // costliest part of a route for Envoy.
 var keyGuards = []string{"basic-auth", "jwt-auth"}
 

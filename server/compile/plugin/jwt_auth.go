@@ -35,6 +35,9 @@ var (
 	cookieScript string
 )
 
+func tokenSource() string     { return tokenScript + base64Script + jsonScript + cookieScript }
+func signatureSource() string { return signatureScript + sha256Script + base64Script + jsonScript }
+
 // jwtPrefix begins the keys under which the shards of key-auth have consumers by their tokens' claim.
 const jwtPrefix = " jwt/"
 
@@ -51,7 +54,7 @@ requests get 401 with the body "Client authentication failed."
 The consumer's name is sent upstream in X-Consumer-Username. A token's alg must be the consumer's algorithm, and
 its exp and nbf must be numbers if it has them.
 
-Algorithms other than HS256 and RS256 need feature level 3. For HS384, HS512, PS256, PS384, PS512 and EdDSA,
+Algorithms other than HS256 and RS256 need feature level 4. For HS384, HS512, PS256, PS384, PS512 and EdDSA,
 Envoy needs [an agent](extensions.md); without one it responds with 503 to the tokens of such consumers.`,
 		Example: `
 services:
@@ -106,8 +109,8 @@ consumers:
 			return append(checkAnonymous(config), checkRequiredClaims(config)...)
 		},
 		Filters: []Filter{
-			{Name: wire.JWTToken, Config: scripted(), Common: script(tokenScript+base64Script+jsonScript+cookieScript, nil), When: wire.TokenHeader, Before: "key-auth"},
-			{Name: wire.JWTSignature, Config: scripted(), Common: script(signatureScript+sha256Script+base64Script+jsonScript, nil), When: wire.TokenHeader},
+			{Name: wire.JWTToken, Config: scripted(), Common: script(tokenSource(), nil), When: wire.TokenHeader, Before: "key-auth"},
+			{Name: wire.JWTSignature, Config: scripted(), Common: script(signatureSource(), nil), When: wire.TokenHeader},
 		},
 		Compile: func(out *Output, config Config) {
 			var c jwtAuthConfig

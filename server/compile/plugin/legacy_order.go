@@ -15,7 +15,7 @@ import (
 // because it holds hmac-auth. So groups of level 2 keep the order of plugins that they had.
 
 // ordered reports whether plugins run in APISIX's order.
-func (o *Output) ordered() bool { return o.level > level.Oldest }
+func (o *Output) ordered() bool { return o.level >= level.Fourth }
 
 // level2Plugins returns the plugins without the filters for consumers' own plugins, and without
 // StreamedBodyLimit and the shared expressions and scripts, which older gateways reject.
@@ -39,7 +39,7 @@ func level2Plugins(plugins []Plugin) []Plugin {
 	return plugins
 }
 
-// level2Chain has the filters of routes of level 3, too: it gets such routes while it drains.
+// level2Chain has the filters of routes of level 4, too: it gets such routes while it drains.
 func level2Chain(plugins []Plugin) []ChainFilter {
 	all := chain(plugins, []stage{
 		{true, []Phase{Outermost, Early, Authentication, Restricting, Limiting, Rewriting}},
@@ -51,7 +51,7 @@ func level2Chain(plugins []Plugin) []ChainFilter {
 // lacksOwnFilters refuses a field of a consumer's plugin at level 2, whose chains lack the filters for it.
 func (o *Output) lacksOwnFilters(field string) bool {
 	if !o.ordered() {
-		o.conflict = problemAt(field, resource.CodeUnsupported, "needs level 3 on a consumer or consumer group", "raise the group's level")
+		o.conflict = problemAt(field, resource.CodeUnsupported, "needs level 4 on a consumer or consumer group", "raise the group's level")
 	}
 	return !o.ordered()
 }
@@ -61,7 +61,7 @@ func (o *Output) restrictedAtLevel2() bool {
 	return !o.ordered() && o.has("ip-restriction", "ua-restriction", "referer-restriction", "consumer-restriction", "uri-blocker", "csrf")
 }
 
-// guardCacheAtLevel2 refuses the connections that a chain of level 3 still drains after the group's level
+// guardCacheAtLevel2 refuses the connections that a chain of level 4 still drains after the group's level
 // was lowered. There the cache of a route of level 2 would respond before the guards.
 func (o *Output) guardCacheAtLevel2() {
 	if o.ordered() || o.route == nil || o.restricted || !o.has("proxy-cache") {
@@ -72,7 +72,7 @@ func (o *Output) guardCacheAtLevel2() {
 
 // warnAtLevel2 reports where the order of level 2 shows for the plugin being compiled.
 func (o *Output) warnAtLevel2(config Config) {
-	warn := func(field, message string) { o.warn(field, "at level 2 "+message, "raise the group to level 3") }
+	warn := func(field, message string) { o.warn(field, "at level 2 "+message, "raise the group to level 4") }
 	switch limit := slices.Contains([]string{"limit-count", "limit-req", "limit-conn"}, o.plugin); {
 	case o.global() && o.plugin == "consumer-restriction":
 		warn("", "global rules do not know the consumer that a route authenticates")

@@ -107,9 +107,9 @@ services:
 					c.anonymous = cmp.Or(c.anonymous, c.jwt.Anonymous)
 				}
 			}
-			if out.level <= level.Oldest { // its gateways ignore the place of jwt-auth, and clients may rely on the old order
+			if out.level < level.Fourth { // its gateways ignore the place of jwt-auth, and clients may rely on the old order
 				if c.precedes("basic-auth", "key-auth") || c.precedes("jwt-auth", "key-auth") {
-					out.warn("auth_plugins", "at level 2 an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to level 3")
+					out.warn("auth_plugins", "at level 2 an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to level 4")
 				}
 				c.order = nil
 			}

@@ -104,7 +104,7 @@ services:
 				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether the token is sent upstream in X-Access-Token."},
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
 				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate. In a group of feature level 2 the default is false."},
-				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60. Needs feature level 3."},
+				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60. Needs feature level 4."},
 				"use_jwks": {"description": "Confirms that bearer tokens are verified with the provider's keys, which is the default here. APISIX introspects them without it."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},
 				"required_scopes": {"type": "array", "items": {"type": "string"}, "description": "Required scopes; a token without them gets 403."},
@@ -223,7 +223,7 @@ func (c openIDConfig) clearTokenHeaders(out *Output) {
 	if c.BearerOnly && c.AccessToken && !c.InAuthorization && !c.Introspect {
 		token := addition("x-access-token", "%CEL("+wire.TokenExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
 		m = append(m, token)
-		if out.global() && out.level <= level.Oldest { // draining chains of that level lack the filter
+		if out.global() && out.level < level.Fourth { // draining chains of that level lack the filter
 			out.RequestHeaders = append(out.RequestHeaders, token.GetAppend())
 		}
 	}
@@ -242,7 +242,7 @@ func keysMaxAge(config Config) *durationpb.Duration {
 
 func compileOpenID(out *Output, config Config) {
 	c := openIDOf(config)
-	if out.level <= level.Oldest {
+	if out.level < level.Fourth {
 		c.Verify = config.GetFields()["ssl_verify"].GetBoolValue() // the default of that level is false
 	}
 	known, _ := providerOf(c.Discovery)
@@ -285,7 +285,7 @@ func compileOpenID(out *Output, config Config) {
 			},
 			AsyncFetch: &jwtv3.JwksAsyncFetch{FastListener: true},
 		}}
-		if out.level > level.Oldest { // older gateways reject the field
+		if out.level >= level.Fourth { // older gateways reject the field
 			provider.GetRemoteJwks().CacheDuration = keysMaxAge(config)
 		}
 	}

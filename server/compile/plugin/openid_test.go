@@ -64,9 +64,9 @@ func TestOpenID_KeysByLevel(t *testing.T) {
 	}{
 		{2, ``, false, 0},
 		{2, `ssl_verify: true, jwk_expires_in: 5`, true, 0},
-		{3, ``, true, 60},
-		{3, `ssl_verify: false, jwk_expires_in: 86400`, false, 60},
-		{3, `jwk_expires_in: 5`, true, 5},
+		{4, ``, true, 60},
+		{4, `ssl_verify: false, jwk_expires_in: 86400`, false, 60},
+		{4, `jwk_expires_in: 5`, true, 5},
 	} {
 		out, problems := compileOpenIDAt(t, c.level, c.fields+strings.Repeat(",", min(len(c.fields), 1))+`discovery: "https://id.test", bearer_only: true, required_scopes: [a]`)
 		filter, delivered := &jwtv3.JwtAuthentication{}, []byte(nil)

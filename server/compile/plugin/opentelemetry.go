@@ -192,7 +192,7 @@ func warnOpenTelemetry(config Config) resource.Problems {
 func compileOpenTelemetry(out *Output, config Config) {
 	var c tracesConfig
 	config.decode(&c)
-	if out.level <= level.Oldest { // its gateways would refuse them
+	if out.level < level.Fourth { // its gateways would refuse them
 		c.Variables = slices.DeleteFunc(c.Variables, func(name string) bool { return catalog.VariableNamed(name).Added&catalog.InLogFiles != 0 })
 	}
 	if out.global() {

@@ -229,7 +229,7 @@ func (o *Output) warn(field, message, hint string) {
 }
 
 // refuseNew refuses a field of the plugin being compiled that would admit requests which APISIX refuses.
-// A stored object keeps serving at level 2, and is closed from level 3 on.
+// A stored object keeps serving at level 2, and is closed from level 4 on.
 func (o *Output) refuseNew(field, message, hint string) {
 	o.conflict = append(o.conflict, resource.Problem{Path: field, Code: resource.CodeConflict, Message: message, Hint: hint, Warning: !o.ordered()})
 }

@@ -116,7 +116,7 @@ type Plugin struct {
 // Phase groups the plugins in the chain of HTTP filters. Responses pass it backwards.
 type Phase int
 
-// The phases. Requests pass Rewriting before Restricting from feature level 3 on.
+// The phases. Requests pass Rewriting before Restricting from feature level 4 on.
 const (
 	Outermost      Phase = iota // sees every response, refusals included
 	Early                       // needs to know nothing about the caller

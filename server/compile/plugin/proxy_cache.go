@@ -27,7 +27,7 @@ against its max-age or Expires, but not against cache_ttl. A successful POST, PU
 responses for its URI from the data plane that handles it, unless the method is in cache_method. Expired
 responses are fetched again, not revalidated. On Envoy a hit without a Content-Type has an empty one.
 
-Local rate limits do not count hits. In APISIX they do with cache_strategy disk, so from feature level 3 a route
+Local rate limits do not count hits. In APISIX they do with cache_strategy disk, so from feature level 4 a route
 with disk and a local limit-count or limit-req is not cached. Use memory, or a shared limit.
 
 With consumer_isolation the key also includes forward-auth's request_headers and upstream_headers and, with
@@ -90,7 +90,7 @@ services:
 // There a hit from disk comes after the rate limits, and one from memory before them.
 func cacheMustBeBypassed(out *Output, config Config) bool {
 	if out.restricted {
-		out.warn("", "has no effect: hits would be served before the route's restrictions", "raise the group to level 3")
+		out.warn("", "has no effect: hits would be served before the route's restrictions", "raise the group to level 4")
 		return true
 	}
 	if u, is := rewrittenCacheVariable(out, config); is {
@@ -98,14 +98,14 @@ func cacheMustBeBypassed(out *Output, config Config) bool {
 			out.warn(u.path, "the route is not cached: proxy-rewrite changes $"+u.name+" first, so different requests could share a response", "use a variable that proxy-rewrite leaves alone")
 			return true
 		}
-		out.warn(u.path, "from level 3 the route is not cached, because proxy-rewrite changes $"+u.name+" first", "use a variable that proxy-rewrite leaves alone")
+		out.warn(u.path, "from level 4 the route is not cached, because proxy-rewrite changes $"+u.name+" first", "use a variable that proxy-rewrite leaves alone")
 	}
 	if !out.hasLocalLimit() || config.GetFields()["cache_strategy"].GetStringValue() == "memory" {
 		return false
 	}
 	const hint = "set cache_strategy: memory, with which APISIX does not count hits either, or give the limit policy: group"
-	if out.level <= level.Oldest {
-		out.warn("cache_strategy", "local rate limits do not count hits, unlike in APISIX; from level 3 the route is not cached", hint)
+	if out.level < level.Fourth {
+		out.warn("cache_strategy", "local rate limits do not count hits, unlike in APISIX; from level 4 the route is not cached", hint)
 		return false
 	}
 	out.warn("cache_strategy", "the route is not cached: local rate limits cannot count hits, as they do in APISIX with disk", hint)

@@ -65,7 +65,7 @@ func (s *Plugins) Names() []string { return sortedKeys(s.byName) }
 
 // All lists the plugins as the function All does. The caller must not change them.
 func (s *Plugins) All() []Plugin {
-	if s.level <= level.Oldest {
+	if s.level < level.Fourth {
 		return s.allAtLevel2
 	}
 	return s.all
@@ -73,7 +73,7 @@ func (s *Plugins) All() []Plugin {
 
 // Chain lists the filters of the listeners, in the order in which requests pass them.
 func (s *Plugins) Chain() []ChainFilter {
-	if s.level <= level.Oldest {
+	if s.level < level.Fourth {
 		return s.chainAtLevel2
 	}
 	return s.chain
@@ -161,7 +161,7 @@ func (s *Plugins) checked(plugin string, where resource.Where, config *structpb.
 	if len(problems) == 0 && p.Check != nil {
 		problems = append(problems, p.Check(c)...)
 	}
-	if len(problems) == 0 && s.level <= level.Oldest {
+	if len(problems) == 0 && s.level < level.Fourth {
 		problems = newerVariables(plugin, c)
 	}
 	return c, problems

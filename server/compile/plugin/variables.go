@@ -105,14 +105,14 @@ func eachString(path string, v *structpb.Value, visit func(path, text string)) {
 func newerVariables(plugin string, c Config) resource.Problems {
 	var problems resource.Problems
 	if plugin == "proxy-rewrite" && oldPath.MatchString(c.GetFields()["uri"].GetStringValue()) {
-		problems = problemAt("uri", resource.CodeUnsupported, "the variable uri needs level 3 here", "raise the group's level")
+		problems = problemAt("uri", resource.CodeUnsupported, "the variable uri needs level 4 here", "raise the group's level")
 	}
 	if plugin == "response-rewrite" && c.GetFields()["vars"] != nil {
-		problems = problemAt("vars", resource.CodeUnsupported, "needs level 3", "raise the group's level")
+		problems = problemAt("vars", resource.CodeUnsupported, "needs level 4", "raise the group's level")
 	}
 	for _, u := range uses(plugin, c) {
 		if v := catalog.VariableNamed(u.name); v.Name != "" && v.Places&u.place == 0 {
-			problems = append(problems, problemAt(u.path, resource.CodeUnsupported, "the variable "+u.name+" needs level 3 here", "raise the group's level")...)
+			problems = append(problems, problemAt(u.path, resource.CodeUnsupported, "the variable "+u.name+" needs level 4 here", "raise the group's level")...)
 		}
 	}
 	return problems

@@ -1,0 +1,40 @@
+package level
+
+// Release is what the programs of one level write.
+type Release struct {
+	// Commit is empty until the level is released.
+	Commit string
+	// Entry is the type of a log entry that needs the level. Older servers stop at it.
+	Entry uint16
+	// Format is the format of a snapshot that needs the level. Older servers refuse it.
+	Format uint32
+}
+
+// releases has a row for each level, from [First]. The fields of level N are in N.txt.
+var releases = [...]Release{
+	{Commit: "68ca236", Entry: 13, Format: 1},
+	{Commit: "4413781", Entry: 17, Format: 1},
+	{Commit: "17f3e78", Entry: 33, Format: 2},
+	{Entry: 34, Format: 3},
+}
+
+// Release returns the row of a level from [First] to [Newest].
+func (l Level) Release() Release { return releases[l-First] }
+
+// OfEntry returns the level whose [Release.Entry] is typ, or 0.
+func OfEntry(typ uint16) Level {
+	return newestWith(func(r Release) bool { return r.Entry == typ })
+}
+
+// OfFormat returns the highest level that a snapshot of the format can need, or 0 for an unknown format.
+func OfFormat(format uint32) Level {
+	return newestWith(func(r Release) bool { return r.Format == format })
+}
+
+func newestWith(match func(Release) bool) Level {
+	l := Newest
+	for l >= First && !match(l.Release()) {
+		l--
+	}
+	return l
+}
