@@ -20,8 +20,18 @@ const unknownConditions = 0xff
 
 // closed returns the placements of a route that cannot be compiled. They respond with 503 to at
 // least the requests that the route would take, so that none of them reaches a wider route.
-// conditions are those that could be compiled.
-func (c *routeCompiler) closed(conditions *conditions) []*placement {
+// compiled are the conditions that could be compiled.
+func (c *routeCompiler) closed(compiled *conditions) []*placement {
+	c.rejected = nil
+	placements := c.closedWhere(compiled)
+	if c.rejected != nil { // because of a condition, so the route takes all requests for its URIs
+		c.unclear = nil
+		placements = c.closedWhere(&conditions{n: compiled.n})
+	}
+	return placements
+}
+
+func (c *routeCompiler) closedWhere(conditions *conditions) []*placement {
 	hosts := slices.Clone(c.hosts())
 	for i, host := range hosts {
 		hosts[i] = coveringHost(host)

@@ -56,7 +56,7 @@ func queryCharacters(re *syntax.Regexp) (string, error) {
 	case re.Op == syntax.OpNoMatch:
 		return "", errors.New("it matches nothing")
 	case re.Op != syntax.OpCharClass:
-		return `(?:[^&]|%[0-9A-Fa-f]{2})`, nil
+		return `(?:[^&]|` + anyEscape + `)`, nil
 	}
 	class, err := regexp.Compile(re.String())
 	if err != nil {
@@ -283,8 +283,12 @@ func classWithout(class []rune, separator rune) []rune {
 	return out
 }
 
+// anyEscape is a regex of a percent escape. It has no count, because RE2 multiplies nested counts and
+// allows 1,000.
+const anyEscape = `%[0-9A-Fa-f][0-9A-Fa-f]`
+
 // pathCharacter is a regex of one character of a path, which may be an escape.
-const pathCharacter = `(?:[^%?]|%[0-9A-Fa-f]{2})`
+const pathCharacter = `(?:[^%?]|` + anyEscape + `)`
 
 // pathCharacters writes characters as requests carry them in a path.
 func pathCharacters(re *syntax.Regexp) (string, error) {
@@ -339,7 +343,7 @@ func pathClass(class []rune) (string, error) {
 		forms = append(forms, "["+raw+"]")
 	}
 	if !missing {
-		forms = append(forms, `%[0-9A-Fa-f]{2}`)
+		forms = append(forms, anyEscape)
 	} else {
 		for high, low := range escapes {
 			if low != "" {

@@ -64,6 +64,10 @@ type routeCompiler struct {
 	// index holds what global rules and consumers say about routes: see established.go.
 	index *iradix.Txn[part]
 
+	// rejected is why data planes would reject one of the routes that have been placed.
+	rejected   error
+	acceptance acceptance
+
 	meter *meter
 	// size is what has been counted, and expected the size of Envoy routes that are not placed yet.
 	size, expected int64
@@ -107,6 +111,10 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 		return compiledRoute{}
 	}
 	placements := c.place(variants, conditions)
+	if c.rejected != nil {
+		c.problem("", resource.CodeUnsupported, "data planes would reject the route: "+c.rejected.Error(),
+			"simplify the regular expressions in its vars and plugins, or lower their repeat counts")
+	}
 	// Each route reads the plugins that it inherits, even those that compile to little.
 	var inherited int64
 	for _, p := range configs {
@@ -391,6 +399,9 @@ func (c *routeCompiler) placed(hosts []string, p pattern, priority int32, condit
 	}
 	routes = c.spelled(routes)
 	body := encodedRoutes(routes...)
+	if c.rejected == nil {
+		c.rejected = c.acceptance.routes(routes, body)
+	}
 	order := orderOf(p, priority, conditions.n, c.route.GetId())
 	c.count(len(body) + routeOverhead*len(routes))
 	c.count(len(hosts) * (placementOverhead + 2*len(order)))

@@ -32,6 +32,8 @@ type txn struct {
 	out     *iradix.Txn[*Resource]
 	raw     *iradix.Txn[*Resource]
 
+	acceptance acceptance
+
 	// todo lists the routes to compile, by id.
 	todo map[string]struct{}
 	// touched are the xDS resources that may differ, nil for those that were removed or may be
@@ -308,6 +310,7 @@ func (t *txn) clusters(key resource.Key, s *musterv1.Service) []Resource {
 // compileRoutes compiles the scheduled routes and edits the tree.
 func (t *txn) compileRoutes() {
 	t.scheduleReaders()
+	t.acceptance = acceptance{}
 	// In order, here and below: writing neighbours of the trees together takes a third less
 	// time.
 	for _, id := range slices.Sorted(maps.Keys(t.todo)) {
@@ -332,7 +335,7 @@ func (t *txn) route(key resource.Key) compiledRoute {
 	if !found || !enabled(e.Served().GetRoute().Status) {
 		return compiledRoute{}
 	}
-	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: key, index: t.parts, meter: t.meter}
+	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: key, index: t.parts, acceptance: t.acceptance, meter: t.meter}
 	if id := c.route.GetServiceId(); id != "" {
 		if s, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}); found {
 			c.service = s.Served().GetService()

@@ -23,7 +23,7 @@ host; $host there is the request's host, with its port unless another follows.
 With http_to_https, GET and HEAD get 301 and other methods 308; the new URL uses the default port, 443.
 Requests that already arrived over HTTPS, including at a trusted proxy, are not redirected. As in APISIX, the
 route's authentication runs first, and its restrictions, limits and forward-auth do not run; below feature level
-3 they do. A route with uri needs no upstream.`,
+4 they do. A route with uri needs no upstream.`,
 		Example: `
 services:
   - name: shop

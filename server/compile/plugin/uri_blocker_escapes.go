@@ -44,7 +44,7 @@ func escapable(re *syntax.Regexp) *syntax.Regexp {
 			return all
 		}
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
-		return orEscapes(re, "%[0-9a-f]{2}")
+		return orEscapes(re, "%[0-9a-f][0-9a-f]") // a count would multiply with that of the rule
 	case syntax.OpCharClass:
 		var escapes []string
 		for i := 0; i < len(re.Rune); i += 2 {
