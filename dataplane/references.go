@@ -110,9 +110,10 @@ func (s *session) hold(u *Update) {
 }
 
 // correction returns the update after which exactly those removed resources are in service that the
-// refused ones need; nil if that is so already. u is the update that was just applied.
+// refused ones need, and refused virtual hosts are closed; nil if that is so already. u is the update that
+// was just applied.
 func (s *session) correction(u *Update) *Update {
-	if len(u.removable) == 0 {
+	if len(u.removable)+len(s.refused[VirtualHostType]) == 0 {
 		return nil
 	}
 	keep := referenced(u.Previous, keysOf(s.refusals()), u.removable)
@@ -139,6 +140,7 @@ func (s *session) correction(u *Update) *Update {
 		}
 		next.Types[k.typeURL] = t
 	}
+	s.closeRefusedHosts(u, next)
 	if next.Empty() {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/wire"
 )
 
 // virtualHosts adds the virtual hosts of VHDS to the domains of their route
@@ -63,6 +64,16 @@ func (c *change) virtualHosts() {
 	// A refused virtual host keeps its old domains, except those that another one took.
 	for _, name := range slices.Sorted(maps.Keys(before)) {
 		txnOf(name).addFree(before[name])
+	}
+	// One without an earlier version is closed. The client does that too, but only after this table is in service.
+	for _, name := range slices.Sorted(maps.Keys(t.Upsert)) {
+		if _, serves := vhosts.Get([]byte(name)); serves {
+			continue
+		}
+		closed := &anypb.Any{TypeUrl: dataplane.VirtualHostType, Value: wire.ClosedVirtualHost(t.Upsert[name].GetValue())}
+		if v, err := c.g.decodeVirtualHost(closed); err == nil && v.name == name && txnOf(name).add(v) == nil {
+			vhosts.Insert([]byte(name), v)
+		}
 	}
 	c.next.vhosts = vhosts.Commit()
 	c.next.domains = maps.Clone(c.next.domains)

@@ -78,10 +78,10 @@ func (s *Session) refused(now time.Time, t *typeState, f *inFlight, failure []by
 			refused = append(refused, s.quarantine(now, t, r, detail, ""))
 		}
 		s.reportNacked(t, detail, append(refused, refusedNames(f.removed)...))
-		t.queue = append(s.replaceRefusedSecrets(t, f.changed), t.queue...)
+		t.queue = slices.Concat(s.replaceRefusedSecrets(t, f.changed), s.closeRefusedHosts(t, f.changed), t.queue)
 	default:
 		t.splits++
-		t.queue = slices.Concat(s.replaceRefusedSecrets(t, f.changed), s.split(t, f, detail), t.queue)
+		t.queue = slices.Concat(s.replaceRefusedSecrets(t, f.changed), s.closeRefusedHosts(t, f.changed), s.split(t, f, detail), t.queue)
 	}
 }
 

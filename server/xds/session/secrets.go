@@ -32,6 +32,11 @@ func (s *Session) replaceRefusedSecrets(t *typeState, refused []*snapshot.Resour
 			good = append(good, r)
 		}
 	}
+	return s.replacements(t, good)
+}
+
+// replacements returns the responses that send resources in place of refused ones.
+func (s *Session) replacements(t *typeState, good []*snapshot.Resource) []response {
 	if len(good) == 0 {
 		return nil
 	}
