@@ -1,11 +1,13 @@
 package compile_test
 
 import (
+	"slices"
 	"testing"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/wire"
 )
 
 // A publisher may skip revisions, so a change of level can come together with changes of objects.
@@ -27,6 +29,7 @@ func TestNext_ChangeOfLevelEqualsAFullCompilation(t *testing.T) {
 		return has
 	}
 	s := newStore(t)
+	s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 3}}})
 	view, _ := s.commit([]*musterv1.Resource{route("kept"), route("gone")})
 	compiled, delta, _ := compile.Full(view)
 	has := apply(map[compile.Key]string{}, delta)
@@ -34,6 +37,9 @@ func TestNext_ChangeOfLevelEqualsAFullCompilation(t *testing.T) {
 	s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: 4}}})
 	view, changes := s.commit([]*musterv1.Resource{route("new")}, resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "gone"})
 	_, delta, _ = compiled.Next(view, changes)
+	if !slices.ContainsFunc(delta.Upsert, func(r compile.Resource) bool { return r.TypeURL == wire.ListenerType }) {
+		t.Error("no listener has changed, so the test does not show that the level is compiled again")
+	}
 	apply(has, delta)
 
 	_, delta, _ = compile.Full(view)

@@ -51,8 +51,9 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 	}, `The embedded gateway runs no Lua and no CEL. A gateway of feature level 2 recognizes a script by its first
 line, and a sampler or filter by its name. It would acknowledge the changed text and run its own, unchanged copy.
 Keep this text for level 2 (in legacy.go). Give the new one another first line or name, implement it in
-dataplane/gateway, and add it to scriptDigests there. A security fix keeps the first line instead, so that it
-reaches the Envoys of level 2: add its digest, and have apply warn of older gateways (server/admin/fixes.go).`)
+dataplane/gateway, and add it to scriptDigests there. A gateway of level 3 rejects any changed text, so
+plugin/legacy_scripts.go must map the new text to the released one; Envoys then get the new one at every level.
+For a security fix, have apply warn of older gateways (server/admin/fixes.go).`)
 }
 
 func TestPinned_Expressions(t *testing.T) {
