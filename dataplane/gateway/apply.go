@@ -57,6 +57,11 @@ func (g *Gateway) Apply(ctx context.Context, u *dataplane.Update) error {
 	for _, s := range c.bound {
 		s.start()
 	}
+	if slices.ContainsFunc([]string{dataplane.ListenerType, dataplane.ExtensionConfigType, dataplane.SecretType}, func(typeURL string) bool {
+		return len(u.Types[typeURL].Upsert) > 0
+	}) {
+		g.closeWithdrawnStreams()
+	}
 	c.cleanUp()
 	return c.refused.Err()
 }

@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
+	"sync/atomic"
 )
 
 // handshake is the connection below TLS, with what its handshake established. A request's context
@@ -13,6 +15,9 @@ type handshake struct {
 	net.Conn
 	chain    string // the name of its filter chain
 	verified bool   // that chain demanded a client certificate
+
+	peer       []*x509.Certificate
+	validation atomic.Pointer[validation] // the last that accepted peer
 }
 
 type handshakeKey struct{}
@@ -22,12 +27,14 @@ type handshakeKey struct{}
 func (s *listenerServer) secure(ctx context.Context, conn net.Conn) net.Conn {
 	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()
-	c := tls.Server(&handshake{Conn: conn}, s.tls)
+	h := &handshake{Conn: conn}
+	c := tls.Server(h, s.tls)
 	if err := c.HandshakeContext(ctx); err != nil {
 		s.gw.log.Debug("TLS handshake failed", "listener", s.name, "error", err)
 		return nil
 	}
-	if c.ConnectionState().NegotiatedProtocol == "h2" {
+	state := c.ConnectionState()
+	if h.peer = state.PeerCertificates; state.NegotiatedProtocol == "h2" {
 		return c
 	}
 	return framedTLS{&framedConn{bufferedConn: &bufferedConn{c, bufio.NewReader(c)}}, c}

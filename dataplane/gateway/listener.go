@@ -460,6 +460,16 @@ func (d *downstreamTLS) configFor(t *table) (*tls.Config, error) {
 	return cfg, nil
 }
 
+// stillTrusts reports whether the certificates of an open connection, which last accepted, meet the current
+// demand. It also returns the current validation. d may be nil.
+func (d *downstreamTLS) stillTrusts(t *table, peer []*x509.Certificate, last *validation) (*validation, bool) {
+	if d == nil || !d.require {
+		return last, true
+	}
+	current, err := d.common.validationIn(t)
+	return current, err == nil && len(peer) > 0 && (current == last || current.verify(peer, x509.ExtKeyUsageClientAuth) == nil)
+}
+
 func equalSecrets(a, b []*secret) bool {
 	if len(a) != len(b) {
 		return false

@@ -252,7 +252,7 @@ func (s *listenerServer) routeIn(x *exchange) *reply {
 	if !ok {
 		return &reply{status: http.StatusServiceUnavailable, closing: true}
 	}
-	if x.chain = l.from(x.peer.Addr()).find(x.serverName()); x.chain == nil || !verifiedBy(x.in.Context(), x.chain) {
+	if x.chain = l.from(x.peer.Addr()).find(x.serverName()); x.chain == nil || !verifiedBy(x.in.Context(), x.table, x.chain) {
 		return &reply{status: http.StatusMisdirectedRequest, closing: true}
 	}
 	if x.in.ProtoMajor == 1 && x.in.ProtoMinor != 1 {

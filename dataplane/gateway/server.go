@@ -121,13 +121,21 @@ func (s *listenerServer) start() {
 }
 
 // verifiedBy reports whether a connection meets a filter chain's demand for client certificates. It
-// does not if the demand is newer than the connection.
-func verifiedBy(ctx context.Context, chain *filterChain) bool {
+// does not if the demand is newer than the connection, or if the chain no longer trusts its certificate.
+func verifiedBy(ctx context.Context, t *table, chain *filterChain) bool {
 	if chain.tls == nil || !chain.tls.require {
 		return true
 	}
 	h, ok := ctx.Value(handshakeKey{}).(*handshake)
-	return ok && h.verified && h.chain == chain.name
+	if !ok || !h.verified || h.chain != chain.name {
+		return false
+	}
+	last := h.validation.Load()
+	current, trusted := chain.tls.stillTrusts(t, h.peer, last)
+	if trusted && current != last {
+		h.validation.Store(current)
+	}
+	return trusted
 }
 
 // tlsConfig returns the configuration of the filter chain for a client's SNI.
@@ -143,6 +151,8 @@ func (s *listenerServer) tlsConfig(hello *tls.ClientHelloInfo) (*tls.Config, err
 	}
 	if h, ok := hello.Conn.(*handshake); ok {
 		h.chain, h.verified = chain.name, chain.tls.require
+		validation, _ := chain.tls.common.validationIn(t) // configFor reports the error
+		h.validation.Store(validation)
 	}
 	return chain.tls.configFor(t)
 }

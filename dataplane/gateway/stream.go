@@ -186,6 +186,7 @@ type streamServer struct {
 	ctx    context.Context // ends connections
 	cut    context.CancelFunc
 	done   chan struct{} // closed after the last connection
+	open   openStreams
 }
 
 func (g *Gateway) bindStream(name string, at *corev3.SocketAddress) (*streamServer, error) {
@@ -256,13 +257,13 @@ func (s *streamServer) serve(accepted net.Conn) {
 			return
 		}
 	}
-	from := addrPortOf(client.RemoteAddr().String()).Addr()
-	chain := l.find(name, from, addrPortOf(client.LocalAddr().String()).Addr())
+	a := admitted{serverName: name, from: addrPortOf(client.RemoteAddr().String()).Addr(), to: addrPortOf(client.LocalAddr().String()).Addr()}
+	chain := l.find(name, a.from, a.to)
 	if chain == nil {
 		return
 	}
 	for _, f := range chain.filtersIn(table) {
-		if f == nil || !f.enter(from) {
+		if f == nil || !f.enter(a.from) {
 			return
 		}
 		defer f.open.Add(-1)
@@ -276,8 +277,10 @@ func (s *streamServer) serve(accepted net.Conn) {
 		if encrypted.HandshakeContext(s.ctx) != nil {
 			return
 		}
-		client = encrypted
+		client, a.peer = encrypted, encrypted.ConnectionState().PeerCertificates
+		a.validation, _ = chain.tls.common.validationIn(table) // configFor has found it
 	}
+	defer s.track(accepted, a)()
 	_ = client.SetDeadline(time.Time{})
 	upstream, h := s.dial(table, chain)
 	if upstream == nil {

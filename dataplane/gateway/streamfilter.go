@@ -34,9 +34,13 @@ func newStreamFilter(config *anypb.Any) (*streamFilter, error) {
 	return nil, fmt.Errorf("%s %w", config.MessageName(), errNoStreamFilter)
 }
 
+func (f *streamFilter) allows(from netip.Addr) bool {
+	return f.rules == nil || (f.rules.matched(&exchange{client: from}) != nil) == f.rules.allow
+}
+
 // enter reports whether a connection may pass, and then counts it as open.
 func (f *streamFilter) enter(from netip.Addr) bool {
-	if f.rules != nil && (f.rules.matched(&exchange{client: from}) != nil) != f.rules.allow {
+	if !f.allows(from) {
 		return false
 	}
 	if f.open.Add(1) > f.most {
