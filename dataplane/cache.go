@@ -16,7 +16,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
@@ -34,7 +33,7 @@ type cache struct {
 	dir, prefix, group string
 	aead               cipher.AEAD
 	log                *slog.Logger
-	lock               *os.File // nil: the directory can only be read
+	lock               *os.File // nil while the directory can only be read
 
 	// For WriteAhead: the check of a loaded state, and whether to sync the floor with each
 	// state.
@@ -63,20 +62,39 @@ func openCache(dir, group string, key []byte, log *slog.Logger) (*cache, error) 
 	if err != nil {
 		return nil, fmt.Errorf("dataplane: cache key: %w", err)
 	}
-	// A full or read-only disk can still be read.
-	err = os.MkdirAll(dir, 0o700)
-	if err != nil && !errors.Is(err, syscall.EROFS) && !errors.Is(err, syscall.ENOSPC) {
-		return nil, fmt.Errorf("dataplane: cache: %w", err)
-	}
 	c := &cache{dir: dir, prefix: fileName(group), group: group, aead: aead, log: log}
-	if c.lock, err = lockedFile(c.path("lock")); errors.Is(err, ErrCacheInUse) {
+	if err := c.claim(); errors.Is(err, ErrCacheInUse) {
 		return nil, err
-	} else if err != nil {
+	} else if err != nil { // a full or read-only disk can still be read
 		log.Error("cannot write to the cache directory; using its configuration without saving changes", "error", err)
-		return c, nil
+	}
+	return c, nil
+}
+
+// claim creates the directory and locks the group's files.
+func (c *cache) claim() (err error) {
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return err
+	}
+	if c.lock, err = lockedFile(c.path("lock")); err != nil {
+		return err
 	}
 	c.removeTemporary()
-	return c, nil
+	return nil
+}
+
+// claimLate claims a directory that could not be written at the start. Another process may have
+// written to it since.
+func (c *cache) claimLate() error {
+	if c.lock != nil {
+		return nil
+	}
+	if err := c.claim(); err != nil {
+		return err
+	}
+	c.readFloor()
+	c.generation = slices.Max(append(c.generations(), c.generation))
+	return nil
 }
 
 // lockedFile opens a file and locks it. It fails with ErrCacheInUse when another process
@@ -291,17 +309,20 @@ func (c *cache) replay(generation uint64, s *State) *State {
 	return s
 }
 
-// write saves the change from before to after.
+// write saves the change from before to after. After a failure the next write saves all of after,
+// and uses neither before nor u.
 func (c *cache) write(before, after *State, u *Update) CacheWritten {
 	started := time.Now()
 	var w CacheWritten
 	if c.frames == nil || c.frames.n > max(journalMin, c.baseBytes) {
 		w.Full = true
-		w.Bytes, w.Err = c.rotate(after)
+		if w.Err = c.claimLate(); w.Err == nil {
+			w.Bytes, w.Err = c.rotate(after)
+		}
 	} else {
 		w.Bytes, w.Err = c.append(before, after, u)
 	}
-	if w.Err != nil {
+	if w.Err != nil && !errors.Is(w.Err, ErrCacheInUse) {
 		// The journal may end with an incomplete record: start a new generation.
 		c.dropJournal()
 		if c.strict { // after is served anyway, and nothing older may be after a restart
@@ -385,6 +406,7 @@ func (c *cache) rotate(s *State) (int, error) {
 		return n, err
 	}
 	c.generation, c.loaded = generation, generation
+	c.prune(keep) // before the journal, which may need the space
 	h.Kind = "journal"
 	c.journal, err = os.OpenFile(c.journalPath(generation), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -396,11 +418,7 @@ func (c *cache) rotate(s *State) (int, error) {
 	if err := c.journal.Sync(); err != nil {
 		return n, err
 	}
-	if err := atomicfile.SyncDir(c.dir); err != nil {
-		return n, err
-	}
-	c.prune(keep)
-	return n, nil
+	return n, atomicfile.SyncDir(c.dir)
 }
 
 func (c *cache) dropJournal() {
@@ -434,27 +452,4 @@ func writeAtomically(path string, write func(io.Writer) (int, error)) (n int, er
 		return w.Flush()
 	})
 	return n, err
-}
-
-// persist saves a change of the configuration in service. It logs a failure; the next change is
-// then saved with a new generation.
-func (c *Client) persist(before, after *State, u *Update) {
-	if c.cache == nil {
-		return
-	}
-	after, gone := c.onDisk(after, u)
-	if gone {
-		c.cache.dropJournal() // the update does not include this removal: write everything
-	}
-	w := c.cache.write(before, after, u)
-	if w.Err != nil {
-		c.log.Error("cannot save the configuration on disk", "error", w.Err)
-	}
-	c.cfg.Hooks.cacheWritten(w)
-}
-
-func (c *Client) closeCache() {
-	if err := c.cache.close(); err != nil {
-		c.log.Warn("cannot close the cache", "error", err)
-	}
 }

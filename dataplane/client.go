@@ -36,6 +36,7 @@ type Client struct {
 	fingerprint string  // of the upstream, before the last attempt
 	moves       int     // to a better server, since a stream last stayed
 	cache       *cache  // nil without CacheDir
+	unsaved     unsaved // zero while the disk is up to date
 	floor       version // the highest version that was ever in service
 	// skippedTypes are types over which an upstream without Manifests ends streams, with the
 	// end of the time for which the client does not subscribe to them.
@@ -78,6 +79,9 @@ type Status struct {
 	Refused []Refusal
 	// Failed is why the newest update is not in service; nil when it is.
 	Failed error
+	// Unsaved is why CacheDir lacks the configuration in service; nil when it has it, and without
+	// CacheDir. The client repeats the write until it succeeds.
+	Unsaved error
 }
 
 // Subscribe follows a group until ctx ends. It is New and Run in one call, for callers that need
@@ -179,15 +183,10 @@ func (c *Client) Run(ctx context.Context) error {
 		c.parts.Go(func() { c.storeWriter.run(ctx) })
 	}
 	if c.cfg.CacheDir != "" {
-		cache, err := openCache(c.cfg.CacheDir, c.cfg.Group, c.cfg.CacheKey, c.log)
-		if err != nil {
+		if err := c.useCache(); err != nil {
 			return err
 		}
-		c.cache = cache
 		defer c.closeCache()
-		if c.cfg.WriteAhead {
-			cache.strict, cache.check = true, c.checkCached
-		}
 		c.applyCached(ctx)
 	}
 	if !c.Status().Configured {

@@ -155,7 +155,7 @@ type Timing struct {
 	// match the Manifest; then a new stream fetches everything again. Default: 10 s.
 	Incomplete time.Duration
 	// Retry is the wait before the handler gets a failed update again; it doubles each time,
-	// up to 30 s. Default: 1 s.
+	// up to 30 s. A failed write to CacheDir is repeated likewise, up to 15 s. Default: 1 s.
 	Retry time.Duration
 	// Keepalive is the interval of HTTP/2 pings. Default: 30 s; the least is 10 s.
 	Keepalive time.Duration

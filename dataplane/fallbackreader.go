@@ -162,6 +162,8 @@ func (c *Client) waitToRetry(ctx context.Context, wait time.Duration) (*State, b
 			return nil, false
 		case <-t.C:
 			return nil, true
+		case <-c.saveDue():
+			c.saveAgain()
 		case <-check.C:
 			if c.resetIfChanged(ctx) {
 				return nil, ctx.Err() == nil

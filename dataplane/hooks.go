@@ -19,7 +19,7 @@ type Hooks struct {
 	Applied func(Applied)
 	// Acknowledged is called for each ACK and NACK sent.
 	Acknowledged func(Acknowledged)
-	// CacheWritten is called after each write of the last known good configuration.
+	// CacheWritten is called after each attempt to write the last known good configuration.
 	CacheWritten func(CacheWritten)
 	// FallbackStoreRead is called after each read of the fallback store, and
 	// FallbackStoreWritten after each attempt to write to it, from other goroutines and

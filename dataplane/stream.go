@@ -110,6 +110,8 @@ func (c *Client) open(ctx context.Context, cancel context.CancelFunc, at discove
 				o.err = fmt.Errorf("no connection within %s: %w", c.cfg.Timing.Connect, context.DeadlineExceeded)
 			}
 			return o.ads, nil, c.upstream.explain(o.err)
+		case <-c.saveDue():
+			c.saveAgain()
 		case kept := <-c.searchResult():
 			c.searchDone()
 			if kept != nil {
@@ -185,6 +187,9 @@ func (c *Client) converse(ctx context.Context, w openStream, responses <-chan re
 		case <-ctx.Done():
 			r.err = ctx.Err()
 			return r
+		case <-c.saveDue():
+			c.saveAgain()
+			continue
 		case <-silence.C:
 			if s.expectsResponse() && p.enough(wait) {
 				silence.Reset(wait) // a response is arriving

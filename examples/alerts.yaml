@@ -144,7 +144,7 @@ groups:
         for: 1m
         labels: {severity: warning}
       - alert: MusterRelayDiskFails
-        expr: increase(muster_relay_disk_write_failures_total[10m]) > 0
+        expr: increase(muster_relay_disk_write_failures_total[10m]) > 0 or muster_relay_disk_behind == 1
         labels: {severity: warning}
       - alert: MusterFallbackStoreFails
         expr: increase(muster_relay_fallback_store_writes_total{result="failed"}[30m]) > 0

@@ -66,7 +66,8 @@ type control struct {
 	// server is the upstream that answered last.
 	server atomic.Pointer[string]
 	// revoked is all that any upstream has revoked.
-	revoked atomic.Pointer[revoked.List]
+	revoked     atomic.Pointer[revoked.List]
+	revokedFile savedFile
 
 	// Only the goroutine of run uses these.
 

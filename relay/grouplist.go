@@ -102,13 +102,13 @@ func (s *subscriptions) addSaved(unlisted bool) {
 
 // save writes the list of groups to disk.
 func (s *subscriptions) save() {
-	s.disk.Lock()
-	defer s.disk.Unlock()
-	l, ok := s.current()
-	if !ok {
-		return
-	}
-	if err := writeList(s.cfg.DataDir, l); err != nil {
+	err := s.file.save(func() error {
+		if l, ok := s.current(); ok {
+			return writeList(s.cfg.DataDir, l)
+		}
+		return nil
+	})
+	if err != nil {
 		s.log.Error("cannot write the list of groups to disk", "error", err)
 	}
 }

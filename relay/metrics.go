@@ -47,7 +47,7 @@ func newMetrics() *metrics {
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
 		}),
 		diskFails: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "muster_relay_disk_write_failures_total", Help: "Updates that could not be persisted to disk; they are still served.",
+			Name: "muster_relay_disk_write_failures_total", Help: "Failed attempts to persist an update to disk; it is still served.",
 		}),
 	}
 	m.registry.MustRegister(m.connected, m.revision, m.epoch, m.updates, m.bytes, m.disk, m.diskFails,
@@ -68,6 +68,13 @@ func behindUpstream(c *control) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_relay_behind", Help: "1 while the relay stays behind its upstream, or that behind its own.",
 	}, func() float64 { return number(c.behind() != nil) })
+}
+
+// behindOnDisk collects whether the disk lacks what is served.
+func behindOnDisk(r *Relay) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "muster_relay_disk_behind", Help: "1 while the disk lacks a served revision, the list of groups or a revocation.",
+	}, func() float64 { return number(r.diskBehind()) })
 }
 
 // certificates collects the expiry of the port's certificate and of that for the upstream.

@@ -15,7 +15,7 @@ func TestMetrics_AreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	registry := newMetrics().registry
-	registry.MustRegister(upstreamAttended(nil), behindUpstream(nil))
+	registry.MustRegister(upstreamAttended(nil), behindUpstream(nil), behindOnDisk(nil))
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descs)

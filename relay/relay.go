@@ -83,7 +83,7 @@ func New(cfg Config) (_ *Relay, err error) {
 		cfg: &r.cfg, upstream: upstream, groups: r.groups, log: cfg.Logger, instance: rand.Uint64(),
 		reports: reporter{id: cfg.ID, agent: cfg.Agent, version: cfg.Version, fleet: r.fleet, groups: r.groups, tls: cfg.UpstreamTLS, goodbye: newGoodbye(), failing: cfg.FailingDependencies, health: cfg.UpstreamHealth},
 	}
-	r.metrics.registry.MustRegister(upstreamAttended(r.control), behindUpstream(r.control))
+	r.metrics.registry.MustRegister(upstreamAttended(r.control), behindUpstream(r.control), behindOnDisk(r))
 	r.leases = lease.NewService(r.leaseUpstream, func() bool { return false }, cfg.Logger)
 	r.traffic = traffic.NewCollector(r.trafficUpstream, cfg.Logger)
 	r.xds = xdsport.New(xdsport.Config{
@@ -179,6 +179,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	r.groups.restore()
 	parts.Go(func() error { return r.control.run(following) })
 	parts.Go(func() error { return r.groups.fallBack(following) })
+	parts.Go(func() error { return r.repairDisk(following) })
 	parts.Go(func() error { return r.leases.Run(following) })
 	parts.Go(func() error { return r.traffic.Run(following) })
 	parts.Go(func() error { return r.rebalance(following) })

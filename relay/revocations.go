@@ -37,10 +37,18 @@ func (c *control) revoke(more []*musterv1.Revocation) {
 	if c.revoked.Swap(list) == list {
 		return
 	}
-	data, err := protojson.Marshal(&musterv1.Revocations{Revocations: list.All()})
-	if err == nil {
-		err = atomicfile.Write(filepath.Join(c.cfg.DataDir, revokedFile), data, 0o600)
-	}
+	c.saveRevoked()
+}
+
+// saveRevoked writes the revocations to disk.
+func (c *control) saveRevoked() {
+	err := c.revokedFile.save(func() error {
+		data, err := protojson.Marshal(&musterv1.Revocations{Revocations: c.revoked.Load().All()})
+		if err != nil {
+			return err
+		}
+		return atomicfile.Write(filepath.Join(c.cfg.DataDir, revokedFile), data, 0o600)
+	})
 	if err != nil {
 		c.log.Error("cannot write the revocations to disk", "error", err)
 	}

@@ -28,9 +28,9 @@ type subscriptions struct {
 	// unreachable is closed when every upstream has failed after the start.
 	unreachable chan struct{}
 
-	// disk guards the list of groups on disk. It is locked before mu: readers of the groups must
+	// file is the list of groups on disk. It is locked before mu: readers of the groups must
 	// not wait for a disk.
-	disk sync.Mutex
+	file savedFile
 
 	mu      sync.Mutex
 	groups  map[string]*subscription // by id
