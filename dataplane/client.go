@@ -484,7 +484,7 @@ func (c *Client) serve(s *session, u *Update, err error) {
 	c.status.Configured, c.status.Cached = true, u.Cached
 	c.status.Refused = s.refusals()
 	if len(c.status.Refused) == 0 && u.Whole {
-		c.storeWriter.offer(state)
+		c.storeWriter.offer(state, u.Cached)
 	}
 }
 

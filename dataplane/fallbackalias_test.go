@@ -41,11 +41,11 @@ func TestSnapshots_AliasCannotRedirectAnID(t *testing.T) {
 	at := newShelf()
 	h := testStore(t, at, func(c *FallbackStoreConfig) { c.ManifestKeys = []ed25519.PublicKey{pub} })
 	for _, group := range []string{"prod", "test"} {
-		if _, err := h.write(t.Context(), group, relayedOf(t, group, 5, key), []string{RelayType}, verdicts{}); err != nil {
+		if _, err := h.write(t.Context(), group, relayedOf(t, group, 5, key), []string{RelayType}, verdicts{}, &claim{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := h.Variant("grpc").write(t.Context(), "test", relayedOf(t, "test", 5, key), []string{RelayType}, verdicts{}); err != nil {
+	if _, err := h.Variant("grpc").write(t.Context(), "test", relayedOf(t, "test", 5, key), []string{RelayType}, verdicts{}, &claim{}); err != nil {
 		t.Fatal(err)
 	}
 	// The stranger, who has no key:
@@ -74,7 +74,7 @@ func TestSnapshots_AliasCannotRedirectAnID(t *testing.T) {
 				_ = at.Delete(t.Context(), name)
 			}
 		}
-		if _, err := h.write(t.Context(), "test", relayedOf(t, "test", 9, key), []string{RelayType}, verdicts{}); err != nil {
+		if _, err := h.write(t.Context(), "test", relayedOf(t, "test", 9, key), []string{RelayType}, verdicts{}, &claim{}); err != nil {
 			t.Fatal(err)
 		}
 		looks := at.did("list groups/prod/")

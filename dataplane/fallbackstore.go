@@ -56,6 +56,9 @@ type FallbackStoreConfig struct {
 	Keep int
 	// Interval is the shortest time between two writes of a group. Default: 10 s.
 	Interval time.Duration
+	// Recheck is the longest time after which a writer looks at the store though its group has not
+	// changed, and writes what is missing. Default: 1 minute.
+	Recheck time.Duration
 	// Timeout bounds each request to the store, plus a second for each 16 KB of an object.
 	// Default: 30 s.
 	Timeout time.Duration
@@ -93,6 +96,7 @@ func NewFallbackStore(cfg FallbackStoreConfig) (*FallbackStore, error) {
 		cfg.Keep = 5
 	}
 	orDefault(&cfg.Interval, 10*time.Second)
+	orDefault(&cfg.Recheck, time.Minute)
 	orDefault(&cfg.Timeout, 30*time.Second)
 	aead, err := cacheAEAD(cfg.Key)
 	if err != nil {
@@ -287,6 +291,7 @@ func (f *FallbackStore) newest(ctx context.Context, group string, types []string
 type writeResult struct {
 	bytes   int
 	there   bool            // the version existed already
+	differs bool            // with other content, found now, which stays
 	newer   string          // the name of a valid newer snapshot
 	refused []refusedObject // invalid ones of this version or newer, found now
 }
@@ -297,8 +302,14 @@ type refusedObject struct {
 	reason error
 }
 
-// verdicts are the objects that a writer has checked: nil, or why they are invalid.
-type verdicts map[objectStamp]error
+// verdicts are the objects that a writer has checked.
+type verdicts map[objectStamp]verdict
+
+// verdict is why an object is invalid, or else its content.
+type verdict struct {
+	reason  error
+	content content
+}
 
 // objectStamp changes when an object is written again.
 type objectStamp struct {
@@ -308,22 +319,24 @@ type objectStamp struct {
 
 func stampOf(k KeptSnapshot) objectStamp { return objectStamp{k.Name, k.Size, k.Modified.UnixNano()} }
 
-// check reads an object that may replace a write, once, and returns why it is invalid. err is a
-// failure of the store.
-func (f *FallbackStore) check(ctx context.Context, k KeptSnapshot, types []string, known verdicts) (reason error, again bool, err error) {
-	if reason, again = known[stampOf(k)]; again {
-		return reason, true, nil
+// check reads an object that may replace a write, once. err is a failure of the store.
+func (f *FallbackStore) check(ctx context.Context, k KeptSnapshot, types []string, known verdicts) (v verdict, again bool, err error) {
+	if v, again = known[stampOf(k)]; again {
+		return v, true, nil
 	}
 	b, err := f.fetch(ctx, k)
 	switch {
 	case errors.Is(err, ErrNoObject): // just removed
-		return err, true, nil
+		return verdict{reason: err}, true, nil
 	case err != nil:
-		return nil, false, fmt.Errorf("read %s of the fallback store: %w", k.Name, err)
+		return v, false, fmt.Errorf("read %s of the fallback store: %w", k.Name, err)
 	}
-	_, reason = f.open(b, k, types)
-	known[stampOf(k)] = reason
-	return reason, false, nil
+	s, reason := f.open(b, k, types)
+	if v.reason = reason; reason == nil {
+		v.content = storedContent(s)
+	}
+	known[stampOf(k)] = v
+	return v, false, nil
 }
 
 // maySuitOthers reports whether an object is refused only because this process lacks a key or
@@ -332,9 +345,9 @@ func maySuitOthers(reason error) bool {
 	return errors.Is(reason, errNoKey) || errors.Is(reason, errCacheFormat)
 }
 
-// write writes a state as a snapshot, unless a valid one of its version or newer exists, and
-// removes excess snapshots. known is kept between calls.
-func (f *FallbackStore) write(ctx context.Context, group string, s *State, types []string, known verdicts) (done writeResult, err error) {
+// write writes a state as a snapshot, unless a valid newer one exists or one of its version that c
+// leaves, and removes excess snapshots. known and c are kept between calls.
+func (f *FallbackStore) write(ctx context.Context, group string, s *State, types []string, known verdicts, c *claim) (done writeResult, err error) {
 	select {
 	case f.writing <- struct{}{}:
 		defer func() { <-f.writing }()
@@ -353,25 +366,34 @@ func (f *FallbackStore) write(ctx context.Context, group string, s *State, types
 	for _, k := range all {
 		present[stampOf(k)] = true
 	}
-	maps.DeleteFunc(known, func(c objectStamp, _ error) bool { return !present[c] })
+	maps.DeleteFunc(known, func(o objectStamp, _ verdict) bool { return !present[o] })
+	c.follow(at, storedContent(s))
+	contested := false
 	for _, k := range all {
 		if k.version().Less(at) {
 			break
 		}
-		reason, again, err := f.check(ctx, k, types, known)
+		v, again, err := f.check(ctx, k, types, known)
 		if err != nil {
 			return done, err
 		}
-		if reason != nil && !again {
-			done.refused = append(done.refused, refusedObject{k.Name, reason})
+		if v.reason != nil && !again {
+			done.refused = append(done.refused, refusedObject{k.Name, v.reason})
 		}
-		newer := at.Less(k.version())
 		switch {
-		case reason == nil && newer:
-			done.newer = k.Name
+		case at.Less(k.version()):
+			if v.reason == nil {
+				done.newer = k.Name
+				return done, nil
+			}
+		case isDamage(v.reason):
+		case v.reason == nil && v.content.covers(c.content):
+			c.stored, done.there = true, true
 			return done, nil
-		case !newer && (reason == nil || maySuitOthers(reason)):
-			done.there = true
+		case c.replaces(v):
+			contested = true
+		default:
+			done.there, done.differs = true, !again
 			return done, nil
 		}
 	}
@@ -386,7 +408,8 @@ func (f *FallbackStore) write(ctx context.Context, group string, s *State, types
 	if err := f.cfg.Store.Put(writing, name, b.Bytes()); err != nil {
 		return done, fmt.Errorf("write to the fallback store: %w", err)
 	}
-	maps.DeleteFunc(known, func(c objectStamp, _ error) bool { return c.name == name })
+	c.wrote(contested)
+	maps.DeleteFunc(known, func(o objectStamp, _ verdict) bool { return o.name == name })
 	return done, f.prune(ctx, all, name, at, known)
 }
 
@@ -401,7 +424,7 @@ func (f *FallbackStore) prune(ctx context.Context, all []KeptSnapshot, written s
 		case k.Name == written || at.Less(k.version()):
 			continue
 		case left > 0:
-			if known[stampOf(k)] == nil {
+			if known[stampOf(k)].reason == nil {
 				left--
 			}
 			continue

@@ -191,7 +191,7 @@ func relayed(t *testing.T, epoch, revision uint64, key ed25519.PrivateKey, body 
 
 func put(t *testing.T, h *FallbackStore, s *State, types ...string) writeResult {
 	t.Helper()
-	done, err := h.write(t.Context(), "id-of-g", s, types, verdicts{})
+	done, err := h.write(t.Context(), "id-of-g", s, types, verdicts{}, &claim{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -224,7 +224,7 @@ func TestFallbackStore_OlderNeverReplacesNewer(t *testing.T) {
 	for _, v := range []version{wire.NewVersion(2, 4), wire.NewVersion(1, 900), wire.NewVersion(2, 5)} {
 		before := at.names()
 		older := v != wire.NewVersion(2, 5)
-		if done := put(t, h, relayed(t, v.Epoch, v.Revision, nil, "old"), RelayType); (done.newer != "") != older || done.there == older || done.bytes > 0 {
+		if done := put(t, h, relayed(t, v.Epoch, v.Revision, nil, "x"), RelayType); (done.newer != "") != older || done.there == older || done.bytes > 0 {
 			t.Errorf("%v was written, or it is not said why not: %+v", v, done)
 		}
 		if after := at.names(); !slices.Equal(before, after) {
@@ -428,7 +428,7 @@ func TestStoreWriter_WritesOnlyTheNewestAtIntervals(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() { k.run(ctx) })
 		for revision := uint64(1); revision <= 300; revision++ { // for 30 s
-			k.offer(relayed(t, 1, revision, nil, "x"))
+			k.offer(relayed(t, 1, revision, nil, "x"), false)
 			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(20 * time.Second)
@@ -453,7 +453,7 @@ func TestStoreWriter_RetriesAndLogsFailures(t *testing.T) {
 		cfg.Hooks.FallbackStoreWritten = func(w FallbackStoreWritten) {
 			if w.Err != nil {
 				failed++
-			} else {
+			} else if !w.There {
 				written++
 			}
 		}
@@ -461,7 +461,7 @@ func TestStoreWriter_RetriesAndLogsFailures(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { k.run(ctx) })
-		k.offer(relayed(t, 1, 1, nil, "x"))
+		k.offer(relayed(t, 1, 1, nil, "x"), false)
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if failed < 5 || failed > 30 {

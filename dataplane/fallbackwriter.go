@@ -9,7 +9,7 @@ import (
 )
 
 // storeWriter writes the newest state in service to the fallback store, at intervals and in its own
-// goroutine, so that a failing store delays nothing.
+// goroutine, so that a failing store delays nothing. It also restores what disappears from the store.
 type storeWriter struct {
 	store *FallbackStore
 	group string // as configured
@@ -18,12 +18,20 @@ type storeWriter struct {
 	log   *slog.Logger
 	hook  func(FallbackStoreWritten)
 
-	offered atomic.Pointer[State]
+	offered atomic.Pointer[offer]
 	wake    chan struct{}
 
 	// Used only by run.
 	named map[string]alias // as last written
 	known verdicts         // of the objects in the store
+	claim claim
+	newer string // the newer object that was logged last
+}
+
+// offer is a state to write.
+type offer struct {
+	state  *State
+	cached bool // no upstream has confirmed it
 }
 
 func newStoreWriter(cfg *Config) *storeWriter {
@@ -34,7 +42,7 @@ func newStoreWriter(cfg *Config) *storeWriter {
 }
 
 // offer submits a whole revision that is in service. It never waits.
-func (sw *storeWriter) offer(s *State) {
+func (sw *storeWriter) offer(s *State, cached bool) {
 	if sw == nil || s.Manifest() == nil {
 		return // without a version it cannot be ordered
 	}
@@ -44,7 +52,7 @@ func (sw *storeWriter) offer(s *State) {
 	if s.Candidate() {
 		return // cached before this data plane became a writer; readers outside the cohort must not get it
 	}
-	sw.offered.Store(s)
+	sw.offered.Store(&offer{s, cached})
 	select {
 	case sw.wake <- struct{}{}:
 	default:
@@ -61,17 +69,21 @@ const (
 
 func (sw *storeWriter) run(ctx context.Context) {
 	failures := 0
+	var recheck <-chan time.Time // nil before the first offer
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-sw.wake:
+		case <-recheck:
 		}
 		if !sleep(ctx, time.Duration(rand.Int64N(int64(min(writeSpread, sw.store.cfg.Interval/2))+1))) {
 			return
 		}
 		wait := sw.store.cfg.Interval
-		if err := sw.write(ctx, sw.offered.Load()); err != nil {
+		o := sw.offered.Load()
+		sw.claim.cached = o.cached
+		if err := sw.write(ctx, o.state); err != nil {
 			if ctx.Err() != nil {
 				return
 			}
@@ -85,6 +97,7 @@ func (sw *storeWriter) run(ctx context.Context) {
 		} else {
 			failures = 0
 		}
+		recheck = time.After(sw.store.cfg.Recheck - rand.N(sw.store.cfg.Recheck/4+1))
 		if !sleep(ctx, wait) {
 			return
 		}
@@ -98,7 +111,7 @@ func (sw *storeWriter) write(ctx context.Context, s *State) error {
 	if m := s.Manifest(); m.GetGroup() != "" {
 		id = m.GetGroup()
 	}
-	done, err := sw.store.write(ctx, id, s, sw.types, sw.known)
+	done, err := sw.store.write(ctx, id, s, sw.types, sw.known, &sw.claim)
 	if err == nil {
 		err = sw.writeNames(ctx, id)
 	}
@@ -111,7 +124,12 @@ func (sw *storeWriter) write(ctx context.Context, s *State) error {
 	}
 	switch {
 	case err != nil:
+	case done.differs:
+		sw.log.Warn("not written to the fallback store, which has other content of this version; do its writers follow servers of different releases, or have different keys?",
+			"epoch", w.Epoch, "revision", w.Revision)
+	case done.newer != "" && done.newer == sw.newer:
 	case done.newer != "":
+		sw.newer = done.newer
 		sw.log.Warn("not written to the fallback store, which has a newer version; if the control plane was rebuilt, raise its epoch or remove the objects",
 			"epoch", w.Epoch, "revision", w.Revision, "newer", done.newer)
 	case !done.there:
@@ -121,7 +139,8 @@ func (sw *storeWriter) write(ctx context.Context, s *State) error {
 	return err
 }
 
-// writeNames writes the aliases that lead to the group's id, if they have changed.
+// writeNames writes the aliases that lead to the group's id, if they have changed or the store has
+// lost them.
 func (sw *storeWriter) writeNames(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, sw.store.cfg.Timeout)
 	defer cancel()
@@ -141,13 +160,14 @@ func (sw *storeWriter) writeNames(ctx context.Context, id string) error {
 	}
 	for word, a := range names {
 		before := sw.named[word]
-		if a.equal(before) {
-			continue
-		}
 		found, err := sw.store.readAlias(ctx, word)
 		// A configured or former name may be another group's own name by now.
 		taken := err == nil && found.Group && !a.Group && (found.ID != id || !before.Group)
-		if !taken && (err != nil || !a.equal(found)) {
+		write := !taken && (err != nil || !a.equal(found))
+		if a.equal(before) { // what another writer has put there since stays, unless it says less
+			write = isDamage(err) || err == nil && a.Group && !found.Group
+		}
+		if write {
 			if err := sw.store.writeAlias(ctx, word, a); err != nil {
 				return err
 			}

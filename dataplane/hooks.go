@@ -22,8 +22,8 @@ type Hooks struct {
 	// CacheWritten is called after each attempt to write the last known good configuration.
 	CacheWritten func(CacheWritten)
 	// FallbackStoreRead is called after each read of the fallback store, and
-	// FallbackStoreWritten after each attempt to write to it, from other goroutines and
-	// possibly at the same time as other hooks.
+	// FallbackStoreWritten after each attempt to write to it or periodic check of it, from other
+	// goroutines and possibly at the same time as other hooks.
 	FallbackStoreRead    func(FallbackStoreRead)
 	FallbackStoreWritten func(FallbackStoreWritten)
 
