@@ -50,6 +50,9 @@ type Config struct {
 	// all the Labels; without labels too, all that it may follow.
 	Groups []string
 	Labels map[string]string
+	// GRPCClients makes the relay hold the resources of proxyless gRPC clients for all its groups. Otherwise
+	// it does so once a group has had such a client.
+	GRPCClients bool
 	// ManifestKeys, when set, are the trusted keys: one of them must have signed each revision.
 	ManifestKeys []ed25519.PublicKey
 

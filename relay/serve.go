@@ -7,6 +7,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
@@ -135,7 +136,12 @@ func (s *subscriptions) Groups() ([]*musterv1.RelayedGroup, error) {
 	out := make([]*musterv1.RelayedGroup, 0, len(s.groups))
 	for _, sub := range s.groups {
 		if sub.listed || !taken[sub.group.GetName()] { // one group for each name
-			out = append(out, sub.group)
+			g := sub.group
+			if sub.grpc != nil && !g.GetGrpcClients() {
+				g = proto.CloneOf(g)
+				g.GrpcClients = true
+			}
+			out = append(out, g)
 		}
 	}
 	return out, nil

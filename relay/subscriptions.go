@@ -130,6 +130,9 @@ func (s *subscriptions) add(g *musterv1.RelayedGroup, listed bool) {
 	if at := g.GetCreatedAt(); at != nil {
 		s.fleet.Created(g.GetId(), at.AsTime())
 	}
+	if s.cfg.GRPCClients || g.GetGrpcClients() && !s.cfg.Agent { // an agent serves one Envoy
+		s.addGRPC(g.GetId())
+	}
 }
 
 // protocol returns how to follow a group. The lock must be held.
@@ -162,6 +165,7 @@ func (s *subscriptions) addGRPC(id string) bool {
 		s.log.Error("cannot follow a group for gRPC clients", "carries", id, "error", err)
 		return false
 	}
+	s.wake() // relays below follow
 	return true
 }
 

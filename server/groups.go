@@ -11,6 +11,7 @@ import (
 	"github.com/musterhq/muster/manifest"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/publish"
+	"github.com/musterhq/muster/server/relayapi"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/server/xdsport"
 )
@@ -18,7 +19,10 @@ import (
 // servedGroups provides the groups of the store to the xDS port.
 type servedGroups struct{ srv *Server }
 
-var _ xdsport.Groups = servedGroups{}
+var (
+	_ xdsport.Groups  = servedGroups{}
+	_ relayapi.Polled = servedGroups{}
+)
 
 // Groups implements relayapi.Groups.
 func (g servedGroups) Groups() ([]*musterv1.RelayedGroup, error) {
@@ -31,7 +35,10 @@ func (g servedGroups) Groups() ([]*musterv1.RelayedGroup, error) {
 			continue // a relay would wait for it, and not be ready for the others
 		}
 		meta := group.Meta()
-		out = append(out, &musterv1.RelayedGroup{Id: group.ID(), Name: meta.GetName(), Labels: meta.GetLabels(), CreatedAt: meta.GetCreatedAt()})
+		out = append(out, &musterv1.RelayedGroup{
+			Id: group.ID(), Name: meta.GetName(), Labels: meta.GetLabels(), CreatedAt: meta.GetCreatedAt(),
+			GrpcClients: g.srv.grpcGroups.has(group.ID()),
+		})
 	}
 	return out, nil
 }
@@ -39,8 +46,14 @@ func (g servedGroups) Groups() ([]*musterv1.RelayedGroup, error) {
 // Watch implements relayapi.Groups.
 func (g servedGroups) Watch() (<-chan struct{}, func()) { return g.srv.store.Watch() }
 
+// Changes implements relayapi.Polled.
+func (g servedGroups) Changes() uint64 { return g.srv.grpcGroups.changes.Load() }
+
 // Subscribe implements xds.Source.
 func (g servedGroups) Subscribe(group string, node *corev3.Node, wake func()) (xds.Feed, error) {
+	if xds.Proxyless(node) {
+		g.srv.grpcGroups.add(group)
+	}
 	return g.srv.pub.Subscribe(group, node, wake)
 }
 

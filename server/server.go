@@ -63,6 +63,8 @@ type Server struct {
 	backups  *backup.Schedule // nil without a schedule
 	stored   storedCertificates
 
+	grpcGroups grpcGroups
+
 	// published is pub.Published, except in tests; see watchPublisher.
 	published       func(*state.State) bool
 	publisherBehind atomic.Bool

@@ -33,6 +33,12 @@ type Groups interface {
 	Watch() (<-chan struct{}, func())
 }
 
+// Polled is implemented by Groups that also have changes which Watch does not announce.
+type Polled interface {
+	// Changes returns a number that rises after each such change. It is called often.
+	Changes() uint64
+}
+
 // Config configures a Service. All fields except Revoked, Served and Logger are required.
 type Config struct {
 	// Authorize checks that the peer is the relay, and returns what the relay may do.
@@ -185,6 +191,8 @@ func (c *control) run(requests <-chan *musterv1.AttendRequest, ended <-chan erro
 	defer stop()
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
+	polled, _ := c.cfg.Groups.(Polled)
+	changes := uint64(0)
 	changed := !c.updateGroups()
 	if err := c.send(0); err != nil {
 		return err
@@ -222,6 +230,10 @@ func (c *control) run(requests <-chan *musterv1.AttendRequest, ended <-chan erro
 			changed = true
 			continue // the next tick handles it: a busy store changes often
 		case <-tick.C:
+			if polled != nil {
+				now := polled.Changes()
+				changed, changes = changed || now != changes, now
+			}
 			if changed || c.groups == nil {
 				changed = !c.updateGroups()
 			}

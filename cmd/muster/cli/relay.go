@@ -27,6 +27,7 @@ func relaySettings() []setting {
 		{key: "spiffe_socket", help: spiffeHelp + " for upstream and downstream"},
 		{key: "groups", help: "groups to serve, by id or name, separated by commas (default: all that match selector)"},
 		{key: "selector", help: "labels that a group must have, such as env=prod,region=eu"},
+		{key: "grpc_clients", help: "hold the resources of proxyless gRPC clients for every group, not only for groups that have had such a client", fallback: "false", kind: boolSetting},
 		{key: "data_dir", help: "directory for the cached configuration of each group (required)"},
 		{section: "Downstream data planes and relays", key: "xds_addr", help: "host:port for data planes and downstream relays", fallback: relay.DefaultAddr},
 		{key: "xds_tls_cert_file", help: "PEM certificate of the xDS port"},
@@ -89,7 +90,7 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 		ID: v["relay_id"], Upstream: v.list("upstream"), NoCompression: !v.bool("compression"),
 		Groups: v.list("groups"), Addr: v["xds_addr"], OpsAddr: v["ops_addr"], Profiles: v.bool("ops_profiles"), TrustDomain: v["trust_domain"],
 		TLS:      auth.TLSFiles{CertFile: a.file(v, "xds_tls_cert_file"), KeyFile: a.file(v, "xds_tls_key_file"), ClientCAFile: a.file(v, "xds_tls_client_ca_file")},
-		Insecure: v.bool("insecure"), DataDir: a.file(v, "data_dir"),
+		Insecure: v.bool("insecure"), DataDir: a.file(v, "data_dir"), GRPCClients: v.bool("grpc_clients"),
 		Version: readBuildVersion().Version, ShutdownGrace: v.duration("shutdown_grace"),
 	}
 	cfg.Limits.ConnectionAge = v.duration("xds_connection_age")

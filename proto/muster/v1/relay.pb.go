@@ -1286,7 +1286,10 @@ type RelayedGroup struct {
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Labels map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Distinguishes it from an earlier group of the same id. Absent from older servers.
-	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	// The group has had proxyless gRPC clients, so a relay should hold their resources before its
+	// own first one connects. Absent from older servers.
+	GrpcClients   bool `protobuf:"varint,5,opt,name=grpc_clients,json=grpcClients,proto3" json:"grpc_clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1347,6 +1350,13 @@ func (x *RelayedGroup) GetCreatedAt() *timestamppb.Timestamp {
 		return x.CreatedAt
 	}
 	return nil
+}
+
+func (x *RelayedGroup) GetGrpcClients() bool {
+	if x != nil {
+		return x.GrpcClients
+	}
+	return false
 }
 
 var File_muster_v1_relay_proto protoreflect.FileDescriptor
@@ -1444,13 +1454,14 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	" \x03(\x06R\tinstances\x12\x16\n" +
 	"\x06behind\x18\x03 \x01(\bR\x06behind\"@\n" +
 	"\rRelayedGroups\x12/\n" +
-	"\x06groups\x18\x01 \x03(\v2\x17.muster.v1.RelayedGroupR\x06groups\"\xe5\x01\n" +
+	"\x06groups\x18\x01 \x03(\v2\x17.muster.v1.RelayedGroupR\x06groups\"\x88\x02\n" +
 	"\fRelayedGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12;\n" +
 	"\x06labels\x18\x03 \x03(\v2#.muster.v1.RelayedGroup.LabelsEntryR\x06labels\x129\n" +
 	"\n" +
-	"created_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x1a9\n" +
+	"created_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12!\n" +
+	"\fgrpc_clients\x18\x05 \x01(\bR\vgrpcClients\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012Q\n" +
