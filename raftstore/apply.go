@@ -18,7 +18,8 @@ import (
 // leader. While there is no leader Apply waits, until ctx ends or, if ctx has no deadline,
 // for ApplyTimeout; after 5 s without a leader it fails with a *NoMajorityError.
 //
-// A command without a time gets the current one. A command with a request_id is
+// A command without a time gets the current one, and the leader may advance it; see
+// [state.State.Order]. A command with a request_id is
 // retried when an attempt's outcome is unknown; without one the error then wraps
 // ErrUnknown. On ErrNoLeader, ErrDiskFull, ErrTooLarge and ErrStopped nothing was
 // done; on ErrPoison nothing changed.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -33,6 +34,8 @@ type proposer struct {
 // proposal is one command waiting to be committed.
 type proposal struct {
 	entry []byte
+	// toOrder is the entry's command if its time depends on what precedes it in the log.
+	toOrder *musterv1.Command
 	// state is proposalQueued while the command can still be cancelled.
 	state atomic.Int32
 	done  chan applied // one slot
@@ -61,7 +64,7 @@ func (s *Store) queue(entry []byte) (*proposal, error) {
 	if s.restoring.Load() {
 		return nil, errHandingOver
 	}
-	p := &proposal{entry: entry, done: make(chan applied, 1)}
+	p := &proposal{entry: entry, toOrder: toOrder(entry), done: make(chan applied, 1)}
 	s.proposals.add(p)
 	return p, nil
 }
@@ -94,7 +97,7 @@ func (q *proposer) add(p *proposal) {
 	}
 }
 
-// take returns the proposals for the next entry.
+// take returns the proposals for the next entry. Either all of them have a command to order, or none.
 func (q *proposer) take() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -102,7 +105,7 @@ func (q *proposer) take() []*proposal {
 	bytes := 0
 	for len(q.queue) > 0 && len(batch) < maxBatch {
 		p := q.queue[0]
-		if len(batch) > 0 && bytes+len(p.entry) > maxBatchBytes {
+		if len(batch) > 0 && (bytes+len(p.entry) > maxBatchBytes || (p.toOrder == nil) != (batch[0].toOrder == nil)) {
 			break
 		}
 		q.queue = q.queue[1:]
@@ -138,6 +141,19 @@ func (s *Store) serveProposals(ctx context.Context) {
 			}
 		}
 		s.gate.RLock()
+		if batch[0].toOrder != nil {
+			wg.Wait()
+			ordered, err := s.order(batch)
+			if err != nil {
+				s.gate.RUnlock()
+				for _, p := range batch {
+					p.done <- applied{err: err}
+				}
+				<-slots
+				continue
+			}
+			batch = ordered
+		}
 		future := s.raft.Apply(sealBatch(batch), s.cfg.ApplyTimeout)
 		wg.Go(func() {
 			defer func() { <-slots }()

@@ -69,14 +69,18 @@ func (s *State) WithTrustOf(current *State, ca *musterv1.ClusterAuthority, serve
 	revocations := slices.Clone(current.Revoked().All())
 	for id, since := range m.reused {
 		if !since.IsZero() {
-			until := slices.MaxFunc([]time.Time{now, since}, time.Time.Compare) // the clocks of servers differ
+			until := slices.MaxFunc([]time.Time{now, since, current.lastAdmission()}, time.Time.Compare) // the clocks of servers differ
 			revocations = append(revocations, &musterv1.Revocation{Group: id, Since: timestamppb.New(since), At: timestamppb.New(until), By: "muster"})
 		}
 	}
 	next := s.WithAuthority(ca).WithRevoked(revocations...)
 	next.joining.readmitted = new(slices.DeleteFunc(slices.Clone(current.joining.readmissions()), func(r *musterv1.Readmission) bool { return !m.remains(r.GetGroup()) }))
 	next.apiKeys = m.keys(now)
-	return next.withTokens(m.tokens(ca))
+	next = next.withTokens(m.tokens(ca))
+	if admitted := later(s.lastAdmission(), current.lastAdmission()); next.lastAdmission().Before(admitted) {
+		next, _ = next.Apply(admissionMark(admitted))
+	}
+	return next
 }
 
 // trustMerge decides which API keys and join tokens a restore leaves.
