@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -251,7 +252,7 @@ func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, a
 	// A relay that restarts forgets those that were below it.
 	below = append(below, disconnected(missingFrom(below, x.below)...)...)
 	below = below[:min(len(below), relayLimit-1)]
-	if !proto.Equal(self.GetCertificate(), x.state.GetCertificate()) || !slices.EqualFunc(below, x.below, sameStanding) {
+	if !sameStanding(self, x.state) || !slices.EqualFunc(below, x.below, sameStanding) {
 		r.seq.Add(1)
 	}
 	self.LastSeen = timestamppb.New(now)
@@ -262,7 +263,16 @@ func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, a
 // sameStanding reports whether two reports of a relay agree in what must be saved and passed on
 // promptly.
 func sameStanding(a, b *musterv1.RelayState) bool {
-	return a.GetId() == b.GetId() && a.GetConnected() == b.GetConnected() && proto.Equal(a.GetCertificate(), b.GetCertificate())
+	return a.GetId() == b.GetId() && a.GetConnected() == b.GetConnected() && proto.Equal(a.GetCertificate(), b.GetCertificate()) &&
+		a.GetLevel() == b.GetLevel() && maps.Equal(groupsOf(a), groupsOf(b))
+}
+
+func groupsOf(s *musterv1.RelayState) map[string]bool {
+	groups := make(map[string]bool, len(s.GetGroups()))
+	for _, v := range s.GetGroups() {
+		groups[v.GetGroup()] = true
+	}
+	return groups
 }
 
 // setRelayVersions records which versions the connected ones of these relays serve. The others may
