@@ -146,6 +146,7 @@ func (k *Keeper) adopt(id *Identity, info *musterv1.ClusterInfo, from *peer.Peer
 		k.early = time.Time{}
 	}
 	k.setCluster(c.withServers(info.GetServers(), from))
+	k.schedule(id)
 	return k.use(id)
 }
 

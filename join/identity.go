@@ -62,6 +62,10 @@ func (id *Identity) TrustDomain() string { return id.cert.Leaf.URIs[0].Host }
 // Expires returns when the certificate expires.
 func (id *Identity) Expires() time.Time { return id.cert.Leaf.NotAfter }
 
+// PEM returns the content of the [Files], which they lack while the disk cannot be written. It is shared; do
+// not modify it.
+func (id *Identity) PEM() (identity, authorities []byte) { return id.identity, id.authorities }
+
 // lifetime is how long the certificate is valid, from its issue on.
 func (id *Identity) lifetime() time.Duration {
 	return id.Expires().Sub(id.cert.Leaf.NotBefore.Add(clockSkew))

@@ -57,6 +57,9 @@ type Keeper struct {
 	latest  *musterv1.WatchClusterResponse
 	early   time.Time     // when to renew because the CAs have changed; zero if they have not
 	changed chan struct{} // closed and replaced when current or early changes
+	due     time.Time     // when to renew a certificate that this process received; else zero
+	gave    bool          // the token gave the current certificate to this process
+	unsaved bool          // Dir lacks something that is in use
 }
 
 // NewKeeper returns a Keeper that has a valid certificate. It gets one if the directory has none.
@@ -114,11 +117,13 @@ func OpenKeeper(cfg KeeperConfig) (*Keeper, error) {
 	return k, nil
 }
 
-// traded reports whether the token gave the certificate on disk.
+// traded reports whether the token gave the certificate.
 func (k *Keeper) traded() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	stored, _ := os.ReadFile(filepath.Join(k.cfg.Dir, tokenFile)) // without it the token counts as new
 	hash := k.token.Hash()
-	return bytes.Equal(stored, hash[:])
+	return k.gave || bytes.Equal(stored, hash[:])
 }
 
 // Try makes one short attempt to get a certificate, if that may change the process's identity: when there
@@ -133,7 +138,7 @@ func (k *Keeper) Try(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if err := k.trade(ctx); err != nil {
+	if err := k.inMemory(k.trade(ctx)); err != nil {
 		k.cfg.Logger.Warn("no certificate was issued for the join token; starting with what is on disk", "error", err)
 	}
 }
@@ -143,9 +148,9 @@ func (k *Keeper) Try(ctx context.Context) {
 func (k *Keeper) Await(ctx context.Context) error {
 	for failures := 0; k.Identity() == nil; failures++ {
 		if k.cfg.Source != nil {
-			return k.firstOffer(ctx, sourceTimeout)
+			return k.inMemory(k.firstOffer(ctx, sourceTimeout))
 		}
-		err := k.refresh(ctx)
+		err := k.inMemory(k.refresh(ctx))
 		if err == nil || isRefusal(err) || k.Identity() != nil {
 			return err
 		}
@@ -178,7 +183,7 @@ func (k *Keeper) Files() (identity, authorities string) { return Files(k.cfg.Dir
 func (k *Keeper) Identity() *Identity { return k.current.Load() }
 
 // Changed returns a channel that is closed at the next change of the certificate or the CAs, after the
-// files were written.
+// attempt to write the files.
 func (k *Keeper) Changed() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -197,14 +202,58 @@ func (k *Keeper) TLS() (*tls.Config, error) {
 // use saves an identity and the cluster, and puts the identity to use even if that fails: a full disk must
 // not disconnect the process. k.mu must be held.
 func (k *Keeper) use(id *Identity) error {
-	err := id.save(k.cfg.Dir)
-	if err == nil && k.cfg.Source == nil {
-		err = k.cluster.save(k.cfg.Dir)
-	}
+	err := k.save(id)
 	k.current.Store(id)
 	close(k.changed)
 	k.changed = make(chan struct{})
 	return err
+}
+
+// unsavedError is a failure to write what the Keeper uses nevertheless.
+type unsavedError struct{ error }
+
+func (e unsavedError) Unwrap() error { return e.error }
+
+func isUnsaved(err error) bool {
+	_, unsaved := errors.AsType[unsavedError](err)
+	return unsaved
+}
+
+// save writes the files that differ. k.mu must be held.
+func (k *Keeper) save(id *Identity) error {
+	err := id.save(k.cfg.Dir)
+	if err == nil && k.cfg.Source == nil {
+		err = k.cluster.save(k.cfg.Dir)
+	}
+	if err == nil && k.gave { // last: it says that the token's certificate is on disk
+		hash := k.token.Hash()
+		err = replace(filepath.Join(k.cfg.Dir, tokenFile), hash[:])
+	}
+	if k.unsaved = err != nil; k.unsaved {
+		return unsavedError{err}
+	}
+	return nil
+}
+
+// inMemory logs a failure to save, and returns any other.
+func (k *Keeper) inMemory(err error) error {
+	if !isUnsaved(err) {
+		return err
+	}
+	k.cfg.Logger.Warn("the new certificate is in use, but a restart loses it until it can be saved", "error", err)
+	return nil
+}
+
+// saveInterval is how often Run repeats a failed save.
+const saveInterval = 5 * time.Second
+
+// saveAgain repeats the last save if it failed.
+func (k *Keeper) saveAgain() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.unsaved && k.save(k.Identity()) == nil {
+		k.cfg.Logger.Info("the certificate is saved")
+	}
 }
 
 // RequireGroup makes Run fail when it gets a certificate for another group than the one that the process
@@ -219,7 +268,8 @@ func (k *Keeper) checkGroup() error {
 }
 
 // Run keeps the certificate valid until ctx ends. It renews it after half of its life, or soon after the
-// CAs have changed, and uses the token if it cannot be renewed. See also [Keeper.DialOption].
+// CAs have changed, and uses the token if it cannot be renewed. What cannot be saved is used from memory
+// and saved later. See also [Keeper.DialOption].
 func (k *Keeper) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var parts sync.WaitGroup
@@ -231,6 +281,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 		parts.Go(func() { k.watch(ctx) })
 		parts.Go(func() { k.renew(ctx) })
 	}
+	retry := time.NewTicker(saveInterval)
+	defer retry.Stop()
 	for {
 		changed := k.Changed()
 		if err := k.checkGroup(); err != nil {
@@ -240,6 +292,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-retry.C:
+			k.saveAgain()
 		}
 	}
 }
@@ -254,7 +308,7 @@ func (k *Keeper) renew(ctx context.Context) {
 			sleep(ctx, min(wait, time.Minute), changed) // timers stand still while a machine is suspended
 			continue
 		}
-		k.report(ctx, k.refresh(ctx))
+		k.report(ctx, k.inMemory(k.refresh(ctx)))
 		sleep(ctx, k.backoff(failures), nil) // after a success too: the new certificate may be due at once
 		failures++
 	}
@@ -281,7 +335,20 @@ func (k *Keeper) untilDue() time.Duration {
 	if id == nil {
 		return 0
 	}
-	return min(time.Until(id.RenewAt()), time.Until(cmp.Or(k.early, id.RenewAt())))
+	due := cmp.Or(k.due, id.RenewAt())
+	// The monotonic clock is right when the time is set, and the wall clock when the machine was suspended.
+	return min(time.Until(due), time.Until(due.Round(0)), time.Until(cmp.Or(k.early, due)))
+}
+
+// schedule sets when to renew a certificate that was just issued. It counts from now, because the dates in
+// the certificate are of the server's clock. k.mu must be held.
+func (k *Keeper) schedule(id *Identity) {
+	now, life := time.Now(), id.lifetime()
+	left := id.Expires().Sub(now)
+	k.due = now.Add(max(min(left, life)/2, life/10))
+	if ahead := life - left; ahead.Abs() > time.Minute {
+		k.cfg.Logger.Warn("this machine's clock differs from the server's; valid certificates may be refused", "ahead_by", ahead.Round(time.Second))
+	}
 }
 
 // refresh makes one attempt to get a certificate. It prefers a renewal to a token that it has used
@@ -294,19 +361,22 @@ func (k *Keeper) refresh(ctx context.Context) error {
 		return k.trade(ctx)
 	case k.newToken:
 		err := k.trade(ctx)
-		if err != nil && k.untilDue() <= 0 && k.Renew(ctx) == nil {
-			return nil
+		if err != nil && !isUnsaved(err) && k.untilDue() <= 0 {
+			if second := k.Renew(ctx); second == nil || isUnsaved(second) {
+				return second
+			}
 		}
 		return err
 	}
 	err := k.Renew(ctx)
-	if err == nil || k.token == nil || !isRefusal(err) && !k.Identity().expired() {
+	if err == nil || isUnsaved(err) || k.token == nil || !isRefusal(err) && !k.Identity().expired() {
 		return err
 	}
-	if second := k.trade(ctx); second != nil {
-		return errors.Join(err, second)
+	second := k.trade(ctx)
+	if second == nil || isUnsaved(second) {
+		return second
 	}
-	return nil
+	return errors.Join(err, second)
 }
 
 // backoff returns the wait after an attempt. Its limit leaves at least ten attempts between the time to

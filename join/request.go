@@ -11,7 +11,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -48,12 +47,8 @@ func (k *Keeper) trade(ctx context.Context) error {
 		config = id.client() // the CA that the token pins may have been retired since
 	}
 	err := k.obtain(ctx, &musterv1.JoinRequest{Proof: &musterv1.JoinRequest_Token{Token: k.token.Secret[:]}}, nil, config)
-	if err != nil {
-		k.newToken = k.newToken && !isRefusal(err)
-		return err
-	}
-	hash := k.token.Hash()
-	return replace(filepath.Join(k.cfg.Dir, tokenFile), hash[:])
+	k.newToken = k.newToken && !isRefusal(err)
+	return err
 }
 
 // Renew gets a new certificate for the one in use. Do not call it while Run runs.
@@ -98,7 +93,14 @@ func (k *Keeper) obtain(ctx context.Context, req *musterv1.JoinRequest, old *Ide
 	}
 	anew := k.newToken && old == nil
 	k.newToken = k.newToken && !anew
-	return k.adopt(id, resp.GetCluster(), &from, anew)
+	err = k.adopt(id, resp.GetCluster(), &from, anew)
+	if old != nil || err != nil && !isUnsaved(err) {
+		return err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.gave = true
+	return k.save(k.Identity())
 }
 
 // ask calls the servers in turn until one succeeds, or with firstRefusal until one refuses. The next

@@ -31,15 +31,15 @@ func (k *Keeper) firstOffer(ctx context.Context, wait time.Duration) error {
 	defer cancel()
 	last := errors.New("it does not respond")
 	err := k.cfg.Source(ctx, func(offers []Offer, err error) {
-		if last == nil {
+		if last == nil || isUnsaved(last) {
 			return
 		}
-		if last = k.accept(offers, err); last == nil {
+		if last = k.accept(offers, err); last == nil || isUnsaved(last) {
 			cancel()
 		}
 	})
-	if last == nil {
-		return nil
+	if last == nil || isUnsaved(last) {
+		return last
 	}
 	if ctx.Err() != nil {
 		err = last
@@ -66,7 +66,7 @@ func (k *Keeper) accept(offers []Offer, err error) error {
 	if err == nil {
 		err = k.keepOffer(offers)
 	}
-	if err != nil {
+	if k.inMemory(err) != nil {
 		k.cfg.Logger.Warn("no new certificate from the workload API", "error", err)
 	}
 	return err

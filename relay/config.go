@@ -38,8 +38,8 @@ type Config struct {
 	UpstreamTLS      func() (*tls.Config, error)
 	UpstreamInsecure bool
 	// Keeper, when set, follows the cluster's servers and CAs on the relay's connections. With ForwardJoins
-	// the relay passes the CAs on. It reloads the files of TLS whenever the keeper has written them. The
-	// caller runs the keeper.
+	// the relay passes the CAs on. If TLS names the keeper's files, the port uses the keeper's certificate
+	// even while that cannot be saved. The caller runs the keeper.
 	Keeper *join.Keeper
 	// NoCompression asks the upstream for plain messages instead of gzip.
 	NoCompression bool

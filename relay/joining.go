@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"fmt"
+	"net"
 	"path/filepath"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/auth"
 )
 
 // Strangers may ask for certificates, so these bound what they can send over the link upstream.
@@ -69,7 +71,27 @@ func (c Config) cluster() func() *musterv1.WatchClusterResponse {
 	return c.Keeper.Cluster
 }
 
-// reloadCertificates follows the files of the xDS port until ctx ends.
+// servesKeptCertificate reports whether the xDS port has the keeper's certificate.
+func (c Config) servesKeptCertificate() bool {
+	if c.Keeper == nil || c.Keeper.Identity() == nil {
+		return false
+	}
+	identity, authorities := c.Keeper.Files()
+	return c.TLS == auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
+}
+
+// listenKept opens the xDS port with the certificate in the keeper's memory, which a full disk does not keep
+// from being renewed.
+func (r *Relay) listenKept() (net.Listener, *auth.TLS, error) {
+	certs, err := auth.TLSInMemory(r.cfg.TLS, func() (identity, authorities []byte) { return r.cfg.Keeper.Identity().PEM() }, r.cfg.Logger)
+	if err != nil {
+		return nil, nil, err
+	}
+	ln, err := net.Listen("tcp", r.cfg.Addr)
+	return ln, certs, err
+}
+
+// reloadCertificates follows the certificate of the xDS port until ctx ends.
 func (r *Relay) reloadCertificates(ctx context.Context) error {
 	if r.cfg.Keeper == nil {
 		return r.certs.Run(ctx, reloadInterval)

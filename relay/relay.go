@@ -101,6 +101,8 @@ func New(cfg Config) (_ *Relay, err error) {
 func (r *Relay) listen() (err error) {
 	if path, ok := strings.CutPrefix(r.cfg.Addr, "unix:"); ok && r.cfg.Agent && !r.cfg.TLS.Enabled() {
 		r.ln, err = listenUnix(path)
+	} else if r.cfg.servesKeptCertificate() {
+		r.ln, r.certs, err = r.listenKept()
 	} else {
 		r.ln, r.certs, err = auth.Listen(r.cfg.Addr, r.cfg.TLS, r.cfg.Logger)
 		if err == nil && r.certs == nil && r.cfg.Agent {

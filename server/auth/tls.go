@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -29,6 +30,7 @@ func (f TLSFiles) Enabled() bool { return f != TLSFiles{} }
 // Its methods may be called concurrently.
 type TLS struct {
 	files  TLSFiles
+	memory func() (identity, authorities []byte) // if set, it replaces the files
 	logger *slog.Logger
 	loaded atomic.Pointer[loadedTLS]
 }
@@ -41,6 +43,7 @@ type loadedTLS struct {
 type fileStamp struct {
 	size  int64
 	mtime time.Time
+	sum   [sha256.Size]byte // of content in memory
 }
 
 // LoadTLS reads the files. It fails if they are not a working configuration.
@@ -48,14 +51,23 @@ func LoadTLS(files TLSFiles, logger *slog.Logger) (*TLS, error) {
 	if files.CertFile == "" || files.KeyFile == "" {
 		return nil, errors.New("load TLS: both a certificate file and a key file are needed")
 	}
-	t := &TLS{files: files, logger: logger}
+	return (&TLS{files: files, logger: logger}).start()
+}
+
+// TLSInMemory is like [LoadTLS], but takes the content of the files from a function, and their names only for
+// messages. identity has the chain and the key.
+func TLSInMemory(files TLSFiles, content func() (identity, authorities []byte), logger *slog.Logger) (*TLS, error) {
+	return (&TLS{files: files, memory: content, logger: logger}).start()
+}
+
+func (t *TLS) start() (*TLS, error) {
 	l, err := t.load()
 	if err != nil {
 		return nil, err
 	}
 	if err := l.valid(time.Now()); err != nil {
 		// No error: a new certificate may replace the file any moment.
-		logger.Error("clients will refuse this certificate", "file", files.CertFile, "error", err)
+		t.logger.Error("clients will refuse this certificate", "file", t.files.CertFile, "error", err)
 	}
 	t.loaded.Store(l)
 	return t, nil
@@ -173,18 +185,14 @@ func owner(leaf *x509.Certificate) string {
 func (t *TLS) load() (*loadedTLS, error) {
 	// Stamps first: the next reload then sees a change during this one.
 	l := &loadedTLS{stamps: t.stamps()}
-	cert, err := tls.LoadX509KeyPair(t.files.CertFile, t.files.KeyFile)
+	cert, authorities, err := t.read()
 	if err != nil {
-		return nil, fmt.Errorf("load TLS: %s with %s: %w", t.files.CertFile, t.files.KeyFile, err)
+		return nil, fmt.Errorf("load TLS: %w", err)
 	}
 	l.config = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}}
 	if t.files.ClientCAFile != "" {
-		pem, err := os.ReadFile(t.files.ClientCAFile)
-		if err != nil {
-			return nil, fmt.Errorf("load TLS: %w", err)
-		}
 		pool := x509.NewCertPool()
-		if !pool.AppendCertsFromPEM(pem) {
+		if !pool.AppendCertsFromPEM(authorities) {
 			return nil, fmt.Errorf("load TLS: %s contains no certificate", t.files.ClientCAFile)
 		}
 		l.config.ClientCAs = pool
@@ -193,7 +201,26 @@ func (t *TLS) load() (*loadedTLS, error) {
 	return l, nil
 }
 
+func (t *TLS) read() (cert tls.Certificate, authorities []byte, err error) {
+	if t.memory != nil {
+		identity, authorities := t.memory()
+		cert, err = tls.X509KeyPair(identity, identity)
+		return cert, authorities, err
+	}
+	if cert, err = tls.LoadX509KeyPair(t.files.CertFile, t.files.KeyFile); err != nil {
+		return cert, nil, fmt.Errorf("%s with %s: %w", t.files.CertFile, t.files.KeyFile, err)
+	}
+	if t.files.ClientCAFile != "" {
+		authorities, err = os.ReadFile(t.files.ClientCAFile)
+	}
+	return cert, authorities, err
+}
+
 func (t *TLS) stamps() (s [3]fileStamp) {
+	if t.memory != nil {
+		identity, authorities := t.memory()
+		return [3]fileStamp{{sum: sha256.Sum256(identity)}, {sum: sha256.Sum256(authorities)}}
+	}
 	for i, path := range []string{t.files.CertFile, t.files.KeyFile, t.files.ClientCAFile} {
 		if path != "" {
 			s[i] = stampOf(path)
@@ -208,5 +235,5 @@ func stampOf(path string) fileStamp {
 	if err != nil {
 		return fileStamp{}
 	}
-	return fileStamp{info.Size(), info.ModTime()}
+	return fileStamp{size: info.Size(), mtime: info.ModTime()}
 }
