@@ -1,4 +1,4 @@
-# `make lint` runs this on the code that is newer than the last release, in every module, tests
+# `make lint` runs this on the code that is newer than new-from-rev, in every module, tests
 # included. It runs go vet, staticcheck and scripts/vet.sh on all code, so they are not repeated here.
 version: "2"
 run:

@@ -22,7 +22,8 @@ export CGO_ENABLED := 0
 TEST_FLAGS ?= -p 3 -parallel 6 -vet off -timeout 25m
 
 # The commits that count as released, oldest first.
-RELEASES := 68ca236 4413781 17f3e78
+# The released commits, oldest first.
+RELEASES := $(shell sed -n 's/.*{Commit: "\([0-9a-f]*\)".*/\1/p' internal/level/release.go)
 
 # The Envoys that the end-to-end tests run: the newest and the oldest supported
 # one, and for `make e2e-all` those between.
@@ -107,7 +108,7 @@ fuzz: ## Run each fuzz target for FUZZ_TIME.
 
 .PHONY: apidiff
 apidiff: ## Fail on an incompatible change of the Go API since the last release.
-	scripts/apidiff.sh
+	scripts/apidiff.sh $(lastword $(RELEASES))
 
 VAULT_VERSION := 2.0.1
 VAULT         := .tmp/vault/$(VAULT_VERSION)/bin/vault
@@ -377,7 +378,7 @@ HELM := .tmp/helm/$(HELM_VERSION)/bin
 
 .PHONY: chart
 chart: $(HELM)/helm ## Lint the Helm chart, and check what it renders and refuses.
-	PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $(lastword $(RELEASES))
+	for release in $(wordlist 2,$(words $(RELEASES)),$(RELEASES)); do PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $$release || exit; done
 
 .PHONY: chart-e2e
 chart-e2e: build envoy kubernetes $(HELM)/helm ## Upgrade, roll back and reinstall the Helm chart in a cluster. Needs root on Linux.
@@ -480,12 +481,10 @@ proto-lint: $(BUF) ## Lint the protos.
 	$(BUF) lint
 
 .PHONY: proto-breaking
-proto-breaking: $(BUF) ## Fail on a change of the protos that breaks those of the last baseline.
-	$(BUF) breaking --against proto/baseline.binpb
-
-.PHONY: proto-baseline
-proto-baseline: $(BUF) ## Make the protos as they are the baseline. Do so with a release, or to break on purpose.
-	$(BUF) build --exclude-source-info -o proto/baseline.binpb
+proto-breaking: $(BUF) ## Fail on a change of the protos that breaks those of the last release.
+	rm -rf .tmp/released-protos && mkdir -p .tmp/released-protos
+	git archive $(lastword $(RELEASES)) buf.yaml proto | tar -x -C .tmp/released-protos
+	$(BUF) breaking --against .tmp/released-protos
 
 .PHONY: buf
 buf: $(BUF)

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Fails if an importable package of the main module has changed incompatibly since the last release.
-# Usage: scripts/apidiff.sh [COMMIT]. The commit must be in the git history, so a shallow clone does not work.
+# Usage: scripts/apidiff.sh COMMIT. The commit must be in the git history, so a shallow clone does not work.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-release=${1:-4413781}
+release=${1:?the commit of a release}
 go=${GO:-go}
 module=$("$go" list -m)
 apidiff=$("$go" tool -modfile=tools/go.mod -n apidiff)
