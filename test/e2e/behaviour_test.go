@@ -75,8 +75,13 @@ func loadCases(t *testing.T) []*behaviour.Case {
 
 // runCases runs cases in groups that have a number of certificates beside those of the case.
 func runCases(t *testing.T, cases []*behaviour.Case, certificates int, orders ...string) {
-	s := &suite{site: newSiteHere(t), t: t, idle: map[bool][]*testGroup{}, ran: map[string]int{}, right: map[string]int{}}
+	s := newSiteHere(t)
 	s.addCertificates(t, certificates)
+	runCasesAt(t, s, cases, orders...)
+}
+
+func runCasesAt(t *testing.T, at *site, cases []*behaviour.Case, orders ...string) {
+	s := &suite{site: at, t: t, idle: map[bool][]*testGroup{}, ran: map[string]int{}, right: map[string]int{}}
 	run := map[string]func(*testing.T, *behaviour.Case){configuredFirst: s.runConfiguredFirst, runningFirst: s.runRunningFirst}
 	// Not t.Parallel, which runs one case for each processor: most cases wait for something.
 	var running errgroup.Group
@@ -96,6 +101,11 @@ func runCases(t *testing.T, cases []*behaviour.Case, certificates int, orders ..
 		t.Logf("%s: %d of %d cases right", name, s.right[name], s.ran[name])
 	}
 	t.Logf("%s: %d requests used a connection that was older than their configuration", runningFirst, s.earlyRequests)
+	// Single cases may have no such request, but on average each has more than one.
+	const enoughForAnAverage = 20
+	if s.ranRunningFirst >= enoughForAnAverage && s.earlyRequests < s.ranRunningFirst {
+		t.Errorf("only %d requests of %d runs used an older connection", s.earlyRequests, s.ranRunningFirst)
+	}
 }
 
 // suite is what the cases of TestBehaviour share.
@@ -108,6 +118,8 @@ type suite struct {
 	groups        int
 	ran, right    map[string]int // cases, by data plane and order
 	earlyRequests int
+	// ranRunningFirst counts the cases that ran in that order.
+	ranRunningFirst int
 }
 
 // testGroup is a group with its data planes. It runs one case at a time.
@@ -240,6 +252,7 @@ func (s *suite) runRunningFirst(t *testing.T, c *behaviour.Case) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.earlyRequests += w.EarlyRequests()
+	s.ranRunningFirst++
 }
 
 // runOnEach runs a subtest for each data plane, and counts the results.

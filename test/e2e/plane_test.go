@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/control"
@@ -34,6 +35,8 @@ type site struct {
 	drainSeconds int
 	// always is a file whose objects sync adds to each configuration, or "".
 	always string
+	// level is that of the groups that group creates; 0 is the default.
+	level level.Level
 }
 
 // newSiteHere starts a server in this process for one test.
@@ -54,7 +57,7 @@ func newSiteHere(t *testing.T) *site {
 // group creates a group that the test deletes at its end.
 func (s *site) group(t testing.TB, id string) {
 	t.Helper()
-	if _, err := s.Admin.CreateGroup(t.Context(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: id}}); err != nil {
+	if _, err := s.Admin.CreateGroup(t.Context(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: id, Level: uint32(s.level)}}); err != nil {
 		t.Fatalf("create group %s: %v", id, err)
 	}
 	t.Cleanup(func() {

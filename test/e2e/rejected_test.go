@@ -21,7 +21,7 @@ func TestBehaviour_RejectedVirtualHostStaysClosed(t *testing.T) {
 - id: narrow
   resource:
     "@type": type.googleapis.com/envoy.config.route.v3.VirtualHost
-    name: muster/narrow.test|/
+    name: muster/narrow.test|
     domains: [narrow.test/*]
     routes: [{match: {safe_regex: {regex: "(a{40}){40}"}}, direct_response: {status: 401}}]
 `

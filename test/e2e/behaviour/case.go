@@ -75,7 +75,8 @@ type Step struct {
 	// RepeatCookie names a cookie of the browser whose value is sent in a header of this name, too.
 	RepeatCookie string `yaml:"repeat_cookie"`
 	// Draining sends the request over a connection from before a configuration that drains, if
-	// the data plane was running then. That connection may be closed instead of giving a response.
+	// the data plane was running then. It must get a response there if the step expects a status.
+	// Otherwise, and on a new connection, it may fail.
 	Draining bool `yaml:"draining"`
 	// Times repeats the request; 0 means once.
 	Times int `yaml:"times"`

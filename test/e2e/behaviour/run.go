@@ -104,10 +104,15 @@ func sleep(ctx context.Context, d time.Duration) error {
 // request sends the step's requests and compares what came of them.
 func (w *World) request(ctx context.Context, gate Gate, s Step) error {
 	before, logged := w.tries(), newLogReader(gate.Log, s.Expect.Logged)
+	early := w.EarlyRequests()
 	answers := w.sendAll(ctx, gate, s)
+	running := w.early.used(gate)
+	if s.Draining && running && w.EarlyRequests() == early {
+		return errors.New("it did not use a connection from before the configuration")
+	}
 	from, failed := map[string]int{}, 0
 	for i, a := range answers {
-		if a.err != nil && s.Draining {
+		if a.err != nil && s.Draining && (s.Expect.Status == 0 || !running) {
 			continue
 		}
 		if a.err != nil && s.Expect.Failed > 0 {

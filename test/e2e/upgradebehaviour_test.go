@@ -1,0 +1,65 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/test/e2e/behaviour"
+	"github.com/musterhq/muster/test/e2e/redisserver"
+)
+
+// TestUpgrade_BehaviourAtLevel3 runs the behaviour cases in groups of level 3, which are compiled like those
+// of level 2. It leaves out the cases for which the server names a higher level, in an error or a warning.
+func TestUpgrade_BehaviourAtLevel3(t *testing.T) {
+	s := newSiteHere(t)
+	s.level = level.Third
+	s.group(t, "trial")
+	all := loadCases(t)
+	cases := slices.DeleteFunc(slices.Clone(all), func(c *behaviour.Case) bool {
+		return slices.Contains(fixedAtLevel4(), c.Name) || s.namesALevel(t, c)
+	})
+	if len(cases) < len(all)*2/3 {
+		t.Errorf("only %d of %d cases are for level 3", len(cases), len(all))
+	}
+	runCasesAt(t, s, cases, configuredFirst)
+}
+
+// fixedAtLevel4 lists the cases whose configuration is valid at level 3, and whose result needs level 4.
+func fixedAtLevel4() []string {
+	return []string{
+		"agent_response_filters", "multi_auth_order", "response_rewrite_global", // the order of plugins
+		"basic_auth", "multi_auth", // the word Basic in any case
+		"gzip_ranges_and_types", "methods_custom", "upgrade_offered", // fields that older gateways reject
+		"openid_login_unauth_action", "openid_login_unfinished", // the cookies of unfinished logins
+		"ssl_shared", // one counter for all certificates
+	}
+}
+
+// namesALevel reports whether a dry run of one of the case's configurations mentions a feature level.
+func (s *site) namesALevel(t *testing.T, c *behaviour.Case) bool {
+	t.Helper()
+	w, err := behaviour.NewWorld(c, authority)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	for _, text := range c.Configs {
+		config, err := w.Expand(text)
+		if errors.Is(err, redisserver.ErrMissing) {
+			return false // the case skips itself
+		}
+		_, said, failed := s.CLIOutputs(t.Context(), config, "apply", "-f", "-", "--group", "trial", "--dry-run")
+		if failed != nil {
+			said += failed.Error()
+		}
+		if strings.Contains(said, "level 4") || strings.Contains(said, "group's level") {
+			return true
+		}
+	}
+	return false
+}
