@@ -118,11 +118,11 @@ func (s *Service) openIDWarnings(tx *transaction, v state.View, changes []*muste
 		}
 		config, raise := openid.Config(e.Served()), fmt.Sprintf("raise the group to level %s", level.Fourth)
 		if config["jwk_expires_in"] != nil {
-			warn("jwk_expires_in", "has no effect at level 2: Envoy fetches the keys every 10 minutes", raise)
+			warn("jwk_expires_in", "has no effect below level 4: Envoy fetches the keys every 10 minutes", raise)
 		}
 		if !config["bearer_only"].GetBoolValue() && config["token_endpoint_auth_method"].GetStringValue() != "client_secret_post" &&
 			strings.ContainsAny(config["client_secret"].GetStringValue(), "+%") {
-			warn("client_secret", "is sent unencoded at level 2, so the provider may misread it", raise+", or set token_endpoint_auth_method: client_secret_post")
+			warn("client_secret", "is sent unencoded below level 4, so the provider may misread it", raise+", or set token_endpoint_auth_method: client_secret_post")
 		}
 	}
 	return warnings

@@ -27,7 +27,7 @@ func upstreamDifferences(at levels.Level, u *musterv1.Upstream, owner resource.K
 	case u.GetType() == "chash":
 		warn("nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out")
 	case at < levels.Fourth:
-		warn("nodes", "at level 2, Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
+		warn("nodes", "below level 4, Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
 	}
 	if o.Tuning.Breaker != nil && len(u.GetNodes()) > 1 {
 		warn("nodes", "api-breaker counts failures for each node and rejects requests only when all have failed; APISIX counts them for each URI",

@@ -17,7 +17,7 @@ func TestWarnings_OfARoutesUpstream(t *testing.T) {
 		route, want string
 	}{
 		{4, `upstream: {` + backup + `}`, ""},
-		{2, `upstream: {` + backup + `}`, "upstream.nodes: at level 2"},
+		{2, `upstream: {` + backup + `}`, "upstream.nodes: below level 4"},
 		{4, `upstream: {type: chash, ` + backup + `}`, "upstream.nodes: with type chash"},
 		{4, `upstream: {type: chash, checks: {active: {}}, ` + backup + `}`, ""},
 		{4, `upstream: {` + backup + `}, plugins: {api-breaker: {break_response_code: 502}}`, "upstream.nodes: api-breaker"},

@@ -118,7 +118,7 @@ func TestNext_RoutesAnnounceTheirIdsOnceAConsumerNamesThem(t *testing.T) {
 func TestWarnings_AreThoseOfTheChangedObjects(t *testing.T) {
 	s := newStore(t)
 	compiled, problems := nextWith(s, compile.Empty(), withPlugins(askForRole+", redirect: {http_to_https: true}"))
-	if w := compiled.Warnings(); len(problems) > 0 || len(w) != 1 || w[0].Path != "plugins.forward-auth" || !strings.Contains(w[0].Message, "at level 2") {
+	if w := compiled.Warnings(); len(problems) > 0 || len(w) != 1 || w[0].Path != "plugins.forward-auth" || !strings.Contains(w[0].Message, "below level 4") {
 		t.Errorf("warnings %v, problems %v", w, problems)
 	}
 	if compiled, _ = nextWith(s, compiled, `upstreams: [{id: u, nodes: []}]`); len(compiled.Warnings()) > 0 {

@@ -80,7 +80,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
 	}
 	if len(all) > 1 && t.view.Level() < levels.Fourth {
-		t.note("The group is at level 2, where plugins run in an older order than listed; see docs/extensions.md.")
+		t.note("The group is below level 4, where plugins run in an older order than listed; see docs/extensions.md.")
 	}
 }
 

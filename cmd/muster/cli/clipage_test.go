@@ -33,10 +33,10 @@ func cliPage() string {
 		{exitDifferent, "A difference was found, or a check's answer is no"},
 		{exitInvalid, "Invalid usage or input"},
 		{exitNotFound, "Not found"},
-		{exitConflict, "Conflict: another change came first, the object exists, a quota is exceeded, or `--force` is required"},
+		{exitConflict, "Conflict: another change came first, the object exists, a quota is exceeded, a feature level is too low, or `--force` is required"},
 		{exitDenied, "Not authenticated, or permission denied"},
 		{exitUnavailable, "The server is unavailable, has no leader or failed"},
-		{exitTimeout, "Timeout, or data planes rejected the revision"},
+		{exitTimeout, "Timeout, data planes rejected the revision, or a stored object cannot be compiled"},
 		{exitReverted, "A rollout was reverted or aborted"},
 		{exitInterrupted, "Interrupted"},
 	} {

@@ -72,7 +72,7 @@ func (o *Output) guardCacheAtLevel2() {
 
 // warnAtLevel2 reports where the order of level 2 shows for the plugin being compiled.
 func (o *Output) warnAtLevel2(config Config) {
-	warn := func(field, message string) { o.warn(field, "at level 2 "+message, "raise the group to level 4") }
+	warn := func(field, message string) { o.warn(field, "below level 4 "+message, "raise the group to level 4") }
 	switch limit := slices.Contains([]string{"limit-count", "limit-req", "limit-conn"}, o.plugin); {
 	case o.global() && o.plugin == "consumer-restriction":
 		warn("", "global rules do not know the consumer that a route authenticates")

@@ -130,7 +130,7 @@ func sharedCounters(config Config, owner string) (counters []wire.LimitCounter, 
 			switch {
 			case sameForAll(name, config.where):
 			case name == "http_host":
-				counter.By = append(counter.By, "host") // agents of level 2 would keep the port
+				counter.By = append(counter.By, "host") // agents below level 4 would keep the port
 			case catalog.VariableNamed(name).UsableIn(catalog.InSharedLimits):
 				counter.By = append(counter.By, name)
 			default:

@@ -23,7 +23,7 @@ func multiAuth() Plugin {
 		Text: `Accepts any of several authentication methods: an API key, a username and password, or a JWT.
 
 If a caller sends several, only the one that is listed first is checked; API7 tries the next if it is invalid.
-At feature level 2 the order is always that of the first sentence. Only the last plugin can have an
+Below feature level 4 the order is always that of the first sentence. Only the last plugin can have an
 anonymous_consumer.`,
 		Example: `
 services:
@@ -109,7 +109,7 @@ services:
 			}
 			if out.level < level.Fourth { // its gateways ignore the place of jwt-auth, and clients may rely on the old order
 				if c.precedes("basic-auth", "key-auth") || c.precedes("jwt-auth", "key-auth") {
-					out.warn("auth_plugins", "at level 2 an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to level 4")
+					out.warn("auth_plugins", "below level 4 an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to level 4")
 				}
 				c.order = nil
 			}

@@ -103,7 +103,7 @@ services:
 				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64url."},
 				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether the token is sent upstream in X-Access-Token."},
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
-				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate. In a group of feature level 2 the default is false."},
+				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate. In a group below feature level 4 the default is false."},
 				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60. Needs feature level 4."},
 				"use_jwks": {"description": "Confirms that bearer tokens are verified with the provider's keys, which is the default here. APISIX introspects them without it."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},

@@ -35,7 +35,7 @@ opa or auth-request, Cookie and the headers that they send upstream. It includes
 certificate of client-cert-auth. If a policy or the upstream identifies callers by something else, such as an API
 key, add that to cache_key.
 
-At feature level 2 a hit would be served before a route's restrictions and csrf, so such a route is not cached
+Below feature level 4 a hit would be served before a route's restrictions and csrf, so such a route is not cached
 and reports BYPASS. Restrictions in global rules do not prevent caching. In a global rule the plugin has no
 effect.
 

@@ -127,7 +127,7 @@ func addressReader() *setfilterstatev3.Config {
 // claimedAddress returns the format of the address in a header, and switches on what that needs.
 func (o *Output) claimedAddress(header string) string {
 	switch {
-	case !o.ordered() && header == "x-forwarded-for": // gateways of level 2 know only these expressions
+	case !o.ordered() && header == "x-forwarded-for": // gateways below level 4 know only these expressions
 		return "%CEL(" + wire.LastForwardedExpression + ")%"
 	case !o.ordered():
 		return fmt.Sprintf(wire.AddressExpression, header)
