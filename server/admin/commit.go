@@ -83,7 +83,7 @@ func (s *Service) commitOf(req *musterv1.CommitRequest) (*transaction, error) {
 			tx.startRefusal = refusal
 			changes, warnings, err := s.prepareObjects(g, req.GetChanges())
 			planes := func() []*musterv1.DataPlane { return s.planesOf(g, fleet.ListOptions{}) }
-			warnings = append(warnings, fixWarnings(fixes(), g, changes, planes)...)
+			warnings = append(warnings, fixWarnings(fixes(), g, changes, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes(), s.relaysOf(g) })...)
 			warnings = append(warnings, withdrawalWarnings(g, changes, planes)...)
 			return &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase(), Rollout: transition}, warnings, err
 		},

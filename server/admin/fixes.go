@@ -20,11 +20,16 @@ type fix struct {
 	// compiled is set if the fix is in the compiler's output, so that the group needs the level.
 	// Otherwise it is in the embedded gateway, and each gateway needs it.
 	compiled bool
+	// script is set if the fix is also in a Lua script, which Envoy gets from its relay or agent.
+	script bool
 	// field returns the affected field of an object, or "".
 	field func(*musterv1.Resource) string
 	// fault says what happens without the fix.
 	fault string
 }
+
+// fleetOf lists the data planes and relays of a group.
+type fleetOf func() ([]*musterv1.DataPlane, []*musterv1.Relay)
 
 func fixes() []fix { return append(generalFixes(), addressFixes()...) }
 
@@ -39,7 +44,7 @@ func generalFixes() []fix {
 		},
 		fault: "connections that were opened before this CA was set are served without a client certificate",
 	}, {
-		level: 4,
+		level: 4, script: true,
 		field: requiredClaims,
 		fault: "tokens are accepted without these claims, or with claims that are not numbers",
 	}, {
@@ -67,10 +72,14 @@ func requiredClaims(r *musterv1.Resource) string {
 }
 
 // missingAt returns who lacks the fix and what to do; both are empty if nobody does.
-func (f fix) missingAt(g *state.Group, planes func() []*musterv1.DataPlane) (who, hint string) {
+func (f fix) missingAt(g *state.Group, fleet fleetOf) (who, hint string) {
 	if !f.compiled {
-		if older := olderThan(f.level, planes(), nil); older != "" {
-			return older, "upgrade these gateways"
+		planes, relays := fleet()
+		if !f.script {
+			relays = nil
+		}
+		if older := olderThan(f.level, planes, relays); older != "" {
+			return older, "upgrade them"
 		}
 	} else if l := g.View().Level(); l < f.level {
 		return fmt.Sprintf("group %s (level %s)", g.ID(), l), fmt.Sprintf("raise the group to level %s", f.level)
@@ -78,15 +87,15 @@ func (f fix) missingAt(g *state.Group, planes func() []*musterv1.DataPlane) (who
 	return "", ""
 }
 
-// fixWarnings warns at each field of the changes that a fix does not reach. It calls planes only if
+// fixWarnings warns at each field of the changes that a fix does not reach. It calls fleet only if
 // a change has such a field.
-func fixWarnings(all []fix, g *state.Group, changes []*musterv1.Change, planes func() []*musterv1.DataPlane) (warnings []*musterv1.Warning) {
+func fixWarnings(all []fix, g *state.Group, changes []*musterv1.Change, fleet fleetOf) (warnings []*musterv1.Warning) {
 	for _, f := range all {
 		first := slices.IndexFunc(changes, func(c *musterv1.Change) bool { return f.field(c.GetPut()) != "" })
 		if first < 0 {
 			continue
 		}
-		who, hint := f.missingAt(g, planes)
+		who, hint := f.missingAt(g, fleet)
 		for i := first; who != "" && i < len(changes); i++ {
 			if put := changes[i].GetPut(); f.field(put) != "" {
 				warnings = append(warnings, &musterv1.Warning{
@@ -100,9 +109,9 @@ func fixWarnings(all []fix, g *state.Group, changes []*musterv1.Change, planes f
 }
 
 // missingFixes returns a line for each fix that some of the group's objects need and do not get.
-func missingFixes(all []fix, g *state.Group, planes []*musterv1.DataPlane) (lines []string) {
+func missingFixes(all []fix, g *state.Group, fleet fleetOf) (lines []string) {
 	for _, f := range all {
-		who, hint := f.missingAt(g, func() []*musterv1.DataPlane { return planes })
+		who, hint := f.missingAt(g, fleet)
 		if who == "" {
 			continue
 		}

@@ -32,8 +32,8 @@ func TestFixes_NameWhatTheyDoNotReach(t *testing.T) {
 	}
 	changes := []*musterv1.Change{ssl("open", nil), ssl("mutual", &musterv1.SslClient{Ca: "a CA"})}
 	inGateway := fixes()[0]
-	inCompiler := inGateway
-	inCompiler.compiled = true
+	inCompiler, inScript := inGateway, inGateway
+	inCompiler.compiled, inScript.script = true, true
 	older, current, envoy := &musterv1.DataPlane{Id: "gw-old", Level: 2}, &musterv1.DataPlane{Id: "gw-new", Level: 3}, &musterv1.DataPlane{Id: "envoy"}
 	for name, c := range map[string]struct {
 		fix    fix
@@ -43,14 +43,17 @@ func TestFixes_NameWhatTheyDoNotReach(t *testing.T) {
 	}{
 		"an older gateway":      {inGateway, 2, []*musterv1.DataPlane{older, current, envoy}, "reach gateway gw-old (level 2):"},
 		"only current gateways": {inGateway, 2, []*musterv1.DataPlane{current, envoy}, ""},
+		"an older relay":        {inScript, 2, []*musterv1.DataPlane{envoy}, "reach agent or relay north (level 2):"},
 		"a group below the fix": {inCompiler, 2, nil, "reach group g (level 2):"},
 		"a group that has it":   {inCompiler, 3, nil, ""},
 	} {
 		s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: c.level}}})
 		s, _ = s.Apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Changes: changes}}})
 		g, _ := s.Group("g")
-		warnings := fixWarnings([]fix{c.fix}, g, changes, func() []*musterv1.DataPlane { return c.planes })
-		lines := missingFixes([]fix{c.fix}, g, c.planes)
+		fleet := func() ([]*musterv1.DataPlane, []*musterv1.Relay) {
+			return c.planes, []*musterv1.Relay{{Id: "north", Level: 2}}
+		}
+		warnings, lines := fixWarnings([]fix{c.fix}, g, changes, fleet), missingFixes([]fix{c.fix}, g, fleet)
 		if c.who == "" {
 			if len(warnings)+len(lines) > 0 {
 				t.Errorf("%s: %v, %v", name, warnings, lines)

@@ -87,7 +87,7 @@ func upgradesOf(g *state.Group, planes []*musterv1.DataPlane, relays []*musterv1
 	if older := olderThan(l, planes, relays); older != "" {
 		lines = []string{fmt.Sprintf("Too old for group %s (level %s): %s. Upgrade them; see docs/upgrade.md.", g.ID(), l, older)}
 	}
-	return append(lines, missingFixes(fixes(), g, planes)...)
+	return append(lines, missingFixes(fixes(), g, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes, relays })...)
 }
 
 // withoutKind returns a path of package level relative to its object.
