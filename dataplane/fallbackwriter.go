@@ -69,13 +69,15 @@ const (
 
 func (sw *storeWriter) run(ctx context.Context) {
 	failures := 0
-	var recheck <-chan time.Time // nil before the first offer
+	recheck := time.NewTimer(0)
+	recheck.Stop() // until the first offer
+	defer recheck.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-sw.wake:
-		case <-recheck:
+		case <-recheck.C:
 		}
 		if !sleep(ctx, time.Duration(rand.Int64N(int64(min(writeSpread, sw.store.cfg.Interval/2))+1))) {
 			return
@@ -97,7 +99,7 @@ func (sw *storeWriter) run(ctx context.Context) {
 		} else {
 			failures = 0
 		}
-		recheck = time.After(sw.store.cfg.Recheck - rand.N(sw.store.cfg.Recheck/4+1))
+		recheck.Reset(sw.store.cfg.Recheck - rand.N(sw.store.cfg.Recheck/4+1))
 		if !sleep(ctx, wait) {
 			return
 		}

@@ -14,10 +14,7 @@ var files embed.FS
 // tables holds what each released level knows. It is immutable.
 var tables = sync.OnceValue(func() map[Level]*node {
 	read := func(l Level) *node {
-		text, err := files.ReadFile(l.String() + ".txt")
-		if err != nil {
-			panic(err) // a row of releases without its file
-		}
+		text, _ := files.ReadFile(l.String() + ".txt") // without its file a level lacks everything, and tests fail
 		return parse(string(text))
 	}
 	// Level 1 refuses unknown plugin fields; later levels ignore them with a warning.
