@@ -30,7 +30,7 @@ func (f TLSFiles) Enabled() bool { return f != TLSFiles{} }
 // Its methods may be called concurrently.
 type TLS struct {
 	files  TLSFiles
-	memory func() (identity, authorities []byte) // if set, it replaces the files
+	memory *func() (identity, authorities []byte) // if set, it replaces the files; a pointer keeps TLS comparable
 	logger *slog.Logger
 	loaded atomic.Pointer[loadedTLS]
 }
@@ -57,7 +57,7 @@ func LoadTLS(files TLSFiles, logger *slog.Logger) (*TLS, error) {
 // TLSInMemory is like [LoadTLS], but takes the content of the files from a function, and their names only for
 // messages. identity has the chain and the key.
 func TLSInMemory(files TLSFiles, content func() (identity, authorities []byte), logger *slog.Logger) (*TLS, error) {
-	return (&TLS{files: files, memory: content, logger: logger}).start()
+	return (&TLS{files: files, memory: &content, logger: logger}).start()
 }
 
 func (t *TLS) start() (*TLS, error) {
@@ -203,7 +203,7 @@ func (t *TLS) load() (*loadedTLS, error) {
 
 func (t *TLS) read() (cert tls.Certificate, authorities []byte, err error) {
 	if t.memory != nil {
-		identity, authorities := t.memory()
+		identity, authorities := (*t.memory)()
 		cert, err = tls.X509KeyPair(identity, identity)
 		return cert, authorities, err
 	}
@@ -218,7 +218,7 @@ func (t *TLS) read() (cert tls.Certificate, authorities []byte, err error) {
 
 func (t *TLS) stamps() (s [3]fileStamp) {
 	if t.memory != nil {
-		identity, authorities := t.memory()
+		identity, authorities := (*t.memory)()
 		return [3]fileStamp{{sum: sha256.Sum256(identity)}, {sum: sha256.Sum256(authorities)}}
 	}
 	for i, path := range []string{t.files.CertFile, t.files.KeyFile, t.files.ClientCAFile} {
