@@ -75,6 +75,12 @@ func newCluster(t *testing.T) *cluster {
 
 func start(t *testing.T) *cluster {
 	t.Helper()
+	return startIssuing(t, time.Hour)
+}
+
+// startIssuing returns a cluster that listens, and issues certificates with a lifetime.
+func startIssuing(t *testing.T, lifetime time.Duration) *cluster {
+	t.Helper()
 	c, dir := newCluster(t), t.TempDir()
 	if _, err := c.authority.Provide(dir, join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: "a"}, time.Now(), time.Hour); err != nil {
 		t.Fatal(err)
@@ -91,7 +97,7 @@ func start(t *testing.T) *cluster {
 	c.addr = ln.Addr().String()
 	srv := grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(&cert)))
 	musterv1.RegisterJoinServiceServer(srv, joinapi.New(joinapi.Config{
-		Store: c, Member: func(id string) bool { return id == "a" }, Lifetime: time.Hour, Now: c.now, Logger: slog.New(slog.DiscardHandler),
+		Store: c, Member: func(id string) bool { return id == "a" }, Lifetime: lifetime, Now: c.now, Logger: slog.New(slog.DiscardHandler),
 	}))
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(ln) }()
@@ -190,14 +196,34 @@ func TestJoin_Refuses(t *testing.T) {
 }
 
 func TestKeeper_RenewsInTime(t *testing.T) {
-	c := start(t)
-	c.slow.Store(int64(30*time.Minute - 2*time.Second)) // half of the certificate's lifetime is about to end
-	k, err := keeper(t, relay, "r", c.token(t, relay, proto.Uint32(1)), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Run("a certificate that it received", func(t *testing.T) {
+		c := startIssuing(t, 6*time.Second)
+		k, err := keeper(t, relay, "r", c.token(t, relay, proto.Uint32(1)), t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		awaitRenewal(t, k)
+	})
+	t.Run("a certificate from before a restart", func(t *testing.T) {
+		c := start(t)
+		token, dir := c.token(t, relay, proto.Uint32(1)), t.TempDir()
+		c.slow.Store(int64(30*time.Minute - 2*time.Second)) // half of the certificate's lifetime is about to end
+		if _, err := keeper(t, relay, "r", token, dir); err != nil {
+			t.Fatal(err)
+		}
+		c.slow.Store(0)
+		k, err := keeper(t, relay, "r", token, dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		awaitRenewal(t, k)
+	})
+}
+
+// awaitRenewal runs the keeper of relay r until it has a newer certificate.
+func awaitRenewal(t *testing.T, k *join.Keeper) {
+	t.Helper()
 	first := k.Identity().Expires()
-	c.slow.Store(0)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- k.Run(ctx) }()
