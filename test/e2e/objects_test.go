@@ -5,11 +5,8 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -98,29 +95,6 @@ func (p *plane) answers(ctx context.Context, url string, want int, header ...str
 		return fmt.Errorf("%s answered %s with %d, want %d: %s", p.name, url, status, want, body)
 	}
 	return nil
-}
-
-// get requests host/path from the data plane's HTTP port; header alternates names and values.
-func (p *plane) get(ctx context.Context, url string, header ...string) (int, string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	host, path, _ := strings.Cut(url, "/")
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.gate.HTTP+"/"+path, nil)
-	if err != nil {
-		return 0, "", err
-	}
-	req.Host = host
-	req.Close = true
-	for i := 0; i+1 < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return 0, "", err
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, string(body), err
 }
 
 // keyAuth is key-auth with all its defaults.
