@@ -326,9 +326,10 @@ func TestTranslate_TheDefaultCertificateAndTheLevel(t *testing.T) {
 		level        uint32
 		secret, want string
 	}{
-		{3, "tls", routes + "client-cert-auth; tls * c; tls listed.test c; tls sso.test c a"},
+		{4, "tls", routes + "client-cert-auth; tls * c; tls listed.test c; tls sso.test c a"},
+		{3, "tls", routes + "closed; tls listed.test c; tls plain.test c; tls sso.test c a; warned a/z"},
 		{2, "tls", routes + "closed; tls listed.test c; tls plain.test c; tls sso.test c a; warned a/z"},
-		{3, "gone", routes + "client-cert-auth; tls listed.test fallback; tls sso.test fallback a; warned a/y; warned a/z"},
+		{4, "gone", routes + "client-cert-auth; tls listed.test fallback; tls sso.test fallback a; warned a/y; warned a/z"},
 	} {
 		o := withFallback()
 		o.Level, o.DefaultCertificate = c.level, translate.Key{Kind: "Secret", Namespace: "c", Name: c.secret}
@@ -392,9 +393,9 @@ func TestUpdate_EqualsATranslationFromScratch(t *testing.T) {
 		classed("ApisixGlobalRule", "muster", "all", "plugins: [{name: jwt-auth}]") +
 		classed("ApisixConsumer", "a", "ann.b", "authParameter: {keyAuth: {value: {key: one}}}") +
 		classed("ApisixConsumer", "a", "ann_b", "authParameter: {keyAuth: {value: {key: two}}}")))
-	for seed := range uint64(12) {
+	for seed := range uint64(18) {
 		r, o := rand.New(rand.NewPCG(seed, 0)), withFallback()
-		o.Level, o.DefaultCertificate = uint32(2+seed%2), translate.Key{Kind: "Secret", Namespace: "c", Name: "tls"}
+		o.Level, o.DefaultCertificate = uint32(2+seed%3), translate.Key{Kind: "Secret", Namespace: "c", Name: "tls"}
 		cluster, present := translate.Cluster{}, map[translate.Key]*translate.Object{}
 		for _, object := range fixed {
 			cluster.Add(object)
