@@ -58,8 +58,10 @@ func (r *runner) endToEnd(ctx context.Context) error {
 		return fmt.Errorf("data planes went backwards %d times", end.Backwards)
 	}
 	what := fmt.Sprintf("%d writes, %d streams, %d resources", writes, streams, resources)
-	r.report.row("B9", "Last ACK, "+what, "ms", scale(last, 1e3), scale(bare, 1e3), nil)
-	r.report.row("B9", "Last ACK, p99", "ms", []float64{1e3 * quantile(last, 0.99)}, []float64{1e3 * quantile(bare, 0.99)}, nil)
+	r.report.row("B9", "Last ACK, "+what, "ms", scale(last, 1e3), nil, nil)
+	r.report.ratio("B9", "Last ACK, "+what, "Relative to the push alone", last, bare)
+	r.report.row("B9", "Last ACK, p99", "ms", []float64{1e3 * quantile(last, 0.99)}, nil, nil)
+	r.report.ratio("B9", "Last ACK, p99", "Relative to the push alone", []float64{quantile(last, 0.99)}, []float64{quantile(bare, 0.99)})
 	r.report.row("B9", "ACK from half of the streams", "ms", scale(half, 1e3), nil, nil)
 	r.report.row("B9", "API response", "ms", scale(api, 1e3), nil, nil)
 	if !r.smoke { // milliseconds of a smoke run are those of the machine's other work

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// pluginRoutes are the routes /s0/x, /s1/x and so on. NODE is a server that answers everything.
+// pluginRoutes are the routes /s0/x, /s1/x and so on. The first is the baseline. NODE is a server that answers everything.
 var pluginRoutes = []struct{ name, plugins, body string }{
 	{name: "no plugin"},
 	{name: "hmac-auth", plugins: signed},
@@ -86,8 +86,8 @@ func (r *runner) pluginRows(p dataPlane) error {
 			cpu[i] = append(cpu[i], (after-before)*1e6/float64(each*len(p.conns)))
 		}
 	}
-	for i, route := range pluginRoutes {
-		r.report.set("plugins", route.name, p.name, "µs", cpu[i][1:]) // the first sample warms up
+	for i, route := range pluginRoutes[1:] {
+		r.report.ratio("plugins", route.name, p.name, cpu[i+1][1:], cpu[0][1:]) // the first sample warms up
 	}
 	return nil
 }

@@ -31,20 +31,16 @@ type gate struct {
 // columnsOf names what the values passed to row stand for.
 func columnsOf(id string) []string {
 	switch id {
-	case "B2":
-		return []string{"Large group", "Group of 10 resources"}
 	case "B8":
 		return []string{"muster", "Bare hashicorp/raft", "etcd"}
 	case "B9":
-		return []string{"Write and push", "Push alone"}
+		return []string{"Write and push"}
 	case "B12":
 		return []string{"Through relays", "Direct"}
 	case "B13":
 		return []string{"Restarted relay", "Relay that stayed up", "Full download"}
 	case "B14":
 		return []string{"With stalled streams", "Without"}
-	case "B16":
-		return []string{"Large group", "Group of 10 services"}
 	case "B17":
 		return []string{"muster", "Parsing and encoding alone"}
 	}
@@ -65,6 +61,11 @@ func (r *report) set(id, what, column, unit string, samples []float64) {
 	if len(samples) > 0 {
 		r.text(id, what, column, cell(samples, unit))
 	}
+}
+
+// ratio records the ratio of two medians. Use it where another table has the baseline's own figure.
+func (r *report) ratio(id, what, column string, samples, baseline []float64) {
+	r.text(id, what, column, fmt.Sprintf("%.2f", median(samples)/median(baseline)))
 }
 
 // text records one cell.

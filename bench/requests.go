@@ -154,9 +154,7 @@ func (r *runner) requestRow(ctx context.Context, kind requestKind, trust *tls.Co
 		}
 	}
 	ratio := median(cpu[gateway]) / median(cpu[nginx])
-	r.report.set("requests", kind.name, gateway.name, "µs", cpu[gateway])
-	r.report.set("requests", kind.name, nginx.name, "µs", cpu[nginx])
-	r.report.set("requests", kind.name, "Ratio", "", []float64{ratio})
+	r.report.ratio("requests", kind.name, "Embedded gateway / nginx", cpu[gateway], cpu[nginx])
 	if kind.target > 0 {
 		r.report.gate("requests", "gateway / nginx for "+kind.name, ratio, kind.target)
 	}

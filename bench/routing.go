@@ -131,7 +131,7 @@ func (r *runner) routing(ctx context.Context) error {
 			}
 		}
 	}
-	r.report.row("B16", fmt.Sprintf("Envoy CPU per request, %d services on one host", many.services), "µs", cpu[many], cpu[few], nil)
+	r.report.ratio("B16", fmt.Sprintf("Envoy CPU per request, %d services on one host", many.services), "Large group / group of 10 services", cpu[many], cpu[few])
 	r.report.gate("B16", "large group / small group", median(cpu[many])/median(cpu[few]), 1.5)
 	return nil
 }

@@ -190,8 +190,8 @@ func (r *runner) flat(ctx context.Context) error {
 		return err
 	}
 	last := len(sizes) - 1
-	r.report.row("B2", fmt.Sprintf("Last ACK, %d streams, %d resources", streams, sizes[last]), "ms",
-		scale(walls[last], 1e3), scale(walls[0], 1e3), nil)
+	r.report.ratio("B2", fmt.Sprintf("Last ACK, %d streams, %d resources", streams, sizes[last]), "Large group / group of 10 resources",
+		walls[last], walls[0])
 	r.report.gate("B2", "large group / small group", median(walls[last])/median(walls[0]), 1.15)
 	return nil
 }
