@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -14,9 +17,9 @@ import (
 )
 
 // withdrawalWarnings warns at each changed field that Envoy and gateways below level 4 check only when a
-// connection is opened. It calls planes only if there is such a change.
+// connection is opened, and says how long such connections last. It calls planes only if there is such a change.
 func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func() []*musterv1.DataPlane) (warnings []*musterv1.Warning) {
-	var who string
+	checksOnce := sync.OnceValues(func() (envoys, gateways []string) { return checkingOnConnect(planes()) })
 	for i, c := range changes {
 		put := c.GetPut()
 		if put.GetSsl() == nil && put.GetStreamRoute() == nil && put.GetService().GetType() != "stream" {
@@ -26,46 +29,60 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 		if !found {
 			continue
 		}
-		field := checkedOnConnect(before.Resource, put)
-		if field != "" && who == "" {
-			if who = keepingConnections(planes()); who == "" {
-				return nil
+		field, drains := checkedOnConnect(g, before.Resource, put)
+		if field == "" {
+			continue
+		}
+		warn := func(ids []string, howLong string) {
+			if len(ids) > 0 {
+				warnings = append(warnings, &musterv1.Warning{
+					Field:   putPath(i, resource.KeyOf(put)) + "." + field,
+					Message: fmt.Sprintf("does not apply to open connections at %s: they last %s", some(ids), howLong),
+					Hint:    "to end them now, restart these data planes; see docs/draining.md",
+				})
 			}
 		}
-		if field != "" {
-			warnings = append(warnings, &musterv1.Warning{
-				Field:   putPath(i, resource.KeyOf(put)) + "." + field,
-				Message: fmt.Sprintf("does not apply to open connections at %s: they last for as long as the client uses them", who),
-				Hint:    "to end them, restart these data planes; see docs/draining.md",
-			})
+		envoys, keeping := checksOnce()
+		if drains {
+			warn(envoys, "until Envoy's drain time ends, by default 60 s under an agent and 10 minutes otherwise")
+		} else {
+			keeping = slices.Concat(envoys, keeping)
 		}
+		warn(keeping, "for as long as the client uses them")
 	}
 	return warnings
 }
 
-// checkedOnConnect returns the field of an existing per-connection guard that differs, or "".
-func checkedOnConnect(before, after *musterv1.Resource) string {
-	const plugin = "ip-restriction"
-	was, is := before.GetSsl().GetClient(), after.GetSsl().GetClient()
-	switch {
-	case was != nil && is != nil && !proto.Equal(was, is):
-		return "client"
-	case slices.ContainsFunc([][2]*structpb.Struct{
-		{before.GetStreamRoute().GetPlugins()[plugin], after.GetStreamRoute().GetPlugins()[plugin]},
-		{before.GetService().GetPlugins()[plugin], after.GetService().GetPlugins()[plugin]},
-	}, func(p [2]*structpb.Struct) bool { return p[0] != nil && p[1] != nil && !proto.Equal(p[0], p[1]) }):
-		return "plugins." + plugin
+// checkedOnConnect returns the field of a per-connection guard that may now admit fewer clients, or "", and
+// whether the change makes Envoy drain the connections.
+func checkedOnConnect(g *state.Group, before, after *musterv1.Resource) (field string, drains bool) {
+	if was, is := before.GetSsl().GetClient(), after.GetSsl().GetClient(); was != nil && is != nil && !proto.Equal(was, is) {
+		return "client", g.View().Level() >= level.Fourth
 	}
-	return ""
+	const plugin = "ip-restriction"
+	restriction := func(r *musterv1.Resource) *structpb.Struct {
+		service := r.GetService()
+		if e, found := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetStreamRoute().GetServiceId()}); found {
+			service = e.Resource.GetService()
+		}
+		return cmp.Or(r.GetStreamRoute().GetPlugins()[plugin], service.GetPlugins()[plugin])
+	}
+	if was, is := restriction(before), restriction(after); is != nil && !proto.Equal(was, is) {
+		return "plugins." + plugin, was == nil
+	}
+	return "", false
 }
 
-// keepingConnections names the connected data planes that do not check open connections again.
-func keepingConnections(planes []*musterv1.DataPlane) string {
-	var ids []string
+// checkingOnConnect returns the ids of the connected data planes that do not check open connections again.
+func checkingOnConnect(planes []*musterv1.DataPlane) (envoys, gateways []string) {
 	for _, dp := range planes {
-		if level.Level(dp.GetLevel()) < level.Fourth && dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
-			ids = append(ids, dp.GetId())
+		switch {
+		case dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE || strings.HasPrefix(dp.GetUserAgent(), "gRPC"):
+		case !strings.HasPrefix(dp.GetUserAgent(), "muster-gateway"):
+			envoys = append(envoys, dp.GetId())
+		case level.Level(dp.GetLevel()) < level.Fourth:
+			gateways = append(gateways, dp.GetId())
 		}
 	}
-	return some(ids)
+	return envoys, gateways
 }

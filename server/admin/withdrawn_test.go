@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,9 +13,15 @@ import (
 
 func TestWithdrawalWarnings(t *testing.T) {
 	const (
-		ssl     = `{"ssl": {"id": "a", "client": {"ca": "VALUE"}}}`
-		route   = `{"stream_route": {"id": "a", "plugins": {"ip-restriction": {"whitelist": ["VALUE"]}}}}`
-		service = `{"service": {"id": "a", "type": "stream", "plugins": {"ip-restriction": {"whitelist": ["VALUE"]}}}}`
+		ssl      = `{"ssl": {"id": "a", "client": {"ca": "VALUE"}}}`
+		route    = `{"stream_route": {"id": "a", "plugins": {"ip-restriction": {"whitelist": ["VALUE"]}}}}`
+		open     = `{"stream_route": {"id": "a"}}`
+		inherits = `{"stream_route": {"id": "a", "service_id": "guarded"}}`
+		service  = `{"service": {"id": "a", "type": "stream", "plugins": {"ip-restriction": {"whitelist": ["VALUE"]}}}}`
+
+		drained   = "at envoy: they last until Envoy's drain time ends"
+		keptByOld = "at old: they last for as long as"
+		keptByAll = "at envoy, old: they last for as long as"
 	)
 	with := func(object, value string) []*musterv1.Change {
 		r := &musterv1.Resource{}
@@ -23,29 +30,41 @@ func TestWithdrawalWarnings(t *testing.T) {
 		}
 		return []*musterv1.Change{put(r)}
 	}
-	current := []*musterv1.DataPlane{{Id: "gw", Level: 4}, {Id: "gone", State: musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE}}
-	mixed := append([]*musterv1.DataPlane{{Id: "envoy"}, {Id: "old", Level: 3}}, current...)
+	current := []*musterv1.DataPlane{
+		{Id: "gw", Level: 4, UserAgent: "muster-gateway/1"},
+		{Id: "gone", State: musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE},
+		{Id: "client", UserAgent: "gRPC Go/1.85.0"},
+	}
+	mixed := append([]*musterv1.DataPlane{{Id: "envoy", UserAgent: "envoy/1.40.0"}, {Id: "old", Level: 3, UserAgent: "muster-gateway/0"}}, current...)
+	httpService := strings.Replace(service, "stream", "http", 1)
 	for _, c := range []struct {
-		object, after string
-		planes        []*musterv1.DataPlane
-		field         string
+		name                 string
+		level                uint32
+		before, after, value string
+		planes               []*musterv1.DataPlane
+		field                string
+		want                 []string
 	}{
-		{ssl, "new", mixed, "ssl.client"},
-		{route, "new", mixed, "stream_route.plugins.ip-restriction"},
-		{service, "new", mixed, "service.plugins.ip-restriction"},
-		{ssl, "old", mixed, ""},
-		{ssl, "new", current, ""},
-		{strings.Replace(service, "stream", "http", 1), "new", mixed, ""},
+		{"client CA", 4, ssl, ssl, "new", mixed, "ssl.client", []string{drained, keptByOld}},
+		{"client CA at level 3", 3, ssl, ssl, "new", mixed, "ssl.client", []string{keptByAll}},
+		{"changed restriction", 4, route, route, "new", mixed, "stream_route.plugins.ip-restriction", []string{keptByAll}},
+		{"first restriction", 4, open, route, "new", mixed, "stream_route.plugins.ip-restriction", []string{drained, keptByOld}},
+		{"the service's restriction takes over", 4, route, inherits, "", mixed, "stream_route.plugins.ip-restriction", []string{keptByAll}},
+		{"service", 4, service, service, "new", mixed, "service.plugins.ip-restriction", []string{keptByAll}},
+		{"removed restriction", 4, route, open, "", mixed, "", nil},
+		{"unchanged", 4, ssl, ssl, "old", mixed, "", nil},
+		{"current gateways", 4, ssl, ssl, "new", current, "", nil},
+		{"HTTP service", 4, httpService, httpService, "new", mixed, "", nil},
 	} {
-		s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g"}}})
-		s, _ = s.Apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Changes: with(c.object, "old")}}})
+		stored := slices.Concat(with(strings.Replace(service, `"a"`, `"guarded"`, 1), "other"), with(c.before, "old"))
+		s, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Level: c.level}}})
+		s, _ = s.Apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Changes: stored}}})
 		g, _ := s.Group("g")
-		got := withdrawalWarnings(g, with(c.object, c.after), func() []*musterv1.DataPlane { return c.planes })
-		if c.field == "" && len(got) == 0 {
-			continue
-		}
-		if len(got) != 1 || got[0].GetField() != "changes[0].put."+c.field || !strings.Contains(got[0].GetMessage(), "at envoy, old:") {
-			t.Errorf("%s with %q: %v, want a warning at %q", c.object, c.after, got, c.field)
+		got := withdrawalWarnings(g, with(c.after, c.value), func() []*musterv1.DataPlane { return c.planes })
+		if !slices.EqualFunc(got, c.want, func(w *musterv1.Warning, text string) bool {
+			return w.GetField() == "changes[0].put."+c.field && strings.Contains(w.GetMessage(), text)
+		}) {
+			t.Errorf("%s: %v, want %q at %q", c.name, got, c.want, c.field)
 		}
 	}
 }

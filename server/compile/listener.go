@@ -42,7 +42,7 @@ func httpsListener(at levels.Level, object *musterv1.Listener, settings *musterv
 	filters := networkFilters(at, object, httpFilters, seen, nil)
 	var chains []*listenerv3.FilterChain
 	for _, o := range offers {
-		c := chainOf(o.ssl, o.names)
+		c := chainOf(at, o.ssl, o.names)
 		c.Filters = filters
 		chains = append(chains, c)
 	}
@@ -83,8 +83,12 @@ func withMetadata(m *corev3.Metadata, key string, value *structpb.Struct) *corev
 }
 
 func digestOf(m proto.Message) *structpb.Struct {
+	return &structpb.Struct{Fields: map[string]*structpb.Value{"digest": structpb.NewStringValue(shortDigest(m))}}
+}
+
+func shortDigest(m proto.Message) string {
 	digest := sha256.Sum256(marshal(m))
-	return &structpb.Struct{Fields: map[string]*structpb.Value{"digest": structpb.NewStringValue(hex.EncodeToString(digest[:8]))}}
+	return hex.EncodeToString(digest[:8])
 }
 
 // offered reports whether a listener offers the certificates of an ssl.

@@ -12,7 +12,6 @@ import (
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	tlsinspectorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/tls_inspector/v3"
 	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
-	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -221,7 +220,7 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	}
 	context := tlsOf(ssl)
 	context.CommonTlsContext.AlpnProtocols = nil
-	chain.TransportSocket = tlsSocketOf(context)
+	chain.TransportSocket = socketOf(t.view.Level(), ssl, context)
 	return chain, append(missing, t.sslProblems(ssl)...), nil
 }
 
@@ -263,8 +262,4 @@ func (t *txn) streamSsl(l *musterv1.Listener, sni string) (*musterv1.Ssl, *resou
 		return nil, &resource.Problem{Path: "sni", Code: resource.CodeReference, Message: "no ssl serves this name", Hint: "add one with a certificate for it"}
 	}
 	return best, nil
-}
-
-func tlsSocketOf(context *tlsv3.DownstreamTlsContext) *corev3.TransportSocket {
-	return &corev3.TransportSocket{Name: "tls", ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: packed(context)}}
 }
