@@ -1,6 +1,8 @@
 package session
 
 import (
+	"iter"
+
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
 )
@@ -13,9 +15,34 @@ func (s *Session) closeRefusedHosts(t *typeState, refused []*snapshot.Resource) 
 	}
 	var closed []*snapshot.Resource
 	for _, r := range refused {
-		if body := wire.ClosedVirtualHost(r.Body); body != nil && !s.lastGood(t, r).exists() {
+		// The refused response may have repeated a virtual host that the client has.
+		_, stale := t.acked.stale[r.Name]
+		if s.lastGood(t, r).exists() || !stale && t.servingBefore(r) != nil {
+			continue
+		}
+		if body := wire.ClosedVirtualHost(r.Body); body != nil {
 			closed = append(closed, snapshot.NewResource(r.TypeURL, r.Name, wire.Version{}, body))
 		}
 	}
 	return s.replacements(t, closed)
+}
+
+// noteNewHosts marks the changed virtual hosts that a returning client does not list as missing. Otherwise it
+// would count as having some version of them, and a refused one would not be closed.
+func (t *typeState) noteNewHosts(r *Request, changed iter.Seq2[string, *snapshot.Resource]) {
+	if t.typeURL != wire.VirtualHostType {
+		return
+	}
+	lacking := map[string]bool{}
+	for name, res := range changed {
+		if res != nil && t.sub.has(name) {
+			lacking[name] = true
+		}
+	}
+	if len(lacking) > 0 {
+		r.versions(func(name, _ []byte) { delete(lacking, string(name)) })
+	}
+	for name := range lacking {
+		t.setStale(name, serving{})
+	}
 }

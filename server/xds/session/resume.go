@@ -18,6 +18,7 @@ func (s *Session) resume(t *typeState, r *Request, set *snapshot.Set) {
 	everything := t.sub.wildcard || len(t.sub.globs) == 0 && t.sub.names.sum == r.tally.Names()
 	if rev, ok := set.Holds(r.tally); ok && everything {
 		if changed, ok := set.ChangedSince(rev); ok {
+			t.noteNewHosts(r, changed)
 			for name, res := range changed {
 				s.resend(t, name, res)
 			}
