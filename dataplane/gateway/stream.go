@@ -280,6 +280,7 @@ func (s *streamServer) serve(accepted net.Conn) {
 		client, a.peer = encrypted, encrypted.ConnectionState().PeerCertificates
 		a.validation, _ = chain.tls.common.validationIn(table) // configFor has found it
 	}
+	a.chain = chain
 	defer s.track(accepted, a)()
 	_ = client.SetDeadline(time.Time{})
 	upstream, h := s.dial(table, chain)

@@ -10,6 +10,7 @@ import (
 
 // admitted is what decided that a connection of a stream route may pass.
 type admitted struct {
+	chain      *streamChain
 	serverName string
 	from, to   netip.Addr
 	peer       []*x509.Certificate
@@ -23,12 +24,23 @@ func (a admitted) stillIn(t *table, listener string) bool {
 	if l == nil {
 		return true
 	}
-	chain := l.find(a.serverName, a.from, a.to)
+	// If another route takes precedence now, it can refuse the client, but not admit it to this one's upstream.
+	own := streamConfig{chains: slices.DeleteFunc(slices.Clone(l.chains), func(c *streamChain) bool { return !c.continues(a.chain) })}
+	return a.passes(t, own.find(a.serverName, a.from, a.to)) && a.passes(t, l.find(a.serverName, a.from, a.to))
+}
+
+// passes reports whether a chain, which may be nil, admits the connection.
+func (a admitted) passes(t *table, chain *streamChain) bool {
 	if chain == nil || slices.ContainsFunc(chain.filtersIn(t), func(f *streamFilter) bool { return f == nil || !f.allows(a.from) }) {
 		return false
 	}
 	_, ok := chain.tls.stillTrusts(t, a.peer, a.validation)
 	return ok
+}
+
+// continues reports whether the chain is a later form of another: it has its upstream or its conditions.
+func (c *streamChain) continues(old *streamChain) bool {
+	return c.cluster == old.cluster || slices.Equal(c.names, old.names) && slices.Equal(c.from, old.from) && slices.Equal(c.to, old.to)
 }
 
 // openStreams are the connections of a streamServer. The zero value has none.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"testing"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
@@ -75,6 +76,46 @@ func TestStream_OpenConnectionFollowsItsRestriction(t *testing.T) {
 		if got := status(); got != step.want {
 			t.Errorf("with %s denied: status %d, want %d", step.denied, got, step.want)
 		}
+	}
+}
+
+func TestStream_OpenConnectionFollowsItsOwnRoute(t *testing.T) {
+	const name = streamPrefix + "db"
+	route := func(from string, bits int, cluster string) string {
+		return fmt.Sprintf(`{"filter_chain_match": {"source_prefix_ranges": [{"address_prefix": %q, "prefix_len": %d}]}, "filters": [{"name": "tcp",
+			"typed_config": {"@type": "type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy", "stat_prefix": "s", "cluster": %q}}]}`, from, bits, cluster)
+	}
+	listener := func(routes string) named {
+		return res(name, fromJSON(&listenerv3.Listener{}, fmt.Sprintf(`{"name": %q, "address": {"socket_address": {"address": "127.0.0.1", "port_value": 0}},
+			"filter_chains": [%s]}`, name, routes)))
+	}
+	first, wider := route("127.0.0.0", 16, "db"), route("127.0.0.0", 8, "public")
+	for _, c := range []struct {
+		name, routes string
+		want         int
+	}{
+		{"narrowed, with the client", route("127.0.0.0", 24, "db"), http.StatusOK},
+		{"another upstream", route("127.0.0.0", 16, "public"), http.StatusOK},
+		{"a more specific route is added", first + "," + route("127.0.0.1", 32, "public"), http.StatusOK},
+		{"narrowed, without the client", route("127.0.1.0", 24, "db") + "," + wider, 0},
+		{"deleted", wider, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			l := newLab(t, slices.Concat(edsCluster("db", echo(t, "a").URL), edsCluster("public", echo(t, "b").URL), []named{listener(first + "," + wider)})...)
+			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", l.gw.streams[name].socket.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			status := statusOn(conn)
+			if got := status(); got != http.StatusOK {
+				t.Fatalf("status %d before the change", got)
+			}
+			l.apply(listener(c.routes))
+			if got := status(); got != c.want {
+				t.Errorf("status %d, want %d", got, c.want)
+			}
+		})
 	}
 }
 
