@@ -29,7 +29,7 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 		if !found {
 			continue
 		}
-		field, drains := checkedOnConnect(g, before.Resource, put)
+		field, drains := checkedOnConnect(g, changes, before.Resource, put)
 		if field == "" {
 			continue
 		}
@@ -55,22 +55,38 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 
 // checkedOnConnect returns the field of a per-connection guard that may now admit fewer clients, or "", and
 // whether the change makes Envoy drain the connections.
-func checkedOnConnect(g *state.Group, before, after *musterv1.Resource) (field string, drains bool) {
-	if was, is := before.GetSsl().GetClient(), after.GetSsl().GetClient(); was != nil && is != nil && !proto.Equal(was, is) {
-		return "client", g.View().Level() >= level.Fourth
-	}
-	const plugin = "ip-restriction"
-	restriction := func(r *musterv1.Resource) *structpb.Struct {
-		service := r.GetService()
-		if e, found := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetStreamRoute().GetServiceId()}); found {
-			service = e.Resource.GetService()
+func checkedOnConnect(g *state.Group, changes []*musterv1.Change, before, after *musterv1.Resource) (field string, drains bool) {
+	if was, is := before.GetSsl().GetClient(), after.GetSsl().GetClient(); is != nil && !proto.Equal(was, is) {
+		if was != nil {
+			return "client", g.View().Level() >= level.Fourth
 		}
-		return cmp.Or(r.GetStreamRoute().GetPlugins()[plugin], service.GetPlugins()[plugin])
+		for range g.View().All(musterv1.Kind_KIND_STREAM_ROUTE) { // HTTP requests are refused at once
+			return "client", true
+		}
 	}
-	if was, is := restriction(before), restriction(after); is != nil && !proto.Equal(was, is) {
-		return "plugins." + plugin, was == nil
+	was, is := before.GetStreamRoute(), after.GetStreamRoute()
+	if is.GetRemoteAddr() != "" && is.GetRemoteAddr() != was.GetRemoteAddr() {
+		return "remote_addr", true
+	}
+	if was, is := restrictionOf(g, nil, before), restrictionOf(g, changes, after); is != nil && !proto.Equal(was, is) {
+		return "plugins." + ipRestriction, was == nil
 	}
 	return "", false
+}
+
+const ipRestriction = "ip-restriction"
+
+// restrictionOf returns the ip-restriction that applies to a service or stream route after the changes.
+func restrictionOf(g *state.Group, changes []*musterv1.Change, r *musterv1.Resource) *structpb.Struct {
+	service := r.GetService()
+	if id := r.GetStreamRoute().GetServiceId(); id != "" {
+		if i := slices.IndexFunc(changes, func(c *musterv1.Change) bool { return c.GetPut().GetService().GetId() == id }); i >= 0 {
+			service = changes[i].GetPut().GetService()
+		} else if e, found := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}); found {
+			service = e.Resource.GetService()
+		}
+	}
+	return cmp.Or(r.GetStreamRoute().GetPlugins()[ipRestriction], service.GetPlugins()[ipRestriction])
 }
 
 // checkingOnConnect returns the ids of the connected data planes that do not check open connections again.

@@ -51,6 +51,8 @@ func TestWithdrawalWarnings(t *testing.T) {
 		{"first restriction", 4, open, route, "new", mixed, "stream_route.plugins.ip-restriction", []string{drained, keptByOld}},
 		{"the service's restriction takes over", 4, route, inherits, "", mixed, "stream_route.plugins.ip-restriction", []string{keptByAll}},
 		{"service", 4, service, service, "new", mixed, "service.plugins.ip-restriction", []string{keptByAll}},
+		{"narrower source", 4, open, `{"stream_route": {"id": "a", "remote_addr": "10.0.0.0/8"}}`, "", mixed, "stream_route.remote_addr", []string{drained, keptByOld}},
+		{"first client CA, without stream routes", 4, `{"ssl": {"id": "a"}}`, ssl, "new", mixed, "", nil},
 		{"removed restriction", 4, route, open, "", mixed, "", nil},
 		{"unchanged", 4, ssl, ssl, "old", mixed, "", nil},
 		{"current gateways", 4, ssl, ssl, "new", current, "", nil},
