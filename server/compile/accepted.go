@@ -1,10 +1,8 @@
 package compile
 
 import (
-	"errors"
-	"fmt"
-	"regexp/syntax"
-	"unicode/utf8"
+	"maps"
+	"slices"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
@@ -12,6 +10,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // A data plane rejects a whole virtual host for one bad route. Translation can make a valid expression
@@ -20,12 +21,68 @@ import (
 // regexField is the number of RegexMatcher.regex.
 const regexField protowire.Number = 2
 
-// maxRegexSize bounds the result of regexSize. Envoy's RE2 fails at about 690,000 instructions.
-const maxRegexSize = 600_000
+// acceptance checks the compiler's output as data planes do. It remembers the result for each regular
+// expression, because most of them occur in many routes.
+type acceptance struct {
+	plugins *plugin.Plugins
+	regexes map[string]error
+	// shared are the types of shared configurations by name, nil for the name of a part that is none.
+	shared map[string]protoreflect.MessageDescriptor
+}
 
-// acceptance checks routes as data planes do. It remembers the result for each regular expression, because
-// most of them occur in many routes.
-type acceptance map[string]error
+func newAcceptance(plugins *plugin.Plugins) acceptance {
+	return acceptance{plugins, map[string]error{}, map[string]protoreflect.MessageDescriptor{}}
+}
+
+// rejection is the problem of an object whose compilation data planes would reject.
+func rejection(key resource.Key, err error) resource.Problem {
+	return resource.Problem{
+		Object: key, Code: resource.CodeUnsupported, Message: "data planes would reject it: " + err.Error(),
+		Hint: "simplify the regular expressions in its vars and plugins, or lower their repeat counts",
+	}
+}
+
+// output returns why a data plane would reject the filter configurations or parts of an object's plugins.
+func (a acceptance) output(o *plugin.Output) error {
+	for _, name := range slices.Sorted(maps.Keys(o.PerFilter)) {
+		if err := a.message(o.PerFilter[name].ProtoReflect().Descriptor(), marshal(o.PerFilter[name])); err != nil {
+			return err
+		}
+	}
+	return a.parts(o.Parts)
+}
+
+// parts returns why a data plane would reject a shared configuration with one of the parts.
+func (a acceptance) parts(parts []plugin.Part) error {
+	for _, p := range parts {
+		if of := a.sharedType(p); of != nil {
+			if err := a.message(of, p.Config); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (a acceptance) sharedType(part plugin.Part) protoreflect.MessageDescriptor {
+	if part.Plugin == "" {
+		return nil
+	}
+	of, known := a.shared[part.Name]
+	if known {
+		return of
+	}
+	all := a.plugins.All()
+	for i := range all {
+		if at := slices.IndexFunc(all[i].Shared, func(s plugin.Shared) bool { return s.Name == part.Name }); at >= 0 {
+			if config := all[i].Shared[at].Config(true); config != nil {
+				of = config.ProtoReflect().Descriptor()
+			}
+		}
+	}
+	a.shared[part.Name] = of
+	return of
+}
 
 // routes returns why a data plane would reject the routes, whose encoding in a virtual host is body.
 func (a acceptance) routes(routes []*routev3.Route, body []byte) error {
@@ -70,53 +127,10 @@ func (a acceptance) message(of protoreflect.MessageDescriptor, body []byte) erro
 }
 
 func (a acceptance) regex(text []byte) error {
-	err, known := a[string(text)]
+	err, known := a.regexes[string(text)]
 	if !known {
 		err = checkRegex(string(text))
-		a[string(text)] = err
+		a.regexes[string(text)] = err
 	}
 	return err
-}
-
-func checkRegex(text string) error {
-	re, err := syntax.Parse(`\A(?:`+text+`)\z`, syntax.Perl) // as the gateway compiles it
-	if failed, ok := errors.AsType[*syntax.Error](err); ok {
-		return fmt.Errorf("a regular expression is invalid as compiled: %s", failed.Code) // its text may be huge
-	}
-	if err == nil && regexSize(re) > maxRegexSize {
-		return errors.New("a regular expression is too large as compiled")
-	}
-	return err
-}
-
-// regexSize estimates from above how many instructions RE2 needs for an expression. RE2 matches bytes, so
-// characters beyond ASCII take several.
-func regexSize(re *syntax.Regexp) int {
-	const asciiRange, otherRange, anyCharacter = 2, 4, 12
-	size := 2
-	for _, sub := range re.Sub {
-		size += regexSize(sub) + 1
-	}
-	switch re.Op {
-	case syntax.OpLiteral:
-		size += len(string(re.Rune))
-		if re.Flags&syntax.FoldCase != 0 {
-			size *= otherRange
-		}
-	case syntax.OpCharClass:
-		for i := 1; i < len(re.Rune); i += 2 {
-			if size += asciiRange; re.Rune[i] >= utf8.RuneSelf {
-				size += otherRange - asciiRange
-			}
-		}
-		if len(re.Rune) > 0 && re.Rune[len(re.Rune)-1] >= utf8.RuneSelf {
-			size += anyCharacter
-		}
-	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
-		size += anyCharacter
-	case syntax.OpRepeat:
-		size *= max(re.Max, re.Min+1)
-	default:
-	}
-	return size
 }

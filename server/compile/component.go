@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -31,7 +32,7 @@ func upTo(separator rune, values func([]string) string) component {
 		values: values,
 		characters: func(re *syntax.Regexp) (string, error) {
 			err := confine(re, separator)
-			return "(?:" + re.String() + ")", err
+			return "(?:" + plugin.RegexText(re) + ")", err
 		},
 	}
 }
@@ -64,7 +65,7 @@ func queryCharacters(re *syntax.Regexp) (string, error) {
 	}
 	var forms []string
 	if raw := classWithout(classWithout(classWithout(re.Rune, '&'), '%'), '+'); len(raw) > 0 {
-		forms = append(forms, (&syntax.Regexp{Op: syntax.OpCharClass, Rune: raw}).String())
+		forms = append(forms, plugin.RegexText(&syntax.Regexp{Op: syntax.OpCharClass, Rune: raw}))
 	}
 	if class.MatchString(" ") {
 		forms = append(forms, `\+`)
@@ -114,7 +115,7 @@ func headerValue() component {
 func groupedCharacters(re *syntax.Regexp) (string, error) {
 	switch {
 	case !needsCharacters(re):
-		return "(?:" + re.String() + ")", nil
+		return "(?:" + plugin.RegexText(re) + ")", nil
 	case re.Op == syntax.OpLiteral: // in either case
 		var b strings.Builder
 		for _, r := range re.Rune {

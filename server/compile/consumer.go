@@ -76,6 +76,9 @@ func (t *txn) credential(key resource.Key, c *musterv1.Credential) {
 // identify compiles the plugins of a consumer, a credential or a consumer group.
 func (t *txn) identify(key resource.Key, username string, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
 	output, problems := t.plugins.Identify(key, username, plugins)
+	if err := t.acceptance.parts(output.Parts); err != nil {
+		problems = append(problems, rejection(key, err))
+	}
 	t.problem(key, problems...)
 	t.warn(key, output.Warnings)
 	t.fail(key, withoutPlugin, output.Skipped)

@@ -111,9 +111,8 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 		return compiledRoute{}
 	}
 	placements := c.place(variants, conditions)
-	if c.rejected != nil {
-		c.problem("", resource.CodeUnsupported, "data planes would reject the route: "+c.rejected.Error(),
-			"simplify the regular expressions in its vars and plugins, or lower their repeat counts")
+	if err := cmp.Or(c.rejected, c.acceptance.parts(all.Parts)); err != nil {
+		c.problems = append(c.problems, rejection(c.key, err))
 	}
 	// Each route reads the plugins that it inherits, even those that compile to little.
 	var inherited int64

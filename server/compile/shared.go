@@ -103,6 +103,13 @@ func (t *txn) globalRules() {
 		}
 		output, problems := t.plugins.Compile(e.Key, configs)
 		t.problem(e.Key, problems...)
+		if err := t.acceptance.output(output); err != nil {
+			// A stored rule is tolerated. Withholding the revision would stop the data planes that accept it,
+			// and one that rejects it has no route without it.
+			p := rejection(e.Key, err)
+			p.Warning = true
+			t.problem(e.Key, p)
+		}
 		t.warn(e.Key, output.Warnings)
 		t.fail(e.Key, withoutPlugin, output.Skipped)
 		plugin.AddFilters(perFilter, output.PerFilter)

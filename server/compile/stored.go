@@ -9,6 +9,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // This file keeps objects working that level 1 accepted and that are refused today.
@@ -71,5 +72,5 @@ func hostAnywhere(regex string) (string, error) {
 		}
 	}
 	walk(re)
-	return `(?i)[^/]*(?:` + re.String() + `)(?s:.*)`, nil
+	return `(?i)[^/]*(?:` + plugin.RegexText(re) + `)(?s:.*)`, nil
 }

@@ -66,8 +66,9 @@ type txn struct {
 }
 
 func (c *Compiled) txn(v state.View) *txn {
+	plugins := c.fixed.plugins.AtLevel(v.Level())
 	return &txn{
-		from: c, view: v, plugins: c.fixed.plugins.AtLevel(v.Level()),
+		from: c, view: v, plugins: plugins, acceptance: newAcceptance(plugins),
 		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(),
 		out: c.out.Txn(), raw: c.raw.Txn(),
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
@@ -310,7 +311,6 @@ func (t *txn) clusters(key resource.Key, s *musterv1.Service) []Resource {
 // compileRoutes compiles the scheduled routes and edits the tree.
 func (t *txn) compileRoutes() {
 	t.scheduleReaders()
-	t.acceptance = acceptance{}
 	// In order, here and below: writing neighbours of the trees together takes a third less
 	// time.
 	for _, id := range slices.Sorted(maps.Keys(t.todo)) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -95,7 +96,7 @@ func (c *conditions) add(v resource.Condition, not bool) *resource.Problem {
 	}
 	problem = c.compare(v, m, negated, valuePath)
 	if re, err := syntax.Parse(m.regex, syntax.Perl); problem != nil && !problem.Warning && err == nil && m.values == nil {
-		m.regex = re.Simplify().String() // an anchor may be inside a redundant group
+		m.regex = plugin.RegexText(re.Simplify()) // an anchor may be inside a redundant group
 		again := c.compare(v, m, negated, valuePath)
 		problem.Warning = again == nil || again.Warning
 	}

@@ -58,7 +58,7 @@ func nearTheLimits(r *rand.Rand) string {
 	pick := func(from ...string) string { return from[r.IntN(len(from))] }
 	regex := pick("", "^", "^/", "(?i)")
 	for range 1 + r.IntN(3) {
-		atom := pick(".", "a", "é", "[^/]", `\d`, `\w`, `\S`, `\pL`, "[a-z ]", "(?:ab|c)", "%", `\.`)
+		atom := pick(".", "a", "é", "[^/]", `\d`, `\w`, `\S`, `\pL`, "[a-z ]", "(?:ab|c)", "%", `\.`, `[^\x00-\x1f]`, `\p{Han}`, `\p{Letter}`, `[\x{4e00}-\x{9fa5}]`)
 		regex += pick(atom+pick("", "*", "{2}", "{1,501}", "{1000}", "{0,1000}", "{999,}"), "(?:"+atom+"{1,31}){32}")
 	}
 	return regex + pick("", "$")
@@ -66,7 +66,7 @@ func nearTheLimits(r *rand.Rand) string {
 
 // What the server accepts, Envoy and the gateway accept.
 func TestBehaviour_AcceptedExpressionsAreServed(t *testing.T) {
-	const group, rounds = "expressions", 60
+	const group, rounds = "expressions", 70
 	places := []string{
 		`vars: [[uri, "~~", '%s']]`, `vars: [[uri, "!", "~*", '%s']]`, `vars: [[arg_a, "~~", '%s']]`, `vars: [[http_a, "~~", '%s']]`,
 		`vars: [[host, "~~", '%s']]`, `vars: [[cookie_a, "~~", '%s']]`,
@@ -74,13 +74,19 @@ func TestBehaviour_AcceptedExpressionsAreServed(t *testing.T) {
 		`plugins: {ua-restriction: {denylist: ['%s']}}`, `plugins: {cors: {allow_origins_by_regex: ['%s']}}`,
 		`plugins: {proxy-rewrite: {regex_uri: ['%s', /b]}}`, `plugins: {redirect: {regex_uri: ['%s', /b]}}`,
 	}
+	for i, field := range places {
+		places[i] = "- {id: r, host: a.test, uri: /r/*, upstream: {nodes: []}, " + field + "}\n"
+	}
+	places = append(places,
+		`global_rules: [{id: g, plugins: {ua-restriction: {denylist: ['%s']}}}]`,
+		`consumers: [{username: c, plugins: {ua-restriction: {denylist: ['%s']}}}]`)
 	s, r := newSiteHere(t), rand.New(rand.NewPCG(testseed.Value(), 0))
 	s.group(t, group)
 	g := &testGroup{site: s, id: group, planes: s.planes(t, group)}
 	accepted := 0
 	for i := range rounds {
 		field := fmt.Sprintf(places[i%len(places)], nearTheLimits(r))
-		err := g.apply(t.Context(), "routes:\n"+wideRoute+"- {id: r, host: a.test, uri: /r/*, upstream: {nodes: []}, "+field+"}\n")
+		err := g.apply(t.Context(), "routes:\n"+wideRoute+field)
 		switch refused, _ := errors.AsType[*control.CLIError](err); {
 		case err == nil:
 			accepted++
@@ -89,6 +95,6 @@ func TestBehaviour_AcceptedExpressionsAreServed(t *testing.T) {
 		}
 	}
 	if accepted < rounds/3 {
-		t.Errorf("only %d of %d routes were accepted", accepted, rounds)
+		t.Errorf("only %d of %d expressions were accepted", accepted, rounds)
 	}
 }

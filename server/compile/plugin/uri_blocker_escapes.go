@@ -16,7 +16,7 @@ func withEscapes(rules []string) []string {
 	var out []string
 	for _, rule := range rules {
 		if re, err := syntax.Parse(rule, syntax.Perl); err == nil {
-			if before, after := re.String(), escapable(re).String(); after != before {
+			if before, after := RegexText(re), RegexText(escapable(re)); after != before {
 				out = append(out, after)
 			}
 		}
