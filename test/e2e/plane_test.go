@@ -146,13 +146,7 @@ func (s *site) planes(t testing.TB, group string) []*plane {
 // further flags of the command.
 func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, address string, more ...string) *plane {
 	t.Helper()
-	var port [3]int
-	for i := range port {
-		var err error
-		if port[i], err = ports.Free(); err != nil {
-			t.Fatal(err)
-		}
-	}
+	port := planePorts(t)
 	p := &plane{
 		name: "envoy-" + binary.Name(),
 		id:   fmt.Sprintf("envoy-%s-%d", binary.Name(), port[0]),
@@ -208,19 +202,26 @@ func (s *site) startEnvoyAt(t testing.TB, group string, binary envoy.Binary, add
 	return p
 }
 
+// planePorts reserves the ports of a data plane until the test ends.
+func planePorts(t testing.TB) (port [3]int) {
+	t.Helper()
+	for i := range port {
+		var err error
+		if port[i], err = ports.Free(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { ports.Release(port[i]) })
+	}
+	return port
+}
+
 // startGateway runs an embedded gateway in this process.
 func (s *site) startGateway(t testing.TB, group string) *plane { return s.startGatewayIn(t, group, "") }
 
 // startGatewayIn runs one with a directory for logs, or "".
 func (s *site) startGatewayIn(t testing.TB, group, logDir string) *plane {
 	t.Helper()
-	var port [3]int
-	for i := range port {
-		var err error
-		if port[i], err = ports.Free(); err != nil {
-			t.Fatal(err)
-		}
-	}
+	port := planePorts(t)
 	p := &plane{
 		name: "gateway", id: fmt.Sprintf("gateway-%d", port[0]),
 		gate: behaviour.Gate{HTTP: loopback(port[0]), HTTPS: loopback(port[1])},

@@ -120,6 +120,9 @@ func (w *World) Close() {
 	for _, b := range w.backends {
 		b.Close()
 	}
+	if dead, err := strconv.Atoi(w.dead); err == nil {
+		ports.Release(dead)
+	}
 }
 
 // Reset gives all backends their default behaviour.

@@ -3,6 +3,7 @@ package ports
 import (
 	"errors"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -19,14 +20,14 @@ const (
 	attempts = 1000
 )
 
-// held keeps the locks of all reserved ports open until the process ends.
+// held keeps the locks of all reserved ports open, by port.
 var held struct {
 	sync.Mutex
-	locks []io.Closer
+	locks map[int]io.Closer
 }
 
 // Free reserves a port on which nothing listens. No other caller gets it, in this process
-// or another, until this process ends.
+// or another, until it is released or this process ends.
 func Free() (int, error) { return Offset(0) }
 
 // Offset returns a number such that each of the ports is free with it added, and reserves
@@ -45,11 +46,11 @@ func Offset(ports ...int) (int, error) {
 // reserve reserves all of the ports or none. The lock of a port is a UDP socket above the
 // range: it leaves the port itself unused, and the kernel releases it with the process.
 func reserve(ports []int, offset int) bool {
-	var locks []io.Closer
+	locks := map[int]io.Closer{}
 	for _, port := range slices.Compact(slices.Sorted(slices.Values(ports))) {
 		lock, err := net.ListenPacket("udp", address(port+offset+highest-lowest))
 		if err == nil {
-			locks = append(locks, lock)
+			locks[port+offset] = lock
 		}
 		if err != nil || !free(port+offset) {
 			for _, lock := range locks {
@@ -60,8 +61,21 @@ func reserve(ports []int, offset int) bool {
 	}
 	held.Lock()
 	defer held.Unlock()
-	held.locks = append(held.locks, locks...)
+	if held.locks == nil {
+		held.locks = map[int]io.Closer{}
+	}
+	maps.Copy(held.locks, locks)
 	return true
+}
+
+// Release ends the reservation of a port. Tests that reserve ports by the thousand must call it.
+func Release(port int) {
+	held.Lock()
+	defer held.Unlock()
+	if lock := held.locks[port]; lock != nil {
+		_ = lock.Close()
+		delete(held.locks, port)
+	}
 }
 
 func free(port int) bool {

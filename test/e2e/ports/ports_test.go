@@ -31,3 +31,14 @@ func TestOffset(t *testing.T) {
 		}
 	}
 }
+
+func TestRelease(t *testing.T) {
+	p, err := Free()
+	if err != nil {
+		t.Fatal(err)
+	}
+	Release(p)
+	if !reserve([]int{p}, 0) {
+		t.Errorf("port %d is still reserved", p)
+	}
+}
