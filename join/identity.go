@@ -59,6 +59,9 @@ func (id *Identity) Subject() Subject { return id.subject }
 // TrustDomain returns the SPIFFE trust domain of the cluster.
 func (id *Identity) TrustDomain() string { return id.cert.Leaf.URIs[0].Host }
 
+// NotBefore returns when the certificate becomes valid.
+func (id *Identity) NotBefore() time.Time { return id.cert.Leaf.NotBefore }
+
 // Expires returns when the certificate expires.
 func (id *Identity) Expires() time.Time { return id.cert.Leaf.NotAfter }
 

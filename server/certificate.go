@@ -219,7 +219,7 @@ func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
 		return err
 	}
 	issued := o.identity.RenewAt().Add(o.identity.RenewAt().Sub(o.identity.Expires()))
-	if !expired && !o.identity.IssuedBy(o.signer) && !issued.Before(rotation.ChangedAt(logged)) {
+	if !expired && !o.postdated() && !o.identity.IssuedBy(o.signer) && !issued.Before(rotation.ChangedAt(logged)) {
 		o.authority, o.signer = nil, nil // the certificate is newer than the log
 		return nil
 	}
@@ -257,11 +257,15 @@ func (o *ownCertificate) follow(kept *musterv1.ClusterAuthority) error {
 	return nil
 }
 
-// renew issues a new certificate if the CAs have changed, a host is missing, or it is due.
+// postdated reports whether the certificate is not valid yet, as after the correction of a clock that was
+// ahead when it was issued.
+func (o *ownCertificate) postdated() bool { return time.Now().Before(o.identity.NotBefore()) }
+
+// renew issues a new certificate if the CAs have changed, a host is missing, or it is due or not valid yet.
 func (o *ownCertificate) renew() (renewed bool, err error) {
 	named := o.identity.Subject().Hosts
 	missing := slices.ContainsFunc(o.hosts, func(h string) bool { return !slices.Contains(named, h) })
-	if o.signer == nil || !o.outdated && !missing && time.Now().Before(o.identity.RenewAt()) {
+	if o.signer == nil || !o.outdated && !missing && !o.postdated() && time.Now().Before(o.identity.RenewAt()) {
 		return false, nil
 	}
 	if err := o.provide(o.signer); err != nil {
