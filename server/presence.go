@@ -127,8 +127,12 @@ func (p *presence) run(ctx context.Context) error {
 			p.exchange(ctx, true)
 		}
 		if !now.Before(saveAt) && p.fleet.Changes() != kept {
-			kept = p.fleet.Changes()
-			saveAt = now.Add(p.save())
+			changes := p.fleet.Changes()
+			pause, ok := p.save()
+			saveAt = now.Add(pause)
+			if ok {
+				kept = changes
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -306,8 +310,9 @@ func (p *presence) load() {
 	}
 }
 
-// save writes the data planes to disk, and returns how long to wait before the next time.
-func (p *presence) save() time.Duration {
+// save writes the data planes to disk, and returns how long to wait before the next time and whether
+// it succeeded.
+func (p *presence) save() (pause time.Duration, ok bool) {
 	saved := p.fleet.Export()
 	data, err := proto.Marshal(saved)
 	if err == nil {
@@ -316,5 +321,5 @@ func (p *presence) save() time.Duration {
 	if err != nil {
 		p.logger.Warn("cannot save the data planes", "file", p.file, "error", err)
 	}
-	return min(max(time.Duration(len(saved.GetDataPlanes()))*rememberPerPlane, rememberInterval), rememberAtLatest)
+	return min(max(time.Duration(len(saved.GetDataPlanes()))*rememberPerPlane, rememberInterval), rememberAtLatest), err == nil
 }

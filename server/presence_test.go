@@ -6,10 +6,12 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/musterhq/muster/internal/atomicfile"
@@ -185,10 +187,35 @@ func TestPresence_SavesLargeFleetsLessOften(t *testing.T) {
 		for ; connected < c.planes; connected++ {
 			n.connect("a", "dp"+strconv.Itoa(connected))
 		}
-		if got := n.at["a"].save(); got != c.pause {
+		if got, _ := n.at["a"].save(); got != c.pause {
 			t.Errorf("%d data planes: the next save is in %v, want %v", c.planes, got, c.pause)
 		}
 	}
+}
+
+func TestPresence_RepeatsAFailedSave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := newPeers(t, "a")
+		a := n.at["a"]
+		a.now = time.Now
+		if err := os.Mkdir(a.file, 0o700); err != nil { // a file cannot replace a directory
+			t.Fatal(err)
+		}
+		n.connect("a", "dp")
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer stop()
+		running.Go(func() { _ = a.run(ctx) })
+		synctest.Wait()
+		if err := os.Remove(a.file); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(rememberInterval + time.Second)
+		if _, err := os.Stat(a.file); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // hangs never answers.
