@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -13,6 +14,12 @@ import (
 	"time"
 )
 
+// The files of a process.
+const (
+	bootstrapFile = "envoy.yaml"
+	baseIDFile    = "envoy-base-id" // written by Envoy
+)
+
 // process is an Envoy that was started. A nil process is one that does not run.
 type process struct {
 	pid     int
@@ -21,6 +28,9 @@ type process struct {
 	began   time.Time
 	done    chan struct{} // closed when it has exited
 	err     error         // how it exited; set before done is closed
+
+	dir    string // has its bootstrap and, in epoch 0, its baseIDFile
+	baseID string // inherited in a hot restart; empty in epoch 0
 
 	listeners map[string]bool // those that were active when a successor started
 	rescued   bool            // a successor has failed, and its own program was started in that one's place
@@ -54,11 +64,19 @@ func (p *process) stop() {
 }
 
 // start runs s.program as the current process: by a hot restart if there is a parent.
-func (s *Supervisor) start(parent *process) error {
+func (s *Supervisor) start(parent *process) (err error) {
 	p := &process{program: s.program, began: time.Now(), done: make(chan struct{})}
 	if parent != nil {
 		p.epoch = parent.epoch + 1
+		if p.baseID, err = parent.readBaseID(); err != nil {
+			return fmt.Errorf("start Envoy: %w", err)
+		}
 	}
+	defer func() {
+		if err != nil {
+			s.removeTemporary(p)
+		}
+	}()
 	args, err := s.prepare(p)
 	if err != nil {
 		return fmt.Errorf("start Envoy: %w", err)
@@ -78,9 +96,55 @@ func (s *Supervisor) start(parent *process) error {
 	go func() {
 		defer close(p.done)
 		p.err = cmd.Wait()
+		s.removeTemporary(p)
 		s.cfg.Logger.Info("Envoy exited", "pid", p.pid, "epoch", p.epoch)
 	}()
 	return nil
+}
+
+// readBaseID returns the id that the process shares with its successors.
+func (p *process) readBaseID() (string, error) {
+	if p.epoch > 0 {
+		return p.baseID, nil
+	}
+	text, err := os.ReadFile(filepath.Join(p.dir, baseIDFile))
+	return strings.TrimSpace(string(text)), err
+}
+
+// writeFiles writes the files of a process to p.dir.
+func (p *process) writeFiles(bootstrap []byte) error {
+	err := os.WriteFile(filepath.Join(p.dir, bootstrapFile), bootstrap, 0o600)
+	if err == nil && p.epoch == 0 {
+		// Envoy does not notice when a full disk loses the id, so this checks that there is room for it.
+		err = os.WriteFile(filepath.Join(p.dir, baseIDFile), []byte("\n"), 0o600)
+	}
+	return err
+}
+
+// place writes the files of a process to Dir or, if that fails, to a temporary directory of its own.
+func (s *Supervisor) place(p *process, bootstrap []byte) error {
+	p.dir = s.cfg.Dir
+	cause := p.writeFiles(bootstrap)
+	if cause == nil {
+		return nil
+	}
+	dir, err := os.MkdirTemp("", "muster-envoy-")
+	if err == nil {
+		p.dir = dir
+		err = p.writeFiles(bootstrap)
+	}
+	if err != nil {
+		return errors.Join(cause, err)
+	}
+	s.cfg.Logger.Warn("cannot write Envoy's bootstrap to the data directory; using a temporary one", "dir", dir, "error", cause)
+	return nil
+}
+
+// removeTemporary removes the temporary directory of a process, if it has one.
+func (s *Supervisor) removeTemporary(p *process) {
+	if p.dir != "" && p.dir != s.cfg.Dir {
+		_ = os.RemoveAll(p.dir)
+	}
 }
 
 // prepare writes the bootstrap of a process and returns its arguments.
@@ -89,23 +153,17 @@ func (s *Supervisor) prepare(p *process) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, idFile := filepath.Join(s.cfg.Dir, "envoy.yaml"), filepath.Join(s.cfg.Dir, "envoy-base-id")
-	if err := os.WriteFile(file, text, 0o600); err != nil {
+	if err := s.place(p, text); err != nil {
 		return nil, err
 	}
 	drain := int(math.Ceil(s.cfg.DrainTime.Seconds()))
-	args := []string{"-c", file, "--restart-epoch", strconv.Itoa(p.epoch),
+	args := []string{"-c", filepath.Join(p.dir, bootstrapFile), "--restart-epoch", strconv.Itoa(p.epoch),
 		"--drain-time-s", strconv.Itoa(drain), "--parent-shutdown-time-s", strconv.Itoa(drain + 5)}
 	if p.epoch == 0 {
-		args = append(args, "--use-dynamic-base-id", "--base-id-path", idFile)
+		args = append(args, "--use-dynamic-base-id", "--base-id-path", filepath.Join(p.dir, baseIDFile))
 	} else {
-		text, err := os.ReadFile(idFile)
-		if err != nil {
-			return nil, err
-		}
-		id := strings.TrimSpace(string(text))
-		clearInitializing(id)
-		args = append(args, "--base-id", id)
+		clearInitializing(p.baseID)
+		args = append(args, "--base-id", p.baseID)
 	}
 	// The logger "misc" warns of each deprecated field in each resource, which operators cannot change.
 	// Envoy refuses a flag that is given twice.

@@ -25,8 +25,8 @@ type Config struct {
 	// Path is the program; a name without a slash is looked up in PATH. A new file there takes over
 	// from the running one.
 	Path string
-	// Bootstrap returns the configuration of an Envoy that starts. It is written to Dir, which must
-	// exist.
+	// Bootstrap returns the configuration of an Envoy that starts. It is written to Dir or, if that
+	// fails, to a private temporary directory that is removed when that Envoy exits.
 	Bootstrap func(start time.Time) ([]byte, error)
 	Dir       string
 	// Args are further arguments of the program.

@@ -1,0 +1,76 @@
+package supervisor
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+// reportingEnvoy prints its epoch and base id, provided that it can read its bootstrap.
+const reportingEnvoy = `#!/bin/sh
+while [ $# -gt 0 ]; do
+	case $1 in
+	-c) [ "$(cat "$2")" = "{}" ] || exit 1 ;;
+	--restart-epoch) epoch=$2 ;;
+	--base-id) id=$2 ;;
+	--base-id-path) id=7; echo $id > "$2" ;;
+	esac
+	shift
+done
+echo "epoch $epoch has base id $id."
+exec sleep 300
+`
+
+func TestStart_WithoutAWritableDirectory(t *testing.T) {
+	for name, c := range map[string]struct {
+		file       string // cannot be written
+		from, upTo int    // in these epochs
+	}{
+		"the bootstrap":         {bootstrapFile, 0, 2},
+		"the base id":           {baseIDFile, 0, 2},
+		"after the first start": {bootstrapFile, 1, 2},
+		"at the first start":    {bootstrapFile, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, temporary := t.TempDir(), t.TempDir()
+			t.Setenv("TMPDIR", temporary)
+			file, obstacle := filepath.Join(dir, "envoy"), filepath.Join(dir, c.file)
+			if err := os.WriteFile(file, []byte(reportingEnvoy), 0o755); err != nil {
+				t.Fatal(err)
+			}
+			var out output
+			s := New(Config{
+				Path: file, Dir: dir, Output: &out, Logger: slog.New(slog.DiscardHandler),
+				Bootstrap: func(time.Time) ([]byte, error) { return []byte("{}"), nil },
+			})
+			var err error
+			if s.program, err = openProgram(file); err != nil {
+				t.Fatal(err)
+			}
+			defer s.use(nil, nil)
+			defer s.stopAll()
+			for epoch := range 3 {
+				switch epoch {
+				case c.from: // a directory cannot be written like a file
+					err = errors.Join(os.RemoveAll(obstacle), os.Mkdir(obstacle, 0o700))
+				case c.upTo + 1:
+					err = os.Remove(obstacle)
+				}
+				if err := errors.Join(err, s.start(s.current)); err != nil {
+					t.Fatal(err)
+				}
+				if id := out.process(t, " has base id ", epoch+1); id != 7 {
+					t.Errorf("epoch %d has base id %d", epoch, id)
+				}
+				s.parent.stop()
+			}
+			s.stopAll()
+			if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
+				t.Errorf("left behind: %v, %v", left, err)
+			}
+		})
+	}
+}
