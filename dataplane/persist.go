@@ -1,11 +1,11 @@
 package dataplane
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/internal/atomicfile"
 )
 
 // saveRetryMax is the longest wait before a failed write to disk is repeated.
@@ -22,7 +22,7 @@ type unsaved struct {
 // unless the disk is at fault. A WriteAhead client goes on in any case: a relay starts clients
 // while it serves other groups.
 func (c *Client) useCache() (err error) {
-	if err := os.MkdirAll(c.cfg.CacheDir, 0o700); err != nil && !c.cfg.WriteAhead && !isDiskFault(err) {
+	if err := os.MkdirAll(c.cfg.CacheDir, 0o700); err != nil && !c.cfg.WriteAhead && !atomicfile.IsDiskFault(err) {
 		return fmt.Errorf("dataplane: cache: %w", err)
 	}
 	if c.cache, err = openCache(c.cfg.CacheDir, c.cfg.Group, c.cfg.CacheKey, c.log); err != nil {
@@ -32,10 +32,6 @@ func (c *Client) useCache() (err error) {
 		c.cache.strict, c.cache.check = true, c.checkCached
 	}
 	return nil
-}
-
-func isDiskFault(err error) bool {
-	return errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EIO)
 }
 
 // persist saves a change of the configuration in service. A failure stops nothing: the write is

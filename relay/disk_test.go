@@ -1,8 +1,10 @@
 package relay
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -55,6 +57,41 @@ func TestRelay_WritesAgainWhenTheDiskWorks(t *testing.T) {
 			}
 			if got := r.control.revoked.Load().All(); len(got) != 1 {
 				t.Errorf("revocations: %v", got)
+			}
+		})
+	}
+}
+
+func TestNew_WithoutADataDirectory(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		cause error
+		save  func(*Relay) // nil if the relay must not start
+		file  string
+	}{
+		"full":          {syscall.ENOSPC, func(r *Relay) { r.groups.save() }, listFile},
+		"read-only":     {syscall.EROFS, func(r *Relay) { r.control.saveRevoked() }, revokedFile},
+		"not permitted": {cause: syscall.EACCES},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := Config{
+				ID: "r", Upstream: []string{"127.0.0.1:0"}, UpstreamInsecure: true, Insecure: true, Addr: "127.0.0.1:0",
+				DataDir: filepath.Join(t.TempDir(), "data"),
+			}
+			r, err := open(cfg, func(dir string, _ os.FileMode) error { return &os.PathError{Op: "mkdir", Path: dir, Err: c.cause} })
+			if c.save == nil {
+				if !errors.Is(err, c.cause) {
+					t.Errorf("got %v, want %v", err, c.cause)
+				}
+				return
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer r.Close()
+			c.save(r)
+			if _, err := os.Stat(filepath.Join(cfg.DataDir, c.file)); err != nil {
+				t.Error(err)
 			}
 		})
 	}

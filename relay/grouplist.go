@@ -168,6 +168,9 @@ func writeList(dir string, l groupList) error {
 	if string(had) == string(data) {
 		return nil
 	}
+	if err := os.MkdirAll(dir, 0o700); err != nil { // the disk may have been full at the start
+		return err
+	}
 	if json.Valid(had) {
 		err = atomicfile.Write(filepath.Join(dir, beforeFile), had, 0o600)
 	}

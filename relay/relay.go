@@ -15,6 +15,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/extension/limits/lease"
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/internal/traffic"
 	"github.com/musterhq/muster/internal/ttlguard"
 	"github.com/musterhq/muster/server/auth"
@@ -46,12 +47,17 @@ type Relay struct {
 
 // New opens the listeners. The relay follows and serves nothing before Run. The caller must call Run or
 // Close.
-func New(cfg Config) (_ *Relay, err error) {
+func New(cfg Config) (*Relay, error) { return open(cfg, os.MkdirAll) }
+
+// open is New with the function that creates the data directory.
+func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
+	if err := mkdirAll(cfg.DataDir, 0o700); atomicfile.IsDiskFault(err) {
+		cfg.Logger.Error("cannot create the data directory; serving from memory until the disk can be written", "error", err)
+	} else if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	unlock, err := dataplane.LockDir(cfg.DataDir)

@@ -47,6 +47,9 @@ func (c *control) saveRevoked() {
 		if err != nil {
 			return err
 		}
+		if err := os.MkdirAll(c.cfg.DataDir, 0o700); err != nil { // the disk may have been full at the start
+			return err
+		}
 		return atomicfile.Write(filepath.Join(c.cfg.DataDir, revokedFile), data, 0o600)
 	})
 	if err != nil {

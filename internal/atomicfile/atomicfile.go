@@ -62,3 +62,9 @@ func SyncDir(dir string) error {
 	}
 	return errors.Join(err, d.Close())
 }
+
+// IsDiskFault reports whether an error is that of a full, read-only or failing disk, as opposed to a wrong
+// path or missing permissions.
+func IsDiskFault(err error) bool {
+	return errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EIO)
+}
