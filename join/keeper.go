@@ -47,6 +47,7 @@ type Keeper struct {
 	current  atomic.Pointer[Identity]
 	servers  atomic.Pointer[[]string]
 	streams  streams
+	unsaved  atomic.Bool // Dir lacks something that is in use; written with mu held
 
 	group    string // see RequireGroup
 	newToken bool   // the token has neither given the current certificate nor been refused
@@ -59,7 +60,6 @@ type Keeper struct {
 	changed chan struct{} // closed and replaced when current or early changes
 	due     time.Time     // when to renew a certificate that this process received; else zero
 	gave    bool          // the token gave the current certificate to this process
-	unsaved bool          // Dir lacks something that is in use
 }
 
 // NewKeeper returns a Keeper that has a valid certificate. It gets one if the directory has none.
@@ -229,11 +229,16 @@ func (k *Keeper) save(id *Identity) error {
 		hash := k.token.Hash()
 		err = replace(filepath.Join(k.cfg.Dir, tokenFile), hash[:])
 	}
-	if k.unsaved = err != nil; k.unsaved {
+	k.unsaved.Store(err != nil)
+	if err != nil {
 		return unsavedError{err}
 	}
 	return nil
 }
+
+// Unsaved reports whether the directory lacks the certificate, the CAs or the servers in use, which a restart
+// would lose. It does not wait for the disk.
+func (k *Keeper) Unsaved() bool { return k.unsaved.Load() }
 
 // inMemory logs a failure to save, and returns any other.
 func (k *Keeper) inMemory(err error) error {
@@ -251,7 +256,7 @@ const saveInterval = 5 * time.Second
 func (k *Keeper) saveAgain() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.unsaved && k.save(k.Identity()) == nil {
+	if k.unsaved.Load() && k.save(k.Identity()) == nil {
 		k.cfg.Logger.Info("the certificate is saved")
 	}
 }

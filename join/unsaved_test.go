@@ -23,6 +23,9 @@ func TestKeeper_JoinsWithoutADiskAndSavesLater(t *testing.T) {
 	if err := k.Await(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	if !k.Unsaved() {
+		t.Error("the certificate counts as saved")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		k.changed, k.streams.opened = make(chan struct{}), make(chan struct{}) // waiting on them must let the time pass
 		k.due = time.Now().Add(time.Hour)
@@ -33,6 +36,9 @@ func TestKeeper_JoinsWithoutADiskAndSavesLater(t *testing.T) {
 			t.Error(err)
 		}
 	})
+	if k.Unsaved() {
+		t.Error("the certificate still counts as unsaved")
+	}
 	restarted := must(OpenKeeper(cfg))
 	if id := restarted.Identity(); id == nil || !bytes.Equal(id.identity, k.Identity().identity) || restarted.newToken {
 		t.Errorf("after a restart: has a certificate %t, needs the token %t", id != nil, restarted.newToken)

@@ -47,7 +47,8 @@ func (r *Relay) repairDisk(ctx context.Context) error {
 
 // diskBehind reports whether the disk lacks anything that the relay serves by.
 func (r *Relay) diskBehind() bool {
-	return r.groups.file.behind.Load() || r.control.revokedFile.behind.Load() || r.groups.unsaved()
+	return r.groups.file.behind.Load() || r.control.revokedFile.behind.Load() || r.groups.unsaved() ||
+		r.cfg.Keeper != nil && r.cfg.Keeper.Unsaved()
 }
 
 // unsaved reports whether the disk lacks the served revision of a group.

@@ -44,6 +44,9 @@ func TestRelay_ServesACertificateThatCannotBeSaved(t *testing.T) {
 		cfg.Insecure, cfg.TrustDomain, cfg.Keeper = false, "example.org", keeper
 		cfg.TLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
 	})
+	if r.diskBehind() {
+		t.Error("the disk counts as behind before the renewal")
+	}
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -52,4 +55,7 @@ func TestRelay_ServesACertificateThatCannotBeSaved(t *testing.T) {
 	}
 	keeper.Try(t.Context())
 	eventually(t, "the port to have the new certificate", func() bool { return r.certs.Expires().Equal(renewed.Expires()) })
+	if !r.diskBehind() {
+		t.Error("the disk counts as up to date")
+	}
 }

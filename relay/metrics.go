@@ -73,7 +73,7 @@ func behindUpstream(c *control) prometheus.Collector {
 // behindOnDisk collects whether the disk lacks what is served.
 func behindOnDisk(r *Relay) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_relay_disk_behind", Help: "1 while the disk lacks a served revision, the list of groups or a revocation.",
+		Name: "muster_relay_disk_behind", Help: "1 while the disk lacks a served revision, the list of groups, a revocation or the certificate in use.",
 	}, func() float64 { return number(r.diskBehind()) })
 }
 
