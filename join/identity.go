@@ -83,7 +83,7 @@ func (id *Identity) IssuedBy(a *Authority) bool {
 }
 
 // Provide issues a certificate for a new key and keeps both in a directory, which it creates with
-// mode 0700.
+// mode 0700. If only the writing fails, it returns the identity with the error; see [Identity.Save].
 func (a *Authority) Provide(dir string, to Subject, now time.Time, lifetime time.Duration) (*Identity, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -103,7 +103,7 @@ func keep(dir string, resp *musterv1.JoinResponse, key *ecdsa.PrivateKey) (*Iden
 	if err != nil {
 		return nil, err
 	}
-	return id, id.save(dir)
+	return id, id.Save(dir)
 }
 
 // issued returns the identity of a new certificate and its key.
@@ -119,8 +119,8 @@ func issued(resp *musterv1.JoinResponse, key *ecdsa.PrivateKey) (*Identity, erro
 	return id, nil
 }
 
-// save writes the identity's files.
-func (id *Identity) save(dir string) error {
+// Save writes those of the identity's [Files] that differ, and creates the directory with mode 0700.
+func (id *Identity) Save(dir string) error {
 	err := os.MkdirAll(dir, 0o700)
 	if err == nil { // the authorities first: a new certificate may need them
 		err = replace(filepath.Join(dir, authorityFile), id.authorities)

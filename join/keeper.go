@@ -221,7 +221,7 @@ func isUnsaved(err error) bool {
 
 // save writes the files that differ. k.mu must be held.
 func (k *Keeper) save(id *Identity) error {
-	err := id.save(k.cfg.Dir)
+	err := id.Save(k.cfg.Dir)
 	if err == nil && k.cfg.Source == nil {
 		err = k.cluster.save(k.cfg.Dir)
 	}

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -36,12 +37,16 @@ type ownCertificate struct {
 	cfg      Config
 	dir      string
 	identity *join.Identity
+	// served is identity for the admin and xDS ports, which do not wait for it to be saved.
+	served atomic.Pointer[join.Identity]
+	// unsaved is set while the files lack identity. The raft port reads only the files.
+	unsaved bool
 	// made is an authority of this server's that the cluster does not have yet.
 	made *join.Authority
 	// authority is the cluster's, and signer the same, ready to sign. Both are nil until it is known.
 	authority *musterv1.ClusterAuthority
 	signer    *join.Authority
-	// outdated is set while the files do not match authority.
+	// outdated is set while identity does not match authority.
 	outdated bool
 	// caughtUp is set once the server has caught up. Until then its state may pass through CAs that
 	// were retired long ago.
@@ -78,6 +83,7 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 	if err != nil {
 		return c, nil, err
 	}
+	o.use(o.identity)
 	identity, authorities := join.Files(o.dir)
 	c.AdminTLS = auth.TLSFiles{CertFile: identity, KeyFile: identity}
 	c.XDSTLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
@@ -119,7 +125,7 @@ func (o *ownCertificate) exchangeToken() error {
 	if err != nil {
 		return err
 	}
-	o.identity = k.Identity()
+	o.use(k.Identity())
 	if err := os.MkdirAll(o.dir, 0o700); err != nil {
 		return err
 	}
@@ -128,14 +134,22 @@ func (o *ownCertificate) exchangeToken() error {
 	return errors.Join(atomicfile.Rename(fromAuthorities, authorities), atomicfile.Rename(fromIdentity, identity), os.RemoveAll(staged))
 }
 
+func (o *ownCertificate) use(identity *join.Identity) {
+	o.identity = identity
+	o.served.Store(identity)
+}
+
+// provide issues a certificate, and puts it to use even if it cannot be saved: a full disk must not
+// disconnect the data planes.
 func (o *ownCertificate) provide(by *join.Authority) error {
 	to := join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: o.cfg.ServerID, Hosts: o.hosts, Admitted: time.Now()}
 	if o.identity != nil {
 		to.Admitted = o.identity.Subject().Admitted
 	}
 	identity, err := by.Provide(o.dir, to, time.Now(), o.cfg.CertificateLifetime)
-	if err == nil {
-		o.identity = identity
+	if identity != nil {
+		o.use(identity)
+		o.unsaved = err != nil
 	}
 	return err
 }
@@ -194,6 +208,35 @@ func (s *Server) reloadCertificate() {
 	s.xdsTLS.Reload()
 }
 
+// listenTLS opens the admin or the xDS port. If files are those of a certificate that this process renews, the
+// port takes it from memory.
+func (s *Server) listenTLS(addr string, files auth.TLSFiles) (net.Listener, *auth.TLS, error) {
+	var current func() *join.Identity
+	switch {
+	case s.own != nil:
+		current = s.own.served.Load
+	case keeps(s.cfg.Keeper, files):
+		current = s.cfg.Keeper.Identity
+	default:
+		return auth.Listen(addr, files, s.cfg.Logger)
+	}
+	certs, err := auth.TLSInMemory(files, func() (identity, authorities []byte) { return current().PEM() }, s.cfg.Logger)
+	if err != nil {
+		return nil, nil, err
+	}
+	ln, err := net.Listen("tcp", addr)
+	return ln, certs, err
+}
+
+// keeps reports whether a keeper, which may be nil, has the content of all the files.
+func keeps(k *join.Keeper, files auth.TLSFiles) bool {
+	if k == nil || k.Identity() == nil {
+		return false
+	}
+	identity, authorities := k.Files()
+	return files.CertFile == identity && files.KeyFile == identity && cmp.Or(files.ClientCAFile, authorities) == authorities
+}
+
 // start renews the certificate from the CA in the server's own log, which is nil if the server has not
 // been in a cluster.
 func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
@@ -229,7 +272,7 @@ func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
 	if renewed {
 		o.cfg.Logger.Info("renewed this server's certificate", "expires", o.identity.Expires(), "had_expired", expired)
 	}
-	if err != nil && !expired {
+	if renewed || !expired {
 		return nil // keepCertificate retries, and logs why
 	}
 	return err
@@ -251,8 +294,7 @@ func (o *ownCertificate) follow(kept *musterv1.ClusterAuthority) error {
 	if o.cfg.AuthorityCertFile != "" && o.made.Fingerprint() != signer.Fingerprint() {
 		o.cfg.Logger.Warn("authority_cert_file is not the cluster's signing CA: after its retirement, a new server cannot join with it", "file", o.cfg.AuthorityCertFile)
 	}
-	_, file := join.Files(o.dir)
-	trusted, _ := os.ReadFile(file) // a renewal writes it again
+	_, trusted := o.identity.PEM()
 	o.authority, o.signer, o.outdated = kept, signer, !o.identity.IssuedBy(signer) || !bytes.Equal(trusted, signer.PEM())
 	return nil
 }
@@ -262,17 +304,23 @@ func (o *ownCertificate) follow(kept *musterv1.ClusterAuthority) error {
 func (o *ownCertificate) postdated() bool { return time.Now().Before(o.identity.NotBefore()) }
 
 // renew issues a new certificate if the CAs have changed, a host is missing, or it is due or not valid yet.
+// Otherwise it repeats a failed save. A new certificate that could not be saved comes with an error.
 func (o *ownCertificate) renew() (renewed bool, err error) {
 	named := o.identity.Subject().Hosts
 	missing := slices.ContainsFunc(o.hosts, func(h string) bool { return !slices.Contains(named, h) })
 	if o.signer == nil || !o.outdated && !missing && !o.postdated() && time.Now().Before(o.identity.RenewAt()) {
-		return false, nil
+		if o.unsaved {
+			err = o.identity.Save(o.dir)
+			o.unsaved = err != nil
+		}
+		return false, err
 	}
-	if err := o.provide(o.signer); err != nil {
+	before := o.identity
+	if err = o.provide(o.signer); o.identity == before {
 		return false, err
 	}
 	o.outdated = false
-	return true, nil
+	return true, err
 }
 
 // How often the certificate is checked, and how often the machine's addresses are listed.
@@ -290,7 +338,11 @@ func (s *Server) keepCertificate(ctx context.Context) error {
 	defer stop()
 	for failing := false; ; {
 		renewed, err := s.own.update(ctx, s.store)
-		if err != nil && ctx.Err() == nil && !failing {
+		switch {
+		case err == nil || ctx.Err() != nil || failing:
+		case s.own.unsaved:
+			s.cfg.Logger.Warn("this server's new certificate cannot be saved yet; until then the raft port keeps the old one", "error", err)
+		default:
 			s.cfg.Logger.Warn("this server's certificate could not be renewed yet", "expires", s.own.identity.Expires(), "error", err)
 		}
 		failing = err != nil

@@ -1,12 +1,16 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"net"
+	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +20,7 @@ import (
 
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/auth"
 )
 
 func TestConfig_HostsReportsAFailedListing(t *testing.T) {
@@ -121,5 +126,98 @@ func TestOwnCertificate_ReplacesOneThatIsNotValidYet(t *testing.T) {
 				t.Errorf("renewed again: %t, %v", renewed, err)
 			}
 		})
+	}
+}
+
+// obstruct replaces a directory with a file, below which nothing can be written.
+func obstruct(t *testing.T, dir string) {
+	t.Helper()
+	if err := errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOwnCertificate_SavesLater(t *testing.T) {
+	for name, age := range map[string]time.Duration{"due": 40 * time.Minute, "expired": 2 * time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ca, record := newCA(t)
+				o := ownIssuedAt(t, ca, time.Now().Add(-age))
+				obstruct(t, o.dir)
+				want := time.Now().Add(time.Hour)
+				if err := o.start(record); err != nil || !o.served.Load().Expires().Equal(want) {
+					t.Fatalf("it serves a certificate until %s, want %s: %v", o.served.Load().Expires(), want, err)
+				}
+				if renewed, err := o.renew(); renewed || err == nil {
+					t.Errorf("while the disk fails: renewed %t, %v", renewed, err)
+				}
+				if err := os.Remove(o.dir); err != nil {
+					t.Fatal(err)
+				}
+				if renewed, err := o.renew(); renewed || err != nil {
+					t.Errorf("when it works again: renewed %t, %v", renewed, err)
+				}
+				if saved, err := join.Read(o.dir); err != nil || !saved.Expires().Equal(want) {
+					t.Errorf("the disk lacks the certificate: %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestServer_ServesItsOwnCertificateUnsaved(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t)
+	cfg.Insecure, cfg.CertificateLifetime = false, 10*time.Second
+	s := start(t, cfg).srv
+	obstruct(t, filepath.Join(cfg.DataDir, "tls"))
+	saved := s.own.served.Load().Expires()
+	eventually(t, "both ports have a new certificate", func() bool { return s.adminTLS.Expires().After(saved) && s.xdsTLS.Expires().After(saved) })
+}
+
+func TestServer_ServesTheKeepersCertificateUnsaved(t *testing.T) {
+	ca, _ := newCA(t)
+	old, renewed := ownIssuedAt(t, ca, time.Now().Add(-time.Minute)), ownIssuedAt(t, ca, time.Now()).identity
+	offer := join.Offer{ID: &url.URL{Path: "/server/a"}}
+	offer.Identity, offer.Authorities = renewed.PEM()
+	keeper, err := join.OpenKeeper(join.KeeperConfig{
+		Dir: old.dir, Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: "a",
+		Source: func(_ context.Context, send func([]join.Offer, error)) error {
+			send([]join.Offer{offer}, nil)
+			return nil
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	identity, authorities := keeper.Files()
+	otherIdentity, otherAuthorities := join.Files(ownIssuedAt(t, ca, time.Now().Add(-time.Minute)).dir)
+	cases := []struct {
+		name  string
+		files auth.TLSFiles
+		kept  bool
+		certs *auth.TLS
+	}{
+		{name: "admin", files: auth.TLSFiles{CertFile: identity, KeyFile: identity}, kept: true},
+		{name: "xDS", files: auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}, kept: true},
+		{name: "other CAs", files: auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: otherAuthorities}},
+		{name: "another certificate", files: auth.TLSFiles{CertFile: otherIdentity, KeyFile: otherIdentity}},
+	}
+	s := &Server{cfg: Config{Keeper: keeper, Logger: slog.New(slog.DiscardHandler)}}
+	for i, c := range cases {
+		ln, certs, err := s.listenTLS("127.0.0.1:0", c.files)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cases[i].certs = certs
+		_ = ln.Close()
+	}
+	obstruct(t, old.dir)
+	keeper.Try(t.Context())
+	for _, c := range cases {
+		c.certs.Reload()
+		if kept := c.certs.Expires().Equal(renewed.Expires()); kept != c.kept {
+			t.Errorf("%s: has the keeper's certificate: %t, want %t", c.name, kept, c.kept)
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/discovery"
+	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/server/auth"
@@ -81,6 +82,9 @@ type Config struct {
 	// RaftTLS are the certificate files of the connections between servers.
 	// Required with RaftAddr unless Insecure is set.
 	RaftTLS raftstore.TLSFiles
+	// Keeper, when set, renews a certificate. If AdminTLS or XDSTLS names its files, that port uses the
+	// certificate even while it cannot be saved. The caller runs the keeper.
+	Keeper *join.Keeper
 	// Without any of these files, and without Insecure, all ports have a certificate of the
 	// cluster's own authority, in the directory tls of DataDir: a server of a new cluster
 	// (Bootstrap) makes the authority, others get theirs for JoinToken.

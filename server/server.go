@@ -205,10 +205,10 @@ func (s *Server) joinService() (musterv1.JoinServiceServer, func() *musterv1.Wat
 }
 
 func (s *Server) listen() (err error) {
-	if s.adminLn, s.adminTLS, err = auth.Listen(s.cfg.AdminAddr, s.cfg.AdminTLS, s.cfg.Logger); err != nil {
+	if s.adminLn, s.adminTLS, err = s.listenTLS(s.cfg.AdminAddr, s.cfg.AdminTLS); err != nil {
 		return fmt.Errorf("admin port: %w", err)
 	}
-	if s.xdsLn, s.xdsTLS, err = auth.Listen(s.cfg.XDSAddr, s.cfg.XDSTLS, s.cfg.Logger); err != nil {
+	if s.xdsLn, s.xdsTLS, err = s.listenTLS(s.cfg.XDSAddr, s.cfg.XDSTLS); err != nil {
 		return fmt.Errorf("xDS port: %w", err)
 	}
 	if s.cfg.OpsAddr == "" {

@@ -130,7 +130,7 @@ func (a *app) serverSVID(ctx context.Context, socket string, cfg *server.Config)
 	cfg.AdminTLS = cmp.Or(cfg.AdminTLS, auth.TLSFiles{CertFile: identity, KeyFile: identity})
 	cfg.XDSTLS = cmp.Or(cfg.XDSTLS, auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities})
 	cfg.RaftTLS = cmp.Or(cfg.RaftTLS, raftstore.TLSFiles{CertFile: identity, KeyFile: identity, CAFile: authorities})
-	cfg.TrustDomain = cmp.Or(cfg.TrustDomain, k.Identity().TrustDomain())
+	cfg.Keeper, cfg.TrustDomain = k, cmp.Or(cfg.TrustDomain, k.Identity().TrustDomain())
 	return k, nil
 }
 
