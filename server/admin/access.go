@@ -185,6 +185,9 @@ func (s *Service) RotateApiKey(ctx context.Context, req *musterv1.RotateApiKeyRe
 	}
 	now := s.cfg.Now()
 	rotate := &musterv1.RotateApiKeyCommand{Name: req.GetName(), Sha256: req.GetSha256(), OldExpiresAt: timestamppb.New(now.Add(overlap))}
+	if overlap == 0 { // each server compares the expiry with its own clock, which may be behind this one
+		rotate.OldExpiresAt = timestamppb.New(time.Unix(0, 0))
+	}
 	var newest *musterv1.ApiKey // an earlier rotation has cut the life of the others short
 	for k := range st.APIKeys() {
 		if k.GetName() == req.GetName() && state.APIKeyWorks(k, now) && k.GetCreatedAt().AsTime().After(newest.GetCreatedAt().AsTime()) {

@@ -310,6 +310,28 @@ func TestRotateApiKey_TwiceKeepsTheLifetime(t *testing.T) {
 	}
 }
 
+func TestRotateApiKey_WithoutOverlapEndsTheKeyWhateverTheClocks(t *testing.T) {
+	for _, ahead := range []time.Duration{0, 2 * time.Hour, 365 * 24 * time.Hour} {
+		h := newHarness(t)
+		works := func(key string) bool { // by a correct clock
+			_, err := musterv1.NewAccessServiceClient(h.conn).WhoAmI(h.as(key), &musterv1.WhoAmIRequest{})
+			return err == nil
+		}
+		old, successor := sha256.Sum256([]byte("old")), sha256.Sum256([]byte("new"))
+		key := &musterv1.ApiKey{Name: "ci", Sha256: old[:], Grant: &musterv1.Grant{Role: musterv1.Role_ROLE_VIEWER, AllGroups: true}}
+		if _, err := h.svc.CreateApiKey(t.Context(), &musterv1.CreateApiKeyRequest{Key: key}); err != nil || !works("old") {
+			t.Fatalf("the key does not work: %v", err)
+		}
+		h.ahead.Store(int64(ahead))
+		if _, err := h.svc.RotateApiKey(t.Context(), &musterv1.RotateApiKeyRequest{Name: "ci", Sha256: successor[:]}); err != nil {
+			t.Fatal(err)
+		}
+		if works("old") || !works("new") {
+			t.Errorf("%s ahead: the old key works: %t, the new one: %t", ahead, works("old"), works("new"))
+		}
+	}
+}
+
 // regroup sets the group that a request names, and reports whether it can name one.
 func regroup(m protoreflect.Message, group string) bool {
 	f := m.Descriptor().Fields().ByName("group")

@@ -394,10 +394,10 @@ lifetime as the old one.`,
 		Example: "  muster api-key rotate shop-ci --overlap 2d",
 		Args:    exactArgs("NAME"),
 	}
-	cmd.Flags().StringVar(&overlap, "overlap", "1d", "how long the old key remains valid")
+	cmd.Flags().StringVar(&overlap, "overlap", "1d", "how long the old key remains valid; 0 ends it at once")
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
-		both, err := parseDays("--overlap", overlap)
+		both, err := parseOverlap(overlap)
 		if err != nil {
 			return err
 		}
@@ -413,10 +413,22 @@ lifetime as the old one.`,
 		info.Key = secret
 		return a.print(info, func(t *table) {
 			t.text("%s", secret)
+			if both == 0 {
+				a.say("The old key %q is no longer valid.", args[0])
+				return
+			}
 			a.say("The old key %q remains valid for another %s.", args[0], shortDuration(both))
 		})
 	})
 	return cmd
+}
+
+// parseOverlap is parseDays that also accepts zero.
+func parseOverlap(s string) (time.Duration, error) {
+	if d, err := time.ParseDuration(s); s == "0d" || err == nil && d == 0 {
+		return 0, nil
+	}
+	return parseDays("--overlap", s)
 }
 
 // noKey adds a suggestion to "not found".
