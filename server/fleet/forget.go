@@ -37,7 +37,7 @@ func (r *Registry) Forget(groupID, id string) (known, connected bool) {
 		}
 	}
 	if known && !connected {
-		r.forget(groupID, id)
+		r.forget(groupID, id, r.lastSeen(groupID)[id])
 	}
 	return known, connected
 }
@@ -46,10 +46,21 @@ func (r *Registry) Forget(groupID, id string) (known, connected bool) {
 // cleanly, and returns their number.
 func (r *Registry) ForgetOffline(groupID string, onlyStopped bool) (removed int) {
 	before := r.listedIDs(groupID)
+	every := everyOffline
 	if onlyStopped {
-		r.forget(groupID, everyStopped)
+		every = everyStopped
+	}
+	r.forget(groupID, every, time.Time{})
+	// Those that remain were last seen by a clock that is ahead. They are removed by id where possible,
+	// because a removal of all with their time also covers whatever goes offline until then.
+	remaining, seen := r.offlineIDs(groupID, onlyStopped), r.lastSeen(groupID)
+	if len(remaining) > forgottenLimit/2 {
+		last := slices.MaxFunc(remaining, func(a, b string) int { return seen[a].Compare(seen[b]) })
+		r.forget(groupID, every, seen[last])
 	} else {
-		r.forget(groupID, everyOffline)
+		for _, id := range remaining {
+			r.forget(groupID, id, seen[id])
+		}
 	}
 	after := r.listedIDs(groupID)
 	maps.DeleteFunc(before, func(id string, _ bool) bool { return after[id] })
@@ -67,8 +78,58 @@ func (r *Registry) listedIDs(groupID string) map[string]bool {
 	return ids
 }
 
-func (r *Registry) forget(groupID, id string) {
-	r.MergeForgotten([]*musterv1.DataPlane{{Group: groupID, Id: id, LastSeen: timestamppb.New(r.cfg.Now())}})
+// offlineIDs returns the ids of a group's offline data planes and relays, or of those that stopped cleanly.
+func (r *Registry) offlineIDs(groupID string, onlyStopped bool) []string {
+	var ids []string
+	for _, p := range r.List(groupID, ListOptions{}) {
+		if p.GetState() == offline && (!onlyStopped || p.GetOfflineReason() == reasonStopped) {
+			ids = append(ids, p.GetId())
+		}
+	}
+	for _, x := range r.Relays(groupID) {
+		if !x.GetConnected() && (!onlyStopped || x.GetOfflineReason() == reasonStopped) {
+			ids = append(ids, x.GetId())
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// lastSeen returns, by id, the latest time in any offline report of a group's data planes, agents and relays.
+func (r *Registry) lastSeen(groupID string) map[string]time.Time {
+	last := map[string]time.Time{}
+	note := func(id string, seen time.Time) {
+		if seen.After(last[id]) {
+			last[id] = seen
+		}
+	}
+	inGroup := func(v *musterv1.RelayedVersion) bool { return v.GetGroup() == groupID }
+	for _, s := range r.relayReports(true) {
+		if !s.GetConnected() && slices.ContainsFunc(s.GetGroups(), inGroup) {
+			note(s.GetId(), s.GetLastSeen().AsTime())
+		}
+	}
+	if g := r.find(groupID); g != nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		for _, planes := range g.reportsBySource() {
+			for _, p := range planes {
+				if !p.live() {
+					note(p.id, p.seen)
+				}
+			}
+		}
+	}
+	return last
+}
+
+// forget records a removal that covers what was last seen until now, or until seen if that is later.
+func (r *Registry) forget(groupID, id string, seen time.Time) {
+	r.mu.RLock()
+	next := r.forgotten[planeKey{groupID, id}].Add(time.Nanosecond) // or it would count as known already
+	r.mu.RUnlock()
+	at := slices.MaxFunc([]time.Time{r.cfg.Now(), seen, next}, time.Time.Compare)
+	r.MergeForgotten([]*musterv1.DataPlane{{Group: groupID, Id: id, LastSeen: timestamppb.New(at)}})
 }
 
 // Forgotten returns the data planes that operators removed, for the other servers, with the
@@ -131,8 +192,7 @@ func (r *Registry) forgot(group, id string, stopped bool, seen time.Time) bool {
 // since a time.
 func (g *group) removeOffline(id string, since time.Time) {
 	best := maps.Clone(g.all())
-	all := append(slices.Collect(maps.Values(g.viaRelays)), g.planes)
-	for _, planes := range append(all, slices.Collect(maps.Values(g.remote))...) {
+	for _, planes := range g.reportsBySource() {
 		for _, p := range planes {
 			// A data plane that stopped may also have older reports as lost.
 			meant := p.id == id || id == everyOffline || id == everyStopped && best[p.id].stopped
@@ -144,4 +204,10 @@ func (g *group) removeOffline(id string, since time.Time) {
 			}
 		}
 	}
+}
+
+// reportsBySource returns the data planes of this server, of each relay and of each other server.
+func (g *group) reportsBySource() []map[string]*plane {
+	all := append(slices.Collect(maps.Values(g.viaRelays)), g.planes)
+	return slices.AppendSeq(all, maps.Values(g.remote))
 }
