@@ -2,6 +2,10 @@ package raftstore
 
 import (
 	"encoding/binary"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -31,7 +35,7 @@ func (s *Store) order(batch []*proposal) ([]*proposal, error) {
 	st := s.State()
 	var all []*proposal
 	for _, p := range batch {
-		cmd, mark, next := st.Order(p.toOrder)
+		cmd, mark, next := st.Order(sparingTokens(st, p.toOrder, time.Now()))
 		st, all = next, append(all, p)
 		var err error
 		if cmd != p.toOrder {
@@ -47,4 +51,20 @@ func (s *Store) order(batch []*proposal) ([]*proposal, error) {
 		}
 	}
 	return all, nil
+}
+
+// sparingTokens returns cmd, or a copy with the time now if cmd creates a join token and its own time would
+// drop tokens that still work. That happens when it comes from a server whose clock is ahead of the leader's.
+func sparingTokens(st *state.State, cmd *musterv1.Command, now time.Time) *musterv1.Command {
+	if cmd.GetChangeJoining().GetCreateToken() == nil {
+		return cmd
+	}
+	for t := range st.JoinTokens() {
+		if state.JoinTokenWorks(t, now) && !state.JoinTokenWorks(t, cmd.GetTime().AsTime()) {
+			cmd = proto.CloneOf(cmd)
+			cmd.Time = timestamppb.New(now)
+			break
+		}
+	}
+	return cmd
 }

@@ -30,7 +30,7 @@ func TestApply_RevocationsFollowTheLogWhateverTheClocks(t *testing.T) {
 	check := func(st *state.State, earlier time.Time, hash [sha256.Size]byte) {
 		t.Helper()
 		later, works := st.JoinToken(hash, now)
-		if list := st.Revoked(); !works || list.Covering(relay, "", "r", earlier) == nil || list.Covering(relay, "", "r", later.GetCreatedAt().AsTime()) != nil {
+		if list := st.Revoked(); !works || list.Covering(relay, "", "r", earlier) == nil || list.Covering(relay, "", "r", state.AdmittedAt(later)) != nil {
 			t.Errorf("%v must cover %s, and not the token %v", list.All(), earlier, later)
 		}
 	}
@@ -60,6 +60,11 @@ func TestApply_RevocationsFollowTheLogWhateverTheClocks(t *testing.T) {
 	}
 	mustApply(t, leader, revoke)
 	mustApply(t, leader, token(now, [32]byte{4}))
+	c.converge()
+	check(leader.State(), fast, [32]byte{4})
+
+	// A token from a clock that is further ahead than the others live leaves them alone.
+	mustApply(t, leader, token(now.Add(2*time.Hour), [32]byte{5}))
 	c.converge()
 	check(leader.State(), fast, [32]byte{4})
 }

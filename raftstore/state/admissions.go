@@ -18,7 +18,8 @@ func NeedsOrder(cmd *musterv1.Command) bool {
 
 // Order prepares a command that directly follows s in the log. A certificate states when its holder was
 // admitted, and servers and relays compare that with the times of revocations and of its group's creation.
-// Those times come from different clocks, so Order advances the command's until it agrees with the log.
+// Those times come from different clocks, so Order advances the command's until it agrees with the log. A
+// join token gets admitted_at instead, because its command drops the tokens that have expired by its time.
 //
 // It returns the command to log, which is cmd itself if its time is right, and the state afterwards. mark,
 // unless nil, must follow in the same entry. Order is not part of the state machine: servers of every level
@@ -27,7 +28,11 @@ func (s *State) Order(cmd *musterv1.Command) (ordered, mark *musterv1.Command, n
 	admitted := s.lastAdmission()
 	if earliest := s.earliestTime(cmd, admitted); cmd.GetTime().AsTime().Before(earliest) {
 		cmd = proto.CloneOf(cmd)
-		cmd.Time = timestamppb.New(earliest)
+		if t := cmd.GetChangeJoining().GetCreateToken(); t != nil {
+			t.AdmittedAt = timestamppb.New(earliest)
+		} else {
+			cmd.Time = timestamppb.New(earliest)
+		}
 	}
 	next, result := s.Apply(cmd)
 	if result.Err != nil || result.Replayed || s.Authority() == nil {
@@ -59,8 +64,7 @@ func (s *State) earliestTime(cmd *musterv1.Command, admitted time.Time) time.Tim
 	if g := cmd.GetCreateGroup(); g != nil { // certificates of a deleted group must not fit this one
 		return admitted.Add(time.Nanosecond)
 	}
-	// A token drops those that have expired by its time, so it advances only past revocations that concern it.
-	var earliest time.Time
+	var earliest time.Time // a token follows the revocations that concern it
 	if t := cmd.GetChangeJoining().GetCreateToken(); t != nil {
 		for _, r := range s.Revoked().All() {
 			if (r.GetGroup() == "" || r.GetGroup() == t.GetGroup()) && (r.GetId() == "" || r.GetRole() == t.GetRole()) {
@@ -71,14 +75,19 @@ func (s *State) earliestTime(cmd *musterv1.Command, admitted time.Time) time.Tim
 	return earliest
 }
 
-// lastAdmission returns the latest time at which a join token was created, even one that is gone.
+// AdmittedAt returns the time of admission that a join token gives its certificates.
+func AdmittedAt(t *musterv1.JoinToken) time.Time {
+	return later(t.GetCreatedAt().AsTime(), t.GetAdmittedAt().AsTime())
+}
+
+// lastAdmission returns the latest [AdmittedAt] of any join token, even one that is gone.
 func (s *State) lastAdmission() (last time.Time) {
 	for t := range s.JoinTokens() {
-		at := t.GetCreatedAt()
+		at := AdmittedAt(t)
 		if t.GetRole() == musterv1.JoinRole_JOIN_ROLE_UNSPECIFIED && t.Uses != nil && t.GetUses() == 0 {
-			at = t.GetExpiresAt() // see admissionMark
+			at = t.GetExpiresAt().AsTime() // see admissionMark
 		}
-		last = later(last, at.AsTime())
+		last = later(last, at)
 	}
 	return last
 }

@@ -53,7 +53,7 @@ func (l *orderedLog) token(clock int, secret string) (hash []byte, admitted time
 		Sha256: sum[:], Role: musterv1.JoinRole_JOIN_ROLE_RELAY, Group: "g", Uses: proto.Uint32(1), ExpiresAt: timestamppb.New(minute(clock + 60)),
 	}}})
 	t, _ := l.s.JoinToken(sum, minute(clock))
-	return sum[:], later(t.GetCreatedAt().AsTime(), l.created())
+	return sum[:], later(AdmittedAt(t), l.created())
 }
 
 func newOrderedLog(t *testing.T, groupClock int) *orderedLog {
@@ -129,5 +129,23 @@ func TestOrder_AFastTokenDoesNotExpireLaterOnes(t *testing.T) {
 	}
 	if working != 2 {
 		t.Errorf("%d tokens work, want 2", working)
+	}
+}
+
+func TestOrder_TokensAfterAFutureRevocationLeaveOthersAlone(t *testing.T) {
+	for name, ahead := range map[string]int{"two hours": 120, "a year": 365 * 24 * 60} {
+		l := newOrderedLog(t, 0)
+		l.token(ahead, "fast")
+		l.token(0, "before")
+		l.add(0, &musterv1.Command{Command: &musterv1.Command_RevokeCertificates{RevokeCertificates: &musterv1.Revocation{Group: "g"}}})
+		l.token(1, "a")
+		l.token(2, "b")
+		for secret, wantRevoked := range map[string]bool{"fast": true, "before": true, "a": false, "b": false} {
+			token, works := l.s.JoinToken(sha256.Sum256([]byte(secret)), minute(3))
+			revoked := l.s.Revoked().Covering(token.GetRole(), "g", "r", AdmittedAt(token)) != nil
+			if !works || revoked != wantRevoked {
+				t.Errorf("%s ahead: token %q works: %t, is revoked: %t", name, secret, works, revoked)
+			}
+		}
 	}
 }

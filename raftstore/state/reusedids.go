@@ -75,7 +75,7 @@ func (s *State) reusedSince(g *Group, records []*musterv1.AuditRecord) (since ti
 		starts = append(starts, other.meta.GetCreatedAt().AsTime())
 	} else if exists { // g already refuses certificates for tokens that are older than itself
 		for t := range s.JoinTokens() {
-			if at := t.GetCreatedAt().AsTime(); t.GetGroup() == g.ID() && at.After(created) {
+			if at := AdmittedAt(t); t.GetGroup() == g.ID() && at.After(created) {
 				starts = append(starts, at)
 			}
 		}

@@ -266,7 +266,7 @@ func (s *Service) joining(ctx context.Context, req *musterv1.JoinRequest) (to jo
 			return to, "", refused
 		}
 	}
-	to = join.Subject{Role: token.GetRole(), ID: req.GetId(), Group: token.GetGroup(), Admitted: token.GetCreatedAt().AsTime()}
+	to = join.Subject{Role: token.GetRole(), ID: req.GetId(), Group: token.GetGroup(), Admitted: state.AdmittedAt(token)}
 	if err := s.check(to, req.GetRole()); err != nil {
 		return to, "", err
 	}

@@ -147,6 +147,11 @@ func TestJoin_WithToken(t *testing.T) {
 		{"token of a deleted group", (*attempt).deleteGroup, codes.PermissionDenied},
 		{"another role", func(a *attempt) { a.req.Role = relay }, codes.PermissionDenied},
 		{"revoked after the token was created", (*attempt).revoke, codes.PermissionDenied},
+		{"created after a revocation whose time is in the future", func(a *attempt) {
+			a.revoke()
+			token, _ := a.st.JoinToken(sha256.Sum256(a.req.GetToken()), a.now)
+			token.AdmittedAt = timestamppb.New(a.st.Revoked().All()[0].GetAt().AsTime().Add(time.Nanosecond))
+		}, codes.OK},
 		{"invalid id", func(a *attempt) { a.req.Id = "x y" }, codes.InvalidArgument},
 		{"data plane id with a slash", func(a *attempt) { a.req.Id = "x/y" }, codes.OK},
 		{"relay id that adds a group", func(a *attempt) { a.withToken(relay, "r/group/h", nil) }, codes.InvalidArgument},

@@ -537,7 +537,10 @@ type JoinToken struct {
 	// SHA-256 of the CA certificate that the token pins. Empty until the CA first changes.
 	Authority []byte `protobuf:"bytes,8,opt,name=authority,proto3" json:"authority,omitempty"`
 	// As ApiKey.imported.
-	Imported      bool `protobuf:"varint,9,opt,name=imported,proto3" json:"imported,omitempty"`
+	Imported bool `protobuf:"varint,9,opt,name=imported,proto3" json:"imported,omitempty"`
+	// The time of admission that its certificates state, if that is not created_at: just after an earlier
+	// revocation whose time is in the future. Servers below level 4 keep the field and use created_at.
+	AdmittedAt    *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=admitted_at,json=admittedAt,proto3" json:"admitted_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -633,6 +636,13 @@ func (x *JoinToken) GetImported() bool {
 		return x.Imported
 	}
 	return false
+}
+
+func (x *JoinToken) GetAdmittedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AdmittedAt
+	}
+	return nil
 }
 
 // ClusterAuthority is the cluster's own certificate authority.
@@ -1621,7 +1631,7 @@ const file_muster_v1_join_proto_rawDesc = "" +
 	"\rClusterServer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vxds_address\x18\x02 \x01(\tR\n" +
-	"xdsAddress\"\xd3\x02\n" +
+	"xdsAddress\"\x90\x03\n" +
 	"\tJoinToken\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12'\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x13.muster.v1.JoinRoleR\x04role\x12\x14\n" +
@@ -1634,7 +1644,10 @@ const file_muster_v1_join_proto_rawDesc = "" +
 	"\n" +
 	"created_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x1c\n" +
 	"\tauthority\x18\b \x01(\fR\tauthority\x12\x1a\n" +
-	"\bimported\x18\t \x01(\bR\bimportedB\a\n" +
+	"\bimported\x18\t \x01(\bR\bimported\x12;\n" +
+	"\vadmitted_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"admittedAtB\a\n" +
 	"\x05_uses\"\x8d\x02\n" +
 	"\x10ClusterAuthority\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x10\n" +
@@ -1768,44 +1781,45 @@ var file_muster_v1_join_proto_depIdxs = []int32{
 	0,  // 6: muster.v1.JoinToken.role:type_name -> muster.v1.JoinRole
 	26, // 7: muster.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
 	26, // 8: muster.v1.JoinToken.created_at:type_name -> google.protobuf.Timestamp
-	9,  // 9: muster.v1.ClusterAuthority.pending:type_name -> muster.v1.ClusterAuthority
-	0,  // 10: muster.v1.CreateJoinTokenRequest.role:type_name -> muster.v1.JoinRole
-	25, // 11: muster.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	8,  // 12: muster.v1.CreateJoinTokenResponse.kept:type_name -> muster.v1.JoinToken
-	8,  // 13: muster.v1.ListJoinTokensResponse.tokens:type_name -> muster.v1.JoinToken
-	0,  // 14: muster.v1.Revocation.role:type_name -> muster.v1.JoinRole
-	26, // 15: muster.v1.Revocation.at:type_name -> google.protobuf.Timestamp
-	26, // 16: muster.v1.Revocation.since:type_name -> google.protobuf.Timestamp
-	16, // 17: muster.v1.Revocations.revocations:type_name -> muster.v1.Revocation
-	0,  // 18: muster.v1.RevokeCertificatesRequest.role:type_name -> muster.v1.JoinRole
-	16, // 19: muster.v1.ListRevocationsResponse.revocations:type_name -> muster.v1.Revocation
-	0,  // 20: muster.v1.Readmission.role:type_name -> muster.v1.JoinRole
-	26, // 21: muster.v1.Readmission.until:type_name -> google.protobuf.Timestamp
-	0,  // 22: muster.v1.ReadmitCertificatesRequest.role:type_name -> muster.v1.JoinRole
-	25, // 23: muster.v1.ReadmitCertificatesRequest.ttl:type_name -> google.protobuf.Duration
-	22, // 24: muster.v1.ReadmitCertificatesResponse.readmission:type_name -> muster.v1.Readmission
-	16, // 25: muster.v1.ReadmitCertificatesResponse.revocation:type_name -> muster.v1.Revocation
-	1,  // 26: muster.v1.JoinService.Join:input_type -> muster.v1.JoinRequest
-	4,  // 27: muster.v1.JoinService.WatchCluster:input_type -> muster.v1.WatchClusterRequest
-	10, // 28: muster.v1.JoinTokenService.CreateJoinToken:input_type -> muster.v1.CreateJoinTokenRequest
-	12, // 29: muster.v1.JoinTokenService.ListJoinTokens:input_type -> muster.v1.ListJoinTokensRequest
-	14, // 30: muster.v1.JoinTokenService.RevokeJoinToken:input_type -> muster.v1.RevokeJoinTokenRequest
-	18, // 31: muster.v1.JoinTokenService.RevokeCertificates:input_type -> muster.v1.RevokeCertificatesRequest
-	20, // 32: muster.v1.JoinTokenService.ListRevocations:input_type -> muster.v1.ListRevocationsRequest
-	23, // 33: muster.v1.JoinTokenService.ReadmitCertificates:input_type -> muster.v1.ReadmitCertificatesRequest
-	3,  // 34: muster.v1.JoinService.Join:output_type -> muster.v1.JoinResponse
-	5,  // 35: muster.v1.JoinService.WatchCluster:output_type -> muster.v1.WatchClusterResponse
-	11, // 36: muster.v1.JoinTokenService.CreateJoinToken:output_type -> muster.v1.CreateJoinTokenResponse
-	13, // 37: muster.v1.JoinTokenService.ListJoinTokens:output_type -> muster.v1.ListJoinTokensResponse
-	15, // 38: muster.v1.JoinTokenService.RevokeJoinToken:output_type -> muster.v1.RevokeJoinTokenResponse
-	19, // 39: muster.v1.JoinTokenService.RevokeCertificates:output_type -> muster.v1.RevokeCertificatesResponse
-	21, // 40: muster.v1.JoinTokenService.ListRevocations:output_type -> muster.v1.ListRevocationsResponse
-	24, // 41: muster.v1.JoinTokenService.ReadmitCertificates:output_type -> muster.v1.ReadmitCertificatesResponse
-	34, // [34:42] is the sub-list for method output_type
-	26, // [26:34] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	26, // 9: muster.v1.JoinToken.admitted_at:type_name -> google.protobuf.Timestamp
+	9,  // 10: muster.v1.ClusterAuthority.pending:type_name -> muster.v1.ClusterAuthority
+	0,  // 11: muster.v1.CreateJoinTokenRequest.role:type_name -> muster.v1.JoinRole
+	25, // 12: muster.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	8,  // 13: muster.v1.CreateJoinTokenResponse.kept:type_name -> muster.v1.JoinToken
+	8,  // 14: muster.v1.ListJoinTokensResponse.tokens:type_name -> muster.v1.JoinToken
+	0,  // 15: muster.v1.Revocation.role:type_name -> muster.v1.JoinRole
+	26, // 16: muster.v1.Revocation.at:type_name -> google.protobuf.Timestamp
+	26, // 17: muster.v1.Revocation.since:type_name -> google.protobuf.Timestamp
+	16, // 18: muster.v1.Revocations.revocations:type_name -> muster.v1.Revocation
+	0,  // 19: muster.v1.RevokeCertificatesRequest.role:type_name -> muster.v1.JoinRole
+	16, // 20: muster.v1.ListRevocationsResponse.revocations:type_name -> muster.v1.Revocation
+	0,  // 21: muster.v1.Readmission.role:type_name -> muster.v1.JoinRole
+	26, // 22: muster.v1.Readmission.until:type_name -> google.protobuf.Timestamp
+	0,  // 23: muster.v1.ReadmitCertificatesRequest.role:type_name -> muster.v1.JoinRole
+	25, // 24: muster.v1.ReadmitCertificatesRequest.ttl:type_name -> google.protobuf.Duration
+	22, // 25: muster.v1.ReadmitCertificatesResponse.readmission:type_name -> muster.v1.Readmission
+	16, // 26: muster.v1.ReadmitCertificatesResponse.revocation:type_name -> muster.v1.Revocation
+	1,  // 27: muster.v1.JoinService.Join:input_type -> muster.v1.JoinRequest
+	4,  // 28: muster.v1.JoinService.WatchCluster:input_type -> muster.v1.WatchClusterRequest
+	10, // 29: muster.v1.JoinTokenService.CreateJoinToken:input_type -> muster.v1.CreateJoinTokenRequest
+	12, // 30: muster.v1.JoinTokenService.ListJoinTokens:input_type -> muster.v1.ListJoinTokensRequest
+	14, // 31: muster.v1.JoinTokenService.RevokeJoinToken:input_type -> muster.v1.RevokeJoinTokenRequest
+	18, // 32: muster.v1.JoinTokenService.RevokeCertificates:input_type -> muster.v1.RevokeCertificatesRequest
+	20, // 33: muster.v1.JoinTokenService.ListRevocations:input_type -> muster.v1.ListRevocationsRequest
+	23, // 34: muster.v1.JoinTokenService.ReadmitCertificates:input_type -> muster.v1.ReadmitCertificatesRequest
+	3,  // 35: muster.v1.JoinService.Join:output_type -> muster.v1.JoinResponse
+	5,  // 36: muster.v1.JoinService.WatchCluster:output_type -> muster.v1.WatchClusterResponse
+	11, // 37: muster.v1.JoinTokenService.CreateJoinToken:output_type -> muster.v1.CreateJoinTokenResponse
+	13, // 38: muster.v1.JoinTokenService.ListJoinTokens:output_type -> muster.v1.ListJoinTokensResponse
+	15, // 39: muster.v1.JoinTokenService.RevokeJoinToken:output_type -> muster.v1.RevokeJoinTokenResponse
+	19, // 40: muster.v1.JoinTokenService.RevokeCertificates:output_type -> muster.v1.RevokeCertificatesResponse
+	21, // 41: muster.v1.JoinTokenService.ListRevocations:output_type -> muster.v1.ListRevocationsResponse
+	24, // 42: muster.v1.JoinTokenService.ReadmitCertificates:output_type -> muster.v1.ReadmitCertificatesResponse
+	35, // [35:43] is the sub-list for method output_type
+	27, // [27:35] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_join_proto_init() }
