@@ -118,6 +118,7 @@ func New(cfg Config) (_ *Server, err error) {
 		},
 		Warnings:    func(group string, listeners []string) []string { return s.pub.Warnings(group, listeners) },
 		CommittedAt: s.committed,
+		ExistsSince: s.existsSince,
 	})
 	s.present = newPresence(s.store, s.fleet, cfg.DataDir, cfg.Version, s.adminLn.Addr().String(), cfg.Logger)
 	s.present.xds = cfg.advertisedXDS(s.xdsLn.Addr())
@@ -347,6 +348,15 @@ func (s *Server) committed(group string, v wire.Version) (time.Time, bool) {
 	}
 	rev, ok := g.RevisionInfo(v.Revision)
 	return rev.GetCommittedAt().AsTime(), ok
+}
+
+// existsSince implements fleet.Config.ExistsSince.
+func (s *Server) existsSince(group string) (time.Time, bool) {
+	g, found := s.store.State().Group(group)
+	if !found || g.ID() != group {
+		return time.Time{}, false
+	}
+	return g.ExistsSince(), true
 }
 
 // Status is the status of a server.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"time"
 
@@ -31,6 +32,9 @@ func (s *State) Order(cmd *musterv1.Command) (ordered, mark *musterv1.Command, n
 		if t := cmd.GetChangeJoining().GetCreateToken(); t != nil {
 			t.AdmittedAt = timestamppb.New(earliest)
 		} else {
+			if g := cmd.GetCreateGroup(); g != nil {
+				g.RequestedAt = cmd.GetTime()
+			}
 			cmd.Time = timestamppb.New(earliest)
 		}
 	}
@@ -78,6 +82,12 @@ func (s *State) earliestTime(cmd *musterv1.Command, admitted time.Time) time.Tim
 // AdmittedAt returns the time of admission that a join token gives its certificates.
 func AdmittedAt(t *musterv1.JoinToken) time.Time {
 	return later(t.GetCreatedAt().AsTime(), t.GetAdmittedAt().AsTime())
+}
+
+// ExistsSince returns when the group was created, for comparisons with what the servers' clocks have dated.
+// Its created_at is for comparisons with admissions, and [State.Order] may have moved it into the future.
+func (g *Group) ExistsSince() time.Time {
+	return cmp.Or(g.meta.GetRequestedAt(), g.meta.GetCreatedAt()).AsTime()
 }
 
 // lastAdmission returns the latest [AdmittedAt] of any join token, even one that is gone.

@@ -96,15 +96,15 @@ func seesRecords(ctx context.Context, st *state.State) func(*musterv1.AuditRecor
 	return func(r *musterv1.AuditRecord) bool {
 		since, decided := from[r.GetGroup()]
 		if !decided {
-			meta := &musterv1.Group{Id: r.GetGroup()}
+			meta, created := &musterv1.Group{Id: r.GetGroup()}, time.Time{}
 			if g, found := st.Group(r.GetGroup()); found && g.ID() == r.GetGroup() {
-				meta = g.Meta()
+				meta, created = g.Meta(), g.ExistsSince()
 			}
 			switch {
 			case !caller.Sees(meta):
 				since = never
-			case !caller.Sees(nil) && meta.CreatedAt != nil:
-				since = meta.GetCreatedAt().AsTime()
+			case !caller.Sees(nil):
+				since = created
 			}
 			from[r.GetGroup()] = since
 		}

@@ -87,3 +87,32 @@ func TestListAuditRecords_WhoSeesWhat(t *testing.T) {
 		}
 	}
 }
+
+func TestListAuditRecords_OfAGroupCreatedAfterAFastToken(t *testing.T) {
+	h, now := newHarness(t), time.Now()
+	h.store.commit(&musterv1.Command{Time: timestamppb.New(now.Add(2 * time.Hour)), Command: &musterv1.Command_ChangeJoining{
+		ChangeJoining: &musterv1.ChangeJoiningCommand{Change: &musterv1.ChangeJoiningCommand_CreateToken{
+			CreateToken: &musterv1.JoinToken{Sha256: make([]byte, sha256.Size), ExpiresAt: timestamppb.New(now.Add(3 * time.Hour))},
+		}},
+	}})
+	create, _, _ := h.store.State().Order(&musterv1.Command{Time: timestamppb.New(now), Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "shop"}}})
+	h.store.commit(create)
+	data, err := proto.Marshal(&musterv1.AuditRecords{Records: []*musterv1.AuditRecord{
+		{At: timestamppb.New(now.Add(-time.Minute)), Author: "earlier", Group: "shop"},
+		{At: timestamppb.New(now.Add(time.Minute)), Author: "ann", Group: "shop"},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.store.commit(&musterv1.Command{Command: &musterv1.Command_AddAudit{AddAudit: &musterv1.AuditBatch{Id: []byte{1}, Records: data}}})
+	hash := sha256.Sum256([]byte("of shop"))
+	h.store.commit(&musterv1.Command{Command: &musterv1.Command_ChangeApiKeys{ChangeApiKeys: &musterv1.ChangeApiKeysCommand{
+		Change: &musterv1.ChangeApiKeysCommand_Create{Create: &musterv1.ApiKey{
+			Name: "shop", Sha256: hash[:], Grant: &musterv1.Grant{Role: musterv1.Role_ROLE_ADMIN, Groups: []string{"shop"}},
+		}},
+	}}})
+	resp, err := musterv1.NewAccessServiceClient(h.conn).ListAuditRecords(h.as("of shop"), &musterv1.ListAuditRecordsRequest{})
+	if records := resp.GetRecords(); err != nil || len(records) != 1 || records[0].GetAuthor() != "ann" {
+		t.Errorf("got %v, %v", records, err)
+	}
+}

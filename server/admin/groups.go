@@ -25,7 +25,7 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 		return nil, toStatus(err)
 	}
 	g := proto.CloneOf(req.GetGroup())
-	g.ChangedAt, g.DataPlanes, g.Quota, g.ManagedBy = nil, nil, nil, nil
+	g.ChangedAt, g.RequestedAt, g.DataPlanes, g.Quota, g.ManagedBy = nil, nil, nil, nil, nil
 	state.NormalizeGroup(g)
 	if err := s.checkKeysOfEarlier(ctx, g.GetId()); err != nil {
 		return nil, toStatus(err)

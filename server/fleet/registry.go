@@ -40,6 +40,10 @@ type Config struct {
 	// plane, and the lag of those that were behind before this process started. It is called
 	// with locks held and must not block. A relay leaves it nil.
 	CommittedAt func(group string, v Version) (at time.Time, ok bool)
+	// ExistsSince returns when a group was created by the servers' clocks, which can be before the time given
+	// to Created. Relays that left earlier served a deleted group. It is called with locks held and must
+	// not block. If it is nil or ok is false, the time given to Created applies.
+	ExistsSince func(group string) (at time.Time, ok bool)
 	// RememberOffline bounds the offline data planes of a group; those that stopped cleanly,
 	// then the oldest, are removed first. Default 1000.
 	RememberOffline int

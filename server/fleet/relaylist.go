@@ -160,6 +160,11 @@ func (r *Registry) leftBeforeCreation(s *musterv1.RelayState, groupID string) bo
 	if g == nil {
 		return true
 	}
+	if r.cfg.ExistsSince != nil {
+		if since, ok := r.cfg.ExistsSince(groupID); ok {
+			return s.GetLastSeen().AsTime().Before(since)
+		}
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return s.GetLastSeen().AsTime().Before(g.created)

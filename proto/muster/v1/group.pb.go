@@ -166,7 +166,10 @@ type Group struct {
 	Rollout string `protobuf:"bytes,41,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// Set by the server: the group has shrunk from more than about 60 API keys, and its data planes keep the
 	// configuration for many keys. Only at level 4.
-	KeyShards     *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
+	KeyShards *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
+	// Set by the server: when the group's creation was requested. Present only if `created_at` had to be later
+	// because the servers' [clocks](joining.md#clocks) differed.
+	RequestedAt   *timestamppb.Timestamp `protobuf:"bytes,43,opt,name=requested_at,json=requestedAt,proto3" json:"requested_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -346,6 +349,13 @@ func (x *Group) GetKeyShards() bool {
 		return *x.KeyShards
 	}
 	return false
+}
+
+func (x *Group) GetRequestedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RequestedAt
+	}
+	return nil
 }
 
 // Quota limits what one group can use. 0 is no limit, except in `compiled_bytes`.
@@ -816,7 +826,7 @@ var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xea\x06\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xa9\a\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -845,7 +855,8 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\x0fmin_data_planes\x18( \x01(\rR\rminDataPlanes\x12\x18\n" +
 	"\arollout\x18) \x01(\tR\arollout\x12\"\n" +
 	"\n" +
-	"key_shards\x18* \x01(\bH\x02R\tkeyShards\x88\x01\x01\x1a9\n" +
+	"key_shards\x18* \x01(\bH\x02R\tkeyShards\x88\x01\x01\x12=\n" +
+	"\frequested_at\x18+ \x01(\v2\x1a.google.protobuf.TimestampR\vrequestedAt\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
@@ -936,21 +947,22 @@ var file_muster_v1_group_proto_depIdxs = []int32{
 	8,  // 2: muster.v1.Group.updated_at:type_name -> google.protobuf.Timestamp
 	8,  // 3: muster.v1.Group.changed_at:type_name -> google.protobuf.Timestamp
 	2,  // 4: muster.v1.Group.quota:type_name -> muster.v1.Quota
-	9,  // 5: muster.v1.Change.put:type_name -> muster.v1.Resource
-	10, // 6: muster.v1.Change.delete:type_name -> muster.v1.ResourceKey
-	10, // 7: muster.v1.ResourceChange.key:type_name -> muster.v1.ResourceKey
-	0,  // 8: muster.v1.ResourceChange.result:type_name -> muster.v1.ChangeResult
-	9,  // 9: muster.v1.ResourceChange.before:type_name -> muster.v1.Resource
-	9,  // 10: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
-	8,  // 11: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
-	4,  // 12: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
-	11, // 13: muster.v1.Revision.rollout:type_name -> muster.v1.RolloutEvent
-	9,  // 14: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	8,  // 5: muster.v1.Group.requested_at:type_name -> google.protobuf.Timestamp
+	9,  // 6: muster.v1.Change.put:type_name -> muster.v1.Resource
+	10, // 7: muster.v1.Change.delete:type_name -> muster.v1.ResourceKey
+	10, // 8: muster.v1.ResourceChange.key:type_name -> muster.v1.ResourceKey
+	0,  // 9: muster.v1.ResourceChange.result:type_name -> muster.v1.ChangeResult
+	9,  // 10: muster.v1.ResourceChange.before:type_name -> muster.v1.Resource
+	9,  // 11: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
+	8,  // 12: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
+	4,  // 13: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
+	11, // 14: muster.v1.Revision.rollout:type_name -> muster.v1.RolloutEvent
+	9,  // 15: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_group_proto_init() }
