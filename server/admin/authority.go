@@ -221,7 +221,8 @@ func dependentSites(st *state.State, holders []fleet.Holder, lifetime time.Durat
 		case ca.GetPending() != nil:
 			reason = "may not trust the pending CA"
 		}
-		if st.Revoked().Covering(h.Role, h.Group, h.ID, issued) != nil {
+		// A revocation can be dated after the certificate of a holder that has joined again.
+		if !h.Connected && st.Revoked().Covering(h.Role, h.Group, h.ID, issued) != nil {
 			continue
 		}
 		if h.Connected {
