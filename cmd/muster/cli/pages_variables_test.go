@@ -100,6 +100,9 @@ vars:
 ~OR~, ~!AND~, ~!OR~, ~>~, ~>=~, ~<~ and ~<=~ need level 4. So does any use of ~remote_addr~ or ~ipmatch~ other than ~[remote_addr, ipmatch, ...]~.
 ~has~ is refused, as are a negated ~server_port~ and a port in a value that ~http_host~ must equal. Each alternative becomes an Envoy route, and an expression can have 64.
 
+Every regular expression, also in a plugin, must be one that all data planes accept. Class names are short categories such as ~\pL~ or scripts
+such as ~\p{Greek}~, and escapes end at ~\xFF~. A stored route or consumer with another expression is closed.
+
 A route responds with 400 if APISIX could read a compared value differently, so that no client can bypass the route's plugins. That is the case for
 numbers such as ~1e3~ and ~0x10~, and for query parameters with an escaped letter or digit, such as ~role=%61dmin~. A regular expression with a ~%~ sees
 a query parameter as the client sent it.
