@@ -133,14 +133,15 @@ func TestBalancer_LeastRequestAvoidsBusyHosts(t *testing.T) {
 	c := &clusterConfig{policy: clusterv3.Cluster_LEAST_REQUEST, choices: 2, bias: 1}
 	for name, weights := range map[string][2]uint32{"equal weights": {1, 1}, "the busy one twice as heavy": {2, 1}} {
 		b := newBalancer(c, []member{{hosts[0], weights[0]}, {hosts[1], weights[1]}})
+		const picks = 100_000 // 75% are expected, and a small sample can miss 70% by chance
 		idle := 0
-		for range 1000 {
+		for range picks {
 			if b.pick(0, 0) == hosts[1] {
 				idle++
 			}
 		}
-		if idle < 700 {
-			t.Errorf("%s: the idle host had %d of 1000", name, idle)
+		if idle < picks*7/10 {
+			t.Errorf("%s: the idle host had %d of %d", name, idle, picks)
 		}
 	}
 }
