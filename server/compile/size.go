@@ -10,6 +10,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -25,6 +27,7 @@ const (
 	routeOverhead     = 512 // of each Envoy route
 	partOverhead      = 256
 	originOverhead    = 24
+	valueOverhead     = 96 // of each JSON value in an object, which may be encoded in 4 bytes
 	// hiddenOverhead stands for the time that a virtual host spends on a route that it leaves out.
 	hiddenOverhead = 16
 )
@@ -36,13 +39,16 @@ const (
 	defaultPerObject = 8 << 10
 	defaultPerByte   = 4
 	defaultMax       = 2 << 30
+	// defaultValueBytes is the encoded size for which the limit grows by one valueOverhead. Strings,
+	// numbers and members of objects take about that or more.
+	defaultValueBytes = 8
 )
 
 // usage is what a compilation takes, in bytes.
 type usage struct {
-	// view is what was compiled, and stored the size of its encoded objects.
-	view         state.View
-	stored, size int64
+	// view is what was compiled, and allowance what the content of its objects adds to the default limit.
+	view            state.View
+	allowance, size int64
 	// expansion counts against a quota. The default limit grows by it, so that it does not refuse
 	// certificates because of Envoys that the group may not have.
 	expansion int64
@@ -63,7 +69,7 @@ func (c *Compiled) Size() uint64 { return uint64(c.usage.size + c.usage.expansio
 func (c *Compiled) DefaultLimit() uint64 { return uint64(c.usage.defaultLimit() + c.usage.expansion) }
 
 func (u *usage) defaultLimit() int64 {
-	return min(defaultMax, defaultBase+defaultPerObject*int64(u.view.Len())+defaultPerByte*u.stored)
+	return min(defaultMax, defaultBase+defaultPerObject*int64(u.view.Len())+u.allowance)
 }
 
 // Limit bounds the compiled size. A compilation that is above it already may change as long as it
@@ -190,12 +196,13 @@ func (c *routeCompiler) expect(route proto.Message) {
 func (t *txn) countObjects(changes []state.Change) {
 	count := func(v state.View, key resource.Key, sign int64) {
 		if e, found := v.Get(key); found {
-			stored := int64(proto.Size(e.Resource))
+			stored, values := int64(proto.Size(e.Resource)), jsonValues(e.Resource.ProtoReflect())
 			served := stored
 			if e.Served() != e.Resource {
 				served = int64(proto.Size(e.Served()))
 			}
-			t.stored += sign * stored
+			served += valueOverhead * values
+			t.allowance += sign * (defaultPerByte*stored + valueOverhead*min(values, stored/defaultValueBytes))
 			t.meter.size += sign * served
 			t.meter.built += max(0, sign*served)
 		}
@@ -206,9 +213,33 @@ func (t *txn) countObjects(changes []state.Change) {
 	}
 }
 
+// jsonValues counts the values in the free-form fields of a message, such as plugins and vars.
+func jsonValues(m protoreflect.Message) (n int64) {
+	if _, is := m.Interface().(*structpb.Value); is {
+		n++
+	}
+	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		switch {
+		case f.Message() == nil || f.IsMap() && f.MapValue().Message() == nil:
+		case f.IsMap():
+			for _, member := range v.Map().Range {
+				n += jsonValues(member.Message())
+			}
+		case f.IsList():
+			for i := range v.List().Len() {
+				n += jsonValues(v.List().Get(i).Message())
+			}
+		default:
+			n += jsonValues(v.Message())
+		}
+		return true
+	})
+	return n
+}
+
 // within calls compile, unless ctx ends or the result exceeds the limit.
 func (t *txn) within(ctx context.Context, limit Limit, compile func()) (err error) {
-	bytes := cmp.Or(int64(min(limit.Bytes, 1<<62)), (&usage{view: t.view, stored: t.stored}).defaultLimit())
+	bytes := cmp.Or(int64(min(limit.Bytes, 1<<62)), (&usage{view: t.view, allowance: t.allowance}).defaultLimit())
 	before, quota := t.from.usage.size, limit.Bytes != 0
 	if quota {
 		before += t.from.usage.expansion
@@ -241,7 +272,7 @@ func (t *txn) costliest() []string {
 		sizes[d.object] += d.size
 	}
 	for e := range t.view.Entries() {
-		sizes[e.Key] += int64(proto.Size(e.Served()))
+		sizes[e.Key] += int64(proto.Size(e.Served())) + valueOverhead*jsonValues(e.Resource.ProtoReflect())
 	}
 	t.routes.Root().Walk(func(id []byte, r placedRoute) bool {
 		sizes[resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: string(id)}] += r.size

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -159,6 +160,31 @@ func TestSize_CountsEachCopyOfASecret(t *testing.T) {
 	c, _, _ := compile.Full(s.group().View())
 	if c.Size() < copies*length || c.DefaultLimit() > compile.Empty().DefaultLimit()+copies*length/2 {
 		t.Errorf("size %d, default limit %d: secrets must count in the size only", c.Size(), c.DefaultLimit())
+	}
+}
+
+func TestDefaultLimit_CountsJSONValuesAsTheyAreInMemory(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		value   any
+		refused bool
+	}{
+		{"empty arrays", []any{}, true},
+		{"addresses", "10.0.0.1", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			metadata := object(t, map[string]any{"list": slices.Repeat([]any{c.value}, 20_000)})
+			var group []*musterv1.Resource
+			for i := range 80 {
+				u := &musterv1.Upstream{Id: fmt.Sprint("u", i), Nodes: []*musterv1.Node{{Host: "10.0.0.1", Port: 80, Metadata: metadata}}}
+				group = append(group, &musterv1.Resource{Kind: &musterv1.Resource_Upstream{Upstream: u}})
+			}
+			view, changes := newStore(t).commit(group)
+			_, _, _, err := compile.Empty().NextWithin(t.Context(), view, changes, compile.Limit{})
+			if (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), " (1.9 MiB or more)") {
+				t.Errorf("got %v, want a refusal that names the objects: %t", err, c.refused)
+			}
+		})
 	}
 }
 

@@ -61,8 +61,8 @@ type txn struct {
 	consumers map[string]bool
 
 	meter *meter
-	// stored is the size of the view's encoded objects.
-	stored int64
+	// allowance is that of usage, for the view.
+	allowance int64
 }
 
 func (c *Compiled) txn(v state.View) *txn {
@@ -73,7 +73,7 @@ func (c *Compiled) txn(v state.View) *txn {
 		out: c.out.Txn(), raw: c.raw.Txn(),
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
 		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{}, consumers: map[string]bool{},
-		meter: &meter{size: c.usage.size}, stored: c.usage.stored,
+		meter: &meter{size: c.usage.size}, allowance: c.usage.allowance,
 	}
 }
 
@@ -408,7 +408,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 		tree: t.after, routes: t.routes.CommitOnly(), owned: t.owned.CommitOnly(),
 		parts: t.parts.CommitOnly(), partsOf: t.partsOf.CommitOnly(),
 		out: t.out.CommitOnly(), raw: t.raw.CommitOnly(), findings: &findings{leftShards: t.from.manyKeys && !t.manyKeys},
-		usage: usage{t.view, t.stored, t.meter.size, t.expansion()},
+		usage: usage{t.view, t.allowance, t.meter.size, t.expansion()},
 	}
 	for _, key := range t.from.large {
 		if _, touched := t.touched[key]; !touched {
