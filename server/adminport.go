@@ -48,12 +48,13 @@ func (s *Server) adminServer(checks *health.Server, opts ...grpc.ServerOption) *
 		grpc.ChainUnaryInterceptor(s.calls.unary, s.recoverUnary, s.auth.Unary),
 		grpc.ChainStreamInterceptor(s.calls.stream, s.recoverStream, s.auth.Stream),
 	)...)
-	s.admin.Register(srv)
-	musterv1.RegisterDoctorServiceServer(srv, doctorService{s: s})
-	grpc_health_v1.RegisterHealthServer(srv, checks)
-	channelz.RegisterChannelzServiceToServer(srv)
+	bounded := s.auth.Registrar(srv)
+	s.admin.Register(bounded)
+	musterv1.RegisterDoctorServiceServer(bounded, doctorService{s: s})
+	grpc_health_v1.RegisterHealthServer(bounded, checks)
+	channelz.RegisterChannelzServiceToServer(bounded)
 	// The interceptors authorise it.
-	s.xds.XDS().RegisterStatus(srv, func(context.Context) error { return nil })
+	s.xds.XDS().RegisterStatus(bounded, func(context.Context) error { return nil })
 	reflection.Register(srv) // describes the services above
 	return srv
 }

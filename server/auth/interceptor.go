@@ -54,6 +54,7 @@ type Authenticator struct {
 	cfg   Config
 	used  usedKeys
 	brake *brake
+	slots slots
 }
 
 // New returns an Authenticator.
@@ -61,7 +62,7 @@ func New(cfg Config) *Authenticator {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Authenticator{cfg: cfg, brake: newBrake()}
+	return &Authenticator{cfg: cfg, brake: newBrake(), slots: slots{owners: map[slotOwner]*ownedSlots{}}}
 }
 
 // Unary is a grpc.UnaryServerInterceptor.
@@ -84,7 +85,8 @@ func (a *Authenticator) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	if err := c.authorize(nil); err != nil {
 		return err
 	}
-	return c.unhide(next(srv, &authorizedStream{ServerStream: ss, call: c, responds: info.IsServerStream}))
+	defer c.freeSlot()
+	return c.unhide(next(srv, &authorizedStream{ServerStream: ss, call: c, responds: info.IsServerStream, idles: info.IsServerStream && info.IsClientStream}))
 }
 
 // authorizedStream authorises what the messages ask for, in the group that the first one names.
@@ -93,6 +95,7 @@ type authorizedStream struct {
 	call     *call
 	received bool
 	responds bool // with a stream, not with the outcome of something that has happened
+	idles    bool // between requests, so it must not wait for one in a slot
 }
 
 func (s *authorizedStream) Context() context.Context { return s.call.ctx }
@@ -107,7 +110,13 @@ func (s *authorizedStream) SendMsg(m any) error {
 }
 
 func (s *authorizedStream) RecvMsg(m any) error {
-	if err := s.ServerStream.RecvMsg(m); err != nil {
+	var err error
+	if s.idles {
+		err = s.ServerStream.RecvMsg(m)
+	} else {
+		err = s.call.read(m, s.ServerStream.RecvMsg)
+	}
+	if err != nil {
 		return err
 	}
 	if s.received {
@@ -130,13 +139,18 @@ type call struct {
 	group  *musterv1.Group // that the request names; nil for callers with a role for all groups
 	held   *musterv1.Grant // the caller's role and rules for this call
 	hidden string          // the name of a group that the caller may not see
+
+	requested int    // the bytes of the messages that were read
+	slot      func() // frees the slot that the call holds; nil without one
 }
 
 func (a *Authenticator) begin(ctx context.Context, method string) *call {
 	c := &call{Authenticator: a, record: &Record{Call: Call{Method: method}}}
 	c.ctx = context.WithValue(ctx, recordKey{}, c.record)
 	md, _ := metadata.FromIncomingContext(ctx)
-	if secret, ok := secretOf(md.Get("x-api-key"), md.Get("authorization")); !ok {
+	if err, unread := ctx.Value(keyErrKey{}).(error); unread {
+		c.keyErr = err
+	} else if secret, ok := secretOf(md.Get("x-api-key"), md.Get("authorization")); !ok {
 		c.keyErr = errNoKey
 	} else if id, err := a.identify(ctx, secret); err != nil {
 		c.keyErr = err
