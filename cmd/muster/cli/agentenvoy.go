@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/sockets"
 	"github.com/musterhq/muster/cmd/muster/supervisor"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
@@ -64,14 +64,10 @@ func checkShutdownFlags(delay, drain time.Duration) error {
 // socketDir returns the directory for an agent's Unix sockets: dataDir, or a temporary directory if the
 // path of dataDir is too long or its file system has no sockets.
 func socketDir(dataDir string) (dir string, remove func(), err error) {
-	if dir, err = filepath.Abs(dataDir); err == nil && os.MkdirAll(dir, 0o700) == nil {
-		probe := filepath.Join(dir, "probe.sock") // as long as the longest name
-		_ = os.Remove(probe)
-		if ln, err := net.Listen("unix", probe); err == nil {
-			return dir, func() {}, ln.Close()
-		}
+	if dir, err = filepath.Abs(dataDir); err == nil && os.MkdirAll(dir, 0o700) == nil && sockets.Probe(dir) == nil {
+		return dir, func() {}, nil
 	}
-	if dir, err = os.MkdirTemp("", "muster-agent-"); err != nil {
+	if dir, err = sockets.TempDir("muster-agent-"); err != nil {
 		return "", nil, fmt.Errorf("--data-dir cannot hold sockets, and there is no temporary directory: %w", err)
 	}
 	return dir, func() { _ = os.RemoveAll(dir) }, nil
@@ -90,7 +86,8 @@ func (a *app) supervise(e agentEnvoy, r *relay.Relay, cfg relay.Config) *supervi
 	return supervisor.New(supervisor.Config{
 		Path: e.path, Args: e.args, Dir: filepath.Clean(cfg.DataDir), Output: a.env.Stdout, Logger: cfg.Logger,
 		Bootstrap:   func(start time.Time) ([]byte, error) { e.Started = start; return e.YAML() },
-		AdminSocket: e.AdminSocket, Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(),
+		AdminSocket: e.AdminSocket, SetAdminSocket: func(path string) { e.AdminSocket = path },
+		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(),
 		ShutdownDelay: e.shutdownDelay, DrainTime: e.drainTime,
 	})
 }

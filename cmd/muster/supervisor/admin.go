@@ -24,10 +24,10 @@ const adminTimeout = 5 * time.Second
 // admin is a client of Envoy's admin interface.
 type admin struct{ transport *http.Transport }
 
-func newAdmin(socket string) admin {
+func newAdmin(socket func() string) admin {
 	return admin{&http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
+			return new(net.Dialer).DialContext(ctx, "unix", socket())
 		},
 		// An open connection would still lead to the previous process after a hot restart.
 		DisableKeepAlives: true,

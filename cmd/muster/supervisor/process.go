@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/cmd/muster/internal/sockets"
 )
 
 // The files of a process.
@@ -31,6 +33,9 @@ type process struct {
 
 	dir    string // has its bootstrap and, in epoch 0, its baseIDFile
 	baseID string // inherited in a hot restart; empty in epoch 0
+	socket string // of its admin interface
+
+	temporary string // its own directory, for what cannot be created elsewhere; empty for none
 
 	listeners map[string]bool // those that were active when a successor started
 	rescued   bool            // a successor has failed, and its own program was started in that one's place
@@ -74,7 +79,7 @@ func (s *Supervisor) start(parent *process) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			s.removeTemporary(p)
+			p.removeTemporary()
 		}
 	}()
 	args, err := s.prepare(p)
@@ -93,10 +98,11 @@ func (s *Supervisor) start(parent *process) (err error) {
 	p.pid = cmd.Process.Pid
 	s.cfg.Logger.Info("Envoy started", "program", cmd.Path, "pid", p.pid, "epoch", p.epoch)
 	s.current, s.parent = p, parent
+	s.socket.Store(&p.socket)
 	go func() {
 		defer close(p.done)
 		p.err = cmd.Wait()
-		s.removeTemporary(p)
+		p.removeTemporary()
 		s.cfg.Logger.Info("Envoy exited", "pid", p.pid, "epoch", p.epoch)
 	}()
 	return nil
@@ -128,27 +134,52 @@ func (s *Supervisor) place(p *process, bootstrap []byte) error {
 	if cause == nil {
 		return nil
 	}
-	dir, err := os.MkdirTemp("", "muster-envoy-")
+	err := p.makeTemporary()
 	if err == nil {
-		p.dir = dir
+		p.dir = p.temporary
 		err = p.writeFiles(bootstrap)
 	}
 	if err != nil {
 		return errors.Join(cause, err)
 	}
-	s.cfg.Logger.Warn("cannot write Envoy's bootstrap to the data directory; using a temporary one", "dir", dir, "error", cause)
+	s.cfg.Logger.Warn("cannot write Envoy's bootstrap to the data directory; using a temporary one", "dir", p.dir, "error", cause)
 	return nil
 }
 
-// removeTemporary removes the temporary directory of a process, if it has one.
-func (s *Supervisor) removeTemporary(p *process) {
-	if p.dir != "" && p.dir != s.cfg.Dir {
-		_ = os.RemoveAll(p.dir)
+// placeSocket chooses the admin socket of a process. Envoy exits if it cannot create it.
+func (s *Supervisor) placeSocket(p *process) error {
+	if p.socket = s.cfg.AdminSocket; s.cfg.SetAdminSocket == nil {
+		return nil
+	}
+	if cause := sockets.Probe(filepath.Dir(p.socket)); cause != nil {
+		if err := p.makeTemporary(); err != nil {
+			return errors.Join(cause, err)
+		}
+		p.socket = filepath.Join(p.temporary, filepath.Base(p.socket))
+		s.cfg.Logger.Warn("cannot create Envoy's admin socket; using a temporary one", "socket", p.socket, "error", cause)
+	}
+	s.cfg.SetAdminSocket(p.socket)
+	return nil
+}
+
+func (p *process) makeTemporary() (err error) {
+	if p.temporary == "" {
+		p.temporary, err = sockets.TempDir("muster-envoy-")
+	}
+	return err
+}
+
+func (p *process) removeTemporary() {
+	if p.temporary != "" {
+		_ = os.RemoveAll(p.temporary)
 	}
 }
 
 // prepare writes the bootstrap of a process and returns its arguments.
 func (s *Supervisor) prepare(p *process) ([]string, error) {
+	if err := s.placeSocket(p); err != nil {
+		return nil, err
+	}
 	text, err := s.cfg.Bootstrap(p.began)
 	if err != nil {
 		return nil, err

@@ -3,6 +3,9 @@ package supervisor
 import (
 	"errors"
 	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
@@ -70,6 +73,58 @@ func TestStart_WithoutAWritableDirectory(t *testing.T) {
 			s.stopAll()
 			if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
 				t.Errorf("left behind: %v, %v", left, err)
+			}
+		})
+	}
+}
+
+func TestStart_MovesAnAdminSocketThatCannotBeCreated(t *testing.T) {
+	for name, temporary := range map[string]string{"to TMPDIR": os.TempDir(), "without TMPDIR": os.DevNull} {
+		t.Run(name, func(t *testing.T) {
+			if _, err := os.Stat("/dev/shm"); err != nil && temporary == os.DevNull {
+				t.Skip("this system has no /dev/shm")
+			}
+			dir := t.TempDir()
+			usual, err := os.MkdirTemp("", "") // the path of dir may be too long for a socket
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer os.RemoveAll(usual)
+			t.Setenv("TMPDIR", temporary)
+			file, configured := filepath.Join(dir, "envoy"), filepath.Join(usual, "admin.sock")
+			if err := os.WriteFile(file, []byte(reportingEnvoy), 0o755); err != nil {
+				t.Fatal(err)
+			}
+			var socket string
+			s := New(Config{
+				Path: file, Dir: dir, Output: &output{}, Logger: slog.New(slog.DiscardHandler),
+				Bootstrap:   func(time.Time) ([]byte, error) { return []byte("{}"), nil },
+				AdminSocket: configured, SetAdminSocket: func(path string) { socket = path },
+			})
+			if s.program, err = openProgram(file); err != nil {
+				t.Fatal(err)
+			}
+			defer s.use(nil, nil)
+			defer s.stopAll()
+			if err := errors.Join(os.Remove(usual), s.start(nil)); err != nil {
+				t.Fatal(err)
+			}
+			ln, err := net.Listen("unix", socket)
+			if err != nil {
+				t.Fatalf("Envoy cannot create its socket: %v", err)
+			}
+			envoy := &httptest.Server{Listener: ln, Config: &http.Server{Handler: http.NotFoundHandler()}}
+			envoy.Start()
+			defer envoy.Close()
+			if _, _, err := s.admin.call(t.Context(), http.MethodGet, "/"); err != nil {
+				t.Errorf("the supervisor does not use the new socket: %v", err)
+			}
+			s.stopAll()
+			if _, err := os.Stat(filepath.Dir(socket)); err == nil {
+				t.Errorf("%s is left behind", socket)
+			}
+			if err := errors.Join(os.Mkdir(usual, 0o700), s.start(nil)); err != nil || socket != configured {
+				t.Errorf("after the repair the socket is %s: %v", socket, err)
 			}
 		})
 	}

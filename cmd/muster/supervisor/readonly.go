@@ -14,7 +14,7 @@ import (
 // Its /ready reports the result of Ready, in Envoy's format.
 func (s *Supervisor) ReadOnlyAdmin() http.Handler {
 	paths := []string{"/stats", "/stats/prometheus", "/listeners", "/clusters", "/memory"}
-	transport := newAdmin(s.cfg.AdminSocket).transport // its own, so that slow scrapers do not delay Ready
+	transport := newAdmin(s.adminSocket).transport // its own, so that slow scrapers do not delay Ready
 	mux := http.NewServeMux()
 	for _, path := range paths {
 		mux.Handle("GET "+path, &httputil.ReverseProxy{

@@ -38,6 +38,9 @@ type Config struct {
 	// AdminSocket is the Unix socket of the admin interface in the bootstrap. Without it Envoy is
 	// never ready, is not drained, and a hot restart fails only if the new process exits.
 	AdminSocket string
+	// SetAdminSocket, if set, is called before each Bootstrap with the socket that it must name:
+	// AdminSocket or, if that cannot be created any more, one in a temporary directory.
+	SetAdminSocket func(path string)
 	// Rejected reports whether Envoy has rejected the latest configuration of a listener.
 	Rejected func(listener string) bool
 	// Configured, if set, must return true once before Envoy is ready.
@@ -74,6 +77,7 @@ type Supervisor struct {
 	exits         prometheus.Counter
 	upgradeFailed prometheus.Gauge
 
+	socket     atomic.Pointer[string] // the admin socket of the current process
 	stopping   atomic.Bool
 	configured atomic.Bool
 	health     atomic.Pointer[musterv1.UpstreamHealth]
@@ -99,8 +103,8 @@ type standIn struct {
 func New(cfg Config) *Supervisor {
 	cfg.DrainTime = cmp.Or(cfg.DrainTime, DefaultDrainTime)
 	metrics := promauto.With(cfg.Metrics)
-	return &Supervisor{
-		cfg: cfg, admin: newAdmin(cfg.AdminSocket), pause: minPause,
+	s := &Supervisor{
+		cfg: cfg, pause: minPause,
 		exits: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "muster_agent_envoy_exits_total", Help: "Envoy processes that exited or were stopped, other than by a shutdown or a successful hot restart.",
 		}),
@@ -108,7 +112,12 @@ func New(cfg Config) *Supervisor {
 			Name: "muster_agent_envoy_upgrade_failed", Help: "1 while the previous Envoy binary is used because the installed one failed.",
 		}),
 	}
+	s.socket.Store(&cfg.AdminSocket)
+	s.admin = newAdmin(s.adminSocket)
+	return s
 }
+
+func (s *Supervisor) adminSocket() string { return *s.socket.Load() }
 
 // Run is short for New(cfg).Run(ctx).
 func Run(ctx context.Context, cfg Config) error { return New(cfg).Run(ctx) }

@@ -157,6 +157,7 @@ func (s *Supervisor) rollBack(ctx context.Context) bool {
 		return false
 	}
 	s.current, s.parent = parent, nil
+	s.socket.Store(&parent.socket)
 	call, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	if s.cfg.AdminSocket == "" || s.admin.live(call, parent.epoch) {

@@ -1,0 +1,37 @@
+// Package sockets finds directories for the Unix sockets of an agent and its Envoy.
+package sockets
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+)
+
+// Probe returns why a socket cannot be created in dir, or nil.
+func Probe(dir string) error {
+	path := filepath.Join(dir, "probe.sock") // as long as the longest name
+	_ = os.Remove(path)
+	ln, err := net.Listen("unix", path)
+	if err != nil {
+		return err
+	}
+	return ln.Close()
+}
+
+// TempDir creates a private temporary directory that can hold sockets. The caller removes it.
+func TempDir(prefix string) (string, error) {
+	var failed error
+	// The system's directory is often on the disk that has failed. Envoy needs /dev/shm in any case.
+	for _, parent := range []string{os.TempDir(), "/dev/shm"} {
+		dir, err := os.MkdirTemp(parent, prefix)
+		if err == nil {
+			if err = Probe(dir); err == nil {
+				return dir, nil
+			}
+			_ = os.Remove(dir)
+		}
+		failed = errors.Join(failed, err)
+	}
+	return "", failed
+}
