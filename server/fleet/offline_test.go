@@ -163,6 +163,34 @@ func TestOffline_StoppedLostAndRejectedDiffer(t *testing.T) {
 	}
 }
 
+func TestOffline_AgentStartsWithoutItsEnvoy(t *testing.T) {
+	for _, server := range []string{"the same", "another"} {
+		t.Run(server, func(t *testing.T) {
+			p := newPair(t)
+			connectAgent(p.a, p.clock, "g", "gw").stop()
+			p.report()
+			agent := &testAgent{r: p.a, group: "g", id: "gw"}
+			if server == "another" {
+				agent.r = p.b
+			}
+			want := func(when, standing string) {
+				t.Helper()
+				agent.r.Changes() // as its report loop does
+				p.report()
+				wantText(t, when, standings(p.b), standing)
+			}
+			p.clock.advance(time.Second)
+			agent.number, _ = agent.r.RelayConnected(&musterv1.RelayState{Id: "gw", Agent: true, Scope: "g"})
+			agent.report(&musterv1.RelayState{})
+			want("while Envoy may still start", "gw:STOPPED")
+			p.clock.advance(relayLostAfter)
+			want("after that", "gw:LOST")
+			agent.stop()
+			want("after the agent has stopped", "gw:STOPPED")
+		})
+	}
+}
+
 func TestForgetOffline_AllServersAndAnyNumber(t *testing.T) {
 	p := newPair(t)
 	const many = 2 * forgottenLimit

@@ -339,6 +339,19 @@ func (r *Registry) expireRelays(now time.Time) {
 	}
 }
 
+// followAgent updates the offline data plane of an agent that has started without it, as when Envoy cannot
+// start. It counts as stopped only if the agent has stopped again. The caller holds g.mu.
+func (r *Registry) followAgent(g *group, agent *musterv1.RelayState, seen, now time.Time) {
+	last := g.find(agent.GetId())
+	if last == nil || last.live() || !last.agent || last.stopped == agent.GetStopped() || !last.seen.Before(seen) {
+		return
+	}
+	p := planeOf(last.message(g, now, true), false) // last may be another server's
+	p.server, p.hops, p.certificate = r.cfg.Server, []hop{{relay: p.id}}, agent.GetCertificate()
+	p.stopped, p.seen = agent.GetStopped(), seen
+	r.adopt(g, p, seen)
+}
+
 // settle marks the data planes that a relay did not report on its open stream as offline.
 func (r *Registry) settle(g *group, x *relay, now time.Time) {
 	g.mu.Lock()
@@ -348,6 +361,9 @@ func (r *Registry) settle(g *group, x *relay, now time.Time) {
 		lastSeen = x.state.GetConnectedAt().AsTime()
 	}
 	of := g.viaRelays[identity]
+	if x.state.GetAgent() && of[x.state.GetId()] == nil && groupsOf(x.state)[g.id] {
+		r.followAgent(g, x.state, lastSeen, now)
+	}
 	for id, p := range of {
 		// The relay may have reconnected since x was copied.
 		if x.stream != 0 && p.relayStream >= x.stream || x.stream == 0 && p.relayStream > x.lastStream {
