@@ -92,6 +92,7 @@ func (s *Supervisor) start(parent *process) (err error) {
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "MUSTER_") })
 	// Envoy must not get the signals of a terminal, which are for the supervisor.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	endWithSupervisor(cmd.SysProcAttr)
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start Envoy: %w", err)
 	}
