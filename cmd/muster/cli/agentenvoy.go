@@ -67,7 +67,7 @@ func socketDir(dataDir string) (dir string, remove func(), err error) {
 	if dir, err = filepath.Abs(dataDir); err == nil && os.MkdirAll(dir, 0o700) == nil && sockets.Probe(dir) == nil {
 		return dir, func() {}, nil
 	}
-	if dir, err = sockets.TempDir("muster-agent-"); err != nil {
+	if dir, err = sockets.TempDir("muster-agent-", sockets.Probe); err != nil {
 		return "", nil, fmt.Errorf("--data-dir cannot hold sockets, and there is no temporary directory: %w", err)
 	}
 	return dir, func() { _ = os.RemoveAll(dir) }, nil

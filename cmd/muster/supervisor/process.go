@@ -135,12 +135,7 @@ func (s *Supervisor) place(p *process, bootstrap []byte) error {
 	if cause == nil {
 		return nil
 	}
-	err := p.makeTemporary()
-	if err == nil {
-		p.dir = p.temporary
-		err = p.writeFiles(bootstrap)
-	}
-	if err != nil {
+	if err := p.useTemporary(func(dir string) error { p.dir = dir; return p.writeFiles(bootstrap) }); err != nil {
 		return errors.Join(cause, err)
 	}
 	s.cfg.Logger.Warn("cannot write Envoy's bootstrap to the data directory; using a temporary one", "dir", p.dir, "error", cause)
@@ -153,7 +148,7 @@ func (s *Supervisor) placeSocket(p *process) error {
 		return nil
 	}
 	if cause := sockets.Probe(filepath.Dir(p.socket)); cause != nil {
-		if err := p.makeTemporary(); err != nil {
+		if err := p.useTemporary(sockets.Probe); err != nil {
 			return errors.Join(cause, err)
 		}
 		p.socket = filepath.Join(p.temporary, filepath.Base(p.socket))
@@ -163,10 +158,12 @@ func (s *Supervisor) placeSocket(p *process) error {
 	return nil
 }
 
-func (p *process) makeTemporary() (err error) {
-	if p.temporary == "" {
-		p.temporary, err = sockets.TempDir("muster-envoy-")
+// useTemporary calls use with the temporary directory of a process, which it creates if necessary.
+func (p *process) useTemporary(use func(dir string) error) (err error) {
+	if p.temporary != "" {
+		return use(p.temporary)
 	}
+	p.temporary, err = sockets.TempDir("muster-envoy-", use)
 	return err
 }
 

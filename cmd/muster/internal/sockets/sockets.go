@@ -1,4 +1,3 @@
-// Package sockets finds directories for the Unix sockets of an agent and its Envoy.
 package sockets
 
 import (
@@ -19,17 +18,17 @@ func Probe(dir string) error {
 	return ln.Close()
 }
 
-// TempDir creates a private temporary directory that can hold sockets. The caller removes it.
-func TempDir(prefix string) (string, error) {
+// TempDir creates a private temporary directory for which use, such as Probe, succeeds. The caller removes it.
+func TempDir(prefix string, use func(dir string) error) (string, error) {
 	var failed error
 	// The system's directory is often on the disk that has failed. Envoy needs /dev/shm in any case.
 	for _, parent := range []string{os.TempDir(), "/dev/shm"} {
 		dir, err := os.MkdirTemp(parent, prefix)
 		if err == nil {
-			if err = Probe(dir); err == nil {
+			if err = use(dir); err == nil {
 				return dir, nil
 			}
-			_ = os.Remove(dir)
+			_ = os.RemoveAll(dir)
 		}
 		failed = errors.Join(failed, err)
 	}
