@@ -163,3 +163,23 @@ func TestEnvoy_UnixSockets(t *testing.T) {
 		t.Error("a socket is accepted together with a host")
 	}
 }
+
+func TestTTLGuard_OnlyOwnClustersPassTheAdminPort(t *testing.T) {
+	b := read(t, Envoy{Group: "edge", NodeID: "e1", Servers: []string{"127.0.0.1:7943"}, AdminPort: 9901, TTLGuard: true})
+	option := func(options []*corev3.SocketOption, name int64) int64 {
+		t.Helper()
+		if len(options) != 1 || options[0].GetLevel() != 0 || options[0].GetName() != name {
+			t.Fatalf("want only the IP option %d: %v", name, options)
+		}
+		return options[0].GetIntValue()
+	}
+	least := option(b.GetAdmin().GetSocketOptions(), ipMinTTL)
+	if ttl := option(b.GetClusterManager().GetUpstreamBindConfig().GetSocketOptions(), ipTTL); ttl >= least {
+		t.Errorf("upstreams get TTL %d, and the admin port accepts %d", ttl, least)
+	}
+	for _, c := range b.GetStaticResources().GetClusters() {
+		if c.GetName() != wire.InternalTLSCluster && option(c.GetUpstreamBindConfig().GetSocketOptions(), ipTTL) < least {
+			t.Errorf("cluster %s cannot reach a guarded port", c.GetName())
+		}
+	}
+}
