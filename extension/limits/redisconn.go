@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 // redisDialer makes the connections of one client, and can make its pools discard them.
@@ -18,13 +20,12 @@ type redisDialer struct {
 	generation atomic.Uint64
 }
 
-func (d *redisDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	plain := &net.Dialer{Timeout: d.timeout}
-	dial, generation := plain.DialContext, d.generation.Load()
-	if d.tls != nil {
-		dial = (&tls.Dialer{NetDialer: plain, Config: d.tls}).DialContext
-	}
-	conn, err := dial(ctx, network, address)
+// dial ignores the network, because go-redis takes a host that begins with a slash for a Unix socket.
+func (d *redisDialer) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+	defer cancel()
+	generation := d.generation.Load()
+	conn, err := ttlguard.Dial(ctx, "tcp", address, d.tls)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 type kafkaLogger struct {
@@ -73,6 +75,9 @@ func (c *kafkaLogger) open(in surroundings) store {
 	return s
 }
 
+// kafkaDialTimeout is the default of the client's own dialer.
+const kafkaDialTimeout = 10 * time.Second
+
 func (c *kafkaLogger) options() []kgo.Opt {
 	acks := kgo.LeaderAck()
 	if c.Acks < 0 {
@@ -95,10 +100,15 @@ func (c *kafkaLogger) options() []kgo.Opt {
 			break
 		}
 	}
+	var secure *tls.Config
 	if c.TLS != nil {
-		options = append(options, kgo.DialTLSConfig(&tls.Config{InsecureSkipVerify: !c.TLS.Verify}))
+		secure = &tls.Config{InsecureSkipVerify: !c.TLS.Verify}
 	}
-	return options
+	return append(options, kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, kafkaDialTimeout)
+		defer cancel()
+		return ttlguard.Dial(ctx, network, address, secure)
+	}))
 }
 
 func (c *kafkaLogger) seeds() (seeds []string) {

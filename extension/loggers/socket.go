@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 type address struct {
@@ -73,11 +75,11 @@ func (s *socket) connect(ctx context.Context) error {
 	if s.conn != nil {
 		return nil
 	}
-	dial := (&net.Dialer{}).DialContext
+	var secure *tls.Config
 	if s.TLS && s.network == "tcp" {
-		dial = (&tls.Dialer{Config: &tls.Config{ServerName: s.ServerName, InsecureSkipVerify: !s.Verify}}).DialContext
+		secure = &tls.Config{ServerName: s.ServerName, InsecureSkipVerify: !s.Verify}
 	}
-	conn, err := dial(ctx, s.network, s.hostPort())
+	conn, err := ttlguard.Dial(ctx, s.network, s.hostPort(), secure)
 	if err != nil {
 		return err
 	}
