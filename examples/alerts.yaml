@@ -149,6 +149,9 @@ groups:
       - alert: MusterFallbackStoreFails
         expr: increase(muster_relay_fallback_store_writes_total{result="failed"}[30m]) > 0
         labels: {severity: warning}
+      - alert: MusterEnvoyKeepsExiting
+        expr: increase(muster_agent_envoy_exits_total[15m]) > 2
+        labels: {severity: warning}
       - alert: MusterEnvoyUpgradeFailed
         expr: muster_agent_envoy_upgrade_failed == 1
         labels: {severity: warning}

@@ -207,7 +207,10 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'muster_agent_envoy_upgrade_failed', values: 0x9 1x9}
+      - {series: 'muster_agent_envoy_exits_total', values: 0x9 1x19 2+1x5}
     alert_rule_test:
+      - {alertname: MusterEnvoyKeepsExiting, eval_time: 20m}
+      - {alertname: MusterEnvoyKeepsExiting, eval_time: 34m, exp_alerts: [exp_labels: {severity: warning}]}
       - {alertname: MusterEnvoyUpgradeFailed, eval_time: 9m}
       - {alertname: MusterEnvoyUpgradeFailed, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
   - interval: 1m
