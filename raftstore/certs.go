@@ -42,7 +42,8 @@ const (
 // certs serves TLS configurations that follow the files.
 type certs struct {
 	files  TLSFiles
-	id     string // of this server
+	memory func() (identity, authorities []byte) // see Config.TLSContent
+	id     string                                // of this server
 	logger *slog.Logger
 
 	mu     sync.Mutex
@@ -58,16 +59,17 @@ type loadedCerts struct {
 }
 
 type fileStamp struct {
-	size  int64
-	mtime time.Time
+	size    int64
+	mtime   time.Time
+	content string // in place of the others, for what is in memory
 }
 
 // relook is the shortest time between two checks of the files.
 const relook = time.Second
 
 // loadCerts reads the files, which must hold a certificate for this server.
-func loadCerts(files TLSFiles, id string, logger *slog.Logger) (*certs, error) {
-	c := &certs{files: files, id: id, logger: logger}
+func loadCerts(files TLSFiles, memory func() (identity, authorities []byte), id string, logger *slog.Logger) (*certs, error) {
+	c := &certs{files: files, memory: memory, id: id, logger: logger}
 	l, err := c.load()
 	if err != nil {
 		return nil, err
@@ -84,7 +86,12 @@ func (c *certs) load() (*loadedCerts, error) {
 	// The stamps come first: a change during the load is seen as one later.
 	l := &loadedCerts{stamps: c.stamps()}
 	var err error
-	if l.cert, err = tls.LoadX509KeyPair(c.files.CertFile, c.files.KeyFile); err != nil {
+	if c.memory != nil {
+		l.cert, err = tls.X509KeyPair([]byte(l.stamps[0].content), []byte(l.stamps[1].content))
+	} else {
+		l.cert, err = tls.LoadX509KeyPair(c.files.CertFile, c.files.KeyFile)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("raftstore: load certificate: %s with %s: %w", c.files.CertFile, c.files.KeyFile, err)
 	}
 	var id string
@@ -94,9 +101,11 @@ func (c *certs) load() (*loadedCerts, error) {
 	if id != c.id {
 		return nil, fmt.Errorf("raftstore: the certificate in %s belongs to server %q, but this is server %q", c.files.CertFile, id, c.id)
 	}
-	pem, err := os.ReadFile(c.files.CAFile)
-	if err != nil {
-		return nil, fmt.Errorf("raftstore: load CA: %w", err)
+	pem := []byte(l.stamps[2].content)
+	if c.memory == nil {
+		if pem, err = os.ReadFile(c.files.CAFile); err != nil {
+			return nil, fmt.Errorf("raftstore: load CA: %w", err)
+		}
 	}
 	l.roots = x509.NewCertPool()
 	if !l.roots.AppendCertsFromPEM(pem) {
@@ -153,9 +162,13 @@ func (s *Store) Certificate() *x509.Certificate {
 }
 
 func (c *certs) stamps() (s [3]fileStamp) {
+	if c.memory != nil {
+		identity, authorities := c.memory()
+		return [3]fileStamp{{content: string(identity)}, {content: string(identity)}, {content: string(authorities)}}
+	}
 	for i, path := range []string{c.files.CertFile, c.files.KeyFile, c.files.CAFile} {
 		if info, err := os.Stat(path); err == nil {
-			s[i] = fileStamp{info.Size(), info.ModTime()}
+			s[i] = fileStamp{size: info.Size(), mtime: info.ModTime()}
 		}
 	}
 	return s

@@ -39,6 +39,9 @@ type Config struct {
 	// TLS names the certificate files of the servers' connections. It is
 	// required with RaftAddr unless Insecure is set.
 	TLS TLSFiles
+	// TLSContent, if set, is read in place of those files, which a full disk keeps from being renewed.
+	// identity is the PEM chain and key. It may be called concurrently.
+	TLSContent func() (identity, authorities []byte)
 	// CheckRevoked returns an error if a state refuses the verified certificate of another server.
 	// Default: none is refused.
 	CheckRevoked func(*state.State, *x509.Certificate) error

@@ -339,7 +339,7 @@ func TestCerts_KeepsValidCertificate(t *testing.T) {
 		life  time.Duration
 		taken bool
 	}{"renewed": {"a", 2 * time.Hour, true}, "of another server": {"b", 2 * time.Hour, false}, "expired": {"a", -time.Minute, false}} {
-		certs, err := loadCerts(ca.issue("a", time.Hour, serverURI("a")), "a", quiet())
+		certs, err := loadCerts(ca.issue("a", time.Hour, serverURI("a")), nil, "a", quiet())
 		if err != nil {
 			t.Fatal(err)
 		}

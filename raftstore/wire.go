@@ -126,7 +126,7 @@ func (s *Store) openTransport() error {
 	}
 	var err error
 	if s.cfg.TLS.enabled() {
-		if w.certs, err = loadCerts(s.cfg.TLS, s.id, s.logger); err != nil {
+		if w.certs, err = loadCerts(s.cfg.TLS, s.cfg.TLSContent, s.id, s.logger); err != nil {
 			return err
 		}
 	}

@@ -37,9 +37,9 @@ type ownCertificate struct {
 	cfg      Config
 	dir      string
 	identity *join.Identity
-	// served is identity for the admin and xDS ports, which do not wait for it to be saved.
+	// served is identity for the ports, which do not wait for it to be saved.
 	served atomic.Pointer[join.Identity]
-	// unsaved is set while the files lack identity. The raft port reads only the files.
+	// unsaved is set while the files lack identity.
 	unsaved bool
 	// made is an authority of this server's that the cluster does not have yet.
 	made *join.Authority
@@ -208,19 +208,25 @@ func (s *Server) reloadCertificate() {
 	s.xdsTLS.Reload()
 }
 
-// listenTLS opens the admin or the xDS port. If files are those of a certificate that this process renews, the
-// port takes it from memory.
-func (s *Server) listenTLS(addr string, files auth.TLSFiles) (net.Listener, *auth.TLS, error) {
-	var current func() *join.Identity
+// renewedContent returns the source of the files' content if they are those of a certificate that this process
+// renews, and otherwise nil. The ports take such a certificate from memory.
+func (s *Server) renewedContent(files auth.TLSFiles) func() (identity, authorities []byte) {
 	switch {
 	case s.own != nil:
-		current = s.own.served.Load
+		return func() (identity, authorities []byte) { return s.own.served.Load().PEM() }
 	case keeps(s.cfg.Keeper, files):
-		current = s.cfg.Keeper.Identity
-	default:
+		return func() (identity, authorities []byte) { return s.cfg.Keeper.Identity().PEM() }
+	}
+	return nil
+}
+
+// listenTLS opens the admin or the xDS port.
+func (s *Server) listenTLS(addr string, files auth.TLSFiles) (net.Listener, *auth.TLS, error) {
+	content := s.renewedContent(files)
+	if content == nil {
 		return auth.Listen(addr, files, s.cfg.Logger)
 	}
-	certs, err := auth.TLSInMemory(files, func() (identity, authorities []byte) { return current().PEM() }, s.cfg.Logger)
+	certs, err := auth.TLSInMemory(files, content, s.cfg.Logger)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -341,7 +347,7 @@ func (s *Server) keepCertificate(ctx context.Context) error {
 		switch {
 		case err == nil || ctx.Err() != nil || failing:
 		case s.own.unsaved:
-			s.cfg.Logger.Warn("this server's new certificate cannot be saved yet; until then the raft port keeps the old one", "error", err)
+			s.cfg.Logger.Warn("this server's new certificate is in use, but cannot be saved yet", "error", err)
 		default:
 			s.cfg.Logger.Warn("this server's certificate could not be renewed yet", "expires", s.own.identity.Expires(), "error", err)
 		}

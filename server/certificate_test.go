@@ -221,3 +221,13 @@ func TestServer_ServesTheKeepersCertificateUnsaved(t *testing.T) {
 		}
 	}
 }
+
+func TestServer_RaftPortUsesAnUnsavedCertificate(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t)
+	cfg.Insecure, cfg.CertificateLifetime, cfg.RaftAddr = false, 10*time.Second, "127.0.0.1:0"
+	s := start(t, cfg).srv
+	obstruct(t, filepath.Join(cfg.DataDir, "tls"))
+	saved := s.own.served.Load().Expires()
+	eventually(t, "the raft port has a new certificate", func() bool { return s.store.CertificateExpiry().After(saved) })
+}

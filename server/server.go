@@ -252,6 +252,7 @@ func (s *Server) openStore() (err error) {
 		DiskTimeout:       s.cfg.DiskTimeout,
 		MinFreeBytes:      s.cfg.MinFreeBytes,
 
+		TLSContent:   s.renewedContent(auth.TLSFiles{CertFile: s.cfg.RaftTLS.CertFile, KeyFile: s.cfg.RaftTLS.KeyFile, ClientCAFile: s.cfg.RaftTLS.CAFile}),
 		CheckRevoked: joinapi.CheckRevoked,
 		KeyFile: raftstore.KeyFile{
 			Path:   cmp.Or(s.cfg.AtRestKeyFile, filepath.Join(s.cfg.DataDir, "at-rest.key")),
