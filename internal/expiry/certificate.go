@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"regexp"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -16,9 +17,13 @@ func Describe(cert *x509.Certificate) *musterv1.ClientCertificate {
 	if cert == nil {
 		return nil
 	}
-	return &musterv1.ClientCertificate{
+	c := &musterv1.ClientCertificate{
 		NotBefore: timestamppb.New(cert.NotBefore), NotAfter: timestamppb.New(cert.NotAfter), AuthorityKeyId: cert.AuthorityKeyId,
 	}
+	if at, err := time.Parse(time.RFC3339Nano, cert.Subject.SerialNumber); err == nil { // see join.Subject
+		c.AdmittedAt = timestamppb.New(at)
+	}
+	return c
 }
 
 // OfDescribed returns the life of a described certificate.

@@ -221,8 +221,13 @@ func dependentSites(st *state.State, holders []fleet.Holder, lifetime time.Durat
 		case ca.GetPending() != nil:
 			reason = "may not trust the pending CA"
 		}
-		// A revocation can be dated after the certificate of a holder that has joined again.
-		if !h.Connected && st.Revoked().Covering(h.Role, h.Group, h.ID, issued) != nil {
+		// The date of issue is only an estimate: a revocation can be dated after the certificate of a holder
+		// that has joined again, and that of a restore spares those who were admitted earlier.
+		admitted := issued
+		if at := h.Certificate.GetAdmittedAt(); at != nil {
+			admitted = at.AsTime()
+		}
+		if !h.Connected && st.Revoked().Covering(h.Role, h.Group, h.ID, admitted) != nil {
 			continue
 		}
 		if h.Connected {

@@ -114,8 +114,10 @@ func Presented(cert *x509.Certificate, at time.Time) *musterv1.ClientCertificate
 // wellFormed returns the known fields of a reported certificate, or nil if they are not valid.
 func wellFormed(c *musterv1.ClientCertificate) *musterv1.ClientCertificate {
 	if !c.GetNotBefore().IsValid() || !c.GetNotAfter().IsValid() || len(c.GetAuthorityKeyId()) > keyIDLimit ||
-		c.GetPresentedAt() != nil && !c.GetPresentedAt().IsValid() {
+		c.GetPresentedAt() != nil && !c.GetPresentedAt().IsValid() || c.GetAdmittedAt() != nil && !c.GetAdmittedAt().IsValid() {
 		return nil
 	}
-	return &musterv1.ClientCertificate{NotBefore: c.GetNotBefore(), NotAfter: c.GetNotAfter(), AuthorityKeyId: c.GetAuthorityKeyId(), PresentedAt: c.GetPresentedAt()}
+	return &musterv1.ClientCertificate{
+		NotBefore: c.GetNotBefore(), NotAfter: c.GetNotAfter(), AuthorityKeyId: c.GetAuthorityKeyId(), PresentedAt: c.GetPresentedAt(), AdmittedAt: c.GetAdmittedAt(),
+	}
 }

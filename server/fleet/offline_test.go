@@ -276,3 +276,10 @@ func TestRelays_NoneOfDeletedGroup(t *testing.T) {
 		t.Errorf("it lists %v", all)
 	}
 }
+
+func TestWellFormed_KeepsTheAdmission(t *testing.T) {
+	at := time.Unix(1000, 0)
+	if c := wellFormed(&musterv1.ClientCertificate{NotBefore: stamp(at), NotAfter: stamp(at), AdmittedAt: stamp(at)}); !c.GetAdmittedAt().AsTime().Equal(at) {
+		t.Errorf("got %v", c)
+	}
+}

@@ -205,7 +205,10 @@ type ClientCertificate struct {
 	AuthorityKeyId []byte `protobuf:"bytes,3,opt,name=authority_key_id,json=authorityKeyId,proto3" json:"authority_key_id,omitempty"`
 	// Set when it is known only from a TLS handshake: the time of that handshake. The holder may
 	// have renewed it since. Absent when the holder reports its renewals.
-	PresentedAt   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=presented_at,json=presentedAt,proto3" json:"presented_at,omitempty"`
+	PresentedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=presented_at,json=presentedAt,proto3" json:"presented_at,omitempty"`
+	// The time of admission that the certificate states, which revocations are compared with. Absent
+	// for a certificate of another CA.
+	AdmittedAt    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=admitted_at,json=admittedAt,proto3" json:"admitted_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -264,6 +267,13 @@ func (x *ClientCertificate) GetAuthorityKeyId() []byte {
 func (x *ClientCertificate) GetPresentedAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.PresentedAt
+	}
+	return nil
+}
+
+func (x *ClientCertificate) GetAdmittedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AdmittedAt
 	}
 	return nil
 }
@@ -2905,13 +2915,15 @@ var File_muster_v1_fleet_proto protoreflect.FileDescriptor
 
 const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/fleet.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/compile.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xf0\x01\n" +
+	"\x15muster/v1/fleet.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/compile.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xad\x02\n" +
 	"\x11ClientCertificate\x129\n" +
 	"\n" +
 	"not_before\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tnotBefore\x127\n" +
 	"\tnot_after\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12(\n" +
 	"\x10authority_key_id\x18\x03 \x01(\fR\x0eauthorityKeyId\x12=\n" +
-	"\fpresented_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vpresentedAt\"\x94\n" +
+	"\fpresented_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vpresentedAt\x12;\n" +
+	"\vadmitted_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"admittedAt\"\x94\n" +
 	"\n" +
 	"\tDataPlane\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3250,77 +3262,78 @@ var file_muster_v1_fleet_proto_depIdxs = []int32{
 	34, // 0: muster.v1.ClientCertificate.not_before:type_name -> google.protobuf.Timestamp
 	34, // 1: muster.v1.ClientCertificate.not_after:type_name -> google.protobuf.Timestamp
 	34, // 2: muster.v1.ClientCertificate.presented_at:type_name -> google.protobuf.Timestamp
-	0,  // 3: muster.v1.DataPlane.state:type_name -> muster.v1.DataPlaneState
-	35, // 4: muster.v1.DataPlane.lag:type_name -> google.protobuf.Duration
-	34, // 5: muster.v1.DataPlane.connected_at:type_name -> google.protobuf.Timestamp
-	34, // 6: muster.v1.DataPlane.last_seen:type_name -> google.protobuf.Timestamp
-	34, // 7: muster.v1.DataPlane.acked_at:type_name -> google.protobuf.Timestamp
-	9,  // 8: muster.v1.DataPlane.types:type_name -> muster.v1.TypeStatus
-	10, // 9: muster.v1.DataPlane.refusals:type_name -> muster.v1.Refusal
-	8,  // 10: muster.v1.DataPlane.hops:type_name -> muster.v1.RelayHop
-	34, // 11: muster.v1.DataPlane.group_created_at:type_name -> google.protobuf.Timestamp
-	1,  // 12: muster.v1.DataPlane.offline_reason:type_name -> muster.v1.OfflineReason
-	3,  // 13: muster.v1.DataPlane.certificate:type_name -> muster.v1.ClientCertificate
-	7,  // 14: muster.v1.DataPlane.failing_dependencies:type_name -> muster.v1.FailingDependency
-	5,  // 15: muster.v1.DataPlane.upstream_health:type_name -> muster.v1.UpstreamHealth
-	31, // 16: muster.v1.DataPlane.labels:type_name -> muster.v1.DataPlane.LabelsEntry
-	6,  // 17: muster.v1.UpstreamHealth.down:type_name -> muster.v1.DownNode
-	2,  // 18: muster.v1.DownNode.reason:type_name -> muster.v1.DownReason
-	34, // 19: muster.v1.DownNode.since:type_name -> google.protobuf.Timestamp
-	34, // 20: muster.v1.FailingDependency.since:type_name -> google.protobuf.Timestamp
-	35, // 21: muster.v1.RelayHop.lag:type_name -> google.protobuf.Duration
-	0,  // 22: muster.v1.TypeStatus.state:type_name -> muster.v1.DataPlaneState
-	36, // 23: muster.v1.Refusal.objects:type_name -> muster.v1.ResourceKey
-	34, // 24: muster.v1.Refusal.at:type_name -> google.protobuf.Timestamp
-	0,  // 25: muster.v1.ListDataPlanesRequest.states:type_name -> muster.v1.DataPlaneState
-	4,  // 26: muster.v1.ListDataPlanesResponse.data_planes:type_name -> muster.v1.DataPlane
-	26, // 27: muster.v1.ListDataPlanesResponse.relays:type_name -> muster.v1.Relay
-	23, // 28: muster.v1.ListDataPlanesResponse.turned_away:type_name -> muster.v1.TurnedAway
-	37, // 29: muster.v1.ListDataPlanesResponse.compile_reports:type_name -> muster.v1.CompileReport
-	22, // 30: muster.v1.ListDataPlanesResponse.shortfalls:type_name -> muster.v1.Shortfall
-	7,  // 31: muster.v1.ListDataPlanesResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
-	13, // 32: muster.v1.ListDataPlanesResponse.facets:type_name -> muster.v1.DataPlaneFacets
-	16, // 33: muster.v1.ListDataPlanesResponse.blocks:type_name -> muster.v1.DataPlaneBlock
-	14, // 34: muster.v1.DataPlaneFacets.states:type_name -> muster.v1.DataPlaneCounts
-	32, // 35: muster.v1.DataPlaneFacets.relays:type_name -> muster.v1.DataPlaneFacets.RelaysEntry
-	33, // 36: muster.v1.DataPlaneFacets.versions:type_name -> muster.v1.DataPlaneFacets.VersionsEntry
-	15, // 37: muster.v1.DataPlaneFacets.refusals:type_name -> muster.v1.RefusalCount
-	10, // 38: muster.v1.RefusalCount.refusal:type_name -> muster.v1.Refusal
-	38, // 39: muster.v1.GroupSummary.group:type_name -> muster.v1.Group
-	14, // 40: muster.v1.GroupSummary.data_planes:type_name -> muster.v1.DataPlaneCounts
-	15, // 41: muster.v1.GroupSummary.refusals:type_name -> muster.v1.RefusalCount
-	39, // 42: muster.v1.GroupSummary.last_change:type_name -> muster.v1.Revision
-	40, // 43: muster.v1.GroupSummary.rollout:type_name -> muster.v1.Rollout
-	17, // 44: muster.v1.ListGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
-	17, // 45: muster.v1.WatchGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
-	34, // 46: muster.v1.WatchGroupSummariesResponse.at:type_name -> google.protobuf.Timestamp
-	34, // 47: muster.v1.TurnedAway.first_at:type_name -> google.protobuf.Timestamp
-	34, // 48: muster.v1.TurnedAway.last_at:type_name -> google.protobuf.Timestamp
-	3,  // 49: muster.v1.TurnedAway.certificate:type_name -> muster.v1.ClientCertificate
-	34, // 50: muster.v1.Relay.connected_at:type_name -> google.protobuf.Timestamp
-	34, // 51: muster.v1.Relay.last_seen:type_name -> google.protobuf.Timestamp
-	35, // 52: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
-	1,  // 53: muster.v1.Relay.offline_reason:type_name -> muster.v1.OfflineReason
-	3,  // 54: muster.v1.Relay.certificate:type_name -> muster.v1.ClientCertificate
-	35, // 55: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
-	4,  // 56: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
-	30, // 57: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
-	34, // 58: muster.v1.Manifest.group_created_at:type_name -> google.protobuf.Timestamp
-	11, // 59: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
-	27, // 60: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
-	24, // 61: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
-	18, // 62: muster.v1.FleetService.ListGroupSummaries:input_type -> muster.v1.ListGroupSummariesRequest
-	20, // 63: muster.v1.FleetService.WatchGroupSummaries:input_type -> muster.v1.WatchGroupSummariesRequest
-	12, // 64: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
-	28, // 65: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
-	25, // 66: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
-	19, // 67: muster.v1.FleetService.ListGroupSummaries:output_type -> muster.v1.ListGroupSummariesResponse
-	21, // 68: muster.v1.FleetService.WatchGroupSummaries:output_type -> muster.v1.WatchGroupSummariesResponse
-	64, // [64:69] is the sub-list for method output_type
-	59, // [59:64] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	34, // 3: muster.v1.ClientCertificate.admitted_at:type_name -> google.protobuf.Timestamp
+	0,  // 4: muster.v1.DataPlane.state:type_name -> muster.v1.DataPlaneState
+	35, // 5: muster.v1.DataPlane.lag:type_name -> google.protobuf.Duration
+	34, // 6: muster.v1.DataPlane.connected_at:type_name -> google.protobuf.Timestamp
+	34, // 7: muster.v1.DataPlane.last_seen:type_name -> google.protobuf.Timestamp
+	34, // 8: muster.v1.DataPlane.acked_at:type_name -> google.protobuf.Timestamp
+	9,  // 9: muster.v1.DataPlane.types:type_name -> muster.v1.TypeStatus
+	10, // 10: muster.v1.DataPlane.refusals:type_name -> muster.v1.Refusal
+	8,  // 11: muster.v1.DataPlane.hops:type_name -> muster.v1.RelayHop
+	34, // 12: muster.v1.DataPlane.group_created_at:type_name -> google.protobuf.Timestamp
+	1,  // 13: muster.v1.DataPlane.offline_reason:type_name -> muster.v1.OfflineReason
+	3,  // 14: muster.v1.DataPlane.certificate:type_name -> muster.v1.ClientCertificate
+	7,  // 15: muster.v1.DataPlane.failing_dependencies:type_name -> muster.v1.FailingDependency
+	5,  // 16: muster.v1.DataPlane.upstream_health:type_name -> muster.v1.UpstreamHealth
+	31, // 17: muster.v1.DataPlane.labels:type_name -> muster.v1.DataPlane.LabelsEntry
+	6,  // 18: muster.v1.UpstreamHealth.down:type_name -> muster.v1.DownNode
+	2,  // 19: muster.v1.DownNode.reason:type_name -> muster.v1.DownReason
+	34, // 20: muster.v1.DownNode.since:type_name -> google.protobuf.Timestamp
+	34, // 21: muster.v1.FailingDependency.since:type_name -> google.protobuf.Timestamp
+	35, // 22: muster.v1.RelayHop.lag:type_name -> google.protobuf.Duration
+	0,  // 23: muster.v1.TypeStatus.state:type_name -> muster.v1.DataPlaneState
+	36, // 24: muster.v1.Refusal.objects:type_name -> muster.v1.ResourceKey
+	34, // 25: muster.v1.Refusal.at:type_name -> google.protobuf.Timestamp
+	0,  // 26: muster.v1.ListDataPlanesRequest.states:type_name -> muster.v1.DataPlaneState
+	4,  // 27: muster.v1.ListDataPlanesResponse.data_planes:type_name -> muster.v1.DataPlane
+	26, // 28: muster.v1.ListDataPlanesResponse.relays:type_name -> muster.v1.Relay
+	23, // 29: muster.v1.ListDataPlanesResponse.turned_away:type_name -> muster.v1.TurnedAway
+	37, // 30: muster.v1.ListDataPlanesResponse.compile_reports:type_name -> muster.v1.CompileReport
+	22, // 31: muster.v1.ListDataPlanesResponse.shortfalls:type_name -> muster.v1.Shortfall
+	7,  // 32: muster.v1.ListDataPlanesResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	13, // 33: muster.v1.ListDataPlanesResponse.facets:type_name -> muster.v1.DataPlaneFacets
+	16, // 34: muster.v1.ListDataPlanesResponse.blocks:type_name -> muster.v1.DataPlaneBlock
+	14, // 35: muster.v1.DataPlaneFacets.states:type_name -> muster.v1.DataPlaneCounts
+	32, // 36: muster.v1.DataPlaneFacets.relays:type_name -> muster.v1.DataPlaneFacets.RelaysEntry
+	33, // 37: muster.v1.DataPlaneFacets.versions:type_name -> muster.v1.DataPlaneFacets.VersionsEntry
+	15, // 38: muster.v1.DataPlaneFacets.refusals:type_name -> muster.v1.RefusalCount
+	10, // 39: muster.v1.RefusalCount.refusal:type_name -> muster.v1.Refusal
+	38, // 40: muster.v1.GroupSummary.group:type_name -> muster.v1.Group
+	14, // 41: muster.v1.GroupSummary.data_planes:type_name -> muster.v1.DataPlaneCounts
+	15, // 42: muster.v1.GroupSummary.refusals:type_name -> muster.v1.RefusalCount
+	39, // 43: muster.v1.GroupSummary.last_change:type_name -> muster.v1.Revision
+	40, // 44: muster.v1.GroupSummary.rollout:type_name -> muster.v1.Rollout
+	17, // 45: muster.v1.ListGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
+	17, // 46: muster.v1.WatchGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
+	34, // 47: muster.v1.WatchGroupSummariesResponse.at:type_name -> google.protobuf.Timestamp
+	34, // 48: muster.v1.TurnedAway.first_at:type_name -> google.protobuf.Timestamp
+	34, // 49: muster.v1.TurnedAway.last_at:type_name -> google.protobuf.Timestamp
+	3,  // 50: muster.v1.TurnedAway.certificate:type_name -> muster.v1.ClientCertificate
+	34, // 51: muster.v1.Relay.connected_at:type_name -> google.protobuf.Timestamp
+	34, // 52: muster.v1.Relay.last_seen:type_name -> google.protobuf.Timestamp
+	35, // 53: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
+	1,  // 54: muster.v1.Relay.offline_reason:type_name -> muster.v1.OfflineReason
+	3,  // 55: muster.v1.Relay.certificate:type_name -> muster.v1.ClientCertificate
+	35, // 56: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	4,  // 57: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
+	30, // 58: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
+	34, // 59: muster.v1.Manifest.group_created_at:type_name -> google.protobuf.Timestamp
+	11, // 60: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
+	27, // 61: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
+	24, // 62: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
+	18, // 63: muster.v1.FleetService.ListGroupSummaries:input_type -> muster.v1.ListGroupSummariesRequest
+	20, // 64: muster.v1.FleetService.WatchGroupSummaries:input_type -> muster.v1.WatchGroupSummariesRequest
+	12, // 65: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
+	28, // 66: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
+	25, // 67: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
+	19, // 68: muster.v1.FleetService.ListGroupSummaries:output_type -> muster.v1.ListGroupSummariesResponse
+	21, // 69: muster.v1.FleetService.WatchGroupSummaries:output_type -> muster.v1.WatchGroupSummariesResponse
+	65, // [65:70] is the sub-list for method output_type
+	60, // [60:65] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_fleet_proto_init() }
