@@ -52,7 +52,7 @@ func NewAuthority(trustDomain string, now time.Time) (*Authority, error) {
 		SerialNumber: serial(),
 		Subject:      pkix.Name{CommonName: authorityName(trustDomain), SerialNumber: rand.Text()}, // distinct from its successors
 		URIs:         []*url.URL{{Scheme: "spiffe", Host: trustDomain}},
-		NotBefore:    now.Add(-clockSkew), NotAfter: now.AddDate(authorityYears, 0, 0),
+		NotBefore:    rotation.ValidFrom(now), NotAfter: now.AddDate(authorityYears, 0, 0),
 		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, // no path length: it cross-signs its successor
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)

@@ -54,11 +54,11 @@ func (i issuer) domain() string { return i.cert.URIs[0].Host }
 // allowed, because a restore can make the path longer than one.
 func (i issuer) canCrossSign() bool { return i.cert.MaxPathLen < 0 }
 
-// crossSign certifies the name and key of another CA.
+// crossSign certifies the name and key of another CA, also for peers whose clock is before its start.
 func (i issuer) crossSign(other issuer) ([]byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		RawSubject: other.cert.RawSubject, SubjectKeyId: other.cert.SubjectKeyId, AuthorityKeyId: i.cert.SubjectKeyId,
-		URIs: other.cert.URIs, NotBefore: other.cert.NotBefore, NotAfter: other.cert.NotAfter,
+		URIs: other.cert.URIs, NotBefore: i.cert.NotBefore, NotAfter: other.cert.NotAfter,
 		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true,
 	}, i.cert, other.cert.PublicKey, i.key)
 	if err != nil {
@@ -76,7 +76,7 @@ func bridge(a, b issuer, now time.Time) (forA, forB [][]byte, err error) {
 	}
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "muster join tokens", SerialNumber: rand.Text()},
-		URIs:    b.cert.URIs, NotBefore: now.AddDate(0, 0, -1), NotAfter: b.cert.NotAfter,
+		URIs:    b.cert.URIs, NotBefore: ValidFrom(now), NotAfter: b.cert.NotAfter,
 		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)

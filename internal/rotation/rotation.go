@@ -16,6 +16,10 @@ import (
 // Backdate is how long before its issue a certificate becomes valid, because clocks differ.
 const Backdate = 5 * time.Minute
 
+// ValidFrom returns the start of the validity of a CA certificate that is created now. It is long ago: the
+// certificate outlives a fast clock, and a server that cannot verify it is cut off.
+func ValidFrom(now time.Time) time.Time { return now.AddDate(-20, 0, 0) }
+
 // Fingerprint returns the SHA-256 of a DER certificate.
 func Fingerprint(der []byte) []byte {
 	sum := sha256.Sum256(der)
