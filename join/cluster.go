@@ -2,6 +2,7 @@ package join
 
 import (
 	"cmp"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -96,12 +97,17 @@ func (c storedCluster) addresses() []string {
 	return all
 }
 
-func isServer(p *peer.Peer) bool {
+func chainOf(p *peer.Peer) []*x509.Certificate {
 	info, _ := p.AuthInfo.(credentials.TLSInfo)
-	if len(info.State.PeerCertificates) == 0 {
+	return info.State.PeerCertificates
+}
+
+func isServer(p *peer.Peer) bool {
+	chain := chainOf(p)
+	if len(chain) == 0 {
 		return false
 	}
-	s, err := subjectOf(info.State.PeerCertificates[0])
+	s, err := subjectOf(chain[0])
 	return err == nil && s.Role == musterv1.JoinRole_JOIN_ROLE_SERVER
 }
 
@@ -121,7 +127,7 @@ func (k *Keeper) setCluster(c storedCluster) {
 }
 
 // boundedVersion returns the version of the sender's CAs, which is a time, but none far in the future: a
-// compromised relay must not make its clients ignore all later changes.
+// server with a wrong clock must not make the process ignore the changes after a restore.
 func boundedVersion(info *musterv1.ClusterInfo) uint64 {
 	return min(info.GetAuthoritiesVersion(), uint64(time.Now().Add(clockSkew).UnixNano()))
 }
@@ -166,7 +172,9 @@ func (k *Keeper) learn(resp *musterv1.WatchClusterResponse, from *peer.Peer) (er
 		}
 		c.Version = boundedVersion(info)
 		k.latest = &musterv1.WatchClusterResponse{
-			Cluster:     &musterv1.ClusterInfo{Authorities: info.GetAuthorities(), AuthoritiesVersion: c.Version},
+			Cluster: &musterv1.ClusterInfo{
+				Authorities: info.GetAuthorities(), AuthoritiesVersion: info.GetAuthoritiesVersion(), AuthoritiesProof: info.GetAuthoritiesProof(),
+			},
 			RenewWithin: resp.GetRenewWithin(),
 		}
 		// Not for a lower version: a cluster that was rebuilt from its CA files could never satisfy the renewal.

@@ -42,11 +42,11 @@ var errOtherCluster = errors.New("the peer does not belong to the cluster that i
 
 // trade gets a certificate for the token.
 func (k *Keeper) trade(ctx context.Context) error {
-	config := pinned(*k.token, k.cfg.Role)
-	if id := k.Identity(); id != nil && k.traded() {
-		config = id.client() // the CA that the token pins may have been retired since
+	var trusting *Identity
+	if k.traded() {
+		trusting = k.Identity() // the CA that the token pins may have been retired since
 	}
-	err := k.obtain(ctx, &musterv1.JoinRequest{Proof: &musterv1.JoinRequest_Token{Token: k.token.Secret[:]}}, nil, config)
+	err := k.obtain(ctx, &musterv1.JoinRequest{Proof: &musterv1.JoinRequest_Token{Token: k.token.Secret[:]}}, nil, trusting)
 	k.newToken = k.newToken && !isRefusal(err)
 	return err
 }
@@ -57,11 +57,12 @@ func (k *Keeper) Renew(ctx context.Context) error {
 	if old == nil {
 		return errors.New("join: there is no certificate to renew")
 	}
-	return k.obtain(ctx, &musterv1.JoinRequest{}, old, old.client())
+	return k.obtain(ctx, &musterv1.JoinRequest{}, old, old)
 }
 
 // obtain gets a certificate for a new key and puts it to use. old is the certificate to renew, if any.
-func (k *Keeper) obtain(ctx context.Context, req *musterv1.JoinRequest, old *Identity, config *tls.Config) error {
+// It trusts the CAs of trusting, or if that is nil the one that the token pins.
+func (k *Keeper) obtain(ctx context.Context, req *musterv1.JoinRequest, old, trusting *Identity) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -77,16 +78,28 @@ func (k *Keeper) obtain(ctx context.Context, req *musterv1.JoinRequest, old *Ide
 		req.Proof = &musterv1.JoinRequest_Renewal{Renewal: &musterv1.JoinRenewal{Certificate: old.cert.Leaf.Raw, Signature: signature}}
 	}
 	req.Role, req.Id, req.Hosts = k.cfg.Role, k.cfg.ID, k.cfg.Hosts
+	var config *tls.Config
+	if trusting != nil {
+		config = trusting.client()
+	} else {
+		config = pinned(*k.token, k.cfg.Role)
+	}
 	config.Certificates = nil // the proof is in the request, and an expired certificate would fail the handshake
 
 	var id *Identity
 	var resp *musterv1.JoinResponse
 	var from peer.Peer
 	err = k.ask(ctx, config, old != nil, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		if resp, err = musterv1.NewJoinServiceClient(conn).Join(ctx, req, grpc.Peer(&from)); err == nil {
-			id, err = issued(resp, key)
+		if resp, err = musterv1.NewJoinServiceClient(conn).Join(ctx, req, grpc.Peer(&from)); err != nil {
+			return err
 		}
-		return err
+		if id, err = issued(resp, key); err != nil {
+			return err
+		}
+		if trusting != nil {
+			return k.checkIssued(certificatesIn(trusting.authorities), id, resp.GetCluster())
+		}
+		return k.checkIssued(k.token.pinnedIn(chainOf(&from)), id, resp.GetCluster())
 	})
 	if err != nil {
 		return fmt.Errorf("join: no certificate: %w", err)
@@ -182,14 +195,16 @@ func pinned(t Token, role musterv1.JoinRole) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // VerifyConnection does it
 		VerifyConnection: func(cs tls.ConnectionState) error {
-			for _, cert := range cs.PeerCertificates {
-				if sha256.Sum256(cert.Raw) == t.Authority && len(cert.URIs) == 1 {
-					roots := x509.NewCertPool()
-					roots.AddCert(cert)
-					return serves(cs, roots, cert.URIs[0].Host, Subject{Role: role})
-				}
+			roots := t.pinnedIn(cs.PeerCertificates)
+			if len(roots) == 0 {
+				return errOtherCluster
 			}
-			return errOtherCluster
+			return serves(cs, poolOf(roots), roots[0].URIs[0].Host, Subject{Role: role})
 		},
 	}
+}
+
+// pinnedIn returns those certificates of a chain that are the token's CA.
+func (t Token) pinnedIn(chain []*x509.Certificate) []*x509.Certificate {
+	return slices.DeleteFunc(slices.Clone(chain), func(c *x509.Certificate) bool { return sha256.Sum256(c.Raw) != t.Authority || len(c.URIs) != 1 })
 }

@@ -102,7 +102,12 @@ func (k *Keeper) receive(ctx context.Context, conn grpc.ClientConnInterface, onc
 			return err
 		}
 		from, _ := peer.FromContext(watch.Context()) // a stream that has received something has one
-		if err := k.learn(resp, from); err != nil {
+		if id, info := k.Identity(), resp.GetCluster(); id != nil {
+			err = checkProof(certificatesIn(id.authorities), info.GetAuthorities(), info)
+		}
+		if err != nil {
+			k.cfg.Logger.Warn("ignoring the cluster's servers and CAs as this peer sent them", "peer", from.Addr, "error", err)
+		} else if err := k.learn(resp, from); err != nil {
 			k.cfg.Logger.Warn("cannot store the cluster's servers and CAs", "error", err)
 		}
 		if once {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -51,11 +52,20 @@ type Service struct {
 	cfg Config
 	// reading holds a token while the leader is asked about an unknown secret, which anybody can send.
 	reading chan struct{}
+	// signed is reused while the CA stays the same: each signature differs, and would look like a change.
+	signed atomic.Pointer[signedAuthority]
 
 	mu sync.Mutex // held from reading one of the following to writing it
 	// recorded holds when the last certificate of a holder went into the audit records.
 	recorded *lru.Cache[holder, time.Time]
 	tallies  *lru.Cache[origin, tally]
+}
+
+// signedAuthority is a CA record, ready to sign, with the proof of its trusted CAs.
+type signedAuthority struct {
+	*join.Authority
+	kept  *musterv1.ClusterAuthority
+	proof []byte
 }
 
 // origin stands for the joins with one token, or for the renewals that go back to it.
@@ -116,8 +126,7 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
 		to.Hosts = req.GetHosts()
 	}
-	kept := s.cfg.Store.State().Authority() // after the checks, during which the store may have caught up
-	authority, err := join.LoadAuthority(kept)
+	authority, err := s.authority() // after the checks, during which the store may have caught up
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
@@ -127,12 +136,29 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 	}
 	s.cfg.Logger.Info("audit", "action", "sign a certificate", "role", join.RoleName(to.Role), "id", to.ID, "group", to.Group, "by", by)
 	s.audit(ctx, to, by, nil)
-	return &musterv1.JoinResponse{Certificate: cert, Authorities: authority.PEM(), Cluster: s.cluster(kept)}, nil
+	return &musterv1.JoinResponse{Certificate: cert, Authorities: authority.PEM(), Cluster: s.cluster(authority)}, nil
+}
+
+// authority returns the cluster's current CA.
+func (s *Service) authority() (_ *signedAuthority, err error) {
+	kept := s.cfg.Store.State().Authority()
+	if a := s.signed.Load(); a != nil && a.kept == kept {
+		return a, nil
+	}
+	a := &signedAuthority{kept: kept}
+	if a.Authority, err = join.LoadAuthority(kept); err != nil {
+		return nil, err
+	}
+	if a.proof, err = a.Proof(); err != nil {
+		return nil, err
+	}
+	s.signed.Store(a)
+	return a, nil
 }
 
 // cluster describes the cluster, except for the CAs themselves.
-func (s *Service) cluster(kept *musterv1.ClusterAuthority) *musterv1.ClusterInfo {
-	info := &musterv1.ClusterInfo{AuthoritiesVersion: kept.GetVersion()}
+func (s *Service) cluster(a *signedAuthority) *musterv1.ClusterInfo {
+	info := &musterv1.ClusterInfo{AuthoritiesVersion: a.kept.GetVersion(), AuthoritiesProof: a.proof}
 	if s.cfg.Servers != nil {
 		info.Servers = s.cfg.Servers()
 	}
@@ -141,12 +167,11 @@ func (s *Service) cluster(kept *musterv1.ClusterAuthority) *musterv1.ClusterInfo
 
 // Cluster returns what watchers of the cluster receive; nil while this server has no CA.
 func (s *Service) Cluster() *musterv1.WatchClusterResponse {
-	kept := s.cfg.Store.State().Authority()
-	authority, err := join.LoadAuthority(kept)
+	authority, err := s.authority()
 	if err != nil {
 		return nil
 	}
-	info := s.cluster(kept)
+	info := s.cluster(authority)
 	info.Authorities = authority.PEM()
 	return &musterv1.WatchClusterResponse{Cluster: info}
 }

@@ -412,8 +412,12 @@ type ClusterInfo struct {
 	// Grows with each change of the trusted or signing CAs, so that a holder can ignore a stale sender.
 	// A holder renews a certificate that was issued under a lower version.
 	AuthoritiesVersion uint64 `protobuf:"varint,3,opt,name=authorities_version,json=authoritiesVersion,proto3" json:"authorities_version,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// A PEM certificate of the signing CA, and its chain, whose URI has the path
+	// /authorities/VERSION/SHA256 for the version and the trusted CAs. A holder accepts a change of its
+	// CAs only if this chains to one that it already trusts.
+	AuthoritiesProof []byte `protobuf:"bytes,4,opt,name=authorities_proof,json=authoritiesProof,proto3" json:"authorities_proof,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ClusterInfo) Reset() {
@@ -465,6 +469,13 @@ func (x *ClusterInfo) GetAuthoritiesVersion() uint64 {
 		return x.AuthoritiesVersion
 	}
 	return 0
+}
+
+func (x *ClusterInfo) GetAuthoritiesProof() []byte {
+	if x != nil {
+		return x.AuthoritiesProof
+	}
+	return nil
 }
 
 // ClusterServer is a member of the cluster.
@@ -1623,11 +1634,12 @@ const file_muster_v1_join_proto_rawDesc = "" +
 	"\x13WatchClusterRequest\"\x86\x01\n" +
 	"\x14WatchClusterResponse\x120\n" +
 	"\acluster\x18\x01 \x01(\v2\x16.muster.v1.ClusterInfoR\acluster\x12<\n" +
-	"\frenew_within\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\vrenewWithin\"\x94\x01\n" +
+	"\frenew_within\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\vrenewWithin\"\xc1\x01\n" +
 	"\vClusterInfo\x122\n" +
 	"\aservers\x18\x01 \x03(\v2\x18.muster.v1.ClusterServerR\aservers\x12 \n" +
 	"\vauthorities\x18\x02 \x01(\fR\vauthorities\x12/\n" +
-	"\x13authorities_version\x18\x03 \x01(\x04R\x12authoritiesVersion\"@\n" +
+	"\x13authorities_version\x18\x03 \x01(\x04R\x12authoritiesVersion\x12+\n" +
+	"\x11authorities_proof\x18\x04 \x01(\fR\x10authoritiesProof\"@\n" +
 	"\rClusterServer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vxds_address\x18\x02 \x01(\tR\n" +
