@@ -72,9 +72,12 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 			return c, nil, err
 		}
 	}
+	_, noStore := os.Stat(filepath.Join(c.DataDir, "raft"))
 	o.identity, err = join.Read(o.dir)
 	switch {
 	case err == nil && o.identity.Subject().ID == c.ServerID: // start checks it against the log
+	case o.made == nil && noStore == nil && (c.JoinToken != "" || c.Bootstrap || err != nil && join.Joined(o.dir)):
+		err = o.replaceLost()
 	case o.made != nil || c.JoinToken != "" || c.Bootstrap:
 		err = o.obtain()
 	case errors.Is(err, fs.ErrNotExist):
@@ -94,6 +97,23 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 	return c, o, nil
 }
 
+// replaceLost gives a server that has a store a certificate for its token, which the cluster refuses for a
+// member. Otherwise it gives it an expired one of no cluster, with which to open the store: start renews that
+// from the log, or obtains another. Every revocation of this server's id covers the renewals.
+func (o *ownCertificate) replaceLost() error {
+	if o.cfg.JoinToken != "" && o.exchangeToken() == nil {
+		return nil
+	}
+	o.cfg.Logger.Warn("this server has no usable certificate; it issues one if its data directory has the cluster's CA", "dir", o.dir)
+	nobody, err := join.NewAuthority(cmp.Or(o.cfg.TrustDomain, DefaultTrustDomain), time.Now())
+	if err != nil {
+		return err
+	}
+	epoch := time.Unix(0, 0)
+	o.identity, err = nobody.Provide(o.dir, join.Subject{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: o.cfg.ServerID, Admitted: epoch}, epoch, 0)
+	return err
+}
+
 // obtain gets a certificate without the cluster's CA key: from the CA files, for the join token, or
 // from a new CA.
 func (o *ownCertificate) obtain() (err error) {
@@ -106,7 +126,7 @@ func (o *ownCertificate) obtain() (err error) {
 			return err
 		}
 	default:
-		return errors.New("this server's certificate has expired, and its data directory has no cluster to renew it from: set join_token")
+		return errors.New("this server's certificate is lost or has expired, and its data directory has no cluster to renew it from: set join_token")
 	}
 	return o.provide(o.made)
 }
@@ -268,7 +288,12 @@ func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
 		return err
 	}
 	issued := o.identity.RenewAt().Add(o.identity.RenewAt().Sub(o.identity.Expires()))
-	if !expired && !o.postdated() && !o.identity.IssuedBy(o.signer) && !issued.Before(rotation.ChangedAt(logged)) {
+	ofOldFiles := false
+	if o.made != nil && o.identity.IssuedBy(o.made) {
+		fingerprint := o.made.Fingerprint()
+		ofOldFiles = rotation.Knows(logged, fingerprint[:])
+	}
+	if !expired && !o.postdated() && !o.identity.IssuedBy(o.signer) && !ofOldFiles && !issued.Before(rotation.ChangedAt(logged)) {
 		o.authority, o.signer = nil, nil // the certificate is newer than the log
 		return nil
 	}

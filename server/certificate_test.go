@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/pem"
 	"errors"
 	"log/slog"
 	"net"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/rotation"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -230,4 +232,47 @@ func TestServer_RaftPortUsesAnUnsavedCertificate(t *testing.T) {
 	obstruct(t, filepath.Join(cfg.DataDir, "tls"))
 	saved := s.own.served.Load().Expires()
 	eventually(t, "the raft port has a new certificate", func() bool { return s.store.CertificateExpiry().After(saved) })
+}
+
+func TestOwnCertificate_ReplacesALostOneFromTheLog(t *testing.T) {
+	ca, record := newCA(t)
+	retired, before := newCA(t)
+	record.Retired = [][]byte{rotation.Fingerprint(before.GetCertificate())}
+	files := filepath.Join(t.TempDir(), "retired.pem")
+	if err := os.WriteFile(files, append(retired.PEM(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: before.GetKey()})...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		cfg     Config
+		deleted bool
+	}{
+		"damaged":                    {},
+		"deleted, with bootstrap":    {Config{Bootstrap: true}, true},
+		"deleted, with a dead token": {Config{JoinToken: join.NewToken(ca, []string{"127.0.0.1:0"}).String()}, true},
+		"deleted, with old CA files": {Config{AuthorityCertFile: files, AuthorityKeyFile: files}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lost, cfg := ownIssuedAt(t, ca, time.Now()), c.cfg
+			cfg.ServerID, cfg.DataDir, cfg.CertificateLifetime, cfg.Logger = "a", lost.cfg.DataDir, time.Hour, lost.cfg.Logger
+			identity, _ := join.Files(lost.dir)
+			err := errors.Join(os.Mkdir(filepath.Join(cfg.DataDir, "raft"), 0o700), os.WriteFile(identity, nil, 0o600))
+			if err == nil && c.deleted {
+				err = os.RemoveAll(lost.dir)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			revoked := time.Now()
+			_, o, err := cfg.withCertificate()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := o.start(record); err != nil || !o.identity.IssuedBy(ca) || o.identity.Check(musterv1.JoinRole_JOIN_ROLE_SERVER, "a", time.Now()) != nil {
+				t.Fatalf("it has no valid certificate of the cluster: %v", err)
+			}
+			if cfg.AuthorityCertFile == "" && o.identity.Subject().Admitted.After(revoked) {
+				t.Error("the new certificate escapes a revocation")
+			}
+		})
+	}
 }
