@@ -267,3 +267,11 @@ func TestKeeper_RevokedIsNotRenewed(t *testing.T) {
 		t.Errorf("with a new token: %v", err)
 	}
 }
+
+// The xDS port sends every difference to all watchers.
+func TestCluster_IsTheSameUntilTheCAChanges(t *testing.T) {
+	service := joinapi.New(joinapi.Config{Store: newCluster(t)})
+	if first := service.Cluster(); len(first.GetCluster().GetAuthoritiesProof()) == 0 || !proto.Equal(first, service.Cluster()) {
+		t.Errorf("first %v, then %v", first, service.Cluster())
+	}
+}
