@@ -270,6 +270,7 @@ func (c *control) receive(server string, resp *musterv1.AttendResponse) {
 		c.noteLag(resp.GetNewer(), route.GetBehind())
 	}
 	if resp.GetGroups() != nil {
+		c.groups.notePending(resp.GetGroups().GetPending())
 		c.groups.list(resp.GetGroups().GetGroups(), !route.GetCutOff())
 	}
 }

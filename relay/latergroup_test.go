@@ -125,3 +125,47 @@ func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
 		}
 	}
 }
+
+func TestRelay_DataPlanesOfTheNextGroupGetNothingOfTheDeletedOne(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	c.group("edge", nil)
+	c.service("edge", "first", 1001)
+	var revisions stall
+	region := newRelay(t, "region", []string{c.addr()})
+	site := newRelay(t, "site", []string{region.addr()}, revisions.of("DeltaAggregatedResources"))
+	agent := newRelay(t, "old", []string{site.addr()}, func(cfg *Config) { cfg.Agent = true })
+	eventually(t, "the agent is ready", func() bool { return agent.Ready() == nil })
+	_, before := site.groups.created("edge")
+
+	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "edge", Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	c.group("edge", nil)
+	waits := func(id string, r *testRelay) *plane {
+		t.Helper()
+		p := newPlane(t, id, "edge", []string{r.addr()})
+		eventually(t, id+" has a response", func() bool { return p.has("first")() || p.Status().LastError != nil })
+		if p.has("first")() {
+			t.Fatalf("%s got the deleted group's configuration", id)
+		}
+		return p
+	}
+	eventually(t, "the relays know of the new group", func() bool {
+		_, at := site.groups.created("edge")
+		return at.After(before)
+	})
+	first, second := waits("at-the-region", region), waits("at-the-site", site)
+	eventually(t, "the deleted group's agent still serves its Envoy", newPlane(t, "old", "edge", []string{agent.addr()}).has("first"))
+	c.group("other", nil)
+	late := newRelay(t, "late", []string{site.addr()})
+	eventually(t, "a new relay does not wait for the empty group", func() bool { return late.Ready() == nil })
+
+	// The group is listed before its first revision arrives.
+	revisions.Store(true)
+	c.service("edge", "second", 1001)
+	eventually(t, "the region serves the new group", first.has("second"))
+	third := waits("after-the-commit", site)
+	revisions.Store(false)
+	eventually(t, "the site serves it", func() bool { return second.has("second")() && third.has("second")() })
+}

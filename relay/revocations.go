@@ -68,7 +68,7 @@ func (s *subscriptions) created(idOrName string) (id string, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if sub := s.groups[id]; sub != nil {
-		at = listed(sub.group).Created
+		at = sub.newest
 	}
 	return id, at
 }

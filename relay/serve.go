@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
@@ -57,6 +58,10 @@ func (s *subscriptions) Find(ctx context.Context, name string, node *corev3.Node
 			return "", status.Errorf(codes.NotFound, "this relay does not serve a group %q", name)
 		case !found && !waiting:
 			return "", errUnknownGroups
+		case found && s.withholds(id, grpc):
+			if !waiting {
+				return "", status.Errorf(codes.Unavailable, "group %q is not served yet", name)
+			}
 		case found && (!waiting || s.serves(id, grpc)):
 			if s.cfg.Agent && node.GetId() != s.cfg.ID {
 				s.log.Warn("a data plane's id differs from this agent's; it is served, but not reported to the servers", "node", node.GetId(), "agent", s.cfg.ID)
@@ -111,6 +116,37 @@ func (s *subscriptions) serves(id string, grpc bool) bool {
 	return sub != nil && sub.served.Load() != nil
 }
 
+// withholds reports whether new streams must wait for the group that now has an id.
+func (s *subscriptions) withholds(id string, grpc bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sub := s.groups[id]
+	return sub != nil && s.superseded(sub, grpc)
+}
+
+// superseded reports whether a subscription serves a deleted group whose id a later one has taken. The later
+// group's data planes must not get its secrets, and their certificates do not tell them apart. An agent has
+// only the Envoy that it had before. The lock must be held.
+func (s *subscriptions) superseded(sub *subscription, grpc bool) bool {
+	created := sub.servedGroup.Load()
+	if grpc && sub.grpc != nil {
+		created = sub.grpc.servedGroup.Load()
+	}
+	return created != nil && !created.IsZero() && created.Before(sub.newest) && !s.cfg.Agent
+}
+
+// Pending returns the groups that Groups omits because they are superseded.
+func (s *subscriptions) Pending() (out []*musterv1.RelayedGroup) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, sub := range s.groups {
+		if !sub.listed && s.superseded(sub, false) {
+			out = append(out, &musterv1.RelayedGroup{Id: id, CreatedAt: timestamppb.New(sub.newest)})
+		}
+	}
+	return out
+}
+
 // Name implements xdsport.Groups.
 func (s *subscriptions) Name(id string) string {
 	name, _ := s.about(id)
@@ -135,7 +171,7 @@ func (s *subscriptions) Groups() ([]*musterv1.RelayedGroup, error) {
 	}
 	out := make([]*musterv1.RelayedGroup, 0, len(s.groups))
 	for _, sub := range s.groups {
-		if sub.listed || !taken[sub.group.GetName()] { // one group for each name
+		if sub.listed || !taken[sub.group.GetName()] && !s.superseded(sub, false) { // one group for each name
 			g := sub.group
 			if sub.grpc != nil && !g.GetGrpcClients() {
 				g = proto.CloneOf(g)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/musterhq/muster/dataplane"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -24,6 +25,8 @@ type subscription struct {
 	done chan struct{}
 	// served is the version that data planes get; nil before the first.
 	served atomic.Pointer[wire.Version]
+	// servedGroup is the GroupCreated of that version.
+	servedGroup atomic.Pointer[time.Time]
 
 	// These are guarded by subscriptions.mu.
 
@@ -31,6 +34,8 @@ type subscription struct {
 	listed bool // by the upstream
 	// replaced: the upstream does not list the group any more, and another group has its id or name.
 	replaced bool
+	// newest is when the group was created that the upstream last named by this id, listed or pending.
+	newest time.Time
 	// grpc follows the resources for gRPC's own xDS clients, which are a separate set; nil before
 	// the group has such clients.
 	grpc *subscription
@@ -117,6 +122,7 @@ func (p publication) publish(s *snapshot.Snapshot) {
 	v := s.Version()
 	if p.grpc {
 		p.grpcHub.Publish(s)
+		p.sub.servedGroup.Store(new(s.GroupCreated()))
 		p.sub.served.Store(&v)
 		return
 	}
@@ -124,6 +130,7 @@ func (p publication) publish(s *snapshot.Snapshot) {
 	// The fleet goes first: it must know a version before data planes acknowledge it.
 	p.fleet.Published(s.Group(), v)
 	p.hub.Publish(s)
+	p.sub.servedGroup.Store(new(s.GroupCreated()))
 	p.sub.served.Store(&v)
 	p.published.Add(1)
 	p.metrics.served(s.Group(), v)

@@ -63,6 +63,17 @@ func (s *subscriptions) list(groups []*musterv1.RelayedGroup, complete bool) {
 	s.save()
 }
 
+// notePending records the groups that have taken the id of a deleted one and are not served yet.
+func (s *subscriptions) notePending(groups []*musterv1.RelayedGroup) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range groups {
+		if sub := s.groups[g.GetId()]; sub != nil {
+			sub.newest = g.GetCreatedAt().AsTime()
+		}
+	}
+}
+
 // merge returns the groups that are gone and whose id or name another group has taken.
 func (s *subscriptions) merge(groups []*musterv1.RelayedGroup, complete bool) (replaced []string) {
 	s.mu.Lock()
@@ -129,6 +140,7 @@ func (s *subscriptions) add(g *musterv1.RelayedGroup, listed bool) {
 	sub.group, sub.listed, sub.replaced = g, listed, sub.replaced && !listed
 	if at := g.GetCreatedAt(); at != nil {
 		s.fleet.Created(g.GetId(), at.AsTime())
+		sub.newest = at.AsTime()
 	}
 	if s.cfg.GRPCClients || g.GetGrpcClients() && !s.cfg.Agent { // an agent serves one Envoy
 		s.addGRPC(g.GetId())

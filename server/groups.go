@@ -43,6 +43,16 @@ func (g servedGroups) Groups() ([]*musterv1.RelayedGroup, error) {
 	return out, nil
 }
 
+// Pending returns the groups that Groups omits.
+func (g servedGroups) Pending() (out []*musterv1.RelayedGroup) {
+	for group := range g.srv.store.State().Groups() {
+		if publish.Uncommitted(group) {
+			out = append(out, &musterv1.RelayedGroup{Id: group.ID(), CreatedAt: group.Meta().GetCreatedAt()})
+		}
+	}
+	return out
+}
+
 // Watch implements relayapi.Groups.
 func (g servedGroups) Watch() (<-chan struct{}, func()) { return g.srv.store.Watch() }
 

@@ -39,6 +39,12 @@ type Polled interface {
 	Changes() uint64
 }
 
+// pendingGroups is implemented by Groups that know groups which have taken the id of a deleted one and are
+// not served yet. Groups omits those.
+type pendingGroups interface {
+	Pending() []*musterv1.RelayedGroup
+}
+
 // Config configures a Service. All fields except Revoked, Served and Logger are required.
 type Config struct {
 	// Authorize checks that the peer is the relay, and returns what the relay may do.
@@ -269,7 +275,13 @@ func (c *control) updateGroups() bool {
 			groups.Groups = append(groups.Groups, g)
 		}
 	}
-	slices.SortFunc(groups.Groups, func(x, y *musterv1.RelayedGroup) int { return strings.Compare(x.GetId(), y.GetId()) })
+	if p, ok := c.cfg.Groups.(pendingGroups); ok {
+		// Whatever the relay selects, it may have the deleted group.
+		groups.Pending = slices.DeleteFunc(p.Pending(), func(g *musterv1.RelayedGroup) bool { return !c.scope.AllowsGroup(g.GetId()) })
+	}
+	byID := func(x, y *musterv1.RelayedGroup) int { return strings.Compare(x.GetId(), y.GetId()) }
+	slices.SortFunc(groups.Groups, byID)
+	slices.SortFunc(groups.Pending, byID)
 	if c.groups == nil || !proto.Equal(groups, c.groups) {
 		c.groups, c.unsent = groups, true
 	}

@@ -1236,8 +1236,11 @@ func (x *RelayRoute) GetBehind() bool {
 
 // RelayedGroups is a list of groups.
 type RelayedGroups struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Groups        []*RelayedGroup        `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Groups []*RelayedGroup        `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Groups that have taken the id of a deleted one and cannot be followed yet. A relay that still has
+	// the deleted group must not serve it in their place. Absent from older servers.
+	Pending       []*RelayedGroup `protobuf:"bytes,2,rep,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1275,6 +1278,13 @@ func (*RelayedGroups) Descriptor() ([]byte, []int) {
 func (x *RelayedGroups) GetGroups() []*RelayedGroup {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *RelayedGroups) GetPending() []*RelayedGroup {
+	if x != nil {
+		return x.Pending
 	}
 	return nil
 }
@@ -1452,9 +1462,10 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x06relays\x18\x02 \x03(\tR\x06relays\x12\x1c\n" +
 	"\tinstances\x18\n" +
 	" \x03(\x06R\tinstances\x12\x16\n" +
-	"\x06behind\x18\x03 \x01(\bR\x06behind\"@\n" +
+	"\x06behind\x18\x03 \x01(\bR\x06behind\"s\n" +
 	"\rRelayedGroups\x12/\n" +
-	"\x06groups\x18\x01 \x03(\v2\x17.muster.v1.RelayedGroupR\x06groups\"\x88\x02\n" +
+	"\x06groups\x18\x01 \x03(\v2\x17.muster.v1.RelayedGroupR\x06groups\x121\n" +
+	"\apending\x18\x02 \x03(\v2\x17.muster.v1.RelayedGroupR\apending\"\x88\x02\n" +
 	"\fRelayedGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12;\n" +
@@ -1544,23 +1555,24 @@ var file_muster_v1_relay_proto_depIdxs = []int32{
 	15, // 21: muster.v1.AttendResponse.newer:type_name -> muster.v1.RelayedVersion
 	13, // 22: muster.v1.AttendResponse.unknown:type_name -> muster.v1.DataPlaneSet
 	19, // 23: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
-	21, // 24: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
-	28, // 25: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
-	8,  // 26: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
-	0,  // 27: muster.v1.DataPlaneService.ReportCertificate:input_type -> muster.v1.ReportCertificateRequest
-	2,  // 28: muster.v1.DataPlaneService.ReportDependencies:input_type -> muster.v1.ReportDependenciesRequest
-	4,  // 29: muster.v1.DataPlaneService.ReportHealth:input_type -> muster.v1.ReportHealthRequest
-	6,  // 30: muster.v1.SourceService.Probe:input_type -> muster.v1.ProbeRequest
-	16, // 31: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
-	1,  // 32: muster.v1.DataPlaneService.ReportCertificate:output_type -> muster.v1.ReportCertificateResponse
-	3,  // 33: muster.v1.DataPlaneService.ReportDependencies:output_type -> muster.v1.ReportDependenciesResponse
-	5,  // 34: muster.v1.DataPlaneService.ReportHealth:output_type -> muster.v1.ReportHealthResponse
-	7,  // 35: muster.v1.SourceService.Probe:output_type -> muster.v1.ProbeResponse
-	31, // [31:36] is the sub-list for method output_type
-	26, // [26:31] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	19, // 24: muster.v1.RelayedGroups.pending:type_name -> muster.v1.RelayedGroup
+	21, // 25: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
+	28, // 26: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
+	8,  // 27: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
+	0,  // 28: muster.v1.DataPlaneService.ReportCertificate:input_type -> muster.v1.ReportCertificateRequest
+	2,  // 29: muster.v1.DataPlaneService.ReportDependencies:input_type -> muster.v1.ReportDependenciesRequest
+	4,  // 30: muster.v1.DataPlaneService.ReportHealth:input_type -> muster.v1.ReportHealthRequest
+	6,  // 31: muster.v1.SourceService.Probe:input_type -> muster.v1.ProbeRequest
+	16, // 32: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
+	1,  // 33: muster.v1.DataPlaneService.ReportCertificate:output_type -> muster.v1.ReportCertificateResponse
+	3,  // 34: muster.v1.DataPlaneService.ReportDependencies:output_type -> muster.v1.ReportDependenciesResponse
+	5,  // 35: muster.v1.DataPlaneService.ReportHealth:output_type -> muster.v1.ReportHealthResponse
+	7,  // 36: muster.v1.SourceService.Probe:output_type -> muster.v1.ProbeResponse
+	32, // [32:37] is the sub-list for method output_type
+	27, // [27:32] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_relay_proto_init() }
