@@ -152,3 +152,26 @@ func TestLag(t *testing.T) {
 		}
 	}
 }
+
+func TestRelay_AgentLeavesAStaleSourceBehindALoadBalancer(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	c.group("edge", nil)
+	c.service("edge", "s", 80)
+	var revisions stall
+	stuck := newRelay(t, "stuck", []string{c.addr()}, revisions.of("DeltaAggregatedResources"), func(cfg *Config) { cfg.RebalanceAfter = 2 * time.Second })
+	balancer := newLink(t, stuck.addr())
+	agent := newRelay(t, "agent", []string{balancer.addr()}, func(cfg *Config) { cfg.Agent = true })
+	p := newPlane(t, "agent", "edge", []string{agent.addr()})
+	eventually(t, "it is served", p.at(1))
+	balancer.mu.Lock()
+	balancer.target = c.addr() // for new connections only
+	balancer.mu.Unlock()
+
+	revisions.Store(true)
+	rev := c.service("edge", "s", 81)
+	eventually(t, "the change arrives, and the agent reports to the server", func() bool {
+		stuck.groups.published.Add(1) // makes it report now
+		return p.at(rev)() && len(agent.control.Route().GetRelays()) == 1 && !agent.control.Route().GetCutOff()
+	})
+}

@@ -18,6 +18,7 @@ const (
 	disconnectPeer      disconnectReason = "peer"      // the peer closed it
 	disconnectAge       disconnectReason = "age"       // ConnectionAge
 	disconnectShutdown  disconnectReason = "shutdown"  // of this server
+	disconnectMoved     disconnectReason = "moved"     // its data plane was asked to connect elsewhere
 	disconnectDead      disconnectReason = "dead_peer" // no answer to the keepalive
 	disconnectViolation disconnectReason = "violation" // too many pings, broken HTTP/2, TLS that failed
 )
@@ -30,7 +31,10 @@ type limitedConn struct {
 	readAt atomic.Int64 // since began, when something was last read
 	closed atomic.Bool  // the peer closed the connection
 	dead   atomic.Bool  // the kernel gave the peer up
-	once   sync.Once
+	// sentAway is when a data plane on it was last asked to connect elsewhere; nil if none was.
+	sentAway atomic.Pointer[time.Time]
+	moved    atomic.Bool // it was closed because that data plane came back on it
+	once     sync.Once
 }
 
 func newLimitedConn(c net.Conn, l *limited) *limitedConn {
@@ -71,6 +75,7 @@ func (c *limitedConn) Close() error {
 		reason := c.reason(age)
 		c.l.srv.metrics.ended.WithLabelValues(string(reason)).Inc()
 		c.l.srv.cfg.Logger.Debug("connection ended", "address", c.RemoteAddr().String(), "reason", string(reason), "age", age)
+		c.l.srv.sockets.CompareAndDelete(c.RemoteAddr().String(), c)
 		c.l.leave(address(c.RemoteAddr()))
 	})
 	return c.Conn.Close()
@@ -84,6 +89,8 @@ func (c *limitedConn) reason(age time.Duration) disconnectReason {
 	switch {
 	case c.l.closed.Load():
 		return disconnectShutdown
+	case c.moved.Load():
+		return disconnectMoved
 	case c.dead.Load():
 		return disconnectDead
 	case !c.closed.Load() && limits.Keepalive > 0 && limits.KeepaliveTimeout > 0 && silent >= timeout:

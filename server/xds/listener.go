@@ -34,7 +34,11 @@ func (l *limited) Accept() (net.Conn, error) {
 		reason := l.enter(from)
 		if reason == "" {
 			l.srv.metrics.connections.Inc()
-			return newLimitedConn(c, l), nil
+			conn := newLimitedConn(c, l)
+			if addr, ok := c.RemoteAddr().(*net.TCPAddr); ok {
+				l.srv.sockets.Store(addr.String(), conn)
+			}
+			return conn, nil
 		}
 		l.srv.metrics.refused(reason)
 		l.srv.cfg.Logger.Warn("connection refused", "address", from, "reason", string(reason))

@@ -91,7 +91,7 @@ func newMetrics(s *Server) *metrics {
 	} {
 		m.refusals.WithLabelValues(string(why))
 	}
-	for _, why := range []disconnectReason{disconnectPeer, disconnectAge, disconnectShutdown, disconnectDead, disconnectViolation} {
+	for _, why := range []disconnectReason{disconnectPeer, disconnectAge, disconnectShutdown, disconnectMoved, disconnectDead, disconnectViolation} {
 		m.ended.WithLabelValues(string(why))
 	}
 	m.opened("delta", 0)

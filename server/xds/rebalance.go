@@ -92,9 +92,43 @@ func (s *Server) drain(ctx context.Context, why string) error {
 				err = ctx.Err()
 			}
 		}
-		st.end(goAway)
+		s.sendAway(st, goAway)
 	}
 	return err
+}
+
+// comeBackTime is longer than a data plane waits before it opens its next stream.
+const comeBackTime = 30 * time.Second
+
+// sendAway ends a stream so that its data plane connects elsewhere.
+func (s *Server) sendAway(st *stream, why error) {
+	if c := s.socket(st); c != nil {
+		c.sentAway.Store(new(time.Now()))
+	}
+	st.end(why)
+}
+
+// closeIfSentAway closes the connection of a new stream if its data plane was just sent away on it. Envoy,
+// agents and relays reuse their connection to an address, and a load balancer chooses another server only for
+// a new one.
+func (s *Server) closeIfSentAway(st *stream) error {
+	c := s.socket(st)
+	if c == nil {
+		return nil
+	}
+	if at := c.sentAway.Load(); at == nil || time.Since(*at) > comeBackTime {
+		return nil
+	}
+	c.moved.Store(true)
+	_ = c.Close()
+	return status.Error(codes.Unavailable, "connect again with a new connection")
+}
+
+// socket returns a stream's connection; nil unless it is one of sockets.
+func (s *Server) socket(st *stream) *limitedConn {
+	c, _ := s.sockets.Load(st.conn)
+	conn, _ := c.(*limitedConn)
+	return conn
 }
 
 // DisconnectGroup ends the streams of a group's data planes, which then connect again: the name

@@ -30,6 +30,7 @@ type Server struct {
 	// coldWaiting counts the cold starts that wait for a token.
 	coldWaiting atomic.Int64
 	platforms   platforms
+	sockets     sync.Map // the TCP connections of Listener, as *limitedConn by stream.conn
 
 	mu       sync.Mutex
 	streams  map[*stream]struct{}

@@ -79,7 +79,7 @@ func (s *Server) shed(ctx context.Context, l Load) {
 		case <-ctx.Done():
 			return
 		case <-time.After(goAwayEach): // vet:allow an unreferenced timer is garbage collected
-			st.end(errSpread)
+			s.sendAway(st, errSpread)
 		}
 	}
 }

@@ -72,6 +72,9 @@ func (s *Server) serve(ss grpc.ServerStream, method string, delta bool, typeURL 
 		return err
 	}
 	defer s.remove(st)
+	if err := s.closeIfSentAway(st); err != nil {
+		return err
+	}
 	// Some clients send nothing before they have the headers, which gRPC would send with the
 	// first response.
 	if err := ss.SendHeader(nil); err != nil {
