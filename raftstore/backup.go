@@ -157,12 +157,12 @@ func (s *Store) RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uin
 	if err != nil {
 		return info, nil, err
 	}
+	if err := s.ReadIndex(ctx); err != nil { // first: without a quorum the servers' levels are not known
+		return info, nil, err
+	}
 	servers := level.Reader(ctx)
 	if needs := st.Level(); servers < needs {
 		return info, nil, fmt.Errorf("%w: the snapshot needs level %s on every server", ErrRefused, needs)
-	}
-	if err := s.ReadIndex(ctx); err != nil {
-		return info, nil, err
 	}
 	st, current := st.WithEpoch(max(minEpoch, 1)-1), s.State()
 	expected, err := s.withTrust(st, current, servers)

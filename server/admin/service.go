@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"log/slog"
 	"net"
@@ -250,9 +251,10 @@ func (s *Service) readGroup(ctx context.Context, idOrName string, stale bool) (*
 	}
 	g, ok := st.Group(idOrName)
 	if !ok && stale {
-		if st, err := s.read(ctx, false); err == nil {
-			g, ok = st.Group(idOrName)
+		if st, err = s.read(ctx, false); err != nil {
+			return nil, fmt.Errorf("this server does not have the group, but may be behind: %w", err)
 		}
+		g, ok = st.Group(idOrName)
 	}
 	if !ok {
 		return nil, &state.NotFoundError{Group: idOrName}

@@ -280,6 +280,8 @@ func TestReads_LinearizableUnlessStale(t *testing.T) {
 	if _, err := h.admin.GetGroup(h.as(viewerKey), &musterv1.GetGroupRequest{Group: "g", Stale: true}); err != nil {
 		t.Fatalf("a stale read needs a leader: %v", err)
 	}
+	_, err = h.admin.GetGroup(h.as(viewerKey), &musterv1.GetGroupRequest{Group: "not-applied-yet", Stale: true})
+	wantCode(t, err, codes.Unavailable, ReasonNoLeader)
 }
 
 func TestToStatus(t *testing.T) {
