@@ -89,7 +89,7 @@ func TestStart_MovesAnAdminSocketThatCannotBeCreated(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer os.RemoveAll(usual)
+			t.Cleanup(func() { _ = os.RemoveAll(usual) })
 			t.Setenv("TMPDIR", temporary)
 			file, configured := filepath.Join(dir, "envoy"), filepath.Join(usual, "admin.sock")
 			if err := os.WriteFile(file, []byte(reportingEnvoy), 0o755); err != nil {
