@@ -101,8 +101,12 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 // member. Otherwise it gives it an expired one of no cluster, with which to open the store: start renews that
 // from the log, or obtains another. Every revocation of this server's id covers the renewals.
 func (o *ownCertificate) replaceLost() error {
+	other := o.identity
 	if o.cfg.JoinToken != "" && o.exchangeToken() == nil {
 		return nil
+	}
+	if other != nil {
+		return fmt.Errorf("the certificate in %s belongs to server %q, but server_id is %q: correct server_id, or delete that directory", o.dir, other.Subject().ID, o.cfg.ServerID)
 	}
 	o.cfg.Logger.Warn("this server has no usable certificate; it issues one if its data directory has the cluster's CA", "dir", o.dir)
 	nobody, err := join.NewAuthority(cmp.Or(o.cfg.TrustDomain, DefaultTrustDomain), time.Now())
@@ -291,7 +295,7 @@ func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
 	ofOldFiles := false
 	if o.made != nil && o.identity.IssuedBy(o.made) {
 		fingerprint := o.made.Fingerprint()
-		ofOldFiles = rotation.Knows(logged, fingerprint[:])
+		ofOldFiles = rotation.Knows(logged, fingerprint[:]) && !bytes.Equal(fingerprint[:], rotation.Fingerprint(logged.GetPending().GetCertificate()))
 	}
 	if !expired && !o.postdated() && !o.identity.IssuedBy(o.signer) && !ofOldFiles && !issued.Before(rotation.ChangedAt(logged)) {
 		o.authority, o.signer = nil, nil // the certificate is newer than the log

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -274,5 +275,20 @@ func TestOwnCertificate_ReplacesALostOneFromTheLog(t *testing.T) {
 				t.Error("the new certificate escapes a revocation")
 			}
 		})
+	}
+}
+
+func TestOwnCertificate_WrongServerIDKeepsTheFiles(t *testing.T) {
+	ca, _ := newCA(t)
+	o := ownIssuedAt(t, ca, time.Now())
+	if err := os.Mkdir(filepath.Join(o.cfg.DataDir, "raft"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	cfg := Config{ServerID: "mistyped", Bootstrap: true, DataDir: o.cfg.DataDir, Logger: o.cfg.Logger}
+	if _, _, err := cfg.withCertificate(); err == nil || !strings.Contains(err.Error(), "correct server_id") {
+		t.Errorf("got %v, want an error about server_id", err)
+	}
+	if id, err := join.Read(o.dir); err != nil || !id.IssuedBy(ca) {
+		t.Errorf("the certificate was replaced: %v", err)
 	}
 }
