@@ -168,6 +168,10 @@ func walkPages(path string) (err error) {
 	defer db.Close()
 	sum := uint32(0) // only to read every byte
 	return db.View(func(tx *bbolt.Tx) error {
+		// Bolt maps only the file. It would reuse free pages beyond its end, and then read other memory.
+		if info, err := os.Stat(path); err == nil && info.Size() < tx.Size() { // again, now that the file is locked
+			return &CorruptError{path, fmt.Sprintf("it is truncated to %d of %d bytes", info.Size(), tx.Size())}
+		}
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
 			return b.ForEach(func(_, v []byte) error {
 				sum = crc32.Update(sum, castagnoli, v)

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"go.etcd.io/bbolt"
 )
 
 // brokenDisk makes writes hang, or fail, on demand.
@@ -255,6 +257,34 @@ func TestOpen_NamesDamagedLog(t *testing.T) {
 				t.Errorf("got %v", err)
 			}
 		})
+	}
+}
+
+func TestOpenLog_RefusesAFileThatLostOnlyFreePages(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "raft.db")
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoFreelistSync: true}) // it reuses the lowest pages first
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, size := range []int{1 << 20, 1, 1, 1} {
+		err = errors.Join(err, db.Update(func(tx *bbolt.Tx) error {
+			b, err := tx.CreateBucketIfNotExists([]byte("conf"))
+			if err != nil {
+				return err
+			}
+			return b.Put([]byte("k"), make([]byte, size))
+		}))
+	}
+	if err := errors.Join(err, db.Close(), os.Truncate(path, 1<<19)); err != nil {
+		t.Fatal(err)
+	}
+	log, err := openLog(dir, diskHooks{}, nil)
+	if err == nil {
+		_ = log.BoltStore.Close()
+	}
+	if !errors.Is(err, ErrCorrupt) {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -113,7 +113,6 @@ const howItIsDone = `
   is never slow by itself.
 - Row 15 uses hundreds of data planes, not thousands. Clocks are not skewed. There is no 24-hour run.
 - Agents and gateways of 4413781 do not stop gracefully, so their restart in row 14 counts as a kill.
-- One failure is unexplained: bolt reported "page already freed" once, on a server that was killed and restarted.
 `
 
 // seedRanges writes seeds as ranges.
