@@ -83,12 +83,14 @@ const (
 	guardsOfRules = "before-redirects"
 )
 
-// affectsAnswers returns the pseudo-variable for a plugin of a global rule, "" if it has none.
-func affectsAnswers(p plugin.Configured) string {
+// pseudoVariable returns the pseudo-variable for a plugin of a global rule, "" if it has none.
+func pseudoVariable(p plugin.Configured) string {
 	switch {
 	case p.Disabled():
 	case p.Name == "cors":
 		return corsOfRules
+	case p.Name == plugin.RealIP:
+		return realIPOfRules
 	case strings.HasSuffix(p.Name, "-restriction"), p.IsLocalLimit():
 		return guardsOfRules
 	}

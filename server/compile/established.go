@@ -55,7 +55,7 @@ func (t *txn) establishedByRule(key resource.Key, rule *musterv1.GlobalRule) []p
 	configs := plugin.Of(key, resource.WhereGlobalRule, rule.GetPlugins())
 	parts := established(key, configs)
 	for _, c := range configs {
-		if variable := affectsAnswers(c); variable != "" {
+		if variable := pseudoVariable(c); variable != "" {
 			parts = append(parts, plugin.Part{Name: setsPart(key.Kind, variable), Unique: c.Name + " " + key.String(), Config: []byte(key.ID + " " + c.Name)})
 		}
 		if variables := t.plugins.Inspects(c); len(variables) > 0 {
@@ -107,26 +107,29 @@ func (c *routeCompiler) announce(o *plugin.Output) {
 // sets. It returns the route's index entries.
 func (c *routeCompiler) checkConditions(configs []plugin.Configured) []plugin.Part {
 	var parts []plugin.Part
-	var check func(reader plugin.Configured, path string, all []resource.Condition)
-	check = func(reader plugin.Configured, path string, all []resource.Condition) {
-		for _, v := range all {
-			if v.Logic != "" {
-				check(reader, path, v.All)
-				continue
-			}
-			variable := plugin.Canonical(v.Var)
-			parts = append(parts, plugin.Part{Name: readsPrefix + variable}, plugin.Part{Name: readsPrefix + plugin.Canonical("consumer_name")})
-			if setter, found := c.setterOf(variable, reader.Name, configs); found {
-				c.unseen(reader, path+v.Path, v.Var, setter)
-			}
-		}
-	}
 	for _, reader := range c.plugins.Parts(configs) {
 		for _, vars := range reader.Conditions() {
-			check(reader, "plugins."+reader.Name+"."+vars.Path, vars.All)
+			for _, v := range comparisons(vars.All) {
+				variable := plugin.Canonical(v.Var)
+				parts = append(parts, plugin.Part{Name: readsPrefix + variable}, plugin.Part{Name: readsPrefix + plugin.Canonical("consumer_name")})
+				if setter, found := c.setterOf(variable, reader.Name, configs); found {
+					c.unseen(reader, "plugins."+reader.Name+"."+vars.Path+v.Path, v.Var, setter)
+				}
+			}
 		}
 	}
 	return parts
+}
+
+// comparisons returns the comparisons of an expression, at any depth.
+func comparisons(all []resource.Condition) (leaves []resource.Condition) {
+	for _, v := range all {
+		if v.Logic == "" {
+			leaves = append(leaves, v)
+		}
+		leaves = append(leaves, comparisons(v.All)...)
+	}
+	return leaves
 }
 
 // setterOf finds a plugin that sets a variable before another runs in APISIX.

@@ -125,3 +125,35 @@ func TestWarnings_AreThoseOfTheChangedObjects(t *testing.T) {
 		t.Errorf("an unrelated change has the warnings %v", compiled.Warnings())
 	}
 }
+
+func TestNext_RefusesConditionsOnTheConnectionBesideAGlobalRealIP(t *testing.T) {
+	const rule = `global_rules: {real-ip: {source: http_x_client, trusted_addresses: [10.0.0.1]}}`
+	for field, c := range map[string]struct{ text, path string }{
+		"remote_addrs":         {`remote_addrs: [192.0.2.0/24]`, "remote_addrs"},
+		"vars":                 {`vars: [[AND, [arg_a, ==, "1"], [remote_addr, ipmatch, 192.0.2.0/24]]]`, "vars[0][2]"},
+		"scheme":               {`vars: [[scheme, ==, https]]`, "vars[0]"},
+		"a filter on scheme":   {`plugins: {key-auth: {_meta: {filter: [[scheme, ==, http]]}}}`, "plugins.key-auth._meta.filter[0]"},
+		"a filter on a client": {`plugins: {key-auth: {_meta: {filter: [[remote_addr, ipmatch, 192.0.2.7]]}}}`, ""}, // APISIX's sees real-ip's too
+		"another variable":     {`vars: [[arg_a, ==, "1"]]`, ""},
+	} {
+		route := `routes: [{id: r, uri: /a, upstream: {nodes: []}, ` + c.text + `}]`
+		for _, order := range [][3]string{{rule, route, c.path}, {route, rule, "plugins.real-ip"}} {
+			for level := uint32(3); level <= 4; level++ {
+				s := storeOfLevel(t, level)
+				compiled, _ := nextWith(s, compile.Empty(), order[0])
+				compiled, problems := nextWith(s, compiled, order[1])
+				reported := problems
+				if level < 4 && len(problems) == 0 {
+					reported = compiled.Warnings()
+				}
+				atField := slices.ContainsFunc(reported, func(p resource.Problem) bool { return p.Path == order[2] && strings.Contains(p.Message, "a proxy forwards") })
+				if want := c.path != ""; atField != want || len(problems) > 0 != (want && level == 4) {
+					t.Errorf("%s at level %d, after %s: problems %v, warnings %v", field, level, order[0], problems, compiled.Warnings())
+				}
+				if full, _, _ := compile.Full(s.group().View()); full.Report(0).GetTotal()+compiled.Report(0).GetTotal() > 0 {
+					t.Errorf("%s, stored at level %d: %v, %v", field, level, full.Report(5), compiled.Report(5))
+				}
+			}
+		}
+	}
+}

@@ -43,7 +43,9 @@ the group's settings under trusted_proxies: then all of these use the client's a
 
 In a global rule the plugin is equivalent to that setting, and the setting takes precedence. The proxies are
 also trusted for X-Forwarded-Proto, -Host and -Port. As with the setting, changing the rule drains
-connections.`,
+connections. APISIX matches a route's remote_addrs, and its vars on remote_addr, against the connection, as it
+does all conditions on scheme. From level 4 a change that combines these with the rule is rejected: use the
+setting. Stored routes keep matching the forwarded values.`,
 		Example: `
 services:
   - name: shop
@@ -81,7 +83,7 @@ services:
 			}
 			return resource.Problems{{
 				Path: "trusted_addresses", Code: resource.CodeRequired, Warning: true,
-				Message: "is missing, so any client can spoof its address", Hint: "list the addresses of your proxies",
+				Message: "is missing, so any client can spoof its address, and X-Forwarded-Proto, -Host and -Port", Hint: "list the addresses of your proxies",
 			}}
 		},
 		// While a route has the plugin, the filter is on for all: see Output.need.

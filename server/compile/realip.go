@@ -1,0 +1,65 @@
+package compile
+
+import (
+	"fmt"
+	"strings"
+
+	levels "github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// realIPOfRules is the pseudo-variable under which the index (established.go) lists a global rule's real-ip.
+const realIPOfRules = "trusted-proxies"
+
+// checkForwarded reports the conditions that would see a proxy's headers because of a global rule's real-ip,
+// where APISIX's see the connection. The rule is compiled as trusted_proxies, which acts before routing and
+// also on the scheme. From level 4 such a change is refused; a stored route is served as before.
+// It returns the route's index entries.
+func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Part {
+	var found resource.Problems
+	note := func(object resource.Key, path string) {
+		found = append(found, resource.Problem{Object: object, Path: path, Code: resource.CodeConflict, Warning: true})
+	}
+	if len(c.route.GetRemoteAddrs()) > 0 {
+		note(c.key, "remote_addrs")
+	}
+	vars, _ := resource.ParseVars(c.route.GetVars()) // conditions has reported the problems
+	for _, v := range comparisons(vars) {
+		if v.Var == "remote_addr" || v.Var == "scheme" {
+			note(c.key, "vars"+v.Path)
+		}
+	}
+	for _, reader := range c.plugins.Parts(configs) {
+		for _, vars := range reader.Conditions() {
+			for _, v := range comparisons(vars.All) {
+				if v.Var == "scheme" {
+					note(reader.Origin, "plugins."+reader.Name+"."+vars.Path+v.Path)
+				}
+			}
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	reads := []plugin.Part{{Name: readsPrefix + realIPOfRules}}
+	id, _, has := strings.Cut(firstPart(c.index.Root(), setsPart(musterv1.Kind_KIND_GLOBAL_RULE, realIPOfRules)), " ")
+	if !has {
+		return reads
+	}
+	rule := resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}
+	for _, p := range found {
+		p.Hint = "to match what proxies forward, replace the rule's real-ip with trusted_proxies in the group's settings"
+		atRule := p // a change is refused only for problems of its own objects
+		atRule.Object, atRule.Path = rule, "plugins."+plugin.RealIP
+		atRule.Message = fmt.Sprintf("makes %s of %s match what a proxy forwards; in APISIX it matches the connection", p.Path, p.Object)
+		p.Message = fmt.Sprintf("matches what a proxy forwards, because of real-ip in %s; in APISIX it matches the connection", rule)
+		if c.view.Level() < levels.Fourth {
+			c.warnings = append(c.warnings, p, atRule)
+		} else {
+			c.problems = append(c.problems, p, atRule)
+		}
+	}
+	return reads
+}
