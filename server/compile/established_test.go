@@ -157,3 +157,18 @@ func TestNext_RefusesConditionsOnTheConnectionBesideAGlobalRealIP(t *testing.T) 
 		}
 	}
 }
+
+func TestNext_WarnsThatTrustedProxiesTakePrecedenceOverAGlobalRealIP(t *testing.T) {
+	const rule, settings = `global_rules: {real-ip: {source: http_x_client, trusted_addresses: [10.0.0.1]}}`, `settings: {trusted_proxies: {addresses: [10.0.0.2]}}`
+	for _, c := range [][3]string{{rule, settings, "trusted_proxies"}, {settings, rule, "plugins.real-ip"}} {
+		s := storeOfLevel(t, 4)
+		compiled, _ := nextWith(s, compile.Empty(), c[0])
+		if w := compiled.Warnings(); len(w) > 0 {
+			t.Errorf("%s alone: %v", c[0], w)
+		}
+		compiled, problems := nextWith(s, compiled, c[1])
+		if w := compiled.Warnings(); len(problems) > 0 || len(w) != 1 || w[0].Path != c[2] || !strings.Contains(w[0].Message, "takes precedence") {
+			t.Errorf("%s: warnings %v, problems %v", c[1], w, problems)
+		}
+	}
+}

@@ -108,20 +108,6 @@ func listenerFilter(name string, config proto.Message) *listenerv3.ListenerFilte
 	return &listenerv3.ListenerFilter{Name: name, ConfigType: &listenerv3.ListenerFilter_TypedConfig{TypedConfig: packed(config)}}
 }
 
-// proxyParts is where the part of real-ip in a global rule stands.
-const proxyParts = plugin.ProxiesPart + "\x00" + plugin.ProxiesPart + "\x00"
-
-// withProxiesOfRule completes settings, which may be nil, that name no trusted proxies.
-func (t *txn) withProxiesOfRule(settings *musterv1.Settings) *musterv1.Settings {
-	parts := partsAt(t.parts.Root(), proxyParts)
-	with := &musterv1.Settings{TrustedProxies: &musterv1.TrustedProxies{}}
-	if len(parts) == 0 || settings.GetTrustedProxies() != nil || proto.Unmarshal(parts[0].config, with.TrustedProxies) != nil {
-		return settings
-	}
-	proto.Merge(with, settings)
-	return with
-}
-
 // chainsForProxies returns copies of the chains for connections from proxies, with filters
 // that trust them.
 func chainsForProxies(proxies *musterv1.TrustedProxies, filters []*listenerv3.Filter, chains []*listenerv3.FilterChain) []*listenerv3.FilterChain {

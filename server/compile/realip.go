@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	levels "github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -12,6 +14,33 @@ import (
 
 // realIPOfRules is the pseudo-variable under which the index (established.go) lists a global rule's real-ip.
 const realIPOfRules = "trusted-proxies"
+
+// proxyParts is where the part of real-ip in a global rule stands.
+const proxyParts = plugin.ProxiesPart + "\x00" + plugin.ProxiesPart + "\x00"
+
+// withProxiesOfRule completes settings, which may be nil, that name no trusted proxies. If they name some, it
+// warns that the rule is ignored. from holds the key of the settings.
+func (t *txn) withProxiesOfRule(settings *musterv1.Settings, from []resource.Key) *musterv1.Settings {
+	parts := partsAt(t.parts.Root(), proxyParts)
+	with := &musterv1.Settings{TrustedProxies: &musterv1.TrustedProxies{}}
+	if len(parts) == 0 || proto.Unmarshal(parts[0].config, with.TrustedProxies) != nil {
+		return settings
+	}
+	if settings.GetTrustedProxies() == nil {
+		proto.Merge(with, settings)
+		return with
+	}
+	atRule := resource.Problem{
+		Object: parts[0].origin, Path: "plugins." + plugin.RealIP, Code: resource.CodeConflict, Warning: true,
+		Message: "has no effect: trusted_proxies in the group's settings takes precedence", Hint: "list all proxies in the settings, and remove the plugin",
+	}
+	atSettings := atRule
+	atSettings.Object, atSettings.Path = from[0], "trusted_proxies"
+	atSettings.Message = "takes precedence over real-ip in " + atRule.Object.String() + ", which has no effect"
+	t.warn(atRule.Object, resource.Problems{atRule})
+	t.warn(atSettings.Object, resource.Problems{atSettings})
+	return settings
+}
 
 // checkForwarded reports the conditions that would see a proxy's headers because of a global rule's real-ip,
 // where APISIX's see the connection. The rule is compiled as trusted_proxies, which acts before routing and

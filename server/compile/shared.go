@@ -167,7 +167,7 @@ func (t *txn) settings() (*musterv1.Settings, []resource.Key) {
 // requestListeners compiles the listeners for HTTP.
 func (t *txn) requestListeners(all map[string]*musterv1.Listener) {
 	settings, from := t.settings()
-	settings = t.withProxiesOfRule(settings)
+	settings = t.withProxiesOfRule(settings, from)
 	offers, seen := t.offers(), t.telemetry(settings)
 	plain, encrypted, logins := t.chains()
 	from = append(from, logins...)
