@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -54,8 +55,13 @@ func askService(x *exchange, service map[string]*structpb.Value) *reply {
 		"User-Agent":         nil, // keeps net/http from adding its own
 	}
 	for name := range headerNames(service["request"]) {
-		if question[name] == nil {
-			question[name] = x.in.Header[name]
+		// One line, or a service could verify the first and the upstream trust the last.
+		if lines := x.in.Header[name]; question[name] == nil && len(lines) > 0 {
+			separator := ","
+			if name == "Cookie" {
+				separator = "; "
+			}
+			question[name] = []string{strings.Join(lines, separator)}
 		}
 	}
 	to, err := url.ParseRequestURI(service["path"].GetStringValue())
@@ -70,7 +76,7 @@ func askService(x *exchange, service map[string]*structpb.Value) *reply {
 	case err == nil:
 	case answer != nil && (answer.StatusCode >= http.StatusMultipleChoices || errors.Is(err, errTooLong)):
 		body = nil // the status is the service's decision, whatever became of the body
-	case service["optional"].GetBoolValue():
+	case service["optional"].GetBoolValue() && x.in.Context().Err() == nil: // else the client has ended the call
 		answer = &http.Response{StatusCode: http.StatusOK}
 	default:
 		failed, _ := strconv.Atoi(service["failed"].GetStringValue())

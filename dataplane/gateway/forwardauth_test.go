@@ -3,9 +3,11 @@ package gateway
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -29,5 +31,47 @@ func TestForwardAuth_AnOversizedAnswerStillDecides(t *testing.T) {
 				t.Errorf("%s with allow_degradation %t: status %d, want %d", path, optional, got, want)
 			}
 		}
+	}
+}
+
+// A client that ends the call to the service, by closing its side of the connection, has not made the
+// service unavailable.
+func TestForwardAuth_AClientCannotCauseDegradation(t *testing.T) {
+	asked := make(chan struct{})
+	service := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Forwarded-Uri") == "/refused" {
+			asked <- struct{}{}
+			<-r.Context().Done()
+		}
+	}))
+	t.Cleanup(service.Close)
+	var admitted atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/refused" {
+			admitted.Add(1)
+		}
+	}))
+	t.Cleanup(node.Close)
+	resources := append(edsCluster("auth", service.Listener.Addr().String()), edsCluster("a", node.Listener.Addr().String())...)
+	l := newLab(t, append(resources, catchAll(to("/", "a")))...)
+	l.apply(res("muster", routeConfiguration("key-hide", fmt.Sprintf(
+		`{"@type":"type.googleapis.com/envoy.extensions.filters.http.lua.v3.LuaPerRoute","sourceCode":{"inlineString":%q},
+		"filterContext":{"service":{"cluster":"auth","host":"auth.test","path":"/","timeout":60000,"optional":true,"failed":"403"}}}`,
+		compilerScript(t, "forward_auth.lua")))))
+	for range 20 {
+		l.do(http.MethodGet, "/allowed") // leaves an idle connection to the node
+		conn, err := net.Dial("tcp", strings.TrimPrefix(l.base, "http://"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(conn, "DELETE /refused HTTP/1.1\r\nHost: a.test\r\n\r\n") // a failure shows below
+		<-asked
+		_ = conn.(*net.TCPConn).CloseWrite()
+		_, _ = io.Copy(io.Discard, conn)
+		_ = conn.Close()
+	}
+	node.Close() // waits for its handlers
+	if n := admitted.Load(); n > 0 {
+		t.Errorf("%d of 20 requests reached the node without the service's consent", n)
 	}
 }
