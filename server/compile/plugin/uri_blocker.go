@@ -1,6 +1,10 @@
 package plugin
 
 import (
+	"regexp"
+	"slices"
+	"strings"
+
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 
@@ -13,7 +17,8 @@ func uriBlocker() Plugin {
 		Text: `Blocks requests by their path and query string.
 
 Rules match the normalized URI, without dot segments and repeated slashes. They match the path however it is
-percent-encoded, and the query as the client sent it. If the path has an escape, they also match the decoded query.`,
+percent-encoded, and the query as the client sent it. If the path has an escape, they also match the decoded query.
+As in APISIX, a flag such as (?i) outside a group also applies to the later rules.`,
 		Example: `
 services:
   - name: shop
@@ -34,6 +39,12 @@ services:
 			"required": ["block_rules"]
 		}`),
 		Check: func(config Config) resource.Problems { return checkRegexes("block_rules", uriBlockerOf(config).Rules) },
+		CheckNew: func(config Config) resource.Problems {
+			if len(uriBlockerOf(config).Rules) > 0 {
+				return nil
+			}
+			return differsFromAPI7("block_rules", "is empty, which blocks nothing; in API7 it blocks every request", "add a rule, or remove the plugin")
+		},
 		Compile: func(out *Output, config Config) {
 			c := uriBlockerOf(config)
 			if len(c.Rules) == 0 {
@@ -43,9 +54,10 @@ services:
 			if c.Message != "" {
 				body = said("error_msg", c.Message)
 			}
-			blocked := []*rbacconfigv3.Permission{c.matching(c.Rules)}
-			if escaped := withEscapes(c.Rules); escaped != nil { // APISIX decodes the path, but not the query
-				blocked = append(blocked, both(headerIs(":path", regexMatcher(`[^?]*%(?s:.*)`)), c.matching(escaped)))
+			rules := sharingFlags(c.Rules)
+			blocked := []*rbacconfigv3.Permission{c.matching(rules)}
+			if escaped := withEscapes(rules); escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
+				blocked = append(blocked, both(headerIs(":path", regexMatcher(`[^?]*(?:%(?s:.*)|\?)`)), c.matching(escaped)))
 			}
 			out.refuse("uri-blocker", c.Status, body, append(blocked, unreadable(":path"))...)
 		},
@@ -57,6 +69,17 @@ type uriBlockerConfig struct {
 	AnyCase bool     `json:"case_insensitive"`
 	Status  int      `json:"rejected_code"`
 	Message string   `json:"rejected_msg"`
+}
+
+var setsFlags = regexp.MustCompile(`\(\?[imsU-]+\)`)
+
+// sharingFlags joins the rules from the first that sets a flag. APISIX joins all rules with |, so the flag
+// applies to the later ones.
+func sharingFlags(rules []string) []string {
+	if i := slices.IndexFunc(rules, setsFlags.MatchString); i >= 0 {
+		return append(rules[:i:i], strings.Join(rules[i:], "|"))
+	}
+	return rules
 }
 
 // matching selects the requests in whose path and query one of the rules finds something.

@@ -10,8 +10,8 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// withEscapes rewrites regular expressions so that their characters also match their percent-encoding. It
-// leaves out those for which that changes nothing.
+// withEscapes rewrites regular expressions so that their characters also match their percent-encoding, and
+// their end also matches before an empty query. It leaves out those for which that changes nothing.
 func withEscapes(rules []string) []string {
 	var out []string
 	for _, rule := range rules {
@@ -45,6 +45,10 @@ func escapable(re *syntax.Regexp) *syntax.Regexp {
 		}
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		return orEscapes(re, "%[0-9a-f][0-9a-f]") // a count would multiply with that of the rule
+	case syntax.OpWordBoundary: // no character that stays escaped is part of a word
+		return orEscapes(re, "%[0-9a-f][0-9a-f]")
+	case syntax.OpEndText, syntax.OpEndLine: // PCRE's $ also matches before a final newline
+		return orEscapes(re, `(?:%0a)?\??$`)
 	case syntax.OpCharClass:
 		var escapes []string
 		for i := 0; i < len(re.Rune); i += 2 {
