@@ -33,10 +33,10 @@ func (tokenFinder) request(x *exchange) *reply {
 		return nil
 	}
 	lines := x.in.Header[headerName(place["header"].GetStringValue())]
-	token, found := strings.Join(lines, ","), len(lines) > 0 // a second line must not go upstream unverified
-	if !found {
-		token, found = queryValue(x.query, place["query"].GetStringValue())
+	if len(lines) == 0 {
+		lines = queryValues(x.query, place["query"].GetStringValue())
 	}
+	token, found := strings.Join(lines, ","), len(lines) > 0 // a second one must not go upstream unverified
 	if !found {
 		name := place["cookie"].GetStringValue()
 		if token, found = x.cookie(name); found && place["hide"].GetBoolValue() {
@@ -67,14 +67,14 @@ func (tokenFinder) request(x *exchange) *reply {
 
 func (tokenFinder) response(*exchange, http.Header) {}
 
-// queryValue returns the first value of a parameter, percent-decoded.
-func queryValue(query, name string) (string, bool) {
+// queryValues returns the values of a parameter, percent-decoded.
+func queryValues(query, name string) (values []string) {
 	for part := range strings.SplitSeq(query, "&") {
 		if key, value, _ := strings.Cut(part, "="); percentDecode(key) == name {
-			return percentDecode(value), true
+			values = append(values, percentDecode(value))
 		}
 	}
-	return "", false
+	return values
 }
 
 // tokenVerifier does what the script behind wire.SignatureScript does: it verifies the token as the

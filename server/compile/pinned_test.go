@@ -39,7 +39,7 @@ func TestPinned_WhatGatewaysImplementInGo(t *testing.T) {
 		"json.lua":                       "352077f0eca4082e",
 		"jwt_base64.lua":                 "847a9bcc78879ebb",
 		"jwt_signature.lua":              "5b0e185d9086e37f",
-		"jwt_token.lua":                  "4da491dfbd474ab0",
+		"jwt_token.lua":                  "2ea2ac892542102a",
 		"key_auth_hide.lua":              "7fe3e2c338d80cc5",
 		"limit_text.lua":                 "5ebc46d43f23c304",
 		"loggers.lua":                    "d9181951707c30ec",

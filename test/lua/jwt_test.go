@@ -220,14 +220,14 @@ func TestToken_NamesTheKeyInItsClaim(t *testing.T) {
 		request := message{route: object{"place": object{"header": "authorization", "query": "jwt", "cookie": "jwt", "claim": "key", "hide": true, "required": required}}}
 		request.headers = oneOf(t, "place",
 			headers{":path": {"/?jwt=x"}, "authorization": {oneOf(t, "scheme", "", "Bearer ", "bearer ", "BEARER ") + token}, "cookie": {"a=b"}},
-			headers{":path": {"/?xjwt=x&j%77t=" + strings.ReplaceAll(token, ".", "%2E") + "&jwt=x"}, "cookie": {"a=b"}},
+			headers{":path": {"/?xjwt=x&j%77t=" + strings.ReplaceAll(token, ".", "%2E") + oneOf(t, "repeated", "", "&jwt=x")}, "cookie": {"a=b"}},
 			headers{":path": {"/jwt=x"}, "cookie": {"a=b", "jwt=" + token + "; jwt=x"}},
 		)
 		want := ""
 		if key, ok := jwtauth.Claims(token)["key"].(string); ok && !strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 			want = "Bearer  jwt/" + key
 		}
-		if required != nil && jwtauth.Claims(token)["exp"] == nil {
+		if required != nil && jwtauth.Claims(token)["exp"] == nil || strings.HasSuffix(first(request.headers[":path"]), "&jwt=x") {
 			want = ""
 		}
 		got := s.run(t, "request", request).headers

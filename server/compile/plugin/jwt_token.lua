@@ -6,12 +6,15 @@ local function unescaped(s)
   return (s:gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end))
 end
 
+-- Joins the values of a repeated parameter: a second token must not go upstream unverified.
 ---@type fun(path: string, name: string): string?
 local function parameter(path, name)
+  local values = {}
   for part in (path:match("%?(.*)") or ""):gmatch("[^&]+") do
     local key, value = part:match("^([^=]*)=?(.*)")
-    if unescaped(key) == name then return unescaped(value) end
+    if unescaped(key) == name then values[#values + 1] = unescaped(value) end
   end
+  return values[1] and table.concat(values, ",")
 end
 
 ---@type fun(headers: table, name: string)
