@@ -2,7 +2,10 @@ package compile
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/musterhq/muster/internal/catalog"
+	levels "github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -42,6 +45,10 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 		}
 	}
 	parts, problems := t.identify(key, c.GetUsername(), plugins)
+	if t.decidesByRewrite(plugins) {
+		parts = append(parts, plugin.Part{Name: setsPart(key.Kind, inspectedByConsumer), Unique: key.ID, Config: []byte(key.ID + " " + proxyRewrite)})
+		problems = append(problems, t.checkGroupsRewrite(key)...)
+	}
 	if c.GetLabels()["custom_id"] != "" {
 		t.warn(key, resource.Problems{{
 			Object: key, Path: "labels.custom_id", Code: resource.CodeUnsupported, Warning: true,
@@ -81,6 +88,44 @@ func (t *txn) identify(key resource.Key, username string, plugins []plugin.Confi
 	}
 	t.problem(key, problems...)
 	t.warn(key, output.Warnings)
+	for _, p := range plugins {
+		if p.Origin == key && p.Disabled() && catalog.PluginNamed(p.Name).Phase == catalog.Access {
+			t.warn(key, resource.Problems{{
+				Object: key, Path: "plugins." + p.Name + "._meta.disable", Code: resource.CodeUnsupported, Warning: true,
+				Message: "the " + p.Name + " of routes and services still applies; APISIX disables that too", Hint: "to exempt a consumer, give it a configuration that allows its requests",
+			}})
+		}
+	}
 	t.fail(key, withoutPlugin, output.Skipped)
 	return append(output.Parts, established(key, plugins)...), problems
+}
+
+// checkRenaming refuses the route's plugins that let a service rename the consumer whom a global rule has
+// authenticated. It returns the route's index entries.
+func (c *routeCompiler) checkRenaming(configs []plugin.Configured) (parts []plugin.Part) {
+	variable := plugin.Canonical("consumer_name")
+	for _, config := range configs {
+		field := config.RenamingField()
+		if field == "" {
+			continue
+		}
+		parts = append(parts, plugin.Part{Name: readsPrefix + variable})
+		for _, rule := range partsAt(c.index.Root(), "\x00"+setsPart(musterv1.Kind_KIND_GLOBAL_RULE, variable)+"\x00") {
+			id, name, _ := strings.Cut(string(rule.config), " ")
+			if !catalog.PluginNamed(name).Is(catalog.Credential) {
+				continue
+			}
+			p := resource.Problem{
+				Object: config.Origin, Path: "plugins." + config.Name + "." + field, Code: resource.CodeConflict,
+				Message: plugin.Renames, Hint: plugin.RenamesHint, Warning: c.view.Level() < levels.Fourth,
+			}
+			c.problems = append(c.problems, p)
+			if p.Warning { // a tolerated problem refuses only changes of its own object
+				p.Object, p.Path = resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, "plugins."+name
+				p.Message = "conflicts with "+config.Name+" of "+config.Origin.String()+": "+p.Message
+				c.problems = append(c.problems, p)
+			}
+		}
+	}
+	return parts
 }

@@ -21,6 +21,8 @@ const (
 	anyHeader = "http_"
 	// inspectedByRules is the pseudo-variable of the index under which global rules list what they inspect.
 	inspectedByRules = "inspected"
+	// inspectedByConsumer is the one that consumers set if their own plugins inspect what their proxy-rewrite changes.
+	inspectedByConsumer = "inspected-by-consumer"
 	// rewritingRoutes lists the routes with proxy-rewrite that know their consumer.
 	rewritingRoutes = "rewriting-routes"
 )
@@ -45,7 +47,7 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 	if c.view.Level() < levels.Fourth { // there guards precede both
 		return parts
 	}
-	var variables []string
+	variables := []string{inspectedByConsumer}
 	for _, config := range configs {
 		variables = append(variables, c.plugins.Inspects(config)...)
 	}
@@ -62,6 +64,32 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 		}
 	}
 	return parts
+}
+
+// decidesByRewrite reports whether one of a consumer's plugins admits requests by a header that its proxy-rewrite changes.
+func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
+	at := slices.IndexFunc(plugins, func(p plugin.Configured) bool { return p.Name == proxyRewrite })
+	if at < 0 || t.view.Level() < levels.Fourth {
+		return false
+	}
+	changed := plugins[at].Sets()
+	return slices.ContainsFunc(plugins, func(p plugin.Configured) bool {
+		return slices.ContainsFunc(t.plugins.Inspects(p), func(variable string) bool { return slices.Contains(changed, variable) })
+	})
+}
+
+// checkGroupsRewrite refuses such a consumer if both it and its group have proxy-rewrite.
+func (t *txn) checkGroupsRewrite(consumer resource.Key) resource.Problems {
+	own, group := t.rewriteOf(consumer)
+	if ofGroup, _ := t.rewriteOf(group); !own || !ofGroup {
+		return nil
+	}
+	p := resource.Problem{
+		Object: consumer, Path: "plugins." + proxyRewrite, Code: resource.CodeConflict, Hint: "remove proxy-rewrite from one of them",
+		Message: "APISIX skips it because " + group.String() + " has the plugin too, but here a later plugin would decide by a header that it changes",
+	}
+	t.problem(consumer, p)
+	return resource.Problems{p}
 }
 
 // rewriterOf names the first consumer or consumer group whose proxy-rewrite sets a variable, "" if none does.

@@ -154,6 +154,9 @@ consumers:
 				nobody, named = out.byObject(musterv1.Kind_KIND_ROUTE)
 			case "service_id":
 				nobody, named = out.byObject(musterv1.Kind_KIND_SERVICE)
+				if out.own != nil && c.Allowed == nil {
+					out.warn("blacklist", "allows the routes without a service; API7 responds there with 401", "use whitelist")
+				}
 			}
 			out.refuse("consumer-restriction-missing", 401, said("message", "The request is rejected, please check the "+c.Type+" for this request"), nobody)
 			var refused []*rbacconfigv3.Permission

@@ -48,7 +48,7 @@ services:
 			"properties": {
 				"uri": {"type": "string", "description": "The URL of the service."},
 				"request_headers": {"type": "array", "items": {"type": "string"}, "description": "Request headers to send to the service."},
-				"upstream_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send upstream. Client headers with these names are removed, in any spelling, also if the service sends none or is unavailable."},
+				"upstream_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send upstream. Client headers with these names are removed, in any spelling, also if the service sends none or is unavailable. X-Consumer-Username is refused in global rules, and on routes that authenticate or restrict consumers."},
 				"client_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send to a rejected client."},
 				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether the service's certificate is verified."},
 				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Response timeout in milliseconds."},

@@ -98,6 +98,56 @@ func SkipServices(perFilter map[string]*anypb.Any) {
 
 func switchedOff() proto.Message { return &routev3.FilterConfig{Disabled: true} }
 
+// refuseBeside is refuseNew for a conflict with other plugins. Below level 4 a problem refuses only changes
+// of its own object, so each object that brings the plugins together gets it.
+func (o *Output) refuseBeside(others []string, field, message, hint string) {
+	o.refuseNew(field, message, hint)
+	if o.ordered() {
+		return
+	}
+	paths := map[resource.Key]string{o.object: "plugins"}
+	for _, c := range o.configs {
+		if slices.Contains(others, c.Name) && !c.Disabled() {
+			paths[c.Origin] = "plugins." + c.Name
+		}
+	}
+	delete(paths, o.owner)
+	for object, path := range paths {
+		o.conflict = append(o.conflict, resource.Problem{
+			Object: object, Path: path, Code: resource.CodeConflict, Hint: hint, Warning: true,
+			Message: fmt.Sprintf("conflicts with %s of %s: %s", o.plugin, o.owner, message),
+		})
+	}
+}
+
+// RenamingField returns the field by which the plugin lets a service replace or remove ConsumerHeader, "" if
+// it does not. Restrictions and limits know the consumer by that header; in APISIX they ignore it.
+func (c Configured) RenamingField() string {
+	field := map[string]string{"forward-auth": "upstream_headers", "auth-request": "upstream_headers", "opa": "send_headers_upstream"}[c.Name]
+	if field == "" || !slices.Contains(c.Sets(), Canonical("consumer_name")) {
+		return ""
+	}
+	return field
+}
+
+// The message and the hint for a RenamingField.
+const (
+	Renames     = "the service's X-Consumer-Username would decide which consumer's limits and restrictions apply; in APISIX only authentication does"
+	RenamesHint = "have the service use another header"
+)
+
+// checkRenaming refuses a RenamingField where requests can have a consumer, or need one.
+func (o *Output) checkRenaming(config Config) {
+	others := []string{"basic-auth", "consumer-restriction", "hmac-auth", "jwt-auth", "key-auth", "multi-auth"}
+	switch field := (Configured{Name: o.plugin, Config: config.Struct}).RenamingField(); {
+	case field == "":
+	case o.global() || o.has(others...):
+		o.refuseBeside(others, field, Renames, RenamesHint)
+	default:
+		o.warn(field, Renames, RenamesHint)
+	}
+}
+
 // checkOrder reports where the plugin being compiled runs at another time than in APISIX.
 func (o *Output) checkOrder(config Config) {
 	if !o.ordered() {
@@ -105,6 +155,7 @@ func (o *Output) checkOrder(config Config) {
 	} else if o.plugin == "hmac-auth" && o.own == nil && o.has("multi-auth") {
 		o.conflict = problemAt("", resource.CodeConflict, "would run before multi-auth, and in APISIX runs after it: the caller could be another consumer", "remove one")
 	}
+	o.checkRenaming(config)
 	if o.plugin == "request-validation" && o.has("openid-connect", "hmac-auth") {
 		o.warn("", "runs after openid-connect and hmac-auth, and sees their changes to headers; in APISIX it runs before them", "")
 	}

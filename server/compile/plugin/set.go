@@ -252,8 +252,10 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 			}
 		}
 		for i, p := range found {
-			found[i].Object = c.Origin
-			found[i].Path = strings.TrimSuffix("plugins."+c.Name+"."+p.Path, ".")
+			if p.Object == (resource.Key{}) { // see refuseBeside
+				found[i].Object = c.Origin
+				found[i].Path = strings.TrimSuffix("plugins."+c.Name+"."+p.Path, ".")
+			}
 		}
 		if p := s.byName[c.Name]; p != nil && p.Watches {
 			out.Skipped = append(out.Skipped, found...)
