@@ -242,12 +242,13 @@ func (p *jwtProvider) admit(x *exchange) error {
 	return nil
 }
 
-// token returns the token from the first source that has one.
+// token returns the token from the first source that has one. A repeated header makes one bad token, so
+// that the upstream gets none that was not verified.
 func (p *jwtProvider) token(x *exchange) string {
 	for _, s := range p.sources {
-		value, _ := x.headerValue(headerName(s.GetName()))
+		value := strings.Join(x.headerValues(headerName(s.GetName())), ",")
 		if token, found := strings.CutPrefix(value, s.GetValuePrefix()); found && token != "" {
-			return token
+			return strings.TrimLeft(token, " ")
 		}
 	}
 	for _, name := range p.cookies {

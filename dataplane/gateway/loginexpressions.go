@@ -17,6 +17,8 @@ var (
 // loginExpression is newExpression for the expressions of package openid. It returns nil for others.
 func loginExpression(text string) func(*exchange, http.Header) string {
 	switch text {
+	case openid.BearerExpression:
+		return bearerReplacement
 	case openid.NoFlowExpression:
 		return func(x *exchange, _ http.Header) string {
 			if crowdedCookies(x) == "" || !inBackground(x) {
@@ -39,6 +41,18 @@ func loginExpression(text string) func(*exchange, http.Header) string {
 		}
 		return ""
 	}
+}
+
+func bearerReplacement(x *exchange, _ http.Header) string {
+	value := strings.Join(x.in.Header["Authorization"], ",")
+	switch scheme, token, found := strings.Cut(value, " "); {
+	case scheme == "Bearer":
+	case found && strings.EqualFold(scheme, "bearer"):
+		return bearerPrefix + token
+	case strings.Contains(value, "earer "):
+		return openid.NoBearer
+	}
+	return ""
 }
 
 func dropOldestFlow(cookie string) func(*exchange, http.Header) string {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -220,6 +221,9 @@ func (c openIDConfig) clearTokenHeaders(out *Output) {
 	m := []*mutationrulesv3.HeaderMutation{{Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{
 		RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: regexMatcher(tokenHeaders)},
 	}}}
+	if c.BearerOnly && !c.Introspect && out.level >= level.Fourth { // older gateways reject the expression
+		m = append(m, addition("authorization", "%CEL("+openid.BearerExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
+	}
 	if c.BearerOnly && c.AccessToken && !c.InAuthorization && !c.Introspect {
 		token := addition("x-access-token", "%CEL("+wire.TokenExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
 		m = append(m, token)
