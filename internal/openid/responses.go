@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/go-jose/go-jose/v4"
 )
@@ -18,11 +19,27 @@ func ParseKeys(body []byte) ([]jose.JSONWebKey, error) {
 	}
 	usable := []jose.JSONWebKey{}
 	for _, text := range set.Keys {
-		if key := (jose.JSONWebKey{}); key.UnmarshalJSON(text) == nil && key.Use != "enc" {
+		if key := (jose.JSONWebKey{}); key.UnmarshalJSON(bareKey(text)) == nil && key.Use != "enc" {
 			usable = append(usable, key)
 		}
 	}
 	return usable, nil
+}
+
+// bareKey removes a key's certificates and thumbprints, and the padding of its numbers. Envoy ignores
+// these, but go-jose rejects the whole key for a flaw in them.
+func bareKey(text []byte) []byte {
+	var members map[string]any
+	_ = json.Unmarshal(text, &members) // the result is then no key
+	for name, value := range members {
+		if s, _ := value.(string); strings.HasPrefix(name, "x5") {
+			delete(members, name)
+		} else if slices.Contains([]string{"n", "e", "x", "y"}, name) {
+			members[name] = strings.TrimRight(s, "=")
+		}
+	}
+	text, _ = json.Marshal(members) // decoded from JSON
+	return text
 }
 
 // StatusError is a provider's response with another status than 200.
