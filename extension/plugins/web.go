@@ -28,6 +28,8 @@ type web struct {
 func newWeb(host *extension.Host) *web {
 	w := &web{host: host, verified: &http.Transport{MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: time.Minute}}
 	w.verified.DialContext, w.verified.ForceAttemptHTTP2 = (&net.Dialer{Control: ttlguard.Lower}).DialContext, true
+	// A request that times out does not close an HTTP/2 connection. After a failover, the next ones would use it too.
+	w.verified.HTTP2 = &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second}
 	w.answers = newStore[string](16 * maxAnswer)
 	w.unverified = w.verified.Clone()
 	w.unverified.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} // for ssl_verify: false
