@@ -160,6 +160,7 @@ func (s *Service) RefreshDocuments(ctx context.Context) error {
 	}
 	results := discovery.Hosts(s.cfg.DiscoveryHosts).Read(ctx, urls)
 	var errs []error
+	outcomes := map[[2]string]error{} // by group and origin
 	for _, u := range uses {
 		parsed, _ := url.Parse(u.url) // openid.DocumentURL has parsed it
 		result := results[u.url]
@@ -174,7 +175,12 @@ func (s *Service) RefreshDocuments(ctx context.Context) error {
 			err = fmt.Errorf("discovery document: %w", err)
 			errs = append(errs, fmt.Errorf("group %q: %s: %w", u.group, parsed.Host, err))
 		}
-		s.reportDependency(u.group, openid.Plugin, u.url, err)
+		// Services are listed by host, so one document must not hide the failure of another.
+		host := [2]string{u.group, parsed.Scheme + "://" + parsed.Host}
+		outcomes[host] = cmp.Or(outcomes[host], err)
+	}
+	for host, err := range outcomes {
+		s.reportDependency(host[0], openid.Plugin, host[1], err)
 	}
 	return errors.Join(errs...)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -14,22 +15,24 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/server/fleet"
 )
 
 // discoveryTest is a group g, and a provider whose document names a host, or fails without one.
 type discoveryTest struct {
 	*harness
 	url   string
+	id    string // of the plugin config
 	host  atomic.Value
 	calls atomic.Int64
 }
 
 func newDiscoveryTest(t *testing.T, level uint32, allowed bool) *discoveryTest {
-	d := &discoveryTest{harness: newHarness(t)}
+	d := &discoveryTest{harness: newHarness(t), id: "p"}
 	d.host.Store("public.test")
-	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		d.calls.Add(1)
-		if d.host.Load() == "" {
+		if d.host.Load() == "" || strings.Contains(r.URL.Path, "/broken/") {
 			w.WriteHeader(http.StatusBadGateway)
 		}
 		fmt.Fprint(w, strings.ReplaceAll(openid.Placeholder, "provider.invalid", d.host.Load().(string)))
@@ -50,7 +53,7 @@ func (d *discoveryTest) apply(dryRun bool, fields map[string]any) string {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	r := &musterv1.Resource{Kind: &musterv1.Resource_PluginConfig{PluginConfig: &musterv1.PluginConfig{Id: "p", Plugins: map[string]*structpb.Struct{openid.Plugin: config}}}}
+	r := &musterv1.Resource{Kind: &musterv1.Resource_PluginConfig{PluginConfig: &musterv1.PluginConfig{Id: d.id, Plugins: map[string]*structpb.Struct{openid.Plugin: config}}}}
 	tx, err := d.svc.commitOf(&musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: []*musterv1.Change{put(r)}})
 	if err != nil {
 		d.t.Fatal(err)
@@ -120,6 +123,20 @@ func TestDiscovery_AWriteSucceedsWhileTheProviderIsDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.wantServed("jwks_uri", "https://public.test/keys")
+}
+
+func TestDiscovery_OneRealmDoesNotHideTheFailureOfAnother(t *testing.T) {
+	d := newDiscoveryTest(t, 4, true)
+	d.fleet = fleet.New(fleet.Config{Server: "srv-1", Now: d.svc.cfg.Now})
+	d.svc.cfg.Fleet = d.fleet
+	d.login(false)
+	d.id, d.url = "another", strings.Replace(d.url, "/r/", "/broken/", 1)
+	d.login(false)
+	wantText(t, d.svc.RefreshDocuments(t.Context()), "status 502")
+	d.ahead.Add(int64(30 * time.Second))
+	if failing := d.fleet.Dependencies().Failing(); len(failing) != 1 {
+		t.Errorf("failing dependencies between two refreshes: %v", failing)
+	}
 }
 
 func TestDiscovery_NeedsPermissionAndLevel(t *testing.T) {
