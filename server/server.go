@@ -96,6 +96,7 @@ func New(cfg Config) (_ *Server, err error) {
 		if s.people, err = idp.New(cfg.OIDCFile, time.Now, cfg.Logger); err != nil {
 			return nil, fmt.Errorf("identity provider: %w", err)
 		}
+		s.people.Report = func(issuer string, err error) { s.fleet.Dependencies().Report("", "sign-in", issuer, err) }
 		guard.People, provider = s.people.Identify, s.people.Client
 	}
 	s.console = console.New(console.Config{ServerID: cfg.ServerID, AskPeer: s.askForSession, Provider: provider, Now: time.Now})

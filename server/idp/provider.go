@@ -24,6 +24,8 @@ const (
 	// and for a token that none fits after keysMinAge, so that strangers cannot load the provider.
 	// oidc.RemoteKeySet has neither limit.
 	keysMinAge, keysMaxAge = 5 * time.Second, 5 * time.Minute
+	// keysRetry replaces keysMaxAge after a fetch has failed.
+	keysRetry = 30 * time.Second
 	// maxToken bounds an ID token, in bytes.
 	maxToken = 64 << 10
 )
@@ -37,6 +39,9 @@ var (
 
 // Provider is the identity provider of a server. Its methods may be called concurrently.
 type Provider struct {
+	// Report, if set before the first call, gets the outcome of each fetch of the keys.
+	Report func(issuer string, err error)
+
 	path   string
 	now    func() time.Time
 	logger *slog.Logger
@@ -51,6 +56,7 @@ type keys struct {
 	issuer string
 	set    *oidc.StaticKeySet // nil if there were none yet
 	asked  time.Time
+	failed bool // the last fetch did
 }
 
 // New reads the file. It does not ask the provider: a server must start without it.
@@ -147,15 +153,19 @@ func (p *Provider) refresh(ctx context.Context, f *file, age time.Duration) {
 		next := *p.keys.Load()
 		if next.issuer != f.Issuer {
 			next = keys{issuer: f.Issuer}
-		} else if p.now().Sub(next.asked) < age {
+		} else if since := p.now().Sub(next.asked); since < age && (!next.failed || since < keysRetry) {
 			return nil, nil
 		}
-		if set, err := fetchKeys(ctx, f); err == nil {
+		set, err := fetchKeys(ctx, f)
+		if p.Report != nil {
+			p.Report(f.Issuer, err)
+		}
+		if err == nil {
 			next.set = set
 		} else if ctx.Err() == nil {
 			p.logger.Warn("cannot fetch the identity provider's keys", "issuer", f.Issuer, "error", err)
 		}
-		next.asked = p.now()
+		next.asked, next.failed = p.now(), err != nil
 		p.keys.Store(&next)
 		return nil, nil
 	})

@@ -216,3 +216,18 @@ func TestRun_ASlowProviderDoesNotDelayTheFile(t *testing.T) {
 		}
 	}
 }
+
+func TestRefresh_ReportsTheProvider(t *testing.T) {
+	h := newHarness(t)
+	var outcomes []error
+	h.Report = func(_ string, err error) { outcomes = append(outcomes, err) }
+	h.refresh(t.Context(), h.file.Load(), keysMaxAge)
+	h.issuer.Close()
+	for _, pause := range []time.Duration{keysMaxAge, 0, keysRetry} {
+		h.ahead.Add(int64(pause))
+		h.refresh(t.Context(), h.file.Load(), keysMaxAge)
+	}
+	if len(outcomes) != 3 || outcomes[0] != nil || outcomes[1] == nil || outcomes[2] == nil {
+		t.Errorf("got %v, want a success and two failures", outcomes)
+	}
+}
