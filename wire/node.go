@@ -45,6 +45,9 @@ const (
 	// InternalTLSCluster names the bootstrap's cluster that leads to [InternalTLS], and the statistics of
 	// the TCP proxy in between. It is short because the filter chain of each certificate repeats it.
 	InternalTLSCluster = "_t"
+	// CalloutPrefix begins the names of the clusters for URLs that plugins have data planes call. The URL's
+	// scheme and host follow.
+	CalloutPrefix = "callout/"
 )
 
 // SharedFilters is the name of the only filter in a chain that has the filters of the chain before it.

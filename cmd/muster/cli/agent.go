@@ -125,7 +125,7 @@ func (a *app) runAgent(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper
 		e.AgentSocket = ""
 	}
 	if e.path != "" {
-		envoy = a.supervise(e, r, cfg)
+		envoy = a.supervise(e, r, cfg, host)
 	}
 	ports := agentPorts{log: cfg.Logger}
 	defer ports.close()

@@ -15,6 +15,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/sockets"
 	"github.com/musterhq/muster/cmd/muster/supervisor"
+	"github.com/musterhq/muster/extension"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
 )
@@ -74,7 +75,7 @@ func socketDir(dataDir string) (dir string, remove func(), err error) {
 }
 
 // supervise returns the supervisor of an agent's Envoy.
-func (a *app) supervise(e agentEnvoy, r *relay.Relay, cfg relay.Config) *supervisor.Supervisor {
+func (a *app) supervise(e agentEnvoy, r *relay.Relay, cfg relay.Config, host *extension.Host) *supervisor.Supervisor {
 	e.Group, e.NodeID, e.Servers = cfg.Groups[0], cfg.ID, []string{cfg.Addr}
 	if strings.Contains(e.path, "/") {
 		e.path = a.env.path(e.path)
@@ -87,7 +88,7 @@ func (a *app) supervise(e agentEnvoy, r *relay.Relay, cfg relay.Config) *supervi
 		Path: e.path, Args: e.args, Dir: filepath.Clean(cfg.DataDir), Output: a.env.Stdout, Logger: cfg.Logger,
 		Bootstrap:   func(start time.Time) ([]byte, error) { e.Started = start; return e.YAML() },
 		AdminSocket: e.AdminSocket, SetAdminSocket: func(path string) { e.AdminSocket = path },
-		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(),
+		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(), ReportDependency: host.ReportDependency,
 		ShutdownDelay: e.shutdownDelay, DrainTime: e.drainTime,
 	})
 }

@@ -52,6 +52,9 @@ type Config struct {
 	DrainTime time.Duration
 	// Metrics, if set, gets the supervisor's metrics.
 	Metrics prometheus.Registerer
+	// ReportDependency, if set, gets the outcome of recent calls that Envoy made to an external service; err is
+	// nil after a success.
+	ReportDependency func(kind, address string, err error)
 }
 
 // DefaultDrainTime is the default of Config.DrainTime.

@@ -26,13 +26,14 @@ const (
 // respond. It does not block. The caller must not modify the result.
 func (s *Supervisor) UpstreamHealth() *musterv1.UpstreamHealth { return s.health.Load() }
 
-// watchUpstreams keeps UpstreamHealth current until stop is called.
+// watchUpstreams keeps UpstreamHealth current, and reports Envoy's own calls, until stop is called.
 func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // Envoy serves while it drains
 	var task sync.WaitGroup
 	task.Go(func() {
 		defer s.health.Store(nil)
 		var last *musterv1.UpstreamHealth
+		var calls outcomes
 		timer := time.NewTimer(minClustersPause)
 		defer timer.Stop()
 		for s.cfg.AdminSocket != "" {
@@ -42,7 +43,7 @@ func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
 			case <-timer.C:
 			}
 			began := time.Now()
-			if down, err := s.admin.downNodes(ctx); err != nil {
+			if down, err := s.poll(ctx, &calls); err != nil {
 				s.health.Store(nil)
 			} else {
 				last = nodehealth.Next(last, down, began)
@@ -54,7 +55,18 @@ func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
 	return func() { cancel(); task.Wait() }
 }
 
-func (a admin) downNodes(ctx context.Context) ([]*musterv1.DownNode, error) {
+// poll returns the nodes that are down. It reports the calls that Envoy made since before, which it updates.
+func (s *Supervisor) poll(ctx context.Context, before *outcomes) ([]*musterv1.DownNode, error) {
+	calls := outcomes{}
+	down, err := s.admin.downNodes(ctx, calls)
+	if err == nil && s.cfg.ReportDependency != nil && (len(calls) == 0 || s.admin.addKeyFetches(ctx, calls) == nil) {
+		calls.reportSince(*before, s.cfg.ReportDependency)
+		*before = calls
+	}
+	return down, err
+}
+
+func (a admin) downNodes(ctx context.Context, calls outcomes) ([]*musterv1.DownNode, error) {
 	ctx, cancel := context.WithTimeout(ctx, clustersTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://envoy/clusters", nil)
@@ -69,13 +81,13 @@ func (a admin) downNodes(ctx context.Context) ([]*musterv1.DownNode, error) {
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("GET /clusters: status %d", resp.StatusCode)
 	}
-	return parseClusters(resp.Body)
+	return parseClusters(resp.Body, calls)
 }
 
 // parseClusters reads the text form of /clusters, which unlike JSON can be read line by line. Each cluster has a
 // line NAME::added_via_api::BOOL, and after it a line NAME::ADDRESS::health_flags::FLAGS for each node. Clusters
-// of the bootstrap are no upstreams.
-func parseClusters(r io.Reader) ([]*musterv1.DownNode, error) {
+// of the bootstrap are no upstreams. It adds the calls that plugins had Envoy make to calls.
+func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 	var down []*musterv1.DownNode
 	var cluster string
 	empty := false
@@ -92,6 +104,7 @@ func parseClusters(r io.Reader) ([]*musterv1.DownNode, error) {
 				cluster, empty = string(name), true
 			}
 		}
+		calls.addNode(cluster, lines.Bytes())
 		node, flags, found := bytes.Cut(lines.Bytes(), []byte("::health_flags::"))
 		if !found || cluster == "" {
 			continue

@@ -21,7 +21,7 @@ service/a::10.0.0.1:80::health_flags::healthy
 service/a::[::1]:80::health_flags::/failed_active_hc/failed_outlier_check/active_hc_timeout
 service/a::10.0.0.3:80::health_flags::/failed_outlier_check
 service/last::added_via_api::true
-`))
+`), outcomes{})
 	var got []string
 	for _, n := range down {
 		got = append(got, fmt.Sprint(n.GetCluster(), " ", n.GetAddress(), " ", n.GetReason()))

@@ -8,10 +8,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 // CalloutPrefix begins the names of the clusters for URLs that plugins have data planes ask.
-const CalloutPrefix = "callout/"
+const CalloutPrefix = wire.CalloutPrefix
 
 // unverified ends the names of those whose certificates are not verified.
 const unverified = "/unverified"

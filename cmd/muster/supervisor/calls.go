@@ -1,0 +1,86 @@
+package supervisor
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/wire"
+)
+
+// callee is an external service that Envoy calls itself.
+type callee struct{ kind, address string }
+
+// outcomes counts the calls to each callee.
+type outcomes map[callee]struct{ failed, succeeded uint64 }
+
+// signingKeys stands for the key sets of all providers: Envoy does not count fetches by provider.
+func signingKeys() callee { return callee{openid.Plugin, "keys"} }
+
+var (
+	errCall = errors.New("calls fail to connect, time out, or get a status of 500 or above")
+	errKeys = errors.New("a provider is unavailable or does not return a key set; Envoy's log has the URL")
+)
+
+// add adds a counter, if it is one of two names.
+func (o outcomes) add(to callee, name, value, failed, succeeded string) {
+	n, _ := strconv.ParseUint(value, 10, 64)
+	counts := o[to]
+	switch {
+	case strings.HasSuffix(name, failed):
+		counts.failed += n
+	case strings.HasSuffix(name, succeeded):
+		counts.succeeded += n
+	}
+	o[to] = counts
+}
+
+// addNode adds a line of /clusters, if its cluster is that of a plugin's URL.
+func (o outcomes) addNode(cluster string, line []byte) {
+	if origin, found := strings.CutPrefix(cluster, wire.CalloutPrefix); found {
+		at := bytes.LastIndex(line, []byte("::"))
+		o.add(callee{"envoy-call", origin}, string(line[:max(at, 0)]), string(bytes.TrimPrefix(line[max(at, 0):], []byte("::"))), "::rq_error", "::rq_success")
+	}
+}
+
+// addKeyFetches adds the fetches of key sets, which can also fail with a status below 500.
+func (a admin) addKeyFetches(ctx context.Context, to outcomes) error {
+	ctx, cancel := context.WithTimeout(ctx, clustersTimeout)
+	defer cancel()
+	body, err := a.do(ctx, http.MethodGet, "/stats?usedonly&type=Counters&filter="+url.QueryEscape(`^http\..*\.jwt_authn\.jwks_fetch_`))
+	for line := range strings.Lines(string(body)) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		to.add(signingKeys(), name, value, "_failed", "_success")
+	}
+	return err
+}
+
+// reportSince reports the calls that were made since before, and updates o for the next time. Successes
+// that came together with failures are reported next time, unless more calls fail.
+func (o outcomes) reportSince(before outcomes, report func(kind, address string, err error)) {
+	for to, now := range o {
+		last := before[to]
+		switch {
+		case now.failed > last.failed:
+			cause := errCall
+			if to == signingKeys() {
+				cause = errKeys
+			}
+			report(to.kind, to.address, cause)
+			now.succeeded = min(now.succeeded, last.succeeded)
+			o[to] = now
+		case now.succeeded != last.succeeded && now.succeeded > 0: // a new Envoy or address starts at 0
+			report(to.kind, to.address, nil)
+		}
+	}
+	for to := range before {
+		if _, used := o[to]; !used {
+			report(to.kind, to.address, nil)
+		}
+	}
+}
