@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -128,13 +129,7 @@ func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 	// With the scheme, or a redirect to HTTPS would be kept for HTTPS, too.
 	parts := append(values(r, p.Key), p.id, r.Scheme, strconv.FormatBool(r.Method == http.MethodPost && slices.Contains(p.Methods, r.Method)))
 	for _, text := range p.Key {
-		if name, is := strings.CutPrefix(text, "$http_"); is {
-			for _, sent := range slices.Sorted(maps.Keys(r.Header)) {
-				if catalog.SameHeader(sent, name) { // upstreams differ in the spellings that they read
-					parts = append(parts, sent+":"+strings.Join(r.Header[sent], "\n"))
-				}
-			}
-		}
+		parts = append(parts, fmt.Sprintf("%q", occurrences(r, text)))
 	}
 	if p.Isolate {
 		parts = append(parts, r.Consumer())
@@ -148,6 +143,28 @@ func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 		}
 	}
 	return keyOf(parts...)
+}
+
+// occurrences returns all values of the header, argument or cookie that a variable names. The variable has
+// only one, but upstreams differ in the spelling and the repetition that they read.
+func occurrences(r *extension.Request, variable string) (all []string) {
+	switch kind, name, _ := strings.Cut(variable, "_"); kind {
+	case "$http":
+		for _, sent := range slices.Sorted(maps.Keys(r.Header)) {
+			if catalog.SameHeader(sent, name) {
+				all = append(all, sent+":"+strings.Join(r.Header[sent], "\n"))
+			}
+		}
+	case "$arg":
+		return extension.Arguments(r.Query)[name]
+	case "$cookie":
+		for sent, value := range r.Cookies() {
+			if sent == name {
+				all = append(all, value)
+			}
+		}
+	}
+	return all
 }
 
 // identifying lists the headers that tell who the caller is.
@@ -171,8 +188,9 @@ func (p *proxyCache) keep(key storeKey, asked *extension.Request, began time.Tim
 	}
 	c := &cached{status: resp.Status, header: h, born: now.Add(-inSeconds(age)), until: now.Add(inSeconds(left))}
 	removeFraming(h)
+	// These belong to one request. Private headers bring response-rewrite the values of its variables.
 	maps.DeleteFunc(h, func(name string, _ []string) bool {
-		return strings.HasPrefix(name, "X-Ratelimit-") || strings.HasPrefix(name, "Proxy-Authentic") || strings.EqualFold(name, wire.MethodHeader)
+		return strings.HasPrefix(name, "X-Ratelimit-") || strings.HasPrefix(name, "Proxy-Authentic") || strings.HasPrefix(strings.ToLower(name), wire.PrivateHeaderPrefix)
 	})
 	resp.CopyBody(func(body []byte) {
 		if complete := err != nil || len(body) == length; complete && len(body) <= maxCached {

@@ -175,3 +175,19 @@ func TestProxyCache_KeysDistinguishSpellings(t *testing.T) {
 		step.run(t, p)
 	}
 }
+
+// A variable has the first value, but PHP and Rails read the last.
+func TestProxyCache_KeysDistinguishRepetitions(t *testing.T) {
+	p := testCache(false, false)
+	p.Key = []string{"$arg_tenant_id", "$cookie_tenant"}
+	for _, step := range []cacheStep{
+		{request: "GET /a?tenant_id=a&tenant_id=b", want: "MISS"},
+		{request: "GET /a?tenant_id=a", want: "MISS"},
+		{request: "GET /a?other=b&tenant_id=a", want: "HIT"},
+		{request: "|Cookie: tenant=a; tenant=b", want: "MISS"},
+		{request: "|Cookie: tenant=a", want: "MISS"},
+		{request: "|Cookie: other=b; tenant=a", want: "HIT"},
+	} {
+		step.run(t, p)
+	}
+}

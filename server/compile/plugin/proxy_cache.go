@@ -55,7 +55,7 @@ services:
 			"properties": {
 				"cache_strategy": {"type": "string", "default": "disk", "enum": ["disk", "memory"], "description": "With disk, a response's X-Accel-Expires, Cache-Control or Expires takes precedence over cache_ttl. Both cache in memory."},
 				"cache_ttl": {"type": "integer", "minimum": 1, "description": "How long a response is cached, in seconds: by default 300 with memory, 10 with disk."},
-				"cache_key": {"type": "array", "minItems": 1, "default": ["$host", "$request_uri"], "items": {"type": "string"}, "description": "Strings and variables that form the cache key. The body is not part of the key."},
+				"cache_key": {"type": "array", "minItems": 1, "default": ["$host", "$request_uri"], "items": {"type": "string"}, "description": "Strings and variables that form the cache key, with all values of a repeated header, argument or cookie. The body is not part of the key."},
 				"cache_method": {"type": "array", "minItems": 1, "default": ["GET", "HEAD"], "items": {"type": "string", "enum": ["GET", "HEAD", "POST"]}, "description": "The methods that are cached."},
 				"cache_http_status": {"type": "array", "minItems": 1, "default": [200, 301, 404], "items": {"type": "integer", "minimum": 200, "maximum": 599}, "description": "The status codes that are cached."},
 				"cache_bypass": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Variables. If one is neither empty nor 0, the request goes upstream and its response is not cached."},
@@ -75,15 +75,23 @@ services:
 			}
 			bypass := cacheMustBeBypassed(out, config)
 			out.owner = out.object // routes of one service may guard the same URL differently
-			if !bypass {
+			if !bypass && !slices.ContainsFunc(out.configs, answersAll) {
 				out.call("proxy-cache", config.withDefaults(), failOpen)
 				return
 			}
-			// For the requests that a _meta.filter frees of the restriction.
+			// For the requests that a _meta.filter frees of the other plugin.
 			out.deliver("proxy-cache", out.owner.String(), config.withDefaults())
-			out.ResponseHeaders = append(out.ResponseHeaders, &corev3.HeaderValueOption{Header: &corev3.HeaderValue{Key: "apisix-cache-status", Value: "BYPASS"}})
+			if bypass {
+				out.ResponseHeaders = append(out.ResponseHeaders, &corev3.HeaderValueOption{Header: &corev3.HeaderValue{Key: "apisix-cache-status", Value: "BYPASS"}})
+			}
 		},
 	}
+}
+
+// answersAll reports whether a plugin responds to all its requests. Such responses may be meant for one
+// caller, and in APISIX they precede the cache.
+func answersAll(c Configured) bool {
+	return !c.Disabled() && (c.Name == "mocking" || c.Name == "redirect" && c.Config.GetFields()["uri"] != nil)
 }
 
 // cacheMustBeBypassed reports whether a hit would skip a plugin that it has to pass in APISIX, and warns of that.
