@@ -62,6 +62,7 @@ func (r *redirect) reply(x *exchange) *reply {
 	switch {
 	case r.regex != nil:
 		path = cmp.Or(r.regex.pattern.ReplaceAllString(x.path, r.regex.substitution), x.path)
+		path = "/" + strings.TrimPrefix(path, "/") // or it would continue the host
 		if x.hasQuery && !r.stripQuery {
 			path += "?" + x.query
 		}

@@ -3,6 +3,7 @@ package plugin
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -98,6 +99,9 @@ func regexRedirect(config Config) (Answer, resource.Problems) {
 		return Answer{}, problems
 	}
 	port, _ := strconv.ParseUint(parts[3], 10, 16)
+	if parts[4] == "" { // the slash that stands in for the empty replacement must not double the path's own
+		pair.Pattern = "(?:" + pair.Pattern + ")/?"
+	}
 	regex, replacement := pair.Whole()
 	to := &routev3.RedirectAction{
 		HostRedirect: parts[2], PortRedirect: uint32(port), ResponseCode: status, StripQuery: !c.Query,
@@ -125,21 +129,27 @@ func compileRedirect(out *Output, config Config) {
 		out.Answers = append([]Answer{answer}, out.Answers...)
 		return
 	}
+	header := func(name string, match *matcherv3.StringMatcher) *routev3.HeaderMatcher {
+		return &routev3.HeaderMatcher{Name: name, HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: match}}
+	}
 	if uri := config.GetFields()["uri"]; uri != nil {
 		location, _ := headerValue(uri, catalog.InRequestHeaders)
-		if c.Query && strings.Contains(uri.GetStringValue(), "?") {
-			location += "&%CEL(" + wire.QueryExpression + ")%"
-		} else if c.Query {
-			location += "%CEL(" + wire.QueryMarkExpression + ")%%CEL(" + wire.QueryExpression + ")%"
+		const query = "%CEL(" + wire.QueryExpression + ")%"
+		to := func(end string, match ...*routev3.HeaderMatcher) Answer {
+			return Answer{Match: match, Status: c.Status, Headers: map[string]string{"location": out.answerValue(location + end)}}
 		}
-		out.Answers = append([]Answer{{Status: c.Status, Headers: map[string]string{"location": out.answerValue(location)}}}, out.Answers...)
+		switch {
+		case !c.Query:
+			out.Answers = slices.Insert(out.Answers, 0, to(""))
+		case strings.Contains(uri.GetStringValue(), "?"):
+			out.Answers = slices.Insert(out.Answers, 0, to("&"+query, header(":path", regexMatcher(`.*\?.+`))), to(""))
+		default:
+			out.Answers = slices.Insert(out.Answers, 0, to("%CEL("+wire.QueryMarkExpression+")%"+query))
+		}
 		return
 	}
 	if !c.ToHTTPS {
 		return
-	}
-	header := func(name string, match *matcherv3.StringMatcher) *routev3.HeaderMatcher {
-		return &routev3.HeaderMatcher{Name: name, HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: match}}
 	}
 	plain := header("x-forwarded-proto", &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: "https"}})
 	plain.InvertMatch = true // a trusted proxy may report any scheme
