@@ -74,7 +74,7 @@ func compression(name, fields string, library func(Config) proto.Message) Plugin
 
 It compresses these content types, regardless of types: %s. If both gzip and brotli are enabled, brotli takes
 precedence for clients that accept it. Partial responses (206) are not compressed. A strong ETag becomes weak;
-Envoy 1.37 removes it instead.`, name, shortestCompressed, strings.Join(wire.CompressedTypes(), ", ")),
+Envoy 1.37 removes it instead. Envoy also compresses responses without a Content-Type.`, name, shortestCompressed, strings.Join(wire.CompressedTypes(), ", ")),
 		Example: fmt.Sprintf(`
 services:
   - name: shop
@@ -136,6 +136,9 @@ func warnOfCompression(config Config) resource.Problems {
 	}
 	if v := config.GetFields()["vary"]; v != nil && !v.GetBoolValue() {
 		warn("vary", "has no effect: responses that may be compressed always have Vary: Accept-Encoding")
+	}
+	if config.GetFields()["http_version"].GetNumberValue() > 1 {
+		warn("http_version", "has no effect: responses to HTTP/1.0 are compressed too")
 	}
 	if v := config.GetFields()["min_length"]; v != nil && v.GetNumberValue() != shortestCompressed {
 		warn("min_length", fmt.Sprintf("responses of at least %d bytes are compressed; the minimum is the same for all routes", shortestCompressed))

@@ -3,6 +3,7 @@ package plugin
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -71,10 +72,12 @@ services:
 				"timing_allow_origins_by_regex": {"x-unsupported": "Envoy's cors filter does not set Timing-Allow-Origin"}
 			}
 		}`),
-		Check:    checkCors,
-		CheckNew: checkCorsLists,
-		Filters:  []Filter{{Name: corsHeaders, Config: &headermutationv3.HeaderMutation{}}, {Name: "cors", Config: &corsv3.Cors{}}},
-		Compile:  compileCors,
+		Check: checkCors,
+		CheckNew: func(config Config) resource.Problems {
+			return append(checkCorsLists(config), checkCorsWildcards(config)...)
+		},
+		Filters: []Filter{{Name: corsHeaders, Config: &headermutationv3.HeaderMutation{}}, {Name: "cors", Config: &corsv3.Cors{}}},
+		Compile: compileCors,
 	}
 }
 
@@ -115,6 +118,22 @@ func checkCorsLists(config Config) resource.Problems {
 		}
 	}
 	return problems
+}
+
+// checkCorsWildcards refuses origins that would allow all others: Envoy does that if one of them matches "*".
+func checkCorsWildcards(config Config) resource.Problems {
+	var c corsConfig
+	config.decode(&c)
+	if origins := words(c.AllowOrigins); c.AllowOriginsByRegex == nil && len(origins) > 1 && slices.Contains(origins, "*") {
+		return problemAt("allow_origins", resource.CodeInvalid, "a list with * would allow every origin", "remove *, or write it alone")
+	}
+	for i, r := range c.AllowOriginsByRegex {
+		if re, err := regexp.Compile(r); err == nil && re.MatchString("*") && !re.MatchString("https://www.other-1.example:8443") {
+			return problemAt("allow_origins_by_regex["+strconv.Itoa(i)+"]", resource.CodeUnsupported,
+				"matches the text *, so Envoy would allow every origin", "begin it with the scheme, such as ^https?://")
+		}
+	}
+	return nil
 }
 
 func compileCors(out *Output, config Config) {

@@ -19,6 +19,25 @@ func warnOfBodySize(config Config) resource.Problems {
 	return difference("max_req_body_size", "bodies above 1 MiB get 413; APISIX reads up to this size", "set it to at most 1048576")
 }
 
+func warnOfFilteredSize(config Config) resource.Problems {
+	fields := config.GetFields()
+	if size := fields["max_resp_body_size"]; size == nil || size.GetNumberValue() == 8<<20 || fields["filters"] == nil {
+		return nil
+	}
+	return difference("max_resp_body_size", "has no effect: responses above 8 MiB are aborted; APISIX truncates them at this size", "remove it")
+}
+
+// warnOfEncodedURI reports an encode_uri that has more to escape than the request's path, which already is.
+func warnOfEncodedURI(config Config) resource.Problems {
+	fields := config.GetFields()
+	path, _, _ := strings.Cut(fields["uri"].GetStringValue(), "?")
+	unescaped := func(name string) bool { return !slices.Contains([]string{"uri", "host", "scheme"}, name) }
+	if !fields["encode_uri"].GetBoolValue() || !strings.ContainsAny(path, "%#") && !slices.ContainsFunc(catalog.References(path), unescaped) {
+		return nil
+	}
+	return difference("encode_uri", "has no effect: the target and its variables are sent as they are; APISIX escapes characters such as % and #", "remove it")
+}
+
 func warnOfConnBurst(config Config) resource.Problems {
 	if config.GetFields()["burst"].GetNumberValue() == 0 {
 		return nil

@@ -39,7 +39,7 @@ services:
 				"http_to_https": {"type": "boolean", "default": false, "description": "Whether plain HTTP requests are redirected to the same URL with HTTPS."},
 				"uri": {"type": "string", "minLength": 2, "pattern": "^[!-~]+$", "description": "The redirect target, which may contain [variables](variables.md)."},
 				"ret_code": {"type": "integer", "default": 302, "minimum": 300, "maximum": 399, "description": "The status code for uri and regex_uri."},
-				"encode_uri": {"type": "boolean", "default": false, "description": "Has no effect: variables are already escaped."},
+				"encode_uri": {"type": "boolean", "default": false, "description": "Has no effect: $uri and the groups of regex_uri are already escaped, and the rest is sent as it is."},
 				"append_query_string": {"type": "boolean", "default": false, "description": "Whether the request's query string is appended to the redirect target."},
 				"regex_uri": {"type": "array", "minItems": 2, "maxItems": 2, "items": {"type": "string"},
 					"description": "A regular expression and the replacement for its first match in the path; $1 is its first group. Other paths go upstream."}
@@ -48,7 +48,7 @@ services:
 		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
 		Check: checkRedirect,
 		CheckNew: func(config Config) resource.Problems {
-			problems := escapedRegexes(config)
+			problems := append(escapedRegexes(config), warnOfEncodedURI(config)...)
 			if pair := regexes(config.GetFields()["regex_uri"]); pair != nil && !strings.HasPrefix(pair[0].Substitution, "http") {
 				problems = append(problems, difference("regex_uri[1]", "the Location also has the request's scheme and host; in APISIX it is the path alone",
 					"write the whole URL if clients use another host or port than the gateway sees")...)

@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"encoding/base64"
+	"slices"
 	"strconv"
 
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
@@ -74,7 +75,7 @@ services:
 		}`),
 		Check: checkResponseRewrite,
 		CheckNew: func(config Config) resource.Problems {
-			return append(checkHeaderLengths(config), mixedHeaders(config)...)
+			return slices.Concat(checkHeaderLengths(config), mixedHeaders(config), warnOfFilteredSize(config))
 		},
 		Filters: []Filter{{Name: "response-rewrite", Config: &headermutationv3.HeaderMutation{}}, responsesFilter()},
 		Compile: compileResponseRewrite,
