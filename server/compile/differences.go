@@ -22,12 +22,20 @@ func upstreamDifferences(at levels.Level, u *musterv1.Upstream, owner resource.K
 			Object: owner, Path: strings.TrimPrefix(path+"."+field, "."), Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true,
 		})
 	}
+	weights, sizes, retries := weightsOf(u), tierSizes(u), int(retriesOf(u))
 	switch {
-	case u.GetChecks() != nil || retriesOf(u) == 0 || len(tierSizes(u)) < 2:
+	case u.GetChecks() != nil || retries == 0 || len(weights) < 2:
+	case len(sizes) < 2:
+		if slices.Max(weights)/slices.Min(weights) > mostPicks {
+			warn("nodes", "the weights differ so much that Envoy's retries may miss the lightest node", "give that node a lower priority instead")
+		}
 	case u.GetType() == "chash":
 		warn("nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out")
 	case at < levels.Fourth:
 		warn("nodes", "below level 4, Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
+	case missesNodes(sizes, retries) && (u.Retries == nil || retries >= len(weights)-1):
+		warn("retries", "is too low for Envoy to try every node, because it gives each priority as many tries as the first has nodes",
+			fmt.Sprintf("set it to %d, or add checks.active", retriesForAll(sizes)))
 	}
 	if o.Tuning.Breaker != nil && len(u.GetNodes()) > 1 {
 		warn("nodes", "api-breaker counts failures for each node and rejects requests only when all have failed; APISIX counts them for each URI",
@@ -44,6 +52,50 @@ func upstreamDifferences(at levels.Level, u *musterv1.Upstream, owner resource.K
 			"use a route without the plugin for streams")
 	}
 	return warnings
+}
+
+// weightsOf returns the weights of the nodes that get requests.
+func weightsOf(u *musterv1.Upstream) (weights []int64) {
+	for _, n := range u.GetNodes() {
+		if weight(n) > 0 {
+			weights = append(weights, int64(weight(n)))
+		}
+	}
+	return weights
+}
+
+// missesNodes reports whether the retries end before each priority has had as many tries as it has nodes.
+func missesNodes(sizes []int, retries int) bool {
+	for i, size := range sizes {
+		round, try := (size-1)/sizes[0], (size-1)%sizes[0] // of the priority's last node
+		if (round*len(sizes)+i)*sizes[0]+try > retries {
+			return true
+		}
+	}
+	return false
+}
+
+// streamDifferences is upstreamDifferences for a stream route. Envoy's TCP proxy retries on whichever node
+// the balancer picks next, even the one that has failed.
+func streamDifferences(u *musterv1.Upstream, owner resource.Key, path string) resource.Problems {
+	weights, retries := weightsOf(u), int64(connectAttempts(u))-1
+	if u.GetChecks() != nil || retries == 0 || len(weights) < 2 {
+		return nil
+	}
+	message, others := "Envoy does not retry the connections of stream routes on nodes of a lower priority", -slices.Max(weights)
+	for _, w := range weights {
+		others += w
+	}
+	if len(tierSizes(u)) < 2 {
+		if slices.Max(weights)/others < retries {
+			return nil
+		}
+		message = "Envoy retries the connections of stream routes by weight, so all tries may go to the heaviest node"
+	}
+	return resource.Problems{{
+		Object: owner, Path: strings.TrimPrefix(path+".nodes", "."), Code: resource.CodeUnsupported, Warning: true,
+		Message: message, Hint: "add checks.active, which takes failed nodes out",
+	}}
 }
 
 // hashes reports whether an upstream chooses its node by a variable.
@@ -122,6 +174,9 @@ func (c *routeCompiler) checkCombinations(configs []plugin.Configured, o *plugin
 		switch {
 		case p.Name == "redirect":
 			besideRule(guardsOfRules, "%s in a global rule runs before a route's %s; APISIX redirects first", "")
+		case p.Name == "cors" && slices.Contains(c.route.GetMethods(), "OPTIONS"):
+			c.warn(c.key, "methods", "OPTIONS requests that are not preflights are handled like other requests; in APISIX cors responds to them with 200",
+				"a preflight needs no OPTIONS here: it matches the route for the method that it announces")
 		case p.Name == plugin.RealIP && hashes(c.upstreamOfRoute(), "remote_addr"):
 			warn("the upstream hashes the connection's address; in APISIX it hashes the one from this plugin", "list the proxies in the group's settings under trusted_proxies instead")
 		case p.Name == "traffic-split" && c.route.GetTimeout().GetConnect() > 0 && slices.ContainsFunc(o.Splits, leavesRoute):

@@ -12,6 +12,7 @@ import (
 
 func TestWarnings_OfARoutesUpstream(t *testing.T) {
 	const backup = `nodes: [{host: 10.0.0.1, port: 80}, {host: 10.0.0.2, port: 80, priority: -1}]`
+	const twoBackups = `nodes: [{host: 10.0.0.1, port: 80}, {host: 10.0.0.2, port: 80, priority: -1}, {host: 10.0.0.3, port: 80, priority: -1}]`
 	for _, c := range []struct {
 		level       uint32
 		route, want string
@@ -22,6 +23,18 @@ func TestWarnings_OfARoutesUpstream(t *testing.T) {
 		{4, `upstream: {type: chash, checks: {active: {}}, ` + backup + `}`, ""},
 		{4, `upstream: {` + backup + `}, plugins: {api-breaker: {break_response_code: 502}}`, "upstream.nodes: api-breaker"},
 		{4, `upstream: {nodes: [], checks: {active: {}, passive: {}}}, plugins: {api-breaker: {break_response_code: 502}}`, "upstream.checks.passive: has no effect"},
+		{4, `upstream: {retries: 1, ` + backup + `}`, ""},
+		{4, `upstream: {` + twoBackups + `}`, ""},
+		{4, `upstream: {retries: 2, ` + twoBackups + `}`, "upstream.retries: is too low"},
+		{4, `upstream: {retries: 3, ` + twoBackups + `}`, ""},
+		{4, `upstream: {nodes: {"10.0.0.1:80": 1000000, "10.0.0.2:80": 1}}`, "upstream.nodes: the weights differ"},
+		{4, `upstream: {nodes: {"10.0.0.1:80": 5000, "10.0.0.2:80": 1}}`, ""},
+		{
+			2, `upstream: {nodes: []}, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream: {` + backup + `}}]}]}}`,
+			"plugins.traffic-split.rules[0].weighted_upstreams[0].upstream.nodes: below level 4",
+		},
+		{4, `methods: [GET, OPTIONS], upstream: {nodes: []}, plugins: {cors: {}}`, "methods: OPTIONS requests that are not preflights"},
+		{4, `methods: [GET], upstream: {nodes: []}, plugins: {cors: {}}`, ""},
 		{4, `upstream: {type: chash, key: host, nodes: []}`, "upstream.key: Envoy hashes"},
 		{4, `upstream: {nodes: [], timeout: {read: 5}}`, "upstream.timeout.read: the send timeout of 1m0s"},
 		{4, `timeout: {read: 5}, upstream: {nodes: [], timeout: {send: 6}}`, "timeout.read: the send timeout of 6s"},
@@ -124,6 +137,12 @@ func TestWarnings_AreAtTheFieldsThatDiffer(t *testing.T) {
 		{4, "", withPlugins(`real-ip: {source: http_x_client}`), nil},
 		{4, "", `routes: [{id: r, uri: /a, timeout: {connect: 1}, upstream: {nodes: []}, plugins: {` + splitToOther + `}}]`, []string{"route/r plugins.traffic-split"}},
 		{4, "", withPlugins(splitToOther), nil},
+		{4, "", `stream_routes: [{id: s, server_port: 9000, upstream: {nodes: {"10.0.0.1:80": 100, "10.0.0.2:80": 1}}}]`, []string{"stream_route/s upstream.nodes"}},
+		{4, "", `stream_routes: [{id: s, server_port: 9000, upstream: {nodes: {"10.0.0.1:80": 2, "10.0.0.2:80": 1}}}]`, nil},
+		{
+			4, `upstreams: [{id: u, nodes: [{host: 10.0.0.1, port: 80}, {host: 10.0.0.2, port: 80, priority: -1}]}]`,
+			`stream_routes: [{id: s, server_port: 9000, upstream_id: u}]`, []string{"upstream/u nodes"},
+		},
 		{4, "", limitedService, nil},
 		{4, limitedService, `routes: [{id: b, uri: /b, service_id: s}]`, []string{"service/s plugins.limit-conn"}},
 	} {

@@ -20,6 +20,8 @@ const (
 	// defaultRetries and mostDefaultRetries bound the retries of an upstream that sets none.
 	defaultRetries     = 3
 	mostDefaultRetries = 31
+	// mostPicks bounds picksOf.
+	mostPicks = 1 << 16
 	// retryBuffer is how much of a request's body a data plane keeps to send it again.
 	retryBuffer = 8 << 20
 )
@@ -31,14 +33,20 @@ func retriesOf(u *musterv1.Upstream) uint32 {
 		return uint32(max(0, u.GetRetries()))
 	}
 	retries := uint32(defaultRetries)
-	if sizes := tierSizes(u); len(sizes) > 0 {
-		// Envoy gives each priority as many tries as the first has nodes, then starts over.
-		rounds := (slices.Max(sizes) + sizes[0] - 1) / sizes[0]
-		for int(retries) < rounds*sizes[0]*len(sizes)-1 && retries < mostDefaultRetries {
-			retries = 2*retries + 1
-		}
+	for needed := retriesForAll(tierSizes(u)); int(retries) < needed && retries < mostDefaultRetries; {
+		retries = 2*retries + 1
 	}
 	return retries
+}
+
+// retriesForAll returns how many retries Envoy needs to try every node. It gives each priority as many
+// tries as the first has nodes, then starts over.
+func retriesForAll(sizes []int) int {
+	if len(sizes) == 0 {
+		return 0
+	}
+	rounds := (slices.Max(sizes) + sizes[0] - 1) / sizes[0]
+	return rounds*sizes[0]*len(sizes) - 1
 }
 
 // tierSizes returns how many nodes get requests at each priority, highest first.
@@ -69,7 +77,7 @@ func picksOf(u *musterv1.Upstream) int64 {
 		}
 	}
 	picks := int64(2048)
-	for picks < 16*(heaviest/lightest) && picks < 1<<16 {
+	for picks < 16*(heaviest/lightest) && picks < mostPicks {
 		picks *= 2
 	}
 	return picks

@@ -126,6 +126,7 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 		}
 		switch up, cluster := c.splitUpstream(to.ID); {
 		case to.Upstream != nil:
+			c.warnings = append(c.warnings, upstreamDifferences(c.view.Level(), to.Upstream.Upstream, split.Origin, to.Path+".upstream", o)...)
 			a.route = c.template(to.Upstream.Upstream, to.Upstream.Cluster, o)
 		case to.ID == "":
 			a.route = own()
@@ -141,6 +142,9 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 		default:
 			if cluster == upstreamCluster(to.ID) && c.serviceUpstream(to.ID) != nil {
 				c.warn(split.Origin, to.Path+".upstream_id", "the group's upstream "+to.ID+" takes precedence over that of the service", "give one of them another id")
+			}
+			if cluster == upstreamCluster(to.ID) {
+				c.warnings = append(c.warnings, upstreamDifferences(c.view.Level(), up, resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: to.ID}, "", o)...)
 			}
 			a.route = c.template(up, cluster, o)
 		}

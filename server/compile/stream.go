@@ -176,16 +176,17 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 		service = e.Served().GetService()
 	}
 	up, shared := upstreamOf(t.view, r.GetUpstream(), r.GetUpstreamId())
-	cluster := streamCluster(r.GetId())
+	key := resource.Key{Kind: musterv1.Kind_KIND_STREAM_ROUTE, ID: r.GetId()}
+	cluster, owner, path := streamCluster(r.GetId()), key, "upstream"
 	if up == nil {
 		up, shared = upstreamOf(t.view, service.GetUpstream(), service.GetUpstreamId())
-		cluster = serviceCluster(r.GetServiceId())
+		cluster, owner = serviceCluster(r.GetServiceId()), resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()}
 	}
 	if up == nil {
 		return nil, nil, &resource.Problem{Code: resource.CodeRequired, Message: "neither the route nor its service has an upstream", Hint: "give one of them an upstream with nodes"}
 	}
 	if shared.ID != "" {
-		cluster = upstreamCluster(shared.ID)
+		cluster, owner, path = upstreamCluster(shared.ID), shared, ""
 		if !slices.Contains([]string{"", "http", "tcp", "tls"}, up.GetScheme()) {
 			return nil, nil, unsupported("upstream_id", shared.String()+" has the scheme "+up.GetScheme()+", which is for HTTP requests", "use an upstream with the scheme tcp or tls")
 		}
@@ -193,6 +194,7 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	if up.GetType() == "chash" {
 		return nil, nil, unsupported("", "its upstream hashes on a request attribute, which connections do not have", "use an upstream of type roundrobin or least_conn")
 	}
+	t.warn(key, streamDifferences(up, owner, path))
 	idle := streamIdle
 	if timeout := max(up.GetTimeout().GetRead(), up.GetTimeout().GetSend()); timeout > 0 {
 		idle = seconds(timeout, streamIdle)
