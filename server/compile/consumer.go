@@ -122,7 +122,7 @@ func (c *routeCompiler) checkRenaming(configs []plugin.Configured) (parts []plug
 			c.problems = append(c.problems, p)
 			if p.Warning { // a tolerated problem refuses only changes of its own object
 				p.Object, p.Path = resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, "plugins."+name
-				p.Message = "conflicts with "+config.Name+" of "+config.Origin.String()+": "+p.Message
+				p.Message = "conflicts with " + config.Name + " of " + config.Origin.String() + ": " + p.Message
 				c.problems = append(c.problems, p)
 			}
 		}

@@ -146,7 +146,9 @@ func TestNext_RefusesConditionsOnTheConnectionBesideAGlobalRealIP(t *testing.T) 
 				if level < 4 && len(problems) == 0 {
 					reported = compiled.Warnings()
 				}
-				atField := slices.ContainsFunc(reported, func(p resource.Problem) bool { return p.Path == order[2] && strings.Contains(p.Message, "a proxy forwards") })
+				atField := slices.ContainsFunc(reported, func(p resource.Problem) bool {
+					return p.Path == order[2] && strings.Contains(p.Message, "a proxy forwards")
+				})
 				if want := c.path != ""; atField != want || len(problems) > 0 != (want && level == 4) {
 					t.Errorf("%s at level %d, after %s: problems %v, warnings %v", field, level, order[0], problems, compiled.Warnings())
 				}
