@@ -12,9 +12,12 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // HealthPath is the path for health checks. Behaviour.Health sets its status, and requests
@@ -76,6 +79,7 @@ type Config struct {
 type Backend struct {
 	name    string
 	addr    string
+	port    int // reserved until Close; 0 if the address was given
 	tls     *tls.Config
 	handler http.Handler
 
@@ -91,7 +95,12 @@ type Backend struct {
 func Start(cfg Config) (*Backend, error) {
 	b := &Backend{name: cfg.Name, addr: cfg.Addr, tls: cfg.TLS, handler: cfg.Handler}
 	if b.addr == "" {
-		b.addr = "127.0.0.1:0"
+		// An ephemeral port could be taken by another socket while the backend is down.
+		var err error
+		if b.port, err = ports.Free(); err != nil {
+			return nil, err
+		}
+		b.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(b.port))
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -139,6 +148,8 @@ func (b *Backend) Close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.stop()
+	ports.Release(b.port)
+	b.port = 0
 }
 
 func (b *Backend) stop() {
