@@ -10,7 +10,7 @@ import (
 )
 
 // checkNewOpenID reports where a configuration does not mean what it means in APISIX. It refuses
-// settings that would end a session earlier than data planes do.
+// settings with which APISIX rejects a token or a session that data planes would accept.
 func checkNewOpenID(config Config) resource.Problems {
 	c, fields := openIDOf(config), config.GetFields()
 	login, fetchesKeys := !c.BearerOnly, c.PublicKey == "" && (!c.Introspect || !c.BearerOnly)
@@ -40,10 +40,21 @@ func checkNewOpenID(config Config) resource.Problems {
 		warn(true, "discovery", unread+"keys are expected at "+provider.keys, "allow the host, "+copyThem)
 	}
 
-	warn(c.Endpoint != "" && !c.Introspect, "introspection_endpoint", "has no effect: tokens are verified with the provider's keys", "set introspect: true to query the provider")
-	warn(c.BearerOnly && !local && !c.Introspect && c.Endpoint == "" && c.JWKS == "", "bearer_only",
-		"tokens are verified with the provider's keys, so a revoked one is accepted until it expires; APISIX would introspect them",
-		"set use_jwks: true to confirm this, or introspect: true")
+	const unrevoked = "tokens are verified with the provider's keys, so a revoked one is accepted until it expires; APISIX would introspect them"
+	const choose = "set use_jwks: true to confirm this, or introspect: true"
+	switch introspected := c.BearerOnly && !local; {
+	case c.Introspect:
+	case c.Endpoint != "" && introspected:
+		refuse(true, "introspection_endpoint", "is not used: "+unrevoked, choose)
+	case c.Endpoint != "":
+		warn(true, "introspection_endpoint", "has no effect: tokens are verified with the provider's keys", "set introspect: true to query the provider")
+	default:
+		warn(introspected && c.JWKS == "", "bearer_only", unrevoked, choose)
+	}
+	const algorithm, anyAlgorithm = "token_signing_alg_values_expected", "a token may use any algorithm that the provider's keys allow"
+	restricts := c.BearerOnly && local // APISIX reads the field only when it verifies a bearer token itself
+	refuse(fetchesKeys && restricts && c.Algorithm != "", algorithm, "is supported only with public_key: "+anyAlgorithm, "remove it, and choose the algorithms at the provider")
+	ignored(fetchesKeys && !restricts, algorithm, anyAlgorithm)
 	warn(login && (local || c.Endpoint != ""), "bearer_only", "is false, so a token in the Authorization header is not accepted in place of a login, as it is in APISIX",
 		"use a separate route with bearer_only for such requests")
 	warn(login && c.Unauthorized == "pass", "unauth_action", "a browser whose session cannot be refreshed is redirected to the provider; APISIX lets it pass", "")
@@ -53,7 +64,6 @@ func checkNewOpenID(config Config) resource.Problems {
 	warn(fields["jwk_expires_in"] != nil && fields["jwk_expires_in"].GetNumberValue() <= 0, "jwk_expires_in", "has no effect: it is not a positive number", "remove it")
 
 	ignored(true, "proxy_opts", "data planes connect to the provider directly")
-	ignored(fetchesKeys, "token_signing_alg_values_expected", "a token may use any algorithm that the provider's keys allow")
 	ignored(true, "accept_none_alg", "unsigned tokens are refused")
 	ignored(login, "iat_slack", "clocks may differ by 60 seconds")
 	ignored(login, "use_nonce", "logins are protected by PKCE and the state parameter")
