@@ -20,7 +20,7 @@ type fix struct {
 	// compiled is set if the fix is in the compiler's output, so that the group needs the level.
 	// Otherwise it is in the embedded gateway, and each gateway needs it.
 	compiled bool
-	// script is set if the fix is also in a Lua script, which Envoy gets from its relay or agent.
+	// script is set if the fix is also in a Lua script or a plugin, which Envoy gets from its relay or agent.
 	script bool
 	// field returns the affected field of an object, or "".
 	field func(*musterv1.Resource) string
@@ -48,8 +48,20 @@ func generalFixes() []fix {
 		field: requiredClaims,
 		fault: "tokens are accepted without these claims, or with claims that are not numbers",
 	}, {
+		level: 4, script: true,
+		field: func(r *musterv1.Resource) string { return pluginWith(r, "jwt-auth", "") },
+		fault: "if a client repeats the token's query parameter, the upstream gets a token that was not verified",
+	}, {
+		level: 4, script: true,
+		field: func(r *musterv1.Resource) string { return pluginWith(r, "proxy-cache", "") },
+		fault: "one caller can get a response or a response-rewrite header that was made for another",
+	}, {
 		level: 4, compiled: true, field: unverifiedProvider,
 		fault: "the identity provider's certificate is not verified; from level 4 it is, unless ssl_verify is false",
+	}, {
+		level: 4, compiled: true,
+		field: func(r *musterv1.Resource) string { return pluginWith(r, "openid-connect", "bearer_only") },
+		fault: "a client with a valid token can send the upstream another one, which is not verified, in Authorization",
 	}}
 }
 

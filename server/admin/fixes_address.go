@@ -24,15 +24,19 @@ func addressFixes() []fix {
 	}, {
 		level: 4,
 		field: func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "allow_degradation") },
-		fault: "a rejection with a body above 1 MiB is taken for an outage, and the request passes",
+		fault: "a rejection with a body above 1 MiB, or a client that closes its side of the connection, is taken for an outage, and the request passes",
 	}}
 }
 
 // pluginWith returns the path of a plugin's field if the object sets it to anything but false, or "".
+// An empty field stands for the plugin itself.
 func pluginWith(r *musterv1.Resource, plugin, field string) string {
 	for _, plugins := range [...]map[string]*structpb.Struct{
 		r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins(), r.GetGlobalRule().GetPlugins(),
 	} {
+		if field == "" && plugins[plugin] != nil {
+			return "plugins." + plugin
+		}
 		if v := plugins[plugin].GetFields()[field]; v != nil && v.AsInterface() != false {
 			return "plugins." + plugin + "." + field
 		}

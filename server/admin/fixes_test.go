@@ -26,6 +26,28 @@ func TestRequiredClaims(t *testing.T) {
 	}
 }
 
+func TestFixes_FieldsOfARoute(t *testing.T) {
+	for plugins, want := range map[string]string{
+		`{"key-auth": {}}`:    "",
+		`{"jwt-auth": {}}`:    "plugins.jwt-auth",
+		`{"proxy-cache": {}}`: "plugins.proxy-cache",
+		`{"openid-connect": {"bearer_only": true, "ssl_verify": true}}`:  "plugins.openid-connect.bearer_only",
+		`{"openid-connect": {"bearer_only": false, "ssl_verify": true}}`: "",
+	} {
+		r := &musterv1.Resource{}
+		if err := protojson.Unmarshal([]byte(`{"route": {"plugins": `+plugins+`}}`), r); err != nil {
+			t.Fatal(err)
+		}
+		var got string
+		for _, f := range fixes() {
+			got += f.field(r)
+		}
+		if got != want {
+			t.Errorf("%s: fields %q, want %q", plugins, got, want)
+		}
+	}
+}
+
 func TestFixes_NameWhatTheyDoNotReach(t *testing.T) {
 	ssl := func(id string, client *musterv1.SslClient) *musterv1.Change {
 		return put(&musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: id, Client: client}}})
