@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -11,7 +12,10 @@ import (
 	"testing"
 
 	"filippo.io/age"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/atrest"
@@ -140,5 +144,63 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 		return err
 	}); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
+	t.Parallel()
+	dir, cfg := t.TempDir(), testConfig(t)
+	cfg.SecretsFile = filepath.Join(dir, "secrets.yaml")
+	identity, _ := age.GenerateX25519Identity()
+	for name, text := range map[string]string{
+		"age": identity.String(), "url": "http://ann:pw@Canary.test:81/logs",
+		"secrets.yaml": fmt.Sprintf("managers: [{name: files/1, groups: [g], directory: %s}]", dir),
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var err error
+	if cfg.AtRest, err = atrest.Load(filepath.Join(dir, "age")); err != nil {
+		t.Fatal(err)
+	}
+	n := start(t, cfg)
+	n.group("g")
+	logTo := func(id, uri string) *musterv1.Change {
+		r := routeOf(id, "pay", "/"+id)
+		r.GetRoute().Plugins = map[string]*structpb.Struct{"http-logger": {Fields: map[string]*structpb.Value{"uri": structpb.NewStringValue(uri)}}}
+		return put(r)
+	}
+	n.commit("g", put(serviceOf("pay", 8080)), logTo("a", "$secret://files/1/url"), logTo("b", "http://plain.test/"))
+	n.dataPlane("dp-1", "g", func(c *adsClient, _ *corev3.Node) { // so that Wait lists it
+		c.refuse = func(string, *discoveryv3.Resource) string { return "no" }
+	})
+	eventually(t, "the data plane is connected", func() bool { return n.srv.fleet.Live("g") == 1 })
+	fleet := musterv1.NewFleetServiceClient(n.conn)
+
+	for _, tt := range []struct{ address, cause, want string }{
+		{"http://plain.test", "plain.test responded with 503: busy", "http://plain.test plain.test responded with 503: busy"},
+		{"memory", "overloaded", "memory overloaded"},
+		{"http://canary.test:81", "dial tcp 192.0.2.1:81: connect: connection refused", "*** connection refused"},
+		{"https://previous-canary.test", "x509: certificate is valid for canary", "*** see the data plane's log"},
+		{"plain.test:6379,canary.test:6379", "i/o timeout", "*** i/o timeout"},
+		{"plain.test:9092", "lookup canary.test: no such host", "*** no such host"},
+	} {
+		n.srv.fleet.SetFailingDependencies("g", "dp-1", []*musterv1.FailingDependency{{Kind: "k", Address: tt.address, Cause: tt.cause, Since: timestamppb.Now()}})
+		list, listErr := fleet.ListDataPlanes(n.ctx(), &musterv1.ListDataPlanesRequest{Group: "g"})
+		one, oneErr := musterv1.NewInspectServiceClient(n.conn).GetDataPlane(n.ctx(), &musterv1.GetDataPlaneRequest{Group: "g", Id: "dp-1"})
+		stream, waitErr := fleet.Wait(n.ctx(), &musterv1.WaitRequest{Group: "g"})
+		if err := errors.Join(listErr, oneErr, waitErr); err != nil {
+			t.Fatal(err)
+		}
+		progress, err := stream.Recv()
+		if err != nil || len(progress.GetMissing()) != 1 {
+			t.Fatalf("waiting: %v, %v", progress, err)
+		}
+		for call, dp := range map[string]*musterv1.DataPlane{"list": list.GetDataPlanes()[0], "get": one.GetDataPlane(), "wait": progress.GetMissing()[0]} {
+			if d := dp.GetFailingDependencies()[0]; d.GetAddress()+" "+d.GetCause() != tt.want {
+				t.Errorf("%s: got %v, want %q", call, d, tt.want)
+			}
+		}
 	}
 }

@@ -195,7 +195,10 @@ func (s *Service) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingSer
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.draining, func() { cancel(errStopping) })()
-	err = s.cfg.Fleet.Wait(ctx, g.ID(), fleet.WaitSpec{Version: target, Percent: percent, Min: max(least, g.Meta().GetMinDataPlanes())}, stream.Send)
+	err = s.cfg.Fleet.Wait(ctx, g.ID(), fleet.WaitSpec{Version: target, Percent: percent, Min: max(least, g.Meta().GetMinDataPlanes())}, func(resp *musterv1.WaitResponse) error {
+		maskDependencies(g, resp.GetMissing())
+		return stream.Send(resp)
+	})
 	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
 		err = errStopping
 	}

@@ -20,6 +20,7 @@ func (s *Service) planesOf(g *state.Group, opts fleet.ListOptions) []*musterv1.D
 	for _, dp := range planes {
 		dp.Level, dp.GroupLevel = uint32(levelOfPlane(dp)), uint32(g.View().Level())
 	}
+	maskDependencies(g, planes)
 	return markVersions(g.Meta(), planes)
 }
 

@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+)
+
+var (
+	// addressInText matches a host, with its port or as a URL without a path.
+	addressInText = regexp.MustCompile(`(?:\w+://)?(?:\[[\w:.%]+\]|[\w.-]+)(?::\d+)?`)
+	// publicFault matches the parts of causes that say nothing about an address.
+	publicFault = regexp.MustCompile(`connection re\w+|no such host|i/o timeout|deadline exceeded|failed to verify certificate|responded with \d{3}|WRONGPASS|NOAUTH|NOPERM|calls fail to connect[a-z ,]+500 or above`)
+)
+
+// maskDependencies hides the addresses that may come from secrets in what a group's data planes report.
+func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
+	if !slices.ContainsFunc(planes, func(dp *musterv1.DataPlane) bool { return len(dp.GetFailingDependencies()) > 0 }) {
+		return
+	}
+	secret := map[string]bool{} // by host
+	for _, ref := range onBothSides(g, state.View.SecretRefs) {
+		value, _ := secretOf(g, ref)
+		secret[hostOf(value)] = true
+	}
+	if len(secret) == 0 {
+		return
+	}
+	// A data plane may still report the previous value of a secret, so a host must be known to be public.
+	public := map[string]bool{"memory": true, "keys": true} // agents report these in place of an address
+	hidden := func(address string) bool {
+		host := hostOf(address)
+		if _, known := public[host]; !known {
+			public[host] = !secret[host] && (mentions(g.View(), host) || g.Rollout() != nil && mentions(g.Stable().View(), host))
+		}
+		return !public[host]
+	}
+	for _, dp := range planes {
+		dp.FailingDependencies = slices.Clone(dp.GetFailingDependencies()) // the registry shares them
+		for i, d := range dp.FailingDependencies {
+			if slices.ContainsFunc(strings.Split(d.GetAddress(), ","), hidden) ||
+				slices.ContainsFunc(addressInText.FindAllString(d.GetCause(), -1), func(word string) bool { return secret[hostOf(word)] }) {
+				// A cause can also have the IP address, or the names in a certificate.
+				cause := cmp.Or(publicFault.FindString(d.GetCause()), "see the data plane's log")
+				dp.FailingDependencies[i] = &musterv1.FailingDependency{Kind: d.GetKind(), Address: "***", Cause: cause, Since: d.GetSince()}
+			}
+		}
+	}
+}
+
+// hostOf returns the host of a URL or an address, in lower case.
+func hostOf(address string) string {
+	if _, rest, isURL := strings.Cut(address, "://"); isURL {
+		address = rest[:strings.IndexAny(rest+"/", "/?#")]
+		address = address[strings.LastIndexByte(address, '@')+1:]
+	}
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		address = host
+	}
+	return strings.ToLower(strings.Trim(address, "[]"))
+}
+
+// mentions reports whether an object, without its referenced secrets, or a discovery document has a host.
+func mentions(v state.View, host string) bool {
+	for at := range v.Documents() {
+		if document, _ := v.Secret(at); strings.Contains(strings.ToLower(document), host) {
+			return true
+		}
+	}
+	for e := range v.Entries() {
+		if encoded, _ := proto.Marshal(e.Resource); bytes.Contains(bytes.ToLower(encoded), []byte(host)) {
+			return true
+		}
+	}
+	return false
+}
