@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,10 +26,12 @@ const (
 	settleTime = 5 * time.Second
 	// expiry is how long a service stays listed without any call: it may no longer be configured.
 	expiry = 5 * time.Minute
-	// causeInterval is how long a cause is kept. Errors differ in ports and request ids, and each new
-	// cause is sent to the servers.
-	causeInterval = time.Minute
+	// causeInterval is how long a cause is kept at least, since each new one is sent to the servers.
+	causeInterval = 5 * time.Second
 )
+
+// incidental matches the ports and request ids in which errors with one cause differ, but no status code.
+var incidental = regexp.MustCompile(`\d{4,}|\w*(?:\d[a-zA-Z-]|[a-zA-Z]\d)[\w-]*`)
 
 // Tracker holds the failing services of a process. It is a prometheus.Collector. Its methods are safe
 // for concurrent use.
@@ -97,7 +100,10 @@ func (t *Tracker) Report(group, kind, address string, err error) {
 	}
 	f.last, f.succeeded = now, false
 	if now.Sub(f.causeAt) >= causeInterval {
-		f.cause, f.causeAt = publicCause(err.Error()), now
+		f.causeAt = now
+		if cause := publicCause(err.Error()); incidental.ReplaceAllString(cause, "0") != incidental.ReplaceAllString(f.cause, "0") {
+			f.cause = cause
+		}
 	}
 }
 

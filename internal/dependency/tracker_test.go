@@ -50,6 +50,30 @@ func TestTracker_ListsAServiceUntilItRecovers(t *testing.T) {
 	}
 }
 
+func TestTracker_FollowsTheCauseButNotItsDetails(t *testing.T) {
+	now := time.Unix(1000, 0)
+	tracker := New(func() time.Time { return now })
+	want := ""
+	for _, step := range []struct {
+		cause string
+		isNew bool
+	}{
+		{"read tcp 10.0.0.1:35306: i/o timeout", true},
+		{"read tcp 10.0.0.1:41877: i/o timeout", false},
+		{"responded with 503: request 7f3a9c-01", true},
+		{"responded with 503: request b81e22-9d", false},
+		{"responded with 401: request 7f3a9c-01", true},
+	} {
+		now = now.Add(5 * time.Second)
+		if tracker.Report("g", "k", "a", errors.New(step.cause)); step.isNew {
+			want = step.cause
+		}
+		if got := tracker.Failing()[0].GetCause(); got != want {
+			t.Errorf("after %q: got %q, want %q", step.cause, got, want)
+		}
+	}
+}
+
 func TestTracker_IsBounded(t *testing.T) {
 	tracker := New(func() time.Time { return time.Unix(1000, 0) })
 	fail := func(group string) {
