@@ -75,6 +75,7 @@ func (x *exchange) holdBody(limit int64) ([]byte, error) {
 			x.setBody(held.Bytes())
 			return held.Bytes(), nil
 		case err != nil:
+			x.cutBody()
 			return nil, err
 		}
 	}

@@ -406,6 +406,9 @@ func canonicalNames(names ...string) []string {
 	return names
 }
 
+// statusClientGone is nginx's status for the log of a request that its client has given up.
+const statusClientGone = 499
+
 // serve runs the filters and answers.
 func (x *exchange) serve() {
 	defer func() { x.extended.Done() }()
@@ -423,7 +426,14 @@ func (x *exchange) serve() {
 		return
 	}
 	for _, f := range x.active {
-		if r := f.request(x); r != nil {
+		r := f.request(x)
+		// The end of the context cuts a filter's wait short, so its decision is void. A body that cannot
+		// be read ends the context too, but that client gets its refusal.
+		if x.route.forward != nil && x.in.Context().Err() != nil && (r == nil || !x.cut.Load()) {
+			x.status, x.reason, x.flags = statusClientGone, "downstream_remote_disconnect", failureFlags[errClient]
+			x.abort()
+		}
+		if r != nil {
 			x.answer(r)
 			return
 		}
