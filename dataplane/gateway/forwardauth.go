@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -72,6 +73,9 @@ func askService(x *exchange, service map[string]*structpb.Value) *reply {
 	ctx, cancel := context.WithTimeout(x.in.Context(), time.Duration(service["timeout"].GetNumberValue())*time.Millisecond)
 	defer cancel()
 	answer, body, err := x.table.callOut(ctx, service["cluster"].GetStringValue(), &http.Request{Method: http.MethodGet, URL: to, Header: question}, maxAuthAnswer)
+	if x.in.Context().Err() == nil { // a client that leaves is no failure of the service
+		x.gw.plugins.ReportDependency("forward-auth", to.Host, authFailure(answer, err))
+	}
 	switch {
 	case err == nil:
 	case answer != nil && (answer.StatusCode >= http.StatusMultipleChoices || errors.Is(err, errTooLong)):
@@ -100,6 +104,17 @@ func askService(x *exchange, service map[string]*structpb.Value) *reply {
 		}
 	}
 	return nil
+}
+
+// authFailure returns why a call counts as a failure of the service, nil if it does not.
+func authFailure(answer *http.Response, err error) error {
+	switch {
+	case answer != nil && answer.StatusCode >= http.StatusInternalServerError:
+		return fmt.Errorf("status %d", answer.StatusCode)
+	case errors.Is(err, errTooLong):
+		return nil
+	}
+	return err
 }
 
 // headerNames yields the names in a list, as http.Header has them.

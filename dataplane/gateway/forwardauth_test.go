@@ -74,4 +74,45 @@ func TestForwardAuth_AClientCannotCauseDegradation(t *testing.T) {
 	if n := admitted.Load(); n > 0 {
 		t.Errorf("%d of 20 requests reached the node without the service's consent", n)
 	}
+	if failing := l.gw.plugins.FailingDependencies(); len(failing) > 0 {
+		t.Errorf("clients made the service count as failing: %v", failing)
+	}
+}
+
+func TestForwardAuth_ReportsAFailingService(t *testing.T) {
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.Header.Get("X-Forwarded-Uri") {
+		case "/refused":
+			w.WriteHeader(http.StatusUnauthorized)
+		case "/long":
+			_, _ = io.WriteString(w, strings.Repeat("x", maxAuthAnswer+1)) // the gateway may stop reading
+		case "/failed":
+			w.WriteHeader(http.StatusBadGateway)
+		case "/closed":
+			panic(http.ErrAbortHandler)
+		case "/slow":
+			<-r.Context().Done()
+		}
+	}))
+	t.Cleanup(service.Close)
+	for path, want := range map[string]string{"/": "", "/refused": "", "/long": "", "/failed": "status 502", "/closed": "EOF", "/slow": "deadline exceeded"} {
+		timeout := 60000
+		if path == "/slow" {
+			timeout = 1
+		}
+		resources := append(edsCluster("auth", service.Listener.Addr().String()), edsCluster("a", echo(t, "a").Listener.Addr().String())...)
+		l := newLab(t, append(resources, catchAll(to("/", "a")))...)
+		l.apply(res("muster", routeConfiguration("key-hide", fmt.Sprintf(
+			`{"@type":"type.googleapis.com/envoy.extensions.filters.http.lua.v3.LuaPerRoute","sourceCode":{"inlineString":%q},
+			"filterContext":{"service":{"cluster":"auth","host":"auth.test","path":"/","timeout":%d,"optional":true,"failed":"403"}}}`,
+			compilerScript(t, "forward_auth.lua"), timeout))))
+		l.do(http.MethodGet, path)
+		got := ""
+		for _, d := range l.gw.plugins.FailingDependencies() {
+			got += d.GetKind() + " " + d.GetAddress() + ": " + d.GetCause()
+		}
+		if (got != "" || want != "") && (want == "" || !strings.HasPrefix(got, "forward-auth auth.test: ") || !strings.HasSuffix(got, want)) {
+			t.Errorf("%s: got %q, want the cause %q", path, got, want)
+		}
+	}
 }
