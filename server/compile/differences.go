@@ -6,7 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/expr"
 	levels "github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -126,6 +129,46 @@ func (c *routeCompiler) checkReadTimeout(u *musterv1.Upstream, owner resource.Ke
 		c.warn(owner, strings.TrimPrefix(path+".timeout.read", "."),
 			"the send timeout of "+idle.String()+" applies instead: the larger of the two is the idle timeout of a request", "set send to the same value")
 	}
+}
+
+// checkUpgrades warns of conditions on http_upgrade that name an upgrade which the route does not take.
+// negated says that the route is for the requests that do not match vars.
+func (c *routeCompiler) checkUpgrades(vars []resource.Condition, negated bool, o *plugin.Output) {
+	for _, v := range vars {
+		c.checkUpgrades(v.All, negated != strings.HasPrefix(v.Logic, "!"), o)
+		if !strings.EqualFold(v.Var, "http_upgrade") {
+			continue
+		}
+		websocket, other := upgradesOf(v)
+		if other {
+			c.warn(c.key, "vars"+v.Path, "upgrades to other protocols than WebSocket are not proxied, and conditions do not see their Upgrade header; in APISIX they do",
+				"compare with websocket only, or use a stream route")
+		}
+		switch excluded := negated != (v.Negated != (v.Op == "~=")); {
+		case !websocket || excluded:
+		case o.Answered():
+			c.warn(c.key, "vars"+v.Path, "matches WebSocket handshakes, which get 403 on a route that responds itself; in APISIX they get its response", "")
+		case !c.enablesWebSockets():
+			c.warn(c.key, "vars"+v.Path, "matches WebSocket handshakes, which get 403 without enable_websocket; APISIX forwards them as ordinary requests", "set enable_websocket: true")
+		}
+	}
+}
+
+// upgradesOf reports which protocols the operand of a comparison names. A regular expression names another
+// one if it matches a common one, or does not match WebSocket.
+func upgradesOf(v resource.Condition) (websocket, other bool) {
+	if v.Op == "~~" || v.Op == "~*" {
+		v.Negated = false
+		holds := expr.Compile([]resource.Condition{v})
+		matches := func(protocol string) bool { return holds.Hold(func(string) string { return protocol }) }
+		websocket = matches("websocket") || matches("WebSocket")
+		return websocket, !websocket && !matches("") || slices.ContainsFunc([]string{"h2c", "tcp", "SPDY/3.1", "spdy/3.1", "TLS/1.2"}, matches)
+	}
+	for _, value := range append([]*structpb.Value{v.Value}, v.Value.GetListValue().GetValues()...) {
+		is := strings.EqualFold(value.GetStringValue(), "websocket")
+		websocket, other = websocket || is, other || !is && value.GetStringValue() != ""
+	}
+	return websocket, other
 }
 
 // The pseudo-variables under which the index (established.go) lists the plugins of global rules that treat a

@@ -55,6 +55,40 @@ func TestWarnings_OfARoutesUpstream(t *testing.T) {
 	}
 }
 
+func TestWarnings_OfUpgradesThatARouteDoesNotTake(t *testing.T) {
+	const refused, ignored = ": matches WebSocket handshakes, which get 403 without", ": upgrades to other protocols"
+	for _, c := range []struct{ route, want string }{
+		{`service_id: plain, vars: [[http_upgrade, "==", websocket]]`, "vars[0]" + refused},
+		{`service_id: plain, vars: [[arg_a, "==", b], [http_Upgrade, "~*", "^WEBSOCKET$"]]`, "vars[1]" + refused},
+		{`service_id: plain, vars: [[OR, [arg_a, "==", b], [http_upgrade, in, [WebSocket]]]]`, "vars[0][2]" + refused},
+		{`service_id: plain, vars: [[http_upgrade, "!", "~=", websocket]]`, "vars[0]" + refused},
+		{`service_id: plain, vars: [[http_upgrade, "~=", websocket]]`, ""},
+		{`service_id: plain, vars: [[http_upgrade, "!", "~*", websocket]]`, ""},
+		{`service_id: plain, vars: [["!OR", [arg_a, "==", b], [http_upgrade, "==", websocket]]]`, ""},
+		{`service_id: plain, vars: [[http_x_upgrade, "==", h2c]]`, ""},
+		{`service_id: plain, enable_websocket: true, vars: [[http_upgrade, "==", websocket]]`, ""},
+		{`service_id: ws, enable_websocket: false, vars: [[http_upgrade, "==", websocket]]`, "vars[0]" + refused},
+		{`service_id: ws, vars: [[http_upgrade, "~*", "^websocket$"]]`, ""},
+		{`service_id: ws, vars: [[http_upgrade, "==", h2c]]`, "vars[0]" + ignored},
+		{`service_id: ws, vars: [[http_upgrade, "~=", h2c]]`, "vars[0]" + ignored},
+		{`service_id: ws, vars: [[http_upgrade, in, [websocket, derp]]]`, "vars[0]" + ignored},
+		{`service_id: ws, vars: [[http_upgrade, "~~", "^derp"]]`, "vars[0]" + ignored},
+		{`service_id: ws, vars: [[http_upgrade, "~*", "websocket|spdy"]]`, "vars[0]" + ignored},
+		{`service_id: ws, vars: [[http_upgrade, "==", websocket]], plugins: {redirect: {uri: /b}}`, "vars[0]: matches WebSocket handshakes, which get 403 on"},
+	} {
+		view, _ := storeOfLevel(t, 4).commitYAML(`{routes: [{id: r, name: r, uri: /r, ` + c.route + `}],
+			services: [{id: ws, name: ws, enable_websocket: true, upstream: {nodes: []}}, {id: plain, name: plain, upstream: {nodes: []}}]}`)
+		compiled, _, problems := compile.Full(view)
+		got := ""
+		for _, w := range compiled.Warnings() {
+			got += w.Path + ": " + w.Message
+		}
+		if len(problems) > 0 || !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: got %q and %v, want %q", c.route, got, problems, c.want)
+		}
+	}
+}
+
 func TestFull_WarnsOfASplitToAnAmbiguousUpstream(t *testing.T) {
 	const service = `services: [{id: s, name: s, upstream: {nodes: []}, upstreams: [{id: u, name: u, nodes: []}],
 		routes: [{id: r, name: r, uris: [/r], plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: u}]}]}}}]}]`

@@ -110,6 +110,8 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	if c.failed() {
 		return compiledRoute{}
 	}
+	vars, _ := resource.ParseVars(c.route.GetVars())
+	c.checkUpgrades(vars, false, all)
 	placements := c.place(variants, conditions)
 	if err := cmp.Or(c.rejected, c.acceptance.parts(all.Parts)); err != nil {
 		c.problems = append(c.problems, rejection(c.key, err))
@@ -212,6 +214,10 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 	return up, routeCluster(c.route.GetId()), resources
 }
 
+func (c *routeCompiler) enablesWebSockets() bool {
+	return c.route.GetEnableWebsocket() || c.route.EnableWebsocket == nil && c.service.GetEnableWebsocket()
+}
+
 // template is the Route without what depends on the URI.
 func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugin.Output) *routev3.Route {
 	if cluster != "" && cluster != missingCluster {
@@ -233,7 +239,7 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	case up.GetPassHost() == "node":
 		action.HostRewriteSpecifier = &routev3.RouteAction_AutoHostRewrite{AutoHostRewrite: wrapperspb.Bool(true)}
 	}
-	if c.route.GetEnableWebsocket() || c.route.EnableWebsocket == nil && c.service.GetEnableWebsocket() {
+	if c.enablesWebSockets() {
 		action.UpgradeConfigs = []*routev3.RouteAction_UpgradeConfig{{UpgradeType: "websocket"}}
 		if o.MaxBody > 0 && c.view.Level() < levels.Fourth { // servers of that level close the route
 			c.problem("enable_websocket", resource.CodeConflict, "client-control on a route for WebSockets needs level 4", "raise the group's level, or use a separate route without the plugin for WebSockets")
