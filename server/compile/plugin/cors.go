@@ -3,9 +3,11 @@ package plugin
 import (
 	"cmp"
 	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -120,20 +122,50 @@ func checkCorsLists(config Config) resource.Problems {
 	return problems
 }
 
-// checkCorsWildcards refuses origins that would allow all others: Envoy does that if one of them matches "*".
+// checkCorsWildcards refuses a list with "*", which stands for no origin there.
 func checkCorsWildcards(config Config) resource.Problems {
 	var c corsConfig
 	config.decode(&c)
 	if origins := words(c.AllowOrigins); c.AllowOriginsByRegex == nil && len(origins) > 1 && slices.Contains(origins, "*") {
-		return problemAt("allow_origins", resource.CodeInvalid, "a list with * would allow every origin", "remove *, or write it alone")
-	}
-	for i, r := range c.AllowOriginsByRegex {
-		if re, err := regexp.Compile(r); err == nil && re.MatchString("*") && !re.MatchString("https://www.other-1.example:8443") {
-			return problemAt("allow_origins_by_regex["+strconv.Itoa(i)+"]", resource.CodeUnsupported,
-				"matches the text *, so Envoy would allow every origin", "begin it with the scheme, such as ^https?://")
-		}
+		return problemAt("allow_origins", resource.CodeInvalid, "* in a list allows no origin in APISIX and from feature level 4, and every origin below it", "remove *, or write it alone")
 	}
 	return nil
+}
+
+// withoutAsterisk rewrites an expression that matches the text "*" so that none of its characters is an
+// asterisk. Envoy would allow every origin, and no origin contains one.
+func withoutAsterisk(regex string) string {
+	re, err := syntax.Parse(regex, syntax.Perl)
+	if matched, _ := regexp.MatchString(regex, "*"); err != nil || !matched {
+		return regex
+	}
+	var rewrite func(*syntax.Regexp)
+	rewrite = func(re *syntax.Regexp) {
+		switch {
+		case re.Op == syntax.OpAnyChar, re.Op == syntax.OpAnyCharNotNL:
+			re.Op, re.Rune = syntax.OpCharClass, []rune{0, '*' - 1, '*' + 1, unicode.MaxRune}
+		case re.Op == syntax.OpLiteral && slices.Contains(re.Rune, '*'):
+			re.Op = syntax.OpNoMatch
+		case re.Op == syntax.OpCharClass:
+			var kept []rune
+			for r := range slices.Chunk(re.Rune, 2) {
+				if r[0] < '*' {
+					kept = append(kept, r[0], min(r[1], '*'-1))
+				}
+				if r[1] > '*' {
+					kept = append(kept, max(r[0], '*'+1), r[1])
+				}
+			}
+			if re.Rune = kept; kept == nil {
+				re.Op = syntax.OpNoMatch
+			}
+		}
+		for _, sub := range re.Sub {
+			rewrite(sub)
+		}
+	}
+	rewrite(re)
+	return RegexText(re)
 }
 
 func compileCors(out *Output, config Config) {
@@ -152,12 +184,16 @@ func compileCors(out *Output, config Config) {
 	switch {
 	case c.AllowOriginsByRegex != nil:
 		for _, r := range c.AllowOriginsByRegex {
-			policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, regexMatcher(`(?s:.*)(?:`+r+`)(?s:.*)`))
+			policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, regexMatcher(`(?s:.*)(?:`+withoutAsterisk(r)+`)(?s:.*)`))
 		}
 	case c.AllowOrigins == "*" || c.AllowOrigins == "**":
 		policy.AllowOriginStringMatch = []*matcherv3.StringMatcher{regexMatcher(".*")}
 	default:
-		for _, o := range words(c.AllowOrigins) {
+		origins := words(c.AllowOrigins)
+		for _, o := range origins {
+			if o == "*" && len(origins) > 1 && out.ordered() {
+				continue
+			}
 			policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: o}})
 		}
 	}
