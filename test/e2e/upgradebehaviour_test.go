@@ -36,7 +36,8 @@ func fixedAtLevel4() []string {
 		"basic_auth", "multi_auth", // the word Basic in any case
 		"gzip_ranges_and_types", "methods_custom", "upgrade_offered", // fields that older gateways reject
 		"openid_login_unauth_action", "openid_login_unfinished", // the cookies of unfinished logins
-		"ssl_shared", // one counter for all certificates
+		"referer_restriction_case", // a case-sensitive whitelist
+		"ssl_shared",               // one counter for all certificates
 	}
 }
 

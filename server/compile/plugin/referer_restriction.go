@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"regexp"
+	"strconv"
 	"strings"
 
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
@@ -12,7 +13,9 @@ func refererRestriction() Plugin {
 	const host = `"pattern": "^\\*?[0-9a-zA-Z-._\\[\\]:]+$"`
 	return forConsumers(Plugin{
 		Name: "referer-restriction",
-		Text: `Allows or denies requests by the host in their Referer header. Rejected requests get 403 with message.`,
+		Text: `Allows or denies requests by the host in their Referer header. Rejected requests get 403 with message.
+
+From feature level 4, whitelist is case-sensitive, as in APISIX. Browsers send hosts in lower case.`,
 		Example: `
 services:
   - name: shop
@@ -39,15 +42,20 @@ services:
 				Message       string   `json:"message"`
 			}
 			config.decode(&c)
-			url := headerIs("referer", refererFrom(`[^:/?]+`))
+			url := headerIs("referer", refererFrom(`[^:/?]+`, !out.ordered()))
+			for i, h := range c.Allowed {
+				if h != strings.ToLower(h) {
+					out.warn("whitelist["+strconv.Itoa(i)+"]", "matches no browser from feature level 4, as in APISIX: browsers send hosts in lower case", "write it in lower case")
+				}
+			}
 			var refused []*rbacconfigv3.Permission
 			if !c.BypassMissing {
 				refused = append(refused, except(url))
 			}
 			if c.Denied != nil {
-				refused = append(refused, headerIs("referer", refererFrom(hostPatterns(c.Denied))))
+				refused = append(refused, headerIs("referer", refererFrom(hostPatterns(c.Denied), true)))
 			} else {
-				refused = append(refused, both(url, except(headerIs("referer", refererFrom(hostPatterns(c.Allowed))))))
+				refused = append(refused, both(url, except(headerIs("referer", refererFrom(hostPatterns(c.Allowed), !out.ordered())))))
 			}
 			out.refuse("referer-restriction", 403, said("message", c.Message), refused...)
 		},
@@ -55,8 +63,12 @@ services:
 }
 
 // refererFrom matches URLs by a regex of their host.
-func refererFrom(host string) *matcherv3.StringMatcher {
-	return regexMatcher(`(?i)(?:https?:)?//(?:` + host + `)(?:[:/?](?s:.*))?`)
+func refererFrom(host string, anyCase bool) *matcherv3.StringMatcher {
+	url := `(?:https?:)?//(?:` + host + `)(?:[:/?](?s:.*))?`
+	if anyCase {
+		url = "(?i)" + url
+	}
+	return regexMatcher(url)
 }
 
 func hostPatterns(hosts []string) string {
