@@ -47,8 +47,9 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 	parts, problems := t.identify(key, c.GetUsername(), plugins)
 	if t.decidesByRewrite(plugins) {
 		parts = append(parts, plugin.Part{Name: setsPart(key.Kind, inspectedByConsumer), Unique: key.ID, Config: []byte(key.ID + " " + proxyRewrite)})
-		problems = append(problems, t.checkGroupsRewrite(key)...)
 	}
+	skipped, conflicts := t.checkGroupsRewrite(key, plugins)
+	parts, problems = append(parts, skipped...), append(problems, conflicts...)
 	if c.GetLabels()["custom_id"] != "" {
 		t.warn(key, resource.Problems{{
 			Object: key, Path: "labels.custom_id", Code: resource.CodeUnsupported, Warning: true,

@@ -81,6 +81,29 @@ func TestNext_RefusesAConsumersGuardOnARewriteThatAPISIXSkips(t *testing.T) {
 	}
 }
 
+func TestNext_RefusesARoutesGuardOnARewriteOfBothConsumerAndGroup(t *testing.T) {
+	const rewrite, guard = `proxy-rewrite: {headers: {set: {User-Agent: app}}}`, `ua-restriction: {allowlist: [app]}`
+	const ann = `consumers: [{username: ann, group_id: gold, plugins: {` + rewrite + `}}]`
+	const alone, both = ann + `, consumer_groups: [{id: gold, plugins: {}}]`, ann + `, consumer_groups: [{id: gold, plugins: {` + rewrite + `}}]`
+	for _, c := range []struct {
+		a, b    string
+		refused bool
+	}{
+		{both, withPlugins(`key-auth: {}, ` + guard), true},
+		{both + "," + withPlugins(`key-auth: {}`), `global_rules: {` + guard + `}`, true},
+		{both + "," + withPlugins(guard), `global_rules: {key-auth: {}}`, true},
+		{both, withPlugins(guard), false},
+		{both, withPlugins(`key-auth: {}, referer-restriction: {whitelist: [a.test]}`), false},
+		{alone, withPlugins(`key-auth: {}, ` + guard), false},
+	} {
+		inBothOrders(t, 4, c.a, c.b, func(second string, problems resource.Problems, closed bool) {
+			if len(problems) > 0 != c.refused || closed != c.refused {
+				t.Errorf("%+v, with %s last: problems %v, closed: %v", c, second, problems, closed)
+			}
+		})
+	}
+}
+
 func TestNext_RefusesAServiceThatRenamesTheConsumer(t *testing.T) {
 	const route = `routes: [{id: r, uri: /a, service_id: s, upstream: {nodes: []}}]`
 	for _, names := range []string{
@@ -118,7 +141,7 @@ func TestWarnings_OfAConsumersPlugins(t *testing.T) {
 		`limit-count: {count: 1, time_window: 1, _meta: {disable: true}}`: {"consumer/ann plugins.limit-count._meta.disable"},
 		`ip-restriction: {whitelist: [10.0.0.1], _meta: {disable: true}}`: {"consumer/ann plugins.ip-restriction._meta.disable"},
 		`key-auth: {key: k, _meta: {disable: true}}`:                      nil,
-		`consumer-restriction: {type: service_id, blacklist: [s]}`:        {"consumer/ann plugins.consumer-restriction.blacklist"},
+		`consumer-restriction: {type: service_id, blacklist: [s]}`:        nil,
 		`consumer-restriction: {type: service_id, whitelist: [s]}`:        nil,
 	} {
 		compiled, problems := nextWith(storeOfLevel(t, 4), compile.Empty(), `consumers: [{username: ann, plugins: {`+plugins+`}}]`)

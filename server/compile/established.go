@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -67,12 +68,16 @@ func (t *txn) establishedByRule(key resource.Key, rule *musterv1.GlobalRule) []p
 
 // scheduleReaders has the routes compiled whose plugins depend on what has changed in the index.
 func (t *txn) scheduleReaders() {
+	var all bool
 	for name := range t.stale {
 		if rest, ok := strings.CutPrefix(name, setsPrefix); ok {
 			kind, variable, _ := strings.Cut(rest, "/")
-			if kind != resource.KindName(musterv1.Kind_KIND_GLOBAL_RULE) && firstPart(t.parts.Root(), name) == firstPart(t.from.parts.Root(), name) {
+			ofRule := kind == resource.KindName(musterv1.Kind_KIND_GLOBAL_RULE)
+			if !ofRule && firstPart(t.parts.Root(), name) == firstPart(t.from.parts.Root(), name) {
 				continue
 			}
+			all = all || strings.HasPrefix(variable, besideGroup) ||
+				ofRule && firstPart(t.parts.Root(), setsPart(musterv1.Kind_KIND_CONSUMER, besideGroup+anyHeader)) != ""
 			for _, p := range partsAt(t.parts.Root(), "\x00"+readsPrefix+variable+"\x00") {
 				t.todo[p.origin.ID] = struct{}{}
 			}
@@ -81,9 +86,15 @@ func (t *txn) scheduleReaders() {
 			t.todo[id] = struct{}{}
 		}
 		if id, ok := strings.CutPrefix(name, plugin.NamedPrefix+"service/"); ok && holds(t.parts.Root(), "\x00"+name+"\x00") != holds(t.from.parts.Root(), "\x00"+name+"\x00") {
+			all = all || id == plugin.NoService
 			for e := range t.view.RoutesOf(id) {
 				t.todo[e.Key.ID] = struct{}{}
 			}
+		}
+	}
+	if all {
+		for e := range t.view.All(musterv1.Kind_KIND_ROUTE) {
+			t.todo[e.Key.ID] = struct{}{}
 		}
 	}
 }
@@ -96,8 +107,8 @@ func firstPart(parts *iradix.Node[part], name string) (content string) {
 
 // announce tells the restrictions of consumers the ids that they ask for.
 func (c *routeCompiler) announce(o *plugin.Output) {
-	for _, key := range []resource.Key{c.key, {Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}} {
-		if key.ID != "" && holds(c.index.Root(), "\x00"+plugin.NamedPrefix+key.String()+"\x00") {
+	for _, key := range []resource.Key{c.key, {Kind: musterv1.Kind_KIND_SERVICE, ID: cmp.Or(c.service.GetId(), plugin.NoService)}} {
+		if holds(c.index.Root(), "\x00"+plugin.NamedPrefix+key.String()+"\x00") {
 			o.Announce(key)
 		}
 	}

@@ -11,8 +11,9 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// APISIX runs the proxy-rewrite of a consumer only if the route has none, not even a disabled one. Here both
-// run. That gets a warning, and is refused where a later plugin would admit requests by the consumer's headers.
+// APISIX runs the proxy-rewrite of a consumer only if the route has none, not even a disabled one, and if
+// its group has none. Here it runs in both cases. That gets a warning, and is refused where a later plugin
+// would admit requests by the consumer's headers.
 
 const (
 	proxyRewrite = "proxy-rewrite"
@@ -23,6 +24,8 @@ const (
 	inspectedByRules = "inspected"
 	// inspectedByConsumer is the one that consumers set if their own plugins inspect what their proxy-rewrite changes.
 	inspectedByConsumer = "inspected-by-consumer"
+	// besideGroup precedes the variables that a consumer sets if its group has proxy-rewrite too.
+	besideGroup = "beside-group/"
 	// rewritingRoutes lists the routes with proxy-rewrite that know their consumer.
 	rewritingRoutes = "rewriting-routes"
 )
@@ -31,6 +34,7 @@ const (
 func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part {
 	at := slices.IndexFunc(configs, func(p plugin.Configured) bool { return p.Name == proxyRewrite })
 	if at < 0 {
+		c.checkRewritesBesideGroups(configs)
 		return nil
 	}
 	parts := []plugin.Part{{Name: readsPrefix + plugin.Canonical("consumer_name")}}
@@ -47,15 +51,7 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 	if c.view.Level() < levels.Fourth { // there guards precede both
 		return parts
 	}
-	variables := []string{inspectedByConsumer}
-	for _, config := range configs {
-		variables = append(variables, c.plugins.Inspects(config)...)
-	}
-	for _, rule := range partsAt(c.index.Root(), "\x00"+setsPart(musterv1.Kind_KIND_GLOBAL_RULE, inspectedByRules)+"\x00") {
-		variables = append(variables, strings.Fields(string(rule.config))...)
-	}
-	slices.Sort(variables)
-	for _, variable := range slices.Compact(variables) {
+	for _, variable := range append(c.inspected(configs), inspectedByConsumer) {
 		parts = append(parts, plugin.Part{Name: readsPrefix + variable})
 		if consumer := c.rewriterOf(variable); consumer != "" {
 			p.Message = fmt.Sprintf("makes APISIX skip the proxy-rewrite of %s, but here a later plugin would decide by a header that it changes", consumer)
@@ -64,6 +60,34 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 		}
 	}
 	return parts
+}
+
+// checkRewritesBesideGroups refuses a route that admits requests by a header which a consumer changes only here,
+// because its group has proxy-rewrite too. Few groups have such a consumer, so routes have no index entries for this.
+func (c *routeCompiler) checkRewritesBesideGroups(configs []plugin.Configured) {
+	if c.rewriterOf(besideGroup+anyHeader) == "" || !c.knowsConsumers(configs) {
+		return
+	}
+	for _, variable := range c.inspected(configs) {
+		if consumer := c.rewriterOf(besideGroup + variable); consumer != "" {
+			c.problem("plugins", resource.CodeConflict,
+				"would decide by a header that the proxy-rewrite of "+consumer+" changes; APISIX skips it because the consumer's group has the plugin too",
+				"remove proxy-rewrite from the consumer or from its group")
+			return
+		}
+	}
+}
+
+// inspected lists the variables by which the route's plugins and the global rules admit requests.
+func (c *routeCompiler) inspected(configs []plugin.Configured) (variables []string) {
+	for _, config := range configs {
+		variables = append(variables, c.plugins.Inspects(config)...)
+	}
+	for _, rule := range partsAt(c.index.Root(), "\x00"+setsPart(musterv1.Kind_KIND_GLOBAL_RULE, inspectedByRules)+"\x00") {
+		variables = append(variables, strings.Fields(string(rule.config))...)
+	}
+	slices.Sort(variables)
+	return slices.Compact(variables)
 }
 
 // decidesByRewrite reports whether one of a consumer's plugins admits requests by a header that its proxy-rewrite changes.
@@ -78,18 +102,26 @@ func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
 	})
 }
 
-// checkGroupsRewrite refuses such a consumer if both it and its group have proxy-rewrite.
-func (t *txn) checkGroupsRewrite(consumer resource.Key) resource.Problems {
+// checkGroupsRewrite returns the index entries of a consumer if both it and its group have proxy-rewrite, and
+// refuses it if one of its plugins decides by that.
+func (t *txn) checkGroupsRewrite(consumer resource.Key, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
 	own, group := t.rewriteOf(consumer)
-	if ofGroup, _ := t.rewriteOf(group); !own || !ofGroup {
-		return nil
+	if ofGroup, _ := t.rewriteOf(group); !own || !ofGroup || t.view.Level() < levels.Fourth {
+		return nil, nil
+	}
+	if !t.decidesByRewrite(plugins) {
+		parts := established(consumer, plugins)
+		for i, p := range parts {
+			parts[i].Name = setsPart(consumer.Kind, besideGroup+strings.TrimPrefix(p.Name, setsPart(consumer.Kind, "")))
+		}
+		return parts, nil
 	}
 	p := resource.Problem{
 		Object: consumer, Path: "plugins." + proxyRewrite, Code: resource.CodeConflict, Hint: "remove proxy-rewrite from one of them",
 		Message: "APISIX skips it because " + group.String() + " has the plugin too, but here a later plugin would decide by a header that it changes",
 	}
 	t.problem(consumer, p)
-	return resource.Problems{p}
+	return nil, resource.Problems{p}
 }
 
 // rewriterOf names the first consumer or consumer group whose proxy-rewrite sets a variable, "" if none does.

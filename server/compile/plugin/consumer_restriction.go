@@ -50,26 +50,29 @@ func (o *Output) Announce(object resource.Key) {
 	o.PrivateHeaders = append(o.PrivateHeaders, header)
 }
 
-// byObject returns the conditions for a restriction by route or service: that the request has none, and
-// that it has one of some ids. A consumer's restriction takes a missing one for one that is not listed.
+// NoService is the id that a route without a service announces. No object can have it.
+const NoService = "(none)"
+
+// announced matches the requests whose route, or service, has one of the ids.
+func (o *Output) announced(kind musterv1.Kind, ids []string) *rbacconfigv3.Permission {
+	for i := 0; o.own != nil && i < len(ids); i++ {
+		o.add(Part{Name: NamedPrefix + resource.Key{Kind: kind, ID: ids[i]}.String()})
+	}
+	return headerIs(announcingHeader(kind), oneOf(ids))
+}
+
+// byObject returns the conditions for a restriction by route or service: that the request has no service,
+// and that it has one of some ids. Routes announce only the ids that a restriction asks for.
 func (o *Output) byObject(kind musterv1.Kind) (*rbacconfigv3.Permission, func([]string) *rbacconfigv3.Permission) {
-	none := except(&rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Any{Any: true}})
+	none, id := except(&rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Any{Any: true}}), o.route.GetId()
+	if kind == musterv1.Kind_KIND_SERVICE {
+		none, id = o.announced(kind, []string{NoService}), cmp.Or(o.service.GetId(), NoService)
+	}
 	if o.own == nil {
-		none = headerMissing(announcingHeader(kind))
-		id := o.route.GetId()
-		if kind == musterv1.Kind_KIND_SERVICE {
-			id = o.service.GetId()
-		}
-		if id != "" {
-			o.Announce(resource.Key{Kind: kind, ID: id})
-		}
+		none = anyOf([]*rbacconfigv3.Permission{none, headerMissing(announcingHeader(kind))})
+		o.Announce(resource.Key{Kind: kind, ID: id})
 	}
-	return none, func(ids []string) *rbacconfigv3.Permission {
-		for i := 0; o.own != nil && i < len(ids); i++ {
-			o.add(Part{Name: NamedPrefix + resource.Key{Kind: kind, ID: ids[i]}.String()})
-		}
-		return headerIs(announcingHeader(kind), oneOf(ids))
-	}
+	return none, func(ids []string) *rbacconfigv3.Permission { return o.announced(kind, ids) }
 }
 
 func consumerRestriction() Plugin {
@@ -79,7 +82,7 @@ func consumerRestriction() Plugin {
 Rejected consumers get rejected_code; callers without a consumer name, or group, get 401.
 
 With type route_id or service_id the lists name routes or services. That is for the plugin on a consumer or a
-consumer group.`,
+consumer group. With service_id, requests to a route without a service get 401.`,
 		Example: `
 services:
   - name: shop
@@ -154,9 +157,6 @@ consumers:
 				nobody, named = out.byObject(musterv1.Kind_KIND_ROUTE)
 			case "service_id":
 				nobody, named = out.byObject(musterv1.Kind_KIND_SERVICE)
-				if out.own != nil && c.Allowed == nil {
-					out.warn("blacklist", "allows the routes without a service; API7 responds there with 401", "use whitelist")
-				}
 			}
 			out.refuse("consumer-restriction-missing", 401, said("message", "The request is rejected, please check the "+c.Type+" for this request"), nobody)
 			var refused []*rbacconfigv3.Permission
