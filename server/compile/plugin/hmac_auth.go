@@ -42,7 +42,7 @@ consumers:
 			"properties": {
 				"allowed_algorithms": {"type": "array", "minItems": 1, "default": ["hmac-sha1", "hmac-sha256", "hmac-sha512"], "items": {"type": "string", "enum": ["hmac-sha1", "hmac-sha256", "hmac-sha512"]}, "description": "The algorithms that clients may use."},
 				"clock_skew": {"type": "integer", "default": 300, "minimum": 1, "description": "Allowed clock skew of the Date header, in seconds."},
-				"signed_headers": {"type": "array", "default": ["date"], "items": {"type": "string", "minLength": 1, "maxLength": 50}, "description": "Headers that a signature must cover."},
+				"signed_headers": {"type": "array", "default": ["date"], "items": {"type": "string", "minLength": 1, "maxLength": 50}, "description": "Headers that a signature must cover. Names are case-insensitive, unlike in APISIX."},
 				"validate_request_body": {"type": "boolean", "default": false, "description": "Whether Digest must be SHA-256= and the body's hash in base64. That protects the body only if digest is signed."},
 				"max_req_body_size": `+maxBodySchema+`,
 				"hide_credentials": {"type": "boolean", "default": false, "description": "Whether the Authorization header is removed before the request goes upstream."},

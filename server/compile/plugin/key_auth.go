@@ -48,7 +48,7 @@ func keyAuth() Plugin {
 authentication failed."
 
 The consumer's name is sent upstream in X-Consumer-Username. The header takes precedence over the query
-parameter, and its whole value is the key.`,
+parameter, and its whole value is the key. Of a repeated query parameter the first counts; APISIX responds with 401.`,
 		Example: `
 services:
   - name: shop

@@ -9,7 +9,9 @@ import (
 func uaRestriction() Plugin {
 	return forConsumers(Plugin{
 		Name: "ua-restriction",
-		Text: `Allows or denies clients by their User-Agent header. Rejected requests get 403 with message.`,
+		Text: `Allows or denies clients by their User-Agent header. Rejected requests get 403 with message.
+
+Envoy joins repeated User-Agent headers with commas, for the rules and for the upstream.`,
 		Example: `
 services:
   - name: shop
