@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -36,10 +37,11 @@ func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
 	}
 	// A data plane may still report the previous value of a secret, so a host must be known to be public.
 	public := map[string]bool{"memory": true, "keys": true} // agents report these in place of an address
+	text := sync.OnceValue(func() []byte { return publicText(g) })
 	hidden := func(address string) bool {
 		host := hostOf(address)
 		if _, known := public[host]; !known {
-			public[host] = !secret[host] && (mentions(g.View(), host) || g.Rollout() != nil && mentions(g.Stable().View(), host))
+			public[host] = !secret[host] && bytes.Contains(text(), []byte(host))
 		}
 		return !public[host]
 	}
@@ -68,17 +70,21 @@ func hostOf(address string) string {
 	return strings.ToLower(strings.Trim(address, "[]"))
 }
 
-// mentions reports whether an object, without its referenced secrets, or a discovery document has a host.
-func mentions(v state.View, host string) bool {
-	for at := range v.Documents() {
-		if document, _ := v.Secret(at); strings.Contains(strings.ToLower(document), host) {
-			return true
+// publicText returns a group's objects, without their referenced secrets, and its discovery documents, in lower case.
+func publicText(g *state.Group) []byte {
+	views := []state.View{g.View()}
+	if g.Rollout() != nil {
+		views = append(views, g.Stable().View())
+	}
+	var text []byte
+	for _, v := range views {
+		for at := range v.Documents() {
+			document, _ := v.Secret(at)
+			text = append(text, document...)
+		}
+		for e := range v.Entries() {
+			text, _ = proto.MarshalOptions{}.MarshalAppend(text, e.Resource) // it was decoded from the log
 		}
 	}
-	for e := range v.Entries() {
-		if encoded, _ := proto.Marshal(e.Resource); bytes.Contains(bytes.ToLower(encoded), []byte(host)) {
-			return true
-		}
-	}
-	return false
+	return bytes.ToLower(text)
 }
