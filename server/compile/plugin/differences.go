@@ -1,6 +1,8 @@
 package plugin
 
 import (
+	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -45,14 +47,23 @@ func warnOfConnBurst(config Config) resource.Problems {
 	return difference("burst", "what exceeds conn passes at once, up to burst; APISIX delays it", "add burst to conn, and set it to 0")
 }
 
+// substituted matches what APISIX takes for a variable, which is more than catalog.References finds.
+var substituted = regexp.MustCompile(`(?:^|[^\\])(\$(?:\{[^}]+\}|[\w.]+))`)
+
 func warnOfMockedBody(config Config) resource.Problems {
 	fields := config.GetFields()
 	mediaType, _, _ := strings.Cut(fields["content_type"].GetStringValue(), ";")
-	switch example := fields["response_example"]; {
-	case slices.ContainsFunc(catalog.References(example.GetStringValue()), func(name string) bool { return catalog.VariableNamed(name).Name != "" }):
-		return difference("response_example", "is sent literally; APISIX replaces its variables", "send variables in response_headers")
-	case example == nil && strings.HasSuffix(mediaType, "/xml"):
-		return difference("response_schema", "gives a JSON body; APISIX generates XML for this content_type", "write the body in response_example")
+	field := "response_example"
+	if fields[field] == nil {
+		field = "response_schema"
+	}
+	if field == "response_schema" && strings.HasSuffix(mediaType, "/xml") {
+		return difference(field, "gives a JSON body; APISIX generates XML for this content_type", "write the body in response_example")
+	}
+	answer, _ := mockedAnswer(config)
+	if found := substituted.FindStringSubmatch(answer.Body); found != nil {
+		return difference(field, fmt.Sprintf("%q is sent literally; APISIX replaces it with the value of a variable, or with nothing if that is unknown", found[1]),
+			`send variables in response_headers; write a dollar sign as \u0024 in JSON, or as &#36; in HTML`)
 	}
 	return nil
 }

@@ -19,7 +19,10 @@ func mocking() Plugin {
 		Name: "mocking",
 		Text: `Returns a fixed response instead of proxying; the route needs no upstream.
 
-The route's other plugins run first, except for rate limits, which do not count these requests.`,
+The route's other plugins run first, except for rate limits, which do not count these requests.
+
+The body is sent literally. APISIX replaces each $name in it, an unknown one with nothing, so lint and apply warn
+of them.`,
 		Example: `
 services:
   - name: shop
