@@ -31,6 +31,8 @@ const (
 	AskHeader = PrivateHeaderPrefix + "ask"
 	// CallerHeader holds, for proxy-cache, what identified the caller before proxy-rewrite.
 	CallerHeader = PrivateHeaderPrefix + "caller"
+	// ReplacedHeader tells proxy-cache that response-rewrite may replace the response's body.
+	ReplacedHeader = PrivateHeaderPrefix + "replaced"
 	// OwnLimitHeader begins the headers that name the owner of a consumer's limit. The plugin's name follows.
 	OwnLimitHeader = PrivateHeaderPrefix + "own-"
 	// RandomHeader holds a random UUID, by which requests are chosen for traces.

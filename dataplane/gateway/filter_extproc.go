@@ -1,10 +1,13 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
+	"io"
 	"net/http"
 	"slices"
+	"time"
 
 	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
 	"google.golang.org/protobuf/proto"
@@ -121,6 +124,27 @@ func (*pluginBody) request(*exchange) *reply { return nil }
 func (w *pluginBody) response(x *exchange, _ http.Header) {
 	if w.resp.WantsBody() && x.newBody == nil {
 		w.ResponseWriter, x.w = x.w, w
+	}
+}
+
+// passReplaced gives the plugins the body that x.newBody replaces, as Envoy does. So proxy-cache stores the
+// original, and each hit is rewritten for its own request. The client waits for this, so after
+// finishTimeout it calls stop, which must end the reading.
+func (x *exchange) passReplaced(body io.Reader, stop func()) {
+	for _, f := range x.active {
+		w, ok := f.(*pluginBody)
+		if !ok || !w.resp.WantsBody() {
+			continue
+		}
+		timer := time.AfterFunc(x.gw.finishTimeout, stop)
+		whole, err := io.ReadAll(io.LimitReader(body, extension.MaxResponse+1))
+		if timer.Stop(); err == nil {
+			whole, err = w.resp.Pass(whole, true)
+		}
+		if err != nil {
+			return
+		}
+		body = bytes.NewReader(whole)
 	}
 }
 

@@ -109,7 +109,7 @@ func (x *exchange) forward() {
 		x.switchProtocols(o.ctx, o.resp)
 		return
 	}
-	x.relay(o.resp)
+	x.relay(o.resp, func() { cancel(nil) })
 }
 
 // startTimers arms the route's timeouts.

@@ -39,8 +39,8 @@ func removeHopHeaders(h http.Header) {
 // heldByServer is the length of a body that net/http sends after the handler has returned only.
 const heldByServer = 2 << 10
 
-// relay sends an upstream's response to the client.
-func (x *exchange) relay(resp *http.Response) {
+// relay sends an upstream's response to the client. stop ends the reading of its body.
+func (x *exchange) relay(resp *http.Response, stop func()) {
 	h := x.w.Header()
 	removeHopHeaders(resp.Header)
 	for name, values := range resp.Header {
@@ -58,6 +58,7 @@ func (x *exchange) relay(resp *http.Response) {
 	x.filterResponse(h)
 	x.w.WriteHeader(x.status)
 	if x.newBody != nil {
+		x.passReplaced(resp.Body, stop)
 		x.writeBody(*x.newBody)
 		return
 	}

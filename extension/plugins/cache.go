@@ -54,7 +54,7 @@ func (p *proxyCache) Request(_ context.Context, r *extension.Request) *extension
 		}
 		return extension.Text(http.StatusNotFound, "")
 	}
-	rewritable, status := r.WantsResponse(), "MISS"
+	rewritable, status := r.WantsResponse() || r.Header.Get(wire.ReplacedHeader) != "", "MISS"
 	r.OnResponse(func(resp *extension.Response) {
 		resp.Header.Set(cacheStatus, status)
 		resp.Header.Del(accelExpires)

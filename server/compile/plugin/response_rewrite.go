@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -105,6 +106,10 @@ func compileResponseRewrite(out *Output, config Config) {
 	}
 	if body, given, _ := newBody(config); given {
 		changes["body"] = scriptText(body)
+		if out.global() || out.has("proxy-cache") { // a range of a hit has the status 206, which vars may not cover
+			out.mutate(requestIDFilter, addition(wire.ReplacedHeader, "1", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
+			out.PrivateHeaders = append(out.PrivateHeaders, wire.ReplacedHeader)
+		}
 		if !out.global() { // without the script the client would get the body that this one hides
 			out.require(wire.Responses)
 		}
