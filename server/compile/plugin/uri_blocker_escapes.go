@@ -16,7 +16,7 @@ func withEscapes(rules []string) []string {
 	var out []string
 	for _, rule := range rules {
 		if re, err := syntax.Parse(rule, syntax.Perl); err == nil {
-			if before, after := RegexText(re), RegexText(escapable(loosenBoundaries(re))); after != before {
+			if before, after := RegexText(re), RegexText(escapable(re)); after != before {
 				out = append(out, after)
 			}
 		}
@@ -45,7 +45,7 @@ func escapable(re *syntax.Regexp) *syntax.Regexp {
 		}
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		return orEscapes(re, "%[0-9a-f][0-9a-f]") // a count would multiply with that of the rule
-	case syntax.OpWordBoundary, syntax.OpNoWordBoundary: // no character that stays escaped is part of a word
+	case syntax.OpWordBoundary: // no character that stays escaped is part of a word
 		return orEscapes(re, "%[0-9a-f][0-9a-f]")
 	case syntax.OpEndText, syntax.OpEndLine: // PCRE's $ also matches before a final newline
 		return orEscapes(re, `(?:%0a)?\??$`)

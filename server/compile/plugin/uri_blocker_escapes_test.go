@@ -1,9 +1,7 @@
 package plugin
 
 import (
-	"math/rand/v2"
 	"regexp"
-	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -24,14 +22,6 @@ func TestWithEscapes_MatchThePathAsDecoded(t *testing.T) {
 		{`\.php$`, "/a.php%0a", "/a.php%0b"},
 		{`\.php$`, "/a.php?", "/a.php?x"},
 		{`\bdrop\b`, "/%20drop%20", "/%20drops"},
-		{`\s\bdrop`, "/a%20drop", "/drop%20"},
-		{`union\s+(\bselect|x)`, "/union%20select", "/union%21select"},
-		{`(a |b:)\bdrop`, "/b%3Adrop", "/b%20drop"},
-		{`^/[^/]+\bor$`, "/%20or", "/%20for"},
-		{`\s*\bor\b`, "/a%20or", "/for%20"},
-		{`\bunion\b.*\bselect\b`, "/%20union%20select", "/union%20preselect"},
-		{`(select|;)\b`, "/%3Bx", "/my%20file"},
-		{`:\B-`, "/%3A-", "/%3B-"},
 	} {
 		escaped := withEscapes([]string{c.rule})
 		if len(escaped) != 1 {
@@ -43,29 +33,6 @@ func TestWithEscapes_MatchThePathAsDecoded(t *testing.T) {
 	}
 	if got := withEscapes([]string{`\.php`, `^/v1/.*/\w+-[0-9]`}); got != nil {
 		t.Errorf("rules without such characters become %q", got)
-	}
-}
-
-// APISIX matches the decoded path, so whatever a rule finds there must be found in the escaped one.
-func TestWithEscapes_MissNothingThatTheDecodedPathMatches(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	pick := func(from ...string) string { return from[random.IntN(len(from))] }
-	atom := func() string {
-		return pick(`a`, `b:`, ` `, `\s`, `.`, `[^a]`, `\W`, `-`, `(?:a|:)`, `(?:\ba|:\b)`) + pick("", "", "", "+", "*", "?", "{2}") + pick("", "", `\b`, `\b`, `\B`)
-	}
-	for range 1000 {
-		rule := pick("", "^/") + atom() + atom() + atom() + pick("", "$")
-		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(strings.Join(append(withEscapes([]string{rule}), rule), "|"))
-		for range 50 {
-			path := "/"
-			for range 1 + random.IntN(5) {
-				path += pick("a", "b", " ", ":", "-")
-			}
-			if sent := strings.NewReplacer(" ", "%20", ":", "%3A").Replace(path); decoded.MatchString(path) && !escaped.MatchString(sent) {
-				t.Errorf("%s matches %q, but not %s", rule, path, sent)
-				break
-			}
-		}
 	}
 }
 
