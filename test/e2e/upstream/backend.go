@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/musterhq/muster/test/e2e/ports"
@@ -113,6 +114,11 @@ func Start(cfg Config) (*Backend, error) {
 // listen is called with mu held and the backend down.
 func (b *Backend) listen() error {
 	lis, err := net.Listen("tcp", b.addr)
+	// A process that another test is starting holds a copy of a closed listener until it calls exec.
+	for deadline := time.Now().Add(2 * time.Second); errors.Is(err, syscall.EADDRINUSE) && time.Now().Before(deadline); {
+		time.Sleep(time.Millisecond)
+		lis, err = net.Listen("tcp", b.addr)
+	}
 	if err != nil {
 		return fmt.Errorf("backend %s: %w", b.name, err)
 	}

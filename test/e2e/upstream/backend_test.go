@@ -1,9 +1,12 @@
 package upstream
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
+	"os/exec"
+	"sync"
 	"testing"
 	"time"
 
@@ -102,5 +105,25 @@ func TestBackend_GRPCHealth(t *testing.T) {
 	resp, err := grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil || resp.Status != grpc_health_v1.HealthCheckResponse_SERVING {
 		t.Errorf("got %v, %v", resp, err)
+	}
+}
+
+func TestStart_WhileProcessesAreStarted(t *testing.T) {
+	var starters sync.WaitGroup
+	defer starters.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	for range 3 {
+		starters.Go(func() {
+			for ctx.Err() == nil {
+				if err := exec.CommandContext(t.Context(), "true").Run(); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	for range 1000 {
+		start(t, Config{Name: "a"}).Close()
 	}
 }
