@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,7 +19,7 @@ func uriBlocker() Plugin {
 
 Rules match the normalized URI, without dot segments and repeated slashes. They match the path however it is
 percent-encoded, and the query as the client sent it. If the path has an escape, they also match the decoded query.
-As in APISIX, a flag such as (?i) outside a group also applies to the later rules.`,
+As in APISIX, a flag such as (?i) outside a group also applies to the later rules (level 4).`,
 		Example: `
 services:
   - name: shop
@@ -38,13 +39,8 @@ services:
 			},
 			"required": ["block_rules"]
 		}`),
-		Check: func(config Config) resource.Problems { return checkRegexes("block_rules", uriBlockerOf(config).Rules) },
-		CheckNew: func(config Config) resource.Problems {
-			if len(uriBlockerOf(config).Rules) > 0 {
-				return nil
-			}
-			return differsFromAPI7("block_rules", "is empty, which blocks nothing; in API7 it blocks every request", "add a rule, or remove the plugin")
-		},
+		Check:    func(config Config) resource.Problems { return checkRegexes("block_rules", uriBlockerOf(config).Rules) },
+		CheckNew: warnOfBlockRules,
 		Compile: func(out *Output, config Config) {
 			c := uriBlockerOf(config)
 			if len(c.Rules) == 0 {
@@ -54,7 +50,13 @@ services:
 			if c.Message != "" {
 				body = said("error_msg", c.Message)
 			}
-			rules := sharingFlags(c.Rules)
+			rules := c.Rules
+			if shared := sharingFlags(rules); out.ordered() {
+				rules = shared
+			} else if len(shared) < len(rules) {
+				out.warn("block_rules", "below level 4 a flag such as (?i) applies only to its own rule; in APISIX and from level 4 also to the later ones",
+					"limit the flag with (?i:...), or raise the group to level 4")
+			}
 			blocked := []*rbacconfigv3.Permission{c.matching(rules)}
 			if escaped := withEscapes(rules); escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
 				blocked = append(blocked, both(headerIs(":path", regexMatcher(`[^?]*(?:%(?s:.*)|\?)`)), c.matching(escaped)))
@@ -69,6 +71,21 @@ type uriBlockerConfig struct {
 	AnyCase bool     `json:"case_insensitive"`
 	Status  int      `json:"rejected_code"`
 	Message string   `json:"rejected_msg"`
+}
+
+func warnOfBlockRules(config Config) (problems resource.Problems) {
+	rules := uriBlockerOf(config).Rules
+	if len(rules) == 0 {
+		return differsFromAPI7("block_rules", "is empty, which blocks nothing; in API7 it blocks every request", "add a rule, or remove the plugin")
+	}
+	for i, rule := range rules {
+		if losesBoundary(rule) {
+			problems = append(problems, differsFromAPI7(fmt.Sprintf("block_rules[%d]", i),
+				"can block more than in APISIX: a word boundary in it is ignored if the path has a percent-escape",
+				`put \b and \B directly after a character, not at the start of a group or after a repeated group`)...)
+		}
+	}
+	return problems
 }
 
 var setsFlags = regexp.MustCompile(`\(\?[imsU-]+\)`)
