@@ -126,8 +126,8 @@ func checkCorsLists(config Config) resource.Problems {
 func checkCorsWildcards(config Config) resource.Problems {
 	var c corsConfig
 	config.decode(&c)
-	if origins := words(c.AllowOrigins); c.AllowOriginsByRegex == nil && len(origins) > 1 && slices.Contains(origins, "*") {
-		return problemAt("allow_origins", resource.CodeInvalid, "* in a list allows no origin in APISIX and from feature level 4, and every origin below it", "remove *, or write it alone")
+	if c.AllowOriginsByRegex == nil && c.AllowOrigins != "*" && slices.Contains(words(c.AllowOrigins), "*") {
+		return problemAt("allow_origins", resource.CodeInvalid, "* beside commas or spaces allows no origin in APISIX and from feature level 4, and every origin below it", "remove *, or write it alone")
 	}
 	return nil
 }
@@ -189,9 +189,8 @@ func compileCors(out *Output, config Config) {
 	case c.AllowOrigins == "*" || c.AllowOrigins == "**":
 		policy.AllowOriginStringMatch = []*matcherv3.StringMatcher{regexMatcher(".*")}
 	default:
-		origins := words(c.AllowOrigins)
-		for _, o := range origins {
-			if o == "*" && len(origins) > 1 && out.ordered() {
+		for _, o := range words(c.AllowOrigins) {
+			if o == "*" && out.ordered() {
 				continue
 			}
 			policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: o}})

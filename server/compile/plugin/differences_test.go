@@ -13,6 +13,8 @@ func TestCheck_NamesHTTPFieldsThatAreNotHonoured(t *testing.T) {
 	const filters = `"filters": [{"regex": "a", "replace": "b"}]`
 	for _, c := range []struct{ plugin, config, want string }{
 		{"cors", `{"allow_origins": "https://a.test,*"}`, "refused allow_origins"},
+		{"cors", `{"allow_origins": "*,"}`, "refused allow_origins"},
+		{"cors", `{"allow_origins": " *"}`, "refused allow_origins"},
 		{"cors", `{"allow_origins_by_regex": ["a\\.test$", "^[^.]+$"]}`, ""},
 		{"cors", `{"allow_origins_by_regex": [".*", "^https?://[^.]+$"]}`, ""},
 		{"gzip", `{"http_version": 1.1}`, "warned http_version"},
