@@ -1,6 +1,7 @@
 package compile_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -231,6 +232,22 @@ func TestNext_RefusesAPortInHTTPHostAndServesAStoredOne(t *testing.T) {
 		compiled, problems := nextWith(newStore(t), compile.Empty(), file)
 		if len(problems) > 0 != refused || compiled.Report(0).GetTotal() > 0 {
 			t.Errorf("%s: problems %v, stored: %v", value, problems, compiled.Report(5))
+		}
+	}
+}
+
+func TestNext_WarnsBelowLevel4OfWhatChangesThere(t *testing.T) {
+	const rewrite = `plugins: {proxy-rewrite: {headers: {set: {x-a: b}}}}`
+	for _, file := range []string{
+		withPlugins(`uri-blocker: {block_rules: ["(?i)a", b]}`),
+		`consumer_groups: [{id: gold, ` + rewrite + `}], consumers: [{username: ann, group_id: gold, ` + rewrite + `}]`,
+		annRewrites + "," + withPlugins(`key-auth: {}, proxy-rewrite: {uri: /b}`),
+	} {
+		for level := uint32(3); level <= 4; level++ {
+			compiled, _ := nextWith(storeOfLevel(t, level), compile.Empty(), file)
+			if got := fmt.Sprint(compiled.Warnings()); strings.Contains(got, "level 4") != (level < 4) {
+				t.Errorf("%s at level %d: %s", file, level, got)
+			}
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// APISIX runs the proxy-rewrite of a consumer only if the route has none, not even a disabled one, and if
-// its group has none. Here it runs in both cases. That gets a warning, and is refused where a later plugin
+// APISIX runs the proxy-rewrite of a consumer only if neither the route nor its group has one, not even a
+// disabled one. Here it runs in both cases. That gets a warning, and is refused where a later plugin
 // would admit requests by the consumer's headers.
 
 const (
@@ -46,6 +46,7 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 	if consumer := c.rewriterOf(anyHeader); consumer != "" {
 		w := p
 		w.Code, w.Message, w.Warning = resource.CodeUnsupported, "the proxy-rewrite of "+consumer+" applies too; APISIX skips it on a route that has the plugin", true
+		w.Hint = closesAtLevel4(c.view.Level())
 		c.warnings = append(c.warnings, w)
 	}
 	if c.view.Level() < levels.Fourth { // there guards precede both
@@ -106,7 +107,7 @@ func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
 // refuses it if one of its plugins decides by that.
 func (t *txn) checkGroupsRewrite(consumer resource.Key, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
 	own, group := t.rewriteOf(consumer)
-	if ofGroup, _ := t.rewriteOf(group); !own || !ofGroup || t.view.Level() < levels.Fourth {
+	if !own || !t.hasRewrite(group) || t.view.Level() < levels.Fourth {
 		return nil, nil
 	}
 	if !t.decidesByRewrite(plugins) {
@@ -143,8 +144,8 @@ func (t *txn) warnOfRewrites() {
 		if !own {
 			continue
 		}
-		w := resource.Problem{Object: key, Path: "plugins." + proxyRewrite, Code: resource.CodeUnsupported, Warning: true}
-		if ofGroup, _ := t.rewriteOf(group); ofGroup {
+		w := resource.Problem{Object: key, Path: "plugins." + proxyRewrite, Code: resource.CodeUnsupported, Hint: closesAtLevel4(t.view.Level()), Warning: true}
+		if t.hasRewrite(group) {
 			w.Message = "replaces that of " + group.String() + "; APISIX runs neither if both have the plugin"
 		} else if route.ID != "" {
 			w.Message = "also applies on routes with their own proxy-rewrite, such as " + route.String() + "; APISIX skips it there"
@@ -153,6 +154,20 @@ func (t *txn) warnOfRewrites() {
 		}
 		t.warnings = append(t.warnings, w)
 	}
+}
+
+// closesAtLevel4 is the hint of a warning about a proxy-rewrite that APISIX skips.
+func closesAtLevel4(l levels.Level) string {
+	if l >= levels.Fourth {
+		return ""
+	}
+	return "remove one of them: from level 4, a route responds with 503 if a later plugin decides by a header that the consumer's changes"
+}
+
+// hasRewrite reports whether a consumer group has proxy-rewrite, even a disabled one.
+func (t *txn) hasRewrite(group resource.Key) bool {
+	e, found := t.view.Get(group)
+	return found && e.Resource.GetConsumerGroup().GetPlugins()[proxyRewrite] != nil
 }
 
 // rewriteOf reports whether an object is a consumer or consumer group with proxy-rewrite, and returns its group.
