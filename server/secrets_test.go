@@ -183,6 +183,7 @@ func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
 		{"memory", "overloaded", "memory overloaded"},
 		{"http://canary.test:81", "dial tcp 192.0.2.1:81: connect: connection refused", "*** connection refused"},
 		{"https://previous-canary.test", "x509: certificate is valid for canary", "*** see the data plane's log"},
+		{"http://lain.tes", "i/o timeout", "*** i/o timeout"},
 		{"plain.test:6379,canary.test:6379", "i/o timeout", "*** i/o timeout"},
 		{"plain.test:9092", "lookup canary.test: no such host", "*** no such host"},
 	} {

@@ -9,10 +9,12 @@ import (
 	"strings"
 	"sync"
 
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/wire"
 )
 
 var (
@@ -41,7 +43,7 @@ func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
 	hidden := func(address string) bool {
 		host := hostOf(address)
 		if _, known := public[host]; !known {
-			public[host] = !secret[host] && bytes.Contains(text(), []byte(host))
+			public[host] = !secret[host] && mentions(text(), host)
 		}
 		return !public[host]
 	}
@@ -70,7 +72,25 @@ func hostOf(address string) string {
 	return strings.ToLower(strings.Trim(address, "[]"))
 }
 
-// publicText returns a group's objects, without their referenced secrets, and its discovery documents, in lower case.
+// mentions reports whether text contains a host other than as a part of a longer one.
+func mentions(text []byte, host string) bool {
+	partOfHost := func(i int) bool {
+		return i >= 0 && i < len(text) && (wire.Unreserved(text[i]) || text[i] == ':' && strings.Contains(host, ":"))
+	}
+	for at := 0; at < len(text); at++ {
+		found := bytes.Index(text[at:], []byte(host))
+		if found < 0 {
+			break
+		}
+		if at += found; !partOfHost(at-1) && !partOfHost(at+len(host)) {
+			return true
+		}
+	}
+	return false
+}
+
+// publicText returns the strings of a group's objects, without their referenced secrets, and its discovery
+// documents, in lower case.
 func publicText(g *state.Group) []byte {
 	views := []state.View{g.View()}
 	if g.Rollout() != nil {
@@ -80,10 +100,15 @@ func publicText(g *state.Group) []byte {
 	for _, v := range views {
 		for at := range v.Documents() {
 			document, _ := v.Secret(at)
-			text = append(text, document...)
+			text = append(append(text, document...), ' ')
 		}
 		for e := range v.Entries() {
-			text, _ = proto.MarshalOptions{}.MarshalAppend(text, e.Resource) // it was decoded from the log
+			_ = protorange.Range(e.Resource.ProtoReflect(), func(p protopath.Values) error { // only this function could fail it
+				if s, isString := p.Index(-1).Value.Interface().(string); isString {
+					text = append(append(text, s...), ' ')
+				}
+				return nil
+			})
 		}
 	}
 	return bytes.ToLower(text)
