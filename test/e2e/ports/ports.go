@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -79,6 +80,9 @@ func Release(port int) {
 }
 
 func free(port int) bool {
+	// A child that is forked now would keep the port until it calls exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	lis, err := net.Listen("tcp", address(port))
 	return err == nil && lis.Close() == nil
 }
