@@ -1,6 +1,9 @@
 package plugin
 
 import (
+	"regexp/syntax"
+	"slices"
+
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 
 	"github.com/musterhq/muster/resource"
@@ -11,7 +14,8 @@ func uaRestriction() Plugin {
 		Name: "ua-restriction",
 		Text: `Allows or denies clients by their User-Agent header. Rejected requests get 403 with message.
 
-Envoy joins repeated User-Agent headers with commas, for the rules and for the upstream.`,
+Envoy joins repeated User-Agent headers with commas, for the rules and for the upstream. So in a header with a
+comma that no space or digit follows, ^ and $ in the denylist also match at commas (level 4).`,
 		Example: `
 services:
   - name: shop
@@ -43,12 +47,40 @@ services:
 			}
 			if c.Denied != nil {
 				refused = append(refused, headerIs("user-agent", containing(c.Denied)), unreadable("user-agent"))
+				if rules := anchoredAtCommas(c.Denied); rules != nil && out.ordered() {
+					// Browsers send commas too, but before a space or a digit: "KHTML, like", "iPhone14,2".
+					refused = append(refused, both(headerIs("user-agent", containing([]string{`,(?:[^ 0-9]|$)`})), headerIs("user-agent", containing(rules))))
+				}
 			} else {
 				refused = append(refused, both(except(missing), except(headerIs("user-agent", containing(c.Allowed)))))
 			}
 			out.refuse("ua-restriction", 403, said("message", c.Message), refused...)
 		},
 	})
+}
+
+// anchoredAtCommas returns the rules with ^ or $, rewritten so that these also match where the lines of a
+// repeated header were joined.
+func anchoredAtCommas(rules []string) (anchored []string) {
+	var rewrite func(*syntax.Regexp) *syntax.Regexp
+	rewrite = func(re *syntax.Regexp) *syntax.Regexp {
+		if slices.Contains([]syntax.Op{syntax.OpBeginText, syntax.OpBeginLine, syntax.OpEndText, syntax.OpEndLine}, re.Op) {
+			return alternation(re, parsed(","))
+		}
+		out := withSubs(re)
+		for _, sub := range re.Sub {
+			out.Sub = append(out.Sub, rewrite(sub))
+		}
+		return out
+	}
+	for _, rule := range rules {
+		if re, err := syntax.Parse(rule, syntax.Perl); err == nil {
+			if after := RegexText(rewrite(re)); after != RegexText(re) {
+				anchored = append(anchored, after)
+			}
+		}
+	}
+	return anchored
 }
 
 type uaRestrictionConfig struct {
