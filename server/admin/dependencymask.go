@@ -104,7 +104,11 @@ func publicText(g *state.Group) []byte {
 		}
 		for e := range v.Entries() {
 			_ = protorange.Range(e.Resource.ProtoReflect(), func(p protopath.Values) error { // only this function could fail it
-				if s, isString := p.Index(-1).Value.Interface().(string); isString {
+				last := p.Index(-1)
+				if last.Step.Kind() == protopath.MapIndexStep {
+					text = append(append(text, last.Step.MapIndex().String()...), ' ')
+				}
+				if s, isString := last.Value.Interface().(string); isString {
 					text = append(append(text, s...), ' ')
 				}
 				return nil
