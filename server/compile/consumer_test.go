@@ -92,7 +92,7 @@ func TestNext_RefusesARoutesGuardOnARewriteOfBothConsumerAndGroup(t *testing.T) 
 		{both, withPlugins(`key-auth: {}, ` + guard), true},
 		{both + "," + withPlugins(`key-auth: {}`), `global_rules: {` + guard + `}`, true},
 		{both + "," + withPlugins(guard), `global_rules: {key-auth: {}}`, true},
-		{ann + `, consumer_groups: [{id: gold, plugins: {proxy-rewrite: {_meta: {disable: true}}}}]`, withPlugins(`key-auth: {}, ` + guard), true},
+		{ann + `, consumer_groups: [{id: gold, plugins: {proxy-rewrite: {headers: {set: {a: b}}, _meta: {disable: true}}}}]`, withPlugins(`key-auth: {}, ` + guard), true},
 		{both, withPlugins(guard), false},
 		{both, withPlugins(`key-auth: {}, referer-restriction: {whitelist: [a.test]}`), false},
 		{alone, withPlugins(`key-auth: {}, ` + guard), false},
