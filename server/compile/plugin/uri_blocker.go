@@ -58,7 +58,7 @@ services:
 					"limit the flag with (?i:...), or raise the group to level 4")
 			}
 			blocked := []*rbacconfigv3.Permission{c.matching(rules)}
-			if escaped := withEscapes(rules); escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
+			if escaped := withEscapes(rules, out.ordered()); escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
 				blocked = append(blocked, both(headerIs(":path", regexMatcher(`[^?]*(?:%(?s:.*)|\?)`)), c.matching(escaped)))
 			}
 			out.refuse("uri-blocker", c.Status, body, append(blocked, unreadable(":path"))...)
@@ -78,11 +78,11 @@ func warnOfBlockRules(config Config) (problems resource.Problems) {
 	if len(rules) == 0 {
 		return differsFromAPI7("block_rules", "is empty, which blocks nothing; in API7 it blocks every request", "add a rule, or remove the plugin")
 	}
-	for i, rule := range rules {
+	for i, rule := range sharingFlags(rules) {
 		if losesBoundary(rule) {
 			problems = append(problems, differsFromAPI7(fmt.Sprintf("block_rules[%d]", i),
-				"can block more than in APISIX: a word boundary in it is ignored if the path has a percent-escape",
-				`put \b and \B directly after a character, not at the start of a group or after a repeated group`)...)
+				"on a path with a percent-escape, a word boundary in it blocks more than in APISIX from level 4, and less below it",
+				`put \b and \B directly after a character: write \b(a|b) for (\ba|\bb)`)...)
 		}
 	}
 	return problems

@@ -16,11 +16,12 @@ const anyEscape = "%[0-9a-f][0-9a-f]"
 
 // withEscapes rewrites regular expressions so that their characters also match their percent-encoding, and
 // their end also matches before an empty query. It leaves out those for which that changes nothing.
-func withEscapes(rules []string) []string {
+// With failClosed they drop the word boundaries that they cannot keep exactly; without it these can miss.
+func withEscapes(rules []string, failClosed bool) []string {
 	var out []string
 	for _, rule := range rules {
 		if re, err := syntax.Parse(rule, syntax.Perl); err == nil {
-			escaped, _ := new(escaper).rewrite(re, false, nil)
+			escaped, _ := (&escaper{failClosed: failClosed}).rewrite(re, false, nil)
 			if after := RegexText(escaped); after != RegexText(re) {
 				out = append(out, after)
 			}
@@ -29,21 +30,21 @@ func withEscapes(rules []string) []string {
 	return out
 }
 
-// losesBoundary reports whether withEscapes drops a word boundary of a rule, which then matches more.
+// losesBoundary reports whether withEscapes cannot keep a word boundary of a rule exactly.
 func losesBoundary(rule string) bool {
 	var e escaper
 	if re, err := syntax.Parse(rule, syntax.Perl); err == nil {
 		e.rewrite(re, false, nil)
 	}
-	return e.dropped
+	return e.inexact
 }
 
 // An escaper rewrites one expression, in time and space linear in its length.
 //
 // An escape ends in a word character but never stands for one, so \b and \B change places after it. RE2 cannot
 // look behind, so a boundary is moved into each branch of what precedes it. Where that is not possible and an
-// escape may precede it, the boundary is dropped.
-type escaper struct{ dropped bool }
+// escape may precede it, the result is inexact.
+type escaper struct{ failClosed, inexact bool }
 
 // rewrite returns re followed by next, which is a boundary or nil. afterEscape says whether the text
 // matched before re may end in an escape, and the second result says the same of the text after it.
@@ -71,10 +72,10 @@ func (e *escaper) rewrite(re *syntax.Regexp, afterEscape bool, next *syntax.Rege
 		return out, ends
 	case next != nil:
 		return e.beforeBoundary(re, afterEscape, next)
-	case isBoundary(re) && afterEscape:
-		e.dropped = true
-		return &syntax.Regexp{Op: syntax.OpEmptyMatch}, true
-	case isBoundary(re): // an escape before it has not been matched yet
+	case isBoundary(re):
+		if e.inexact = e.inexact || afterEscape; afterEscape && e.failClosed {
+			return &syntax.Regexp{Op: syntax.OpEmptyMatch}, true
+		}
 		return alternation(re, concatenation(parsed(anyEscape), opposite(re))), true
 	case re.Op == syntax.OpEndText, re.Op == syntax.OpEndLine: // PCRE's $ also matches before a final newline
 		return alternation(re, parsed(`(?:%0a)?\??$`)), true
@@ -97,8 +98,15 @@ func (e *escaper) inOrder(parts []*syntax.Regexp, afterEscape bool, next *syntax
 	out := concatenation()
 	for len(parts) > 0 {
 		var part, boundary *syntax.Regexp
-		if part, parts = parts[0], parts[1:]; len(parts) > 0 && isBoundary(parts[0]) && !isBoundary(part) {
+		switch part, parts = parts[0], parts[1:]; {
+		case isBoundary(part):
+		case len(parts) > 0 && isBoundary(parts[0]):
 			boundary, parts = parts[0], parts[1:]
+		case len(parts) > 1 && isBoundary(parts[1]) && isOptional(parts[0]) && (len(part.Sub) == 0 || repeatsChar(part)):
+			// xy*\b is (xy+|x)\b. Only a small x is copied, so that nested rules stay linear.
+			_, most := counts(parts[0])
+			some := &syntax.Regexp{Op: syntax.OpRepeat, Sub: parts[0].Sub, Min: 1, Max: most}
+			part, boundary, parts = alternation(concatenation(part, some), part), parts[1], parts[2:]
 		}
 		part, afterEscape = e.rewrite(part, afterEscape, boundary)
 		out.Sub = append(out.Sub, part)
@@ -109,7 +117,7 @@ func (e *escaper) inOrder(parts []*syntax.Regexp, afterEscape bool, next *syntax
 // beforeBoundary is rewrite for a repetition or an assertion that a boundary follows.
 func (e *escaper) beforeBoundary(re *syntax.Regexp, afterEscape bool, next *syntax.Regexp) (*syntax.Regexp, bool) {
 	least, most := counts(re)
-	if len(re.Sub) == 0 || !isChar(re.Sub[0]) || most == 0 {
+	if !repeatsChar(re) {
 		first, ends := e.rewrite(re, afterEscape, nil)
 		second, ends := e.rewrite(next, ends, nil)
 		return concatenation(first, second), ends
@@ -125,7 +133,7 @@ func (e *escaper) beforeBoundary(re *syntax.Regexp, afterEscape bool, next *synt
 	return e.rewrite(some, afterEscape, nil)
 }
 
-// counts returns how often a repetition matches; most is -1 if there is no limit.
+// counts returns how often a repetition matches; most is -1 if there is no limit, and 0 for other expressions.
 func counts(re *syntax.Regexp) (least, most int) {
 	switch re.Op {
 	case syntax.OpStar:
@@ -141,6 +149,17 @@ func counts(re *syntax.Regexp) (least, most int) {
 
 func isChar(re *syntax.Regexp) bool {
 	return re.Op == syntax.OpLiteral && len(re.Rune) == 1 || re.Op == syntax.OpCharClass || re.Op == syntax.OpAnyChar || re.Op == syntax.OpAnyCharNotNL
+}
+
+func repeatsChar(re *syntax.Regexp) bool {
+	_, most := counts(re)
+	return most != 0 && isChar(re.Sub[0])
+}
+
+// isOptional reports whether re repeats a character and also matches none.
+func isOptional(re *syntax.Regexp) bool {
+	least, _ := counts(re)
+	return least == 0 && repeatsChar(re)
 }
 
 func isBoundary(re *syntax.Regexp) bool {

@@ -38,9 +38,11 @@ func TestWithEscapes_MatchThePathAsDecoded(t *testing.T) {
 		{`[\w\s]+\bor\b`, "/my%20or", "/my%20color"},
 		{`union\s.*\bor\b`, "/union%20or", "/union%20color"},
 		{`/test\B|;`, "/tests%20x", "/test%20x"},
+		{`\S+\s*\bor\b`, "/my%20or", "/my%20color"},
+		{`^/api/[^/]+.*\bor\b`, "/api/%20or", "/api/my%20color"},
 		{`;\b`, "/%3Bx", "/x%3B"},
 	} {
-		escaped := withEscapes([]string{c.rule})
+		escaped := withEscapes([]string{c.rule}, true)
 		if len(escaped) != 1 {
 			t.Fatalf("%s becomes %q", c.rule, escaped)
 		}
@@ -48,7 +50,7 @@ func TestWithEscapes_MatchThePathAsDecoded(t *testing.T) {
 			t.Errorf("%s becomes %s, which must match %s and not %s", c.rule, re, c.blocked, c.passed)
 		}
 	}
-	if got := withEscapes([]string{`\.php`, `^/v1/.*/\w+-[0-9]`, `(?i)a-b\b`}); got != nil {
+	if got := withEscapes([]string{`\.php`, `^/v1/.*/\w+-[0-9]`, `(?i)a-b\b`}, true); got != nil {
 		t.Errorf("rules without such characters become %q", got)
 	}
 }
@@ -62,7 +64,7 @@ func TestWithEscapes_MissNothingThatTheDecodedPathMatches(t *testing.T) {
 	}
 	for range 1000 {
 		rule := pick("", "^/") + atom() + atom() + atom() + pick("", "$")
-		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(strings.Join(append(withEscapes([]string{rule}), rule), "|"))
+		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(strings.Join(append(withEscapes([]string{rule}, true), rule), "|"))
 		for range 50 {
 			path := "/"
 			for range 1 + random.IntN(5) {
@@ -81,11 +83,11 @@ func TestWithEscapes_KeepBoundariesAfterCharacters(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	pick := func(from ...string) string { return from[random.IntN(len(from))] }
 	atom := func() string {
-		return pick(`x`, `y:`, `\s+`, `[x:]{1,2}`, `-`, `(x|:)`, `(?:y|: +)`) + pick("", `\b`, `\B`)
+		return pick(`x`, `y:`, `\s+`, `[x:]{1,2}`, `-`, `(x|:)`, `(?:y|: +)`, `[x:] *`, `y:-?`) + pick("", `\b`, `\B`)
 	}
 	for range 1000 {
 		rule := atom() + atom() + pick("", "$")
-		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(append(withEscapes([]string{rule}), rule)[0])
+		decoded, escaped := regexp.MustCompile(rule), regexp.MustCompile(append(withEscapes([]string{rule}, true), rule)[0])
 		if losesBoundary(rule) {
 			t.Fatalf("%s loses a boundary", rule)
 		}
@@ -101,20 +103,29 @@ func TestWithEscapes_KeepBoundariesAfterCharacters(t *testing.T) {
 	}
 }
 
+func TestWithEscapes_DropBoundariesOnlyToFailClosed(t *testing.T) {
+	for _, failClosed := range []bool{false, true} {
+		re := regexp.MustCompile(withEscapes([]string{`.+(\bor|\band)`}, failClosed)[0])
+		if !re.MatchString("/my%20or") || re.MatchString("/my%20color") != failClosed {
+			t.Errorf("failClosed %t: %s", failClosed, re)
+		}
+	}
+}
+
 func TestWithEscapes_GrowWithTheRule(t *testing.T) {
 	for _, rule := range []string{
 		strings.Repeat("(", 300) + strings.Repeat(`\b`, 400) + strings.Repeat(")*", 300),
 		strings.Repeat("(", 200) + strings.Repeat(`;x|:y|`, 200) + "z" + strings.Repeat(`)\b`, 200),
 		strings.Repeat("(", 200) + " " + strings.Repeat(`)+\b`, 200),
 	} {
-		if got := withEscapes([]string{rule}); len(got) != 1 || len(got[0]) > 20*len(rule) {
+		if got := withEscapes([]string{rule}, true); len(got) != 1 || len(got[0]) > 20*len(rule) {
 			t.Errorf("%.20s, with %d bytes, becomes %d", rule, len(rule), len(strings.Join(got, "")))
 		}
 	}
 }
 
 func TestCheck_WarnsOfBoundariesThatAreDropped(t *testing.T) {
-	config, err := structpb.NewStruct(map[string]any{"block_rules": []any{`\bunion\b.*\bselect\b`, `[\w\s](\bor|\Bx)`, `\s\bor`}})
+	config, err := structpb.NewStruct(map[string]any{"block_rules": []any{`\bunion\b.*\bselect\b`, `[\w\s](\bor|\Bx)`, `union\s+.*\bor`, `'\s*\bor`}})
 	if err != nil {
 		t.Fatal(err)
 	}
