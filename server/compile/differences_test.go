@@ -240,6 +240,7 @@ func TestNext_WarnsBelowLevel4OfWhatChangesThere(t *testing.T) {
 	const rewrite = `plugins: {proxy-rewrite: {headers: {set: {x-a: b}}}}`
 	for _, file := range []string{
 		withPlugins(`uri-blocker: {block_rules: ["(?i)a", b]}`),
+		withPlugins(`ua-restriction: {denylist: [^curl/]}`),
 		`consumer_groups: [{id: gold, ` + rewrite + `}], consumers: [{username: ann, group_id: gold, ` + rewrite + `}]`,
 		annRewrites + "," + withPlugins(`key-auth: {}, proxy-rewrite: {uri: /b}`),
 	} {

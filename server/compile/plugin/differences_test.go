@@ -17,6 +17,8 @@ func TestCheck_NamesHTTPFieldsThatAreNotHonoured(t *testing.T) {
 		{"cors", `{"allow_origins": " *"}`, "refused allow_origins"},
 		{"cors", `{"allow_origins_by_regex": ["a\\.test$", "^[^.]+$"]}`, ""},
 		{"cors", `{"allow_origins_by_regex": [".*", "^https?://[^.]+$"]}`, ""},
+		{"ua-restriction", `{"denylist": ["^curl/", "bot$", "^$", "^Mozilla"]}`, ""},
+		{"ua-restriction", `{"denylist": ["^.{0,5}$"]}`, "warned denylist[0]"},
 		{"gzip", `{"http_version": 1.1}`, "warned http_version"},
 		{"brotli", `{"http_version": 1.0}`, ""},
 		{"response-rewrite", `{"max_resp_body_size": 67108864, ` + filters + `}`, "warned max_resp_body_size"},

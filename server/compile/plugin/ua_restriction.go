@@ -1,6 +1,8 @@
 package plugin
 
 import (
+	"fmt"
+	"regexp"
 	"regexp/syntax"
 	"slices"
 
@@ -15,7 +17,7 @@ func uaRestriction() Plugin {
 		Text: `Allows or denies clients by their User-Agent header. Rejected requests get 403 with message.
 
 Envoy joins repeated User-Agent headers with commas, for the rules and for the upstream. So in a header with a
-comma that no space or digit follows, ^ and $ in the denylist also match at commas (level 4).`,
+comma that no space follows, ^ and $ in the denylist also match at commas (level 4).`,
 		Example: `
 services:
   - name: shop
@@ -38,6 +40,7 @@ services:
 			c := uaRestrictionOf(config)
 			return append(checkRegexes("allowlist", c.Allowed), checkRegexes("denylist", c.Denied)...)
 		},
+		CheckNew: warnOfAnchors,
 		Compile: func(out *Output, config Config) {
 			c := uaRestrictionOf(config)
 			missing := headerMissing("user-agent")
@@ -48,8 +51,10 @@ services:
 			if c.Denied != nil {
 				refused = append(refused, headerIs("user-agent", containing(c.Denied)), unreadable("user-agent"))
 				if rules := anchoredAtCommas(c.Denied); rules != nil && out.ordered() {
-					// Browsers send commas too, but before a space or a digit: "KHTML, like", "iPhone14,2".
-					refused = append(refused, both(headerIs("user-agent", containing([]string{`,(?:[^ 0-9]|$)`})), headerIs("user-agent", containing(rules))))
+					// Most browsers send commas too, but before a space.
+					refused = append(refused, both(headerIs("user-agent", containing([]string{`,(?:[^ ]|$)`})), headerIs("user-agent", containing(rules))))
+				} else if rules != nil {
+					out.warn("denylist", "below level 4 a second User-Agent header hides the first from a rule with ^ or $", "raise the group to level 4")
 				}
 			} else {
 				refused = append(refused, both(except(missing), except(headerIs("user-agent", containing(c.Allowed)))))
@@ -57,6 +62,23 @@ services:
 			out.refuse("ua-restriction", 403, said("message", c.Message), refused...)
 		},
 	})
+}
+
+// warnOfAnchors reports the rules that deny a common client only because anchors also match at commas.
+func warnOfAnchors(config Config) (problems resource.Problems) {
+	const inApp = "Mozilla/5.0 (iPhone) AppleWebKit/605.1.15 (KHTML, like Gecko) [FBDV/iPhone14,2]"
+	denies := func(rule string) bool {
+		matched, _ := regexp.MatchString(rule, inApp) // Check reports an invalid rule
+		return matched
+	}
+	for i, rule := range uaRestrictionOf(config).Denied {
+		if !denies(rule) && slices.ContainsFunc(anchoredAtCommas([]string{rule}), denies) {
+			problems = append(problems, differsFromAPI7(fmt.Sprintf("denylist[%d]", i),
+				"from level 4 also denies "+inApp+", unlike in APISIX: ^ and $ match at commas, with which Envoy joins repeated headers",
+				"name the client in the rule, or use an allowlist")...)
+		}
+	}
+	return problems
 }
 
 // anchoredAtCommas returns the rules with ^ or $, rewritten so that these also match where the lines of a
