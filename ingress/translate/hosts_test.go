@@ -194,6 +194,26 @@ func TestTranslate_AHostBelongsToOneNamespace(t *testing.T) {
 			"b shop.test/p; warned a/x",
 		},
 		{
+			"app-root does not redirect the root of another namespace's host",
+			[]string{ingress("a/x", 1, "shop.test/", "server-alias=www.test"), ingress("b/x", 2, "shop.test/b", "app-root=/b")},
+			"a shop.test/*; a www.test/*; b shop.test/b; b www.test/b; warned b/x",
+		},
+		{
+			"nor that of its rule without a host",
+			[]string{ingress("a/x", 1, "/"), ingress("b/x", 2, "/b", "app-root=/b")},
+			"a /*; b /b; warned b/x",
+		},
+		{
+			"app-root applies where its namespace serves the root",
+			[]string{ingress("a/x", 1, "shop.test/a"), ingress("b/x", 2, "shop.test/", "app-root=/b")},
+			"a shop.test/a; b shop.test/ redirect; b shop.test/*",
+		},
+		{
+			"unless the host's namespace has one",
+			[]string{ingress("a/x", 1, "shop.test/a", "app-root=/a"), ingress("b/x", 2, "shop.test/", "app-root=/b")},
+			"a shop.test/ redirect; a shop.test/a; b shop.test/*; warned b/x",
+		},
+		{
 			"a regular expression for all paths is the same as /",
 			[]string{ingress("a/x", 1, "shop.test/"), ingress("b/x", 2, "shop.test/(.*)", "rewrite-target=/$1")},
 			"a shop.test/*; warned b/x",
@@ -363,7 +383,8 @@ func randomObject(r *rand.Rand, namespaces ...string) string {
 	var options []string
 	for _, option := range []string{
 		"tls=" + pick("shop.test", "*.test", "api.test") + ":" + pick("tls", "tls", "broken", "gone", ""),
-		pick("auth-tls-secret="+namespace+pick("/tls", "/gone"), "server-snippet=deny all;", "use-regex=true", "server-alias=api.test", "from-to-www-redirect=true", "canary=true"),
+		pick("auth-tls-secret="+namespace+pick("/tls", "/gone"), "server-snippet=deny all;", "use-regex=true", "server-alias=api.test", "from-to-www-redirect=true", "canary=true",
+			"app-root=/p"),
 	} {
 		if r.IntN(3) > 0 {
 			options = append(options, option)
@@ -453,7 +474,7 @@ func TestUpdate_EqualsATranslationFromScratch(t *testing.T) {
 func TestTranslate_YoungerNamespacesChangeNothingInAnOlderOne(t *testing.T) {
 	base := objectsOf(load(teams() + ingress("a/shop", 1, "shop.test/", "tls=shop.test:tls") + ingress("a/api", 1, "api.test/p") +
 		prioritized("a/route", 1, 0, "hosts: [shop.test], paths: [/q]")))
-	taken := map[string][]string{"shop.test": {"/*", "/q"}, "api.test": {"/p", "/p/*"}}
+	taken := map[string][]string{"shop.test": {"/", "/*", "/q"}, "api.test": {"/p", "/p/*"}}
 	of := func(plan *translate.Plan) map[string]string {
 		all := map[string]string{}
 		for key, item := range plan.Items {
@@ -464,7 +485,7 @@ func TestTranslate_YoungerNamespacesChangeNothingInAnOlderOne(t *testing.T) {
 			if r := item.Resource.GetRoute(); r != nil && item.Owners[0].Namespace != "a" && slices.Contains(r.ListenerIds, "http") {
 				for _, host := range r.Hosts {
 					shared := slices.ContainsFunc(r.Uris, func(uri string) bool { return slices.Contains(taken[host], uri) })
-					if owner := item.Owners[0]; shared && (owner.Kind == "ApisixRoute" || host == "shop.test" && r.Uris[0] == "/q") {
+					if owner := item.Owners[0]; shared && (owner.Kind == "ApisixRoute" || host == "shop.test" && r.Uris[0] != "/*") {
 						all[host] = "has a path that " + owner.String() + " competes for"
 					}
 				}

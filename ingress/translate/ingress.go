@@ -17,8 +17,9 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// The priorities that package convert gives to the routes for what no path of a host matches.
-const defaultBackendPriority, notFoundPriority = -1, -2
+// The priorities that package convert gives to the route of app-root, and to those for what no path of a
+// host matches.
+const appRootPriority, defaultBackendPriority, notFoundPriority = 2, -1, -2
 
 // converted is what an Ingress or APISIX object converts to.
 type converted struct {

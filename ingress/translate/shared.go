@@ -89,6 +89,30 @@ func (t *translator) rival(u *unit, r *musterv1.Route, host, uri string) (winner
 	return winner, partial
 }
 
+// redirectsRoot reports whether a route is that of an Ingress's app-root.
+func redirectsRoot(u *unit, r *musterv1.Route) bool {
+	return u.Kind == "Ingress" && slices.Equal(r.Uris, []string{"/"}) && r.GetPriority() == appRootPriority
+}
+
+// rootOwner returns the object of another namespace that keeps the path / of a host from an app-root. The
+// host's namespace may redirect it, and otherwise the one that serves it.
+func (t *translator) rootOwner(u *unit, host string) (origin, bool) {
+	owner, named := t.owner(strings.ToLower(host))
+	if named && owner.Namespace == u.Namespace {
+		return origin{}, false
+	}
+	for _, uri := range []string{"/*", "/"} {
+		facts := t.stated(uriTopic(host, uri))
+		if at := slices.IndexFunc(facts, func(f fact) bool {
+			use := f.value.(uriUse) // the app-root itself is a use of /
+			return !use.partial && (uri != "/" || use.namespace != u.Namespace && f.compare(t.origin) < 0)
+		}); at >= 0 {
+			owner, named = facts[at].origin, true
+		}
+	}
+	return owner, named && owner.Namespace != u.Namespace
+}
+
 // yield adds a route without the hosts and URIs that older namespaces have. The requests that those leave
 // go to a closed route, since a wider one may lack this one's guards.
 func (t *translator) yield(u *unit, item Item) {
@@ -96,6 +120,12 @@ func (t *translator) yield(u *unit, item Item) {
 	if u.Kind == "Ingress" && (r.GetPriority() == notFoundPriority || matchesByRegex(r)) {
 		t.add(item)
 		return
+	}
+	if redirectsRoot(u, r) {
+		if owner, taken := t.rootOwner(u, hostsOf(r)[0]); taken {
+			t.report(u.Object).warn("app-root does not redirect " + hostsOf(r)[0] + "/: it belongs to " + owner.String())
+			return
+		}
 	}
 	add := func(id string, hosts, uris []string, closed bool) {
 		if len(hosts) == 0 || len(uris) == 0 {
