@@ -81,7 +81,7 @@ func (t *translator) gateways() {
 		if !ours {
 			continue
 		}
-		g.refused = cmp.Or(class, unsupported(g.spec))
+		g.refused = cmp.Or(class, unsupported(g.spec), unsupportedValue(o.unknownAt("listeners", -1)))
 		t.addParent(g, o, g.spec.Listeners)
 		for _, set := range sets {
 			t.listenerSet(g, set)
@@ -103,6 +103,14 @@ func unsupported(spec *gatewayv1.GatewaySpec) *fault {
 		return faultf("UnsupportedAddress", "the address is that of the Gateway's Service: ask the load balancer for one in infrastructure.annotations")
 	}
 	return nil
+}
+
+// unsupportedValue returns nil for an empty message.
+func unsupportedValue(message string) *fault {
+	if message == "" {
+		return nil
+	}
+	return &fault{"UnsupportedValue", message}
 }
 
 // listenerSet adds the listeners of a ListenerSet, if it is for the Gateway.
@@ -159,6 +167,10 @@ func (t *translator) addParent(g *gateway, o *Object, listeners []gatewayv1.List
 		if l.Protocol == "HTTPS" || l.Protocol == "TLS" && !l.passthrough() {
 			t.terminate(l)
 		}
+		if l.TLS != nil && len(l.TLS.Options) > 0 {
+			l.refused = unsupportedValue("muster has no TLS options, and those of another controller may restrict access: remove tls.options")
+		}
+		l.refused = cmp.Or(l.refused, unsupportedValue(o.unknownAt("listeners", i)))
 		p.listeners = append(p.listeners, l)
 	}
 	t.parents[o.Key()] = p

@@ -63,6 +63,11 @@ func TestTranslate_GuardsOfOtherGatewaysCloseHTTPRoutes(t *testing.T) {
 	wantGuards(t, translate.Translate(load(routes(1)+service), options(), nil), "HTTPRoute/shop/r0/0 closed")
 }
 
+func TestTranslate_ParametersOfAnIngressClassCloseItsRoutes(t *testing.T) {
+	const class = "- {kind: IngressClass, metadata: {name: muster}, spec: {controller: example.com/muster, parameters: {kind: GatewayProxy, name: all}}}\n"
+	wantGuards(t, translate.Translate(load(class+routes(1)+apisixRoute("shop", "a", "", toOrders)), options(), nil), "HTTPRoute/shop/r0/0, a closed")
+}
+
 func TestTranslate_AGlobalGuardHoldsForAllRoutes(t *testing.T) {
 	others := routes(1) + apisixRoute("shop", "a", "", toOrders) +
 		"- {kind: Secret, metadata: {namespace: muster, name: csrf}, data: {key: c2VjcmV0}}\n" +

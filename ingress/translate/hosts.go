@@ -47,6 +47,7 @@ const (
 // An HTTPRoute or GRPCRoute is one with only hosts.
 type unit struct {
 	*Object
+	class *Object
 	// hosts are the names that it has routes for, or that an ApisixTls lists. They are sorted.
 	hosts []string
 	// wants are the settings that an Ingress asks for, by the hosts of its rules.
@@ -85,10 +86,11 @@ func (t *translator) index(key Key) {
 		t.indexRoute(o)
 		return
 	}
-	if o == nil || !t.hasClass(o) {
+	class := t.classOf(o)
+	if class == nil {
 		return
 	}
-	u := &unit{Object: o, paths: map[string]path{}}
+	u := &unit{Object: o, class: class, paths: map[string]path{}}
 	t.units[key], t.origin = u, originOf(o)
 	var parsed struct{ Spec hostSpec }
 	_ = json.Unmarshal(o.json, &parsed) // it skips fields of the wrong type, which package convert reports
@@ -114,13 +116,19 @@ func (t *translator) index(key Key) {
 	}
 }
 
-// hasClass reports whether an object selects an IngressClass of this controller.
-func (t *translator) hasClass(o *Object) bool {
+// classOf returns the IngressClass of this controller that an object selects, nil if there is none.
+func (t *translator) classOf(o *Object) *Object {
+	if o == nil {
+		return nil
+	}
 	name := cmp.Or(body[classed](o).Spec.IngressClassName, o.Annotations["kubernetes.io/ingress.class"])
-	return slices.ContainsFunc(t.all("IngressClass"), func(class *Object) bool {
-		return body[classed](class).Spec.Controller == t.options.Controller &&
-			(class.Name == name || name == "" && class.Annotations["ingressclass.kubernetes.io/is-default-class"] == "true")
-	})
+	for _, class := range t.all("IngressClass") {
+		isDefault := class.Annotations["ingressclass.kubernetes.io/is-default-class"] == "true"
+		if body[classed](class).Spec.Controller == t.options.Controller && (class.Name == name || name == "" && isDefault) {
+			return class
+		}
+	}
+	return nil
 }
 
 func (t *translator) indexIngress(u *unit, spec hostSpec) {

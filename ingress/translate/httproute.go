@@ -33,10 +33,11 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string) (
 	converter := t.converter(o.Namespace, func(namespace, name, port string) (*musterv1.Node, error) {
 		return t.mirror(o.Key(), Key{"Service", namespace, name}, port), nil
 	})
-	guard := unappliedGuard(o)
+	annotated := unappliedGuard(o)
 	for i, rule := range body[route](o).Spec.Rules {
 		converted := converter.Rule(o.Kind, rule.json, convert.Listener{Scheme: strings.ToLower(string(l.Protocol)), Port: l.Port})
 		unresolved, problem := t.missingExtension(o, rule) != nil, rule.problem(converted)
+		guard := cmp.Or(annotated, o.unknownAt("rules", i))
 		if problem != "" && !unresolved {
 			invalid = append(invalid, fmt.Sprintf("rules[%d].%s", i, problem))
 		} else if guard != "" {

@@ -246,6 +246,11 @@ func (t *translator) serve(u *unit) {
 	}
 	t.guardRoutes()
 	t.guardHosts(u)
+	if body[classed](u.class).Spec.Parameters != nil { // APISIX's GatewayProxy, for one, has plugins for all routes
+		for _, item := range t.routes() {
+			t.close(item, "muster has no parameters, and those of another controller may restrict access: remove them from the IngressClass "+u.class.Name)
+		}
+	}
 	if u.Kind == "Ingress" {
 		report.status.LoadBalancer.Ingress = addressesOf(t.get(t.options.Service))
 		return

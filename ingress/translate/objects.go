@@ -31,7 +31,10 @@ func of[T any]() any { return new(T) }
 
 // classed is an IngressClass, or an object that names one.
 type classed struct {
-	Spec struct{ Controller, IngressClassName string }
+	Spec struct {
+		Controller, IngressClassName string
+		Parameters                   any
+	}
 }
 
 // Kinds returns all that the translation reads.
@@ -79,6 +82,8 @@ type Object struct {
 
 	body any
 	json []byte
+	// unknown describes the fields of its spec that body lacks, for the kinds of the Gateway API.
+	unknown []string
 }
 
 // Key returns what names the object.
@@ -95,10 +100,14 @@ func (k Kind) Decode(fields map[string]any) (*Object, error) {
 		maps.DeleteFunc(entries, func(name string, _ any) bool { return name != caKey && name != convert.PluginsKey })
 		delete(fields, "binaryData")
 	}
-	if k.Name == "BackendTLSPolicy" {
-		upgradePolicy(fields)
+	spec, _ := fields["spec"].(object)
+	switch k.Name {
+	case "BackendTLSPolicy":
+		upgradePolicy(spec, meta["namespace"])
+	case "Gateway":
+		upgradeGateway(spec)
 	}
-	o := &Object{}
+	o := &Object{unknown: unknownFields(k.Name, spec)}
 	data, err := json.Marshal(fields)
 	if err == nil {
 		err = json.Unmarshal(data, o)

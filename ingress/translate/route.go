@@ -220,7 +220,7 @@ func (t *translator) streamRoute(o *Object, l *listener, hosts []string) *fault 
 		}
 	}
 	var lost *fault
-	if guard := unappliedGuard(o); guard != "" {
+	if guard := cmp.Or(unappliedGuard(o), o.unknownAt("", -1)); guard != "" {
 		backends, lost = nil, faultf(Invalid, "%s", guard)
 	}
 	for _, host := range hosts {

@@ -144,6 +144,8 @@ func (t *translator) readPolicies() {
 			p.refused = &fault{"NoValidCACertificate", p.unresolved.message}
 		} else if text(spec.Validation.WellKnownCACertificates, "System") != "System" {
 			p.refused = faultf(Invalid, "wellKnownCACertificates must be System")
+		} else if unknown := o.unknownAt("", -1); unknown != "" {
+			p.refused = &fault{Invalid, unknown}
 		}
 		for _, ref := range spec.TargetRefs {
 			if ref.Group == "" {

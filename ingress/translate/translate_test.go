@@ -211,7 +211,7 @@ func TestTranslate_OlderBackendTLSPoliciesAreHonoured(t *testing.T) {
 	for version, spec := range map[string]string{
 		"v1":       "targetRefs: [" + target + "], validation: {hostname: orders.test, caCertificateRefs: [{group: '', kind: Secret, name: tls}]}",
 		"v1alpha3": "targetRefs: [" + target + "], validation: {hostname: orders.test, caCertificateRefs: [{group: '', kind: Secret, name: tls}]}",
-		"v1alpha2": "targetRef: " + target + ", tls: {hostname: orders.test, caCertRefs: [{group: '', kind: Secret, name: tls}]}",
+		"v1alpha2": "targetRef: {group: '', kind: Service, namespace: shop, name: orders}, tls: {hostname: orders.test, caCertRefs: [{group: '', kind: Secret, name: tls}]}",
 	} {
 		cluster := load(routes(1) + "- {kind: BackendTLSPolicy, metadata: {namespace: shop, name: orders}, spec: {" + spec + "}}")
 		cluster.Add(kind.Served(version))

@@ -1,10 +1,16 @@
 package translate
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+	strictjson "sigs.k8s.io/json"
 )
 
 // servedKind is the kind of the objects that [Kind.Served] returns.
@@ -31,12 +37,88 @@ func (t *translator) supportedVersion() metav1.Condition {
 }
 
 // upgradePolicy gives a BackendTLSPolicy of v1alpha2 the fields of later versions.
-func upgradePolicy(fields object) {
-	spec, _ := fields["spec"].(object)
-	if target := spec["targetRef"]; target != nil {
+func upgradePolicy(spec object, namespace any) {
+	if target, found := spec["targetRef"].(object); found {
+		if target["namespace"] == namespace {
+			delete(target, "namespace")
+		}
 		spec["targetRefs"] = []any{target}
+		delete(spec, "targetRef")
 	}
 	if tls, found := spec["tls"].(object); found {
 		spec["validation"] = object{"hostname": tls["hostname"], "caCertificateRefs": tls["caCertRefs"], "wellKnownCACertificates": tls["wellKnownCACerts"]}
+		delete(spec, "tls")
 	}
 }
+
+// upgradeGateway moves the experimental TLS fields of the CRDs up to v1.3 to spec.tls. Since v1.4 client
+// certificates are required per port, because a connection to one listener also reaches the others on its
+// port. So frontendValidation stays, as an unknown field, unless all listeners of the port agree.
+func upgradeGateway(spec object) {
+	if spec == nil || spec["tls"] != nil {
+		return
+	}
+	listeners, _ := spec["listeners"].([]any)
+	validation := func(l any) any { return field(l, "tls", "frontendValidation") }
+	var perPort []any
+	for _, l := range listeners {
+		port, v := field(l, "port"), validation(l)
+		shared := slices.DeleteFunc(slices.Clone(listeners), func(other any) bool { return !reflect.DeepEqual(field(other, "port"), port) })
+		if v == nil || slices.ContainsFunc(shared, func(l any) bool { return field(l, "protocol") != "HTTPS" || !reflect.DeepEqual(validation(l), v) }) {
+			continue
+		}
+		perPort = append(perPort, object{"port": port, "tls": object{"validation": v}})
+		for _, l := range shared {
+			delete(field(l, "tls").(object), "frontendValidation")
+		}
+	}
+	spec["tls"] = object{"backend": spec["backendTLS"], "frontend": object{"perPort": perPort}}
+	delete(spec, "backendTLS")
+}
+
+// field returns a nested field of decoded JSON, nil if there is none.
+func field(v any, path ...string) any {
+	for _, name := range path {
+		fields, _ := v.(object)
+		v = fields[name]
+	}
+	return v
+}
+
+// unknownFields describes the fields in the spec of a Gateway API object that v1.6 does not define, each
+// starting with its path. The CRDs of another version may have them, and they may restrict access.
+func unknownFields(kind string, spec object) (unknown []string) {
+	known := map[string]func() any{
+		"Gateway": of[gatewayv1.GatewaySpec], "ListenerSet": of[gatewayv1.ListenerSetSpec], "BackendTLSPolicy": of[gatewayv1.BackendTLSPolicySpec],
+		"HTTPRoute": of[gatewayv1.HTTPRouteSpec], "GRPCRoute": of[gatewayv1.GRPCRouteSpec], "TLSRoute": of[gatewayv1.TLSRouteSpec], "TCPRoute": of[gatewayv1.TCPRouteSpec],
+	}[kind]
+	if known == nil {
+		return nil
+	}
+	data, _ := json.Marshal(spec) // it was decoded from JSON
+	problems, err := strictjson.UnmarshalStrict(data, known(), strictjson.DisallowUnknownFields)
+	if err != nil {
+		return []string{"spec does not have the types of Gateway API v1.6: " + err.Error()}
+	}
+	for _, problem := range problems {
+		if at, isField := errors.AsType[strictjson.FieldError](problem); isField {
+			unknown = append(unknown, "spec."+at.FieldPath()+" is not a field of Gateway API v1.6, and may restrict access")
+		}
+	}
+	return unknown
+}
+
+// unknownAt describes an unknown field that applies to an element of a list in the spec: one in that
+// element, or outside the list. For the index -1 only the latter count, and without a list all fields.
+func (o *Object) unknownAt(list string, index int) string {
+	for _, text := range o.unknown {
+		if !strings.HasPrefix(text, "spec."+list+"[") || strings.HasPrefix(text, fmt.Sprintf("spec.%s[%d].", list, index)) || len(o.unknown) >= maxUnknown {
+			return text
+		}
+	}
+	return ""
+}
+
+// maxUnknown is the number of unknown fields after which sigs.k8s.io/json reports no more. Any element may
+// have one of the rest.
+const maxUnknown = 100
