@@ -70,12 +70,21 @@ render --set groupDefaults.proxyProtocol=true,groups.default.proxyProtocol=false
 has --proxy-protocol=false
 render --set groups.default.ingressClass=
 lacks --require-revision muster-ingress-default
+render --set server.settings=null,server.hosts=null,server.pod=null
+has log_format
 
 for key in typo server.typo server.resources.typo controller.typo certManager.typo metrics.podMonitor.typo groupDefaults.typo \
-  groups.default.typo groups.default.service.typo groups.default.service.nodePorts.typo groups.default.trustedProxies.typo; do
+  groups.default.typo groups.default.service.typo groups.default.service.nodePorts.typo groups.default.trustedProxies.typo \
+  server.pod.typo controller.pod.typo groups.default.pod.typo certManager.issuerRef.typo 'imagePullSecrets[0].typo' \
+  groups.default.autoscaling.behavior.scaleUp.typo 'networkPolicy.metricsFrom[0].namespaceSelector.typo'; do
   refuses "$key=1" typo
 done
 refuses groups.default.kind=Pod kind
+refuses 'groups.default.pod.volumes[0].name=more' volumes
+refuses 'groups.default.pod.initContainers[0].name=more' 'has no effect'
+refuses 'server.pod.initContainers[0].name=more' 'has no effect'
+refuses groups.default.ports.http=9902 'different ports'
+refuses groups.second.ingressClass=muster 'one controller'
 refuses groups.UPPER.replicas=1 'lower-case letters'
 refuses 'groupDefaults.service.type=NodePort,groupDefaults.service.loadBalancerSourceRanges={192.0.2.0/24}' 'has no effect'
 refuses groupDefaults.service.type=ClusterIP,groupDefaults.service.nodePorts.http=30080 nodePorts

@@ -1,4 +1,5 @@
 {{- $defaultClass := "" }}
+{{- $classes := dict }}
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
 {{- $proxies := $g.trustedProxies | default dict }}
 {{- if not $g.ingressClass }}
@@ -11,6 +12,10 @@
 {{- else if $g.defaultIngressClass }}
 {{- $defaultClass = $id }}
 {{- end }}
+{{- with get $classes $g.ingressClass }}
+{{- fail (printf "groups.%s and groups.%s both have the ingressClass %s: a class has one controller" . $id $g.ingressClass) }}
+{{- end }}
+{{- $_ := set $classes $g.ingressClass $id }}
 {{- if or (and $proxies.hops $proxies.header) (and (or $proxies.hops $proxies.header) (not $proxies.addresses)) }}
 {{- fail (printf "groups.%s.trustedProxies needs addresses, and at most one of hops and header" $id) }}
 {{- end }}

@@ -6,6 +6,12 @@
 {{- if and $hostNetwork $g.hostPorts }}
 {{- fail (printf "groups.%s.hostPorts does not apply to the host network: set ports instead" $id) }}
 {{- end }}
+{{- if ($g.pod).initContainers }}
+{{- fail (printf "groups.%s.pod.initContainers has no effect: the chart sets it" $id) }}
+{{- end }}
+{{- if ne (values $ports | toStrings | uniq | len) 3 }}
+{{- fail (printf "groups.%s.ports needs three different ports" $id) }}
+{{- end }}
 {{- if and $autoscaling.enabled (ne $g.kind "Deployment") }}
 {{- fail (printf "groups.%s.autoscaling needs the kind Deployment" $id) }}
 {{- end }}

@@ -2,11 +2,14 @@
 {{- $name := .Release.Name }}
 {{- $domain := include "muster.domain" . }}
 {{- $admin := printf "%s-admin.%s" $name .Release.Namespace }}
+{{- if (.Values.server.pod).initContainers }}
+{{- fail "server.pod.initContainers has no effect: the chart sets it" }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 {{ include "muster.metadata" $it }}
 data:
-  server.yaml: {{ merge (deepCopy .Values.server.settings) (dict "log_format" "json") | toYaml | quote }}
+  server.yaml: {{ merge (deepCopy (.Values.server.settings | default dict)) (dict "log_format" "json") | toYaml | quote }}
   oidc.yaml: {{ toYaml .Values.server.oidc | quote }}
 ---
 # A name for each server, which the others need before it can be ready.
@@ -69,7 +72,7 @@ spec:
             - --join={{ include "muster.servers" (list . 7100) }}
             - --authority-cert-file=/authority/tls.crt
             - --authority-key-file=/authority/tls.key
-            - --tls-hosts={{ concat (list (print $name "-admin") $admin (print $admin ".svc") (print $name "-admin." $domain)) .Values.server.hosts | join "," }}
+            - --tls-hosts={{ concat (list (print $name "-admin") $admin (print $admin ".svc") (print $name "-admin." $domain)) (.Values.server.hosts | default list) | join "," }}
             - --api-keys-file=/keys/api-keys.json
             - --at-rest-key-file=/keys/at-rest.key
             {{- if .Values.server.oidc }}
