@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -33,6 +34,11 @@ func (s *scope) parse() error {
 	var err error
 	if s.labels, err = labelsOf(s.selector); err != nil {
 		return err
+	}
+	for _, pair := range s.selector {
+		if name, value, _ := strings.Cut(pair, "="); s.labels[name] != value {
+			return usagef("--selector has two values for %s, but an object has only one", name)
+		}
 	}
 	if s.takeOver && len(s.labels) == 0 {
 		return usagef("--take-over needs --selector")

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // listPage is how many resources one request of a listing asks for.
@@ -85,6 +87,10 @@ deleting only at startup, and only on a terminal.`,
 	}
 	a.filesFlag(cmd, &files)
 	s.scope.add(cmd)
+	for _, name := range []string{"file", "selector", "kind"} {
+		flag := cmd.Flags().Lookup(name)
+		flag.Value = notEmpty{flag.Value}
+	}
 	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false, "do not ask before deleting")
 	cmd.Flags().BoolVar(&s.watch, "watch", false, "watch the files until interrupted")
 	s.write.add(cmd)
@@ -110,6 +116,16 @@ deleting only at startup, and only on a terminal.`,
 		}
 	}
 	return cmd
+}
+
+// notEmpty is a list flag that refuses an empty value, which would add nothing to the list.
+type notEmpty struct{ pflag.Value }
+
+func (v notEmpty) Set(text string) error {
+	if text == "" {
+		return errors.New("without it, sync would delete more; give a value, or leave the flag out")
+	}
+	return v.Value.Set(text)
 }
 
 // attempt is how one sync is to be made.
@@ -201,7 +217,7 @@ func (e declinedError) Unwrap() error { return e.error }
 // allowDeletions lists the deletions and asks for confirmation.
 func (s *syncing) allowDeletions(group string, src *source, d *difference) error {
 	for _, name := range slices.Sorted(maps.Keys(src.texts)) {
-		if isBlank(comparableText(src.texts[name])) {
+		if noContent.Match(comparableText(src.texts[name])) {
 			return usagef("%s is empty, and sync would delete %s; remove the file or write a comment in it if that is what you want", name, plural(len(d.Deletions), "resource"))
 		}
 	}

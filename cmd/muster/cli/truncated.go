@@ -3,11 +3,15 @@ package cli
 import (
 	"bytes"
 	"maps"
+	"regexp"
 	"slices"
 )
 
 // endMarker is the comment with which APISIX requires a standalone file to end.
 const endMarker = "#END"
+
+// noContent matches what a failed generator or an interrupted write leaves: no value and no comment.
+var noContent = regexp.MustCompile(`^(\s|---|\.\.\.|null|~|\{\}|\w+:\s*(\n|$))*$`)
 
 // versions holds the last complete text of each watched file, to recognize truncated ones.
 type versions map[string][]byte
