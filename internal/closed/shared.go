@@ -36,6 +36,18 @@ func Shared(r *musterv1.Resource) *musterv1.Resource {
 	return out
 }
 
+// Escapes reports whether a route or consumer stays open although it uses a result of [Shared], because its own
+// plugins replace those that close it. config is the route's plugin config, or nil.
+func Escapes(user, config *musterv1.Resource) bool {
+	for _, plugins := range []map[string]*structpb.Struct{user.GetRoute().GetPlugins(), config.GetPluginConfig().GetPlugins()} {
+		if plugins[Plugin] != nil {
+			return !Is(plugins)
+		}
+	}
+	own := user.GetConsumer().GetPlugins()
+	return own["consumer-restriction"] != nil && own["ip-restriction"] != nil && !proto.Equal(own["ip-restriction"], noAddress())
+}
+
 func with(plugins map[string]*structpb.Struct, name string, config *structpb.Struct) map[string]*structpb.Struct {
 	out := map[string]*structpb.Struct{}
 	maps.Copy(out, plugins)

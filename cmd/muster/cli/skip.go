@@ -30,6 +30,8 @@ type skipping struct {
 	done map[resource.Key]closed.Action
 	// copies are the keys of the closed copies of stored objects among the resources.
 	copies map[resource.Key]bool
+	// moved are the copies of services to which the files give further requests.
+	moved map[resource.Key]bool
 }
 
 // applyValid commits the valid objects of the files, and closes or leaves out the others.
@@ -41,7 +43,7 @@ func (c *client) applyValid(ctx context.Context, src *source, w *writeFlags) err
 	src.revision = revision
 	s := &skipping{
 		source: src, client: c, called: namesOf(src.resources), held: plan.ByKey(stored),
-		done: map[resource.Key]closed.Action{}, copies: map[resource.Key]bool{},
+		done: map[resource.Key]closed.Action{}, copies: map[resource.Key]bool{}, moved: map[resource.Key]bool{},
 	}
 	if err := s.fetchServices(ctx); err != nil {
 		return err
@@ -53,6 +55,9 @@ func (c *client) applyValid(ctx context.Context, src *source, w *writeFlags) err
 	for {
 		if len(s.resources) == 0 && len(s.skipped) > 0 {
 			return &invalidError{problems: inOrder(s.skipped)}
+		}
+		if err := s.checkCopies(ctx); err != nil {
+			return err
 		}
 		d, resp, err := s.try(ctx, w)
 		var invalid *invalidError
@@ -134,14 +139,14 @@ func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, 
 		extra[resource.KeyOf(r)] = true
 		delete(done, resource.KeyOf(r))
 	}
-	var outdated []resource.Key
+	var outdated []*musterv1.Resource
 	for _, r := range s.resources {
 		key := resource.KeyOf(r)
 		action, affected := done[key]
 		if !affected {
 			continue
 		}
-		if why := s.indispensable(r, action); why != "" {
+		if why := s.indispensable(r, action, problems); why != "" {
 			return false, s.refuse(key, why)
 		}
 		if s.copies[key] && action.Cause == key {
@@ -151,7 +156,7 @@ func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, 
 			s.noteDependency(r, done)
 		}
 		if s.done[key] = action; s.held[key] != nil && closed.Shared(r) != nil {
-			outdated = append(outdated, key)
+			outdated = append(outdated, r)
 		}
 	}
 	s.resources = slices.DeleteFunc(kept, func(r *musterv1.Resource) bool { return extra[resource.KeyOf(r)] })
@@ -179,9 +184,13 @@ func (s *skipping) noteDependency(r *musterv1.Resource, done map[resource.Key]cl
 
 // closeStored adds closed copies of stored objects whose new versions are skipped. The old versions may
 // lack a guard of the new ones, and routes or credentials that are not in the files use them too.
-func (s *skipping) closeStored(ctx context.Context, keys []resource.Key) error {
-	if len(keys) == 0 {
+func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource) error {
+	if len(skipped) == 0 {
 		return nil
+	}
+	keys := make([]resource.Key, len(skipped))
+	for i, r := range skipped {
+		keys[i] = resource.KeyOf(r)
 	}
 	stored, err := s.client.fetch(ctx, s.revision, keys)
 	if err != nil {
@@ -192,15 +201,16 @@ func (s *skipping) closeStored(ctx context.Context, keys []resource.Key) error {
 		return err
 	}
 	has := level.OrOldest(resp.GetGroup().GetLevel())
-	for _, key := range keys {
+	for i, key := range keys {
 		r := closed.Shared(stored[key].GetResource())
-		if r == nil {
-			continue
+		if r == nil { // a stream service, which the files make one for HTTP
+			return s.refuse(key, "its stored version cannot be closed")
 		}
 		if level.Of(r, has) > has {
 			return s.refuse(key, "its stored version cannot be closed in a group of level "+has.String())
 		}
 		s.resources, s.copies[key] = append(s.resources, r), true
+		s.moved[key] = s.moved[key] || moves(r.GetService(), skipped[i].GetService())
 	}
 	return nil
 }

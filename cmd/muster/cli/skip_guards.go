@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -20,6 +22,7 @@ const (
 	guardsAll    = "restricts access to all routes"
 	mayGuard     = "may restrict access"
 	unknownMatch = "its requests are unknown, so they cannot be closed"
+	otherStream  = "it cannot be closed, and another stream route may take its connections"
 )
 
 var (
@@ -27,7 +30,7 @@ var (
 	matchField = regexp.MustCompile(`^\.(uris?|paths|hosts?|methods|remote_addrs?|vars|priority|listener_ids?|sni|server_addr|server_port|service_id|path_prefix|routes|stream_routes)\b`)
 	// misspelledMatch matches the hint for an unknown field without which a closed route would not get
 	// all its requests.
-	misspelledMatch = regexp.MustCompile(`"(hosts?|priority|service_id|path_prefix|routes|stream_routes)"`)
+	misspelledMatch = regexp.MustCompile(`"(hosts?|methods|remote_addrs?|vars|priority|listener_ids?|sni|server_addr|server_port|service_id|path_prefix|routes|stream_routes)"`)
 )
 
 // checkUnread returns an error if --skip-invalid cannot tell what the problems of decoding hide. The
@@ -55,8 +58,8 @@ func (s *source) checkUnread(problems resource.Problems) error {
 		case r.GetRoute() == nil && r.GetStreamRoute() == nil && r.GetService() == nil:
 		case matchField.MatchString(field) || p.Code == resource.CodeUnknown && misspelledMatch.MatchString(p.Hint):
 			return s.refuse(p.Object, unknownMatch)
-		case field == ".filter_func" && r.GetRoute() != nil:
-			// Without this condition it must still precede the other routes for its path.
+		case r.GetRoute() != nil && (field == ".filter_func" || p.Code == resource.CodeUnknown && p.Hint == "" && strings.Count(field, ".") == 1):
+			// This may be a condition, without which it must still precede the other routes for its path.
 			r.GetRoute().Priority = proto.Int32(max(r.GetRoute().GetPriority(), r.GetRoute().GetPriority()+1))
 		}
 	}
@@ -65,16 +68,24 @@ func (s *source) checkUnread(problems resource.Problems) error {
 
 // indispensable returns why nothing can be applied without an object, or "" if closing routes makes up
 // for it. Objects that affect the whole group also protect routes that are not in the files.
-func (s *skipping) indispensable(r *musterv1.Resource, action closed.Action) string {
+func (s *skipping) indispensable(r *musterv1.Resource, action closed.Action, problems resource.Problems) string {
 	route := r.GetRoute()
 	switch key := resource.KeyOf(r); {
 	case r.GetGlobalRule() != nil && (len(r.GetGlobalRule().GetPlugins()) == 0 || hasGuard(r.GetGlobalRule().GetPlugins())):
 		return guardsAll
 	case r.GetSettings() != nil, r.GetXdsResource() != nil, r.GetSsl().GetClient() != nil,
 		r.GetPluginMetadata() != nil && catalog.IsGuard(key.ID),
-		r.GetService().GetType() == "stream" && s.held[key] != nil && hasGuard(r.GetService().GetPlugins()),
-		!action.Closed && s.held[key] != nil && hasGuard(r.GetStreamRoute().GetPlugins()):
+		r.GetListener() != nil && s.held[key] != nil,
+		r.GetService().GetType() == "stream" && s.held[key] != nil && (action.Cause == key || hasGuard(r.GetService().GetPlugins())):
 		return mayGuard
+	case r.GetStreamRoute() != nil:
+		// Stream routes have no priority: one that loses a condition loses to narrower ones.
+		widened := slices.ContainsFunc(problems, func(p resource.Problem) bool {
+			return p.Object == key && slices.Contains([]string{"sni", "server_addr", "remote_addr"}, p.Path)
+		})
+		if (widened || !action.Closed) && s.hasOtherStreamRoute(key, !action.Closed) {
+			return otherStream
+		}
 	case route == nil:
 	case len(route.GetUris()) == 0:
 		return unknownMatch
@@ -84,6 +95,59 @@ func (s *skipping) indispensable(r *musterv1.Resource, action closed.Action) str
 		}
 	}
 	return ""
+}
+
+// hasOtherStreamRoute reports whether the files or the group have a stream route besides one of the files,
+// whose stored version counts if it stays.
+func (s *skipping) hasOtherStreamRoute(key resource.Key, stays bool) bool {
+	for other := range s.held {
+		if other.Kind == key.Kind && (other != key || stays) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.resources, func(r *musterv1.Resource) bool { return r.GetStreamRoute() != nil && resource.KeyOf(r) != key })
+}
+
+// checkCopies returns an error if a closed copy of a stored object would leave one of its users open.
+// Plugins of the same name replace those that close it.
+func (s *skipping) checkCopies(ctx context.Context) error {
+	if len(s.copies) == 0 {
+		return nil
+	}
+	stored, _, err := s.client.list(ctx, s.revision, false, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER)
+	if err != nil {
+		return err
+	}
+	after := map[resource.Key]*musterv1.Resource{}
+	for _, sr := range stored {
+		after[resource.KeyOf(sr.GetResource())] = sr.GetResource()
+	}
+	for _, r := range s.resources {
+		after[resource.KeyOf(r)] = r
+	}
+	for _, sr := range stored {
+		user := after[resource.KeyOf(sr.GetResource())]
+		config := after[resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: user.GetRoute().GetPluginConfigId()}]
+		for _, ref := range resource.References(user) {
+			switch {
+			case !s.copies[ref.To]:
+			case s.moved[ref.To]:
+				return s.refuse(ref.To, fmt.Sprintf("its new hosts, path prefix or listeners cannot be closed for %s, which is not in the files", resource.KeyOf(user)))
+			case closed.Escapes(user, config):
+				return s.refuse(ref.To, fmt.Sprintf("its stored version cannot be closed for %s, whose plugins take precedence", resource.KeyOf(user)))
+			}
+		}
+	}
+	return nil
+}
+
+// moves reports whether the new version of a service names a host, path prefix or listener that the stored one lacks.
+func moves(stored, service *musterv1.Service) bool {
+	adds := func(old, list []string) bool {
+		return slices.ContainsFunc(list, func(name string) bool { return !slices.Contains(old, name) })
+	}
+	return adds(stored.GetHosts(), service.GetHosts()) || adds(stored.GetListenerIds(), service.GetListenerIds()) ||
+		service.GetPathPrefix() != "" && service.GetPathPrefix() != stored.GetPathPrefix()
 }
 
 func hasGuard(plugins map[string]*structpb.Struct) bool {
