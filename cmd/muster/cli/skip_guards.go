@@ -27,7 +27,7 @@ const (
 
 var (
 	// matchField matches the fields of routes, stream routes and services that decide which traffic is theirs.
-	matchField = regexp.MustCompile(`^\.(uris?|paths|hosts?|methods|remote_addrs?|vars|priority|listener_ids?|sni|server_addr|server_port|service_id|path_prefix|routes|stream_routes)\b`)
+	matchField = regexp.MustCompile(`^\.(uris?|paths|hosts?|hostnames?|domains?|methods|remote_addrs?|vars|priority|listener_ids?|sni|server_addr|server_port|service_id|path_prefix|routes|stream_routes)\b`)
 	// misspelledMatch matches the hint for an unknown field without which a closed route would not get
 	// all its requests.
 	misspelledMatch = regexp.MustCompile(`"(hosts?|methods|remote_addrs?|vars|priority|listener_ids?|sni|server_addr|server_port|service_id|path_prefix|routes|stream_routes)"`)
@@ -89,12 +89,26 @@ func (s *skipping) indispensable(r *musterv1.Resource, action closed.Action, pro
 	case route == nil:
 	case len(route.GetUris()) == 0:
 		return unknownMatch
-	case route.GetServiceId() != "" && (hasGuard(route.GetPlugins()) || route.GetPluginConfigId() != ""):
-		if _, declared := s.places[serviceOf(route)]; !declared && s.held[serviceOf(route)] == nil {
-			return unknownMatch // the missing service may have hosts or a path prefix
+	case route.GetServiceId() != "" && s.held[serviceOf(route)] == nil:
+		// A missing service may have hosts or a path prefix. That matters if the route, its stored version or the
+		// service that was meant may restrict access.
+		_, declared := s.places[serviceOf(route)]
+		if !declared && (hasGuard(route.GetPlugins()) || route.GetPluginConfigId() != "" || s.held[key] != nil || s.hasServiceLike(route.GetServiceId())) {
+			return unknownMatch
 		}
 	}
 	return ""
+}
+
+// hasServiceLike reports whether an ID looks like a misspelling of a service of the files or the group.
+func (s *skipping) hasServiceLike(id string) bool {
+	var ids []string
+	for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(s.places)), maps.Keys(s.held)) {
+		if key.Kind == musterv1.Kind_KIND_SERVICE {
+			ids = append(ids, key.ID)
+		}
+	}
+	return resource.Nearest(id, ids) != ""
 }
 
 // hasOtherStreamRoute reports whether the files or the group have a stream route besides one of the files,
