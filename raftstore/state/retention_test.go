@@ -100,6 +100,28 @@ func TestHistory_EndpointsOfSeveralAuthors(t *testing.T) {
 	}
 }
 
+// A controller mixes edits with changes of endpoints.
+func TestHistory_MixedBurstKeepsTheRevisionBeforeIt(t *testing.T) {
+	rapid.Check(t, func(r *rapid.T) {
+		limit, earlier := rapid.Uint32Range(5, 12).Draw(r, "limit"), rapid.IntRange(1, 15).Draw(r, "earlier")
+		s := do(t, New(), &musterv1.Group{Id: "g", HistoryLimit: limit, Level: 4})
+		for i := 1; i <= earlier; i++ {
+			s = do(t, s, by("ann", i*3600, commit("g", upstream(itoa(i), 0))))
+		}
+		for i := 1; i <= 40; i++ {
+			change := upstream(itoa(earlier), i)
+			if rapid.Bool().Draw(r, "edit") {
+				change = put(service("a", itoa(i)))
+			}
+			s = do(t, s, by("robot", earlier*3600+i, commit("g", change)))
+		}
+		g := group(t, s, "g")
+		if _, kept := g.RevisionInfo(uint64(earlier)); !kept {
+			r.Fatalf("kept %s, without revision %d", keptRevisions(g), earlier)
+		}
+	})
+}
+
 func TestChecksum_CoversTheHistoryBeforeAGap(t *testing.T) {
 	var sums [2][32]byte
 	for n, author := range []string{"ann", "bob"} {
