@@ -137,8 +137,8 @@ func addsGuard(stored, planned *musterv1.Resource) bool {
 	was, now := stored.GetRoute(), planned.GetRoute()
 	before := resourcePlugins(stored)
 	for name, config := range resourcePlugins(planned) {
-		closes := name == "mocking" && config.GetFields()["response_status"].GetNumberValue() != http.StatusNotFound // the end of a host
-		if (convert.IsGuard(name) || closes) && !proto.Equal(before[name], config) {
+		endsHost := name == "mocking" && config.GetFields()["response_status"].GetNumberValue() == http.StatusNotFound
+		if convert.IsGuard(name) && !endsHost && !proto.Equal(before[name], config) {
 			return true
 		}
 	}

@@ -86,7 +86,7 @@ var plugins = []Plugin{
 	{"loggly", Log, 411, Optional, "", useLogger},
 	{"loki-logger", Log, 414, Optional, Always, ""},
 	{"mcp-bridge", Access, 510, Responds, "", useTranslator},
-	{"mocking", Access, 10900, Responds, Never, ""},
+	{"mocking", Access, 10900, MayGuard | Responds, Never, ""},
 	{"mqtt-proxy", NoPhase, 1000, Reroutes, "", "use a stream route, which proxies MQTT as plain TCP"},
 	{"multi-auth", Rewrite, 2600, Guard | Authenticates, Never, ""},
 	{"node-status", NoPhase, 1000, Optional, "", useMetrics},

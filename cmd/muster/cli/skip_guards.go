@@ -31,6 +31,7 @@ var (
 	// misspelledMatch matches the hint for an unknown field without which a closed route would not get
 	// all its requests.
 	misspelledMatch = regexp.MustCompile(`"(hosts?|methods|remote_addrs?|vars|priority|listener_ids?|sni|server_addr|server_port|service_id|path_prefix|routes|stream_routes)"`)
+	misspelledPath  = regexp.MustCompile(`"(uris?|paths)"`)
 )
 
 // checkUnread returns an error if --skip-invalid cannot tell what the problems of decoding hide. The
@@ -50,6 +51,7 @@ func (s *source) checkUnread(problems resource.Problems) error {
 		}
 		within := s.places[p.Object].Locate(resource.Problems{{Object: p.Object}})[0].Within
 		field := strings.TrimPrefix(p.Path, within)
+		strange := p.Code == resource.CodeUnknown && p.Hint == "" && strings.Count(field, ".") == 1
 		switch {
 		case r.GetGlobalRule() != nil:
 			return s.refuse(p.Object, guardsAll)
@@ -58,12 +60,29 @@ func (s *source) checkUnread(problems resource.Problems) error {
 		case r.GetRoute() == nil && r.GetStreamRoute() == nil && r.GetService() == nil:
 		case matchField.MatchString(field) || p.Code == resource.CodeUnknown && misspelledMatch.MatchString(p.Hint):
 			return s.refuse(p.Object, unknownMatch)
-		case r.GetRoute() != nil && (field == ".filter_func" || p.Code == resource.CodeUnknown && p.Hint == "" && strings.Count(field, ".") == 1):
+		case field != ".filter_func" && (strange || p.Code == resource.CodeUnknown && misspelledPath.MatchString(p.Hint)) && guardsRoutes(r, objects):
+			return s.refuse(p.Object, unknownMatch) // the field may have more of its hosts or paths
+		case r.GetRoute() != nil && (field == ".filter_func" || strange):
 			// This may be a condition, without which it must still precede the other routes for its path.
 			r.GetRoute().Priority = proto.Int32(max(r.GetRoute().GetPriority(), r.GetRoute().GetPriority()+1))
 		}
 	}
 	return nil
+}
+
+// guardsRoutes reports whether a route, or one of a service's routes, may restrict access. That is assumed
+// of what it inherits from outside the files.
+func guardsRoutes(r *musterv1.Resource, objects map[resource.Key]*musterv1.Resource) bool {
+	if route := r.GetRoute(); route != nil {
+		service := objects[serviceOf(route)].GetService()
+		return hasGuard(route.GetPlugins()) || route.GetPluginConfigId() != "" || route.GetServiceId() != "" && (service == nil || hasGuard(service.GetPlugins()))
+	}
+	for _, other := range objects {
+		if route := other.GetRoute(); route != nil && serviceOf(route) == resource.KeyOf(r) && guardsRoutes(other, objects) {
+			return true
+		}
+	}
+	return hasGuard(r.GetService().GetPlugins())
 }
 
 // indispensable returns why nothing can be applied without an object, or "" if closing routes makes up
