@@ -96,12 +96,11 @@ func uriOf(regex string) (uri, condition string) {
 	if strings.HasSuffix(whole, `\`) {
 		whole, ended = regex, false
 	}
-	segments := strings.Split(segmentGroup.ReplaceAllStringFunc(strings.TrimPrefix(whole, "^"), func(found string) string {
-		return ":" + cmp.Or(segmentGroup.FindStringSubmatch(found)[1], "part")
-	}), "/")
+	segments := strings.Split(strings.ReplaceAll(strings.TrimPrefix(whole, "^"), "[^/]+", anySegment), "/")
 	simple := segments[0] == ""
 	for i, segment := range segments {
-		if ended && parameter.MatchString(segment) {
+		if m := parameter.FindStringSubmatch(segment); ended && m != nil {
+			segments[i] = ":" + cmp.Or(m[1], "part")
 			continue
 		}
 		re, err := regexp.Compile(segment)
@@ -215,11 +214,11 @@ func durationOf(v *value) float64 {
 	return v.number(0)
 }
 
-var (
-	// segmentGroup matches what stands for one segment of a path, with or without a name.
-	segmentGroup = regexp.MustCompile(`\((?:\?P?<(\w+)>)?\[\^/\]\+\)|\[\^/\]\+`)
-	parameter    = regexp.MustCompile(`^:\w+$`)
-)
+// anySegment is [^/]+ without a slash at which a path would be split.
+const anySegment = `[^\x2f]+`
+
+// parameter matches what stands for one whole segment of a path, with or without a name.
+var parameter = regexp.MustCompile(`^(?:\((?:\?P?<(\w+)>)?` + regexp.QuoteMeta(anySegment) + `\)|` + regexp.QuoteMeta(anySegment) + `)$`)
 
 // isText says that a URI takes a text literally.
 func isText(path string) bool {
