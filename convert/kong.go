@@ -201,6 +201,7 @@ func readKong(c *converter, documents []*value) {
 			upstream.plain()
 		}
 	}
+	k.settleDefaults()
 	k.readConsumers()
 	k.readPlugins()
 	for _, s := range k.services {
@@ -221,8 +222,12 @@ func readKong(c *converter, documents []*value) {
 // readFiles reads what the files say about their objects. As decK merges its files, one without a version
 // or defaults has those of the others.
 func (k *kong) readFiles() {
-	var version, defaults *value
+	var version, defaults, workspace *value
 	for _, d := range k.documents {
+		own := cmp.Or(d.get("_workspace"), d.get("_konnect", "control_plane_name"), d.get("_konnect", "runtime_group_name"))
+		if workspace = cmp.Or(workspace, own); own != nil && own.text() != workspace.text() {
+			k.whole.refuse(own, "another file is for "+workspace.text()+", whose consumers and global plugins must stay apart")
+		}
 		version, defaults = cmp.Or(version, d.get("_format_version")), cmp.Or(defaults, d.get("_info", "defaults"))
 	}
 	for _, d := range k.documents {
@@ -230,6 +235,39 @@ func (k *kong) readFiles() {
 		file.old, file.hashed = file.old || own != "" && own[0] < '3', file.hashed || !d.get("_transform").is(true)
 		file.defaults = cmp.Or(d.get("_info", "defaults"), file.defaults, defaults)
 		k.files[d.file] = file
+	}
+}
+
+// kongDefaults are the fields of _info.defaults that are applied or mean nothing here, by kind.
+var kongDefaults = map[string]string{
+	"route": `methods hosts headers snis paths protocols regex_priority strip_path path_handling preserve_host https_redirect_status_code
+		request_buffering response_buffering`,
+	"service": "protocol host port path retries connect_timeout write_timeout read_timeout tls_verify",
+	"target":  "weight",
+	"upstream": `algorithm host_header hash_on hash_on_header hash_on_cookie hash_on_query_arg hash_fallback slots use_srv_name
+		hash_on_cookie_path sticky_sessions_cookie_path`,
+}
+
+// settleDefaults accounts for the defaults that no object has used. An unknown one may restrict any route.
+func (k *kong) settleDefaults() {
+	for _, d := range k.documents {
+		defaults := d.get("_info", "defaults")
+		for kind, names := range kongDefaults {
+			defaults.get(kind).ignore(strings.Fields(names)...)
+		}
+		if checks := defaults.get("upstream").peek("healthchecks"); checks != nil && !checks.read {
+			k.checks(&musterv1.Upstream{}, checks)
+			if active := checks.get("active"); active.get("healthy", "interval").number(0)+active.get("unhealthy", "interval").number(0) > 0 {
+				k.left(checks, "applies only to upstreams that have no healthchecks of their own", "")
+			}
+		}
+		for _, kind := range []string{"service", "route"} {
+			defaults.get(kind).unread(func(v *value) {
+				if v != v.parent.peek("tags") {
+					k.whole.refuse(v, notUnderstood(v))
+				}
+			})
+		}
 	}
 }
 

@@ -381,7 +381,7 @@ func (k *kong) jwtCredential(config map[string]any) {
 }
 
 // kongReference matches what decK, Kong or a template engine replaces by a value.
-var kongReference = regexp.MustCompile(`\{vault://|\{\{.*\}\}|\$\{\w+(:?[-=?][^}]*)?\}|^\$([A-Z][A-Z0-9]+|\w*_\w*)$`)
+var kongReference = regexp.MustCompile(`\{vault://[^}]*\}?|\$?\{\{.*\}\}|\$\{\w+(:?[-=?][^}]*)?\}|^\$([A-Z][A-Z0-9]+|\w*_\w*)$`)
 
 const referenceHint = "--env substitutes environment variables; replace other references with their values"
 

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"regexp"
@@ -29,20 +30,25 @@ func (k *kong) match(r *kongRoute) kongMatch {
 		r.ignore("regex_priority")
 		m, whole := parseKongExpression(expression.text())
 		if !whole {
-			r.refuse(expression, "only conditions on http.path, http.host and http.method that are joined by && are converted")
+			r.refuse(expression, "only simple conditions on the path, host, method, protocol and headers that are joined by && are converted")
 		}
 		m.rank = fmt.Sprintf("9%020.0f", max(r.get("priority").number(0), 0))
 		return m.normalized()
 	}
 	r.ignore("priority")
-	m := kongMatch{hosts: r.get("hosts").texts(), methods: r.get("methods").texts(), regexPriority: k.field(r.value, "route", "regex_priority").number(0)}
-	for _, path := range r.get("paths").texts() {
-		if k.files[r.file].old && !onlyText.MatchString(path) {
+	field := func(name string) *value { return k.field(r.value, "route", name) }
+	m := kongMatch{hosts: field("hosts").texts(), methods: field("methods").texts(), regexPriority: field("regex_priority").number(0)}
+	for _, path := range field("paths").texts() {
+		old := k.files[r.file].old
+		if old && !onlyText.MatchString(path) {
 			path = "~" + path
 		}
-		m.paths = append(m.paths, path)
+		if covering, found := coverReferences(path); found { // whose length, and so its rank, is unknown
+			path, m.regexPriority = covering, math.MaxInt32
+		}
+		m.paths = append(m.paths, alternatives(path, old)...)
 	}
-	headers := r.get("headers")
+	headers := field("headers")
 	if headers.fields() == nil {
 		headers.expect("an object")
 	}
@@ -52,26 +58,96 @@ func (k *kong) match(r *kongRoute) kongMatch {
 	// As get_priority in Kong's router: the number of kinds of conditions, hosts without wildcards,
 	// the number of headers.
 	kinds, plain := 0, 0
-	for _, name := range []string{"sources", "destinations", "methods", "hosts", "headers", "snis", "paths"} {
-		if field := r.peek(name); field != nil && !field.empty() {
+	for _, name := range []string{"sources", "destinations"} {
+		if v := r.peek(name); v != nil && !v.empty() {
 			kinds++
+		}
+	}
+	for _, name := range kongConditions {
+		if v := field(name); v != nil && !v.empty() {
+			kinds++
+			k.references(v, func(v *value) { r.refuse(v, "a condition is a reference") })
 		}
 	}
 	if len(m.hosts) > 0 && !strings.Contains(strings.Join(m.hosts, ""), "*") {
 		plain = 1
 	}
 	m.rank = fmt.Sprintf("%d%d%03d", kinds, plain, len(m.vars))
-	if snis := r.get("snis").texts(); len(snis) > 0 {
-		k.left(r.get("snis"), "is not compared: the route matches requests by their host", "")
+	if snis := field("snis").texts(); len(snis) > 0 {
+		k.left(field("snis"), "is not compared: the route matches requests by their host", "")
 		if len(m.hosts) == 0 {
 			m.hosts = snis
 		}
 	}
+	m.coverReferences()
 	if slices.ContainsFunc(m.hosts, func(host string) bool { return strings.Contains(host, ":") }) {
-		k.left(r.get("hosts"), "is converted without ports: the route matches its hosts on every port", "use listener_ids to serve the route on one port")
+		k.left(cmp.Or(field("hosts"), field("snis")), "is converted without ports: the route matches its hosts on every port", "use listener_ids to serve the route on one port")
 	}
 	return m.normalized()
 }
+
+// kongConditions are the fields by which routes without an expression match HTTP requests.
+var kongConditions = []string{"methods", "hosts", "headers", "snis", "paths"}
+
+// coverReferences makes the methods and hosts match whatever their references stand for.
+func (m *kongMatch) coverReferences() {
+	if slices.ContainsFunc(m.methods, kongReference.MatchString) {
+		m.methods = nil
+	}
+	for i, host := range m.hosts {
+		if texts := kongReference.Split(host, -1); len(texts) == 2 && texts[0] == "" && strings.HasPrefix(texts[1], ".") {
+			m.hosts[i] = "*" + texts[1]
+		} else if len(texts) > 1 {
+			m.hosts[i] = texts[0] + "*"
+		}
+	}
+}
+
+// coverReferences returns a path that matches whatever the references in another stand for.
+func coverReferences(path string) (covering string, found bool) {
+	regex, isRegex := strings.CutPrefix(path, "~")
+	texts := kongReference.Split(regex, -1)
+	for i := 0; i < len(texts) && !isRegex; i++ {
+		texts[i] = regexp.QuoteMeta(texts[i])
+	}
+	return "~" + strings.Join(texts, ".*"), len(texts) > 1
+}
+
+// alternatives makes a path of each top-level alternative of a regular expression. Kong 3 anchors only
+// the first: ~/a|/b also matches /x/b.
+func alternatives(path string, anchorsAll bool) (paths []string) {
+	regex, isRegex := strings.CutPrefix(path, "~")
+	if !isRegex {
+		return []string{path}
+	}
+	flags, one, depth := "", "", 0
+	for _, token := range append(regexToken.FindAllString(regex, -1), "") {
+		switch {
+		case token == "", token == "|" && depth == 0:
+			paths, one = append(paths, "~"+one), flags
+			if !anchorsAll {
+				one += anyStart
+			}
+			continue
+		case token == "^" && (one == flags || one == flags+anyStart):
+			one = flags
+			continue
+		case token == "(":
+			depth++
+		case token == ")":
+			depth--
+		case token[0] == '(' && depth == 0:
+			flags += token
+		}
+		one += token
+	}
+	return paths
+}
+
+const anyStart = ".*?"
+
+// regexToken matches an escape, a class, flags such as (?i), or any other character.
+var regexToken = regexp.MustCompile(`(?s)\\.|\[\^?\]?(?:\\.|\[:\w+:\]|[^\]])*\]|\(\?[a-z-]+\)|.`)
 
 // onlyText matches the paths that were not regular expressions before format 3.0.
 var onlyText = regexp.MustCompile(`^[a-zA-Z0-9._~/%-]*$`)
@@ -106,6 +182,9 @@ func distinct(list []string) []string {
 
 // kongHeaderCondition demands one of some values of a header, in any case.
 func kongHeaderCondition(name string, values []string) []any {
+	if slices.ContainsFunc(values, kongReference.MatchString) {
+		values = []string{"~*.*"}
+	}
 	if all := strings.Join(values, ""); strings.ToLower(all) == strings.ToUpper(all) && !strings.Contains(all, "~*") {
 		return headerCondition(name, values)
 	}
@@ -164,6 +243,9 @@ func (p *kongPath) fromPrefix(path string) {
 }
 
 func (p *kongPath) fromRegex(expression string) {
+	if start, found := strings.CutSuffix(strings.TrimSuffix(expression, "$"), "(/|$)(.*)"); found { // conditions have $ only at the end
+		expression = start + "(/.*)?$"
+	}
 	rest, lookahead := splitLookahead(expression)
 	if p.regex, p.fault = withoutGroups(rest); p.fault != nil {
 		p.uri, p.regex = closed.Prefix(expression), ""
@@ -223,7 +305,7 @@ func splitOutside(text, separator string) []string {
 }
 
 // kongPredicate matches a comparison of Kong's expressions with a plain or a raw string.
-var kongPredicate = regexp.MustCompile(`^http\.(path|host|method)\s*(==|\^=|~)\s*(?:"([^"\\]*)"|r#"([^"]*)"#)$`)
+var kongPredicate = regexp.MustCompile(`^(http\.(?:path|host|method|headers\.\w+)|net\.protocol)\s*(==|\^=|~)\s*(?:"([^"\\]*)"|r#"([^"]*)"#)$`)
 
 // parseKongExpression reads the terms of an expression that are joined by &&, and reports whether it
 // understood all. Leaving a term out only widens the match.
@@ -232,13 +314,19 @@ func parseKongExpression(expression string) (m kongMatch, whole bool) {
 	if len(terms) > 1 && len(splitOutside(expression, "||")) > 1 {
 		return m, false
 	}
-	fields := map[string]*[]string{"path": &m.paths, "host": &m.hosts, "method": &m.methods}
+	fields := map[string]*[]string{"http.path": &m.paths, "http.host": &m.hosts, "http.method": &m.methods}
 	whole = true
 	for _, term := range terms {
 		field, values := kongAlternatives(term)
-		if list := fields[field]; list != nil && *list == nil {
-			*list = values
-		} else {
+		switch header, isHeader := strings.CutPrefix(field, "http.headers."); {
+		case fields[field] != nil && *fields[field] == nil:
+			*fields[field] = values
+		case isHeader:
+			m.vars = append(m.vars, []any{variableOf(header), "in", values})
+		case field == "net.protocol" && slices.Contains(values, "http") && slices.Contains(values, "https"):
+		case field == "net.protocol" && len(values) == 1 && (values[0] == "http" || values[0] == "https"):
+			m.vars = append(m.vars, []any{"scheme", "==", values[0]})
+		default:
 			whole = false
 		}
 	}
@@ -260,12 +348,13 @@ func kongAlternatives(term string) (field string, values []string) {
 		}
 		text := m[3] + m[4]
 		switch field = m[1]; {
-		case field != "path" && (m[2] != "==" || strings.Contains(text, "*")), m[2] == "~" && !strings.HasPrefix(text, "^"):
+		case field != "http.path" && (m[2] != "==" || text == "" || strings.Contains(text, "*")), m[2] == "~" && !strings.HasPrefix(text, "^"), kongReference.MatchString(text):
 			return "", nil
-		case field == "path" && m[2] == "==":
+		case field == "http.path" && m[2] == "==":
 			text = "~" + regexp.QuoteMeta(text) + "$"
 		case m[2] == "~":
-			text = "~" + text
+			values = append(values, alternatives("~"+text, false)...)
+			continue
 		}
 		values = append(values, text)
 	}

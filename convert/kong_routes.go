@@ -51,9 +51,6 @@ func (k *kong) readRoute(s *kongService, v *value) {
 	r.keepsHost = field("preserve_host").is(false)
 	r.rewriting = kongRewriting{strip: field("strip_path").is(true), joined: field("path_handling").text() == "v1"}
 	r.paths = k.match(r).split()
-	for _, name := range []string{"paths", "hosts", "headers"} {
-		k.references(v.peek(name), func(*value) {})
-	}
 	r.refuseUnread("plugins")
 }
 

@@ -165,6 +165,9 @@ func TestKong_ClosesAllWhereAGuardHasNoPlace(t *testing.T) {
 		"denied elsewhere":   "plugins: [{name: key-auth}, {name: acl, config: {deny: [barred]}}]",
 		"identity realm":     "plugins: [{name: key-auth, config: {identity_realms: [{scope: realm, id: r}]}}]",
 		"counted attempts":   "plugins: [{name: basic-auth, config: {brute_force_protection: {strategy: memory}}}]",
+		"unknown default":    "_info: {defaults: {route: {sources: [{ip: 10.0.0.1}]}}}",
+		"two workspaces":     "_workspace: a\n---\n_workspace: b\nconsumers: [{username: of-b}]",
+		"two control planes": "_konnect: {control_plane_name: a}\n---\n_format_version: '3.0'\n_konnect: {control_plane_name: b}",
 		"lost path":          "plugins: [{name: request-transformer-advanced, config: {replace: {uri: /public}}}]",
 	} {
 		if got := protection(convertText(t, []byte(head+rest)))["services[0].routes[0]"]; !got["closed"] {
@@ -182,6 +185,26 @@ func TestKong_DefaultsOfNewerDumpsAreExact(t *testing.T) {
 		if len(result.Problems) > 0 {
 			t.Errorf("%s: %v", plugin, result.Problems)
 		}
+	}
+}
+
+func TestKong_FileDefaultsApply(t *testing.T) {
+	result := convertText(t, []byte(`_format_version: '3.0'
+_info:
+  defaults:
+    route: {methods: [GET], hosts: [inside.test]}
+    target: {weight: 100}
+    upstream: {slots: 10000, hash_on_cookie_path: /, healthchecks: {active: {healthy: {interval: 7}, unhealthy: {http_failures: 2}}}}
+upstreams: [{name: u, targets: [{target: 'a.test:80'}]}]
+services: [{host: u, routes: [{paths: [/]}]}]`))
+	if len(result.Problems) > 0 {
+		t.Fatal(result.Problems)
+	}
+	if r := result.Resources[1].GetRoute(); !slices.Equal(r.GetMethods(), []string{"GET"}) || !slices.Equal(r.GetHosts(), []string{"inside.test"}) {
+		t.Errorf("the route is %v", r)
+	}
+	if up := result.Resources[0].GetService().GetUpstream(); up.GetChecks().GetActive().GetHealthy().GetInterval() != 7 {
+		t.Errorf("the upstream is %v", up)
 	}
 }
 

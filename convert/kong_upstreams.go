@@ -157,7 +157,7 @@ func (k *kong) balancer(up *musterv1.Upstream, u *value) {
 	if fallback := field("hash_fallback"); up.GetType() == "chash" && cmp.Or(fallback.text(), "none") != "none" {
 		k.left(fallback, "is skipped: an upstream has one hash key", "")
 	}
-	k.checks(up, u.get("healthchecks"))
+	k.checks(up, cmp.Or(u.get("healthchecks"), k.files[u.file].defaults.get("upstream").peek("healthchecks")))
 }
 
 // checks carries health checks over. Kong's do nothing until an interval, or for passive
