@@ -59,9 +59,9 @@ func (k *kong) readConsumers() {
 		k.groups = append(k.groups, g)
 		k.groupsByName.add(v, g)
 	}
-	taken := map[string]int{}
-	for _, v := range k.all("consumers") {
-		k.readConsumer(v, taken)
+	all := k.all("consumers")
+	for i, name := range k.usernames(all) {
+		k.readConsumer(all[i], name)
 	}
 	for _, g := range k.groups {
 		for _, member := range g.get("consumers").items() {
@@ -87,21 +87,37 @@ func (k *kong) readConsumers() {
 	}
 }
 
-// readConsumer adds a consumer. taken counts the uses of each username.
-func (k *kong) readConsumer(v *value, taken map[string]int) {
+// usernames returns a valid and distinct name for each consumer. Valid usernames are given out first, so
+// that no other consumer gets one of them.
+func (k *kong) usernames(consumers []*value) []string {
+	names, taken := make([]string, len(consumers)), map[string]int{}
+	for i, v := range consumers {
+		if name := v.get("username").text(); name != "" && taken[name] == 0 && !notInUsernames.MatchString(name) {
+			names[i], taken[name] = name, 1
+		}
+	}
+	for i, v := range consumers {
+		if names[i] != "" {
+			continue
+		}
+		wanted := cmp.Or(v.get("username").text(), v.get("custom_id").text(), v.get("id").text())
+		valid := notInUsernames.ReplaceAllString(wanted, "_")
+		for names[i] = valid; taken[names[i]] > 0; names[i] = valid + "_" + strconv.Itoa(taken[valid]) {
+			taken[valid]++
+		}
+		if taken[names[i]]++; valid != wanted {
+			k.left(v, "is renamed to "+names[i]+", also in X-Consumer-Username: usernames may contain only letters, digits, - and _", "")
+		} else if names[i] != wanted {
+			k.left(v, "is renamed to "+names[i]+", also in X-Consumer-Username: another consumer has its name", "")
+		}
+	}
+	return names
+}
+
+func (k *kong) readConsumer(v *value, name string) {
 	v.ignore("created_at", "updated_at", "ws_id", "type", "username_lower", "_comment", "_ignore")
 	v.get("tags").texts()
-	wanted := cmp.Or(v.get("username").text(), v.get("custom_id").text(), v.get("id").text())
-	valid := notInUsernames.ReplaceAllString(wanted, "_")
-	c := &kongConsumer{kongObject: kongObject{value: v, name: valid, plugins: kongPlugins{}}, credentials: map[string][]*value{}}
-	for taken[c.name] > 0 {
-		taken[valid]++
-		c.name = valid + "_" + strconv.Itoa(taken[valid])
-	}
-	taken[c.name]++
-	if c.name != wanted {
-		k.left(v, "is renamed to "+c.name+": usernames may contain only letters, digits, - and _", "")
-	}
+	c := &kongConsumer{kongObject: kongObject{value: v, name: name, plugins: kongPlugins{}}, credentials: map[string][]*value{}}
 	for _, entry := range v.get("acls").items() {
 		c.readACL(entry)
 	}
@@ -234,8 +250,10 @@ func (k *kong) placeForConsumers(to plugins, where resource.Where, of *kongConsu
 	}
 	return k.keepsGuards(func() {
 		for _, p := range of.plugins.sorted() {
-			if p.name != requestTransformer {
+			if p.name != requestTransformer || p.replacesPath() {
 				k.place(to, where, of.value, p)
+			} else if k.usePlugin(of.value, p); p.fault != nil {
+				k.close(to, where, p.name, p.reason, p.fault)
 			}
 		}
 	}) && of.fault == nil

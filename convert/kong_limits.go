@@ -31,6 +31,11 @@ func (k *kong) rateLimiting(p *kongPlugin) map[string]any {
 	case "ip":
 	case "header":
 		key = variableOf(c.get("header_name").text())
+		// Kong's authentication has written these by then; here they would still be the client's.
+		if k.authenticates && slices.Contains([]string{"http_x_consumer_id", "http_x_consumer_username", "http_x_consumer_custom_id", "http_x_credential_identifier"}, key) {
+			k.left(c.get("header_name"), "is skipped: requests are counted by their consumer", "")
+			key = "consumer_name"
+		}
 	case "service", "route", "path":
 		config["key_type"], key = "constant", "all"
 	default:
@@ -87,6 +92,10 @@ func (k *kong) rateLimiting(p *kongPlugin) map[string]any {
 	lowest := slices.MinFunc(windows, func(a, b window) int { return cmp.Compare(a.count/a.seconds, b.count/b.seconds) })
 	config["key"], config["count"], config["time_window"] = key, lowest.count, lowest.seconds
 	return config
+}
+
+func (p *kongPlugin) countsByService() bool {
+	return cmp.Or(p.config.get("limit_by"), p.config.get("identifier")).text() == "service"
 }
 
 // limitPolicy adds to a limit where it is counted. Kong's policy cluster counts in its database; group

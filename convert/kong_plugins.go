@@ -28,6 +28,12 @@ type kongPlugin struct {
 	translated *translated
 }
 
+// replacesPath reports whether the plugin decides which path the upstream gets. Without it a request
+// could reach parts of the upstream that Kong does not expose.
+func (p *kongPlugin) replacesPath() bool {
+	return (p.name == requestTransformer || p.name == requestTransformer+"-advanced") && p.config.get("replace", "uri").text() != ""
+}
+
 // kongPlugins are those of one object, by name.
 type kongPlugins map[string]*kongPlugin
 
@@ -107,11 +113,21 @@ func (k *kong) readPlugins() {
 	k.base64Secrets = len(jwts) > 0 && !slices.ContainsFunc(jwts, func(p *kongPlugin) bool { return !p.config.get("secret_is_base64").is(false) })
 }
 
-// readPlugin returns nil for a plugin that is not enabled.
+// readPlugin returns nil for a plugin that does not apply to HTTP requests.
 func (k *kong) readPlugin(v *value, name string) *kongPlugin {
 	if !v.get("enabled").is(true) {
 		v.plain()
 		return nil
+	}
+	protocols := v.get("protocols").texts()
+	if onlyKongStreams(protocols) {
+		k.left(v, "is skipped: plugins for TCP, TLS and UDP are not converted", "")
+		v.plain()
+		return nil
+	}
+	if ordering := v.get("ordering"); ordering != nil && !ordering.empty() {
+		k.left(ordering, "is skipped: the order of plugins is fixed", "")
+		ordering.plain()
 	}
 	v.ignore("id", "created_at", "updated_at", "ws_id", "tags", "instance_name", "run_on", "_comment", "_ignore")
 	p := &kongPlugin{kongObject: kongObject{value: v, name: name}, config: v.get("config")}
@@ -120,31 +136,34 @@ func (k *kong) readPlugin(v *value, name string) *kongPlugin {
 			p.refuse(shared, "its shared configuration is not in the files")
 		} else {
 			found.parent.read, found.read = true, true
-			p.config = merged(p.config, found)
+			p.config = k.merged(p.config, found)
 		}
 	}
 	if p.config.fields() == nil {
 		p.config.expect("an object")
 	}
-	if protocols := v.get("protocols").texts(); len(protocols) > 0 && !(slices.Contains(protocols, "http") && slices.Contains(protocols, "https")) {
+	if len(protocols) > 0 && !(slices.Contains(protocols, "http") && slices.Contains(protocols, "https")) {
 		k.left(v.get("protocols"), "is skipped: the plugin applies to both HTTP and HTTPS", "")
 	}
 	return p
 }
 
 // merged returns an object with the fields of own, and the other fields of shared.
-func merged(own, shared *value) *value {
+func (k *kong) merged(own, shared *value) *value {
 	if own.fields() == nil {
 		return cmp.Or(own, shared)
 	}
 	both := *own
-	members := slices.Clone(own.fields())
+	members := slices.DeleteFunc(slices.Clone(own.fields()), func(m member) bool { return m.data == nil })
 	for _, m := range shared.fields() {
 		if !own.has(m.name) {
 			members = append(members, m)
-		} else {
-			m.plain() // own replaces it
+			continue
 		}
+		if replacing := own.peek(m.name); slices.ContainsFunc(m.fields(), func(inner member) bool { return !inner.empty() && !replacing.has(inner.name) }) {
+			k.left(replacing, "replaces the whole "+m.name+" of the shared configuration", "repeat its other fields here")
+		}
+		m.plain()
 	}
 	both.data, both.index = members, nil
 	return &both
@@ -164,14 +183,14 @@ func (k *kong) attach(p *kongPlugin, scope kongScope) {
 	switch {
 	case service != nil && scope.service == nil && scope.route == nil, route != nil && scope.route == nil, consumer != nil && scope.consumer == nil, group != nil && scope.group == nil:
 		const why = "the files do not have exactly one object that it applies to"
-		if k.left(p.value, "is skipped: "+why, "pass all files to muster convert at once"); k.roleOf(p.name) == guards {
+		if k.left(p.value, "is skipped: "+why, "pass all files to muster convert at once"); k.roleOf(p.name) == guards || p.replacesPath() {
 			k.whole.refuse(p.value, why)
 		}
 		p.plain()
 		return
 	case caller != nil && (scope.service != nil || scope.route != nil):
 		const why = "a plugin of a consumer or consumer group cannot be limited to a service or route"
-		if k.uses(caller.value, p.value); k.roleOf(p.name) == guards {
+		if k.uses(caller.value, p.value); k.roleOf(p.name) == guards || p.replacesPath() {
 			caller.refuse(p.value, why)
 		}
 		k.left(p.value, "is skipped: "+why, "")
@@ -211,7 +230,7 @@ func (k *kong) writeGlobal() {
 		switch {
 		case p.name == requestTransformer && len(k.services) > 0:
 		case len(k.services) > 0 && !k.fitsRule(p):
-			if cmp.Or(p.config.get("limit_by"), p.config.get("identifier")).text() != "service" {
+			if !p.countsByService() {
 				p.counter = "kong-" + p.name
 			}
 			for _, service := range k.services {
@@ -239,7 +258,7 @@ func (k *kong) fitsRule(p *kongPlugin) bool {
 	switch {
 	case t.name == "", t.lacks != "", p.fault != nil, interferes(p.name):
 		return false
-	case t.name == "limit-count" && k.authenticates:
+	case t.name == "limit-count" && (k.authenticates || p.countsByService()):
 		return false
 	case slices.Contains(kongAuthentication, p.name) && (len(k.global.authentication()) > 1 || slices.ContainsFunc(kongAuthentication, interferes) || interferes("cors")):
 		return false
@@ -324,8 +343,7 @@ func (k *kong) place(to plugins, where resource.Where, owner *value, p *kongPlug
 	k.usePlugin(owner, p)
 	t, role := k.translation(p), k.roleOf(p.name)
 	switch {
-	case p.name == requestTransformer+"-advanced" && p.config.get("replace", "uri").text() != "":
-		// Without its new path a request could reach parts of the upstream that Kong does not expose.
+	case p.replacesPath():
 		k.close(to, where, p.name, "the path that the upstream gets cannot be converted", p.value)
 	case p.fault != nil && !role.keepsOut():
 		k.left(p.fault, "the plugin "+p.name+" is skipped: "+p.reason, "")

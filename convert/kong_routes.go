@@ -38,7 +38,7 @@ func (k *kong) readRoute(s *kongService, v *value) {
 	field("request_buffering").is(true)
 	field("response_buffering").is(true)
 	protocols := field("protocols").texts()
-	if len(protocols) > 0 && !slices.ContainsFunc(protocols, func(p string) bool { return !isKongStream(p) }) {
+	if onlyKongStreams(protocols) {
 		k.left(v, "is skipped: routes for TCP, TLS and UDP are not converted", "")
 		k.omit(musterv1.Kind_KIND_STREAM_ROUTE, r.name, v)
 		v.plain()
@@ -56,6 +56,10 @@ func (k *kong) readRoute(s *kongService, v *value) {
 
 func isKongStream(protocol string) bool {
 	return slices.Contains([]string{"tcp", "tls", "udp", "tls_passthrough"}, protocol)
+}
+
+func onlyKongStreams(protocols []string) bool {
+	return len(protocols) > 0 && !slices.ContainsFunc(protocols, func(p string) bool { return !isKongStream(p) })
 }
 
 // writeRoute makes a route of each path, and copies of it where Kong's order needs them.
@@ -130,15 +134,23 @@ func (k *kong) pathChanges(r *kongRoute, p *kongPath) *requestChanges {
 // rewriteRequests adds the one plugin that makes all changes to a route's requests. all are Kong's
 // plugins that apply to the route.
 func (k *kong) rewriteRequests(route *musterv1.Route, owner *value, all kongPlugins, changes *requestChanges) {
-	from := owner
-	if len(all.authentication()) > 0 {
+	from, authenticates := owner, len(all.authentication()) > 0
+	if authenticates {
 		for _, header := range kongIdentityHeaders {
 			changes.headers.remove(header)
 		}
+		if k.files[owner.file].old {
+			changes.headers.remove("X-Credential-Username")
+		}
 	}
 	if p := all[requestTransformer]; p != nil {
-		k.usePlugin(owner, p)
-		k.transformRequest(p, changes)
+		if k.usePlugin(owner, p); p.fault != nil { // it may give the upstream credentials, or take headers away that it trusts
+			k.close(route.GetPlugins(), resource.WhereRoute, p.name, p.reason, p.fault)
+			return
+		}
+		if k.transformRequest(p, changes); authenticates {
+			k.noteIdentityChanges(p)
+		}
 		from = p.value
 	}
 	config := changes.config()

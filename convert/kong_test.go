@@ -165,6 +165,8 @@ func TestKong_ClosesAllWhereAGuardHasNoPlace(t *testing.T) {
 		"denied elsewhere":   "plugins: [{name: key-auth}, {name: acl, config: {deny: [barred]}}]",
 		"identity realm":     "plugins: [{name: key-auth, config: {identity_realms: [{scope: realm, id: r}]}}]",
 		"counted attempts":   "plugins: [{name: basic-auth, config: {brute_force_protection: {strategy: memory}}}]",
+		"two names":          "plugins: [{name: ip-restriction, config: {allow: [10.0.0.0/8], deny: [10.0.0.1], blacklist: [10.0.0.2]}}]",
+		"path of nothing":    "plugins: [{name: request-transformer, route: typo, config: {replace: {uri: /public}}}]",
 		"unknown default":    "_info: {defaults: {route: {sources: [{ip: 10.0.0.1}]}}}",
 		"two workspaces":     "_workspace: a\n---\n_workspace: b\nconsumers: [{username: of-b}]",
 		"two control planes": "_konnect: {control_plane_name: a}\n---\n_format_version: '3.0'\n_konnect: {control_plane_name: b}",
@@ -179,11 +181,40 @@ func TestKong_ClosesAllWhereAGuardHasNoPlace(t *testing.T) {
 func TestKong_DefaultsOfNewerDumpsAreExact(t *testing.T) {
 	for _, plugin := range []string{
 		"{name: key-auth, config: {identity_realms: [{id: null, region: null, scope: cp}]}}",
+		"{name: key-auth, _config: c, config: {key_names: null}}",
 		"{name: basic-auth, config: {brute_force_protection: {strategy: 'off', redis: {port: 6379, ssl: false}}}}",
 	} {
-		result := convertText(t, []byte("_format_version: '3.0'\nservices: [{url: 'http://s.test', plugins: ["+plugin+"]}]"))
+		shared := ""
+		if strings.Contains(plugin, "_config") {
+			shared = "_plugin_configs: {c: {key_names: [k]}}"
+		}
+		result := convertText(t, []byte("_format_version: '3.0'\nservices: [{url: 'http://s.test', plugins: ["+plugin+"]}]\n"+shared))
 		if len(result.Problems) > 0 {
 			t.Errorf("%s: %v", plugin, result.Problems)
+		}
+	}
+}
+
+func TestKong_DifferencesGetANote(t *testing.T) {
+	const head = "_format_version: '3.0'\n_plugin_configs: {c: {remove: {headers: [a]}}}\nservices:\n- "
+	for path, rest := range map[string]string{
+		"config.remove":            "{host: s, routes: [{paths: [/], plugins: [{name: request-transformer, _config: c, config: {remove: {body: []}}}]}]}",
+		"config.remove.headers[0]": "{host: s, routes: [{paths: [/], plugins: [{name: key-auth}, {name: request-transformer, config: {remove: {headers: [X-Consumer-ID]}}}]}]}",
+	} {
+		problems := convertText(t, []byte(head+rest)).Problems
+		if !slices.ContainsFunc(problems, func(p resource.Problem) bool {
+			return strings.HasSuffix(p.Path, path) && strings.Contains(p.Path, "s[0]")
+		}) {
+			t.Errorf("%s has no note: %v", path, problems)
+		}
+	}
+}
+
+func TestKong_GlobalLimitByServiceCountsEachService(t *testing.T) {
+	result := convertText(t, []byte("_format_version: '3.0'\nservices: [{host: a}, {host: b}]\nplugins: [{name: rate-limiting, config: {hour: 1, limit_by: service}}]"))
+	for _, r := range result.Resources {
+		if limit := r.GetService().GetPlugins()["limit-count"]; limit == nil || limit.GetFields()["group"] != nil {
+			t.Errorf("%v has no counter of its own", r)
 		}
 	}
 }

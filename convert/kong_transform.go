@@ -138,9 +138,13 @@ func (k *kong) transformHeaders(c *value, list headerChangeList, response bool) 
 		from, to, _ := strings.Cut(pair.text(), ":")
 		switch text, ok := requestHeader(from); {
 		case strings.EqualFold(from, to):
-		case response || !ok || list[strings.ToLower(from)] != nil:
+		case response:
 			k.left(pair, "only removes "+from+": this header cannot be renamed", "")
 			list.remove(from)
+		case !ok || list[strings.ToLower(from)] != nil:
+			k.left(pair, "removes both headers, since the upstream may trust the new one: "+from+" cannot be renamed", "")
+			list.remove(from)
+			list.remove(strings.TrimSpace(to))
 		default:
 			list.remove(from)
 			list.set(strings.TrimSpace(to), text)
@@ -203,11 +207,20 @@ func kongTemplate(text string, response bool) (string, bool) {
 	return text, ok && !strings.Contains(literal, "$(")
 }
 
+// noteIdentityChanges reports the changes of a route's transformer that the consumer's own headers undo.
+func (k *kong) noteIdentityChanges(p *kongPlugin) {
+	for _, action := range []string{"remove", "rename", "replace", "append"} {
+		for _, pair := range p.config.get(action, "headers").items() {
+			name, _, _ := strings.Cut(pair.text(), ":")
+			if name = strings.ToLower(name); strings.HasPrefix(name, "x-consumer-") || name == "x-anonymous-consumer" {
+				k.left(pair, "has no effect for consumers whose proxy-rewrite sets this header", "")
+			}
+		}
+	}
+}
+
 func (k *kong) transformRequest(p *kongPlugin, changes *requestChanges) {
 	c := p.config
-	if p.fault != nil {
-		k.left(p.fault, "the plugin "+p.name+" may be incomplete: "+p.reason, "")
-	}
 	changes.headers, changes.method = k.transformHeaders(c, changes.headers, false), strings.ToUpper(c.get("http_method").text())
 	for _, pair := range c.get("replace", "headers").items() {
 		if name, host, _ := strings.Cut(pair.text(), ":"); strings.EqualFold(name, "host") {

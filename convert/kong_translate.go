@@ -75,7 +75,11 @@ func (k *kong) translate(p *kongPlugin) (string, map[string]any) {
 		if !known {
 			c.get("size_unit").expect("megabytes, kilobytes or bytes")
 		}
-		return "client-control", map[string]any{"max_body_size": c.get("allowed_payload_size").number(128) * unit}
+		size := c.get("allowed_payload_size")
+		if size.number(128) <= 0 { // which would mean no limit
+			k.left(size, "becomes 1 byte, the lowest limit", "")
+		}
+		return "client-control", map[string]any{"max_body_size": max(size.number(128)*unit, 1)}
 	case "request-termination":
 		return k.termination(p)
 	case "response-transformer":
@@ -205,6 +209,9 @@ func (k *kong) ipRestriction(p *kongPlugin) map[string]any {
 		"blacklist": append(c.get("deny").texts(), c.get("blacklist").texts()...),
 		"message":   c.get("message").text(),
 	})
+	if c.has("allow") && c.has("whitelist") || c.has("deny") && c.has("blacklist") {
+		p.refuse(c, "it has a list under both its old and its new name")
+	}
 	// Kong applies both lists, the plugin here only one.
 	allowed, allowValid := rangesOf(cmp.Or(c.get("allow"), c.get("whitelist")))
 	denied, denyValid := rangesOf(cmp.Or(c.get("deny"), c.get("blacklist")))
