@@ -102,6 +102,7 @@ func Files(files []File, o Options) (*Result, error) {
 			c.left(document, "this is not in any of the formats "+strings.Join(Formats(), ", "), unknownHint(document))
 		}
 	}
+	c.withOpenAPI = len(documents[slices.Index(Formats(), "openapi")]) > 0
 	for i, f := range all {
 		if len(documents[i]) == 0 {
 			continue

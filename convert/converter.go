@@ -31,6 +31,9 @@ type converter struct {
 	repeated map[resource.Key]int
 	// omitted are the objects that were left out.
 	omitted []Outcome
+	// withOpenAPI is set if the files include OpenAPI documents. The global plugins of kongFiles apply to those too.
+	withOpenAPI bool
+	kongFiles   *kong
 }
 
 func newConverter(plugins resource.PluginSet) *converter {

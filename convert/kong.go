@@ -173,6 +173,7 @@ func newKong(c *converter, documents []*value) *kong {
 
 func readKong(c *converter, documents []*value) {
 	k := newKong(c, documents)
+	c.kongFiles = k
 	k.readFiles()
 	for _, d := range documents {
 		d.ignore("_workspace", "_comment", "_konnect", "_ignore", "vaults", "licenses", "rbac_roles", "rbac_role_endpoints")
@@ -256,7 +257,7 @@ func (k *kong) settleDefaults() {
 			defaults.get(kind).ignore(strings.Fields(names)...)
 		}
 		if checks := defaults.get("upstream").peek("healthchecks"); checks != nil && !checks.read {
-			k.checks(&musterv1.Upstream{}, checks)
+			checks.plain()
 			if active := checks.get("active"); active.get("healthy", "interval").number(0)+active.get("unhealthy", "interval").number(0) > 0 {
 				k.left(checks, "applies only to upstreams that have no healthchecks of their own", "")
 			}
@@ -387,15 +388,20 @@ func (k *kong) writeService(s *kongService) {
 		service.Plugins[closed.Plugin] = closed.Config("the service was not converted")
 		k.left(s.fault, "the routes of its service respond with 503: "+s.reason, "correct the service, then remove `mocking`")
 	}
-	if fault := k.whole.fault; fault != nil {
-		service.Plugins[closed.Plugin] = closed.Config("the service was not converted")
-		k.uses(s.value, fault)
-		k.left(fault, "all routes respond with 503, since any may have lost its access control: "+k.whole.reason, "correct or remove it, and convert again")
-	}
+	k.closeIfInDoubt(service, s.value)
 	for _, r := range routes {
 		k.writeRoute(service, r, keepsHost)
 	}
 	if len(service.GetPlugins()) == 0 {
 		service.Plugins = nil
+	}
+}
+
+// closeIfInDoubt closes a service if access control may be lost in an unknown place.
+func (k *kong) closeIfInDoubt(service *musterv1.Service, from *value) {
+	if fault := k.whole.fault; fault != nil {
+		service.Plugins[closed.Plugin] = closed.Config("the service was not converted")
+		k.uses(from, fault)
+		k.left(fault, "all routes respond with 503, since any may have lost its access control: "+k.whole.reason, "correct or remove it, and convert again")
 	}
 }

@@ -108,7 +108,7 @@ func (k *kong) readPlugins() {
 	for _, v := range k.all("filter_chains") {
 		k.attach(k.readPlugin(v, "filter_chains"), kongScope{})
 	}
-	k.authenticates = slices.ContainsFunc(kongAuthentication, func(name string) bool { return len(k.everywhere(name)) > 0 })
+	k.authenticates = k.withOpenAPI || slices.ContainsFunc(kongAuthentication, func(name string) bool { return len(k.everywhere(name)) > 0 })
 	jwts := k.everywhere("jwt")
 	k.base64Secrets = len(jwts) > 0 && !slices.ContainsFunc(jwts, func(p *kongPlugin) bool { return !p.config.get("secret_is_base64").is(false) })
 }
@@ -228,8 +228,8 @@ func (k *kong) writeGlobal() {
 	for _, p := range k.global.sorted() {
 		t := k.translation(p)
 		switch {
-		case p.name == requestTransformer && len(k.services) > 0:
-		case len(k.services) > 0 && !k.fitsRule(p):
+		case p.name == requestTransformer && (len(k.services) > 0 || k.withOpenAPI):
+		case k.withOpenAPI, len(k.services) > 0 && !k.fitsRule(p):
 			if !p.countsByService() {
 				p.counter = "kong-" + p.name
 			}

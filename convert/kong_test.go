@@ -199,6 +199,11 @@ func TestKong_DifferencesGetANote(t *testing.T) {
 	const head = "_format_version: '3.0'\n_plugin_configs: {c: {remove: {headers: [a]}}}\nservices:\n- "
 	for path, rest := range map[string]string{
 		"config.remove":            "{host: s, routes: [{paths: [/], plugins: [{name: request-transformer, _config: c, config: {remove: {body: []}}}]}]}",
+		"healthchecks.threshold":   "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {threshold: 50}}]",
+		"healthchecks.passive":     "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {passive: {unhealthy: {timeouts: 2}}}}]",
+		"healthchecks.active":      "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {active: {healthy: {interval: 1}, unhealthy: {timeouts: 2}}}}]",
+		"active.type":              "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {active: {type: https, healthy: {interval: 1}, unhealthy: {http_failures: 2}}}}]",
+		"path":                     "{url: 'http://s', path: /public}",
 		"config.remove.headers[0]": "{host: s, routes: [{paths: [/], plugins: [{name: key-auth}, {name: request-transformer, config: {remove: {headers: [X-Consumer-ID]}}}]}]}",
 	} {
 		problems := convertText(t, []byte(head+rest)).Problems
@@ -236,6 +241,58 @@ services: [{host: u, routes: [{paths: [/]}]}]`))
 	}
 	if up := result.Resources[0].GetService().GetUpstream(); up.GetChecks().GetActive().GetHealthy().GetInterval() != 7 {
 		t.Errorf("the upstream is %v", up)
+	}
+}
+
+func TestKong_ProbesThatTakeNoNodeOutAreLeftOut(t *testing.T) {
+	result := convertText(t, []byte(`_format_version: '3.0'
+upstreams: [{name: u, targets: [{target: a, failover: false}], healthchecks: {active: {healthy: {interval: 7}, unhealthy: {http_failures: 0}}}}]
+services: [{host: u}]`))
+	if checks := result.Resources[0].GetService().GetUpstream().GetChecks(); checks != nil || len(result.Problems) > 0 {
+		t.Errorf("got %v and %v", checks, result.Problems)
+	}
+}
+
+func TestOpenAPI_KeepsGuardsThatAreDefinedElsewhere(t *testing.T) {
+	const head, kong = "openapi: 3.1.0\nservers: [{url: 'http://s.test'}]\n", "paths: {/a: {get: {}}}\n---\n_format_version: '3.0'\n"
+	const secured = "paths: {/a: {get: {security: [{s: []}]}}}\ncomponents: "
+	for name, c := range map[string]struct{ rest, want string }{
+		"operation in a file":  {"paths: {/a: {get: {$ref: a.yaml}}}", "closed"},
+		"any method":           {"paths: {/a: {x-amazon-apigateway-any-method: {security: [{s: []}]}}}", "closed"},
+		"plugin in a file":     {"paths: {/a: {get: {x-kong-plugin-key-auth: {$ref: k.yaml}}}}", "closed"},
+		"plugin in components": {"paths: {/a: {get: {x-kong-plugin-key-auth: {$ref: '#/components/x-kong/k'}}}}\ncomponents: {x-kong: {k: {config: {key_names: [k]}}}}", "key-auth"},
+		"scheme by reference":  {secured + "{securitySchemes: {s: {$ref: '#/components/securitySchemes/t'}, t: {x-amazon-apigateway-authorizer: {type: token}}}}", "closed"},
+		"schemes in a file":    {secured + "{securitySchemes: {$ref: s.yaml}}", "closed"},
+		"global guard":         {kong + "plugins: [{name: key-auth}]", "key-auth"},
+		"unknown global":       {kong + "plugins: [{name: company-sso}]", "closed"},
+		"guard of its name":    {kong + "plugins: [{name: key-auth, service: api}]", "closed"},
+	} {
+		routes := protection(convertText(t, []byte(head+c.rest)))
+		for _, got := range routes {
+			if !got[c.want] || got["closed"] != (c.want == "closed") {
+				t.Errorf("%s: the route has %v, want %s", name, got, c.want)
+			}
+		}
+		if len(routes) != 1 {
+			t.Errorf("%s: the routes are %v", name, routes)
+		}
+	}
+}
+
+func TestOpenAPI_ReportsFieldsOfReferencedPlugins(t *testing.T) {
+	result := convertText(t, []byte(`openapi: 3.1.0
+servers: [{url: 'http://s.test'}]
+paths: {/a: {get: {x-kong-plugin-prometheus: {$ref: '#/components/x-kong/p'}}}}
+components: {x-kong: {p: {config: {newer: true}}}}`))
+	if len(result.Problems) != 1 || result.Problems[0].Path != "components.x-kong.p.config.newer" {
+		t.Errorf("got %v", result.Problems)
+	}
+}
+
+func TestOpenAPI_OrdersPathsAcrossDocuments(t *testing.T) {
+	result := convertText(t, []byte("openapi: 3.1.0\npaths: {'/u/{id}/keys': {get: {}}}\n---\nopenapi: 3.1.0\npaths: {'/u/{id}/{section}': {get: {}}}"))
+	if keys, rest := result.Resources[1].GetRoute(), result.Resources[3].GetRoute(); keys.GetPriority() <= rest.GetPriority() {
+		t.Errorf("%v does not win over %v", keys, rest)
 	}
 }
 

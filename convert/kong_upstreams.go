@@ -37,6 +37,9 @@ func (k *kong) upstream(s *kongService) {
 			s.refuse(address, "this is not a valid URL")
 			return
 		}
+		if path := s.get("path"); strings.Trim(path.text(), "/") != "" && path.text() != u.EscapedPath() {
+			s.refuse(path, "the service also has a url, with another path")
+		}
 		scheme, host, base = u.Scheme, u.Hostname(), u.EscapedPath()
 		port = map[string]int32{"https": 443, "grpcs": 443, "wss": 443}[scheme]
 		if n, err := strconv.ParseInt(u.Port(), 10, 32); err == nil {
@@ -91,6 +94,9 @@ func (k *kong) balancer(up *musterv1.Upstream, u *value) {
 	up.Nodes = nil
 	for _, target := range slices.Concat(u.get("targets").items(), k.targets[u]) {
 		target.ignore("id", "created_at", "updated_at", "tags", "upstream")
+		if failover := target.get("failover"); failover.is(false) {
+			k.left(failover, "is skipped: the target gets requests like the others", "give its node a lower priority")
+		}
 		address := cmp.Or(target.get("target").text(), target.text())
 		host, port := address, int32(8000)
 		if at := strings.LastIndexByte(address, ':'); at > strings.LastIndexByte(address, ']') {
@@ -166,7 +172,9 @@ func (k *kong) checks(up *musterv1.Upstream, checks *value) {
 	if checks == nil {
 		return
 	}
-	checks.ignore("threshold")
+	if threshold := checks.get("threshold"); threshold.number(0) > 0 {
+		k.left(threshold, "is skipped: the upstream serves with any share of healthy nodes", "")
+	}
 	active, passive := checks.get("active"), checks.get("passive")
 	healthy, unhealthy := active.get("healthy"), active.get("unhealthy")
 	count := func(v *value) *int32 {
@@ -202,11 +210,29 @@ func (k *kong) checks(up *musterv1.Upstream, checks *value) {
 	for _, thresholds := range []*value{healthy, unhealthy, passive.get("healthy"), passive.get("unhealthy")} {
 		thresholds.ignore("http_statuses", "successes", "http_failures", "tcp_failures", "timeouts")
 	}
+	ejects := func(v *value) bool {
+		return cmp.Or(count(v.get("http_failures")), count(v.get("tcp_failures")), count(v.get("timeouts"))) != nil
+	}
 	if interval(healthy) == nil && interval(unhealthy) == nil {
-		if count(passive.get("unhealthy", "http_failures")) != nil || count(passive.get("unhealthy", "tcp_failures")) != nil {
+		if ejects(passive.get("unhealthy")) {
 			k.left(passive, "is skipped: only active checks can mark an ejected node healthy again", "add `checks.active` to the upstream, then `passive`")
 		}
 		return
+	}
+	if !ejects(unhealthy) && !ejects(passive.get("unhealthy")) { // Kong probes, but takes no node out
+		return
+	}
+	one := "http_failures"
+	if kind == "tcp" {
+		one = "tcp_failures"
+	}
+	if n := unhealthy.get(one).number(0); n == 0 || slices.ContainsFunc([]string{"tcp_failures", "timeouts"}, func(other string) bool {
+		return count(unhealthy.get(other)) != nil && unhealthy.get(other).number(0) != n
+	}) {
+		k.left(active, "counts all kinds of failed probes together, up to "+one+" or its default", "")
+	}
+	if tls := up.GetScheme() == "https" || up.GetScheme() == "grpcs"; kind != "tcp" && tls != (kind == "https" || kind == "grpcs") {
+		k.left(cmp.Or(active.get("type"), active), "probes use TLS if the service does, whatever their type", "")
 	}
 	up.Checks = &musterv1.Checks{Active: &musterv1.ActiveCheck{
 		HttpPath:  active.get("http_path").text(),
@@ -220,7 +246,11 @@ func (k *kong) checks(up *musterv1.Upstream, checks *value) {
 	if timeout := active.get("timeout").number(1); timeout != 1 {
 		up.Checks.Active.Timeout = &timeout
 	}
-	if count(passive.get("unhealthy", "http_failures")) != nil {
-		up.Checks.Passive = &musterv1.PassiveCheck{Unhealthy: failures(passive.get("unhealthy"), false)}
+	if t := passive.get("unhealthy"); ejects(t) {
+		up.Checks.Passive = &musterv1.PassiveCheck{Unhealthy: failures(t, false)}
+		up.Checks.Passive.Unhealthy.TcpFailures = cmp.Or(count(t.get("tcp_failures")), count(t.get("timeouts")))
+		if count(t.get("http_failures")) == nil {
+			up.Checks.Passive.Type, up.Checks.Passive.Unhealthy.HttpStatuses = "tcp", nil
+		}
 	}
 }

@@ -28,6 +28,8 @@ type openAPI struct {
 	// base precedes every path that has no servers of its own.
 	base       string
 	operations []*operation
+	// referenced are the plugins that are defined in components.
+	referenced []*value
 }
 
 // operation is a route whose priority is not known yet.
@@ -40,9 +42,19 @@ type operation struct {
 func readOpenAPI(c *converter, documents []*value) {
 	k := newKong(c, nil)
 	k.authenticates = true // consumers come from other files
+	var read []*openAPI
+	var all []*ordered
 	for _, d := range documents {
 		o := &openAPI{converter: c, value: d, kong: k}
 		o.document()
+		for _, op := range o.operations {
+			all = append(all, &op.ordered)
+		}
+		read = append(read, o)
+	}
+	keepOrder(all)
+	for _, o := range read {
+		o.write()
 	}
 }
 
@@ -58,6 +70,10 @@ func (o *openAPI) document() {
 	o.addPlugins(o.service.GetPlugins(), resource.WhereService, o.value)
 	o.guardedDefaults(musterv1.Kind_KIND_SERVICE, o.service, o.service.GetPlugins(), o.get("x-adc-service-defaults"))
 	o.kongPlugins = o.readKongPlugins(o.value)
+	if files := o.kongFiles; files != nil { // decK merges the document with them
+		o.kongPlugins = files.global.with(o.kongPlugins)
+		files.closeIfInDoubt(o.service, o.value)
+	}
 	o.get("x-adc-route-defaults") // each route reads it
 	if schemes := o.securitySchemes(); len(schemes.fields()) > 0 {
 		o.left(schemes, "is left to the API: the gateway does not enforce it", "add key-auth or another plugin to the service")
@@ -76,12 +92,8 @@ func (o *openAPI) document() {
 			path.plain()
 		}
 	}
+	o.reportUnread(o.referenced)
 	o.settle(o.service.GetPlugins(), resource.WhereService, o.value, documentFields)
-	if len(o.service.GetPlugins()) == 0 {
-		o.service.Plugins = nil
-	}
-	o.converter.service(o.service, o.value)
-	o.writeRoutes()
 }
 
 func (o *openAPI) securitySchemes() *value {
@@ -90,7 +102,7 @@ func (o *openAPI) securitySchemes() *value {
 
 var openAPIMethods = []string{"get", "put", "post", "delete", "options", "head", "patch", "trace"}
 
-// resolve returns a path item and those that it refers to, the last first. It also returns a reference
+// resolve returns an object and those that it refers to, the last first. It also returns a reference
 // that cannot be followed.
 func (o *openAPI) resolve(item *value) (items []*value, broken *value) {
 	unescape := strings.NewReplacer("~1", "/", "~0", "~")
@@ -109,6 +121,12 @@ func (o *openAPI) resolve(item *value) (items []*value, broken *value) {
 	return items, nil
 }
 
+const (
+	notFollowed = "the reference cannot be followed; bundle the files into one document first"
+	// anyMethod is AWS's operation for all methods.
+	anyMethod = "x-amazon-apigateway-any-method"
+)
+
 func (o *openAPI) path(path member) {
 	items, broken := o.resolve(path.value)
 	found := len(o.operations)
@@ -120,13 +138,16 @@ func (o *openAPI) path(path member) {
 		if from != nil {
 			name := cmp.Or(from.get("x-adc-name").text(), from.get("x-kong-name").text(), from.get("operationId").text(), strings.ToUpper(method)+" "+path.name)
 			r := &musterv1.Route{Name: name, Desc: from.get("summary").text(), Labels: labels(from.get("x-adc-labels")), Methods: []string{strings.ToUpper(method)}}
-			o.operation(r, path.name, append(slices.Clip(items), from))
+			if o.operation(r, path.name, append(slices.Clip(items), from)); from.has("$ref") {
+				o.closeRoute(r, notFollowed, from.get("$ref"))
+			}
 		}
 	}
-	if broken != nil {
+	if broken != nil || slices.ContainsFunc(items, func(item *value) bool { return item.has(anyMethod) }) {
 		r := &musterv1.Route{Name: path.name}
-		o.operation(r, path.name, items)
-		o.closeRoute(r, "the reference cannot be followed; bundle the files into one document first", broken)
+		if o.operation(r, path.name, items); broken != nil { // else the extension has closed it
+			o.closeRoute(r, notFollowed, broken)
+		}
 	} else if len(o.operations) == found {
 		for _, item := range items {
 			o.settle(plugins{}, resource.WhereGlobalRule, item, pathFields)
@@ -175,13 +196,12 @@ func (o *openAPI) operation(r *musterv1.Route, path string, sources []*value) {
 	o.operations = append(o.operations, op)
 }
 
-// writeRoutes writes the operations so that the most specific path takes a request.
-func (o *openAPI) writeRoutes() {
-	all := make([]*ordered, len(o.operations))
-	for i, op := range o.operations {
-		all[i] = &op.ordered
+// write writes the service and, once they are ordered, its operations.
+func (o *openAPI) write() {
+	if len(o.service.GetPlugins()) == 0 {
+		o.service.Plugins = nil
 	}
-	keepOrder(all)
+	o.converter.service(o.service, o.value)
 	for _, op := range o.operations {
 		r := op.route
 		if r.Priority == nil && op.priority > 0 {

@@ -20,7 +20,7 @@ var (
 	documentFields = strings.Fields(`openapi swagger info jsonSchemaDialect $self servers host basePath schemes consumes produces webhooks
 		components definitions parameters responses securityDefinitions security tags externalDocs`)
 	pathFields      = strings.Fields("$ref summary description servers parameters")
-	operationFields = strings.Fields(`tags summary description externalDocs operationId parameters requestBody responses callbacks
+	operationFields = strings.Fields(`$ref tags summary description externalDocs operationId parameters requestBody responses callbacks
 		deprecated security servers consumes produces schemes`)
 )
 
@@ -73,7 +73,12 @@ func isOpenKongDefaults(m member) bool {
 func (o *openAPI) enforcedSchemes(to plugins, security *value) {
 	for _, requirement := range security.items() {
 		for _, required := range requirement.fields() {
-			for _, m := range o.securitySchemes().peek(required.name).fields() {
+			all, broken := o.resolve(o.securitySchemes())
+			schemes, alsoBroken := o.resolve(all[0].peek(required.name))
+			if broken = cmp.Or(broken, alsoBroken); broken != nil {
+				o.close(to, resource.WhereRoute, required.name, notFollowed, broken)
+			}
+			for _, m := range schemes[0].fields() {
 				if gatewayExtension.MatchString(m.name) {
 					o.close(to, resource.WhereRoute, m.name, "it is not supported", m.value)
 				}
@@ -155,8 +160,16 @@ func (o *openAPI) readKongPlugins(of *value) kongPlugins {
 		if !found {
 			continue
 		}
-		m.get("name").text()
-		if p := o.kong.readPlugin(m.value, name); p != nil {
+		v := m.value
+		if len(v.fields()) == 1 && v.has("$ref") {
+			if chain, broken := o.resolve(v); broken == nil {
+				v, o.referenced = chain[0], append(o.referenced, chain[0])
+			} else {
+				broken.expect("a reference within the document")
+			}
+		}
+		v.get("name").text()
+		if p := o.kong.readPlugin(v, name); p != nil {
 			if all[name] = p; of == o.value { // one plugin of the service in Kong, and one of each route here
 				p.counter = resource.GeneratedID(o.service.GetName())
 			}
