@@ -193,6 +193,11 @@ func (k *kong) attach(p *kongPlugin, scope kongScope) {
 		if k.uses(caller.value, p.value); k.roleOf(p.name) == guards || p.replacesPath() {
 			caller.refuse(p.value, why)
 		}
+		if scope.route != nil {
+			k.uses(scope.route.value, p.value)
+		} else {
+			k.uses(scope.service.value, p.value)
+		}
 		k.left(p.value, "is skipped: "+why, "")
 		p.plain()
 		return

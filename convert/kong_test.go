@@ -41,8 +41,16 @@ func convertText(t testing.TB, data []byte) *convert.Result {
 // protection maps the source of each route to its access control; the key "closed" stands for all.
 func protection(result *convert.Result) map[string]map[string]bool {
 	shared, all := map[string]map[string]bool{}, map[string]map[string]bool{}
+	global := map[string]bool{}
 	for _, r := range result.Resources {
-		own, plugins := map[string]bool{}, r.GetRoute().GetPlugins()
+		for name := range r.GetGlobalRule().GetPlugins() {
+			if convert.IsGuard(name) {
+				global[name] = true
+			}
+		}
+	}
+	for _, r := range result.Resources {
+		own, plugins := maps.Clone(global), r.GetRoute().GetPlugins()
 		if r.GetService() != nil {
 			plugins, shared[r.GetService().GetId()] = r.GetService().GetPlugins(), own
 		}
