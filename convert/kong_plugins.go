@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -32,6 +33,13 @@ type kongPlugin struct {
 // could reach parts of the upstream that Kong does not expose.
 func (p *kongPlugin) replacesPath() bool {
 	return (p.name == requestTransformer || p.name == requestTransformer+"-advanced") && p.config.get("replace", "uri").text() != ""
+}
+
+// shieldsUpstream reports whether the plugin keeps callers from choosing the upstream's path, or a header
+// that the upstream may trust.
+func (p *kongPlugin) shieldsUpstream() bool {
+	changes := func(action string) bool { return len(p.config.get(action, "headers").items()) > 0 }
+	return p.replacesPath() || strings.TrimSuffix(p.name, "-advanced") == requestTransformer && (changes("remove") || changes("rename") || changes("replace"))
 }
 
 // kongPlugins are those of one object, by name.
@@ -183,14 +191,14 @@ func (k *kong) attach(p *kongPlugin, scope kongScope) {
 	switch {
 	case service != nil && scope.service == nil && scope.route == nil, route != nil && scope.route == nil, consumer != nil && scope.consumer == nil, group != nil && scope.group == nil:
 		const why = "the files do not have exactly one object that it applies to"
-		if k.left(p.value, "is skipped: "+why, "pass all files to muster convert at once"); k.roleOf(p.name) == guards || p.replacesPath() {
+		if k.left(p.value, "is skipped: "+why, "pass all files to muster convert at once"); k.roleOf(p.name) == guards || p.shieldsUpstream() {
 			k.whole.refuse(p.value, why)
 		}
 		p.plain()
 		return
 	case caller != nil && (scope.service != nil || scope.route != nil):
 		const why = "a plugin of a consumer or consumer group cannot be limited to a service or route"
-		if k.uses(caller.value, p.value); k.roleOf(p.name) == guards || p.replacesPath() {
+		if k.uses(caller.value, p.value); k.roleOf(p.name) == guards || p.shieldsUpstream() {
 			caller.refuse(p.value, why)
 		}
 		if scope.route != nil {
@@ -350,6 +358,8 @@ func (k *kong) place(to plugins, where resource.Where, owner *value, p *kongPlug
 	switch {
 	case p.replacesPath():
 		k.close(to, where, p.name, "the path that the upstream gets cannot be converted", p.value)
+	case p.shieldsUpstream():
+		k.close(to, where, p.name, "the upstream may trust the headers that it changes, and only request-transformer is converted", p.value)
 	case p.fault != nil && !role.keepsOut():
 		k.left(p.fault, "the plugin "+p.name+" is skipped: "+p.reason, "")
 		if role == permits { // and so does not replace a more permissive one

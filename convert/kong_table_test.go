@@ -32,6 +32,7 @@ What [muster convert](from-kong.md) does with each field of a Kong plugin's conf
 Any other field is reported. Each section says what else happens then.
 
 These plugins are skipped with a note: %s.
+[Transformers](from-kong.md#plugins-and-consumers) can close their routes all the same.
 
 **Any plugin that is not on this page closes its routes or consumers**, such as oauth2, openid-connect, hmac-auth, pre-function,
 aws-lambda and custom plugins.

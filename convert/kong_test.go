@@ -173,6 +173,7 @@ func TestKong_ClosesAllWhereAGuardHasNoPlace(t *testing.T) {
 		"denied elsewhere":   "plugins: [{name: key-auth}, {name: acl, config: {deny: [barred]}}]",
 		"identity realm":     "plugins: [{name: key-auth, config: {identity_realms: [{scope: realm, id: r}]}}]",
 		"counted attempts":   "plugins: [{name: basic-auth, config: {brute_force_protection: {strategy: memory}}}]",
+		"trusted header":     "plugins: [{name: request-transformer-advanced, config: {remove: {headers: [X-Role]}}}]",
 		"two names":          "plugins: [{name: ip-restriction, config: {allow: [10.0.0.0/8], deny: [10.0.0.1], blacklist: [10.0.0.2]}}]",
 		"path of nothing":    "plugins: [{name: request-transformer, route: typo, config: {replace: {uri: /public}}}]",
 		"unknown default":    "_info: {defaults: {route: {sources: [{ip: 10.0.0.1}]}}}",
