@@ -41,8 +41,16 @@ func convertText(t testing.TB, data []byte) *convert.Result {
 // protection maps the source of each route to its access control; the key "closed" stands for all.
 func protection(result *convert.Result) map[string]map[string]bool {
 	shared, all := map[string]map[string]bool{}, map[string]map[string]bool{}
+	global := map[string]bool{}
 	for _, r := range result.Resources {
-		own, plugins := map[string]bool{}, r.GetRoute().GetPlugins()
+		for name := range r.GetGlobalRule().GetPlugins() {
+			if convert.IsGuard(name) {
+				global[name] = true
+			}
+		}
+	}
+	for _, r := range result.Resources {
+		own, plugins := maps.Clone(global), r.GetRoute().GetPlugins()
 		if r.GetService() != nil {
 			plugins, shared[r.GetService().GetId()] = r.GetService().GetPlugins(), own
 		}
@@ -165,6 +173,12 @@ func TestKong_ClosesAllWhereAGuardHasNoPlace(t *testing.T) {
 		"denied elsewhere":   "plugins: [{name: key-auth}, {name: acl, config: {deny: [barred]}}]",
 		"identity realm":     "plugins: [{name: key-auth, config: {identity_realms: [{scope: realm, id: r}]}}]",
 		"counted attempts":   "plugins: [{name: basic-auth, config: {brute_force_protection: {strategy: memory}}}]",
+		"trusted header":     "plugins: [{name: request-transformer-advanced, config: {remove: {headers: [X-Role]}}}]",
+		"two names":          "plugins: [{name: ip-restriction, config: {allow: [10.0.0.0/8], deny: [10.0.0.1], blacklist: [10.0.0.2]}}]",
+		"path of nothing":    "plugins: [{name: request-transformer, route: typo, config: {replace: {uri: /public}}}]",
+		"unknown default":    "_info: {defaults: {route: {sources: [{ip: 10.0.0.1}]}}}",
+		"two workspaces":     "_workspace: a\n---\n_workspace: b\nconsumers: [{username: of-b}]",
+		"two control planes": "_konnect: {control_plane_name: a}\n---\n_format_version: '3.0'\n_konnect: {control_plane_name: b}",
 		"lost path":          "plugins: [{name: request-transformer-advanced, config: {replace: {uri: /public}}}]",
 	} {
 		if got := protection(convertText(t, []byte(head+rest)))["services[0].routes[0]"]; !got["closed"] {
@@ -176,12 +190,118 @@ func TestKong_ClosesAllWhereAGuardHasNoPlace(t *testing.T) {
 func TestKong_DefaultsOfNewerDumpsAreExact(t *testing.T) {
 	for _, plugin := range []string{
 		"{name: key-auth, config: {identity_realms: [{id: null, region: null, scope: cp}]}}",
+		"{name: key-auth, _config: c, config: {key_names: null}}",
 		"{name: basic-auth, config: {brute_force_protection: {strategy: 'off', redis: {port: 6379, ssl: false}}}}",
 	} {
-		result := convertText(t, []byte("_format_version: '3.0'\nservices: [{url: 'http://s.test', plugins: ["+plugin+"]}]"))
+		shared := ""
+		if strings.Contains(plugin, "_config") {
+			shared = "_plugin_configs: {c: {key_names: [k]}}"
+		}
+		result := convertText(t, []byte("_format_version: '3.0'\nservices: [{url: 'http://s.test', plugins: ["+plugin+"]}]\n"+shared))
 		if len(result.Problems) > 0 {
 			t.Errorf("%s: %v", plugin, result.Problems)
 		}
+	}
+}
+
+func TestKong_DifferencesGetANote(t *testing.T) {
+	const head = "_format_version: '3.0'\n_plugin_configs: {c: {remove: {headers: [a]}}}\nservices:\n- "
+	for path, rest := range map[string]string{
+		"config.remove":            "{host: s, routes: [{paths: [/], plugins: [{name: request-transformer, _config: c, config: {remove: {body: []}}}]}]}",
+		"healthchecks.threshold":   "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {threshold: 50}}]",
+		"healthchecks.passive":     "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {passive: {unhealthy: {timeouts: 2}}}}]",
+		"healthchecks.active":      "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {active: {healthy: {interval: 1}, unhealthy: {timeouts: 2}}}}]",
+		"active.type":              "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {active: {type: https, healthy: {interval: 1}, unhealthy: {http_failures: 2}}}}]",
+		"path":                     "{url: 'http://s', path: /public}",
+		"config.remove.headers[0]": "{host: s, routes: [{paths: [/], plugins: [{name: key-auth}, {name: request-transformer, config: {remove: {headers: [X-Consumer-ID]}}}]}]}",
+	} {
+		problems := convertText(t, []byte(head+rest)).Problems
+		if !slices.ContainsFunc(problems, func(p resource.Problem) bool {
+			return strings.HasSuffix(p.Path, path) && strings.Contains(p.Path, "s[0]")
+		}) {
+			t.Errorf("%s has no note: %v", path, problems)
+		}
+	}
+}
+
+func TestKong_GlobalLimitByServiceCountsEachService(t *testing.T) {
+	result := convertText(t, []byte("_format_version: '3.0'\nservices: [{host: a}, {host: b}]\nplugins: [{name: rate-limiting, config: {hour: 1, limit_by: service}}]"))
+	for _, r := range result.Resources {
+		if limit := r.GetService().GetPlugins()["limit-count"]; limit == nil || limit.GetFields()["group"] != nil {
+			t.Errorf("%v has no counter of its own", r)
+		}
+	}
+}
+
+func TestKong_FileDefaultsApply(t *testing.T) {
+	result := convertText(t, []byte(`_format_version: '3.0'
+_info:
+  defaults:
+    route: {methods: [GET], hosts: [inside.test]}
+    target: {weight: 100}
+    upstream: {slots: 10000, hash_on_cookie_path: /, healthchecks: {active: {healthy: {interval: 7}, unhealthy: {http_failures: 2}}}}
+upstreams: [{name: u, targets: [{target: 'a.test:80'}]}]
+services: [{host: u, routes: [{paths: [/]}]}]`))
+	if len(result.Problems) > 0 {
+		t.Fatal(result.Problems)
+	}
+	if r := result.Resources[1].GetRoute(); !slices.Equal(r.GetMethods(), []string{"GET"}) || !slices.Equal(r.GetHosts(), []string{"inside.test"}) {
+		t.Errorf("the route is %v", r)
+	}
+	if up := result.Resources[0].GetService().GetUpstream(); up.GetChecks().GetActive().GetHealthy().GetInterval() != 7 {
+		t.Errorf("the upstream is %v", up)
+	}
+}
+
+func TestKong_ProbesThatTakeNoNodeOutAreLeftOut(t *testing.T) {
+	result := convertText(t, []byte(`_format_version: '3.0'
+upstreams: [{name: u, targets: [{target: a, failover: false}], healthchecks: {active: {healthy: {interval: 7}, unhealthy: {http_failures: 0}}}}]
+services: [{host: u}]`))
+	if checks := result.Resources[0].GetService().GetUpstream().GetChecks(); checks != nil || len(result.Problems) > 0 {
+		t.Errorf("got %v and %v", checks, result.Problems)
+	}
+}
+
+func TestOpenAPI_KeepsGuardsThatAreDefinedElsewhere(t *testing.T) {
+	const head, kong = "openapi: 3.1.0\nservers: [{url: 'http://s.test'}]\n", "paths: {/a: {get: {}}}\n---\n_format_version: '3.0'\n"
+	const secured = "paths: {/a: {get: {security: [{s: []}]}}}\ncomponents: "
+	for name, c := range map[string]struct{ rest, want string }{
+		"operation in a file":  {"paths: {/a: {get: {$ref: a.yaml}}}", "closed"},
+		"any method":           {"paths: {/a: {x-amazon-apigateway-any-method: {security: [{s: []}]}}}", "closed"},
+		"plugin in a file":     {"paths: {/a: {get: {x-kong-plugin-key-auth: {$ref: k.yaml}}}}", "closed"},
+		"plugin in components": {"paths: {/a: {get: {x-kong-plugin-key-auth: {$ref: '#/components/x-kong/k'}}}}\ncomponents: {x-kong: {k: {config: {key_names: [k]}}}}", "key-auth"},
+		"scheme by reference":  {secured + "{securitySchemes: {s: {$ref: '#/components/securitySchemes/t'}, t: {x-amazon-apigateway-authorizer: {type: token}}}}", "closed"},
+		"schemes in a file":    {secured + "{securitySchemes: {$ref: s.yaml}}", "closed"},
+		"global guard":         {kong + "plugins: [{name: key-auth}]", "key-auth"},
+		"unknown global":       {kong + "plugins: [{name: company-sso}]", "closed"},
+		"guard of its name":    {kong + "plugins: [{name: key-auth, service: api}]", "closed"},
+	} {
+		routes := protection(convertText(t, []byte(head+c.rest)))
+		for _, got := range routes {
+			if !got[c.want] || got["closed"] != (c.want == "closed") {
+				t.Errorf("%s: the route has %v, want %s", name, got, c.want)
+			}
+		}
+		if len(routes) != 1 {
+			t.Errorf("%s: the routes are %v", name, routes)
+		}
+	}
+}
+
+func TestOpenAPI_ReportsFieldsOfReferencedPlugins(t *testing.T) {
+	result := convertText(t, []byte(`openapi: 3.1.0
+servers: [{url: 'http://s.test'}]
+paths: {/a: {get: {x-kong-plugin-prometheus: {$ref: '#/components/x-kong/p'}}}}
+components: {x-kong: {p: {config: {newer: true}}}}`))
+	if len(result.Problems) != 1 || result.Problems[0].Path != "components.x-kong.p.config.newer" {
+		t.Errorf("got %v", result.Problems)
+	}
+}
+
+func TestOpenAPI_OrdersPathsAcrossDocuments(t *testing.T) {
+	result := convertText(t, []byte("openapi: 3.1.0\npaths: {'/u/{id}/keys': {get: {}}}\n---\nopenapi: 3.1.0\npaths: {'/u/{id}/{section}': {get: {}}}"))
+	if keys, rest := result.Resources[1].GetRoute(), result.Resources[3].GetRoute(); keys.GetPriority() <= rest.GetPriority() {
+		t.Errorf("%v does not win over %v", keys, rest)
 	}
 }
 
