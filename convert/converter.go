@@ -245,6 +245,7 @@ func (c *converter) close(to plugins, where resource.Where, guard, reason string
 		c.lostGuards++
 		c.left(from, skipped+", and so are its consumer group and the members: "+reason, "remove or replace the plugin")
 	default:
+		c.lostGuards++
 		c.left(from, skipped+": "+reason, "")
 	}
 }

@@ -238,6 +238,13 @@ func (k *kong) attach(p *kongPlugin, scope kongScope) {
 // writeGlobal writes the plugins for all requests as global rules where these mean the same. Every service
 // that lacks one of the others gets it.
 func (k *kong) writeGlobal() {
+	type rule struct {
+		name    string
+		plugins plugins
+		from    *value
+	}
+	var rules []rule
+	var lost *value
 	for _, p := range k.global.sorted() {
 		t := k.translation(p)
 		switch {
@@ -253,12 +260,25 @@ func (k *kong) writeGlobal() {
 			}
 		case p.name == requestTransformer:
 			k.left(p.value, "is skipped: it is converted with the routes, and the files have none", "pass all files to muster convert at once")
+			if p.shieldsUpstream() {
+				lost = p.value
+			}
 		default:
-			rule := plugins{}
-			if k.place(rule, resource.WhereGlobalRule, p.value, p); len(rule) > 0 {
-				k.emit(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: t.name, Plugins: rule}}}, p.value)
+			one := plugins{}
+			if !k.keepsGuards(func() { k.place(one, resource.WhereGlobalRule, p.value, p) }) {
+				lost = p.value
+			} else if len(one) > 0 {
+				rules = append(rules, rule{t.name, one, p.value})
 			}
 		}
+	}
+	if lost != nil { // the files have no routes to close, but other files may
+		const name = "ip-restriction" // which only one rule can have
+		rules = append(slices.DeleteFunc(rules, func(r rule) bool { return r.name == name }), rule{name, plugins{name: closed.NoAddress()}, lost})
+		k.left(lost, "all routes respond with 403, by a global ip-restriction that admits nobody", "pass all files to muster convert at once")
+	}
+	for _, r := range rules {
+		k.emit(&musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: r.name, Plugins: r.plugins}}}, r.from)
 	}
 }
 

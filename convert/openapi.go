@@ -143,16 +143,32 @@ func (o *openAPI) path(path member) {
 			}
 		}
 	}
-	if broken != nil || slices.ContainsFunc(items, func(item *value) bool { return item.has(anyMethod) }) {
+	other := otherOperation(items)
+	if broken != nil || other != nil || slices.ContainsFunc(items, func(item *value) bool { return item.has(anyMethod) }) {
 		r := &musterv1.Route{Name: path.name}
-		if o.operation(r, path.name, items); broken != nil { // else the extension has closed it
+		if o.operation(r, path.name, items); broken != nil { // the extension closes it too
 			o.closeRoute(r, notFollowed, broken)
+		} else if other != nil {
+			o.closeRoute(r, "this may be an operation, but only "+strings.Join(openAPIMethods, ", ")+" are converted", other)
 		}
 	} else if len(o.operations) == found {
 		for _, item := range items {
 			o.settle(plugins{}, resource.WhereGlobalRule, item, pathFields)
 		}
 	}
+}
+
+// otherOperation returns an object in path items that is neither a known field nor an extension, such as GET
+// or OpenAPI 3.2's query. A wider path would take its requests.
+func otherOperation(items []*value) *value {
+	for _, item := range items {
+		for _, m := range item.fields() {
+			if m.fields() != nil && !strings.HasPrefix(m.name, "x-") && !slices.Contains(openAPIMethods, m.name) && !slices.Contains(pathFields, m.name) {
+				return m.value
+			}
+		}
+	}
+	return nil
 }
 
 // operation completes a route from its path items and its operation, of which the later ones take precedence.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/musterhq/muster/internal/closed"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -48,7 +50,8 @@ func (r *Result) Outcomes() []Outcome {
 			o.State, o.Notes = known.State, known.Notes
 			delete(rest, key)
 		}
-		if closed.Is(object.GetService().GetPlugins()) || closed.Is(object.GetRoute().GetPlugins()) {
+		if closed.Is(object.GetService().GetPlugins()) || closed.Is(object.GetRoute().GetPlugins()) ||
+			proto.Equal(object.GetGlobalRule().GetPlugins()["ip-restriction"], closed.NoAddress()) {
 			o.State = Closed
 		}
 		if key.Kind == musterv1.Kind_KIND_SERVICE {

@@ -25,10 +25,10 @@ func Shared(r *musterv1.Resource) *musterv1.Resource {
 	case *musterv1.Resource_PluginConfig:
 		kind.PluginConfig.Plugins = with(kind.PluginConfig.GetPlugins(), Plugin, Config("its plugin config is invalid"))
 	case *musterv1.Resource_Consumer:
-		kind.Consumer.Plugins = with(kind.Consumer.GetPlugins(), "ip-restriction", noAddress())
+		kind.Consumer.Plugins = with(kind.Consumer.GetPlugins(), "ip-restriction", NoAddress())
 	case *musterv1.Resource_ConsumerGroup:
 		// A consumer's own plugin replaces the group's of the same name, so there are two.
-		plugins := with(kind.ConsumerGroup.GetPlugins(), "ip-restriction", noAddress())
+		plugins := with(kind.ConsumerGroup.GetPlugins(), "ip-restriction", NoAddress())
 		kind.ConsumerGroup.Plugins = with(plugins, "consumer-restriction", list("whitelist", resource.GeneratedID(marker)))
 	default:
 		return nil
@@ -45,7 +45,7 @@ func Escapes(user, config *musterv1.Resource) bool {
 		}
 	}
 	own := user.GetConsumer().GetPlugins()
-	return own["consumer-restriction"] != nil && own["ip-restriction"] != nil && !proto.Equal(own["ip-restriction"], noAddress())
+	return own["consumer-restriction"] != nil && own["ip-restriction"] != nil && !proto.Equal(own["ip-restriction"], NoAddress())
 }
 
 func with(plugins map[string]*structpb.Struct, name string, config *structpb.Struct) map[string]*structpb.Struct {
@@ -55,7 +55,8 @@ func with(plugins map[string]*structpb.Struct, name string, config *structpb.Str
 	return out
 }
 
-func noAddress() *structpb.Struct { return list("blacklist", "0.0.0.0/0", "::/0") }
+// NoAddress returns an ip-restriction that admits nobody, for objects that cannot have [Plugin].
+func NoAddress() *structpb.Struct { return list("blacklist", "0.0.0.0/0", "::/0") }
 
 // list returns a configuration with one field, a list of strings.
 func list(field string, items ...string) *structpb.Struct {
