@@ -200,10 +200,8 @@ func (at attachment) splitByScheme(s *kubeService) {
 	secure := slices.DeleteFunc(slices.Clone(at.hosts), func(host string) bool { return at.plain[host] })
 	for _, r := range s.routes {
 		if r.httpsOnly = len(plain) == 0; len(plain) > 0 && len(secure) > 0 {
-			other := &kubeRoute{from: r.from, Route: proto.CloneOf(r.Route), httpsOnly: true}
-			if r.Hosts, other.Hosts, other.Name = plain, secure, r.Name+" https"; other.Plugins == nil {
-				other.Plugins = plugins{}
-			}
+			other := r.variant("https")
+			r.Hosts, other.Hosts, other.httpsOnly = plain, secure, true
 			s.routes = append(s.routes, other)
 		}
 	}

@@ -79,8 +79,8 @@ func (k *kubernetes) canary(i ingress) {
 // header takes precedence over a cookie, and that over the weight.
 func (k *kubernetes) split(i ingress, of *kubeRoute, node *musterv1.Node, from *value) (routes []*kubeRoute) {
 	add := func(name string, nodes []*musterv1.Node, conditions ...[]any) {
-		r := &kubeRoute{from: from, Route: proto.CloneOf(of.Route)}
-		r.Name, r.Upstream.Nodes = r.Name+" "+name, nil
+		r := of.variant(name)
+		r.from, r.Upstream.Nodes = from, nil
 		for _, n := range nodes {
 			r.Upstream.Nodes = append(r.Upstream.Nodes, proto.CloneOf(n))
 		}

@@ -89,13 +89,13 @@ func (k *kubernetes) guardLiterals(s *kubeService) {
 		case !guarded(s.GetPlugins()) && !guarded(of.GetPlugins()):
 			k.left(of.from, matchedLiterally, "add use-regex if it is a regular expression")
 		default:
-			r := &kubeRoute{from: of.from, Route: proto.CloneOf(of.Route)}
+			r := of.variant("as a pattern")
 			if isGlob(of.literal) {
 				r.Uris = []string{literalURI(strings.TrimSuffix(of.literal, "*")) + "*"}
 			} else {
 				k.matchRegex(r, of.literal, of.from)
 			}
-			r.Name, r.Priority = r.Name+" as a pattern", proto.Int32(int32(len(of.literal)))
+			r.Priority = proto.Int32(int32(len(of.literal)))
 			s.routes = append(s.routes, r)
 			k.left(of.from, "is also matched as a pattern, to keep its access control; ingress-nginx matches it only literally without use-regex",
 				"add use-regex, or use a Prefix path")

@@ -94,11 +94,9 @@ func (k *kubernetes) splitWebSockets(s *kubeService) {
 	}
 	s.EnableWebsocket = nil
 	for _, of := range s.routes {
-		r := &kubeRoute{from: of.from, Route: proto.CloneOf(of.Route)}
-		r.Name, r.Methods, r.EnableWebsocket = r.Name+" websocket", []string{"GET"}, proto.Bool(true)
-		if r.require("http_upgrade", "~*", "^websocket$"); r.Plugins == nil {
-			r.Plugins = plugins{}
-		}
+		r := of.variant("websocket")
+		r.Methods, r.EnableWebsocket = []string{"GET"}, proto.Bool(true)
+		r.require("http_upgrade", "~*", "^websocket$")
 		k.add(r.GetPlugins(), resource.WhereRoute, "client-control", map[string]any{"max_body_size": 0.0}, of.from)
 		s.routes = append(s.routes, r)
 	}

@@ -87,6 +87,15 @@ type kubeRoute struct {
 	literal string
 }
 
+// variant returns a copy of a route, with a word added to its name.
+func (r *kubeRoute) variant(word string) *kubeRoute {
+	v := &kubeRoute{from: r.from, Route: proto.CloneOf(r.Route)}
+	if v.Name += " " + word; v.Plugins == nil {
+		v.Plugins = plugins{}
+	}
+	return v
+}
+
 func newKubernetes(c *converter, live *Cluster) *kubernetes {
 	return &kubernetes{
 		converter: c, live: live, byName: map[[3]string]*manifest{}, gateways: map[string]*gateway{}, policies: map[[2]string][]*manifest{},
