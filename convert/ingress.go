@@ -37,14 +37,23 @@ type ingressPath struct {
 
 func (k *kubernetes) newIngress(m *manifest) ingress {
 	i, class := ingress{manifest: m, annotations: m.get("metadata", "annotations")}, m.class()
-	i.forNginx = strings.Contains(class, "nginx") || slices.ContainsFunc(i.annotations.fields(), func(a member) bool {
-		return strings.HasPrefix(a.name, nginxDomain+"/")
-	})
-	if k.live == nil && k.find("IngressClass", "default", class).field("spec", "controller").text() == "k8s.io/ingress-nginx" {
-		i.forNginx = true
-	}
+	i.forNginx = strings.Contains(class, "nginx") || m.hasNginxAnnotations() || k.live == nil && k.isNginxClass(class)
 	i.nginx = !strings.Contains(class, "apisix") && (i.forNginx || class == "" || k.live != nil)
 	return i
+}
+
+func (m *manifest) hasNginxAnnotations() bool {
+	return slices.ContainsFunc(m.peek("metadata").peek("annotations").fields(), func(a member) bool { return strings.HasPrefix(a.name, nginxDomain+"/") })
+}
+
+// isNginxClass reports whether the files show that ingress-nginx serves a class. Without its IngressClass,
+// one annotated Ingress or the ConfigMap does, unless the name is that of another gateway.
+func (k *kubernetes) isNginxClass(class string) bool {
+	if controller := k.find("IngressClass", "default", class).field("spec", "controller"); controller != nil {
+		return strings.Contains(controller.text(), "ingress-nginx") || k.annotatedClasses[class]
+	}
+	other := class != "muster" && slices.Contains(usualClasses, class)
+	return class != "" && !other && (k.annotatedClasses[class] || len(k.nginxSettings) > 0)
 }
 
 // note returns the first of the annotations that has a value. Later ones count as read if they agree.
@@ -96,6 +105,11 @@ func (k *kubernetes) ingresses(manifests []*manifest) {
 		}
 		return strings.Compare(rank(a), rank(b))
 	})
+	for _, m := range manifests {
+		if m.hasNginxAnnotations() {
+			k.annotatedClasses[m.class()] = true
+		}
+	}
 	var mains, canaries []ingress
 	for _, m := range manifests {
 		i := k.newIngress(m)
@@ -208,7 +222,8 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 func (k *kubernetes) losePath(i ingress, from *value, first *ingressPath) {
 	from.plain()
 	k.left(from, "is skipped: "+first.from.file+":"+strconv.Itoa(first.from.line)+" has the same host and path", "remove one of them")
-	if k.live != nil || i.class() != first.owner.class() || i.created() != first.owner.created() && i.created() != "" {
+	otherClass := i.class() != first.owner.class() && i.class() != "" && first.owner.class() != "" // none may be the default class
+	if k.live != nil || otherClass || i.created() != first.owner.created() && i.created() != "" {
 		return
 	}
 	for _, a := range i.annotations.fields() {

@@ -47,6 +47,8 @@ type kubernetes struct {
 	paths map[string]*ingressPath
 	// complete has the hosts with a route for every path.
 	complete map[string]bool
+	// annotatedClasses have an Ingress with annotations of ingress-nginx.
+	annotatedClasses map[string]bool
 	// nginxSettings are access controls in the ConfigMap of ingress-nginx.
 	nginxSettings []refusal
 
@@ -99,7 +101,7 @@ func (r *kubeRoute) variant(word string) *kubeRoute {
 func newKubernetes(c *converter, live *Cluster) *kubernetes {
 	return &kubernetes{
 		converter: c, live: live, byName: map[[3]string]*manifest{}, gateways: map[string]*gateway{}, policies: map[[2]string][]*manifest{},
-		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{},
+		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{}, annotatedClasses: map[string]bool{},
 	}
 }
 
