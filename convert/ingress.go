@@ -177,7 +177,7 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 
 // addPath adds the routes of a path of a rule, or with nil those of the default backend.
 func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host string, path, backend *value) {
-	from, h, key := cmp.Or(path, backend), k.host(host), pathKey(host, path)
+	from, h, key := cmp.Or(path, backend), k.host(host), k.pathKey(i, host, path)
 	taken := &ingressPath{from: from, owner: i.manifest, service: s}
 	switch first := k.paths[key]; {
 	case i.repeated && path != nil: // its routes are closed, and take no path from another Ingress

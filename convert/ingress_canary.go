@@ -27,7 +27,7 @@ func (k *kubernetes) canary(i ingress) {
 	var targets []target
 	refusals := slices.Concat(i.refusals, k.review(i.manifest))
 	add := func(host string, path, backend *value) {
-		t := target{k.paths[pathKey(host, path)], k.ingressNode(i, backend), cmp.Or(path, backend)}
+		t := target{k.paths[k.pathKey(i, host, path)], k.ingressNode(i, backend), cmp.Or(path, backend)}
 		service, _ := serviceOf(backend)
 		refusals = append(refusals, k.serviceRefusals(i.namespace, service, backend)...)
 		if t.main == nil {

@@ -28,12 +28,19 @@ func isChallenge(path string) bool {
 	return strings.HasPrefix(path+"/", "/.well-known/acme-challenge/") && !strings.Contains(path, "|")
 }
 
+// byRegex reports whether ingress-nginx matches a path as a regular expression.
+func (i ingress) byRegex(h Host, path string) bool {
+	return i.nginx && h.Regex && (strings.ContainsAny(path, regexCharacters) || !isChallenge(path))
+}
+
 // pathKey is equal for the paths that take the same requests. nil is the default backend.
-func pathKey(host string, path *value) string {
+func (k *kubernetes) pathKey(i ingress, host string, path *value) string {
 	kind, text := path.get("pathType").text(), pathOf(path)
 	switch {
 	case path == nil:
 		kind = "default"
+	case i.byRegex(k.host(host), text):
+		kind = "ImplementationSpecific"
 	case kind == "Prefix" && text != "/":
 		text = strings.TrimSuffix(text, "/")
 	case kind != "Exact":
@@ -47,7 +54,7 @@ func (k *kubernetes) matchPath(i ingress, r *kubeRoute, h Host, path *value) {
 	text, kind := pathOf(path), path.get("pathType").text()
 	free, special := kind != "Exact" && kind != "Prefix", strings.ContainsAny(text, regexCharacters)
 	switch {
-	case i.nginx && h.Regex && (special || !isChallenge(text)):
+	case i.byRegex(h, text):
 		k.matchNginxRegex(i, r, path)
 		return
 	case !i.nginx && special && i.flag(false, "use-regex"), !i.forNginx && free && special && !isGlob(text):
@@ -127,7 +134,7 @@ func (k *kubernetes) matchRegex(r *kubeRoute, regex string, from *value) {
 // have the same URI, and only their priorities order them.
 func (k *kubernetes) matchNginxRegex(i ingress, r *kubeRoute, path *value) {
 	text, kind := pathOf(path), path.get("pathType").text()
-	r.Priority = proto.Int32(regexPriority(text, kind == "Exact"))
+	r.Priority = proto.Int32(regexPriority(text))
 	rest, ahead := withoutLookahead(text)
 	regex, valid := plainRegex(rest)
 	switch own := i.flag(false, "use-regex") || i.note("rewrite-target") != nil; {
@@ -206,13 +213,9 @@ func hasInnerAnchor(re *syntax.Regexp, first, last bool) bool {
 // regexPriority orders paths as ingress-nginx does, by their length as written, and depends on no other
 // path. Among those of one length it puts the higher bytes first; here the longer literal start stands
 // for that, which agrees wherever a group or a dot competes with a letter or digit.
-func regexPriority(path string, exact bool) int32 {
+func regexPriority(path string) int32 {
 	literal := strings.IndexAny(path+".", regexCharacters+".")
-	n := 1000*min(len(path), 1_000_000) + 2*min(literal, 499)
-	if exact {
-		n += exactPriority
-	}
-	return int32(n)
+	return int32(1000*min(len(path), 1_000_000) + 2*min(literal, 499))
 }
 
 var variable = regexp.MustCompile(`\$(?:\d|[A-Za-z_]\w*|\{\w+\})`)
