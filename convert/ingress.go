@@ -215,6 +215,7 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 		}
 		s.routes, taken.routes = append(s.routes, r), append(taken.routes, r)
 	}
+	k.addSlashRedirect(i, s, host, path)
 }
 
 // losePath skips a path that another Ingress has taken. If the files do not say which is older, the

@@ -2,6 +2,7 @@ package convert
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -120,6 +121,7 @@ func (k *kubernetes) namesOf(host string) []string {
 const (
 	defaultBackendPriority = -1
 	notFoundPriority       = -2
+	slashPriority          = -3
 )
 
 // hostRoute returns a route for all requests to a name of a host, and its conditions.
@@ -154,7 +156,7 @@ func (k *kubernetes) hasWiderRule(host string) bool {
 func (k *kubernetes) addNotFound(i ingress, s *kubeService) {
 	for _, rule := range i.get("spec", "rules").items() {
 		host := hostOf(rule)
-		if !i.nginx || host == "" || !k.hasWiderRule(host) || k.complete[host] {
+		if !i.nginx || host == "" || k.complete[host] || !slices.ContainsFunc(k.namesOf(host), k.hasWiderRule) {
 			continue
 		}
 		k.complete[host] = true
@@ -195,3 +197,24 @@ func (k *kubernetes) addRedirects(i ingress, s *kubeService, host string) {
 		add(r, "$scheme://"+host+"$request_uri", 308)
 	}
 }
+
+// addSlashRedirect redirects /dir to the path /dir/, as nginx does unless /dir is a path too. A wider path
+// would serve it without the access controls of /dir/.
+func (k *kubernetes) addSlashRedirect(i ingress, s *kubeService, host string, path *value) {
+	text, kind := pathOf(path), path.get("pathType").text()
+	dir, found := strings.CutSuffix(text, "/")
+	if !found || dir == "" || kind == "Prefix" || kind == "Exact" || !i.forNginx || k.host(host).Regex || !plainPath.MatchString(text) {
+		return
+	}
+	for _, name := range k.namesOf(host) {
+		// An exact URI would win over the prefix /dir of another Ingress.
+		r := hostRoute(host, name, path)
+		r.Name, r.Uris, r.Priority, r.fallback = strings.TrimSpace(name+" "+dir+" redirect"), []string{dir + "*"}, proto.Int32(slashPriority), true
+		r.require("uri", "==", dir)
+		k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"uri": text, "ret_code": 301.0, "append_query_string": true}, path)
+		s.routes = append(s.routes, r)
+	}
+}
+
+// plainPath matches the paths that need no escaping in a URI or a redirect.
+var plainPath = regexp.MustCompile(`^(/[\w.~@-]+)+/$`)
