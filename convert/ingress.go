@@ -46,14 +46,12 @@ func (m *manifest) hasNginxAnnotations() bool {
 	return slices.ContainsFunc(m.peek("metadata").peek("annotations").fields(), func(a member) bool { return strings.HasPrefix(a.name, nginxDomain+"/") })
 }
 
-// isNginxClass reports whether the files show that ingress-nginx serves a class. Without its IngressClass,
-// one annotated Ingress or the ConfigMap does, unless the name is that of another gateway.
+// isNginxClass reports whether the files show that ingress-nginx serves a class: by its IngressClass or,
+// unless the name is that of another gateway, by one annotated Ingress or the ConfigMap.
 func (k *kubernetes) isNginxClass(class string) bool {
-	if controller := k.find("IngressClass", "default", class).field("spec", "controller"); controller != nil {
-		return strings.Contains(controller.text(), "ingress-nginx") || k.annotatedClasses[class]
-	}
-	other := class != "muster" && slices.Contains(usualClasses, class)
-	return class != "" && !other && (k.annotatedClasses[class] || len(k.nginxSettings) > 0)
+	controller := k.find("IngressClass", "default", class).field("spec", "controller").text()
+	other := class == "" || class != "muster" && slices.Contains(usualClasses, class)
+	return strings.Contains(controller, "ingress-nginx") || !other && (k.annotatedClasses[class] || controller == "" && len(k.nginxSettings) > 0)
 }
 
 // note returns the first of the annotations that has a value. Later ones count as read if they agree.
@@ -168,8 +166,10 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 		k.left(aliases, "is converted without the names that are patterns", "list the hosts, or use a leading *.")
 	}
 	k.refuse(s.GetPlugins(), resource.WhereService, slices.Concat(k.review(i.manifest), unknownFields(spec)))
-	if i.nginx {
-		k.refuse(s.GetPlugins(), resource.WhereService, k.nginxSettings)
+	for _, setting := range k.nginxSettings {
+		if i.nginx && !i.replaces(setting.name) {
+			k.close(s.GetPlugins(), resource.WhereService, setting.name, setting.reason, setting.from)
+		}
 	}
 	k.guardLiterals(s)
 	return s

@@ -127,11 +127,18 @@ func (k *kubernetes) other(m *manifest) bool {
 	defer m.plain()
 	labels := m.get("metadata", "labels")
 	if m.kind == "ConfigMap" && (labels.get("app.kubernetes.io/name").text() == "ingress-nginx" || strings.HasSuffix(m.name, "ingress-nginx-controller") ||
-		slices.ContainsFunc(nginxAccessSettings, m.get("data").has)) {
+		slices.ContainsFunc(slices.Concat(nginxAccessSettings, nginxSnippets), m.get("data").has)) {
 		k.nginxConfigMap(m)
 	}
+	if m.kind == "Service" && labels.get("app.kubernetes.io/name").text() == "ingress-nginx" {
+		for _, v := range []*value{m.get("spec", "loadBalancerSourceRanges"), m.get("metadata", "annotations", "service.beta.kubernetes.io/load-balancer-source-ranges")} {
+			if v != nil && !v.empty() {
+				k.left(v, "is skipped: it restricts who can reach ingress-nginx", "set the same ranges on the load balancer of the data planes")
+			}
+		}
+	}
 	guards := func(p *value) bool { return IsGuard(p.get("name").text()) && p.get("enabled").text() != "false" }
-	if m.kind == "KongClusterPlugin" && labels.get("global").text() == "true" || m.kind == "GatewayProxy" && slices.ContainsFunc(m.get("spec", "plugins").items(), guards) {
+	if (m.kind == "KongClusterPlugin" || m.kind == "KongPlugin") && labels.get("global").text() == "true" || m.kind == "GatewayProxy" && slices.ContainsFunc(m.get("spec", "plugins").items(), guards) {
 		k.policies[[2]string{}] = append(k.policies[[2]string{}], m)
 	}
 	ofKubernetes := !strings.Contains(m.group, ".") || strings.HasSuffix(m.group, ".k8s.io") && m.group != gatewayAPI
@@ -183,11 +190,27 @@ var nginxAccessSettings = []string{
 	"enable-modsecurity", "enable-owasp-modsecurity-crs",
 }
 
+// nginxSnippets are the keys of that ConfigMap whose directives apply to all Ingresses.
+var nginxSnippets = []string{"http-snippet", "server-snippet", "location-snippet"}
+
+// replaces reports whether an Ingress has an annotation that ingress-nginx uses instead of a global setting.
+func (i ingress) replaces(setting string) bool {
+	switch setting {
+	case "global-auth-url":
+		return i.note("auth-url") != nil || !i.flag(true, "enable-global-auth")
+	case "whitelist-source-range":
+		return i.note("allowlist-source-range", "whitelist-source-range") != nil
+	case "denylist-source-range":
+		return i.note("denylist-source-range") != nil
+	}
+	return false
+}
+
 // nginxConfigMap reports the settings of ingress-nginx itself.
 func (k *kubernetes) nginxConfigMap(m *manifest) {
 	for _, setting := range m.get("data").members() {
 		text := setting.text()
-		switch snippet := slices.Contains([]string{"http-snippet", "server-snippet", "location-snippet"}, setting.name); {
+		switch snippet := slices.Contains(nginxSnippets, setting.name); {
 		case text == "" || setting.name == "allow-snippet-annotations" || setting.name == "annotations-risk-level":
 		case slices.Contains(nginxAccessSettings, setting.name) && text != "false", snippet && parseSnippet(text).refused != "":
 			k.nginxSettings = append(k.nginxSettings, refusal{setting.name, "global settings of ingress-nginx are not converted", setting.value})
