@@ -23,6 +23,8 @@ type ingress struct {
 	nginx bool
 	// forNginx says that the Ingress was written for ingress-nginx: it has its class or annotations.
 	forNginx bool
+	// annotated says that it has annotations with the prefix of current versions of ingress-nginx.
+	annotated bool
 }
 
 // ingressPath is a path of a host that an Ingress has taken.
@@ -36,8 +38,8 @@ type ingressPath struct {
 }
 
 func (k *kubernetes) newIngress(m *manifest) ingress {
-	i, class := ingress{manifest: m, annotations: m.get("metadata", "annotations")}, m.class()
-	i.forNginx = strings.Contains(class, "nginx") || m.hasNginxAnnotations() || k.live == nil && k.isNginxClass(class)
+	i, class := ingress{manifest: m, annotations: m.get("metadata", "annotations"), annotated: m.hasNginxAnnotations()}, m.class()
+	i.forNginx = strings.Contains(class, "nginx") || i.annotated || k.live == nil && k.isNginxClass(class)
 	i.nginx = !strings.Contains(class, "apisix") && (i.forNginx || class == "" || k.live != nil)
 	return i
 }
@@ -60,6 +62,7 @@ func (i ingress) note(names ...string) (first *value) {
 		for _, domain := range []string{nginxDomain, apisixDomain, legacyDomain} {
 			switch v := i.annotations.peek(domain + "/" + name); {
 			case v == nil || v.empty():
+			case first == nil && domain == legacyDomain && i.ignoresLegacy(name):
 			case first == nil:
 				first, v.read = v, true
 			case !v.read:
@@ -68,6 +71,13 @@ func (i ingress) note(names ...string) (first *value) {
 		}
 	}
 	return first
+}
+
+// ignoresLegacy reports whether an annotation has no effect under the prefix of early versions. ingress-nginx
+// reads only one prefix, but what restricts access is kept under either.
+func (i ingress) ignoresLegacy(name string) bool {
+	row, _ := rowIn(nginxAnnotations, name)
+	return i.annotated && (row.treatment == carried || name == "auth-tls-verify-client" || name == "enable-global-auth")
 }
 
 // flag returns a boolean annotation as ingress-nginx reads it.
@@ -164,6 +174,11 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 	}
 	if aliases := i.note("server-alias"); slices.ContainsFunc(aliases.texts(), isRegexName) {
 		k.left(aliases, "is converted without the names that are patterns", "list the hosts, or use a leading *.")
+	}
+	for _, a := range i.annotations.fields() {
+		if a.read && i.forNginx && !i.annotated && strings.HasPrefix(a.name, legacyDomain+"/") && rowOf(a.name).treatment == carried {
+			k.left(a.value, "is applied, although ingress-nginx ignores this prefix by default", "remove it, or use the prefix "+nginxDomain)
+		}
 	}
 	k.refuse(s.GetPlugins(), resource.WhereService, slices.Concat(k.review(i.manifest), unknownFields(spec)))
 	for _, setting := range k.nginxSettings {

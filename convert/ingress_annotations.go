@@ -46,8 +46,8 @@ type gatewayAnnotations struct {
 	rows    []annotation
 }
 
-// annotationTable has every annotation that is known. Others under these domains close their routes, and
-// those under other domains belong to other tools.
+// annotationTable has every annotation that is known. Others under these domains close their routes. For
+// those under other domains, see withCustomPrefix.
 var annotationTable = []gatewayAnnotations{
 	{"ingress-nginx", []string{nginxDomain}, nginxAnnotations},
 	{"APISIX", []string{apisixDomain}, apisixAnnotations},
@@ -183,6 +183,8 @@ func rowIn(rows []annotation, name string) (annotation, bool) {
 func treatmentOf(kind, name, text string) (treatment, string) {
 	row, text := rowOf(name), strings.TrimSpace(text)
 	switch {
+	case kind == "Ingress" && row == annotation{treatment: harmless}:
+		return withCustomPrefix(name, text)
 	case row.names != "" && row.treatment >= reported && (text == "" || strings.EqualFold(text, row.unless)):
 		return harmless, ""
 	case kind != "Ingress" && row.treatment == carried:
@@ -199,6 +201,21 @@ func treatmentOf(kind, name, text string) (treatment, string) {
 	return row.treatment, reason
 }
 
+// withCustomPrefix returns the treatment of an annotation under an unknown prefix. With the name of one of
+// ingress-nginx it may be meant for it, whose prefix is configurable.
+func withCustomPrefix(fullName, text string) (treatment, string) {
+	const reason = "its prefix is unknown, and its name is that of an annotation of ingress-nginx"
+	_, name, _ := strings.Cut(fullName, "/")
+	switch row, found := rowIn(nginxAnnotations, name); {
+	case !found || text == "" || strings.EqualFold(text, row.unless):
+	case row.treatment == guarding || row.treatment >= closing:
+		return closing, reason
+	case row.treatment == carried:
+		return reported, reason
+	}
+	return harmless, ""
+}
+
 // refusal is why an annotation or a field closes routes.
 type refusal struct {
 	name, reason string
@@ -211,7 +228,7 @@ func (k *kubernetes) review(m *manifest) (refusals []refusal) {
 	for _, a := range m.get("metadata", "annotations").fields() {
 		used := a.read
 		_, isText := a.plain().(string)
-		_, name, _ := strings.Cut(a.name, "/")
+		domain, name, _ := strings.Cut(a.name, "/")
 		switch t, reason := treatmentOf(m.kind, a.name, a.text()); {
 		case !isText && !a.empty() && a.text() == "" && rowOf(a.name).treatment != harmless:
 			refusals = append(refusals, refusal{name, "its value is not a string", a.value})
@@ -219,6 +236,8 @@ func (k *kubernetes) review(m *manifest) (refusals []refusal) {
 			k.left(a.value, "is skipped: "+reason, "")
 		case t >= closing:
 			refusals = append(refusals, refusal{name, reason, a.value})
+		case t == carried && !used && !a.empty() && domain != nginxDomain && domain != apisixDomain:
+			k.left(a.value, "is skipped: ingress-nginx ignores this prefix", "")
 		case t == guarding && !used && !a.empty():
 			refusals = append(refusals, refusal{name, "the annotation that it belongs to is missing, or another one contradicts it", a.value})
 		}

@@ -44,6 +44,10 @@ func TestTreatmentOf(t *testing.T) {
 	}{
 		{"Ingress", "cert-manager.io/cluster-issuer", "x", harmless},
 		{"Ingress", "nginx.ingress.kubernetes.io.example.com/auth", "x", harmless},
+		{"Ingress", "internal.example.com/auth-url", "x", closing},
+		{"Ingress", "internal.example.com/enable-modsecurity", "false", harmless},
+		{"Ingress", "internal.example.com/rewrite-target", "/", reported},
+		{"Service", "monitoring.example.com/auth-type", "basic", harmless},
 		{"Ingress", "nginx.ingress.kubernetes.io/new", "", closing},
 		{"Ingress", "nginx.ingress.kubernetes.io/Auth-URL", "x", closing},
 		{"Ingress", "ingress.kubernetes.io/Auth-URL", "x", closing},
@@ -135,7 +139,11 @@ What ` + "`muster convert`" + ` and the Kubernetes controller do with each annot
 | Reported | It is skipped with a note or an Event. The routes are served. |
 | Closes | The routes stay in place and respond with 503. |
 
-An annotation that has one of the prefixes below and is not listed closes its routes. Annotations with other prefixes belong to other tools and are harmless.
+An annotation that has one of the prefixes below and is not listed closes its routes. Annotations with other prefixes belong to other tools and are harmless,
+unless an Ingress has one with a name of ingress-nginx, whose prefix is configurable: an access control then closes the routes, and the rest is reported.
+
+Annotations of ingress-nginx also work with its early prefix, ` + "`ingress.kubernetes.io`" + `. If an Ingress has both prefixes, only the access controls do.
+
 On a Service, HTTPRoute or any other kind nothing is carried over: access controls close the routes, and the rest is reported.
 `)
 	treatments := []string{"Carried over", "Carried over", "Harmless", "Reported", "Closes", "Closes the host"}
