@@ -216,6 +216,7 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 		}
 		k.complete[host] = k.complete[host] || path == nil || pathOf(path) == "/" && r.Uris[0] == "/*"
 		headers := maps.Clone(shared.headers)
+		k.inheritSnippet(i, h, headers, from)
 		// A certificate authority fetches its challenge over plain HTTP, without credentials.
 		if !isChallenge(pathOf(path)) {
 			k.pathAuth(i, r, shared, name, backend)
@@ -223,6 +224,8 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 			if i.toHTTPS(h) && s.GetPlugins()["redirect"] == nil {
 				k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"http_to_https": true}, from)
 			}
+		} else if h.Client.CA != "" {
+			withoutCertificate(headers, "NONE")
 		}
 		k.addRewrite(i, r, headers, path, backend)
 		if h.Closed != "" && !closed.Is(s.GetPlugins()) {

@@ -159,7 +159,8 @@ On a Service, HTTPRoute or any other kind nothing is carried over: access contro
 	}
 	fmt.Fprintf(&b, "\n## Snippets\n\n| Directives | Treatment |\n| --- | --- |\n| %s | Carried over. A header with an unknown variable is reported, and removed from requests. |\n| %s | Reported |\n"+
 		"| All others, and all blocks such as `if` and `location` | Closes. In a `server-snippet`, closes the host. |\n\n"+
-		"The headers of a `server-snippet` apply only to its own Ingress.\n",
+		"The headers of a `server-snippet` are set only for its own Ingress; other Ingresses of the host get a note. The request headers of `more_set_input_headers` and\n"+
+		"`more_clear_input_headers` are removed for those.\n",
 		code(strings.Fields("add_header more_set_headers more_clear_headers proxy_hide_header proxy_set_header grpc_set_header more_set_input_headers more_clear_input_headers auth_request_set")),
 		code(strings.Fields(skippedDirectives)))
 	return b.String()

@@ -135,8 +135,7 @@ func (k *kubernetes) authRequest(i ingress, to plugins, address *value) map[stri
 func (k *kubernetes) hideFromAuth(config map[string]any, header string, from *value) {
 	headers, _ := config["headers"].(map[string]string)
 	name := strings.ToLower(header)
-	if headers == nil || slices.ContainsFunc(slices.Collect(maps.Keys(headers)), func(own string) bool { return strings.EqualFold(own, name) }) ||
-		slices.Contains(proxyHeaders, name) {
+	if headers == nil || hasHeader(headers, name) || slices.Contains(proxyHeaders, name) {
 		return
 	}
 	if headers[header] = ""; isCredential(name) {

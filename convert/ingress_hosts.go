@@ -24,6 +24,8 @@ type Host struct {
 	// Closed is the reason why all routes of the host are closed.
 	Closed string
 	Client ClientAuth
+	// Snippet is the server-snippet.
+	Snippet string
 }
 
 // ClientAuth is what the auth-tls annotations require of a host's clients. The zero value is nothing.
@@ -50,6 +52,7 @@ func (h Host) Merge(younger Host) Host {
 	}
 	h.Regex, h.TLS = h.Regex || younger.Regex, h.TLS || younger.TLS
 	h.Secret, h.Aliases, h.Closed = cmp.Or(h.Secret, younger.Secret), cmp.Or(h.Aliases, younger.Aliases), cmp.Or(h.Closed, younger.Closed)
+	h.Snippet = cmp.Or(h.Snippet, younger.Snippet)
 	return h
 }
 
@@ -58,7 +61,7 @@ func (i ingress) claims() map[string]Host {
 	if i.flag(false, "canary") {
 		return nil
 	}
-	shared, claims := Host{Client: i.clientAuth(), Closed: i.closesHosts()}, map[string]Host{}
+	shared, claims := Host{Client: i.clientAuth(), Closed: i.closesHosts(), Snippet: i.note("server-snippet").text()}, map[string]Host{}
 	target, useRegex, secrets := i.note("rewrite-target").text(), i.flag(false, "use-regex"), i.tlsSecrets()
 	for _, rule := range i.get("spec", "rules").items() {
 		name, h := hostOf(rule), shared
@@ -96,6 +99,25 @@ func (i ingress) closesHosts() string {
 		return "the server-snippet" + of
 	}
 	return ""
+}
+
+// inheritSnippet applies the server-snippet of another Ingress to a path: the request headers that it
+// replaces are removed, since backends may trust them.
+func (k *kubernetes) inheritSnippet(i ingress, h Host, headers map[string]string, from *value) {
+	if h.Snippet == "" || h.Snippet == i.note("server-snippet").text() {
+		return
+	}
+	s := parseSnippet(h.Snippet)
+	lost := len(s.response)+len(s.added) > 0
+	for _, name := range s.replaced {
+		lost = lost || s.request[name] != ""
+		if !hasHeader(headers, name) {
+			headers[name] = ""
+		}
+	}
+	if lost && s.refused == "" {
+		k.left(from, "does not get the headers that the server-snippet of another Ingress sets for its host", "set them in a configuration-snippet")
+	}
 }
 
 // host returns the settings of a host.

@@ -2,6 +2,7 @@ package convert
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,6 +12,8 @@ import (
 type snippet struct {
 	// request and response map header names to values. An empty value removes the header.
 	request, response map[string]string
+	// replaced are the request headers that change for all locations if a server has the snippet.
+	replaced []string
 	// added are response headers, as "name: value", that go beside the backend's.
 	added []string
 	// fromAuth maps variables to the headers of the auth service's response that they hold.
@@ -91,6 +94,10 @@ func (s *snippet) apply(name string, args []string) bool {
 		s.request[args[0]] = args[1]
 	case (name == "more_set_input_headers" || name == "more_clear_input_headers") && !selective:
 		set(s.request)
+		for _, arg := range args {
+			header, _, _ := strings.Cut(arg, ":")
+			s.replaced = append(s.replaced, strings.TrimSpace(header))
+		}
 	case name == "add_header" && (len(args) == 2 || len(args) == 3 && args[2] == "always"):
 		s.added = append(s.added, args[0]+": "+args[1])
 	case name == "more_set_headers" || name == "more_clear_headers" || name == "proxy_hide_header":
@@ -118,4 +125,8 @@ func isProxyDefault(header, text string) bool {
 		"host $host", "connection upgrade", "connection $connection_upgrade", "connection ", "connection keep-alive",
 		"x-forwarded-for $proxy_add_x_forwarded_for", "x-forwarded-proto $scheme", "x-forwarded-host $host", "x-real-ip $remote_addr",
 	}, strings.ToLower(header+" "+text))
+}
+
+func hasHeader(headers map[string]string, name string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(headers)), func(own string) bool { return strings.EqualFold(own, name) })
 }

@@ -138,14 +138,18 @@ func (k *kubernetes) verifyClient(i ingress, r *kubeRoute, host string, c Client
 	case own.required() && k.authority(own.CA) == "":
 		refuse("the Secret " + own.CA + " is not in the files, has no ca.crt, or has a revocation list")
 	case !c.required():
-		headers["ssl-client-verify"] = "NONE"
+		withoutCertificate(headers, "NONE")
 	case c.Subject != "" || k.accepts("client-cert-auth", config):
 		k.add(r.GetPlugins(), resource.WhereRoute, "client-cert-auth", config, from)
-		return
 	default:
-		headers["ssl-client-verify"] = ""
+		withoutCertificate(headers, "")
 		k.left(from, "is converted without the ssl-client-* headers, since client-cert-auth is not available", "")
 	}
+}
+
+// withoutCertificate removes the request headers that describe a client certificate, and sets ssl-client-verify.
+func withoutCertificate(headers map[string]string, verify string) {
+	headers["ssl-client-verify"] = verify
 	for _, name := range []string{"ssl-client-subject-dn", "ssl-client-issuer-dn", "ssl-client-cert"} {
 		headers[name] = ""
 	}
