@@ -219,7 +219,7 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 		k.inheritSnippet(i, h, headers, from)
 		// A certificate authority fetches its challenge over plain HTTP, without credentials.
 		if !isChallenge(pathOf(path)) {
-			k.pathAuth(i, r, shared, name, backend)
+			k.pathAuth(i, r, shared, h, name, backend)
 			k.verifyClient(i, r, name, h.Client, headers)
 			if i.toHTTPS(h) && s.GetPlugins()["redirect"] == nil {
 				k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"http_to_https": true}, from)

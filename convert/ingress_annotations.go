@@ -99,7 +99,7 @@ var nginxAnnotations = []annotation{
 	{"mirror-target", carried, "", "The copy keeps the request's path."},
 
 	{"allowlist-source-range whitelist-source-range denylist-source-range", guarding, "", "The deny list takes precedence."},
-	{"auth-url auth-method auth-signin auth-signin-redirect-param auth-response-headers auth-proxy-set-headers auth-request-redirect auth-always-set-cookie", guarding, "", "`$host` in the host of `auth-url` needs a rule with an exact host. ACME challenges are exempt."},
+	{"auth-url auth-method auth-signin auth-signin-redirect-param auth-response-headers auth-proxy-set-headers auth-request-redirect auth-always-set-cookie", guarding, "", "`$host` in the host of `auth-url` needs a rule with an exact host, and `$scheme` the redirect to HTTPS. ACME challenges are exempt."},
 	{"enable-global-auth", guarding, "", "There is no global authentication, so `true` without `auth-url` closes the routes."},
 	{"auth-type auth-secret auth-secret-type auth-realm", guarding, "", "`basic` with bcrypt or apr1 hashes. Other hashes and `digest` close the routes. ACME challenges are exempt."},
 	{"auth-tls-secret auth-tls-verify-client auth-tls-verify-depth auth-tls-match-cn auth-tls-pass-certificate-to-upstream", guarding, "", "Apply to the whole host. With `optional`, no certificate is requested and backends get `ssl-client-verify: NONE`. A revocation list closes the host."},

@@ -97,7 +97,7 @@ func (k *kubernetes) htpasswd(i ingress) (config map[string]any, problem string)
 // authRequest returns the configuration of auth-request.
 func (k *kubernetes) authRequest(i ingress, to plugins, address *value) map[string]any {
 	config, headers := map[string]any{"uri": strings.TrimSpace(address.text())}, map[string]string{"X-Sent-From": "nginx-ingress-controller"}
-	if strings.HasPrefix(address.text(), "https:") {
+	if !strings.HasPrefix(strings.TrimSpace(address.text()), "http:") {
 		config["ssl_verify"] = false // nginx does not verify the service's certificate
 	}
 	if method := i.note("auth-method").text(); method != "" {
@@ -167,7 +167,7 @@ func signInURL(page, parameter string) string {
 var authority = regexp.MustCompile(`^.*?://.*?(?:[/?]|\$\{?(?:request_uri|uri)\b|$)`)
 
 // pathAuth gives the route for a name of a host its authentication.
-func (k *kubernetes) pathAuth(i ingress, r *kubeRoute, shared pathPlugins, name string, backend *value) {
+func (k *kubernetes) pathAuth(i ingress, r *kubeRoute, shared pathPlugins, h Host, name string, backend *value) {
 	for plugin, config := range shared.auth {
 		r.Plugins[plugin] = proto.CloneOf(config)
 	}
@@ -191,12 +191,15 @@ func (k *kubernetes) pathAuth(i ingress, r *kubeRoute, shared pathPlugins, name 
 	uri, chosen := config["uri"].(string), false
 	server := authority.FindString(uri)
 	config["uri"] = replaceVariables(server, func(variable string) (string, bool) {
+		if variable == "scheme" && i.toHTTPS(h) {
+			return "https", true
+		}
 		known := slices.Contains([]string{"host", "http_host", "server_name"}, variable) && name != "" && name[0] != '*'
 		chosen = chosen || !known && variable != "request_uri" && variable != "uri"
 		return name, known
 	}) + uri[len(server):]
 	if chosen {
-		k.close(r.GetPlugins(), resource.WhereRoute, "auth-url", "its scheme and host can have no variable but $host, in a rule with an exact host", from)
+		k.close(r.GetPlugins(), resource.WhereRoute, "auth-url", "its host can have no variable but $host, in a rule with an exact host, and $scheme needs the redirect to HTTPS", from)
 		return
 	}
 	if !k.forwardAuth(r, config, from) {

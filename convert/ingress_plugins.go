@@ -305,10 +305,15 @@ func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
 		s := k.snippet(i, to, name)
 		for _, header := range slices.Sorted(maps.Keys(s.request)) {
 			text := s.request[header]
-			if source := s.fromAuth[text]; shared.authRequest != nil && source != "" && variableOf(source) == variableOf(header) {
+			basic := shared.auth["htpasswd-auth"]
+			switch source, password := s.fromAuth[text], basic != nil && strings.EqualFold(header, "Authorization"); {
+			case shared.authRequest != nil && source != "" && variableOf(source) == variableOf(header):
 				names, _ := shared.authRequest["upstream_headers"].([]string)
 				shared.authRequest["upstream_headers"] = append(names, header)
-			} else if hidden := shared.auth["htpasswd-auth"] != nil && text == "" && strings.EqualFold(header, "Authorization"); !hidden && !isProxyDefault(header, text) {
+			case password && isProxyDefault(header, text):
+				delete(basic.GetFields(), "hide_credentials")
+			case password && text == "", isProxyDefault(header, text):
+			default:
 				shared.headers[header] = text
 				k.hideFromAuth(shared.authRequest, header, i.note(name))
 			}
