@@ -86,7 +86,7 @@ var nginxAnnotations = []annotation{
 	{"permanent-redirect permanent-redirect-code temporal-redirect temporal-redirect-code from-to-www-redirect", carried, "", ""},
 	{"enable-cors cors-allow-origin cors-allow-methods cors-allow-headers cors-expose-headers cors-allow-credentials cors-max-age", carried, "", "With the origin `*`, browsers cannot read responses to requests with credentials, as with nginx."},
 	{"custom-headers", carried, "", "The ConfigMap must be in the Ingress's namespace."},
-	{"canary canary-by-header canary-by-header-value canary-by-header-pattern canary-by-cookie canary-weight canary-weight-total", carried, "", "A canary inherits all other annotations from the main Ingress. In a cluster, both must be in one namespace."},
+	{"canary canary-by-header canary-by-header-value canary-by-header-pattern canary-by-cookie canary-weight canary-weight-total", carried, "", "A canary inherits all other annotations from the main Ingress. In a cluster, both must be in one namespace. `auth-tls-secret` on the canary alone closes its paths."},
 	{"backend-protocol", carried, "", "`FCGI` and `AJP` close the routes."},
 	{"proxy-connect-timeout proxy-send-timeout proxy-read-timeout", carried, "", "The defaults are 5, 60 and 60 seconds. The larger of the last two applies to both."},
 	{"proxy-next-upstream proxy-next-upstream-tries", carried, "", "Retries on status codes are reported."},

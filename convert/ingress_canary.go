@@ -32,8 +32,15 @@ func (k *kubernetes) canary(i ingress) {
 		refusals = append(refusals, k.serviceRefusals(i.namespace, service, backend)...)
 		if t.main == nil {
 			k.left(t.from, "is skipped: no other Ingress has the same host, path and path type", "pass all manifests to muster convert at once")
-		} else if t.node != nil {
+			return
+		}
+		if t.node != nil {
 			targets = append(targets, t)
+		}
+		if i.clientAuth().required() && !k.host(host).Client.required() { // ingress-nginx requires them for a canary too
+			for _, r := range t.main.routes {
+				k.close(r.GetPlugins(), resource.WhereRoute, "auth-tls-secret", "only a canary has it; add it to the main Ingress", i.note("auth-tls-secret"))
+			}
 		}
 	}
 	for _, rule := range spec.get("rules").items() {

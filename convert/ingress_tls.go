@@ -120,7 +120,10 @@ func (k *kubernetes) verifyClient(i ingress, r *kubeRoute, host string, c Client
 	if own.CA != "" {
 		from = i.note("auth-tls-secret")
 	}
-	refuse := func(reason string) { k.close(r.GetPlugins(), resource.WhereRoute, "auth-tls-secret", reason, from) }
+	refuse := func(reason string) {
+		k.close(r.GetPlugins(), resource.WhereRoute, "auth-tls-secret", reason, from)
+		withoutCertificate(headers, "")
+	}
 	config := map[string]any{}
 	if c.Subject != "" {
 		config["subject_regex"] = c.Subject
