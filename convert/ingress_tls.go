@@ -1,6 +1,8 @@
 package convert
 
 import (
+	"crypto/x509"
+	"encoding/pem"
 	"slices"
 	"strings"
 
@@ -91,6 +93,7 @@ func (k *kubernetes) ingressTLS(i ingress) {
 			}
 			c.hosts = append(c.hosts, k.namesOf(host)[1:]...)
 		}
+		k.reportUnlisted(c, ruled, claims)
 		if len(listed)+len(ruled) == 0 {
 			k.left(tls, "is skipped: it specifies no hosts", "add the certificate to `ssls`")
 		} else if !client.required() {
@@ -110,6 +113,25 @@ func (k *kubernetes) ingressTLS(i ingress) {
 			c.depth = proto.Int32(h.Client.Depth)
 		}
 		k.serve(c)
+	}
+}
+
+// reportUnlisted reports the hosts that have no tls entry, and that ingress-nginx serves with a certificate
+// of their Ingress because it is valid for them.
+func (k *kubernetes) reportUnlisted(c kubeCertificate, hosts []string, claims map[string]Host) {
+	hosts = slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return claims[host].TLS || k.host(host).TLS })
+	if len(hosts) == 0 {
+		return
+	}
+	block, _ := pem.Decode([]byte(k.keyPair(c.secret).GetCert()))
+	if block == nil {
+		return
+	}
+	certificate, err := x509.ParseCertificate(block.Bytes)
+	for _, host := range hosts {
+		if err == nil && certificate.VerifyHostname(host) == nil {
+			k.left(c.from, "does not list "+host+", which ingress-nginx serves with this certificate and redirects to HTTPS", "add it to the hosts")
+		}
 	}
 }
 
