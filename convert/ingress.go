@@ -227,7 +227,7 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 		} else if h.Client.CA != "" {
 			withoutCertificate(headers, "NONE")
 		}
-		k.addRewrite(i, r, headers, path, backend)
+		k.addRewrite(i, r, headers, shared.forwarded, path, backend)
 		if h.Closed != "" && !closed.Is(s.GetPlugins()) {
 			k.closeRoute(r.Route, h.Closed, from)
 		}

@@ -24,6 +24,8 @@ import (
 type pathPlugins struct {
 	// headers are set on requests. An empty value removes the header.
 	headers map[string]string
+	// forwarded are the headers of that kind that the service sets. A route that changes others repeats them.
+	forwarded map[string]string
 	// auth has the authentication plugins that are the same for all paths.
 	auth plugins
 	// authRequest is the configuration of auth-request, before variables are expanded.
@@ -70,9 +72,15 @@ func (k *kubernetes) ingressPlugins(i ingress, to plugins) pathPlugins {
 	if path := i.note("x-forwarded-prefix").text(); path != "" {
 		shared.headers["X-Forwarded-Prefix"] = path
 	}
+	if i.forNginx && i.nginx {
+		// Backends of ingress-nginx trust these, since it never passes on the client's.
+		shared.forwarded = map[string]string{"X-Forwarded-For": "$remote_addr", "X-Forwarded-Scheme": "", "X-Scheme": "", "Proxy": ""}
+	}
 	k.ingressAuth(i, to, &shared)
 	k.snippets(i, to, &shared)
-	k.pluginConfig(i, to)
+	if k.pluginConfig(i, to); len(shared.forwarded) > 0 && to["proxy-rewrite"] == nil {
+		add("proxy-rewrite", map[string]any{"headers": i.headerChanges(shared.forwarded, nil)}, i.value)
+	}
 	return shared
 }
 
@@ -305,6 +313,7 @@ func (k *kubernetes) snippets(i ingress, to plugins, shared *pathPlugins) {
 		s := k.snippet(i, to, name)
 		for _, header := range slices.Sorted(maps.Keys(s.request)) {
 			text := s.request[header]
+			maps.DeleteFunc(shared.forwarded, func(own, _ string) bool { return strings.EqualFold(own, header) })
 			basic := shared.auth["htpasswd-auth"]
 			switch source, password := s.fromAuth[text], basic != nil && strings.EqualFold(header, "Authorization"); {
 			case shared.authRequest != nil && source != "" && variableOf(source) == variableOf(header):
@@ -355,14 +364,20 @@ func (i ingress) headerChanges(headers map[string]string, backend *value) map[st
 }
 
 // addRewrite gives a route the proxy-rewrite for its path and request headers.
-func (k *kubernetes) addRewrite(i ingress, r *kubeRoute, headers map[string]string, path, backend *value) {
+func (k *kubernetes) addRewrite(i ingress, r *kubeRoute, headers, forwarded map[string]string, path, backend *value) {
 	rewrite := map[string]any{}
+	if k.rewritePath(i, r, rewrite, path); len(rewrite)+len(headers) == 0 {
+		return
+	}
+	for name, text := range forwarded {
+		if !hasHeader(headers, name) {
+			headers[name] = text
+		}
+	}
 	if len(headers) > 0 {
 		rewrite["headers"] = i.headerChanges(headers, backend)
 	}
-	if k.rewritePath(i, r, rewrite, path); len(rewrite) > 0 {
-		k.add(r.GetPlugins(), resource.WhereRoute, "proxy-rewrite", rewrite, cmp.Or(i.note("configuration-snippet"), r.from))
-	}
+	k.add(r.GetPlugins(), resource.WhereRoute, "proxy-rewrite", rewrite, cmp.Or(i.note("configuration-snippet"), r.from))
 }
 
 // entries returns those of the Secret or ConfigMap that an annotation names.
