@@ -120,7 +120,7 @@ func (k *kubernetes) split(i ingress, of *kubeRoute, node *musterv1.Node, from *
 			add("stable by cookie", stable, []any{"cookie_" + cookie, "==", "never"}, not(always))
 		}
 	}
-	if share > 0 && len(stable) == 1 {
+	if share > 0 && len(stable) == 1 && !sameAddress(stable[0], node) {
 		node = proto.CloneOf(node)
 		stable[0].Weight, node.Weight = proto.Int32(total-share), proto.Int32(share)
 		of.Upstream.Nodes = append(stable, node)

@@ -288,7 +288,7 @@ func (m *manifest) field(names ...string) *value {
 }
 
 // weighted returns an upstream of nodes with their shares, nil if there is none. A node
-// without a weight has the usual one when others have their own.
+// without a weight has the usual one when others have their own. Equal nodes add their weights.
 func weighted(nodes []*musterv1.Node, weights []*value, usual float64) *musterv1.Upstream {
 	if len(nodes) == 0 {
 		return nil
@@ -296,15 +296,26 @@ func weighted(nodes []*musterv1.Node, weights []*value, usual float64) *musterv1
 	up := &musterv1.Upstream{}
 	given := len(nodes) > 1 && slices.ContainsFunc(weights, func(v *value) bool { return v != nil })
 	for i, n := range nodes {
+		given = given || n != nil && slices.ContainsFunc(nodes[:i], func(other *musterv1.Node) bool { return sameAddress(other, n) })
+	}
+	for i, n := range nodes {
 		if n == nil {
 			continue
 		}
 		if given {
 			n.Weight = proto.Int32(int32(weights[i].number(usual)))
 		}
-		up.Nodes = append(up.Nodes, n)
+		if at := slices.IndexFunc(up.Nodes, func(other *musterv1.Node) bool { return sameAddress(other, n) }); at < 0 {
+			up.Nodes = append(up.Nodes, n)
+		} else {
+			up.Nodes[at].Weight = proto.Int32(up.Nodes[at].GetWeight() + n.GetWeight())
+		}
 	}
 	return up
+}
+
+func sameAddress(a, b *musterv1.Node) bool {
+	return a.GetHost() == b.GetHost() && a.GetPort() == b.GetPort()
 }
 
 // write adds a service. What all its routes have in common stands in it.
