@@ -222,7 +222,9 @@ func (k *kubernetes) apisixPlugin(to plugins, where resource.Where, m *manifest,
 	}
 	name := p.get("name").text()
 	if config, whole := k.apisixConfig(m, p); whole || !IsGuard(name) {
-		k.add(to, where, name, config, p)
+		if k.add(to, where, name, config, p); where == resource.WhereRoute {
+			k.keepTarget(to, name, config, p)
+		}
 	} else {
 		k.close(to, where, name, "its Secret is missing", p)
 	}

@@ -256,7 +256,9 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 		case "ResponseHeaderModifier":
 			add("response-rewrite", map[string]any{"headers": headerChanges(f.get("responseHeaderModifier"), true)})
 		case "RequestRedirect":
-			add("redirect", redirectOf(f.get("requestRedirect"), path, at))
+			config := redirectOf(f.get("requestRedirect"), path, at)
+			add("redirect", config)
+			k.keepTarget(r.GetPlugins(), "redirect", config, f)
 		case "URLRewrite":
 			to := f.get("urlRewrite")
 			if host := to.get("hostname").text(); host != "" {
@@ -287,6 +289,7 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 	}
 	if len(rewrite) > 0 {
 		k.addOnce(r.GetPlugins(), "proxy-rewrite", rewrite, filters)
+		k.keepTarget(r.GetPlugins(), "proxy-rewrite", rewrite, filters)
 	}
 	if len(mirrors) > 0 {
 		config := mirrors[0].(map[string]any)
@@ -294,6 +297,15 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 			config["others"] = mirrors[1:]
 		}
 		k.addOnce(r.GetPlugins(), "proxy-mirror", config, filters)
+	}
+}
+
+// keepTarget closes a route whose proxy-rewrite or redirect was added without the new path. The backend would
+// get paths that the route never sends to it.
+func (k *kubernetes) keepTarget(to plugins, name string, config map[string]any, from *value) {
+	wanted, got := config["uri"] != nil || config["regex_uri"] != nil, to[name].GetFields()
+	if wanted && got["uri"] == nil && got["regex_uri"] == nil && (name == "proxy-rewrite" || name == "redirect") {
+		k.closeRoute(&musterv1.Route{Plugins: to}, "the new path of "+name+" was not converted", from)
 	}
 }
 

@@ -240,13 +240,17 @@ func (k *kubernetes) rewritePath(i ingress, r *kubeRoute, rewrite map[string]any
 	}
 	// nginx replaces the whole path, not only what matched.
 	rest, _ := withoutLookahead(text)
+	if _, err := regexp.Compile(rest); err != nil { // it is matched literally, or its route is closed
+		rest = regexp.QuoteMeta(text)
+	}
 	pattern := "^(?:" + strings.TrimPrefix(rest, "^") + ").*"
 	if i.nginx {
 		pattern = "(?i)" + pattern
 	}
 	re, err := regexp.Compile(pattern)
 	if err != nil {
-		return // the route is closed
+		k.closeRoute(r.Route, "its path is not a valid RE2 regular expression", path)
+		return
 	}
 	var groups, unknown bool
 	target = replaceVariables(target, func(name string) (string, bool) {
