@@ -22,6 +22,11 @@ func isRoute(v *value) bool {
 }
 
 func (k *kubernetes) httpRoute(m *manifest) {
+	if parents := m.get("spec", "parentRefs").items(); len(parents) > 0 && !slices.ContainsFunc(parents, isGatewayRef) {
+		k.left(m.value, "is skipped: it belongs to a service mesh, not to a Gateway", "")
+		m.plain()
+		return
+	}
 	at := k.attach(m)
 	s := k.begin(m)
 	s.EnableWebsocket = proto.Bool(true)

@@ -2,7 +2,10 @@ package convert
 
 import (
 	"cmp"
+	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -11,7 +14,12 @@ import (
 type gateway struct {
 	*manifest
 	listeners []*gatewayListener
+	// internal says that its name, its class or the annotations for its load balancer call it so.
+	internal bool
 }
+
+// internalName matches the words with which people and cloud providers mark private load balancers.
+var internalName = regexp.MustCompile(`(?i)internal|private|rilb`)
 
 // gatewayListener is a listener for HTTP or HTTPS.
 type gatewayListener struct {
@@ -35,7 +43,10 @@ func (k *kubernetes) gateway(m *manifest) {
 	}
 	k.gateways[m.namespace+"/"+m.name] = g
 	spec.ignore("gatewayClassName", "infrastructure", "allowedListeners")
-	for _, v := range []*value{spec.get("addresses"), spec.peek("tls").peek("backend"), spec.get("backendTLS")} {
+	balancer := spec.get("infrastructure", "annotations")
+	g.internal = internalName.MatchString(fmt.Sprint(m.name, " ", spec.get("gatewayClassName").text(), " ", balancer.content()))
+	k.hasPublicGateway = k.hasPublicGateway || !g.internal
+	for _, v := range []*value{balancer, spec.get("addresses"), spec.peek("tls").peek("backend"), spec.get("backendTLS")} {
 		if v != nil {
 			k.left(v, "was not converted", "")
 			v.plain()
@@ -127,12 +138,21 @@ type attachment struct {
 	refusals []refusal
 }
 
+// isGatewayRef reports whether the parent of a route is a Gateway or some of its listeners.
+func isGatewayRef(parent *value) bool {
+	kind := parent.get("kind").text()
+	return kind == "" || strings.EqualFold(kind, "Gateway") || strings.HasSuffix(kind, "ListenerSet")
+}
+
 // attach finds the listeners of a route. One whose Gateway is not in the files is served on all.
 func (k *kubernetes) attach(m *manifest) attachment {
 	own, parents := m.get("spec", "hostnames").texts(), m.get("spec", "parentRefs").items()
 	at, unknown, private := attachment{plain: map[string]bool{}}, len(parents) == 0, false
 	for _, parent := range parents {
-		parent.ignore("group")
+		if parent.ignore("group"); !isGatewayRef(parent) {
+			parent.plain()
+			continue
+		}
 		kind, section, port := cmp.Or(parent.get("kind").text(), "Gateway"), parent.get("sectionName").text(), parent.get("port").text()
 		at.refusals = append(at.refusals, k.policiesFor(kind, parent.get("name").text())...)
 		g := k.gateways[m.reference(parent)]
@@ -140,6 +160,11 @@ func (k *kubernetes) attach(m *manifest) attachment {
 			unknown = true
 			continue
 		}
+		if g.internal && k.hasPublicGateway {
+			private = true
+			continue
+		}
+		k.uses(m.value, g.value)
 		at.refusals = append(at.refusals, g.refusals...)
 		for _, l := range g.listeners {
 			hosts := l.accepted(own)
@@ -168,7 +193,7 @@ func (k *kubernetes) attach(m *manifest) attachment {
 			at.hosts = nil
 		}
 	case private:
-		at.hosts, at.refusals = own, append(at.refusals, refusal{"parentRefs", "its listener has a port of its own, which may be private", parents[0]})
+		at.hosts, at.refusals = own, append(at.refusals, refusal{"parentRefs", "its Gateway is internal, or its listener has a port of its own, which may be private", parents[0]})
 	default:
 		at.hosts, at.refusals = own, append(at.refusals, refusal{"parentRefs", "no listener of its Gateway accepts its namespace and hosts", parents[0]})
 	}
@@ -213,8 +238,9 @@ func (k *kubernetes) serveGateways(manifests []*manifest) {
 		if m.kind != "Gateway" {
 			continue
 		}
-		for _, l := range k.gateways[m.namespace+"/"+m.name].listeners {
-			if l.private {
+		g := k.gateways[m.namespace+"/"+m.name]
+		for _, l := range g.listeners {
+			if l.private || g.internal && k.hasPublicGateway {
 				continue
 			}
 			slices.Sort(l.hosts)

@@ -55,6 +55,8 @@ type kubernetes struct {
 	// gateways are by namespace/name.
 	gateways map[string]*gateway
 	plain    []plainHosts
+	// hasPublicGateway closes the routes that only internal Gateways serve.
+	hasPublicGateway bool
 
 	// everywhere are plugins for all requests that a global rule cannot have.
 	everywhere []sharedPlugins
