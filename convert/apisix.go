@@ -81,7 +81,7 @@ var apisixOperators = map[string][]any{
 
 func (k *kubernetes) apisixCondition(e *value) []any {
 	name := e.get("subject", "name").text()
-	switch e.get("subject", "scope").text() {
+	switch scope := e.get("subject", "scope"); scope.text() {
 	case "Header":
 		name = variableOf(name)
 	case "Query":
@@ -90,6 +90,11 @@ func (k *kubernetes) apisixCondition(e *value) []any {
 		name = "cookie_" + name
 	case "Path":
 		name = "uri"
+	case "", "Variable":
+	default:
+		scope.expect("Header, Query, Cookie, Path or Variable")
+		e.ignore("op", "value", "set")
+		return nil
 	}
 	condition := append([]any{name}, apisixOperators[e.get("op").text()]...)
 	if set := e.get("set"); set != nil {

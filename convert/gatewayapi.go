@@ -202,7 +202,7 @@ func (k *kubernetes) match(r *musterv1.Route, match *value) string {
 			vars = append(vars, []any{"uri", "~~", condition})
 		}
 	}
-	switch kind := match.get("path", "type").text(); {
+	switch kind := oneOf(match.get("path", "type"), "PathPrefix", "Exact", "RegularExpression"); {
 	case kind == "RegularExpression":
 		set(wholePath(path))
 	case kind == "Exact" && isText(path):
@@ -221,7 +221,7 @@ func (k *kubernetes) match(r *musterv1.Route, match *value) string {
 		r.Methods = []string{method.text()}
 	}
 	condition := func(v *value, variable string) []any {
-		if v.get("type").text() == "RegularExpression" {
+		if oneOf(v.get("type"), "Exact", "RegularExpression") == "RegularExpression" {
 			return []any{variable, "~~", "^(?:" + strings.TrimSuffix(strings.TrimPrefix(v.get("value").text(), "^"), "$") + ")$"}
 		}
 		return []any{variable, "==", v.get("value").text()}

@@ -51,7 +51,7 @@ func (k *kubernetes) pathKey(i ingress, host string, path *value) string {
 
 // matchPath gives a route the URIs, conditions and priority of a path.
 func (k *kubernetes) matchPath(i ingress, r *kubeRoute, h Host, path *value) {
-	text, kind := pathOf(path), path.get("pathType").text()
+	text, kind := pathOf(path), oneOf(path.get("pathType"), "Prefix", "Exact", "ImplementationSpecific")
 	free, special := kind != "Exact" && kind != "Prefix", strings.ContainsAny(text, regexCharacters)
 	switch {
 	case i.byRegex(h, text):

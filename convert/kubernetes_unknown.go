@@ -31,6 +31,14 @@ func unknownFields(v *value) (refusals []refusal) {
 	return refusals
 }
 
+// oneOf returns the text of a value, which becomes invalid if that is none of the allowed ones.
+func oneOf(v *value, allowed ...string) string {
+	if !slices.Contains(allowed, v.text()) {
+		v.expect("one of " + strings.Join(allowed, ", "))
+	}
+	return v.text()
+}
+
 // metadataFields are those of every Kubernetes object, but for annotations.
 var metadataFields = strings.Fields(`name generateName namespace labels uid selfLink resourceVersion generation clusterName
 	creationTimestamp deletionTimestamp deletionGracePeriodSeconds ownerReferences finalizers managedFields`)
