@@ -150,12 +150,15 @@ func (k *kubernetes) attach(m *manifest) attachment {
 	at, unknown, private := attachment{plain: map[string]bool{}}, len(parents) == 0, false
 	for _, parent := range parents {
 		if parent.ignore("group"); !isGatewayRef(parent) {
-			parent.plain()
+			parent.ignore("namespace", "name", "sectionName", "port")
 			continue
 		}
 		kind, section, port := cmp.Or(parent.get("kind").text(), "Gateway"), parent.get("sectionName").text(), parent.get("port").text()
 		at.refusals = append(at.refusals, k.policiesFor(kind, parent.get("name").text())...)
 		g := k.gateways[m.reference(parent)]
+		if kind != "Gateway" {
+			at.refusals = append(at.refusals, refusal{"parentRefs", "the listeners of a " + kind + " are not converted, and may restrict access", parent})
+		}
 		if g == nil || kind != "Gateway" {
 			unknown = true
 			continue
@@ -165,7 +168,7 @@ func (k *kubernetes) attach(m *manifest) attachment {
 			continue
 		}
 		k.uses(m.value, g.value)
-		at.refusals = append(at.refusals, g.refusals...)
+		at.refusals = slices.Concat(at.refusals, g.refusals, k.policiesFor("GatewayClass", g.get("spec", "gatewayClassName").text()))
 		for _, l := range g.listeners {
 			hosts := l.accepted(own)
 			if section != "" && section != l.name || port != "" && port != l.port || l.sameNamespace && m.namespace != g.namespace || len(hosts) == 0 {
