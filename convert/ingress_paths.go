@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"google.golang.org/protobuf/proto"
 
@@ -212,10 +213,16 @@ func hasInnerAnchor(re *syntax.Regexp, first, last bool) bool {
 
 // regexPriority orders paths as ingress-nginx does, by their length as written, and depends on no other
 // path. Among those of one length it puts the higher bytes first; here the longer literal start stands
-// for that, which agrees wherever a group or a dot competes with a letter or digit.
+// for that, and then the number of letters and digits, which agrees where a group or a dot competes with them.
 func regexPriority(path string) int32 {
 	literal := strings.IndexAny(path+".", regexCharacters+".")
-	return int32(1000*min(len(path), 1_000_000) + 2*min(literal, 499))
+	letters := 0
+	for _, c := range path {
+		if unicode.IsLetter(c) || unicode.IsDigit(c) {
+			letters++
+		}
+	}
+	return int32(100_000*min(len(path), 20_000) + 200*min(literal, 499) + 2*min(letters, 99))
 }
 
 var variable = regexp.MustCompile(`\$(?:\d|[A-Za-z_]\w*|\{\w+\})`)
