@@ -22,6 +22,11 @@ func isRoute(v *value) bool {
 }
 
 func (k *kubernetes) httpRoute(m *manifest) {
+	if parents := m.get("spec", "parentRefs").items(); len(parents) > 0 && !slices.ContainsFunc(parents, isGatewayRef) {
+		k.left(m.value, "is skipped: it belongs to a service mesh, not to a Gateway", "")
+		m.plain()
+		return
+	}
 	at := k.attach(m)
 	s := k.begin(m)
 	s.EnableWebsocket = proto.Bool(true)
@@ -197,7 +202,7 @@ func (k *kubernetes) match(r *musterv1.Route, match *value) string {
 			vars = append(vars, []any{"uri", "~~", condition})
 		}
 	}
-	switch kind := match.get("path", "type").text(); {
+	switch kind := oneOf(match.get("path", "type"), "PathPrefix", "Exact", "RegularExpression"); {
 	case kind == "RegularExpression":
 		set(wholePath(path))
 	case kind == "Exact" && isText(path):
@@ -216,7 +221,7 @@ func (k *kubernetes) match(r *musterv1.Route, match *value) string {
 		r.Methods = []string{method.text()}
 	}
 	condition := func(v *value, variable string) []any {
-		if v.get("type").text() == "RegularExpression" {
+		if oneOf(v.get("type"), "Exact", "RegularExpression") == "RegularExpression" {
 			return []any{variable, "~~", "^(?:" + strings.TrimSuffix(strings.TrimPrefix(v.get("value").text(), "^"), "$") + ")$"}
 		}
 		return []any{variable, "==", v.get("value").text()}
@@ -256,7 +261,9 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 		case "ResponseHeaderModifier":
 			add("response-rewrite", map[string]any{"headers": headerChanges(f.get("responseHeaderModifier"), true)})
 		case "RequestRedirect":
-			add("redirect", redirectOf(f.get("requestRedirect"), path, at))
+			config := redirectOf(f.get("requestRedirect"), path, at)
+			add("redirect", config)
+			k.keepTarget(r.GetPlugins(), "redirect", config, f)
 		case "URLRewrite":
 			to := f.get("urlRewrite")
 			if host := to.get("hostname").text(); host != "" {
@@ -287,6 +294,7 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 	}
 	if len(rewrite) > 0 {
 		k.addOnce(r.GetPlugins(), "proxy-rewrite", rewrite, filters)
+		k.keepTarget(r.GetPlugins(), "proxy-rewrite", rewrite, filters)
 	}
 	if len(mirrors) > 0 {
 		config := mirrors[0].(map[string]any)
@@ -294,6 +302,15 @@ func (k *kubernetes) filters(r *kubeRoute, m *manifest, filters *value, path str
 			config["others"] = mirrors[1:]
 		}
 		k.addOnce(r.GetPlugins(), "proxy-mirror", config, filters)
+	}
+}
+
+// keepTarget closes a route whose proxy-rewrite or redirect was added without the new path. The backend would
+// get paths that the route never sends to it.
+func (k *kubernetes) keepTarget(to plugins, name string, config map[string]any, from *value) {
+	wanted, got := config["uri"] != nil || config["regex_uri"] != nil, to[name].GetFields()
+	if wanted && got["uri"] == nil && got["regex_uri"] == nil && (name == "proxy-rewrite" || name == "redirect") {
+		k.closeRoute(&musterv1.Route{Plugins: to}, "the new path of "+name+" was not converted", from)
 	}
 }
 

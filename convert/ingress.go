@@ -23,6 +23,8 @@ type ingress struct {
 	nginx bool
 	// forNginx says that the Ingress was written for ingress-nginx: it has its class or annotations.
 	forNginx bool
+	// annotated says that it has annotations with the prefix of current versions of ingress-nginx.
+	annotated bool
 }
 
 // ingressPath is a path of a host that an Ingress has taken.
@@ -36,15 +38,22 @@ type ingressPath struct {
 }
 
 func (k *kubernetes) newIngress(m *manifest) ingress {
-	i, class := ingress{manifest: m, annotations: m.get("metadata", "annotations")}, m.class()
-	i.forNginx = strings.Contains(class, "nginx") || slices.ContainsFunc(i.annotations.fields(), func(a member) bool {
-		return strings.HasPrefix(a.name, nginxDomain+"/")
-	})
-	if k.live == nil && k.find("IngressClass", "default", class).field("spec", "controller").text() == "k8s.io/ingress-nginx" {
-		i.forNginx = true
-	}
+	i, class := ingress{manifest: m, annotations: m.get("metadata", "annotations"), annotated: m.hasNginxAnnotations()}, m.class()
+	i.forNginx = strings.Contains(class, "nginx") || i.annotated || k.live == nil && k.isNginxClass(class)
 	i.nginx = !strings.Contains(class, "apisix") && (i.forNginx || class == "" || k.live != nil)
 	return i
+}
+
+func (m *manifest) hasNginxAnnotations() bool {
+	return slices.ContainsFunc(m.peek("metadata").peek("annotations").fields(), func(a member) bool { return strings.HasPrefix(a.name, nginxDomain+"/") })
+}
+
+// isNginxClass reports whether the files show that ingress-nginx serves a class: by its IngressClass or,
+// unless the name is that of another gateway, by one annotated Ingress or the ConfigMap.
+func (k *kubernetes) isNginxClass(class string) bool {
+	controller := k.find("IngressClass", "default", class).field("spec", "controller").text()
+	other := class == "" || class != "muster" && slices.Contains(usualClasses, class)
+	return strings.Contains(controller, "ingress-nginx") || !other && (k.annotatedClasses[class] || controller == "" && len(k.nginxSettings) > 0)
 }
 
 // note returns the first of the annotations that has a value. Later ones count as read if they agree.
@@ -53,6 +62,7 @@ func (i ingress) note(names ...string) (first *value) {
 		for _, domain := range []string{nginxDomain, apisixDomain, legacyDomain} {
 			switch v := i.annotations.peek(domain + "/" + name); {
 			case v == nil || v.empty():
+			case first == nil && domain == legacyDomain && i.ignoresLegacy(name):
 			case first == nil:
 				first, v.read = v, true
 			case !v.read:
@@ -61,6 +71,13 @@ func (i ingress) note(names ...string) (first *value) {
 		}
 	}
 	return first
+}
+
+// ignoresLegacy reports whether an annotation has no effect under the prefix of early versions. ingress-nginx
+// reads only one prefix, but what restricts access is kept under either.
+func (i ingress) ignoresLegacy(name string) bool {
+	row, _ := rowIn(nginxAnnotations, name)
+	return i.annotated && (row.treatment == carried || name == "auth-tls-verify-client" || name == "enable-global-auth")
 }
 
 // flag returns a boolean annotation as ingress-nginx reads it.
@@ -96,6 +113,11 @@ func (k *kubernetes) ingresses(manifests []*manifest) {
 		}
 		return strings.Compare(rank(a), rank(b))
 	})
+	for _, m := range manifests {
+		if m.hasNginxAnnotations() {
+			k.annotatedClasses[m.class()] = true
+		}
+	}
 	var mains, canaries []ingress
 	for _, m := range manifests {
 		i := k.newIngress(m)
@@ -153,9 +175,16 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 	if aliases := i.note("server-alias"); slices.ContainsFunc(aliases.texts(), isRegexName) {
 		k.left(aliases, "is converted without the names that are patterns", "list the hosts, or use a leading *.")
 	}
+	for _, a := range i.annotations.fields() {
+		if a.read && i.forNginx && !i.annotated && strings.HasPrefix(a.name, legacyDomain+"/") && rowOf(a.name).treatment == carried {
+			k.left(a.value, "is applied, although ingress-nginx ignores this prefix by default", "remove it, or use the prefix "+nginxDomain)
+		}
+	}
 	k.refuse(s.GetPlugins(), resource.WhereService, slices.Concat(k.review(i.manifest), unknownFields(spec)))
-	if i.nginx {
-		k.refuse(s.GetPlugins(), resource.WhereService, k.nginxSettings)
+	for _, setting := range k.nginxSettings {
+		if i.nginx && !i.replaces(setting.name) {
+			k.close(s.GetPlugins(), resource.WhereService, setting.name, setting.reason, setting.from)
+		}
 	}
 	k.guardLiterals(s)
 	return s
@@ -163,7 +192,7 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 
 // addPath adds the routes of a path of a rule, or with nil those of the default backend.
 func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host string, path, backend *value) {
-	from, h, key := cmp.Or(path, backend), k.host(host), pathKey(host, path)
+	from, h, key := cmp.Or(path, backend), k.host(host), k.pathKey(i, host, path)
 	taken := &ingressPath{from: from, owner: i.manifest, service: s}
 	switch first := k.paths[key]; {
 	case i.repeated && path != nil: // its routes are closed, and take no path from another Ingress
@@ -187,20 +216,24 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 		}
 		k.complete[host] = k.complete[host] || path == nil || pathOf(path) == "/" && r.Uris[0] == "/*"
 		headers := maps.Clone(shared.headers)
+		k.inheritSnippet(i, h, headers, from)
 		// A certificate authority fetches its challenge over plain HTTP, without credentials.
 		if !isChallenge(pathOf(path)) {
-			k.pathAuth(i, r, shared, name, backend)
+			k.pathAuth(i, r, shared, h, name, backend)
 			k.verifyClient(i, r, name, h.Client, headers)
 			if i.toHTTPS(h) && s.GetPlugins()["redirect"] == nil {
 				k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"http_to_https": true}, from)
 			}
+		} else if h.Client.CA != "" {
+			withoutCertificate(headers, "NONE")
 		}
-		k.addRewrite(i, r, headers, path, backend)
+		k.addRewrite(i, r, headers, shared.forwarded, path, backend)
 		if h.Closed != "" && !closed.Is(s.GetPlugins()) {
 			k.closeRoute(r.Route, h.Closed, from)
 		}
 		s.routes, taken.routes = append(s.routes, r), append(taken.routes, r)
 	}
+	k.addSlashRedirect(i, s, host, path)
 }
 
 // losePath skips a path that another Ingress has taken. If the files do not say which is older, the
@@ -208,7 +241,8 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 func (k *kubernetes) losePath(i ingress, from *value, first *ingressPath) {
 	from.plain()
 	k.left(from, "is skipped: "+first.from.file+":"+strconv.Itoa(first.from.line)+" has the same host and path", "remove one of them")
-	if k.live != nil || i.class() != first.owner.class() || i.created() != first.owner.created() && i.created() != "" {
+	otherClass := i.class() != first.owner.class() && i.class() != "" && first.owner.class() != "" // none may be the default class
+	if k.live != nil || otherClass || i.created() != first.owner.created() && i.created() != "" {
 		return
 	}
 	for _, a := range i.annotations.fields() {

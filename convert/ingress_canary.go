@@ -27,13 +27,20 @@ func (k *kubernetes) canary(i ingress) {
 	var targets []target
 	refusals := slices.Concat(i.refusals, k.review(i.manifest))
 	add := func(host string, path, backend *value) {
-		t := target{k.paths[pathKey(host, path)], k.ingressNode(i, backend), cmp.Or(path, backend)}
+		t := target{k.paths[k.pathKey(i, host, path)], k.ingressNode(i, backend), cmp.Or(path, backend)}
 		service, _ := serviceOf(backend)
 		refusals = append(refusals, k.serviceRefusals(i.namespace, service, backend)...)
 		if t.main == nil {
 			k.left(t.from, "is skipped: no other Ingress has the same host, path and path type", "pass all manifests to muster convert at once")
-		} else if t.node != nil {
+			return
+		}
+		if t.node != nil {
 			targets = append(targets, t)
+		}
+		if i.clientAuth().required() && !k.host(host).Client.required() { // ingress-nginx requires them for a canary too
+			for _, r := range t.main.routes {
+				k.close(r.GetPlugins(), resource.WhereRoute, "auth-tls-secret", "only a canary has it; add it to the main Ingress", i.note("auth-tls-secret"))
+			}
 		}
 	}
 	for _, rule := range spec.get("rules").items() {
@@ -79,8 +86,8 @@ func (k *kubernetes) canary(i ingress) {
 // header takes precedence over a cookie, and that over the weight.
 func (k *kubernetes) split(i ingress, of *kubeRoute, node *musterv1.Node, from *value) (routes []*kubeRoute) {
 	add := func(name string, nodes []*musterv1.Node, conditions ...[]any) {
-		r := &kubeRoute{from: from, Route: proto.CloneOf(of.Route)}
-		r.Name, r.Upstream.Nodes = r.Name+" "+name, nil
+		r := of.variant(name)
+		r.from, r.Upstream.Nodes = from, nil
 		for _, n := range nodes {
 			r.Upstream.Nodes = append(r.Upstream.Nodes, proto.CloneOf(n))
 		}
@@ -113,7 +120,7 @@ func (k *kubernetes) split(i ingress, of *kubeRoute, node *musterv1.Node, from *
 			add("stable by cookie", stable, []any{"cookie_" + cookie, "==", "never"}, not(always))
 		}
 	}
-	if share > 0 && len(stable) == 1 {
+	if share > 0 && len(stable) == 1 && !sameAddress(stable[0], node) {
 		node = proto.CloneOf(node)
 		stable[0].Weight, node.Weight = proto.Int32(total-share), proto.Int32(share)
 		of.Upstream.Nodes = append(stable, node)

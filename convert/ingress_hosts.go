@@ -2,6 +2,7 @@ package convert
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -23,6 +24,8 @@ type Host struct {
 	// Closed is the reason why all routes of the host are closed.
 	Closed string
 	Client ClientAuth
+	// Snippet is the server-snippet.
+	Snippet string
 }
 
 // ClientAuth is what the auth-tls annotations require of a host's clients. The zero value is nothing.
@@ -49,6 +52,7 @@ func (h Host) Merge(younger Host) Host {
 	}
 	h.Regex, h.TLS = h.Regex || younger.Regex, h.TLS || younger.TLS
 	h.Secret, h.Aliases, h.Closed = cmp.Or(h.Secret, younger.Secret), cmp.Or(h.Aliases, younger.Aliases), cmp.Or(h.Closed, younger.Closed)
+	h.Snippet = cmp.Or(h.Snippet, younger.Snippet)
 	return h
 }
 
@@ -57,7 +61,7 @@ func (i ingress) claims() map[string]Host {
 	if i.flag(false, "canary") {
 		return nil
 	}
-	shared, claims := Host{Client: i.clientAuth(), Closed: i.closesHosts()}, map[string]Host{}
+	shared, claims := Host{Client: i.clientAuth(), Closed: i.closesHosts(), Snippet: i.note("server-snippet").text()}, map[string]Host{}
 	target, useRegex, secrets := i.note("rewrite-target").text(), i.flag(false, "use-regex"), i.tlsSecrets()
 	for _, rule := range i.get("spec", "rules").items() {
 		name, h := hostOf(rule), shared
@@ -97,6 +101,25 @@ func (i ingress) closesHosts() string {
 	return ""
 }
 
+// inheritSnippet applies the server-snippet of another Ingress to a path: the request headers that it
+// replaces are removed, since backends may trust them.
+func (k *kubernetes) inheritSnippet(i ingress, h Host, headers map[string]string, from *value) {
+	if h.Snippet == "" || h.Snippet == i.note("server-snippet").text() {
+		return
+	}
+	s := parseSnippet(h.Snippet)
+	lost := len(s.response)+len(s.added) > 0
+	for _, name := range s.replaced {
+		lost = lost || s.request[name] != ""
+		if !hasHeader(headers, name) {
+			headers[name] = ""
+		}
+	}
+	if lost && s.refused == "" {
+		k.left(from, "does not get the headers that the server-snippet of another Ingress sets for its host", "set them in a configuration-snippet")
+	}
+}
+
 // host returns the settings of a host.
 func (k *kubernetes) host(name string) Host {
 	if k.live != nil && k.live.Host != nil {
@@ -120,6 +143,7 @@ func (k *kubernetes) namesOf(host string) []string {
 const (
 	defaultBackendPriority = -1
 	notFoundPriority       = -2
+	slashPriority          = -3
 )
 
 // hostRoute returns a route for all requests to a name of a host, and its conditions.
@@ -154,7 +178,7 @@ func (k *kubernetes) hasWiderRule(host string) bool {
 func (k *kubernetes) addNotFound(i ingress, s *kubeService) {
 	for _, rule := range i.get("spec", "rules").items() {
 		host := hostOf(rule)
-		if !i.nginx || host == "" || !k.hasWiderRule(host) || k.complete[host] {
+		if !i.nginx || host == "" || k.complete[host] || !slices.ContainsFunc(k.namesOf(host), k.hasWiderRule) {
 			continue
 		}
 		k.complete[host] = true
@@ -195,3 +219,24 @@ func (k *kubernetes) addRedirects(i ingress, s *kubeService, host string) {
 		add(r, "$scheme://"+host+"$request_uri", 308)
 	}
 }
+
+// addSlashRedirect redirects /dir to the path /dir/, as nginx does unless /dir is a path too. A wider path
+// would serve it without the access controls of /dir/.
+func (k *kubernetes) addSlashRedirect(i ingress, s *kubeService, host string, path *value) {
+	text, kind := pathOf(path), path.get("pathType").text()
+	dir, found := strings.CutSuffix(text, "/")
+	if !found || dir == "" || kind == "Prefix" || kind == "Exact" || !i.forNginx || k.host(host).Regex || !plainPath.MatchString(text) {
+		return
+	}
+	for _, name := range k.namesOf(host) {
+		// An exact URI would win over the prefix /dir of another Ingress.
+		r := hostRoute(host, name, path)
+		r.Name, r.Uris, r.Priority, r.fallback = strings.TrimSpace(name+" "+dir+" redirect"), []string{dir + "*"}, proto.Int32(slashPriority), true
+		r.require("uri", "==", dir)
+		k.add(r.GetPlugins(), resource.WhereRoute, "redirect", map[string]any{"uri": text, "ret_code": 301.0, "append_query_string": true}, path)
+		s.routes = append(s.routes, r)
+	}
+}
+
+// plainPath matches the paths that need no escaping in a URI or a redirect.
+var plainPath = regexp.MustCompile(`^(/[\w.~@-]+)+/$`)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"google.golang.org/protobuf/proto"
 
@@ -28,12 +29,19 @@ func isChallenge(path string) bool {
 	return strings.HasPrefix(path+"/", "/.well-known/acme-challenge/") && !strings.Contains(path, "|")
 }
 
+// byRegex reports whether ingress-nginx matches a path as a regular expression.
+func (i ingress) byRegex(h Host, path string) bool {
+	return i.nginx && h.Regex && (strings.ContainsAny(path, regexCharacters) || !isChallenge(path))
+}
+
 // pathKey is equal for the paths that take the same requests. nil is the default backend.
-func pathKey(host string, path *value) string {
+func (k *kubernetes) pathKey(i ingress, host string, path *value) string {
 	kind, text := path.get("pathType").text(), pathOf(path)
 	switch {
 	case path == nil:
 		kind = "default"
+	case i.byRegex(k.host(host), text):
+		kind = "ImplementationSpecific"
 	case kind == "Prefix" && text != "/":
 		text = strings.TrimSuffix(text, "/")
 	case kind != "Exact":
@@ -44,10 +52,10 @@ func pathKey(host string, path *value) string {
 
 // matchPath gives a route the URIs, conditions and priority of a path.
 func (k *kubernetes) matchPath(i ingress, r *kubeRoute, h Host, path *value) {
-	text, kind := pathOf(path), path.get("pathType").text()
+	text, kind := pathOf(path), oneOf(path.get("pathType"), "Prefix", "Exact", "ImplementationSpecific")
 	free, special := kind != "Exact" && kind != "Prefix", strings.ContainsAny(text, regexCharacters)
 	switch {
-	case i.nginx && h.Regex && (special || !isChallenge(text)):
+	case i.byRegex(h, text):
 		k.matchNginxRegex(i, r, path)
 		return
 	case !i.nginx && special && i.flag(false, "use-regex"), !i.forNginx && free && special && !isGlob(text):
@@ -89,13 +97,13 @@ func (k *kubernetes) guardLiterals(s *kubeService) {
 		case !guarded(s.GetPlugins()) && !guarded(of.GetPlugins()):
 			k.left(of.from, matchedLiterally, "add use-regex if it is a regular expression")
 		default:
-			r := &kubeRoute{from: of.from, Route: proto.CloneOf(of.Route)}
+			r := of.variant("as a pattern")
 			if isGlob(of.literal) {
 				r.Uris = []string{literalURI(strings.TrimSuffix(of.literal, "*")) + "*"}
 			} else {
 				k.matchRegex(r, of.literal, of.from)
 			}
-			r.Name, r.Priority = r.Name+" as a pattern", proto.Int32(int32(len(of.literal)))
+			r.Priority = proto.Int32(int32(len(of.literal)))
 			s.routes = append(s.routes, r)
 			k.left(of.from, "is also matched as a pattern, to keep its access control; ingress-nginx matches it only literally without use-regex",
 				"add use-regex, or use a Prefix path")
@@ -127,7 +135,7 @@ func (k *kubernetes) matchRegex(r *kubeRoute, regex string, from *value) {
 // have the same URI, and only their priorities order them.
 func (k *kubernetes) matchNginxRegex(i ingress, r *kubeRoute, path *value) {
 	text, kind := pathOf(path), path.get("pathType").text()
-	r.Priority = proto.Int32(regexPriority(text, kind == "Exact"))
+	r.Priority = proto.Int32(regexPriority(text))
 	rest, ahead := withoutLookahead(text)
 	regex, valid := plainRegex(rest)
 	switch own := i.flag(false, "use-regex") || i.note("rewrite-target") != nil; {
@@ -205,14 +213,16 @@ func hasInnerAnchor(re *syntax.Regexp, first, last bool) bool {
 
 // regexPriority orders paths as ingress-nginx does, by their length as written, and depends on no other
 // path. Among those of one length it puts the higher bytes first; here the longer literal start stands
-// for that, which agrees wherever a group or a dot competes with a letter or digit.
-func regexPriority(path string, exact bool) int32 {
+// for that, and then the number of letters and digits, which agrees where a group or a dot competes with them.
+func regexPriority(path string) int32 {
 	literal := strings.IndexAny(path+".", regexCharacters+".")
-	n := 1000*min(len(path), 1_000_000) + 2*min(literal, 499)
-	if exact {
-		n += exactPriority
+	letters := 0
+	for _, c := range path {
+		if unicode.IsLetter(c) || unicode.IsDigit(c) {
+			letters++
+		}
 	}
-	return int32(n)
+	return int32(100_000*min(len(path), 20_000) + 200*min(literal, 499) + 2*min(letters, 99))
 }
 
 var variable = regexp.MustCompile(`\$(?:\d|[A-Za-z_]\w*|\{\w+\})`)
@@ -237,13 +247,17 @@ func (k *kubernetes) rewritePath(i ingress, r *kubeRoute, rewrite map[string]any
 	}
 	// nginx replaces the whole path, not only what matched.
 	rest, _ := withoutLookahead(text)
+	if _, err := regexp.Compile(rest); err != nil { // it is matched literally, or its route is closed
+		rest = regexp.QuoteMeta(text)
+	}
 	pattern := "^(?:" + strings.TrimPrefix(rest, "^") + ").*"
 	if i.nginx {
 		pattern = "(?i)" + pattern
 	}
 	re, err := regexp.Compile(pattern)
 	if err != nil {
-		return // the route is closed
+		k.closeRoute(r.Route, "its path is not a valid RE2 regular expression", path)
+		return
 	}
 	var groups, unknown bool
 	target = replaceVariables(target, func(name string) (string, bool) {

@@ -1,6 +1,8 @@
 package convert
 
 import (
+	"crypto/x509"
+	"encoding/pem"
 	"slices"
 	"strings"
 
@@ -91,6 +93,7 @@ func (k *kubernetes) ingressTLS(i ingress) {
 			}
 			c.hosts = append(c.hosts, k.namesOf(host)[1:]...)
 		}
+		k.reportUnlisted(c, ruled, claims)
 		if len(listed)+len(ruled) == 0 {
 			k.left(tls, "is skipped: it specifies no hosts", "add the certificate to `ssls`")
 		} else if !client.required() {
@@ -113,6 +116,25 @@ func (k *kubernetes) ingressTLS(i ingress) {
 	}
 }
 
+// reportUnlisted reports the hosts that have no tls entry, and that ingress-nginx serves with a certificate
+// of their Ingress because it is valid for them.
+func (k *kubernetes) reportUnlisted(c kubeCertificate, hosts []string, claims map[string]Host) {
+	hosts = slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return claims[host].TLS || k.host(host).TLS })
+	if len(hosts) == 0 {
+		return
+	}
+	block, _ := pem.Decode([]byte(k.keyPair(c.secret).GetCert()))
+	if block == nil {
+		return
+	}
+	certificate, err := x509.ParseCertificate(block.Bytes)
+	for _, host := range hosts {
+		if err == nil && certificate.VerifyHostname(host) == nil {
+			k.left(c.from, "does not list "+host+", which ingress-nginx serves with this certificate and redirects to HTTPS", "add it to the hosts")
+		}
+	}
+}
+
 // verifyClient applies the client authentication of its host to a route. headers are the route's request
 // headers: a client's own ssl-client-* headers never reach the backend.
 func (k *kubernetes) verifyClient(i ingress, r *kubeRoute, host string, c ClientAuth, headers map[string]string) {
@@ -120,7 +142,10 @@ func (k *kubernetes) verifyClient(i ingress, r *kubeRoute, host string, c Client
 	if own.CA != "" {
 		from = i.note("auth-tls-secret")
 	}
-	refuse := func(reason string) { k.close(r.GetPlugins(), resource.WhereRoute, "auth-tls-secret", reason, from) }
+	refuse := func(reason string) {
+		k.close(r.GetPlugins(), resource.WhereRoute, "auth-tls-secret", reason, from)
+		withoutCertificate(headers, "")
+	}
 	config := map[string]any{}
 	if c.Subject != "" {
 		config["subject_regex"] = c.Subject
@@ -138,14 +163,18 @@ func (k *kubernetes) verifyClient(i ingress, r *kubeRoute, host string, c Client
 	case own.required() && k.authority(own.CA) == "":
 		refuse("the Secret " + own.CA + " is not in the files, has no ca.crt, or has a revocation list")
 	case !c.required():
-		headers["ssl-client-verify"] = "NONE"
+		withoutCertificate(headers, "NONE")
 	case c.Subject != "" || k.accepts("client-cert-auth", config):
 		k.add(r.GetPlugins(), resource.WhereRoute, "client-cert-auth", config, from)
-		return
 	default:
-		headers["ssl-client-verify"] = ""
+		withoutCertificate(headers, "")
 		k.left(from, "is converted without the ssl-client-* headers, since client-cert-auth is not available", "")
 	}
+}
+
+// withoutCertificate removes the request headers that describe a client certificate, and sets ssl-client-verify.
+func withoutCertificate(headers map[string]string, verify string) {
+	headers["ssl-client-verify"] = verify
 	for _, name := range []string{"ssl-client-subject-dn", "ssl-client-issuer-dn", "ssl-client-cert"} {
 		headers[name] = ""
 	}

@@ -47,12 +47,16 @@ type kubernetes struct {
 	paths map[string]*ingressPath
 	// complete has the hosts with a route for every path.
 	complete map[string]bool
+	// annotatedClasses have an Ingress with annotations of ingress-nginx.
+	annotatedClasses map[string]bool
 	// nginxSettings are access controls in the ConfigMap of ingress-nginx.
 	nginxSettings []refusal
 
 	// gateways are by namespace/name.
 	gateways map[string]*gateway
 	plain    []plainHosts
+	// hasPublicGateway closes the routes that only internal Gateways serve.
+	hasPublicGateway bool
 
 	// everywhere are plugins for all requests that a global rule cannot have.
 	everywhere []sharedPlugins
@@ -87,10 +91,19 @@ type kubeRoute struct {
 	literal string
 }
 
+// variant returns a copy of a route, with a word added to its name.
+func (r *kubeRoute) variant(word string) *kubeRoute {
+	v := &kubeRoute{from: r.from, Route: proto.CloneOf(r.Route)}
+	if v.Name += " " + word; v.Plugins == nil {
+		v.Plugins = plugins{}
+	}
+	return v
+}
+
 func newKubernetes(c *converter, live *Cluster) *kubernetes {
 	return &kubernetes{
 		converter: c, live: live, byName: map[[3]string]*manifest{}, gateways: map[string]*gateway{}, policies: map[[2]string][]*manifest{},
-		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{},
+		hosts: map[string]Host{}, paths: map[string]*ingressPath{}, complete: map[string]bool{}, annotatedClasses: map[string]bool{},
 	}
 }
 
@@ -277,7 +290,7 @@ func (m *manifest) field(names ...string) *value {
 }
 
 // weighted returns an upstream of nodes with their shares, nil if there is none. A node
-// without a weight has the usual one when others have their own.
+// without a weight has the usual one when others have their own. Equal nodes add their weights.
 func weighted(nodes []*musterv1.Node, weights []*value, usual float64) *musterv1.Upstream {
 	if len(nodes) == 0 {
 		return nil
@@ -285,15 +298,26 @@ func weighted(nodes []*musterv1.Node, weights []*value, usual float64) *musterv1
 	up := &musterv1.Upstream{}
 	given := len(nodes) > 1 && slices.ContainsFunc(weights, func(v *value) bool { return v != nil })
 	for i, n := range nodes {
+		given = given || n != nil && slices.ContainsFunc(nodes[:i], func(other *musterv1.Node) bool { return sameAddress(other, n) })
+	}
+	for i, n := range nodes {
 		if n == nil {
 			continue
 		}
 		if given {
 			n.Weight = proto.Int32(int32(weights[i].number(usual)))
 		}
-		up.Nodes = append(up.Nodes, n)
+		if at := slices.IndexFunc(up.Nodes, func(other *musterv1.Node) bool { return sameAddress(other, n) }); at < 0 {
+			up.Nodes = append(up.Nodes, n)
+		} else {
+			up.Nodes[at].Weight = proto.Int32(up.Nodes[at].GetWeight() + n.GetWeight())
+		}
 	}
 	return up
+}
+
+func sameAddress(a, b *musterv1.Node) bool {
+	return a.GetHost() == b.GetHost() && a.GetPort() == b.GetPort()
 }
 
 // write adds a service. What all its routes have in common stands in it.
