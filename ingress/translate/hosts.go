@@ -27,7 +27,7 @@ const (
 	hostSettings  = "host settings"  // namespace, host; convert.Host
 	aliasSettings = "alias settings" // namespace, alias; convert.Host
 	demands       = "demands"        // namespace, -; server name for which it requires client certificates
-	pathUsers     = "path users"     // -, host and path; nil
+	pathUsers     = "path users"     // -, host and path; the path as written
 	mains         = "mains"          // namespace, host and path; Key
 	canaries      = "canaries"       // namespace, host and path; Key
 	globalRules   = "global rules"   // namespace, -; Key
@@ -61,8 +61,9 @@ type unit struct {
 	conflicts []string
 }
 
-// path is one of an Ingress's rule. Equal paths take the same requests.
-type path struct{ host, text, kind string }
+// path is one of an Ingress's rule. Paths with the same topic take the same requests, except that a regular
+// expression keeps the final slash, which only written has.
+type path struct{ host, text, kind, written string }
 
 // hostSpec has the fields that name hosts, of all classed kinds.
 type hostSpec struct {
@@ -156,7 +157,7 @@ func (t *translator) indexIngress(u *unit, spec hostSpec) {
 	}
 	for i, rule := range spec.Rules {
 		for j, given := range rule.HTTP.Paths {
-			p := path{strings.ToLower(rule.Host), cmp.Or(given.Path, "/"), given.PathType}
+			p := path{strings.ToLower(rule.Host), cmp.Or(given.Path, "/"), given.PathType, cmp.Or(given.Path, "/")}
 			if p.kind == "Prefix" || p.text == "/" && p.kind != "Exact" {
 				p.text, p.kind = cmp.Or(strings.TrimSuffix(p.text, "/"), "/"), "Prefix"
 			}
@@ -168,7 +169,7 @@ func (t *translator) indexIngress(u *unit, spec hostSpec) {
 			t.state(p.topic(canaries, u.Namespace), u.Key())
 		} else {
 			t.state(p.topic(mains, u.Namespace), u.Key())
-			t.state(p.topic(pathUsers, ""), nil)
+			t.state(p.topic(pathUsers, ""), p.written)
 		}
 	}
 }

@@ -214,6 +214,11 @@ func TestTranslate_AHostBelongsToOneNamespace(t *testing.T) {
 			"a shop.test/ redirect; a shop.test/a; b shop.test/*; warned b/x",
 		},
 		{
+			"as regular expressions, paths differ by a final slash",
+			[]string{ingress("a/x", 1, "shop.test/p", "use-regex=true"), ingress("a/y", 2, "shop.test/p/", "auth-url=http://auth.test")},
+			"a shop.test/*; a shop.test/* auth-request",
+		},
+		{
 			"a regular expression for all paths is the same as /",
 			[]string{ingress("a/x", 1, "shop.test/"), ingress("b/x", 2, "shop.test/(.*)", "rewrite-target=/$1")},
 			"a shop.test/*; warned b/x",

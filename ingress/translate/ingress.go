@@ -163,7 +163,13 @@ func hostsOf(r *musterv1.Route) []string {
 // same path, the routes with more conditions, such as a canary's, would win otherwise.
 func (t *translator) loses(u *unit, from path, r *musterv1.Route) bool {
 	if from != (path{}) {
-		first, found := t.oldest(from.topic(pathUsers, ""))
+		var first origin
+		users := t.stated(from.topic(pathUsers, ""))
+		at := slices.IndexFunc(users, func(f fact) bool { return f.value == from.written || !matchesByRegex(r) })
+		found := at >= 0
+		if found {
+			first = users[at].origin
+		}
 		for _, p := range displaced(from.host, r) {
 			if other, taken := t.oldest(p.topic(pathUsers, "")); taken && other.Namespace != u.Namespace && other.compare(first) < 0 {
 				first = other
@@ -202,12 +208,12 @@ func displaced(host string, r *musterv1.Route) []path {
 	switch {
 	case matchesByRegex(r):
 	case slices.Contains(r.Uris, "/*"):
-		return []path{{host, "/", "Prefix"}}
+		return []path{{host: host, text: "/", kind: "Prefix"}}
 	case len(r.Uris) == 1 && strings.HasSuffix(r.Uris[0], "*"):
 		start := strings.TrimSuffix(r.Uris[0], "*")
-		paths := []path{{host, start, "ImplementationSpecific"}}
+		paths := []path{{host: host, text: start, kind: "ImplementationSpecific"}}
 		if parent, found := strings.CutSuffix(start, "/"); found {
-			paths = append(paths, path{host, parent, "Prefix"})
+			paths = append(paths, path{host: host, text: parent, kind: "Prefix"})
 		}
 		return paths
 	}
