@@ -78,7 +78,9 @@ func (k *kubernetes) ingressPlugins(i ingress, to plugins) pathPlugins {
 	}
 	k.ingressAuth(i, to, &shared)
 	k.snippets(i, to, &shared)
-	if k.pluginConfig(i, to); len(shared.forwarded) > 0 && to["proxy-rewrite"] == nil {
+	k.pluginConfig(i, to)
+	spread := slices.ContainsFunc(k.everywhere, func(p sharedPlugins) bool { return p.plugins["proxy-rewrite"] != nil })
+	if len(shared.forwarded) > 0 && to["proxy-rewrite"] == nil && !spread { // a service has only one
 		add("proxy-rewrite", map[string]any{"headers": i.headerChanges(shared.forwarded, nil)}, i.value)
 	}
 	return shared

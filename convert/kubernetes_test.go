@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/txtar"
 	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/convert"
 	"github.com/musterhq/muster/internal/closed"
@@ -244,6 +245,30 @@ func ingressJSON(name, host, path, annotations, spec string) convert.File {
  "metadata": {"name": %q, "namespace": "shop", "annotations": {%s}},
  "spec": {%s "rules": [{"host": %q, "http": {"paths": [{"path": %q, "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}}]}}]}}`,
 		name, strings.ReplaceAll(annotations, "N/", "nginx.ingress.kubernetes.io/"), spec, host, path)}
+}
+
+// notGlobal is a set of all plugins, none of which a global rule can have.
+type notGlobal struct{}
+
+func (notGlobal) Check(plugin string, where resource.Where, _ *structpb.Struct) resource.Problems {
+	if where == resource.WhereGlobalRule {
+		return resource.Problems{{Code: resource.CodeUnsupported, Message: "a global rule cannot have " + plugin}}
+	}
+	return nil
+}
+
+func TestFiles_ForwardedHeadersDoNotDisplaceAGlobalRewrite(t *testing.T) {
+	result, err := convert.Files([]convert.File{
+		ingressJSON("web", "h.test", "/", `"N/ssl-redirect": "false"`, ""),
+		{Name: "rule", Data: []byte(`{"apiVersion": "apisix.apache.org/v2", "kind": "ApisixGlobalRule", "metadata": {"name": "all"},
+ "spec": {"plugins": [{"name": "proxy-rewrite", "config": {"uri": "/public"}}]}}`)},
+	}, convert.Options{Plugins: notGlobal{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := result.Resources[0].GetService().GetPlugins()["proxy-rewrite"].AsMap(); got["uri"] != "/public" {
+		t.Errorf("the service has the proxy-rewrite %v, want that of the rule", got)
+	}
 }
 
 func TestCluster_OneIngressAtATime(t *testing.T) {
