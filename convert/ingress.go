@@ -62,7 +62,7 @@ func (i ingress) note(names ...string) (first *value) {
 		for _, domain := range []string{nginxDomain, apisixDomain, legacyDomain} {
 			switch v := i.annotations.peek(domain + "/" + name); {
 			case v == nil || v.empty():
-			case first == nil && domain == legacyDomain && i.ignoresLegacy(name):
+			case first == nil && domain == legacyDomain && i.ignoresLegacy(name, v):
 			case first == nil:
 				first, v.read = v, true
 			case !v.read:
@@ -75,9 +75,9 @@ func (i ingress) note(names ...string) (first *value) {
 
 // ignoresLegacy reports whether an annotation has no effect under the prefix of early versions. ingress-nginx
 // reads only one prefix, but what restricts access is kept under either.
-func (i ingress) ignoresLegacy(name string) bool {
+func (i ingress) ignoresLegacy(name string, v *value) bool {
 	row, _ := rowIn(nginxAnnotations, name)
-	return i.annotated && (row.treatment == carried || name == "auth-tls-verify-client" || name == "enable-global-auth")
+	return i.annotated && (row.treatment == carried || name == "auth-tls-verify-client" && v.content() != "on" || name == "enable-global-auth")
 }
 
 // flag returns a boolean annotation as ingress-nginx reads it.
