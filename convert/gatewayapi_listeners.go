@@ -2,7 +2,6 @@ package convert
 
 import (
 	"cmp"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -42,11 +41,14 @@ func (k *kubernetes) gateway(m *manifest) {
 		k.left(m.value, "now shares its listeners with the other Gateways", "convert each Gateway for a gateway group of its own")
 	}
 	k.gateways[m.namespace+"/"+m.name] = g
-	spec.ignore("gatewayClassName", "infrastructure", "allowedListeners")
+	spec.ignore("gatewayClassName", "allowedListeners")
+	spec.get("infrastructure").ignore("labels")
 	balancer := spec.get("infrastructure", "annotations")
-	g.internal = internalName.MatchString(fmt.Sprint(m.name, " ", spec.get("gatewayClassName").text(), " ", balancer.content()))
+	g.internal = internalName.MatchString(m.name+" "+spec.get("gatewayClassName").text()) || slices.ContainsFunc(balancer.fields(), func(a member) bool {
+		return !strings.EqualFold(a.text(), "false") && internalName.MatchString(a.name+" "+a.text())
+	})
 	k.hasPublicGateway = k.hasPublicGateway || !g.internal
-	for _, v := range []*value{balancer, spec.get("addresses"), spec.peek("tls").peek("backend"), spec.get("backendTLS")} {
+	for _, v := range []*value{balancer, spec.get("infrastructure", "parametersRef"), spec.get("addresses"), spec.peek("tls").peek("backend"), spec.get("backendTLS")} {
 		if v != nil {
 			k.left(v, "was not converted", "")
 			v.plain()
