@@ -262,6 +262,9 @@ func (k *kong) settleDefaults() {
 				k.left(checks, "applies only to upstreams that have no healthchecks of their own", "")
 			}
 		}
+		if enabled := defaults.get("service").peek("enabled"); enabled.content() == true { // as without it
+			enabled.plain()
+		}
 		for _, kind := range []string{"service", "route"} {
 			defaults.get(kind).unread(func(v *value) {
 				if v != v.parent.peek("tags") {
