@@ -199,8 +199,7 @@ func (o *openAPI) operation(r *musterv1.Route, path string, sources []*value) {
 	for _, source := range append([]*value{o.value}, sources...) {
 		o.guardedDefaults(musterv1.Kind_KIND_ROUTE, r, r.GetPlugins(), source.get("x-adc-route-defaults"))
 	}
-	o.kong.placeOwn(r.GetPlugins(), resource.WhereRoute, from, kongPlugins, kongPlugins)
-	o.kong.rewriteRequests(r, from, kongPlugins, &requestChanges{})
+	o.addKongPlugins(r, from, kongPlugins)
 	o.enforcedSchemes(r.GetPlugins(), cmp.Or(from.get("security"), o.get("security")))
 	for _, source := range sources {
 		fields := pathFields

@@ -152,6 +152,26 @@ func (o *openAPI) addPlugins(to plugins, where resource.Where, of *value) {
 	}
 }
 
+// addKongPlugins gives a route the plugins of Kong. One that the other extensions configure differently for the
+// route or its service would replace that, so the route is closed if either may restrict access.
+func (o *openAPI) addKongPlugins(r *musterv1.Route, from *value, all kongPlugins) {
+	added := &musterv1.Route{Plugins: plugins{}}
+	o.kong.placeOwn(added.GetPlugins(), resource.WhereRoute, from, all, all)
+	o.kong.rewriteRequests(added, from, all, &requestChanges{})
+	for _, name := range slices.Sorted(maps.Keys(added.GetPlugins())) {
+		const reason = "a plugin of Kong and an extension of the document both configure it"
+		switch own, config := cmp.Or(r.GetPlugins()[name], o.service.GetPlugins()[name]), added.GetPlugins()[name]; {
+		case own == nil, proto.Equal(own, config), closed.Is(plugins{name: config}):
+			r.Plugins[name] = config
+		case closed.Is(plugins{name: own}): // it stays closed
+		case IsGuard(name) || name == "proxy-rewrite":
+			o.close(r.GetPlugins(), resource.WhereRoute, name, reason, from)
+		default:
+			o.left(from, "does not get the "+name+" of Kong: "+reason, "")
+		}
+	}
+}
+
 // readKongPlugins returns the plugins in decK's extensions.
 func (o *openAPI) readKongPlugins(of *value) kongPlugins {
 	all := kongPlugins{}
