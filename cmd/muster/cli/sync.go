@@ -90,6 +90,7 @@ deleting only at startup, and only on a terminal.`,
 	for _, name := range []string{"file", "selector", "kind"} {
 		flag := cmd.Flags().Lookup(name)
 		flag.Value = notEmpty{flag.Value}
+		flag.DefValue = "" // the help hides an empty default only for pflag's own list types
 	}
 	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false, "do not ask before deleting")
 	cmd.Flags().BoolVar(&s.watch, "watch", false, "watch the files until interrupted")
