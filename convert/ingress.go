@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,6 +36,9 @@ type ingressPath struct {
 	// routes are one for each name of the host.
 	routes    []*kubeRoute
 	hasCanary bool
+	// leavesExact is set for a Prefix path that is a regular expression only because of other Ingresses.
+	// ingress-nginx then gives it only what is below it, if the host has the same path as Exact.
+	leavesExact bool
 }
 
 func (k *kubernetes) newIngress(m *manifest) ingress {
@@ -193,7 +197,12 @@ func (k *kubernetes) ingress(i ingress) *kubeService {
 // addPath adds the routes of a path of a rule, or with nil those of the default backend.
 func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host string, path, backend *value) {
 	from, h, key := cmp.Or(path, backend), k.host(host), k.pathKey(i, host, path)
-	taken := &ingressPath{from: from, owner: i.manifest, service: s}
+	kind := path.get("pathType").text()
+	taken := &ingressPath{from: from, owner: i.manifest, service: s, leavesExact: kind == "Prefix" && !i.usesRegex() && !strings.HasSuffix(pathOf(path), "/")}
+	besidePrefix := kind == "Exact" && k.paths[key] != nil && k.paths[key].leavesExact
+	if besidePrefix {
+		key += " Exact"
+	}
 	switch first := k.paths[key]; {
 	case i.repeated && path != nil: // its routes are closed, and take no path from another Ingress
 	case first != nil:
@@ -209,7 +218,10 @@ func (k *kubernetes) addPath(i ingress, s *kubeService, shared pathPlugins, host
 			r.Name, r.Priority = strings.TrimSpace(name+" default"), proto.Int32(defaultBackendPriority)
 			r.fallback = true
 		} else {
-			k.matchPath(i, r, h, path)
+			if k.matchPath(i, r, h, path); besidePrefix {
+				r.Priority = proto.Int32(r.GetPriority() + exactPriority)
+				r.require("uri", "!", "~*", "^"+regexp.QuoteMeta(pathOf(path))+"/")
+			}
 			if r.Name = strings.TrimSpace(name + " " + r.Uris[0]); r.Vars != nil {
 				r.Name = strings.TrimSpace(name + " " + pathOf(path))
 			}

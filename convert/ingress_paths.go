@@ -29,6 +29,11 @@ func isChallenge(path string) bool {
 	return strings.HasPrefix(path+"/", "/.well-known/acme-challenge/") && !strings.Contains(path, "|")
 }
 
+// usesRegex reports whether the Ingress itself asks for regular expressions.
+func (i ingress) usesRegex() bool {
+	return i.flag(false, "use-regex") || i.note("rewrite-target") != nil
+}
+
 // byRegex reports whether ingress-nginx matches a path as a regular expression.
 func (i ingress) byRegex(h Host, path string) bool {
 	return i.nginx && h.Regex && (strings.ContainsAny(path, regexCharacters) || !isChallenge(path))
@@ -138,11 +143,11 @@ func (k *kubernetes) matchNginxRegex(i ingress, r *kubeRoute, path *value) {
 	r.Priority = proto.Int32(regexPriority(text))
 	rest, ahead := withoutLookahead(text)
 	regex, valid := plainRegex(rest)
-	switch own := i.flag(false, "use-regex") || i.note("rewrite-target") != nil; {
+	switch {
 	case valid && ahead != nil:
 		r.require(ahead...)
 	case valid:
-	case !own && (kind == "Exact" || kind == "Prefix"):
+	case !i.usesRegex() && (kind == "Exact" || kind == "Prefix"):
 		regex = regexp.QuoteMeta(text)
 	default:
 		regex = regexp.QuoteMeta(strings.TrimSuffix(closed.Prefix(text), "*"))

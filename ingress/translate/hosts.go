@@ -265,6 +265,8 @@ func (t *translator) companions(u *unit) []*Object {
 	for _, p := range u.paths {
 		if topics = append(topics, p.topic(canaries, u.Namespace)); u.canary {
 			topics = append(topics, p.topic(mains, u.Namespace))
+		} else if p.kind == "Exact" { // among regular expressions it depends on the same Prefix
+			topics = append(topics, path{host: p.host, text: p.text, kind: "Prefix"}.topic(mains, u.Namespace))
 		}
 	}
 	objects := map[Key]*Object{u.Key(): u.Object}

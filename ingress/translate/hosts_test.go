@@ -219,6 +219,14 @@ func TestTranslate_AHostBelongsToOneNamespace(t *testing.T) {
 			"a shop.test/*; a shop.test/* auth-request",
 		},
 		{
+			"an Exact path is served beside a Prefix that only other Ingresses make a regular expression",
+			[]string{
+				ingress("a/r", 1, "shop.test/r", "use-regex=true"), ingress("a/x", 1, "shop.test/p"),
+				strings.Replace(ingress("a/y", 2, "shop.test/p", "auth-url=http://auth.test"), "Prefix", "Exact", 1),
+			},
+			"a shop.test/*; a shop.test/*; a shop.test/* auth-request",
+		},
+		{
 			"a regular expression for all paths is the same as /",
 			[]string{ingress("a/x", 1, "shop.test/"), ingress("b/x", 2, "shop.test/(.*)", "rewrite-target=/$1")},
 			"a shop.test/*; warned b/x",
