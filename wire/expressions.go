@@ -60,15 +60,15 @@ const (
 // Expressions of feature level 4. Envoy compiles a regular expression for each call, and one that matches
 // bytes (\C) in about two thirds of the time of one that matches UTF-8.
 const (
-	// BytewiseHostExpression gives the same as HostExpression.
-	BytewiseHostExpression = `request.host.contains(':') && !request.host.endsWith(']') ? re.capture(request.host, r'(\C*):\d*') : request.host`
-	// OtherPortExpression gives the port of the Host, unless X-Forwarded-Port has it already. It needs
-	// HostHeader.
-	OtherPortExpression = `request.host.contains(':') && !(request.host.endsWith(request.headers['x-forwarded-port']) && ` +
-		`size(request.host) - size(request.headers['` + HostHeader + `']) - size(request.headers['x-forwarded-port']) == 1) ? re.capture(request.host, r'\C*:(\d+)') : ''`
+	// BytewiseHostExpression gives the same as HostExpression. An anchored re.extract costs less than re.capture.
+	BytewiseHostExpression = `!request.host.contains(':') ? request.host : request.host.matches(':[0-9]*$') ? re.extract(request.host, r'^(\C*):', r'\1') : ` +
+		`request.host.endsWith(']') ? request.host : ''`
+	// OtherPortExpression gives the port of the Host, unless it is the local port. RouteKeyHeader must hold a colon
+	// and the local port.
+	OtherPortExpression = `request.host.contains(':') && !request.host.endsWith(request.headers['` + RouteKeyHeader + `']) ? re.capture(request.host, r'\C*:(\d+)') : ''`
 	// CheckedPathExpression is PathExpression, but gives RefusedPath for a method that nginx refuses, such as
 	// one in lower case.
-	CheckedPathExpression = `request.method in ['GET', 'POST', 'PUT', 'HEAD', 'DELETE', 'PATCH', 'OPTIONS'] || request.method.matches('^[A-Z_-]+$') ? (` +
+	CheckedPathExpression = `request.method.matches('^[A-Z_-]+$') ? (` +
 		PathExpression + `) : '` + RefusedPath + `'`
 	// BytewiseRefusalText gives the same as RefusalText, with at most one regular expression.
 	BytewiseRefusalText = `%CEL(response.code_details.contains('{') ? re.capture(response.code_details, r'[ -z]*(\{\C*\})\]') : ` +

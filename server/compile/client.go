@@ -39,6 +39,13 @@ func earlyMutations(at levels.Level, proxies *musterv1.TrustedProxies) []*mutati
 	if proxies != nil && at >= levels.Fourth { // older gateways do not know the expression
 		all = append(all, setHeader(forwardedFor, plugin.WithoutClientPort(max(uint32(proxies.GetHops()), 1)-1)))
 	}
+	local := addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%")
+	if proxies == nil && at >= levels.Fourth {
+		// A direct client usually names the local port, which needs no regex. The route key holds it until it is written below.
+		all = append(all, setHeader(wire.RouteKeyHeader, ":%DOWNSTREAM_LOCAL_PORT%"), local, setHeader(forwardedPort, "%CEL("+wire.OtherPortExpression+")%"))
+	} else {
+		all = append(all, addHeader(forwardedPort, "%CEL("+wire.PortExpression+")%"), local)
+	}
 	host, path := targetExpressionsAt(at)
 	all = append(all,
 		setHeader(wire.HostHeader, "%CEL("+host+")%"),
@@ -46,12 +53,6 @@ func earlyMutations(at levels.Level, proxies *musterv1.TrustedProxies) []*mutati
 		setHeader(wire.RouteKeyHeader, "%REQ("+wire.HostHeader+")%%REQ("+wire.PathHeader+")%"),
 		addHeader(forwardedHost, "%REQ(:AUTHORITY)%"),
 	)
-	local := addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%")
-	if proxies == nil && at >= levels.Fourth { // a direct client usually names the local port, which needs no regex
-		all = append(all, local, setHeader(forwardedPort, "%CEL("+wire.OtherPortExpression+")%"))
-	} else {
-		all = append(all, addHeader(forwardedPort, "%CEL("+wire.PortExpression+")%"), local)
-	}
 	return append(all, appendHeader(forwardedFor, peer), addHeader(wire.ChunkedHeader, "%REQ(transfer-encoding)%"))
 }
 

@@ -151,11 +151,16 @@ func compileRedirect(out *Output, config Config) {
 	if !c.ToHTTPS {
 		return
 	}
-	plain := header("x-forwarded-proto", &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: "https"}})
-	plain.InvertMatch = true // a trusted proxy may report any scheme
+	not := func(name, value string) *routev3.HeaderMatcher {
+		m := header(name, &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: value}})
+		m.InvertMatch = true
+		return m
+	}
+	plain := not("x-forwarded-proto", "https") // a trusted proxy may report any scheme
 	secure := map[string]string{"location": "https://%REQ(" + wire.HostHeader + "?:AUTHORITY)%%REQ(:PATH)%"}
+	// Envoy would compile a regex for the methods again with each change of any route.
 	out.Answers = append([]Answer{
-		{Match: []*routev3.HeaderMatcher{plain, header(":method", regexMatcher("GET|HEAD"))}, Status: 301, Headers: secure},
-		{Match: []*routev3.HeaderMatcher{plain}, Status: 308, Headers: secure},
+		{Match: []*routev3.HeaderMatcher{plain, not(":method", "GET"), not(":method", "HEAD")}, Status: 308, Headers: secure},
+		{Match: []*routev3.HeaderMatcher{plain}, Status: 301, Headers: secure},
 	}, out.Answers...) // as in API7, before mocking
 }
