@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/admin"
@@ -84,5 +86,38 @@ func benchmarkCommit(b *testing.B, size int) {
 			b.Fatal(err)
 		}
 		publish()
+	}
+}
+
+// BenchmarkSmallGroups reports the heap that a published group takes, without its stored objects.
+func BenchmarkSmallGroups(b *testing.B) {
+	const groups = 200
+	st := state.New()
+	for i := range groups {
+		id := fmt.Sprint("g", i)
+		var changes []*musterv1.Change
+		for n := range 5 {
+			service := fmt.Sprint("s", n)
+			changes = append(changes, put(serviceOf(service, 8080)), put(routeOf(service, service, "/*")))
+		}
+		st, _ = st.Apply(createGroup(id, 0))
+		st, _ = st.Apply(commit(id, changes...))
+	}
+	heap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc)
+	}
+	for b.Loop() {
+		sink := fleet.New(fleet.Config{Server: "srv-1", Now: time.Now})
+		pub := New(Config{Fleet: sink, Metrics: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler), Now: time.Now})
+		pub.blanks[level.Newest]()
+		before := heap()
+		for g := range st.Groups() {
+			pub.publishGroup(g.ID(), g)
+		}
+		b.ReportMetric((heap()-before)/groups, "heap-B/group")
+		runtime.KeepAlive(pub)
 	}
 }

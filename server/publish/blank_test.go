@@ -11,6 +11,8 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/snapshot"
+	"github.com/musterhq/muster/wire"
 )
 
 func TestBlanks_CompileTheSameAsFullAndShareResources(t *testing.T) {
@@ -62,5 +64,20 @@ func TestBlanks_CompileTheSameAsFullAndShareResources(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestPublisher_GroupsShareEncodedResources(t *testing.T) {
+	p := newHarness(t)
+	p.apply(createGroup("a", 0), commit("a", put(serviceOf("s", 80))), createGroup("b", 0))
+	p.run()
+	p.ready()
+	var bodies [][]byte
+	for id, revision := range map[string]uint64{"a": 1, "b": 0} {
+		r, _ := p.snap(id, p.store.State().Epoch(), revision).Set(wire.ListenerType, snapshot.View{}).Get(compile.ListenerHTTP)
+		bodies = append(bodies, r.Body)
+	}
+	if &bodies[0][0] != &bodies[1][0] {
+		t.Error("each group has a copy of the listener")
 	}
 }

@@ -242,7 +242,7 @@ func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wi
 	)
 	if last == nil {
 		compiled, delta = p.blanks.full(next.View())
-		snap = snapshot.Empty(g.id, v.Epoch).Signed(p.cfg.Sign)
+		snap = p.emptySnapshot(next)
 	} else {
 		if t := g.takeTrial(last, next); t != nil {
 			compiled, delta = t.compiled, t.delta

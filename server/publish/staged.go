@@ -8,7 +8,6 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
-	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -45,7 +44,7 @@ func (p *Publisher) compileStaged(g *group, last *publication, next *state.Group
 	if last == nil {
 		// The stable side becomes an unpublished predecessor.
 		compiled, delta := p.blanks.full(next.Stable().View())
-		snap := snapshot.Empty(g.id, v.Epoch).Signed(p.cfg.Sign).Next(v, delta)
+		snap := p.emptySnapshot(next).Next(v, delta)
 		stable = compiled.WithBodies(largeBodies(snap, delta))
 		last = &publication{group: next.Stable(), compiled: stable, snap: snap}
 	} else {

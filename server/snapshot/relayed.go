@@ -100,7 +100,7 @@ func relayedResource(r *Resource) *Resource {
 	head = appendString(head, resourceName, name)
 	return &Resource{
 		Name: name, TypeURL: wire.RelayedType, Version: r.Version, Rev: r.Rev,
-		head: head, versionGiven: true, Encoded: r.Encoded[len(r.Encoded)-sizeOf(resourceResource, r.anyLen):], Body: r.Body, Origins: r.Origins,
+		head: head, versionGiven: true, Encoded: r.tail(), Body: r.Body, Origins: r.Origins,
 		anyLen: r.anyLen, view: r.view, content: r.content,
 		fingerprint: fingerprintOf(name, r.content),
 		digest:      wire.DigestOf(name, r.content),

@@ -22,7 +22,7 @@ type Resource struct {
 	// Rev is the revision that last changed the resource.
 	Rev uint64
 	// Encoded is the resource as an envoy.service.discovery.v3.Resource message; for
-	// wire.RelayedType the end of that, after head.
+	// wire.RelayedType and what Snapshot.Sharing shares, the end of that, after head.
 	Encoded []byte
 	// Body is the encoded message: the value of the Any inside Encoded.
 	Body []byte
@@ -43,6 +43,11 @@ type Resource struct {
 
 // Any returns the encoded google.protobuf.Any of the resource.
 func (r *Resource) Any() []byte { return r.Encoded[len(r.Encoded)-r.anyLen:] }
+
+// tail returns the last field of the message, which depends on the type and the body only.
+func (r *Resource) tail() []byte {
+	return r.Encoded[len(r.Encoded)-sizeOf(resourceResource, r.anyLen):]
+}
 
 // size is the length of the encoded message.
 func (r *Resource) size() int { return len(r.head) + len(r.Encoded) }

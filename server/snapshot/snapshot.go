@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -32,6 +33,7 @@ type Snapshot struct {
 	sign             func(*musterv1.Manifest) // nil: Manifests are not signed
 	upstreamManifest *musterv1.Manifest       // for relays; nil: compiled here
 	partial          bool                     // there is no Manifest
+	common           *Snapshot                // see Sharing; may be nil
 
 	// During a rollout both sides have its cohort, and the stable side has the candidate; see staged.go.
 	cohort    *cohort
@@ -189,7 +191,7 @@ func (s *Snapshot) apply(v wire.Version, upsert []Upsert, remove []compile.Key, 
 func (s *Snapshot) edited(v wire.Version, upsert []Upsert, remove []compile.Key, touch []Upsert) *Snapshot {
 	n := &Snapshot{
 		group: s.group, version: v, types: s.types, empty: s.empty, lineage: s.lineage,
-		inline: s.inline, manifests: &manifests{}, relayed: &relayed{}, sign: s.sign, partial: s.partial,
+		inline: s.inline, manifests: &manifests{}, relayed: &relayed{}, sign: s.sign, partial: s.partial, common: s.common,
 	}
 	edits := map[string]*typeEdit{}
 	at := func(typeURL string) *typeEdit {
@@ -208,7 +210,7 @@ func (s *Snapshot) edited(v wire.Version, upsert []Upsert, remove []compile.Key,
 		at(k.TypeURL).remove(k.Name)
 	}
 	for _, u := range upsert {
-		r := newResource(u.TypeURL, u.Name, u.Version, v, u.Body, u.Origins, u.View)
+		r := s.resourceOf(u, v)
 		r.versionGiven = u.Version != ""
 		at(u.TypeURL).put(r)
 	}
@@ -235,11 +237,29 @@ func (s *Snapshot) edited(v wire.Version, upsert []Upsert, remove []compile.Key,
 	return n
 }
 
+// Sharing returns a snapshot whose successors hold no copy of a body that common has under the same
+// name. Versions do not depend on common.
+func (s *Snapshot) Sharing(common *Snapshot) *Snapshot {
+	return s.with(func(c *Snapshot) { c.common = common })
+}
+
+// resourceOf encodes a resource that changes at v.
+func (s *Snapshot) resourceOf(u Upsert, v wire.Version) *Resource {
+	r := newResource(u.TypeURL, u.Name, u.Version, v, u.Body, u.Origins, u.View)
+	if s.common != nil && s.common.types[u.TypeURL] != nil {
+		if same, ok := s.common.types[u.TypeURL].view(u.View).Get(u.Name); ok && bytes.Equal(same.Body, u.Body) {
+			r.head = bytes.Clone(r.Encoded[:len(r.Encoded)-len(r.tail())])
+			r.Encoded, r.Body = same.tail(), same.Body
+		}
+	}
+	return r
+}
+
 // rebase returns the snapshot in a new lineage, where everything changed at v. Resources
 // keep their versions.
 func (s *Snapshot) rebase(v wire.Version) *Snapshot {
 	n := Empty(s.group, v.Epoch)
-	n.version, n.sign, n.partial = v, s.sign, s.partial
+	n.version, n.sign, n.partial, n.common = v, s.sign, s.partial, s.common
 	for typeURL, k := range s.types {
 		fresh := &typeSets{base: k.base.rebase(n.lineage, v)}
 		for i, set := range k.views {
