@@ -59,12 +59,10 @@ func (s *Snapshot) buildRelayed() *Set {
 		if e.to.Less(t.version) {
 			e.to = t.version
 		}
-		it := t.byRev.Root().Iterator()
-		for key, c, ok := it.Next(); ok; key, c, ok = it.Next() {
+		for rev, c := range t.changesFrom(0) {
 			name := relayedName(view, compile.Key{TypeURL: typeURL, Name: c.name})
 			switch {
 			case c.resource == nil:
-				rev := revOf(key)
 				e.gone.Insert([]byte(name), rev)
 				e.byRev.Insert(revKey(rev, name), change{name: name})
 			case c.resource.view == view:

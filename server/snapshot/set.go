@@ -22,11 +22,15 @@ type Set struct {
 	lineage *lineage     // sets of one lineage number their changes alike
 
 	byName *iradix.Tree[*Resource]
-	byRev  *iradix.Tree[change] // by revision, then name; one entry per name
+	byRev  *iradix.Tree[change] // by revision, then name; one entry per name, except those of first
 	gone   *iradix.Tree[uint64] // tombstones: the revision by name
 	// floor is the newest revision of a dropped tombstone: byRev does not have all changes
 	// since an earlier one.
 	floor uint64
+	// first is the revision of the first resource that was added, if filled. Most resources never
+	// change again, so byRev omits those of that revision.
+	first  uint64
+	filled bool
 
 	fingerprint, names fingerprint
 	digest             wire.Digest
@@ -178,14 +182,35 @@ func (t *Set) ChangedSince(rev uint64) (seq iter.Seq2[string, *Resource], ok boo
 		return nil, false
 	}
 	return func(yield func(string, *Resource) bool) {
-		it := t.byRev.Root().Iterator()
-		it.SeekLowerBound(revKey(rev+1, ""))
-		for _, c, ok := it.Next(); ok; _, c, ok = it.Next() {
+		for _, c := range t.changesFrom(rev + 1) {
 			if !yield(c.name, c.resource) {
 				return
 			}
 		}
 	}, true
+}
+
+// changesFrom yields the last change of each name with its revision, in order, from a revision on.
+func (t *Set) changesFrom(rev uint64) iter.Seq2[uint64, change] {
+	return func(yield func(uint64, change) bool) {
+		omitted := rev <= t.first
+		it := t.byRev.Root().Iterator()
+		it.SeekLowerBound(revKey(rev, ""))
+		for {
+			key, c, ok := it.Next()
+			if omitted && (!ok || revOf(key) >= t.first) {
+				omitted = false
+				for r := range t.All() {
+					if r.Rev == t.first && !yield(r.Rev, change{r.Name, r}) {
+						return
+					}
+				}
+			}
+			if !ok || !yield(revOf(key), c) {
+				return
+			}
+		}
+	}
 }
 
 // Changes yields each name that differs from an earlier set, with its resource or nil if it
@@ -354,7 +379,12 @@ func (e *edit) insert(r *Resource) {
 // index adds a resource that the indexes do not have, as changed at a revision.
 func (e *edit) index(r *Resource, rev uint64) {
 	e.byName.Insert([]byte(r.Name), r)
-	e.byRev.Insert(revKey(rev, r.Name), change{r.Name, r})
+	if !e.set.filled {
+		e.set.first, e.set.filled = r.Rev, true
+	}
+	if r.Rev != e.set.first {
+		e.byRev.Insert(revKey(rev, r.Name), change{r.Name, r})
+	}
 	e.set.fingerprint += r.fingerprint
 	e.set.names += nameFingerprintOf(r.Name)
 	e.set.digest.Add(r.digest)

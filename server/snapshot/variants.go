@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"bytes"
-	"encoding/binary"
 	"iter"
 	"sync"
 
@@ -136,11 +135,10 @@ func (t *Set) derive(to wire.Version, body func(*Resource) ([]byte, uint64)) *Se
 	out := newSet(t.lineage, to.Epoch)
 	out.floor, out.template = t.floor, t.template
 	e := out.edit(to)
-	it := t.byRev.Root().Iterator()
-	for key, c, ok := it.Next(); ok; key, c, ok = it.Next() {
+	for at, c := range t.changesFrom(0) {
 		if c.resource == nil {
-			e.gone.Insert([]byte(c.name), binary.BigEndian.Uint64(key))
-			e.byRev.Insert(key, c)
+			e.gone.Insert([]byte(c.name), at)
+			e.byRev.Insert(revKey(at, c.name), c)
 			continue
 		}
 		r := c.resource
