@@ -97,6 +97,14 @@ type findings struct {
 // of other plugins or the group's level. They refuse nothing.
 func (c *Compiled) Warnings() resource.Problems { return c.warnings }
 
+// For returns the compilation as that of a view with the same content, such as the committed one after a
+// trial. The view that was compiled can then be freed.
+func (c *Compiled) For(v state.View) *Compiled {
+	next := *c
+	next.usage.view = v
+	return &next
+}
+
 // fixed is what all compilations of a group share.
 type fixed struct {
 	plugins  *plugin.Plugins

@@ -246,6 +246,11 @@ func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wi
 	} else {
 		if t := g.takeTrial(last, next); t != nil {
 			compiled, delta = t.compiled, t.delta
+			if next.View().Len() > 2*last.group.View().Len() {
+				// The trial's view shares little with the committed one. Otherwise the pointer is worth
+				// more, as pending trials have it as their base.
+				compiled = compiled.For(next.View())
+			}
 		} else {
 			compiled, delta, _ = last.compiled.Next(next.View(), changesBetween(last.group, next))
 		}
