@@ -25,21 +25,11 @@ func (g *grpcGroups) has(id string) bool {
 	return ok
 }
 
-// The search for gRPC clients visits every data plane. It pauses for grpcSearchInterval, or for
-// grpcSearchPause times as long as it took.
-const (
-	grpcSearchInterval = time.Second
-	grpcSearchPause    = 200
-)
+const grpcSearchInterval = time.Second
 
 // findGRPCClients adds the groups whose gRPC clients use other servers, and removes deleted groups.
 func (s *Server) findGRPCClients(ctx context.Context) error {
-	var next time.Time
 	return every(ctx, grpcSearchInterval, func() {
-		started := time.Now()
-		if started.Before(next) {
-			return
-		}
 		deleted := map[any]bool{}
 		for id := range s.grpcGroups.ids.Range {
 			deleted[id] = true
@@ -54,6 +44,5 @@ func (s *Server) findGRPCClients(ctx context.Context) error {
 		for id := range deleted {
 			s.grpcGroups.ids.Delete(id)
 		}
-		next = started.Add(grpcSearchPause * time.Since(started))
 	})
 }

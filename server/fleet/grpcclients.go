@@ -2,8 +2,8 @@ package fleet
 
 import "strings"
 
-// HasGRPCClients reports whether any server knows a proxyless gRPC client of a group, connected or
-// not. It may visit every data plane of the group.
+// HasGRPCClients reports whether this registry has learned of a proxyless gRPC client of a group, at
+// any server.
 func (r *Registry) HasGRPCClients(groupID string) bool {
 	g := r.find(groupID)
 	if g == nil {
@@ -11,10 +11,10 @@ func (r *Registry) HasGRPCClients(groupID string) bool {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, p := range g.all() {
-		if p.info != nil && (p.info.Proxyless || strings.HasPrefix(p.info.UserAgent, "gRPC")) {
-			return true
-		}
-	}
-	return false
+	return g.hadGRPCClient
+}
+
+// noteKind is called for each data plane that connects or is reported.
+func (g *group) noteKind(p *plane) {
+	g.hadGRPCClient = g.hadGRPCClient || p.info.Proxyless || strings.HasPrefix(p.info.UserAgent, "gRPC")
 }

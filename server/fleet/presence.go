@@ -68,6 +68,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 			}
 			p := planeOf(m, m.GetState() != offline)
 			of[p.id] = p
+			g.noteKind(p)
 			r.enrollReported(g, p, from, reported.numbers[m])
 			if m.GetState() == offline {
 				g.newlyOffline++
@@ -171,6 +172,7 @@ func (r *Registry) Import(f *musterv1.RememberedFleet) {
 			if g.planes[m.GetId()] == nil && g.isSameGroup(m) && !r.isForgotten(m) {
 				p := planeOf(m, false)
 				g.planes[p.id] = p
+				g.noteKind(p)
 				r.markChanged(g, p)
 			}
 		}

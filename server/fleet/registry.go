@@ -99,10 +99,11 @@ type group struct {
 	// relayVersions holds the version that each relay serves, at any server.
 	relayVersions map[string]Version
 	// remote holds the data planes that other servers report, by server and id.
-	remote       map[string]map[string]*plane
-	newlyOffline int // reported offline by others since removeExpired
-	waiters      map[chan struct{}]struct{}
-	dropped      bool
+	remote        map[string]map[string]*plane
+	newlyOffline  int // reported offline by others since removeExpired
+	waiters       map[chan struct{}]struct{}
+	dropped       bool
+	hadGRPCClient bool
 
 	rosters   map[uint64]*roster    // of this server and its relays, by id
 	reported  map[rosterKey]*roster // of relays and other servers
@@ -146,12 +147,14 @@ func (r *Registry) Created(groupID string, at time.Time) {
 	again := !g.created.IsZero() && !g.created.Equal(at)
 	g.created = at
 	if again {
+		g.hadGRPCClient = false
 		for id, p := range g.planes {
 			if !p.live() {
 				delete(g.planes, id)
 				g.changes.Remove(p.element)
 				continue
 			}
+			g.noteKind(p)
 			r.markChanged(g, p)
 		}
 		for _, of := range g.viaRelays {

@@ -191,6 +191,7 @@ func (r *Registry) mergePlanes(g *group, via *musterv1.RelayState, stream uint64
 			g.unenroll(before)
 		}
 		of[p.id] = p
+		g.noteKind(p)
 		r.enrollReported(g, p, from, reported.numbers[m])
 		r.markChanged(g, p)
 		if !p.live() {
