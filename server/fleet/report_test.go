@@ -175,7 +175,7 @@ func (s *simulation) event(d *dp, event int) {
 // statusOf returns what a registry shows: the list, the progress of a wait, and the metrics.
 func statusOf(r *Registry, revision uint64) (list *musterv1.ListDataPlanesResponse, wait *musterv1.WaitResponse, metrics []any) {
 	list = &musterv1.ListDataPlanesResponse{DataPlanes: r.List("g", ListOptions{Types: true}), Relays: r.Relays("g")}
-	wait, _ = r.find("g").progress(WaitSpec{Version: rev(revision), Percent: 50, Min: 1}, nil, r.cfg.Now())
+	wait, _, _ = r.find("g").progress(WaitSpec{Version: rev(revision), Percent: 50, Min: 1}, nil, r.cfg.Now())
 	for _, p := range slices.Concat(list.GetDataPlanes(), wait.GetMissing()) {
 		p.AckedAt = nil // a cohort has that of its last member
 	}

@@ -22,6 +22,10 @@ const progressInterval = 20 * time.Millisecond
 // the group's lock most of the time.
 const progressPerPlane = 2 * time.Microsecond
 
+// largeGroup is the number of connected data planes from which a wait for all of them skips the checks
+// that cannot end it. Its progress is then up to recheckInterval old.
+const largeGroup = 1000
+
 // recheckInterval is the longest time between two checks of one wait. The data planes of a lost
 // relay go offline without an event.
 const recheckInterval = time.Second
@@ -71,17 +75,18 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 		g.mu.Unlock()
 	}()
 
-	pause := time.NewTimer(0)
-	defer pause.Stop()
-	<-pause.C
 	recheck := time.NewTicker(recheckInterval)
 	defer recheck.Stop()
 	var last *musterv1.WaitResponse
 	for {
+		ended := ctx.Err() // before the check, so that the last one misses no acknowledgement
 		r.expireRelays(r.cfg.Now())
-		now, dropped := g.progress(spec, r.rejections(), r.cfg.Now())
+		now, sample, dropped := g.progress(spec, r.rejections(), r.cfg.Now())
 		if dropped {
 			return ErrGroupDropped
+		}
+		if ended != nil && last != nil && !now.GetDone() {
+			return &NotReachedError{Last: now, cause: ended}
 		}
 		if last == nil || now.GetAcked() != last.GetAcked() || now.GetConnected() != last.GetConnected() || now.GetRefused() != last.GetRefused() ||
 			now.GetOffline() != last.GetOffline() || now.GetDone() || !sameMissing(now, last) {
@@ -93,26 +98,36 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 		if now.GetDone() {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return &NotReachedError{Last: last, cause: ctx.Err()}
-		case <-wake:
-		case <-recheck.C:
-		}
-		pause.Reset(max(progressInterval, time.Duration(now.GetConnected())*progressPerPlane))
-		select {
-		case <-ctx.Done():
-			// Check once more: the pause may have hidden an acknowledgement.
-			if now, _ := g.progress(spec, r.rejections(), r.cfg.Now()); now.GetDone() {
-				return progress(now)
+		for due := false; !due; {
+			select {
+			case <-ctx.Done():
+			case <-wake:
+			case <-recheck.C:
+				due = true
 			}
-			return &NotReachedError{Last: last, cause: ctx.Err()}
-		case <-pause.C:
+			select {
+			case <-ctx.Done():
+				due = true
+			case <-time.After(max(progressInterval, time.Duration(now.GetConnected())*progressPerPlane)):
+			}
+			due = due || now.GetConnected() < largeGroup || spec.Percent < 100 || !g.anyMissing(sample, spec.Version)
 		}
 	}
 }
 
-func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (*musterv1.WaitResponse, bool) {
+// anyMissing reports whether one of these data planes is connected and has not reached a version.
+func (g *group) anyMissing(ids []string, v Version) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.dropped && slices.ContainsFunc(ids, func(id string) bool {
+		p := g.find(id)
+		return p != nil && p.live() && !p.reached(v, g)
+	})
+}
+
+// progress counts the data planes. sample has the ids of some missing ones. It follows the random order
+// of a map, so most others acknowledge before the last of them does.
+func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (_ *musterv1.WaitResponse, sample []string, dropped bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	resp := &musterv1.WaitResponse{Revision: spec.Version.Revision, MinDataPlanes: spec.Min}
@@ -136,6 +151,9 @@ func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (*mu
 			if i, _ := slices.BinarySearchFunc(missing, p, refusingFirst); i < missingLimit {
 				missing = slices.Insert(missing[:min(len(missing), missingLimit-1)], i, p)
 			}
+			if len(sample) < missingLimit {
+				sample = append(sample, p.id)
+			}
 			if p.refusesContentOf(spec.Version) {
 				resp.Refused++
 			}
@@ -145,7 +163,7 @@ func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (*mu
 	for _, p := range missing {
 		resp.Missing = append(resp.Missing, p.message(g, now, false))
 	}
-	return resp, g.dropped
+	return resp, sample, g.dropped
 }
 
 // refusingFirst orders missing data planes. Those that refuse come first: waiting does not help them.

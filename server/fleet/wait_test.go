@@ -247,3 +247,40 @@ func TestWait_EndsWhenProgressFails(t *testing.T) {
 		}
 	})
 }
+
+func TestWait_LargeGroupIsCountedRarelyAndEndsPromptly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, always)
+		planes := connectMany(n.a, 2*largeGroup)
+		n.flush()
+		n.publish(2)
+		ctx, cancel := context.WithCancel(t.Context())
+		w, canceled := startWait(t.Context(), n.follower, all(2)), startWait(ctx, n.follower, all(2))
+		acknowledge := func(planes []*dp) {
+			for _, d := range planes {
+				d.synced(2)
+			}
+			n.flush()
+		}
+		for i := range 10 {
+			if acknowledge(planes[i : i+1]); w.finished() || len(w.seen) != 1 {
+				t.Fatalf("progress after %d acknowledgements: %v", i+1, w.last())
+			}
+		}
+		cancel()
+		<-canceled.done
+		if reached := new(NotReachedError); !errors.As(canceled.err, &reached) || reached.Last.GetAcked() != 10 {
+			t.Errorf("the canceled wait ended with %v, want 10 acknowledgements", canceled.err)
+		}
+		if time.Sleep(recheckInterval); w.finished() || w.last().GetAcked() != 10 {
+			t.Fatalf("progress after a second: %v", w.last())
+		}
+		if acknowledge(planes[:len(planes)-1]); w.finished() {
+			t.Fatal("done without the last data plane")
+		}
+		planes[len(planes)-1].disconnect()
+		if n.flush(); !w.finished() || w.err != nil {
+			t.Fatalf("not done: %v, %v", w.last(), w.err)
+		}
+	})
+}
