@@ -63,6 +63,9 @@ type presence struct {
 	file     string
 	logger   *slog.Logger
 	now      func() time.Time
+	// awaitGroups, if set, blocks while a starting server compiles its groups. Until then the fleet
+	// skips reports, and a wait would count only the data planes that are served early.
+	awaitGroups func(context.Context)
 
 	mu    sync.Mutex
 	peers map[string]*peerPresence // the other servers of the cluster
@@ -170,8 +173,14 @@ func (p *presence) updatePeers() (added bool) {
 	return added
 }
 
-// Refresh requests the changes of every server that is not failing.
-func (p *presence) Refresh(ctx context.Context) { p.exchange(ctx, false) }
+// Refresh requests the changes of every server that is not failing, also before run has started.
+func (p *presence) Refresh(ctx context.Context) {
+	if p.awaitGroups != nil {
+		p.awaitGroups(ctx)
+	}
+	p.updatePeers()
+	p.exchange(ctx, false)
+}
 
 // exchange requests the changes of all servers at once. Callers who wait for the result leave
 // out failing servers.

@@ -238,3 +238,15 @@ func TestPresence_CanceledCallerDoesNotFailPeer(t *testing.T) {
 		t.Fatal("b counts as out of reach")
 	}
 }
+
+func TestPresence_RefreshAtAStartingServerFindsTheDataPlanesOfOthers(t *testing.T) {
+	n, c := newPeers(t, "a", "b")
+	n.connect("b", "dp-b")
+	r := fleet.New(fleet.Config{Server: "a", Now: c.now})
+	starting := newPresence(peerOf{n, "a"}, r, t.TempDir(), "v", "admin", slog.New(slog.DiscardHandler))
+	starting.awaitGroups = func(context.Context) { r.Published("g", fleet.Version{Epoch: 1, Revision: 1}) }
+	starting.Refresh(t.Context())
+	if got := r.Live("g"); got != 1 {
+		t.Fatalf("a knows %d data planes, want 1", got)
+	}
+}

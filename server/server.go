@@ -123,6 +123,11 @@ func New(cfg Config) (_ *Server, err error) {
 	})
 	s.present = newPresence(s.store, s.fleet, cfg.DataDir, cfg.Version, s.adminLn.Addr().String(), cfg.Logger)
 	s.present.xds = cfg.advertisedXDS(s.xdsLn.Addr())
+	s.present.awaitGroups = func(ctx context.Context) {
+		if !s.pub.Ready() && s.store.Ready() == nil { // without a quorum it could take for ever
+			s.pub.WaitReady(ctx)
+		}
+	}
 	s.pub = publish.New(publish.Config{
 		Store: s.store, Fleet: s.fleet, Sign: signer(cfg.ManifestKey), Metrics: s.metrics, Logger: cfg.Logger, Now: time.Now,
 	})
