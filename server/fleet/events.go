@@ -34,7 +34,6 @@ func (r *Registry) Connected(s *xds.Stream) {
 	}
 	if !p.live() {
 		g.live++
-		p.connected = now
 	}
 	if !s.Proxyless && s.Sole() {
 		// This stream replaces an earlier one of the same type, whose connection may have
@@ -47,7 +46,7 @@ func (r *Registry) Connected(s *xds.Stream) {
 	}
 	if !p.live() {
 		// On a new stream, refused content is sent again.
-		p.refusals = nil
+		p.refusals, p.connected = nil, now
 	}
 	// These came with a report; the data plane is connected here now.
 	p.hops, p.warnings, p.agent = nil, nil, false

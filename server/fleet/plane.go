@@ -101,14 +101,18 @@ type refusal struct {
 func (p *plane) live() bool { return len(p.streams) > 0 || p.elsewhere }
 
 // preferredTo reports whether p is a better report of a data plane than o, from another
-// server: the one where it is connected wins, then the newest. An Envoy without ADS may have
-// streams to several servers; the one with its listeners wins.
+// server or relay: the one where it is connected wins, then the newest. An Envoy without ADS may have
+// streams to several servers; the one with its listeners wins. Of two connections the later one wins,
+// as the other may have broken unnoticed and still has events.
 func (p *plane) preferredTo(o *plane) bool {
 	if p.live() != o.live() {
 		return p.live()
 	}
 	if p.live() && p.startedUp() != o.startedUp() {
 		return p.startedUp()
+	}
+	if p.live() && !p.connected.Equal(o.connected) {
+		return p.connected.After(o.connected)
 	}
 	return p.seen.After(o.seen)
 }

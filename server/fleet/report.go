@@ -164,7 +164,7 @@ func (g *group) changeOf(planes []*plane) change {
 }
 
 // appendCohortKey appends what the members of a cohort have in common: the roster and all that
-// cohortMessage reports, with seen to the second.
+// cohortMessage reports, with times to the second.
 func (p *plane) appendCohortKey(key []byte, g *group) []byte {
 	add := func(text string, numbers ...uint64) {
 		key = append(binary.AppendUvarint(key, uint64(len(text))), text...)
@@ -174,6 +174,9 @@ func (p *plane) appendCohortKey(key []byte, g *group) []byte {
 	}
 	types := p.types()
 	add("", p.roster.id, p.newest().Epoch, p.newest().Revision, uint64(p.seen.Unix()), uint64(len(types)))
+	if !p.acked.Less(g.current) { // only then is it shown
+		add("acked", uint64(p.ackedAt.Unix()))
+	}
 	for _, t := range types {
 		wildcard := uint64(0)
 		if t.wildcard {
