@@ -75,6 +75,9 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 		g.mu.Unlock()
 	}()
 
+	pause := time.NewTimer(0)
+	defer pause.Stop()
+	<-pause.C
 	recheck := time.NewTicker(recheckInterval)
 	defer recheck.Stop()
 	var last *musterv1.WaitResponse
@@ -105,10 +108,11 @@ func (r *Registry) Wait(ctx context.Context, groupID string, spec WaitSpec, prog
 			case <-recheck.C:
 				due = true
 			}
+			pause.Reset(max(progressInterval, time.Duration(now.GetConnected())*progressPerPlane))
 			select {
 			case <-ctx.Done():
 				due = true
-			case <-time.After(max(progressInterval, time.Duration(now.GetConnected())*progressPerPlane)):
+			case <-pause.C:
 			}
 			due = due || now.GetConnected() < largeGroup || spec.Percent < 100 || !g.anyMissing(sample, spec.Version)
 		}
