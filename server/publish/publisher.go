@@ -242,10 +242,15 @@ func (p *Publisher) compile(g *group, last *publication, next *state.Group, v wi
 	)
 	if last == nil {
 		compiled, delta = p.blanks.full(next.View())
-		snap = snapshot.Empty(g.id, v.Epoch).Signed(p.cfg.Sign)
+		snap = p.emptySnapshot(next)
 	} else {
 		if t := g.takeTrial(last, next); t != nil {
 			compiled, delta = t.compiled, t.delta
+			if next.View().Len() > 2*last.group.View().Len() {
+				// The trial's view shares little with the committed one. Otherwise the pointer is worth
+				// more, as pending trials have it as their base.
+				compiled = compiled.For(next.View())
+			}
 		} else {
 			compiled, delta, _ = last.compiled.Next(next.View(), changesBetween(last.group, next))
 		}

@@ -59,12 +59,10 @@ func (s *Snapshot) buildRelayed() *Set {
 		if e.to.Less(t.version) {
 			e.to = t.version
 		}
-		it := t.byRev.Root().Iterator()
-		for key, c, ok := it.Next(); ok; key, c, ok = it.Next() {
+		for rev, c := range t.changesFrom(0) {
 			name := relayedName(view, compile.Key{TypeURL: typeURL, Name: c.name})
 			switch {
 			case c.resource == nil:
-				rev := revOf(key)
 				e.gone.Insert([]byte(name), rev)
 				e.byRev.Insert(revKey(rev, name), change{name: name})
 			case c.resource.view == view:
@@ -100,7 +98,7 @@ func relayedResource(r *Resource) *Resource {
 	head = appendString(head, resourceName, name)
 	return &Resource{
 		Name: name, TypeURL: wire.RelayedType, Version: r.Version, Rev: r.Rev,
-		head: head, versionGiven: true, Encoded: r.Encoded[len(r.Encoded)-sizeOf(resourceResource, r.anyLen):], Body: r.Body, Origins: r.Origins,
+		head: head, versionGiven: true, Encoded: r.tail(), Body: r.Body, Origins: r.Origins,
 		anyLen: r.anyLen, view: r.view, content: r.content,
 		fingerprint: fingerprintOf(name, r.content),
 		digest:      wire.DigestOf(name, r.content),
