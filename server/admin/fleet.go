@@ -191,7 +191,8 @@ func (s *Service) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingSer
 		ctx, cancel = context.WithTimeout(ctx, req.GetTimeout().AsDuration())
 		defer cancel()
 	}
-	s.cfg.Refresh(ctx) // else a data plane that has just connected to another server is not waited for
+	// The timeout must not cut this short: the wait would then ignore data planes of other servers.
+	s.cfg.Refresh(stream.Context())
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.draining, func() { cancel(errStopping) })()
