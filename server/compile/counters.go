@@ -1,8 +1,11 @@
 package compile
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
@@ -13,32 +16,53 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// localLimits returns the objects with a limit that each data plane counts by itself.
-func localLimits(parts *iradix.Node[part]) (owners []resource.Key) {
-	for _, prefix := range localLimitParts() {
-		owners = append(owners, originsOf(partsAt(parts, prefix))...)
-	}
-	return owners
-}
-
-func localLimitParts() (prefixes []string) {
-	for _, filter := range []string{"limit-count", "limit-count-429"} {
-		prefixes = append(prefixes, "limit-count\x00"+filter+"\x00", "limit-count\x00"+plugin.GlobalPrefix+filter+"\x00")
-	}
-	return prefixes
+// localLimitParts begin the places of the limits that each data plane counts by itself: those of routes,
+// global rules and consumers. Some filters' names continue with a status.
+var localLimitParts = []string{
+	"limit-count\x00limit-count", "limit-count\x00" + plugin.GlobalPrefix + "limit-count", "limit-count\x00consumer-limit-count", "limit-count\x00own-limit-",
 }
 
 func hasLocalLimits(parts *iradix.Node[part]) bool {
-	return slices.ContainsFunc(localLimitParts(), func(prefix string) bool { return holds(parts, prefix) })
+	return slices.ContainsFunc(localLimitParts, func(prefix string) bool { return holds(parts, prefix) })
 }
 
-// tlsManagers returns how many connection managers serve the group's certificates in the listener https.
-func tlsManagers(v state.View) int {
+func isLocalLimit(at string) bool {
+	return slices.ContainsFunc(localLimitParts, func(prefix string) bool { return strings.HasPrefix(at, prefix) })
+}
+
+// managers counts Envoy's connection managers, each of which has its own counters.
+type managers struct {
+	plain, tls int
+	proxies    bool // each has a copy for trusted proxies
+}
+
+// managerKinds are the kinds of objects that can add a connection manager.
+var managerKinds = []musterv1.Kind{musterv1.Kind_KIND_SSL, musterv1.Kind_KIND_LISTENER, musterv1.Kind_KIND_SETTINGS, musterv1.Kind_KIND_GLOBAL_RULE}
+
+func managersOf(v state.View, parts *iradix.Node[part]) managers {
+	settings, found := v.Get(resource.SettingsKey())
+	m := managers{proxies: found && settings.Resource.GetSettings().GetTrustedProxies() != nil || holds(parts, proxyParts)}
+	all := map[string]*musterv1.Listener{ListenerHTTP: defaultListener(ListenerHTTP), ListenerHTTPS: defaultListener(ListenerHTTPS)}
+	for e := range v.All(musterv1.Kind_KIND_LISTENER) {
+		all[e.Key.ID] = e.Resource.GetListener()
+	}
+	for _, l := range all {
+		if l.GetProtocol() == ListenerHTTPS {
+			m.tls += tlsManagers(v, l)
+		} else if !resource.ForConnections(l) {
+			m.plain++
+		}
+	}
+	return m
+}
+
+// tlsManagers returns how many connection managers serve the certificates of a listener.
+func tlsManagers(v state.View, l *musterv1.Listener) int {
 	own, shared := 0, 0
 	for e := range v.All(musterv1.Kind_KIND_SSL) {
 		switch s := e.Served().GetSsl(); {
-		case !serves(s) || ofListeners(s):
-		case v.Level() >= levels.Fourth && s.GetClient().GetCa() == "":
+		case !serves(s) || !offered(l, e.Key.ID) || ofListeners(s) && len(l.GetSslIds()) == 0:
+		case v.Level() >= levels.Fourth && isDefault(l) && s.GetClient().GetCa() == "":
 			shared = 1
 		default:
 			own++
@@ -47,38 +71,57 @@ func tlsManagers(v state.View) int {
 	return own + shared
 }
 
+func (m managers) total() int {
+	if m.proxies {
+		return 2 * (m.plain + m.tls)
+	}
+	return m.plain + m.tls
+}
+
+// String lists what is counted separately.
+func (m managers) String() string {
+	where := "HTTP"
+	if m.plain > 1 {
+		where = fmt.Sprintf("each of %d HTTP listeners", m.plain)
+	}
+	if m.tls == 1 {
+		where += " and HTTPS"
+	} else if m.tls > 1 {
+		where += fmt.Sprintf(" and each of %d sets of certificates (docs/capacity.md)", m.tls)
+	}
+	switch {
+	case !m.proxies:
+		return where
+	case m.plain+m.tls == 1:
+		return "trusted proxies and other clients"
+	}
+	return where + ", and again for trusted proxies"
+}
+
 // warnOfCounters warns once about a change that makes Envoy count local limits in more places: the
-// first limit in a group with certificates, or a certificate that adds a connection manager.
+// first limit in a group with several connection managers, or an object that adds one.
 func (t *txn) warnOfCounters() {
-	if !hasLocalLimits(t.parts.Root()) {
-		return
-	}
 	first := !hasLocalLimits(t.from.parts.Root())
-	if !first && !t.listener {
+	if !hasLocalLimits(t.parts.Root()) || !first && !t.listener {
 		return
 	}
-	managers := tlsManagers(t.view)
-	if managers == 0 || !first && managers <= tlsManagers(t.from.usage.view) {
+	now := managersOf(t.view, t.parts.Root())
+	if now.total() <= 1 || !first && now.total() <= managersOf(t.from.usage.view, t.from.parts.Root()).total() {
 		return
 	}
-	var causes []resource.Key
-	if first {
-		causes = localLimits(t.parts.Root())
-	} else {
-		for e := range t.view.All(musterv1.Kind_KIND_SSL) {
-			causes = append(causes, e.Key)
+	causes := slices.DeleteFunc(slices.Collect(maps.Keys(t.changed)), func(k resource.Key) bool {
+		if first {
+			parts, _ := t.partsOf.Get([]byte(k.String()))
+			return !slices.ContainsFunc(parts, isLocalLimit)
 		}
-	}
-	at := slices.IndexFunc(causes, func(k resource.Key) bool { _, changed := t.changed[k]; return changed })
-	if at < 0 {
+		return !slices.Contains(managerKinds, k.Kind)
+	})
+	if len(causes) == 0 {
 		return
 	}
-	where := "HTTP and HTTPS"
-	if managers > 1 {
-		where = fmt.Sprintf("HTTP and each of %d sets of certificates (docs/capacity.md)", managers)
-	}
-	t.warn(causes[at], resource.Problems{{
-		Object: causes[at], Code: resource.CodeUnsupported, Warning: true,
-		Message: "Envoy counts limits with policy local separately for " + where, Hint: "for one counter, use policy group",
+	cause := slices.MinFunc(causes, func(a, b resource.Key) int { return cmp.Compare(a.String(), b.String()) })
+	t.warn(cause, resource.Problems{{
+		Object: cause, Code: resource.CodeUnsupported, Warning: true,
+		Message: "Envoy counts limits with policy local separately for " + now.String(), Hint: "for one counter, use policy group",
 	}})
 }
