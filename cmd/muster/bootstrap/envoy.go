@@ -215,7 +215,7 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 // a virtual host with a longer one would be refused, with all that changes in it. RE2
 // takes linear time whatever the expression. The admin layer is there by default.
 func layeredRuntime() (*bootstrapv3.LayeredRuntime, error) {
-	values, err := structpb.NewStruct(map[string]any{"re2.max_program_size.error_level": 1 << 20, internalResets: "0"})
+	values, err := structpb.NewStruct(map[string]any{"re2.max_program_size.error_level": 1 << 20, forwardedResets: "0"})
 	if err != nil {
 		return nil, fmt.Errorf("envoy bootstrap: %w", err)
 	}

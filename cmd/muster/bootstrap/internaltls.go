@@ -20,10 +20,13 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// internalResets is a runtime guard that must be off. With it, Envoy 1.40 takes each close by the internal
-// listener for a reset, and discards the end of the response. The value has to be the string "0": for
-// a boolean or a number, an Envoy without this guard logs an error with a stack trace.
-const internalResets = "envoy.reloadable_features.enable_send_rst_on_user_space_socket"
+// forwardedResets is a runtime guard that must be off. Envoy 1.40 takes each close by the internal listener
+// for a reset. With this guard, tcp_proxy passes the reset on and discards the end of the response.
+// The reset itself is needed: without it, tcp_proxy never closes a connection whose upload it has paused.
+//
+// The value has to be the string "0": for a boolean or a number, an Envoy without this guard logs an error
+// with a stack trace.
+const forwardedResets = "envoy.reloadable_features.propagate_upstream_rst_through_tunneled_tcp_proxy"
 
 // addInternalTLS enables internal listeners and adds the cluster [wire.InternalTLSCluster]. The PROXY
 // protocol carries the client's address to the internal listener.
