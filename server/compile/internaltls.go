@@ -185,9 +185,10 @@ func editFilter[M proto.Message](filters []*listenerv3.Filter, config M, edit fu
 	return filters, nil
 }
 
-// forwardedIdle closes a forwarded connection without traffic. The connection manager's timeouts
-// come first, but only half-close it, and a client need not close the other half.
-const forwardedIdle = 24 * time.Hour
+// forwardedIdle closes a forwarded connection without traffic. On Envoy 1.37 a close by the connection
+// manager only half-closes it, and after a refused upload nothing else releases it and its buffers.
+// It leaves room for the common timeout of one hour on WebSockets.
+const forwardedIdle = 65 * time.Minute
 
 // forwarding is a chain that only terminates TLS. Each change resends all of them, so names are short.
 func forwarding(id string, socket *corev3.TransportSocket, proxy *anypb.Any) *listenerv3.FilterChain {

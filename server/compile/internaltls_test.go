@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/resource"
@@ -99,5 +101,17 @@ func TestFull_ReservesTheInternalListenersName(t *testing.T) {
 		if _, _, problems := compile.Full(view); len(problems) != want {
 			t.Errorf("level %d: got %v, want %d problems", level, problems, want)
 		}
+	}
+}
+
+// Envoy 1.37 releases the connection of a refused upload only by this timeout.
+func TestHTTPSForEnvoy_ForwardedConnectionsEndAfterAboutAnHour(t *testing.T) {
+	chains, _ := chainsForEnvoy(t, httpsAfter(t, manySsls(2))[0], true)
+	proxy := &tcpproxyv3.TcpProxy{}
+	if err := chains[0].GetFilters()[0].GetTypedConfig().UnmarshalTo(proxy); err != nil {
+		t.Fatal(err)
+	}
+	if idle := proxy.GetIdleTimeout().AsDuration(); idle <= time.Hour || idle > 70*time.Minute {
+		t.Errorf("the idle timeout is %v", idle)
 	}
 }
