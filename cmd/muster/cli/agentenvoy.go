@@ -98,14 +98,11 @@ func overloadOf(envoy *supervisor.Supervisor) []*musterv1.FailingDependency {
 	if envoy == nil {
 		return nil
 	}
-	since, overloaded := envoy.Overloaded()
+	o, overloaded := envoy.Overloaded()
 	if !overloaded {
 		return nil
 	}
-	return []*musterv1.FailingDependency{{
-		Kind: "envoy", Address: "memory", Since: timestamppb.New(since),
-		Cause: "Envoy is overloaded and responds to requests with 503; raise --max-heap, or make the group smaller",
-	}}
+	return []*musterv1.FailingDependency{{Kind: "envoy", Address: o.Resource, Since: timestamppb.New(o.Since), Cause: o.Cause}}
 }
 
 // runWithEnvoy runs an agent and its Envoy until ctx ends or either fails. The agent stops last, because

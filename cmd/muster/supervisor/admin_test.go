@@ -180,7 +180,15 @@ func TestOverloaded(t *testing.T) {
 	for _, c := range []struct {
 		gauges string
 		want   bool
-	}{{"", false}, {sheddingGauge + ": 1\n", true}, {sheddingGauge + ": 0\n", false}} {
+	}{
+		{"", false},
+		{sheddingGauge + ": 1\n", true},
+		{sheddingGauge + ": 0\n", false},
+		{sheddingGauge + ": 1\n" + connectionsGauge + ": 1\n", true},
+		{sheddingGauge + ": 0\n" + connectionsGauge + ": 100\n", true},
+		{connectionsGauge + ": 99\n", true},
+		{connectionsGauge + ": 10\n", false},
+	} {
 		responses <- c.gauges
 		s.checkOverload(t.Context())
 		if _, got := s.Overloaded(); got != c.want {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 )
@@ -13,26 +14,49 @@ const (
 	overloadInterval = 10 * time.Second
 	// sheddingGauge is 1 while the overload manager responds to all requests with 503.
 	sheddingGauge = "overload.envoy.overload_actions.stop_accepting_requests.active"
+	// connectionsGauge is the percentage of the connection limit that is in use, rounded down. At the limit
+	// it is 99 whenever a connection has just ended.
+	connectionsGauge = "overload.envoy.resource_monitors.global_downstream_max_connections.pressure"
 )
 
-// Overloaded returns since when Envoy has been refusing requests for lack of memory, and whether it is.
-func (s *Supervisor) Overloaded() (since time.Time, overloaded bool) {
-	if at := s.overloaded.Load(); at != nil {
-		return *at, true
+// Overload says why Envoy sheds load.
+type Overload struct {
+	// Resource is "memory" or "connections".
+	Resource string
+	// Cause tells an operator what happens and what to do.
+	Cause string
+	// Since is when the agent first saw it.
+	Since time.Time
+}
+
+// Overloaded returns why Envoy refuses requests or connections, and whether it does.
+func (s *Supervisor) Overloaded() (Overload, bool) {
+	if o := s.overloaded.Load(); o != nil {
+		return *o, true
 	}
-	return time.Time{}, false
+	return Overload{}, false
 }
 
 // checkOverload keeps the last result if Envoy does not respond.
 func (s *Supervisor) checkOverload(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	body, err := s.admin.do(ctx, http.MethodGet, "/stats?usedonly&type=Gauges&filter="+url.QueryEscape("^"+sheddingGauge+"$"))
-	switch {
-	case err != nil:
-	case strings.TrimSpace(string(body)) != sheddingGauge+": 1":
+	body, err := s.admin.do(ctx, http.MethodGet, "/stats?usedonly&type=Gauges&filter="+url.QueryEscape("^("+sheddingGauge+"|"+connectionsGauge+")$"))
+	if err != nil {
+		return
+	}
+	now := Overload{Since: time.Now()}
+	switch gauges := strings.Split(string(body), "\n"); {
+	case slices.Contains(gauges, sheddingGauge+": 1"):
+		now.Resource, now.Cause = "memory", "Envoy is overloaded and responds to requests with 503; raise --max-heap, or make the group smaller"
+	case slices.Contains(gauges, connectionsGauge+": 100"), slices.Contains(gauges, connectionsGauge+": 99"):
+		now.Resource, now.Cause = "connections", "Envoy is at its connection limit and closes new connections; raise --max-connections, or add data planes"
+	default:
 		s.overloaded.Store(nil)
-	case s.overloaded.CompareAndSwap(nil, new(time.Now())):
-		s.cfg.Logger.Error("Envoy has reached its memory limit and responds to requests with 503")
+		return
+	}
+	if before, _ := s.Overloaded(); before.Resource != now.Resource {
+		s.overloaded.Store(&now)
+		s.cfg.Logger.Error(now.Cause)
 	}
 }

@@ -84,8 +84,8 @@ type Supervisor struct {
 	stopping   atomic.Bool
 	configured atomic.Bool
 	health     atomic.Pointer[musterv1.UpstreamHealth]
-	standIn    atomic.Pointer[standIn]   // nil outside a hot restart
-	overloaded atomic.Pointer[time.Time] // since when; nil if Envoy is not
+	standIn    atomic.Pointer[standIn]  // nil outside a hot restart
+	overloaded atomic.Pointer[Overload] // nil if Envoy is not
 
 	// The remaining fields belong to Run.
 	current, parent *process    // parent is the predecessor in a hot restart, or nil
