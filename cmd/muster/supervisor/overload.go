@@ -57,6 +57,6 @@ func (s *Supervisor) checkOverload(ctx context.Context) {
 	}
 	if before, _ := s.Overloaded(); before.Resource != now.Resource {
 		s.overloaded.Store(&now)
-		s.cfg.Logger.Error(now.Cause)
+		s.cfg.Logger.Error("Envoy sheds load", "cause", now.Cause)
 	}
 }
