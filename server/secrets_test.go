@@ -182,6 +182,7 @@ func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
 		{"http://plain.test", "plain.test responded with 503: busy", "http://plain.test plain.test responded with 503: busy"},
 		{"http-logger:9092", "a key, as in broker_list", "http-logger:9092 a key, as in broker_list"},
 		{"memory", "overloaded", "memory overloaded"},
+		{"connections", "overloaded", "connections overloaded"},
 		{"http://canary.test:81", "dial tcp 192.0.2.1:81: connect: connection refused", "*** connection refused"},
 		{"https://previous-canary.test", "x509: certificate is valid for canary", "*** see the data plane's log"},
 		{"http://lain.tes", "i/o timeout", "*** i/o timeout"},

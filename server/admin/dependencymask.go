@@ -38,7 +38,7 @@ func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
 		return
 	}
 	// A data plane may still report the previous value of a secret, so a host must be known to be public.
-	public := map[string]bool{"memory": true, "keys": true} // agents report these in place of an address
+	public := map[string]bool{"memory": true, "connections": true, "keys": true} // agents report these in place of an address
 	text := sync.OnceValue(func() []byte { return publicText(g) })
 	hidden := func(address string) bool {
 		host := hostOf(address)

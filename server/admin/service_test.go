@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -402,6 +403,17 @@ func TestWait_EndsWithDrain(t *testing.T) {
 	wantCode(t, err, codes.Unavailable, ReasonNotReady)
 	_, err = h.waitFor(&musterv1.WaitRequest{Group: "g"})
 	wantCode(t, err, codes.Unavailable, ReasonNotReady)
+}
+
+// A wait that has not heard from the other servers would count this server's data planes only.
+func TestWait_TimeoutDoesNotEndTheRefresh(t *testing.T) {
+	h := newHarness(t)
+	h.group("g")
+	var interrupted atomic.Bool
+	h.svc.cfg.Refresh = func(ctx context.Context) { interrupted.Store(ctx.Err() != nil) }
+	if _, err := h.waitFor(&musterv1.WaitRequest{Group: "g", Timeout: durationpb.New(0)}); err == nil || interrupted.Load() {
+		t.Errorf("error %v, refresh interrupted %v; want a timeout after a whole refresh", err, interrupted.Load())
+	}
 }
 
 func FuzzPageToken(f *testing.F) {
