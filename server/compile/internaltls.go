@@ -185,7 +185,7 @@ func editFilter[M proto.Message](filters []*listenerv3.Filter, config M, edit fu
 	return filters, nil
 }
 
-// forwardedIdle closes a forwarded connection without traffic. On Envoy 1.37 a close by the connection
+// forwardedIdle closes a forwarded connection without traffic. Before Envoy 1.40 a close by the connection
 // manager only half-closes it, and after a refused upload nothing else releases it and its buffers.
 // It leaves room for the common timeout of one hour on WebSockets.
 const forwardedIdle = 65 * time.Minute

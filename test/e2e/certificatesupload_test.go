@@ -21,7 +21,8 @@ func TestCertificates_ClosedConnectionsAreReleased(t *testing.T) {
 	s.group(t, group)
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, size)) }))
 	t.Cleanup(backend.Close)
-	planes := s.planes(t, group)
+	separate := s.startEnvoyAt(t, group, envoys[len(envoys)-1], "127.0.0.9", "--separate-ssls")
+	planes := append(s.planes(t, group), separate)
 	revision, err := s.sync(t.Context(), group, sslsNamed(t, "a", "b")+fmt.Sprintf(`
 routes:
 - {id: guarded, uri: /guarded, plugins: {key-auth: {}}, upstream: {nodes: {%[1]q: 1}}}
@@ -71,7 +72,7 @@ routes:
 				t.Errorf("%s: the upload got %d", p.name, status)
 			}
 		}
-		if p.name < "envoy-1.40" {
+		if p.name < "envoy-1.40" && p != separate {
 			continue // only the idle timeout releases them; see docs/capacity.md
 		}
 		if err := eventually(t.Context(), ackTimeout, func() error {

@@ -77,6 +77,8 @@ type Envoy struct {
 	// MaxHeapMB is how much memory Envoy may take, in megabytes, before it refuses
 	// requests; 0 is no limit.
 	MaxHeapMB int
+	// SeparateSSLs gives each ssl its own connection manager, as without [wire.InternalTLSCluster].
+	SeparateSSLs bool
 }
 
 // What Envoy's guide for edge proxies advises.
@@ -110,7 +112,7 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	if e.Group == "" || e.NodeID == "" {
 		return nil, errors.New("envoy bootstrap: group and node id are required")
 	}
-	metadata := map[string]any{wire.MetadataGroup: e.Group, wire.MetadataInternalTLS: true}
+	metadata := map[string]any{wire.MetadataGroup: e.Group, wire.MetadataInternalTLS: !e.SeparateSSLs}
 	if listen := e.listen(); len(listen) > 0 {
 		metadata[wire.MetadataListen] = listen
 	}
