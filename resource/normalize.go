@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/protowalk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -46,7 +47,7 @@ func normalizeMessage(m protoreflect.Message) {
 	if m.Descriptor().FullName() == "google.protobuf.Any" {
 		return
 	}
-	m.Range(func(fd protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+	protowalk.Nested(m, func(fd protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		switch {
 		case fd.IsMap():
 			if fd.MapValue().Message() == nil {

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/musterhq/muster/internal/protowalk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -73,7 +74,7 @@ func unknownField(m protoreflect.Message) (path string, found bool) {
 	if len(m.GetUnknown()) > 0 {
 		return "", true
 	}
-	m.Range(func(fd protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+	protowalk.Nested(m, func(fd protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		inner := fd.Message()
 		if fd.IsMap() {
 			inner = fd.MapValue().Message()

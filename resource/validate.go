@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/protowalk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -149,7 +150,7 @@ func (c *checker) wellFormed(path string, m protoreflect.Message, depth int) boo
 		}
 	}
 	ok := true
-	m.Range(func(fd protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+	protowalk.Nested(m, func(fd protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		at := path
 		if fd.ParentFile().Package() == "muster.v1" {
 			at = joinPath(path, nameSegment(string(fd.Name())))
