@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
@@ -79,15 +80,12 @@ func explainUnimplemented(ctx context.Context, conn grpc.ClientConnInterface, me
 // CheckLevel refuses objects that the server would not understand: one of level 1 would store unknown
 // fields and ignore them. Like a server's refusal, the status has a violation for each such object.
 func CheckLevel(ctx context.Context, conn grpc.ClientConnInterface, changes []*musterv1.Change) error {
-	need := level.First
-	for _, change := range changes {
-		need = level.Of(change.GetPut(), need)
-	}
-	if need == level.First {
+	const few = 100 // for more, asking the server costs less than looking at them
+	if len(changes) <= few && !slices.ContainsFunc(changes, func(c *musterv1.Change) bool { return level.First.Lacks(c.GetPut()) != "" }) {
 		return nil
 	}
 	o, ok := older(ctx, conn)
-	if !ok || o.level >= need {
+	if !ok {
 		return nil
 	}
 	first, bad := "", &errdetails.BadRequest{}
