@@ -77,7 +77,7 @@ func packages(t *testing.T) []listedPackage {
 
 // mayImport says, for the rooms of the map, which other rooms each may import.
 // The longest matching room decides; a room is always free to import itself and
-// internal/catalog, internal/protowalk and internal/radix, and internal/closed, internal/level and internal/openid if it may import resource.
+// internal/catalog and internal/protowalk, and internal/closed, internal/level and internal/openid if it may import resource.
 var mayImport = map[string][]string{
 	"":                      nil,
 	"proto":                 nil,
@@ -90,7 +90,6 @@ var mayImport = map[string][]string{
 	"internal/nodehealth":   {"proto"},
 	"internal/nodelabel":    {},
 	"internal/protowalk":    nil,
-	"internal/radix":        nil,
 	"internal/routing":      {"proto"},
 	"internal/overlap":      {"resource", "proto"},
 	"internal/openid":       {"proto"},
@@ -173,7 +172,7 @@ func TestImportsPointOneWay(t *testing.T) {
 			if room == "test/e2e/internal/model" {
 				t.Errorf("%s imports %s; it must be independent of what it judges", room, target)
 			}
-			if !in(target, rule, "internal/catalog", "internal/protowalk", "internal/radix") && !in(target, allowed...) && !(in(target, "internal/closed", "internal/level", "internal/openid") && in("resource", allowed...)) {
+			if !in(target, rule, "internal/catalog", "internal/protowalk") && !in(target, allowed...) && !(in(target, "internal/closed", "internal/level", "internal/openid") && in("resource", allowed...)) {
 				t.Errorf("%s imports %s; %s may import only %v", room, target, rule, allowed)
 			}
 		}
@@ -231,7 +230,7 @@ func TestIngressImportsNeitherTheCommandLineNorTheAdminServer(t *testing.T) {
 }
 
 // pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "internal/nodehealth", "internal/nodelabel", "internal/routing", "internal/catalog", "internal/closed", "internal/doctor", "internal/promote", "internal/rollout", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "internal/listing", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/plan", "internal/pluginconfig", "internal/protowalk", "internal/radix", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+var pureRooms = []string{"wire", "internal/nodehealth", "internal/nodelabel", "internal/routing", "internal/catalog", "internal/closed", "internal/doctor", "internal/promote", "internal/rollout", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "internal/listing", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/plan", "internal/pluginconfig", "internal/protowalk", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
 func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{
