@@ -63,9 +63,9 @@ type presence struct {
 	file     string
 	logger   *slog.Logger
 	now      func() time.Time
-	// awaitGroups, if set, blocks while a starting server compiles its groups. Until then the fleet
-	// skips reports, and a wait would count only the data planes that are served early.
-	awaitGroups func(context.Context)
+	// awaitGroups, if set, blocks while a starting server compiles its groups, and reports whether it
+	// has. Until then the fleet skips reports.
+	awaitGroups func(context.Context) bool
 
 	mu    sync.Mutex
 	peers map[string]*peerPresence // the other servers of the cluster
@@ -175,8 +175,8 @@ func (p *presence) updatePeers() (added bool) {
 
 // Refresh requests the changes of every server that is not failing, also before run has started.
 func (p *presence) Refresh(ctx context.Context) {
-	if p.awaitGroups != nil {
-		p.awaitGroups(ctx)
+	if p.awaitGroups != nil && !p.awaitGroups(ctx) {
+		return
 	}
 	p.updatePeers()
 	p.exchange(ctx, false)

@@ -244,7 +244,10 @@ func TestPresence_RefreshAtAStartingServerFindsTheDataPlanesOfOthers(t *testing.
 	n.connect("b", "dp-b")
 	r := fleet.New(fleet.Config{Server: "a", Now: c.now})
 	starting := newPresence(peerOf{n, "a"}, r, t.TempDir(), "v", "admin", slog.New(slog.DiscardHandler))
-	starting.awaitGroups = func(context.Context) { r.Published("g", fleet.Version{Epoch: 1, Revision: 1}) }
+	starting.awaitGroups = func(context.Context) bool {
+		r.Published("g", fleet.Version{Epoch: 1, Revision: 1})
+		return true
+	}
 	starting.Refresh(t.Context())
 	if got := r.Live("g"); got != 1 {
 		t.Fatalf("a knows %d data planes, want 1", got)

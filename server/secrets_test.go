@@ -14,6 +14,8 @@ import (
 	"filippo.io/age"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -192,7 +194,7 @@ func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
 		n.srv.fleet.SetFailingDependencies("g", "dp-1", []*musterv1.FailingDependency{{Kind: "k", Address: tt.address, Cause: tt.cause, Since: timestamppb.Now()}})
 		list, listErr := fleet.ListDataPlanes(n.ctx(), &musterv1.ListDataPlanesRequest{Group: "g"})
 		one, oneErr := musterv1.NewInspectServiceClient(n.conn).GetDataPlane(n.ctx(), &musterv1.GetDataPlaneRequest{Group: "g", Id: "dp-1"})
-		stream, waitErr := fleet.Wait(n.ctx(), &musterv1.WaitRequest{Group: "g"})
+		stream, waitErr := fleet.Wait(n.ctx(), &musterv1.WaitRequest{Group: "g", Timeout: durationpb.New(0)})
 		if err := errors.Join(listErr, oneErr, waitErr); err != nil {
 			t.Fatal(err)
 		}
@@ -200,7 +202,19 @@ func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
 		if err != nil || len(progress.GetMissing()) != 1 {
 			t.Fatalf("waiting: %v, %v", progress, err)
 		}
-		for call, dp := range map[string]*musterv1.DataPlane{"list": list.GetDataPlanes()[0], "get": one.GetDataPlane(), "wait": progress.GetMissing()[0]} {
+		_, err = stream.Recv()
+		var last *musterv1.WaitResponse
+		for _, detail := range status.Convert(err).Details() {
+			if d, ok := detail.(*musterv1.WaitResponse); ok {
+				last = d
+			}
+		}
+		if len(last.GetMissing()) != 1 {
+			t.Fatalf("after the timeout: %v, %v", last, err)
+		}
+		for call, dp := range map[string]*musterv1.DataPlane{
+			"list": list.GetDataPlanes()[0], "get": one.GetDataPlane(), "wait": progress.GetMissing()[0], "timeout": last.GetMissing()[0],
+		} {
 			if d := dp.GetFailingDependencies()[0]; d.GetAddress()+" "+d.GetCause() != tt.want {
 				t.Errorf("%s: got %v, want %q", call, d, tt.want)
 			}

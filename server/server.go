@@ -123,10 +123,8 @@ func New(cfg Config) (_ *Server, err error) {
 	})
 	s.present = newPresence(s.store, s.fleet, cfg.DataDir, cfg.Version, s.adminLn.Addr().String(), cfg.Logger)
 	s.present.xds = cfg.advertisedXDS(s.xdsLn.Addr())
-	s.present.awaitGroups = func(ctx context.Context) {
-		if !s.pub.Ready() && s.store.Ready() == nil { // without a quorum it could take for ever
-			s.pub.WaitReady(ctx)
-		}
+	s.present.awaitGroups = func(ctx context.Context) bool {
+		return s.pub.Ready() || s.store.Ready() == nil && s.pub.WaitReady(ctx) // without a quorum it could take for ever
 	}
 	s.pub = publish.New(publish.Config{
 		Store: s.store, Fleet: s.fleet, Sign: signer(cfg.ManifestKey), Metrics: s.metrics, Logger: cfg.Logger, Now: time.Now,
@@ -163,7 +161,7 @@ func New(cfg Config) (_ *Server, err error) {
 		Compiler: s.pub,
 		Fleet:    s.fleet,
 		PeerInfo: s.present.peerInfo,
-		Refresh:  s.present.Refresh,
+		Refresh:  s.present.Refresh, WaitReady: s.pub.WaitReady,
 		Forward:  s.forward,
 		Plugins:  plugin.Set(),
 		Matcher:  gateway.MatchRequest,

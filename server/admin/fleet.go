@@ -191,17 +191,23 @@ func (s *Service) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingSer
 		ctx, cancel = context.WithTimeout(ctx, req.GetTimeout().AsDuration())
 		defer cancel()
 	}
-	// The timeout must not cut this short: the wait would then ignore data planes of other servers.
-	s.cfg.Refresh(stream.Context())
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.draining, func() { cancel(errStopping) })()
+	// Without the reports of the other servers, the wait could succeed without their data planes.
+	if s.cfg.WaitReady != nil && !s.cfg.WaitReady(ctx) {
+		return toStatus(raftstore.ErrNotReady)
+	}
+	s.cfg.Refresh(stream.Context())
 	err = s.cfg.Fleet.Wait(ctx, g.ID(), fleet.WaitSpec{Version: target, Percent: percent, Min: max(least, g.Meta().GetMinDataPlanes())}, func(resp *musterv1.WaitResponse) error {
 		maskDependencies(g, resp.GetMissing())
 		return stream.Send(resp)
 	})
 	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
 		err = errStopping
+	}
+	if timedOut, ok := errors.AsType[*fleet.NotReachedError](err); ok {
+		maskDependencies(g, timedOut.Last.GetMissing())
 	}
 	return toStatus(err)
 }

@@ -81,8 +81,10 @@ type Config struct {
 	Fleet    Fleet
 	PeerInfo PeerInfo
 	// Refresh fetches the data planes of the other servers. It takes a fraction of a second
-	// at most.
+	// at most, once the server has compiled its groups.
 	Refresh func(context.Context)
+	// WaitReady, if set, blocks until the server has compiled its groups. It returns false if ctx ends first.
+	WaitReady func(ctx context.Context) bool
 	// Forward sends a write to the leader's CommitForwarded. It waits while there is no
 	// leader. A repeatable request is sent again when the outcome of an attempt is unknown;
 	// otherwise the error wraps raftstore.ErrUnknown.

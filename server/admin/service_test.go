@@ -416,6 +416,14 @@ func TestWait_TimeoutDoesNotEndTheRefresh(t *testing.T) {
 	}
 }
 
+func TestWait_FailsAtAServerThatIsStillStarting(t *testing.T) {
+	h := newHarness(t)
+	h.group("g")
+	h.svc.cfg.WaitReady = func(ctx context.Context) bool { <-ctx.Done(); return false }
+	_, err := h.waitFor(&musterv1.WaitRequest{Group: "g", MinDataPlanes: new(uint32(0)), Timeout: durationpb.New(0)})
+	wantCode(t, err, codes.Unavailable, ReasonNotReady)
+}
+
 func FuzzPageToken(f *testing.F) {
 	f.Add(pageToken{revision: 7, after: resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "r"}}.String())
 	f.Add("AAA")

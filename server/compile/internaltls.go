@@ -98,7 +98,7 @@ func HTTPSForEnvoy(base []byte, hasInternal bool) (https, internal []byte, err e
 func expanded(l *listenerv3.Listener) *listenerv3.Listener {
 	if proto.Size(l)+expansionOf(l) > maxListener {
 		l.FilterChains = []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{{
-			Name: "too many ssls for this Envoy's bootstrap: write it again with `muster bootstrap envoy`",
+			Name: "too many ssls for this Envoy's bootstrap: write it again with `muster bootstrap envoy`, without --separate-ssls",
 		}}}}
 	}
 	var filters []*listenerv3.Filter

@@ -46,7 +46,10 @@ func (r *Registry) Connected(s *xds.Stream) {
 	}
 	if !p.live() {
 		// On a new stream, refused content is sent again.
-		p.refusals, p.connected = nil, now
+		p.refusals = nil
+	}
+	if !p.live() || !s.Proxyless && s.TypeURL == wire.ListenerType { // without ADS, that stream decides between servers
+		p.connected = now
 	}
 	// These came with a report; the data plane is connected here now.
 	p.hops, p.warnings, p.agent = nil, nil, false

@@ -284,6 +284,23 @@ func TestConnected_PerTypeStreams(t *testing.T) {
 	wantState(t, r, "a", offline, 3)
 }
 
+// The stream for listeners moves to the server that has had the one for clusters for longer.
+func TestConnected_LaterListenerStreamWins(t *testing.T) {
+	p := newPair(t)
+	of := func(typ string) func(*xds.Stream) {
+		return func(s *xds.Stream) { s.TypeURL, s.UserAgent = typ, "envoy/1.40.0" }
+	}
+	connect(p.b, 1, "dp", of(wire.ClusterType)).subscribe(wire.ClusterType).ack(wire.ClusterType, 1)
+	p.clock.advance(time.Second)
+	connect(p.a, 1, "dp", of(wire.ListenerType)).subscribe(wire.ListenerType).ack(wire.ListenerType, 1)
+	p.report()
+	p.clock.advance(time.Second)
+	connect(p.b, 2, "dp", of(wire.ListenerType)).subscribe(wire.ListenerType).nack(wire.ListenerType, "http", "no")
+	if got := one(t, p.b, "dp").GetState(); got != nacked {
+		t.Errorf("the state is %v, want that of the later stream", got)
+	}
+}
+
 func TestState_GRPCNeedsEveryStream(t *testing.T) {
 	r, _ := newRegistry(t)
 	r.Published("g", rev(3))

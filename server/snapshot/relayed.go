@@ -77,6 +77,11 @@ func (s *Snapshot) buildRelayed() *Set {
 			}
 		}
 	}
+	for _, k := range s.types {
+		if k.base.filled && (!e.set.filled || k.base.first < e.set.first) {
+			e.set.first, e.set.filled = k.base.first, true
+		}
+	}
 	for typeURL, k := range s.types {
 		add(k.base, typeURL, compile.ViewAll)
 		for view, set := range k.views {

@@ -175,8 +175,9 @@ func (t *Set) Is(version []byte) bool {
 func (t *Set) Digest() wire.Digest { return t.digest }
 
 // ChangedSince yields each name that changed after a revision of the set's lineage, in the
-// order of the changes, with its resource or nil if it was removed. It costs O(changed). ok
-// is false when the set does not remember all removals since; use Changes then.
+// order of the changes, with its resource or nil if it was removed. It costs O(changed), or
+// O(set) for a revision before the set's first. ok is false when the set does not remember
+// all removals since; use Changes then.
 func (t *Set) ChangedSince(rev uint64) (seq iter.Seq2[string, *Resource], ok bool) {
 	if rev < t.floor {
 		return nil, false
