@@ -74,10 +74,10 @@ const (
 	BytewiseRefusalText = `%CEL(response.code_details.contains('{') ? re.capture(response.code_details, r'[ -z]*(\{\C*\})\]') : ` +
 		`xds.route_metadata.filter_metadata['` + RefusalTexts + `'][response.code_details.endsWith('[403:ip-restriction]') ? '403:ip-restriction' : ` +
 		`response.code_details.endsWith(']') ? re.capture(response.code_details, r'\w*\[(\C*)\]') : response.code_details])%`
-	// RouteChallengeExpression gives the route's ChallengeKey with a 401.
-	RouteChallengeExpression = `response.code == 401 ? ` + ofRoute + `['` + Credentials + `']['` + ChallengeKey + `'] : ''`
-	// RouteBasicExpression is AnyCaseBasicExpression on routes with BasicKey, and gives nothing on others.
-	RouteBasicExpression = `'` + Credentials + `' in ` + ofRoute + ` && '` + BasicKey + `' in ` + ofRoute + `['` + Credentials + `'] ? (` + AnyCaseBasicExpression + `) : ''`
+	// RouteChallengeExpression gives the route's ChallengeKey with a 401. Without one it gives BasicChallenge
+	// if basic credentials were refused.
+	RouteChallengeExpression = `response.code != 401 ? '' : '` + Credentials + `' in ` + ofRoute + ` ? ` + ofRoute + `['` + Credentials + `']['` + ChallengeKey + `'] : ` +
+		`request.headers['` + PrivateHeaderPrefix + `key'].startsWith('` + BasicKeyPrefix + `') ? '` + BasicChallenge + `' : ''`
 	// RouteAddressExpression gives the client's address from the header that the route's RealIP names, and
 	// nothing if there is none.
 	RouteAddressExpression = `!('` + RealIP + `' in ` + ofRoute + `) ? '' : ` +
@@ -93,7 +93,10 @@ const (
 const (
 	Credentials  = "credentials"
 	ChallengeKey = "challenge" // the value of WWW-Authenticate
-	BasicKey     = "basic"     // present if the route has basic-auth
+	// BasicChallenge is the challenge of basic-auth with the default realm. Such routes need no metadata.
+	BasicChallenge = `Basic realm="basic"`
+	// BasicKeyPrefix begins the private header with the key if that holds basic credentials.
+	BasicKeyPrefix = "Bearer  basic/"
 
 	RealIP      = "real-ip"
 	HeaderKey   = "header"   // the header with the client's address

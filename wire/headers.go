@@ -24,6 +24,8 @@ const (
 	// HideHeader lists the API keys to remove before a request goes upstream, each as
 	// HEADER/PARAMETER.
 	HideHeader = PrivateHeaderPrefix + "hide"
+	// BasicHeader holds the header Authorization if that has basic credentials.
+	BasicHeader = PrivateHeaderPrefix + "basic"
 	// TokenHeader holds the token of a request to a route with jwt-auth, "-" until it is found.
 	TokenHeader = PrivateHeaderPrefix + "token"
 	// AskHeader stands in requests about which a service is asked first. For proxy-cache it lists the

@@ -56,19 +56,16 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		}, nil
 	case wire.AnyCaseBasicExpression:
 		return anyCaseBasic, nil
-	case wire.RouteBasicExpression:
-		return func(x *exchange, _ http.Header) string {
-			if x.parameter(wire.Credentials, wire.BasicKey) == nil {
-				return ""
-			}
-			return anyCaseBasic(x, nil)
-		}, nil
 	case wire.RouteChallengeExpression:
 		return func(x *exchange, _ http.Header) string {
 			if cmp.Or(x.oldStatus, x.status) != http.StatusUnauthorized {
 				return ""
 			}
-			return x.parameter(wire.Credentials, wire.ChallengeKey).GetStringValue()
+			challenge := x.parameter(wire.Credentials, wire.ChallengeKey)
+			if key, _ := x.headerValue(keyHeader); challenge == nil && strings.HasPrefix(key, wire.BasicKeyPrefix) {
+				return wire.BasicChallenge
+			}
+			return challenge.GetStringValue()
 		}, nil
 	case wire.PlainPathExpression:
 		plain := regexp.MustCompile("^" + wire.PlainPath + "$")

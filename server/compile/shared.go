@@ -135,7 +135,7 @@ func (t *txn) globalRules() {
 		}
 	}
 	if removedByRoute(t.view.Level()) == nil {
-		private = append(private, wire.RouteKeyHeader)
+		private = append(private, wire.RouteKeyHeader, wire.BasicHeader)
 	}
 	if t.view.Level() < levels.Fourth && plugin.UseScriptsOfLevel3(perFilter) {
 		private = append(private, oldScriptsMark)

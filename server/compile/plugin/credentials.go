@@ -36,8 +36,6 @@ const (
 	keyHeader   = wire.PrivateHeaderPrefix + "key"
 	plainHeader = wire.PrivateHeaderPrefix + "key-bearer" // named so by listeners of earlier versions
 	bearer      = "Bearer "
-
-	basicHeader = wire.PrivateHeaderPrefix + "basic" // a value between two mutations
 )
 
 // credentials say what a route takes from a caller. Of several that a request has, only the first counts.
@@ -59,6 +57,11 @@ type credentials struct {
 func (c credentials) precedes(a, b string) bool {
 	at := slices.Index(c.order, a)
 	return at >= 0 && at < slices.Index(c.order, b)
+}
+
+// basicOnly reports whether every request must have basic credentials.
+func (c credentials) basicOnly() bool {
+	return c.basic != nil && c.keys == nil && c.jwt == nil && c.anonymous == ""
 }
 
 const twoAuthentications = "another plugin authenticates the same requests, and API7 would require both credentials"
@@ -113,24 +116,27 @@ func (o *Output) authenticate(c credentials) {
 	o.enable(keySourceFilter, &headermutationv3.HeaderMutationPerRoute{Mutations: c.source(o.level)})
 }
 
-// shareExpressions adds the expressions that write basicHeader and the challenge to key-source, and
+// shareExpressions adds the expressions that write wire.BasicHeader and the challenge to key-source, and
 // their parameters to the route. Chains of level 2 get that filter by ECDS too, so they work while they drain.
 func (o *Output) shareExpressions(c credentials) {
 	const ifAbsent = corev3.HeaderValueOption_ADD_IF_ABSENT
-	share := func(key string, value *structpb.Value, m *headermutationv3.Mutations) {
-		o.note(wire.Credentials, map[string]*structpb.Value{key: value})
+	share := func(key string, m *headermutationv3.Mutations) {
 		o.add(Part{Plugin: FixedPart, Name: keySourceFilter, Unique: key, Config: packed(&headermutationv3.HeaderMutation{Mutations: m}).Value})
 	}
 	if c.basic != nil {
-		share(wire.BasicKey, structpb.NewBoolValue(true), &headermutationv3.Mutations{
-			RequestMutations: []*mutationrulesv3.HeaderMutation{addition(basicHeader, "%CEL("+wire.RouteBasicExpression+")%", ifAbsent)},
+		share("basic", &headermutationv3.Mutations{
+			RequestMutations: []*mutationrulesv3.HeaderMutation{addition(wire.BasicHeader, "%CEL("+wire.AnyCaseBasicExpression+")%", ifAbsent)},
 		})
 	}
 	if o.plugin == "basic-auth" && c.anonymous != "" { // chains of level 1 would take every caller for that consumer
 		o.requireState([]string{PortKey})
 	}
+	// An empty challenge is noted too where the expression would give its default.
+	if usual := c.basicOnly() && c.challenge == wire.BasicChallenge; !usual && (c.challenge != "" || c.basic != nil) {
+		o.note(wire.Credentials, map[string]*structpb.Value{wire.ChallengeKey: structpb.NewStringValue(c.challenge)})
+	}
 	if c.challenge != "" {
-		share(wire.ChallengeKey, structpb.NewStringValue(c.challenge), &headermutationv3.Mutations{
+		share(wire.ChallengeKey, &headermutationv3.Mutations{
 			ResponseMutations: []*mutationrulesv3.HeaderMutation{addition("www-authenticate", "%CEL("+wire.RouteChallengeExpression+")%", ifAbsent)},
 		})
 	}
@@ -165,7 +171,11 @@ func (c credentials) source(l level.Level) *headermutationv3.Mutations {
 	prefix := func(header, text string) {
 		add(header, text+"%REQ("+header+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS)
 	}
-	remove(keyHeader)
+	// Envoy builds each mutation of each route again when any route changes, so the usual case has few.
+	short := c.shared && c.basicOnly()
+	if !short {
+		remove(keyHeader)
+	}
 	remove(plainHeader)
 	if c.keys != nil {
 		add(plainHeader, "%REQ("+strings.ToLower(c.keys.Header)+")%", ifAbsent)
@@ -190,19 +200,24 @@ func (c credentials) source(l level.Level) *headermutationv3.Mutations {
 		}
 		switch alone := c.jwt == nil && c.anonymous == "" && action == ifAbsent; {
 		case c.shared && alone: // the filter loses its expression shortly before the last such route is gone
-			add(keyHeader, bearer+basicPrefix+"%REQ("+basicHeader+"?authorization)%", ifAbsent)
-			remove(basicHeader)
+			if short {
+				action = corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
+			}
+			add(keyHeader, wire.BasicKeyPrefix+"%REQ("+wire.BasicHeader+"?authorization)%", action)
+			if c.basic.HideCredentials { // else the route configuration removes it
+				remove(wire.BasicHeader)
+			}
 		case c.shared:
-			prefix(basicHeader, bearer+basicPrefix)
-			add(keyHeader, "%REQ("+basicHeader+")%", action)
-			remove(basicHeader)
+			prefix(wire.BasicHeader, bearer+basicPrefix)
+			add(keyHeader, "%REQ("+wire.BasicHeader+")%", action)
+			remove(wire.BasicHeader)
 		case alone:
 			add(keyHeader, bearer+basicPrefix+basicFormat(l, alone), ifAbsent)
 		default:
-			remove(basicHeader)
-			add(basicHeader, basicFormat(l, alone), ifAbsent)
-			add(keyHeader, fmt.Sprintf(wire.IfHeaderExpression, basicHeader, bearer+basicPrefix)+"%REQ("+basicHeader+")%", action)
-			remove(basicHeader)
+			remove(wire.BasicHeader)
+			add(wire.BasicHeader, basicFormat(l, alone), ifAbsent)
+			add(keyHeader, fmt.Sprintf(wire.IfHeaderExpression, wire.BasicHeader, bearer+basicPrefix)+"%REQ("+wire.BasicHeader+")%", action)
+			remove(wire.BasicHeader)
 		}
 		if c.basic.HideCredentials {
 			if c.jwt == nil {
