@@ -5,10 +5,12 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/test/e2e/envoy"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -21,8 +23,12 @@ func TestCertificates_ClosedConnectionsAreReleased(t *testing.T) {
 	s.group(t, group)
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, size)) }))
 	t.Cleanup(backend.Close)
-	separate := s.startEnvoyAt(t, group, envoys[len(envoys)-1], "127.0.0.9", "--separate-ssls")
-	planes := append(s.planes(t, group), separate)
+	planes := s.planes(t, group)
+	var separate *plane // an older Envoy that avoids the internal listener
+	if i := slices.IndexFunc(envoys, func(b envoy.Binary) bool { return b.Name() < "1.40" }); i >= 0 {
+		separate = s.startEnvoyAt(t, group, envoys[i], "127.0.0.9", "--separate-ssls")
+		planes = append(planes, separate)
+	}
 	revision, err := s.sync(t.Context(), group, sslsNamed(t, "a", "b")+fmt.Sprintf(`
 routes:
 - {id: guarded, uri: /guarded, plugins: {key-auth: {}}, upstream: {nodes: {%[1]q: 1}}}
