@@ -67,16 +67,19 @@ type tool int
 
 const (
 	otherTool tool = iota
-	adc
+	adc            // with its backend api7ee
+	adcAPISIX      // with its backend apisix
 	a7
 )
 
 // toolOf recognizes the tools by the default User-Agent of their HTTP libraries. They send none of their own.
-func toolOf(r *http.Request) tool {
-	switch library, _, _ := strings.Cut(r.UserAgent(), "/"); library {
-	case "axios":
+func toolOf(r *http.Request, api7 bool) tool {
+	switch library, _, _ := strings.Cut(r.UserAgent(), "/"); {
+	case library == "axios" && api7:
 		return adc
-	case "Go-http-client":
+	case library == "axios":
+		return adcAPISIX
+	case library == "Go-http-client" && api7:
 		return a7
 	}
 	return otherTool
@@ -91,7 +94,7 @@ type call struct {
 	body  []byte // valid JSON, for the methods that have one
 	group string // id or name
 	api7  bool   // whether the request names its group
-	tool  tool   // otherTool unless api7 is set
+	tool  tool
 }
 
 // reply is a successful response.
@@ -170,8 +173,9 @@ func (c *call) readQuery(known []string) (err error) {
 	}
 	c.group = "default"
 	if c.api7 = c.query.Has(groupParam); c.api7 {
-		c.group, c.tool = c.query.Get(groupParam), toolOf(c.r)
+		c.group = c.query.Get(groupParam)
 	}
+	c.tool = toolOf(c.r, c.api7)
 	if c.group == "" { // an unset shell variable must not select the default group
 		return invalid("%s is empty; give the id or name of a group", groupParam)
 	}

@@ -2,8 +2,11 @@ package apisixapi
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -11,6 +14,19 @@ import (
 
 // adc addresses a global rule by the name of its plugin, and sees only the first plugin of a rule. Other
 // clients choose ids freely, and put several plugins into one rule. These functions change only the named plugin.
+
+// onePluginEach lists a rule once for each of its plugins, so that adc sees them all.
+func onePluginEach(rules []*musterv1.StoredResource) (all []*musterv1.StoredResource) {
+	for _, stored := range rules {
+		plugins := stored.GetResource().GetGlobalRule().GetPlugins()
+		for _, name := range slices.Sorted(maps.Keys(plugins)) {
+			one := proto.CloneOf(stored)
+			one.GetResource().GetGlobalRule().Plugins = map[string]*structpb.Struct{name: plugins[name]}
+			all = append(all, one)
+		}
+	}
+	return all
+}
 
 // ruleWith returns the address of the rule that has the plugin at.id, or at if there is none.
 func (c *call) ruleWith(ctx context.Context, at address) (address, error) {

@@ -32,24 +32,25 @@ func ownFields(kind musterv1.Kind) []string {
 }
 
 // lacking lists the fields of a kind that clients cannot send, beside those that only muster has.
-type lacking struct{ all, api7, adc, a7 []string }
+type lacking struct{ all, api7, adc, adcAPISIX, a7 []string }
 
 func lackingOf(kind musterv1.Kind) lacking {
 	type fields = []string
 	switch kind {
 	case musterv1.Kind_KIND_SERVICE:
-		return lacking{all: fields{"type", "upstreams"}, api7: fields{"name"}, adc: fields{"upstream_id", "enable_websocket"}}
+		prefix := fields{"path_prefix", "strip_path_prefix"}
+		return lacking{all: fields{"type", "upstreams"}, api7: fields{"name"}, adc: fields{"upstream_id", "enable_websocket"}, adcAPISIX: prefix, a7: prefix}
 	case musterv1.Kind_KIND_ROUTE:
 		return lacking{
 			api7: fields{"name", "service_id", "remote_addrs", "plugin_config_id"},
-			adc:  fields{"hosts", "status", "upstream", "upstream_id"}, a7: fields{"vars", "status"},
+			adc:  fields{"hosts", "status", "upstream", "upstream_id"}, a7: fields{"vars", "status", "timeout", "enable_websocket"},
 		}
 	case musterv1.Kind_KIND_STREAM_ROUTE:
 		return lacking{api7: fields{"name", "service_id"}, adc: fields{"sni", "upstream", "upstream_id"}}
 	case musterv1.Kind_KIND_CONSUMER:
-		return lacking{api7: fields{"group_id"}}
+		return lacking{api7: fields{"group_id"}, adcAPISIX: fields{"group_id"}}
 	case musterv1.Kind_KIND_SSL:
-		return lacking{api7: fields{"ssl_protocols", "desc"}, a7: fields{"client", "certs", "keys", "status"}}
+		return lacking{api7: fields{"ssl_protocols", "desc"}, adcAPISIX: fields{"ssl_protocols"}, a7: fields{"client", "certs", "keys", "status"}}
 	case musterv1.Kind_KIND_GLOBAL_RULE:
 		return lacking{all: fields{"labels"}}
 	case musterv1.Kind_KIND_CREDENTIAL, musterv1.Kind_KIND_UPSTREAM:
@@ -59,6 +60,23 @@ func lackingOf(kind musterv1.Kind) lacking {
 	}
 }
 
+// unsendable returns the paths of the fields of a kind that the client cannot send.
+func (c *call) unsendable(kind musterv1.Kind) []string {
+	lacks := lackingOf(kind)
+	paths := slices.Concat(lacks.all, map[tool][]string{adc: lacks.adc, adcAPISIX: lacks.adcAPISIX, a7: lacks.a7}[c.tool], ownFields(kind))
+	if c.api7 {
+		paths = append(paths, lacks.api7...)
+	}
+	return paths
+}
+
+// fromFlags reports whether a PUT is that of `a7 KIND update` with flags. It has only what the flags give,
+// and so none of the fields that only a file can set.
+func (c *call) fromFlags(kind musterv1.Kind, sent object) bool {
+	return c.tool == a7 && c.r.PathValue("id") != "" && kind != musterv1.Kind_KIND_PLUGIN_METADATA &&
+		!slices.ContainsFunc([]string{"id", "plugins", "upstream", "nodes", "paths", "uris"}, func(name string) bool { _, has := sent[name]; return has })
+}
+
 // keep copies those fields from old, which may be nil, to r, unless the request has them, even as null.
 // It returns the paths that it copied.
 func (c *call) keep(r, old *musterv1.Resource, sent object) (kept []string) {
@@ -66,10 +84,13 @@ func (c *call) keep(r, old *musterv1.Resource, sent object) (kept []string) {
 		return nil
 	}
 	kind := resource.KeyOf(r).Kind
-	lacks := lackingOf(kind)
-	paths := slices.Concat(lacks.all, map[tool][]string{adc: lacks.adc, a7: lacks.a7}[c.tool], ownFields(kind))
-	if c.api7 {
-		paths = append(paths, lacks.api7...)
+	paths := c.unsendable(kind)
+	if fields := messageOf(r).Descriptor().Fields(); c.fromFlags(kind, sent) {
+		for i := range fields.Len() {
+			if name := string(fields.Get(i).Name()); !strings.HasSuffix(name, "_time") {
+				paths = append(paths, name)
+			}
+		}
 	}
 	for _, path := range paths {
 		if (path == "upstream" || path == "upstream_id") && (sent["upstream"] != nil || sent["upstream_id"] != nil) {

@@ -80,6 +80,9 @@ func (c *call) list(ctx context.Context, k collection) (reply, error) {
 		return reply{}, err
 	}
 	all = slices.DeleteFunc(all, func(s *musterv1.StoredResource) bool { return !f.matches(s.GetResource()) })
+	if c.tool == adc && k.kind == musterv1.Kind_KIND_GLOBAL_RULE {
+		all = onePluginEach(all)
+	}
 	page, err := paged(c.query, all)
 	if err != nil {
 		return reply{}, err

@@ -124,7 +124,12 @@ func (c *call) delete(ctx context.Context, k collection) (reply, error) {
 			return tx.deleteGlobalPlugin(ctx, at)
 		case at.in(holder) == nil:
 			return c.notFound(at.kind, at.id)
-		case at.named:
+		case (c.tool == adc || c.tool == adcAPISIX) && !force:
+			if err := tx.checkNoUnseenGuard(ctx, at.in(holder)); err != nil {
+				return err
+			}
+		}
+		if at.named {
 			return tx.putUpstream(at, holder, nil)
 		}
 		tx.delete(at.key())
@@ -144,11 +149,16 @@ func (c *call) delete(ctx context.Context, k collection) (reply, error) {
 	return ok(body)
 }
 
+// routesOf returns the routes and stream routes of a service: all of them if limit is 0.
+func (c *call) routesOf(ctx context.Context, service string, limit uint32) (*musterv1.ListResourcesResponse, error) {
+	return c.admin.ListResources(ctx, &musterv1.ListResourcesRequest{
+		Group: c.group, Kinds: []musterv1.Kind{musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE}, Parent: service, PageSize: limit,
+	})
+}
+
 // checkNoRoutes rejects the deletion of a service that has routes, as APISIX does. API7 deletes them with it.
 func (tx *transaction) checkNoRoutes(ctx context.Context, service string) error {
-	resp, err := tx.admin.ListResources(ctx, &musterv1.ListResourcesRequest{
-		Group: tx.group, Kinds: []musterv1.Kind{musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE}, Parent: service, PageSize: 1,
-	})
+	resp, err := tx.routesOf(ctx, service, 1)
 	if err != nil {
 		return err
 	}
