@@ -75,8 +75,8 @@ var dialects = map[protoreflect.FullName]dialect{
 			"protocol": {"stream sub-protocols (xRPC) are not supported", "remove the field to proxy the bytes unchanged", ""},
 		},
 	},
-	"muster.v1.Upstream": {
-		aliases: map[string]alias{"description": description},
+	"muster.v1.Upstream": { // adc sends a service's upstream as its file has it
+		aliases: map[string]alias{"description": {field: "desc"}},
 	},
 	"muster.v1.ActiveCheck": {
 		aliases: map[string]alias{"http_request_headers": {field: "req_headers"}},

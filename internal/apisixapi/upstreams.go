@@ -40,6 +40,27 @@ func (c *call) namedUpstreams(ctx context.Context, at address) ([]*musterv1.Stor
 	return all, nil
 }
 
+// inferType sets the type of a service, which may be nil, if none was sent and its upstream is for streams:
+// APISIX has no such field. The given upstreams take precedence over the stored ones.
+func (c *call) inferType(ctx context.Context, service *musterv1.Service, sent object, given map[string]*musterv1.Upstream) error {
+	if service == nil || sent["type"] != nil {
+		return nil
+	}
+	id := service.GetUpstreamId()
+	u := cmp.Or(service.GetUpstream(), given[id])
+	if u == nil && id != "" {
+		resp, err := c.fetch(ctx, resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: id}, 0)
+		if err != nil {
+			return err
+		}
+		u = resp.GetResource().GetResource().GetUpstream()
+	}
+	if slices.Contains([]string{"tcp", "tls", "udp"}, u.GetScheme()) {
+		service.Type = "stream"
+	}
+	return nil
+}
+
 // putUpstream puts the service with one named upstream replaced or added, or removed if u is nil.
 func (tx *transaction) putUpstream(at address, holder *musterv1.Resource, u *musterv1.Upstream) error {
 	if holder == nil {

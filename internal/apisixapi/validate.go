@@ -82,6 +82,7 @@ func (c *call) readConfiguration(ctx context.Context) (items []item, problems []
 	if err := json.Unmarshal(c.body, &lists); err != nil {
 		return nil, nil, invalid("the body must be an object of lists, such as routes and services")
 	}
+	upstreams := map[string]*musterv1.Upstream{} // they come before services
 	for _, kind := range kinds() {
 		name := resource.KindPlural(kind)
 		stored, err := c.storedOf(ctx, kind, len(lists[name]) > 0)
@@ -94,6 +95,11 @@ func (c *call) readConfiguration(ctx context.Context) (items []item, problems []
 				nameAnonymous(r, i)
 				sent, _ := parse(lists[name][i]).(object)
 				c.keep(r, stored[resource.KeyOf(r)], sent)
+				if u := r.GetUpstream(); u != nil {
+					upstreams[u.GetId()] = u
+				} else if err := c.inferType(ctx, r.GetService(), sent, upstreams); err != nil {
+					return nil, nil, err
+				}
 			}
 			problems = append(problems, problemsOf(len(items), found)...)
 			items = append(items, item{kind, i, r, len(found) > 0})

@@ -39,7 +39,7 @@ func (c *call) put(ctx context.Context, k collection) (reply, error) {
 		}
 		r := proto.CloneOf(sent)
 		tx.kept = c.keep(r, old, fields)
-		return r, nil
+		return r, c.inferType(ctx, r.GetService(), fields, nil)
 	})
 }
 
