@@ -122,6 +122,8 @@ func (c *call) delete(ctx context.Context, k collection) (reply, error) {
 			return err
 		case k.kind == musterv1.Kind_KIND_GLOBAL_RULE && (c.api7 && holder == nil || c.tool == adc && holder.GetGlobalRule().GetPlugins()[at.id] != nil):
 			return tx.deleteGlobalPlugin(ctx, at)
+		case holder == nil && k.kind == musterv1.Kind_KIND_CREDENTIAL && c.tool == adcAPISIX: // it deletes them after their consumer
+			return nil
 		case at.in(holder) == nil:
 			return c.notFound(at.kind, at.id)
 		case (c.tool == adc || c.tool == adcAPISIX) && !force:
