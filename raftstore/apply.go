@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -63,7 +64,7 @@ func (s *Store) begin(ctx context.Context, cmd *musterv1.Command) (first, again 
 	if err != nil {
 		return nil, nil, err
 	}
-	again = func() (state.Result, error) { return s.applyOnce(ctx, entry) }
+	again = func() (state.Result, error) { return s.applyOnce(ctx, entry, cmd.GetRequestId() != "") }
 	if s.raft.State() != raft.Leader {
 		return again, again, nil
 	}
@@ -138,7 +139,7 @@ func (s *Store) pause(ctx context.Context, attempt int) error {
 	return nil
 }
 
-func (s *Store) applyOnce(ctx context.Context, entry []byte) (state.Result, error) {
+func (s *Store) applyOnce(ctx context.Context, entry []byte, repeatable bool) (state.Result, error) {
 	if s.raft.State() == raft.Leader {
 		return s.propose(ctx, entry)
 	}
@@ -146,5 +147,33 @@ func (s *Store) applyOnce(ctx context.Context, entry []byte) (state.Result, erro
 	if leader == "" || self || s.wire == nil {
 		return state.Result{}, ErrNoLeader
 	}
+	ctx, stop := s.whileLeading(ctx, leader, repeatable)
+	defer stop()
 	return s.wire.apply(ctx, leader, entry)
+}
+
+// leaderCheck is how often a call to the leader checks that it still leads.
+const leaderCheck = 100 * time.Millisecond
+
+// whileLeading returns the context for a call to the leader at an address. If the call is repeatable, it
+// ends when another server leads or there has been no leader for noLeaderTimeout: a leader that is frozen or
+// partitioned does not close its connections. Other calls can only wait for their outcome.
+func (s *Store) whileLeading(ctx context.Context, leader string, repeatable bool) (_ context.Context, stop func()) {
+	if !repeatable {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		defer cancel()
+		for sleep(ctx, leaderCheck) == nil {
+			if _, now, _ := s.Leader(); now != "" && now != leader || s.Leaderless() >= s.noLeaderTimeout() {
+				return
+			}
+		}
+	})
+	return ctx, func() {
+		cancel()
+		watcher.Wait()
+	}
 }

@@ -21,6 +21,8 @@ type testNet struct {
 	cut   map[[2]string]bool // from, to
 	conns map[*testConn]struct{}
 	names map[string]string // address -> server
+	// silent is the server whose connections lose what is sent, and stay open.
+	silent string
 }
 
 type testConn struct {
@@ -34,6 +36,16 @@ func (c *testConn) Close() error {
 	delete(c.n.conns, c)
 	c.n.mu.Unlock()
 	return c.Conn.Close()
+}
+
+func (c *testConn) Write(b []byte) (int, error) {
+	c.n.mu.Lock()
+	lost := c.n.silent != "" && (c.n.silent == c.from || c.n.silent == c.to)
+	c.n.mu.Unlock()
+	if lost {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
 }
 
 func newTestNet() *testNet {

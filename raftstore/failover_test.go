@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"log/slog"
 	"net"
@@ -169,4 +170,33 @@ func TestHasVoted_WaitsForVoteOnDisk(t *testing.T) {
 	if ask(voter, term+2, 0, 0) || voter.hasVoted(testCtx(t)) {
 		t.Error("what was refused counts as a vote")
 	}
+}
+
+func TestFailover_CallsLeaveASilentLeader(t *testing.T) {
+	c := newCluster(t, 3, func(i int, cfg *Config) {
+		shortTimeouts(i, cfg)
+		cfg.Handle = func(context.Context, string, []byte) ([]byte, error) { return nil, nil }
+	})
+	leader, follower := c.leader(), c.followers()[0]
+	if err := follower.ReadIndex(testCtx(t)); err != nil { // connects
+		t.Fatal(err)
+	}
+	c.net.mu.Lock()
+	c.net.silent = leader.id
+	c.net.mu.Unlock()
+	defer c.net.isolate(leader.id) // closes the connections, so that the servers stop at once
+
+	var calls sync.WaitGroup
+	for name, call := range map[string]func(context.Context) error{
+		"ReadIndex":  follower.ReadIndex,
+		"Apply":      func(ctx context.Context) error { _, err := follower.Apply(ctx, repeatable(groupG())); return err },
+		"CallLeader": func(ctx context.Context) error { _, err := follower.CallLeader(ctx, true, nil); return err },
+	} {
+		calls.Go(func() {
+			if err := call(testCtx(t)); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
+	calls.Wait()
 }

@@ -225,11 +225,11 @@ func (s *Store) CallLeader(ctx context.Context, repeatable bool, message []byte)
 		return nil, err
 	}
 	return persist(repeatable,
-		func() ([]byte, error) { return s.callLeaderOnce(ctx, message) },
+		func() ([]byte, error) { return s.callLeaderOnce(ctx, message, repeatable) },
 		func(attempt int) error { return s.pauseForLeader(ctx, attempt) })
 }
 
-func (s *Store) callLeaderOnce(ctx context.Context, message []byte) ([]byte, error) {
+func (s *Store) callLeaderOnce(ctx context.Context, message []byte, repeatable bool) ([]byte, error) {
 	_, leader, self := s.Leader()
 	switch {
 	case self && s.cfg.Handle != nil:
@@ -237,6 +237,8 @@ func (s *Store) callLeaderOnce(ctx context.Context, message []byte) ([]byte, err
 	case leader == "" || self || s.wire == nil:
 		return nil, ErrNoLeader
 	}
+	ctx, stop := s.whileLeading(ctx, leader, repeatable)
+	defer stop()
 	return s.wire.call(ctx, leader, message)
 }
 

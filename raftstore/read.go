@@ -46,6 +46,8 @@ func (s *Store) readIndexOnce(ctx context.Context) (uint64, error) {
 		// After a recovery the state may have a high index and a history that the leader will replace.
 		return 0, fmt.Errorf("%w: the leader has not accepted this server's log yet", ErrNoLeader)
 	}
+	ctx, stop := s.whileLeading(ctx, leader, true)
+	defer stop()
 	return s.wire.readIndex(ctx, leader)
 }
 
