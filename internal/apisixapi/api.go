@@ -72,6 +72,8 @@ const (
 	a7
 )
 
+func (t tool) isADC() bool { return t == adc || t == adcAPISIX }
+
 // toolOf recognizes the tools by the default User-Agent of their HTTP libraries. They send none of their own.
 func toolOf(r *http.Request, api7 bool) tool {
 	switch library, _, _ := strings.Cut(r.UserAgent(), "/"); {
@@ -199,7 +201,7 @@ func absent(r *http.Request) error {
 		"/apisix/admin/protos":           "protos are not supported, because there is no grpc-transcode; proxy gRPC with an upstream whose scheme is grpc",
 		"/apisix/admin/secrets":          secrets,
 		"/apisix/admin/secret_providers": secrets,
-		"/apisix/admin/schema":           "use /apisix/admin/configs/validate, /apisix/admin/plugins/NAME or `muster explain`",
+		"/apisix/admin/schema":           "this path is not supported; use /apisix/admin/configs/validate, /apisix/admin/plugins/NAME or `muster explain`",
 		"/api/services":                  templates,
 		"/api/tokens":                    "tokens are API keys; use `muster api-key create` or /v1/api-keys",
 		"/api/login":                     "there are no passwords; send an API key in X-API-KEY",
@@ -207,7 +209,7 @@ func absent(r *http.Request) error {
 	} {
 		if strings.HasPrefix(r.URL.Path+"/", prefix+"/") {
 			// a7 tolerates both statuses, and prints the message of a 400 only.
-			if r.Method != http.MethodGet {
+			if r.Method != http.MethodGet || toolOf(r, true) == a7 {
 				return invalid("%s", alternative)
 			}
 			return fail(http.StatusNotFound, "%s", alternative)

@@ -3,6 +3,7 @@ package apisixapi
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -155,6 +156,9 @@ func stageable(c *musterv1.ResourceChange) bool {
 func (tx *transaction) rejected(problems []problem) error {
 	for i, p := range problems {
 		problems[i].field = strings.TrimPrefix(p.field, tx.within)
+	}
+	if tx.r.Method == http.MethodDelete {
+		return invalid("another object is still using it, and must be changed first: %s", tx.summary(problems))
 	}
 	if len(tx.kept) > 0 {
 		return invalid("%s. These fields are kept from the stored object unless they are set to null: %s", tx.summary(problems), strings.Join(tx.kept, ", "))

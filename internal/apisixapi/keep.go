@@ -70,29 +70,13 @@ func (c *call) unsendable(kind musterv1.Kind) []string {
 	return paths
 }
 
-// fromFlags reports whether a PUT is that of `a7 KIND update` with flags. It has only what the flags give,
-// and so none of the fields that only a file can set.
-func (c *call) fromFlags(kind musterv1.Kind, sent object) bool {
-	return c.tool == a7 && c.r.PathValue("id") != "" && kind != musterv1.Kind_KIND_PLUGIN_METADATA &&
-		!slices.ContainsFunc([]string{"id", "plugins", "upstream", "nodes", "paths", "uris"}, func(name string) bool { _, has := sent[name]; return has })
-}
-
 // keep copies those fields from old, which may be nil, to r, unless the request has them, even as null.
 // It returns the paths that it copied.
 func (c *call) keep(r, old *musterv1.Resource, sent object) (kept []string) {
 	if old == nil {
 		return nil
 	}
-	kind := resource.KeyOf(r).Kind
-	paths := c.unsendable(kind)
-	if fields := messageOf(r).Descriptor().Fields(); c.fromFlags(kind, sent) {
-		for i := range fields.Len() {
-			if name := string(fields.Get(i).Name()); !strings.HasSuffix(name, "_time") {
-				paths = append(paths, name)
-			}
-		}
-	}
-	for _, path := range paths {
+	for _, path := range c.unsendable(resource.KeyOf(r).Kind) {
 		if (path == "upstream" || path == "upstream_id") && (sent["upstream"] != nil || sent["upstream_id"] != nil) {
 			continue // they exclude each other
 		}

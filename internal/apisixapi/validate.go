@@ -44,7 +44,7 @@ func (c *call) validate(ctx context.Context) (reply, error) {
 			itemOf = append(itemOf, i)
 		}
 	}
-	resp, err := c.admin.Commit(ctx, tx.req)
+	resp, err := c.dryRun(ctx, tx)
 	found := violations(err)
 	if err != nil && len(found) == 0 {
 		return reply{}, err
@@ -64,7 +64,7 @@ func (c *call) validate(ctx context.Context) (reply, error) {
 	var warnings []string
 	for _, w := range resp.GetWarnings() {
 		p, prefix := problemAt(w.GetField(), w.GetMessage(), w.GetHint()), ""
-		if p.change >= 0 {
+		if p.change >= 0 && p.change < len(itemOf) {
 			it := items[itemOf[p.change]]
 			prefix = fmt.Sprintf("%s[%d]: ", resource.KindPlural(it.kind), it.index)
 		}
@@ -74,6 +74,36 @@ func (c *call) validate(ctx context.Context) (reply, error) {
 		return ok(object{"warnings": warnings})
 	}
 	return ok(object{})
+}
+
+// dryRun checks a transaction's puts. adc sends its whole file, and its sync first deletes the objects that
+// the file lacks. So if the puts fail, for example beside their own old names, it tries them with those deletions.
+func (c *call) dryRun(ctx context.Context, tx *transaction) (*musterv1.CommitResponse, error) {
+	resp, rejection := c.admin.Commit(ctx, tx.req)
+	if !c.tool.isADC() || len(violations(rejection)) == 0 {
+		return resp, rejection
+	}
+	stored, err := c.admin.ListResources(ctx, &musterv1.ListResourcesRequest{Group: c.group, Kinds: []musterv1.Kind{
+		musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE, musterv1.Kind_KIND_CONSUMER, musterv1.Kind_KIND_SSL, musterv1.Kind_KIND_GLOBAL_RULE,
+	}})
+	if err != nil { // the key may be limited to some kinds
+		return nil, rejection
+	}
+	sent := map[resource.Key]bool{}
+	for _, change := range tx.req.GetChanges() {
+		sent[resource.KeyOf(change.GetPut())] = true
+	}
+	for _, s := range stored.GetResources() {
+		r := s.GetResource()
+		unlisted := (r.GetRoute() != nil || r.GetStreamRoute() != nil) && text(r, "service_id") == ""
+		if key := resource.KeyOf(r); !sent[key] && !unlisted {
+			tx.delete(key)
+		}
+	}
+	if resp, err = c.admin.Commit(ctx, tx.req); err != nil {
+		return nil, rejection
+	}
+	return resp, nil
 }
 
 // readConfiguration decodes the body. The change of each problem is the index of its item.

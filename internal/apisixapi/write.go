@@ -39,6 +39,9 @@ func (c *call) put(ctx context.Context, k collection) (reply, error) {
 		}
 		r := proto.CloneOf(sent)
 		tx.kept = c.keep(r, old, fields)
+		if err := tx.checkPut(ctx, r, old, fields); err != nil {
+			return nil, err
+		}
 		return r, c.inferType(ctx, r.GetService(), fields, nil)
 	})
 }
@@ -86,7 +89,9 @@ func (c *call) store(ctx context.Context, at address, edit func(tx *transaction,
 		if at.named {
 			return tx.putUpstream(at, holder, r.GetUpstream())
 		}
-		tx.put(r)
+		if tx.put(r); r.GetPluginMetadata() != nil {
+			tx.within = "metadata"
+		}
 		return tx.reserveUpstreams(ctx, r)
 	})
 	if err != nil {
@@ -126,8 +131,8 @@ func (c *call) delete(ctx context.Context, k collection) (reply, error) {
 			return nil
 		case at.in(holder) == nil:
 			return c.notFound(at.kind, at.id)
-		case (c.tool == adc || c.tool == adcAPISIX) && !force:
-			if err := tx.checkNoUnseenGuard(ctx, at.in(holder)); err != nil {
+		case !force:
+			if err := tx.checkDelete(ctx, at.in(holder)); err != nil {
 				return err
 			}
 		}
