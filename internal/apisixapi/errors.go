@@ -48,6 +48,8 @@ func (c *call) failed(err error) reply {
 	case "GROUP_NOT_FOUND":
 		if !c.api7 && strings.HasPrefix(c.r.URL.Path, adminPath) {
 			f.message += "; select a group with " + groupParam + ", or run `muster group create default`"
+		} else if c.tool == a7 { // after a 404, `a7 config dump` would write an empty file
+			f.status = http.StatusForbidden
 		}
 	case "ROLLOUT":
 		f.message += " (of `muster apply`); see `muster rollout status`"
