@@ -16,6 +16,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3filter"
 	"github.com/getkin/kin-openapi/routers"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/httpapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -261,6 +262,31 @@ func TestHTTP_WatchesEndWithTheirKeyAndTheServer(t *testing.T) {
 	}
 	if rest, err := io.ReadAll(lines); err != nil || !strings.Contains(string(rest), `{"error":{"code":14,`) {
 		t.Errorf("after the shutdown: %s, %v", rest, err)
+	}
+}
+
+func TestHTTP_ListsMessagesOfUnknownTypes(t *testing.T) {
+	t.Parallel()
+	w := newWeb(start(t, testConfig(t)))
+	w.group("g")
+	const cluster, custom = "type.googleapis.com/envoy.config.cluster.v3.Cluster", "type.googleapis.com/acme.Custom"
+	for id, message := range map[string]*anypb.Any{
+		"known":  {TypeUrl: cluster, Value: []byte("\n\x01a")},
+		"newer":  {TypeUrl: cluster, Value: []byte("\n\x01b\xf8\x7f\x01")}, // with the field 2047
+		"custom": {TypeUrl: custom, Value: []byte("\n\x01c")},
+	} {
+		w.commit("g", put(&musterv1.Resource{Kind: &musterv1.Resource_XdsResource{XdsResource: &musterv1.XdsResource{Id: id, Resource: message}}}))
+	}
+	for request, want := range map[string][]string{
+		"GET /v1/groups/g/resources":                     {cluster + `","name":"a"}`, cluster + `","@bytes":"***"}`, custom + `","@bytes":"***"}`},
+		"GET /v1/groups/g/resources?reveal_secrets=true": {cluster + `","name":"a"}`, cluster + `","@bytes":"CgFi+H8B"}`, custom + `","@bytes":"CgFj"}`},
+		"GET /v1/groups/g/resources/xds_resource/custom": {custom + `","@bytes":"***"}`},
+		"GET /v1/groups/g/diff":                          {custom + `","@bytes":"***"}`},
+	} {
+		code, _, body := w.do(testKey, w.parse(request, ""))
+		if code != http.StatusOK || slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(body, s) }) {
+			t.Errorf("%s: %d %s", request, code, body)
+		}
 	}
 }
 

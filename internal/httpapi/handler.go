@@ -160,8 +160,9 @@ func (op *operation) stream(w http.ResponseWriter, r *http.Request, req proto.Me
 	}
 }
 
-// encode returns JSON on one line, without the random spaces of protojson.
+// encode returns JSON on one line, without the random spaces of protojson. It may modify m.
 func encode(m proto.Message) ([]byte, error) {
+	markOpaque(m.ProtoReflect())
 	var compact bytes.Buffer
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
 	if err == nil {
@@ -170,7 +171,7 @@ func encode(m proto.Message) ([]byte, error) {
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "the response has no JSON form, so request it by gRPC: %v", err)
 	}
-	return compact.Bytes(), nil
+	return unmarkOpaque(compact.Bytes()), nil
 }
 
 func encodeStatus(st *status.Status) []byte {
