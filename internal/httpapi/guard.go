@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/slots"
 )
 
 const (
@@ -24,8 +26,10 @@ const (
 )
 
 // Guard disconnects clients that stall while they send a body or receive a response, ends requests
-// when their client certificate expires, and keeps responses from being cached or sniffed.
+// when their client certificate expires, and keeps responses from being cached or sniffed. With
+// [Authenticate] it bounds the large bodies of each caller, which take many times their size once decoded.
 func Guard(next http.Handler) http.Handler {
+	var large slots.Pool[string]
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		paced := &pacedWriter{ResponseWriter: w, control: http.NewResponseController(w)}
 		defer paced.extend() // for what net/http has buffered
@@ -46,9 +50,27 @@ func Guard(next http.Handler) http.Handler {
 			}
 			r = r.WithContext(ctx)
 		}
+		if ctx := r.Context(); r.ContentLength < 0 || r.ContentLength > slots.Large {
+			var free func()
+			defer func() {
+				if free != nil {
+					free()
+				}
+			}()
+			r = r.WithContext(context.WithValue(ctx, admitKey{}, func(caller string) (err error) {
+				if free == nil {
+					free, err = large.Take(ctx, caller)
+					_ = paced.control.SetReadDeadline(time.Now().Add(bodyTimeout)) // the wait is not the client's fault
+				}
+				return err
+			}))
+		}
 		next.ServeHTTP(paced, r)
 	})
 }
+
+// admitKey is the context key of the function that waits until a caller may send a large body.
+type admitKey struct{}
 
 // pacedWriter gives each part of a response its own deadline, so that streams may last.
 type pacedWriter struct {

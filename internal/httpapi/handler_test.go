@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/slots"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -199,6 +201,46 @@ func TestGuard_EndsRequestsWithTheClientCertificate(t *testing.T) {
 			t.Errorf("the next request: %d %v", w.Code, w.Header())
 		}
 	})
+}
+
+// named accepts every key as its own name.
+type named struct{ grpc.ClientConnInterface }
+
+func (named) Invoke(ctx context.Context, _ string, _, reply any, _ ...grpc.CallOption) error {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	reply.(*musterv1.WhoAmIResponse).Name = md.Get("x-api-key")[0]
+	return nil
+}
+
+func TestGuard_BoundsTheLargeBodiesOfEachCaller(t *testing.T) {
+	const calls = 3 * slots.PerOwner
+	for length, want := range map[int64]int{slots.Large: calls, slots.Large + 1: slots.PerOwner, -1: slots.PerOwner} {
+		synctest.Test(t, func(t *testing.T) {
+			var admitted atomic.Int64
+			release := make(chan struct{})
+			h := Guard(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if Authenticate(named{}, r) == nil && Authenticate(named{}, r) == nil {
+					admitted.Add(1)
+					<-release
+				}
+			}))
+			for i, key := range []string{"a", "b"} {
+				for range calls {
+					r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", nil)
+					r.ContentLength = length
+					r.Header.Set("X-API-KEY", key)
+					go h.ServeHTTP(httptest.NewRecorder(), r)
+				}
+				if synctest.Wait(); int(admitted.Load()) != (i+1)*want {
+					t.Errorf("length %d: %d requests of %d callers run, want %d each", length, admitted.Load(), i+1, want)
+				}
+			}
+			close(release)
+			if synctest.Wait(); admitted.Load() != 2*calls {
+				t.Errorf("length %d: only %d requests ran", length, admitted.Load())
+			}
+		})
+	}
 }
 
 // oneConn is a listener with one connection.

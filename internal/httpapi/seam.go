@@ -59,9 +59,13 @@ func printable(s string) string {
 }
 
 // Authenticate returns a gRPC status unless the request has valid credentials with some role. Call
-// it before work that strangers must not cause, such as reading a body.
+// it before work that strangers must not cause, such as reading a body. For a large body it
+// waits while the caller has too many others under way.
 func Authenticate(conn grpc.ClientConnInterface, r *http.Request) error {
-	_, err := musterv1.NewAccessServiceClient(conn).WhoAmI(Outgoing(r), &musterv1.WhoAmIRequest{})
+	who, err := musterv1.NewAccessServiceClient(conn).WhoAmI(Outgoing(r), &musterv1.WhoAmIRequest{})
+	if admit, large := r.Context().Value(admitKey{}).(func(string) error); large && err == nil {
+		return admit(who.GetName())
+	}
 	return err
 }
 

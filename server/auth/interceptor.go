@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/slots"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -54,7 +55,7 @@ type Authenticator struct {
 	cfg   Config
 	used  usedKeys
 	brake *brake
-	slots slots
+	slots slots.Pool[slotOwner]
 }
 
 // New returns an Authenticator.
@@ -62,7 +63,7 @@ func New(cfg Config) *Authenticator {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Authenticator{cfg: cfg, brake: newBrake(), slots: slots{owners: map[slotOwner]*ownedSlots{}}}
+	return &Authenticator{cfg: cfg, brake: newBrake()}
 }
 
 // Unary is a grpc.UnaryServerInterceptor.

@@ -4,18 +4,11 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"sync"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-)
 
-// A few compressed kilobytes can decode to hundreds of megabytes, and the size is known only then.
-// So a call takes one of its caller's slots to read a request, and keeps it if the request is large.
-const (
-	slotsPerCaller = 4
-	largeRequest   = 256 << 10
+	"github.com/musterhq/muster/internal/slots"
 )
 
 // Registrar returns a registrar that bounds the requests of unary methods, which gRPC decodes before
@@ -55,13 +48,16 @@ func (a *Authenticator) bound(method string, next grpc.MethodHandler) grpc.Metho
 }
 
 // read decodes a message in one of the caller's slots. The call must end with freeSlot.
+//
+// A few compressed kilobytes can decode to hundreds of megabytes, and the size is known only then.
+// So every request takes a slot, and a large one keeps it.
 func (c *call) read(m any, decode func(any) error) (err error) {
 	if c.slot == nil {
 		owner := slotOwner{name: c.record.Caller.Name}
 		if c.keyErr != nil {
 			owner.address = peerIP(c.ctx)
 		}
-		if c.slot, err = c.slots.take(c.ctx, owner); err != nil {
+		if c.slot, err = c.slots.Take(c.ctx, owner); err != nil {
 			return err
 		}
 	}
@@ -69,7 +65,7 @@ func (c *call) read(m any, decode func(any) error) (err error) {
 	if message, ok := m.(proto.Message); ok {
 		c.requested += proto.Size(message)
 	}
-	if c.requested <= largeRequest {
+	if c.requested <= slots.Large {
 		c.freeSlot()
 	}
 	return err
@@ -86,41 +82,4 @@ func (c *call) freeSlot() {
 type slotOwner struct {
 	name    string
 	address netip.Addr
-}
-
-// slots has a semaphore for each owner that holds or waits for a slot.
-type slots struct {
-	mu     sync.Mutex
-	owners map[slotOwner]*ownedSlots
-}
-
-type ownedSlots struct {
-	taken chan struct{}
-	calls int
-}
-
-// take waits for a slot, and returns the function that frees it. The error is a gRPC status.
-func (s *slots) take(ctx context.Context, owner slotOwner) (free func(), err error) {
-	s.mu.Lock()
-	o := s.owners[owner]
-	if o == nil {
-		o = &ownedSlots{taken: make(chan struct{}, slotsPerCaller)}
-		s.owners[owner] = o
-	}
-	o.calls++
-	s.mu.Unlock()
-	leave := func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if o.calls--; o.calls == 0 {
-			delete(s.owners, owner)
-		}
-	}
-	select {
-	case o.taken <- struct{}{}:
-		return func() { <-o.taken; leave() }, nil
-	case <-ctx.Done():
-		leave()
-		return nil, status.FromContextError(ctx.Err()).Err()
-	}
 }

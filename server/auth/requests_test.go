@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/musterhq/muster/internal/slots"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -48,7 +49,7 @@ func (s *stalledAdmin) CommitInParts(stream musterv1.AdminService_CommitInPartsS
 
 func serveBounded(t *testing.T, a *Authenticator, admin musterv1.AdminServiceServer) musterv1.AdminServiceClient {
 	t.Helper()
-	srv := grpc.NewServer(grpc.UnaryInterceptor(a.Unary), grpc.StreamInterceptor(a.Stream), grpc.MaxRecvMsgSize(2*largeRequest))
+	srv := grpc.NewServer(grpc.UnaryInterceptor(a.Unary), grpc.StreamInterceptor(a.Stream), grpc.MaxRecvMsgSize(2*slots.Large))
 	musterv1.RegisterAdminServiceServer(a.Registrar(srv), admin)
 	listener := bufconn.Listen(1 << 20)
 	var serving sync.WaitGroup
@@ -79,7 +80,7 @@ func TestRegistrar_ReadsNoRequestOfAStranger(t *testing.T) {
 			audited.Add(1)
 		}
 	}}), &stalledAdmin{})
-	req := &musterv1.CommitRequest{Group: "g", Message: strings.Repeat("x", 3*largeRequest)}
+	req := &musterv1.CommitRequest{Group: "g", Message: strings.Repeat("x", 3*slots.Large)}
 	for key, want := range map[string]codes.Code{"wrong": codes.Unauthenticated, "editor-key": codes.ResourceExhausted} {
 		if _, err := admin.Commit(withKey(t, key), req); status.Code(err) != want {
 			t.Errorf("with the key %s: %v, want %s", key, err, want)
@@ -91,7 +92,7 @@ func TestRegistrar_ReadsNoRequestOfAStranger(t *testing.T) {
 }
 
 func TestRegistrar_BoundsTheLargeRequestsOfEachCaller(t *testing.T) {
-	const calls = 3 * slotsPerCaller
+	const calls = 3 * slots.PerOwner
 	commit := func(ctx context.Context, admin musterv1.AdminServiceClient, size int) error {
 		_, err := admin.Commit(ctx, &musterv1.CommitRequest{Group: "g", Message: strings.Repeat("x", size)})
 		return err
@@ -112,9 +113,9 @@ func TestRegistrar_BoundsTheLargeRequestsOfEachCaller(t *testing.T) {
 		size, held int
 	}{
 		{"small", commit, 100, calls},
-		{"large", commit, largeRequest, slotsPerCaller},
+		{"large", commit, slots.Large, slots.PerOwner},
 		{"small in parts", inParts, 100, calls},
-		{"large in small parts", inParts, largeRequest, slotsPerCaller},
+		{"large in small parts", inParts, slots.Large, slots.PerOwner},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -137,8 +138,8 @@ func TestRegistrar_BoundsTheLargeRequestsOfEachCaller(t *testing.T) {
 				close(stalled.release)
 				clients.Wait()
 				synctest.Wait()
-				if len(a.slots.owners) > 0 {
-					t.Errorf("slots remain: %v", a.slots.owners)
+				if n := a.slots.Owners(); n > 0 {
+					t.Errorf("the slots of %d owners remain", n)
 				}
 			})
 		})

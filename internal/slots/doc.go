@@ -1,0 +1,2 @@
+// Package slots bounds the large requests that one caller of the admin port has in memory, by gRPC and by HTTP.
+package slots
