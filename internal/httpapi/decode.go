@@ -52,6 +52,8 @@ func (rt route) decode(req protoreflect.Message, path map[string]string, rawQuer
 	switch r := req.Interface().(type) {
 	case *musterv1.CommitRequest:
 		r.Lint = true
+	case *musterv1.ListResourcesRequest: // its default hides the newer kinds from old gRPC clients
+		r.Settings = r.GetSettings() || len(r.GetKinds()) == 0 && !query.Has("settings")
 	case *musterv1.UpdateGroupRequest:
 		return defaultMask(r, body)
 	}

@@ -63,6 +63,8 @@ func TestHandler_DecodesRequests(t *testing.T) {
 		{"GET /v1/groups/g/resources/stream-routes/r", "", `{"group":"g","key":{"kind":"KIND_STREAM_ROUTE","id":"r"}}`},
 		{"GET /v1/groups/g/resources/credential/jo%2Fk", "", `{"group":"g","key":{"kind":"KIND_CREDENTIAL","id":"jo/k"}}`},
 		{"GET /v1/groups/g/resources?kinds=route&kinds=KIND_SSL&pageSize=5", "", `{"group":"g","kinds":["KIND_ROUTE","KIND_SSL"],"page_size":5}`},
+		{"GET /v1/groups/g/resources", "", `{"group":"g","settings":true}`},
+		{"GET /v1/groups/g/resources?settings=false", "", `{"group":"g"}`},
 		{"GET /v1/data-planes?states=nacked&relay=", "", `{"states":["DATA_PLANE_STATE_NACKED"],"relay":""}`},
 		{"GET /v1/audit?since=2026-01-31T12:00:00Z", "", `{"since":"2026-01-31T12:00:00Z"}`},
 		{"POST /v1/groups?request_id=r", `{"name":"g"}`, `{"group":{"name":"g"},"request_id":"r"}`},
