@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -88,10 +89,15 @@ func (s *Server) httpHandler(conn grpc.ClientConnInterface) http.Handler {
 		return mux
 	}
 	v1 := httpapi.New(conn)
-	mux.Handle("/v1/", v1)
 	mux.Handle("/console/", s.console.Handler(conn, v1))
 	mux.Handle("GET /openapi.yaml", httpapi.OpenAPI(apisixapi.OpenAPI()))
-	return httpapi.Guard(apisixapi.New(conn, mux))
+	return httpapi.Guard(apisixapi.New(conn, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/v1/") { // the mux would redirect an empty segment or .. to another operation
+			v1.ServeHTTP(w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})))
 }
 
 // opsHandler serves health and readiness to everybody, and the metrics to callers with the

@@ -265,6 +265,22 @@ func TestHTTP_WatchesEndWithTheirKeyAndTheServer(t *testing.T) {
 	}
 }
 
+func TestHTTP_OddPathsDeleteNothingElse(t *testing.T) {
+	t.Parallel()
+	w := newWeb(start(t, testConfig(t)))
+	w.group("data-planes")
+	for _, c := range []struct {
+		group, id string
+		want      int
+	}{{"data-planes", "..", http.StatusNotFound}, {"", "..", http.StatusBadRequest}, {"", "", http.StatusBadRequest}} {
+		e := exchange{verb: http.MethodDelete, template: "/v1/groups/{group}/data-planes/{id}", path: map[string]string{"group": c.group, "id": c.id}}
+		code, _, body := w.do(testKey, e) // follows redirects
+		if _, found := w.srv.State().Group("data-planes"); !found || code != c.want {
+			t.Fatalf("%s: %d %s; the group exists: %t", e, code, body, found)
+		}
+	}
+}
+
 func TestHTTP_ListsMessagesOfUnknownTypes(t *testing.T) {
 	t.Parallel()
 	w := newWeb(start(t, testConfig(t)))
