@@ -29,6 +29,7 @@ type web struct {
 	base   string
 	client *http.Client
 	doc    *openapi3.T
+	pair   string // the JSON members of a certificate and its key, for tenantServer
 }
 
 func newWeb(n *node) *web {
@@ -302,6 +303,62 @@ func TestHTTP_ListsMessagesOfUnknownTypes(t *testing.T) {
 		code, _, body := w.do(testKey, w.parse(request, ""))
 		if code != http.StatusOK || slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(body, s) }) {
 			t.Errorf("%s: %d %s", request, code, body)
+		}
+	}
+}
+
+func TestHTTP_FollowersWriteAndWatchesOutliveTheLeader(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t)
+	w := newWeb(c.followers()[0])
+	lines := bufio.NewScanner(get(t, w.client, w.base+"/v1/summaries/watch", "X-API-KEY", testKey).Body) //nolint:bodyclose // get closes it
+	write := func(request, body string) {
+		t.Helper()
+		if code, _, body := w.do(testKey, w.parse(request, body)); code >= 300 {
+			t.Fatalf("%s: %d %s", request, code, body)
+		}
+	}
+	write("POST /v1/groups", `{"id": "default"}`)
+	write("PUT /apisix/admin/consumers/a", `{"username": "a"}`)
+	write("POST /v1/cluster/transfer-leader", `{"id": "`+c.followers()[1].srv.cfg.ServerID+`"}`)
+	write("POST /v1/groups/default/commit", `{"message": "second leader", "changes": [{"put": {"consumer": {"username": "b"}}}]}`)
+	for !strings.Contains(lines.Text(), "second leader") {
+		if !lines.Scan() {
+			t.Fatalf("the watch ended: %v", lines.Err())
+		}
+	}
+	if !strings.Contains(lines.Text(), `"author":"ann"`) {
+		t.Error(lines.Text())
+	}
+}
+
+func TestHTTP_NeedsTheClientCertificateAndAKey(t *testing.T) {
+	t.Parallel()
+	cfg, ca := testConfig(t), newAuthority(t)
+	cfg.AdminTLS.CertFile, cfg.AdminTLS.KeyFile, cfg.AdminTLS.ClientCAFile = ca.files()
+	base := "https://" + start(t, cfg).srv.AdminAddr().String()
+	for _, c := range []struct {
+		issuer *authority
+		key    string
+		want   int // 0 if the handshake fails
+	}{{nil, testKey, 0}, {newAuthority(t), testKey, 0}, {ca, "", http.StatusUnauthorized}, {ca, testKey, http.StatusOK}} {
+		config := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // the test's own certificate
+		if c.issuer != nil {
+			pair, _ := tls.X509KeyPair(c.issuer.issue())
+			config.Certificates = []tls.Certificate{pair}
+		}
+		for _, path := range []string{"/v1/groups", "/api/version"} {
+			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, base+path, nil)
+			req.Header.Set("X-API-KEY", c.key)
+			code := 0
+			resp, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(req)
+			if err == nil {
+				code = resp.StatusCode
+				_ = resp.Body.Close()
+			}
+			if code != c.want {
+				t.Errorf("%s with the key %q: %d, %v; want %d", path, c.key, code, err, c.want)
+			}
 		}
 	}
 }

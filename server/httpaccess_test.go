@@ -19,12 +19,13 @@ import (
 	"pgregory.net/rapid"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
 )
 
 // The tests of this file cover every operation of the OpenAPI document. The tenant has the group shop. The
 // other group is default, which the APISIX API uses when a request names none. What only its owners may know
-// begins with "hidden-".
+// begins with "hidden-", and the secrets of both groups end with "-credential".
 
 // objectsOfTenant has objects with the id x.
 const objectsOfTenant = `{"changes": [
@@ -35,10 +36,15 @@ const objectsOfTenant = `{"changes": [
 	{"put": {"consumer": {"username": "x", "desc": "%[1]s"}}},
 	{"put": {"credential": {"id": "x", "consumer": "x", "plugins": {"key-auth": {"key": "%[1]s-credential"}}}}},
 	{"put": {"plugin_config": {"id": "x", "desc": "%[1]s", "plugins": {"cors": {}}}}},
-	{"put": {"consumer_group": {"id": "x", "desc": "%[1]s", "plugins": {"ip-restriction": {"whitelist": ["10.0.0.1"]}}}}}
+	{"put": {"consumer_group": {"id": "x", "desc": "%[1]s", "plugins": {"ip-restriction": {"whitelist": ["10.0.0.1"]}}}}},
+	{"put": {"global_rule": {"id": "x", "plugins": {"proxy-rewrite": {"headers": {"set": {"Authorization": "%[1]s-credential"}}}}}}},
+	{"put": {"plugin_metadata": {"id": "http-logger", "metadata": {"log_format": {"a": "%[1]s"}}}}},
+	{"put": {"stream_route": {"id": "x", "desc": "%[1]s", "server_port": 9100, "upstream": {"scheme": "tcp", "nodes": [{"host": "127.0.0.1", "port": 1}]}}}},
+	{"put": {"ssl": {"id": "x", "snis": ["x.example.com"], %[2]s}}}
 ], "message": "%[1]s"}`
 
 // apisixBodies are valid objects of the APISIX API, by a segment of the path. The last one that matches applies.
+// PAIR is a certificate with its key.
 var apisixBodies = [][2]string{
 	{"services", `{"id": "x", "upstream": {"nodes": {"127.0.0.1:2": 1}}}`},
 	{"routes", `{"id": "x", "uri": "/y", "upstream": {"nodes": {"127.0.0.1:2": 1}}}`},
@@ -48,6 +54,9 @@ var apisixBodies = [][2]string{
 	{"plugin_configs", `{"id": "x", "plugins": {"request-id": {}}}`},
 	{"consumer_groups", `{"id": "x", "plugins": {"ip-restriction": {"whitelist": ["10.0.0.2"]}}}`},
 	{"global_rules", `{"id": "x", "plugins": {"request-id": {}}}`},
+	{"plugin_metadata", `{"id": "http-logger", "log_format": {"a": "b"}}`},
+	{"stream_routes", `{"id": "x", "server_port": 9101, "upstream": {"scheme": "tcp", "nodes": {"127.0.0.1:2": 1}}}`},
+	{"ssls", `{"id": "x", "snis": ["y.example.com"], PAIR}`},
 	{"gateway_groups", `{"name": "new"}`},
 }
 
@@ -55,6 +64,8 @@ func tenantServer(t *testing.T) *web {
 	cfg := testConfig(t)
 	cfg.Logger = slog.New(slog.DiscardHandler) // thousands of refusals
 	w := newWeb(start(t, cfg))
+	cert, key := newAuthority(t).issue()
+	w.pair = fmt.Sprintf(`"cert": %q, "key": %q`, cert, key)
 	w.restore()
 	for _, name := range auth.RoleNames() {
 		role, _ := auth.ParseRole(name)
@@ -65,7 +76,7 @@ func tenantServer(t *testing.T) *web {
 	return w
 }
 
-// restore creates the groups and their objects, as far as they are missing or changed.
+// restore creates the groups and their objects, as far as they are missing or changed, and deletes other objects.
 func (w *web) restore() {
 	w.t.Helper()
 	for id, text := range map[string]string{"shop": "own-text", "default": "hidden-text"} {
@@ -75,7 +86,13 @@ func (w *web) restore() {
 			}
 		}
 		req := &musterv1.CommitRequest{}
-		err := protojson.Unmarshal(fmt.Appendf(nil, objectsOfTenant, text), req)
+		err := protojson.Unmarshal(fmt.Appendf(nil, objectsOfTenant, text, w.pair), req)
+		g, _ := w.srv.State().Group(id)
+		for e := range g.View().Entries() {
+			if !slices.ContainsFunc(req.GetChanges(), func(c *musterv1.Change) bool { return resource.KeyOf(c.GetPut()) == e.Key }) {
+				req.Changes = append(req.Changes, del(e.Key.Kind, e.Key.ID))
+			}
+		}
 		if req.Group = id; err == nil {
 			_, err = w.admin.Commit(w.ctx(), req)
 		}
@@ -91,6 +108,7 @@ type operation struct {
 	grpcMethod     string // empty in the APISIX API
 	parameters     openapi3.Parameters
 	hasBody        bool
+	pair           string
 }
 
 func (w *web) operations() (all []operation) {
@@ -99,7 +117,7 @@ func (w *web) operations() (all []operation) {
 		for _, verb := range slices.Sorted(maps.Keys(item.Operations())) {
 			op := item.GetOperation(verb)
 			method, _ := op.Extensions["x-grpc-method"].(string)
-			all = append(all, operation{verb, template, method, slices.Concat(item.Parameters, op.Parameters), op.RequestBody != nil})
+			all = append(all, operation{verb, template, method, slices.Concat(item.Parameters, op.Parameters), op.RequestBody != nil, w.pair})
 		}
 	}
 	return all
@@ -119,25 +137,39 @@ func (op operation) in(group string) (e exchange, named bool) {
 			}
 		}
 	}
+	if strings.Contains(op.template, "/plugin_metadata/") {
+		e.path["id"], e.path["path"] = "http-logger", "log_format/a"
+	} else if strings.Contains(op.template, "/global_rules/") || strings.Contains(op.template, "/ssls/") {
+		e.path["path"] = "labels/a"
+	}
 	switch {
+	case op.verb == http.MethodDelete && op.template == "/apisix/admin/services/{id}":
+		e.query.Set("force", "true")
 	case strings.HasSuffix(op.template, "/can-i"):
 		e.query.Set("verb", "read")
 		e.query.Set("kind", "route")
 	case !op.hasBody:
 	case op.template == "/v1/revocations", op.template == "/v1/readmissions":
 		e.body, named = `{"role": "JOIN_ROLE_DATA_PLANE", "id": "x", "group": "`+group+`"}`, true
+	case strings.HasSuffix(op.template, "/commit"):
+		e.body = `{"changes": [{"put": {"consumer": {"username": "x"}}}]}`
+	case strings.HasSuffix(op.template, "/rollback"):
+		e.body = `{"to_revision": "1"}`
 	case strings.HasSuffix(op.template, "{path}"):
 		e.body = `"changed"`
 	case strings.HasSuffix(op.template, "{group}"):
 		e.body = `{"description": "changed"}`
-	case op.verb == http.MethodPatch && op.grpcMethod == "":
+	case op.verb == http.MethodPatch && op.grpcMethod == "" && e.path["id"] != "http-logger":
 		e.body = `{"labels": {"changed": "yes"}}`
 	default:
 		e.body = "{}"
 		for _, b := range apisixBodies {
 			if op.grpcMethod == "" && slices.Contains(strings.Split(op.template, "/"), b[0]) {
-				e.body = b[1]
+				e.body = strings.Replace(b[1], "PAIR", op.pair, 1)
 			}
+		}
+		if op.verb == http.MethodPost { // it only creates
+			e.body = strings.NewReplacer(`"x"`, `"y"`, "http-logger", "file-logger").Replace(e.body)
 		}
 	}
 	return e, named
@@ -176,11 +208,12 @@ func TestHTTP_EveryRouteRoleAndGroup(t *testing.T) {
 	for _, role := range auth.RoleNames() {
 		keys = append(keys, role, role+"-of-shop")
 	}
-	writes := 0
 	for _, op := range w.operations() {
 		if op.grpcMethod == musterv1.AccessService_GetIdentityProvider_FullMethodName {
 			continue // it needs no key
 		}
+		// A refusal in the APISIX API shows nothing unless the same request works for another key.
+		worked, last := op.grpcMethod != "", ""
 		for _, group := range []string{"shop", "default"} {
 			e, named := op.in(group)
 			if !named && group != "shop" {
@@ -189,8 +222,12 @@ func TestHTTP_EveryRouteRoleAndGroup(t *testing.T) {
 			otherRefusal := "" // of a caller who may not, with another status than 403
 			for _, key := range keys {
 				before := w.groups()
-				code, _, body := w.do(key, e)
+				code, header, body := w.do(key, e)
 				changed := w.groups() != before
+				last = fmt.Sprint(code, " ", body)
+				works := changed || code == http.StatusCreated ||
+					code == http.StatusConflict && op.verb == http.MethodDelete || // a group that has objects
+					code == http.StatusOK && (op.verb == http.MethodGet || strings.HasSuffix(op.template, "/validate"))
 				tenant := strings.HasSuffix(key, "-of-shop")
 				var ok bool
 				switch refused := !changed && code >= 400 && code < 500; {
@@ -207,21 +244,27 @@ func TestHTTP_EveryRouteRoleAndGroup(t *testing.T) {
 				default:
 					ok = code != http.StatusUnauthorized && code != http.StatusForbidden && code != http.StatusInternalServerError
 				}
-				if !ok {
+				if !ok || leaks(key, header, body) {
 					t.Errorf("%q: %s: %d %s (changed: %t)", key, e, code, body, changed)
 				}
+				if worked = worked || works; works && otherRefusal != "" {
+					t.Errorf("%s works for %s, but %s", e, key, otherRefusal)
+				}
 				if changed {
-					if writes++; otherRefusal != "" {
-						t.Errorf("%s works for %s, but %s", e, key, otherRefusal)
-					}
 					w.restore()
 				}
 			}
 		}
+		if !worked {
+			t.Errorf("%s %s needs a request that works in operation.in; the last got %s", op.verb, op.template, last)
+		}
 	}
-	if writes == 0 {
-		t.Error("no request changed anything")
-	}
+}
+
+// leaks reports whether the response to a viewer has a secret.
+func leaks(key string, header http.Header, body string) bool {
+	seen := fmt.Sprint(header, body)
+	return strings.HasPrefix(key, "viewer") && (strings.Contains(seen, "-credential") || strings.Contains(seen, "PRIVATE KEY"))
 }
 
 func TestHTTP_NoRequestReadsOrChangesAnotherGroup(t *testing.T) {
@@ -249,7 +292,7 @@ func TestHTTP_NoRequestReadsOrChangesAnotherGroup(t *testing.T) {
 		}
 		before := w.groups()
 		code, header, body := w.do(key, e)
-		if seen := fmt.Sprint(header, body); strings.Contains(seen, "hidden-") || w.groups()[1] != before[1] || code == http.StatusInternalServerError {
+		if seen := fmt.Sprint(header, body); strings.Contains(seen, "hidden-") || leaks(key, header, body) || w.groups()[1] != before[1] || code == http.StatusInternalServerError {
 			t.Fatalf("%s: %s: %d %s", key, e, code, seen)
 		}
 		if w.groups() != before {
