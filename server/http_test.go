@@ -16,6 +16,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3filter"
 	"github.com/getkin/kin-openapi/routers"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/httpapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -28,6 +29,7 @@ type web struct {
 	base   string
 	client *http.Client
 	doc    *openapi3.T
+	pair   string // the JSON members of a certificate and its key, for tenantServer
 }
 
 func newWeb(n *node) *web {
@@ -261,6 +263,103 @@ func TestHTTP_WatchesEndWithTheirKeyAndTheServer(t *testing.T) {
 	}
 	if rest, err := io.ReadAll(lines); err != nil || !strings.Contains(string(rest), `{"error":{"code":14,`) {
 		t.Errorf("after the shutdown: %s, %v", rest, err)
+	}
+}
+
+func TestHTTP_OddPathsDeleteNothingElse(t *testing.T) {
+	t.Parallel()
+	w := newWeb(start(t, testConfig(t)))
+	w.group("data-planes")
+	for _, c := range []struct {
+		group, id string
+		want      int
+	}{{"data-planes", "..", http.StatusNotFound}, {"", "..", http.StatusBadRequest}, {"", "", http.StatusBadRequest}} {
+		e := exchange{verb: http.MethodDelete, template: "/v1/groups/{group}/data-planes/{id}", path: map[string]string{"group": c.group, "id": c.id}}
+		code, _, body := w.do(testKey, e) // follows redirects
+		if _, found := w.srv.State().Group("data-planes"); !found || code != c.want {
+			t.Fatalf("%s: %d %s; the group exists: %t", e, code, body, found)
+		}
+	}
+}
+
+func TestHTTP_ListsMessagesOfUnknownTypes(t *testing.T) {
+	t.Parallel()
+	w := newWeb(start(t, testConfig(t)))
+	w.group("g")
+	const cluster, custom = "type.googleapis.com/envoy.config.cluster.v3.Cluster", "type.googleapis.com/acme.Custom"
+	for id, message := range map[string]*anypb.Any{
+		"known":  {TypeUrl: cluster, Value: []byte("\n\x01a")},
+		"newer":  {TypeUrl: cluster, Value: []byte("\n\x01b\xf8\x7f\x01")}, // with the field 2047
+		"custom": {TypeUrl: custom, Value: []byte("\n\x01c")},
+	} {
+		w.commit("g", put(&musterv1.Resource{Kind: &musterv1.Resource_XdsResource{XdsResource: &musterv1.XdsResource{Id: id, Resource: message}}}))
+	}
+	for request, want := range map[string][]string{
+		"GET /v1/groups/g/resources":                     {cluster + `","name":"a"}`, cluster + `","@bytes":"***"}`, custom + `","@bytes":"***"}`},
+		"GET /v1/groups/g/resources?reveal_secrets=true": {cluster + `","name":"a"}`, cluster + `","@bytes":"CgFi+H8B"}`, custom + `","@bytes":"CgFj"}`},
+		"GET /v1/groups/g/resources/xds_resource/custom": {custom + `","@bytes":"***"}`},
+		"GET /v1/groups/g/diff":                          {custom + `","@bytes":"***"}`},
+	} {
+		code, _, body := w.do(testKey, w.parse(request, ""))
+		if code != http.StatusOK || slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(body, s) }) {
+			t.Errorf("%s: %d %s", request, code, body)
+		}
+	}
+}
+
+func TestHTTP_FollowersWriteAndWatchesOutliveTheLeader(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t)
+	w := newWeb(c.followers()[0])
+	lines := bufio.NewScanner(get(t, w.client, w.base+"/v1/summaries/watch", "X-API-KEY", testKey).Body) //nolint:bodyclose // get closes it
+	write := func(request, body string) {
+		t.Helper()
+		if code, _, body := w.do(testKey, w.parse(request, body)); code >= 300 {
+			t.Fatalf("%s: %d %s", request, code, body)
+		}
+	}
+	write("POST /v1/groups", `{"id": "default"}`)
+	write("PUT /apisix/admin/consumers/a", `{"username": "a"}`)
+	write("POST /v1/cluster/transfer-leader", `{"id": "`+c.followers()[1].srv.cfg.ServerID+`"}`)
+	write("POST /v1/groups/default/commit", `{"message": "second leader", "changes": [{"put": {"consumer": {"username": "b"}}}]}`)
+	for !strings.Contains(lines.Text(), "second leader") {
+		if !lines.Scan() {
+			t.Fatalf("the watch ended: %v", lines.Err())
+		}
+	}
+	if !strings.Contains(lines.Text(), `"author":"ann"`) {
+		t.Error(lines.Text())
+	}
+}
+
+func TestHTTP_NeedsTheClientCertificateAndAKey(t *testing.T) {
+	t.Parallel()
+	cfg, ca := testConfig(t), newAuthority(t)
+	cfg.AdminTLS.CertFile, cfg.AdminTLS.KeyFile, cfg.AdminTLS.ClientCAFile = ca.files()
+	base := "https://" + start(t, cfg).srv.AdminAddr().String()
+	for _, c := range []struct {
+		issuer *authority
+		key    string
+		want   int // 0 if the handshake fails
+	}{{nil, testKey, 0}, {newAuthority(t), testKey, 0}, {ca, "", http.StatusUnauthorized}, {ca, testKey, http.StatusOK}} {
+		config := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // the test's own certificate
+		if c.issuer != nil {
+			pair, _ := tls.X509KeyPair(c.issuer.issue())
+			config.Certificates = []tls.Certificate{pair}
+		}
+		for _, path := range []string{"/v1/groups", "/api/version"} {
+			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, base+path, nil)
+			req.Header.Set("X-API-KEY", c.key)
+			code := 0
+			resp, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(req)
+			if err == nil {
+				code = resp.StatusCode
+				_ = resp.Body.Close()
+			}
+			if code != c.want {
+				t.Errorf("%s with the key %q: %d, %v; want %d", path, c.key, code, err, c.want)
+			}
+		}
 	}
 }
 
