@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -35,18 +36,26 @@ func (c *Client) commit(ctx context.Context, req *musterv1.CommitRequest) (resp 
 			return nil, err
 		}
 	}
-	if size <= failover.MaxRequest {
-		return musterv1.NewAdminServiceClient(c.conn).Commit(ctx, req)
+	wait := failover.ResponseTimeout
+	if size > failover.MaxRequest {
+		wait = 0 // the upload may be slow; pings detect a server that hangs
 	}
-	err = failover.Upload(ctx, c.conn, func(ctx context.Context) (err error) {
-		resp, err = c.commitInParts(ctx, req)
+	err = failover.Call(ctx, c.conn, wait, func(ctx context.Context, server grpc.ClientConnInterface, sent grpc.CallOption) (err error) {
+		if req.DryRun {
+			sent = grpc.EmptyCallOption{}
+		}
+		if admin := musterv1.NewAdminServiceClient(server); size > failover.MaxRequest {
+			resp, err = commitInParts(ctx, admin, req, sent)
+		} else {
+			resp, err = admin.Commit(ctx, req, sent)
+		}
 		return err
 	})
 	return resp, err
 }
 
-func (c *Client) commitInParts(ctx context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
-	stream, err := musterv1.NewAdminServiceClient(c.conn).CommitInParts(ctx)
+func commitInParts(ctx context.Context, admin musterv1.AdminServiceClient, req *musterv1.CommitRequest, sent grpc.CallOption) (*musterv1.CommitResponse, error) {
+	stream, err := admin.CommitInParts(ctx, sent)
 	if err != nil {
 		return nil, err
 	}

@@ -13,12 +13,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -199,44 +197,33 @@ func (c *Conn) next(turn int) {
 // Invoke implements grpc.ClientConnInterface. A request with an empty request_id gets one, so a repeated
 // write returns the first response.
 func (c *Conn) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
-	defer cancel()
-	authorized, err := c.authorize(ctx)
-	if err != nil {
-		return err
-	}
-	req = withRequestID(req)
-	wait := ResponseTimeout
-	err = c.Retry(ctx, func() error {
-		s, _ := c.selected()
-		if len(c.Servers()) == 1 {
-			return s.conn.Invoke(authorized, method, req, reply, opts...)
+	req, write := withRequestID(req)
+	err := c.call(ctx, ResponseTimeout, func(ctx context.Context, server grpc.ClientConnInterface, sent grpc.CallOption) error {
+		if write {
+			return server.Invoke(ctx, method, req, reply, append(slices.Clip(opts), sent)...)
 		}
-		attempt, cancel := context.WithTimeout(authorized, wait)
-		defer cancel()
-		err := s.conn.Invoke(attempt, method, req, reply, opts...)
-		if status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
-			wait *= 2
-			return ErrSilent
-		}
-		return err
+		return server.Invoke(ctx, method, req, reply, opts...)
 	})
-	return explainUnimplemented(ctx, c, method, c.orTimeout(err))
+	return explainUnimplemented(ctx, c, method, err)
 }
 
-// withRequestID returns req, or a copy with a request_id if it has that field and it is empty.
-func withRequestID(req any) any {
+// withRequestID returns req, or a copy with a request_id if it has that field and it is empty. A request with
+// the field is a write, unless it is a dry run.
+func withRequestID(req any) (_ any, write bool) {
 	m, ok := req.(proto.Message)
 	if !ok {
-		return req
+		return req, false
 	}
 	field := m.ProtoReflect().Descriptor().Fields().ByName("request_id")
-	if field == nil || field.Kind() != protoreflect.StringKind || !m.ProtoReflect().IsValid() || m.ProtoReflect().Has(field) {
-		return req
+	if field == nil || field.Kind() != protoreflect.StringKind || !m.ProtoReflect().IsValid() {
+		return req, false
 	}
-	m = proto.Clone(m)
-	m.ProtoReflect().Set(field, protoreflect.ValueOfString(rand.Text()))
-	return m
+	if !m.ProtoReflect().Has(field) {
+		m = proto.Clone(m)
+		m.ProtoReflect().Set(field, protoreflect.ValueOfString(rand.Text()))
+	}
+	dry, ok := m.(interface{ GetDryRun() bool })
+	return m, !ok || !dry.GetDryRun()
 }
 
 // NewStream implements grpc.ClientConnInterface. Callers that can resume wrap it in Retry.

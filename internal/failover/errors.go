@@ -2,8 +2,10 @@ package failover
 
 import (
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -27,7 +29,7 @@ const (
 	NoPlaintext                 // plaintext was spoken to a TLS port
 	NotReady                    // the servers are starting, or electing a leader
 	NoMajority                  // the servers have been without a leader for a while
-	OutcomeUnknown              // a server does not know whether it committed a write
+	OutcomeUnknown              // a write may have been committed
 	TimedOut                    // there was no response within Config.Timeout
 	MissingMethod               // the server is older and lacks the method
 	MissingFeature              // the server is older and would not understand the request
@@ -37,7 +39,7 @@ const (
 // Error is a failure that the client has found or explained. It wraps a gRPC status.
 type Error struct {
 	Cause Cause
-	// Addresses are the configured servers, for the causes up to TimedOut.
+	// Addresses are the configured servers, for the causes up to NoMajority.
 	Addresses Addresses
 
 	message string
@@ -112,18 +114,39 @@ func transportCause(msg string) string {
 	return strings.Trim(msg, `"`)
 }
 
-// Timeout returns the error for no response within Config.Timeout.
-func (c *Conn) Timeout() error {
-	limit := strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(c.cfg.Timeout.String())
+// Timeout returns the error for no response within a time limit.
+func (c *Conn) Timeout(limit time.Duration) error {
+	text := strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(limit.String())
 	return &Error{
-		Cause: TimedOut, Addresses: c.cfg.Addresses, message: fmt.Sprintf("%s: no response within %s", c.cfg.Addresses, limit),
+		Cause: TimedOut, message: fmt.Sprintf("%s: no response within %s", c.cfg.Addresses, text),
 		status: status.Error(codes.DeadlineExceeded, "no response"),
 	}
 }
 
-func (c *Conn) orTimeout(err error) error {
-	if status.Code(err) == codes.DeadlineExceeded && !Responded(err) {
-		return c.Timeout()
+// undecided reports whether a write that was sent and failed with err may have been committed.
+func undecided(err error) bool {
+	if Responded(err) {
+		return Info(err).GetReason() == reasonOutcomeUnknown
 	}
-	return err
+	code := status.Code(err)
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Canceled
+}
+
+// afterUndecided corrects the error of a write with an undecided attempt. Only a server that looks up the
+// request_id knows the outcome, and one that refuses the credentials does not get that far.
+func afterUndecided(err error) error {
+	e := &Error{Cause: OutcomeUnknown, message: status.Convert(err).Message() + "; the change may have been committed", status: err}
+	_, own := errors.AsType[*Error](err)
+	switch code := status.Code(err); {
+	case Info(err).GetReason() == reasonOutcomeUnknown:
+		return err
+	case code == codes.DeadlineExceeded:
+		e.Cause = TimedOut
+	case code == codes.Unavailable:
+	case own, code == codes.Unauthenticated, code == codes.PermissionDenied, code == codes.Unimplemented:
+		e.status = status.Error(codes.Unavailable, e.message)
+	default:
+		return err
+	}
+	return e
 }

@@ -42,8 +42,8 @@ func TestCheckSize(t *testing.T) {
 func TestTimeout_NamesTheLimit(t *testing.T) {
 	for _, limit := range []string{"200ms", "10s", "1m", "1m30s", "10m", "2h"} {
 		d, _ := time.ParseDuration(limit)
-		c := &Conn{cfg: Config{Addresses: Addresses{{HostPort: "a:1"}}, Timeout: d}}
-		if got, want := c.Timeout().Error(), "a:1: no response within "+limit; got != want {
+		c := &Conn{cfg: Config{Addresses: Addresses{{HostPort: "a:1"}}}}
+		if got, want := c.Timeout(d).Error(), "a:1: no response within "+limit; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
 
@@ -102,18 +103,54 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Upload runs a client-streaming call that is safe to repeat. If conn is a *Conn, it has the time limit
-// and the retries of a unary call.
-func Upload(ctx context.Context, conn grpc.ClientConnInterface, call func(context.Context) error) error {
-	c, ok := conn.(*Conn)
-	if !ok {
-		ctx, cancel := context.WithTimeout(ctx, DefaultTimeout)
-		defer cancel()
-		return call(ctx)
+// An Attempt calls one server. It passes the option sent to the call that changes something, if there is one.
+type Attempt func(ctx context.Context, server grpc.ClientConnInterface, sent grpc.CallOption) error
+
+// Call runs an attempt that is safe to repeat. If conn is a *Conn, it has the time limit and the retries of a
+// unary call. wait is how long the first of several servers may take; 0 is no limit.
+func Call(ctx context.Context, conn grpc.ClientConnInterface, wait time.Duration, attempt Attempt) error {
+	if c, ok := conn.(*Conn); ok {
+		return c.call(ctx, wait, attempt)
 	}
+	ctx, cancel := context.WithTimeout(ctx, DefaultTimeout)
+	defer cancel()
+	return attempt(ctx, conn, grpc.EmptyCallOption{})
+}
+
+func (c *Conn) call(ctx context.Context, wait time.Duration, attempt Attempt) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	return c.orTimeout(c.Retry(ctx, func() error { return call(ctx) }))
+	deadline, _ := ctx.Deadline() // the caller's may be earlier
+	limit := max(0, time.Until(deadline).Round(10*time.Millisecond))
+	ctx, err := c.authorize(ctx)
+	if err != nil {
+		return err
+	}
+	unknown := false
+	err = c.Retry(ctx, func() error {
+		s, _ := c.selected()
+		limited := ctx
+		if wait > 0 && len(c.Servers()) > 1 {
+			var cancel context.CancelFunc
+			limited, cancel = context.WithTimeout(ctx, wait)
+			defer cancel()
+		}
+		var to peer.Peer // gRPC sets it if the call got a connection
+		err := attempt(limited, s.conn, grpc.Peer(&to))
+		unknown = unknown || to.Addr != nil && undecided(err)
+		if status.Code(err) == codes.DeadlineExceeded && limited != ctx && ctx.Err() == nil {
+			wait *= 2
+			return ErrSilent
+		}
+		return err
+	})
+	if status.Code(err) == codes.DeadlineExceeded && !Responded(err) {
+		err = c.Timeout(limit)
+	}
+	if unknown {
+		return afterUndecided(err)
+	}
+	return err
 }
 
 // errBroken ends a Retry whose stream broke after it had worked, so that the next has its full time.

@@ -36,7 +36,7 @@ func (c *client) saveFrom(ctx context.Context, read func(*snapshotStream) error)
 		stream, err := c.beginSnapshot(ctx, cancel, limit)
 		if errors.Is(err, failover.ErrSilent) {
 			if time.Since(began) >= c.app.requestTimeout {
-				return c.servers.Timeout()
+				return c.servers.Timeout(c.app.requestTimeout)
 			}
 			wait *= 2
 		}

@@ -1,0 +1,102 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/internal/level"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/test/e2e/ports"
+)
+
+// scriptedAdmin is a server of a level, whose calls return the errors of functions.
+type scriptedAdmin struct {
+	musterv1.UnimplementedAdminServiceServer
+	level       level.Level
+	info, write func() error
+}
+
+func (a *scriptedAdmin) GetServerInfo(context.Context, *musterv1.GetServerInfoRequest) (*musterv1.GetServerInfoResponse, error) {
+	return &musterv1.GetServerInfoResponse{Level: uint32(a.level)}, a.info()
+}
+
+func (a *scriptedAdmin) Commit(context.Context, *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
+	return &musterv1.CommitResponse{}, a.write()
+}
+
+func (a *scriptedAdmin) Rollback(context.Context, *musterv1.RollbackRequest) (*musterv1.RollbackResponse, error) {
+	return &musterv1.RollbackResponse{}, a.write()
+}
+
+func startAdmin(t *testing.T, a *scriptedAdmin) string {
+	ln, srv := listen(t), grpc.NewServer()
+	musterv1.RegisterAdminServiceServer(srv, a)
+	serve(t, ln, srv)
+	return ln.Addr().String()
+}
+
+// inTurn returns a function that returns the errors in turn, and then always the last.
+func inTurn(errs ...error) func() error {
+	var calls atomic.Int64
+	return func() error { return errs[min(int(calls.Add(1)), len(errs))-1] }
+}
+
+func withReason(code codes.Code, reason string, metadata map[string]string) error {
+	st, _ := status.New(code, reason).WithDetails(&errdetails.ErrorInfo{Reason: reason, Metadata: metadata})
+	return st.Err()
+}
+
+var errLost = status.Error(codes.Unavailable, "error reading from server: EOF")
+
+func TestWrite_SaysWhenItsOutcomeIsUnknown(t *testing.T) {
+	t.Parallel()
+	unknown, denied := withReason(codes.Unknown, "OUTCOME_UNKNOWN", nil), status.Error(codes.Unauthenticated, "the token has expired")
+	noMajority := withReason(codes.Unavailable, "NO_LEADER", map[string]string{"voters_answering": "1"})
+	for name, test := range map[string]struct {
+		errs            []error
+		dryRun, unknown bool
+		kind            error
+	}{
+		"lost, then denied":         {[]error{errLost, denied}, false, true, client.ErrUnavailable},
+		"unknown, then no majority": {[]error{unknown, noMajority}, false, true, client.ErrUnavailable},
+		"lost, then a conflict":     {[]error{errLost, withReason(codes.Aborted, "REVISION_CONFLICT", nil)}, false, false, client.ErrConflict},
+		"no majority, then denied":  {[]error{noMajority, denied}, false, false, client.ErrDenied},
+		"a dry run":                 {[]error{errLost, denied}, true, false, client.ErrDenied},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			connect := func() *client.Client { // an address that refuses connections decides nothing
+				addr := startAdmin(t, &scriptedAdmin{write: inTurn(test.errs...)})
+				return dial(t, ports.Addr(t), addr)
+			}
+			_, commit := connect().Commit(t.Context(), &musterv1.CommitRequest{DryRun: test.dryRun})
+			_, rollback := musterv1.NewAdminServiceClient(connect()).Rollback(t.Context(), &musterv1.RollbackRequest{DryRun: test.dryRun})
+			for _, err := range []error{commit, rollback} {
+				if !errors.Is(err, test.kind) || strings.Contains(fmt.Sprint(err), "may have been committed") != test.unknown {
+					t.Errorf("%s: %v", status.Code(err), err)
+				}
+			}
+		})
+	}
+}
+
+func TestInvoke_NamesTheCallersDeadline(t *testing.T) {
+	t.Parallel()
+	c := dial(t, listen(t).Addr().String())
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if _, err := c.List(ctx, &musterv1.ListResourcesRequest{}); !errors.Is(err, context.DeadlineExceeded) || strings.HasSuffix(err.Error(), "within 1m") {
+		t.Errorf("got %v", err)
+	}
+}
