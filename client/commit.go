@@ -9,12 +9,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/musterhq/muster/internal/failover"
-	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // Commit sends one transaction of up to 400,000 changes and 60 MiB, in parts if it is too large for one
-// request. It refuses objects and rollout plans that an older server would not understand.
+// request. It refuses objects, rollout plans and preconditions that an older server would not understand.
 func (c *Client) Commit(ctx context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
 	resp, err := c.commit(ctx, req)
 	return resp, typed(ctx, err, req.GetChanges())
@@ -28,19 +27,14 @@ func (c *Client) commit(ctx context.Context, req *musterv1.CommitRequest) (resp 
 	if err := failover.CheckSize(len(req.Changes), size); err != nil {
 		return nil, err
 	}
-	if err := failover.CheckLevel(ctx, c.conn, req.Changes); err != nil {
-		return nil, err
-	}
-	if plan := req.GetRollout(); plan != "" && plan != "none" { // an older server would change all data planes at once
-		if err := failover.Require(ctx, c.conn, level.Fourth, "a rollout"); err != nil {
-			return nil, err
-		}
-	}
 	wait := failover.ResponseTimeout
 	if size > failover.MaxRequest {
 		wait = 0 // the upload may be slow; pings detect a server that hangs
 	}
 	err = failover.Call(ctx, c.conn, wait, func(ctx context.Context, server grpc.ClientConnInterface, sent grpc.CallOption) (err error) {
+		if err := failover.CheckLevel(ctx, server, req); err != nil { // during an upgrade, the servers differ
+			return err
+		}
 		if req.DryRun {
 			sent = grpc.EmptyCallOption{}
 		}

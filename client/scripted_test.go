@@ -100,3 +100,31 @@ func TestInvoke_NamesTheCallersDeadline(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// An older server ignores what it does not know: it would overwrite, or change all data planes at once.
+func TestCommit_NeverReachesAServerThatWouldIgnoreAPart(t *testing.T) {
+	t.Parallel()
+	staged, guarded := &musterv1.CommitRequest{Rollout: "5%:2m,100%"}, &musterv1.CommitRequest{Preconditions: []*musterv1.Precondition{{}}}
+	for name, test := range map[string]struct {
+		req        *musterv1.CommitRequest
+		info       error
+		afterNewer bool
+		want       error
+	}{
+		"preconditions":           {guarded, nil, false, client.ErrUnsupported},
+		"its level is not known":  {staged, errLost, false, client.ErrUnavailable},
+		"a newer one comes first": {staged, nil, true, client.ErrUnsupported},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			addrs := []string{startAdmin(t, &scriptedAdmin{level: level.Third, info: inTurn(test.info), write: inTurn(nil)})}
+			if test.afterNewer {
+				stopping := &scriptedAdmin{level: level.Newest, info: inTurn(nil), write: inTurn(withReason(codes.Unavailable, "NOT_READY", nil))}
+				addrs = []string{startAdmin(t, stopping), addrs[0]}
+			}
+			if _, err := dial(t, addrs...).Commit(t.Context(), test.req); !errors.Is(err, test.want) {
+				t.Errorf("got %v, want %v", err, test.want)
+			}
+		})
+	}
+}

@@ -37,56 +37,70 @@ func CheckSize(changes, bytes int) error {
 	return &Error{Cause: TooLarge, message: msg, status: status.Error(codes.InvalidArgument, msg)}
 }
 
-// olderServer is a server that is older than this program.
-type olderServer struct {
+// release is what a server runs.
+type release struct {
 	id, version string
 	level       level.Level
 }
 
-// older returns the current server if it is older than this program. If it cannot be asked, the
-// call that follows will say why.
-func older(ctx context.Context, conn grpc.ClientConnInterface) (olderServer, bool) {
+// serverOf asks the current server for its level. Callers do not go on without it: an older server
+// ignores the fields that it does not know.
+func serverOf(ctx context.Context, conn grpc.ClientConnInterface) (release, error) {
 	info, err := musterv1.NewAdminServiceClient(conn).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
+	if status.Code(err) == codes.Unimplemented { // every release has the method, so this is a fake or another port
+		return release{level: level.Newest}, nil
+	}
 	l := level.OrOldest(info.GetLevel())
 	if info.GetLevel() == 0 && info.GetXds() == nil {
 		l = level.First
 	}
-	return olderServer{info.GetServerId(), info.GetVersion(), l}, err == nil && l < level.Newest
+	return release{info.GetServerId(), info.GetVersion(), l}, err
 }
 
-func (o olderServer) lacks(what string, cause Cause, st error) error {
+func (o release) lacks(what string, cause Cause, st error) error {
 	msg := fmt.Sprintf("server %s (version %s, level %s) is older than this command and does not support %s", o.id, o.version, o.level, what)
 	return &Error{Cause: cause, message: msg, status: st}
 }
 
 // Require refuses what needs a level that the server lacks.
 func Require(ctx context.Context, conn grpc.ClientConnInterface, need level.Level, what string) error {
-	if o, ok := older(ctx, conn); ok && o.level < need {
+	o, err := serverOf(ctx, conn)
+	if err == nil && o.level < need {
 		return o.lacks(what, MissingFeature, status.Error(codes.FailedPrecondition, what))
 	}
-	return nil
+	return err
 }
 
 // explainUnimplemented names the server's version when it lacks a method.
 func explainUnimplemented(ctx context.Context, conn grpc.ClientConnInterface, method string, err error) error {
 	if status.Code(err) == codes.Unimplemented && method != musterv1.AdminService_GetServerInfo_FullMethodName {
-		if o, ok := older(ctx, conn); ok {
+		if o, failed := serverOf(ctx, conn); failed == nil && o.level < level.Newest {
 			return o.lacks(method[1:], MissingMethod, err)
 		}
 	}
 	return err
 }
 
-// CheckLevel refuses objects that the server would not understand: one of level 1 would store unknown
-// fields and ignore them. Like a server's refusal, the status has a violation for each such object.
-func CheckLevel(ctx context.Context, conn grpc.ClientConnInterface, changes []*musterv1.Change) error {
+// CheckLevel refuses a transaction of which the server would ignore a part: a rollout plan, preconditions,
+// or at level 1 the fields of an object. Like a server's refusal, the status has a violation for each such object.
+func CheckLevel(ctx context.Context, conn grpc.ClientConnInterface, req *musterv1.CommitRequest) error {
+	var err error
+	if plan := req.GetRollout(); plan != "" && plan != "none" {
+		err = Require(ctx, conn, level.Fourth, "a rollout")
+	} else if len(req.GetPreconditions()) > 0 {
+		err = Require(ctx, conn, level.Fourth, "preconditions")
+	}
+	if err != nil {
+		return err
+	}
+	changes := req.GetChanges()
 	const few = 100 // for more, asking the server costs less than looking at them
 	if len(changes) <= few && !slices.ContainsFunc(changes, func(c *musterv1.Change) bool { return level.First.Lacks(c.GetPut()) != "" }) {
 		return nil
 	}
-	o, ok := older(ctx, conn)
-	if !ok {
-		return nil
+	o, err := serverOf(ctx, conn)
+	if err != nil || o.level >= level.Newest {
+		return err
 	}
 	first, bad := "", &errdetails.BadRequest{}
 	for i, change := range changes {
