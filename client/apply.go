@@ -29,7 +29,7 @@ type Options struct {
 	// AllowEmpty lets Sync run without any object, which deletes all objects of the group.
 	AllowEmpty bool
 	// Rollout is a plan such as "5%:2m,100%" that stages the change, or "none". Default: the group's plan. If a
-	// rollout starts, the response has its id for WaitRollout.
+	// rollout starts, or a running one already stages these objects, the response has its id for WaitRollout.
 	Rollout string
 	// Now aborts the group's rollout, if it has one, and changes all data planes at once. It excludes a plan.
 	Now bool
@@ -81,7 +81,7 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 	}
 	keep := func(key resource.Key) bool { return !prune || keys[key] }
 	for n := 1; ; n++ {
-		resp, err := c.compareAndCommit(ctx, group, wanted, keep, opts)
+		resp, err := c.compareAndCommit(ctx, group, wanted, keep, opts, prune)
 		e, _ := errors.AsType[*Error](err)
 		if e == nil || e.Reason != "REVISION_CONFLICT" || opts.ExpectedRevision != nil || n == maxComparisons {
 			return resp, err
@@ -89,7 +89,7 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 	}
 }
 
-func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*musterv1.Resource, keep func(resource.Key) bool, opts Options) (*musterv1.CommitResponse, error) {
+func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*musterv1.Resource, keep func(resource.Key) bool, opts Options, prune bool) (*musterv1.CommitResponse, error) {
 	stored, err := c.List(ctx, plan.Digests(group, 0))
 	if err != nil {
 		return nil, err
@@ -99,12 +99,13 @@ func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*m
 		return nil, &Error{Reason: "REVISION_CONFLICT", kind: ErrConflict, cause: status.Errorf(codes.Aborted, "group %s is at revision %d, not %d", group, revision, *want)}
 	}
 	p := plan.New(wanted, stored.GetResources(), plan.Deletions(stored.GetResources(), keep))
+	newest, err := musterv1.NewRolloutServiceClient(c).GetRollout(ctx, &musterv1.GetRolloutRequest{Group: group})
+	if err != nil && !errors.Is(err, ErrUnsupported) { // an older server has no rollouts
+		return nil, err
+	}
+	rollout := newest.GetRollout()
 	if opts.Now {
-		running, err := musterv1.NewRolloutServiceClient(c).GetRollout(ctx, &musterv1.GetRolloutRequest{Group: group})
-		if err != nil && !errors.Is(err, ErrUnsupported) { // an older server has no rollouts
-			return nil, err
-		}
-		p.Override(running.GetRollout(), stored.GetResources(), keep)
+		p.Override(rollout, stored.GetResources(), keep)
 	}
 	req := &musterv1.CommitRequest{
 		Group: group, Changes: p.Changes(), ExpectedRevision: &revision, Message: opts.Message, DryRun: opts.DryRun, Rollout: opts.Rollout, Now: opts.Now,
@@ -114,6 +115,9 @@ func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*m
 		return nil, err
 	}
 	p.Complete(resp, opts.DryRun)
+	if resp.Rollout == 0 && !opts.Now && !opts.DryRun && rollout.GetEndedRevision() == 0 && (prune || plan.Stages(rollout, resp.GetChanges())) {
+		resp.Rollout = rollout.GetId() // a repeated call changes nothing, but only a cohort serves its objects yet
+	}
 	for _, w := range resp.GetWarnings() {
 		if key, path := plan.Locate(w.GetField(), req.Changes); key != (resource.Key{}) {
 			w.Field = key.String() + ": " + path

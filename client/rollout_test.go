@@ -64,6 +64,18 @@ func TestRollout_IsStartedSteeredAndAwaited(t *testing.T) {
 	if _, err := sync(client.Options{}, 3, "a", "b"); !errors.Is(err, client.ErrConflict) {
 		t.Errorf("a write to staged objects: %v", err)
 	}
+	// After an error with an unknown outcome the call is repeated, and must wait for the same rollout.
+	if resp, err := sync(staged, 2, "a", "b"); resp.GetRollout() != id {
+		t.Errorf("a repeated Sync: %v, %v", resp, err)
+	}
+	for text, want := range map[string]uint64{
+		"services: [{id: a, name: a, upstream: {nodes: [{host: 10.0.0.2, port: 80}]}}]": id,
+		"services: []": 0,
+	} {
+		if resp, err := c.Apply(ctx, "edge", objects(t, "%s", text), staged); err != nil || resp.GetRollout() != want {
+			t.Errorf("Apply of %s: %v, %v", text, resp, err)
+		}
+	}
 	brief, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if last, err := c.WaitRollout(brief, "edge", id, func(*musterv1.GetRolloutResponse) { cancel() }); !errors.Is(err, context.Canceled) || last.GetRollout().GetId() != id {

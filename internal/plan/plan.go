@@ -94,6 +94,15 @@ func (p *Plan) Override(r *musterv1.Rollout, stored []*musterv1.StoredResource, 
 	}
 }
 
+// Stages reports whether a rollout, which may be nil, stages one of the objects of a response.
+func Stages(r *musterv1.Rollout, changes []*musterv1.ResourceChange) bool {
+	staged := map[resource.Key]bool{}
+	for _, k := range r.GetStaged() {
+		staged[resource.KeyFromProto(k)] = true
+	}
+	return slices.ContainsFunc(changes, func(c *musterv1.ResourceChange) bool { return staged[resource.KeyFromProto(c.GetKey())] })
+}
+
 // Changes returns the transaction.
 func (p *Plan) Changes() []*musterv1.Change { return slices.Concat(p.Puts, p.Deletions) }
 

@@ -61,15 +61,6 @@ func (c *client) sayRollout(ctx context.Context) {
 	}
 }
 
-// stagesAny reports whether a rollout, which may be nil, stages an object of a transaction.
-func stagesAny(r *musterv1.Rollout, changes []*musterv1.ResourceChange) bool {
-	staged := map[resource.Key]bool{}
-	for _, k := range r.GetStaged() {
-		staged[resource.KeyFromProto(k)] = true
-	}
-	return slices.ContainsFunc(changes, func(c *musterv1.ResourceChange) bool { return staged[resource.KeyFromProto(c.GetKey())] })
-}
-
 func (a *app) rolloutStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",

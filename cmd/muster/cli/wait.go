@@ -9,6 +9,7 @@ import (
 	"time"
 
 	musterclient "github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -144,7 +145,7 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 		if err != nil {
 			return err
 		}
-		if w.wholeGroup || stagesAny(r, resp.GetChanges()) {
+		if w.wholeGroup || plan.Stages(r, resp.GetChanges()) {
 			id = r.GetId()
 		}
 	}
