@@ -22,7 +22,8 @@ type Options struct {
 	// Message is kept in the group's history.
 	Message string
 	// ExpectedRevision, if set, makes the call fail with ErrConflict unless the group is at this revision.
-	// Otherwise, if another change comes first, the objects are compared again, five times in all.
+	// Otherwise, if another change comes first, the objects are compared again, five times in all. Then Sync
+	// and Now fail, and Apply sends all objects regardless of the revision.
 	ExpectedRevision *uint64
 	// DryRun checks everything and returns the changes with their objects, but commits nothing.
 	DryRun bool
@@ -81,7 +82,7 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 	}
 	keep := func(key resource.Key) bool { return !prune || keys[key] }
 	for n := 1; ; n++ {
-		resp, err := c.compareAndCommit(ctx, group, wanted, keep, opts, prune)
+		resp, err := c.compareAndCommit(ctx, group, wanted, keep, opts, prune, n == maxComparisons)
 		e, _ := errors.AsType[*Error](err)
 		if e == nil || e.Reason != "REVISION_CONFLICT" || opts.ExpectedRevision != nil || n == maxComparisons {
 			return resp, err
@@ -89,7 +90,7 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 	}
 }
 
-func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*musterv1.Resource, keep func(resource.Key) bool, opts Options, prune bool) (*musterv1.CommitResponse, error) {
+func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*musterv1.Resource, keep func(resource.Key) bool, opts Options, prune, last bool) (*musterv1.CommitResponse, error) {
 	stored, err := c.List(ctx, plan.Digests(group, 0))
 	if err != nil {
 		return nil, err
@@ -109,6 +110,10 @@ func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*m
 	}
 	req := &musterv1.CommitRequest{
 		Group: group, Changes: p.Changes(), ExpectedRevision: &revision, Message: opts.Message, DryRun: opts.DryRun, Rollout: opts.Rollout, Now: opts.Now,
+	}
+	if last && !prune && !opts.Now { // other writers are faster: send all objects, and let the server compare
+		p = plan.New(wanted, nil, nil)
+		req.Changes, req.ExpectedRevision = p.Changes(), nil
 	}
 	resp, err := c.Commit(ctx, req)
 	if err != nil {

@@ -115,6 +115,26 @@ func TestSync_ComparesAgainAfterAnotherWriter(t *testing.T) {
 	}
 }
 
+func TestApply_SucceedsWhileAnotherWriterIsAlwaysFaster(t *testing.T) {
+	t.Parallel()
+	m, direct := startOne(t)
+	var writes atomic.Int64
+	c := dial(t, startProxy(t, m.addr, func(_ context.Context, _ *proxy, method string) {
+		if strings.HasSuffix(method, "/ListResources") {
+			if _, err := direct.Apply(t.Context(), "edge", objects(t, "consumers: [{username: theirs, description: d%d}]", writes.Add(1)), client.Options{}); err != nil {
+				t.Error(err)
+			}
+		}
+	}))
+	ours := objects(t, "consumers: [{username: ours}]")
+	if resp, err := c.Apply(t.Context(), "edge", ours, client.Options{}); results(resp) != "r6 [consumer/ours CREATED]" {
+		t.Errorf("Apply: %s, %v", results(resp), err)
+	}
+	if _, err := c.Sync(t.Context(), "edge", ours, client.Options{}); !errors.Is(err, client.ErrConflict) {
+		t.Errorf("Sync, which must know what it deletes: %v", err)
+	}
+}
+
 func TestClient_Errors(t *testing.T) {
 	t.Parallel()
 	m, c := startOne(t)
