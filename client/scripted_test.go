@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,5 +127,41 @@ func TestCommit_NeverReachesAServerThatWouldIgnoreAPart(t *testing.T) {
 				t.Errorf("got %v, want %v", err, test.want)
 			}
 		})
+	}
+}
+
+// interruptedWait reports 5 of 10 data planes and fails with err. The next call is done, as at a server that has
+// just started and to which none of them has connected yet.
+type interruptedWait struct {
+	musterv1.UnimplementedFleetServiceServer
+	err     error
+	calls   atomic.Int64
+	resumed chan *musterv1.WaitRequest
+}
+
+func (w *interruptedWait) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingServer[musterv1.WaitResponse]) error {
+	if w.calls.Add(1) == 1 {
+		return cmp.Or(stream.Send(&musterv1.WaitResponse{Revision: 3, Acked: 5, Connected: 10}), w.err)
+	}
+	w.resumed <- req
+	return stream.Send(&musterv1.WaitResponse{Revision: 3, Done: true})
+}
+
+// resumeWait returns the request with which a wait continues after err.
+func resumeWait(t *testing.T, req *musterv1.WaitRequest, err error) *musterv1.WaitRequest {
+	t.Helper()
+	ln, srv, fleet := listen(t), grpc.NewServer(), &interruptedWait{err: err, resumed: make(chan *musterv1.WaitRequest, 1)}
+	musterv1.RegisterFleetServiceServer(srv, fleet)
+	serve(t, ln, srv)
+	if _, err := dial(t, ln.Addr().String()).Wait(t.Context(), req, nil); err != nil {
+		t.Fatal(err)
+	}
+	return <-fleet.resumed
+}
+
+func TestWait_OutlivesItsToken(t *testing.T) {
+	t.Parallel()
+	if got := resumeWait(t, &musterv1.WaitRequest{}, status.Error(codes.Unauthenticated, "the ID token has expired")); got.GetRevision() != 3 {
+		t.Errorf("it continues with %v", got)
 	}
 }

@@ -31,16 +31,11 @@ var errBreak = errors.New("the loop has ended")
 func (c *Client) Watch(ctx context.Context) iter.Seq2[[]*musterv1.GroupSummary, error] {
 	return func(yield func([]*musterv1.GroupSummary, error) bool) {
 		for {
-			worked := false
-			err := c.watch(ctx, func(all []*musterv1.GroupSummary) bool {
-				worked = true
-				return yield(all, nil)
-			})
+			err := c.watch(ctx, func(all []*musterv1.GroupSummary) bool { return yield(all, nil) })
 			switch {
 			case ctx.Err() != nil, errors.Is(err, errBreak):
 				return
-			case err == nil, worked && errors.Is(err, ErrDenied):
-				// Servers end a watch whose token has expired or whose roles have changed. A new one may work.
+			case err == nil: // the server has ended the stream
 			case !yield(nil, err), !errors.Is(err, ErrUnavailable):
 				return
 			}

@@ -158,7 +158,8 @@ var errBroken = errors.New("the stream broke")
 
 // Receive calls handle with each message of a server-streaming call, until the stream ends or handle
 // fails. If conn is a *Conn, a stream that breaks, or does not begin in time, is opened again at the next
-// server, and so is one for which handle returns a Retriable error. The method must send its first message at once.
+// server, and so is one for which handle returns a Retriable error. One whose credentials expire is opened
+// again with the current ones. The method must send its first message at once.
 func Receive[T any](ctx context.Context, conn grpc.ClientConnInterface, open func(context.Context) (grpc.ServerStreamingClient[T], error), handle func(*T) error) error {
 	c, ok := conn.(*Conn)
 	if !ok {
@@ -178,6 +179,8 @@ func Receive[T any](ctx context.Context, conn grpc.ClientConnInterface, open fun
 			} else if began && Retriable(err) {
 				c.next(turn)
 				return errBroken
+			} else if code := status.Code(err); began && (code == codes.Unauthenticated || code == codes.PermissionDenied) {
+				return errBroken // its token has expired, or its roles have changed; a new one may work
 			}
 			return err
 		})
