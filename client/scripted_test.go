@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/internal/level"
@@ -163,5 +164,15 @@ func TestWait_OutlivesItsToken(t *testing.T) {
 	t.Parallel()
 	if got := resumeWait(t, &musterv1.WaitRequest{}, status.Error(codes.Unauthenticated, "the ID token has expired")); got.GetRevision() != 3 {
 		t.Errorf("it continues with %v", got)
+	}
+}
+
+func TestWait_KeepsItsConditionAtTheNextServer(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct{ percent, least, want uint32 }{{0, 0, 10}, {75, 1, 8}, {100, 12, 12}} {
+		req := &musterv1.WaitRequest{AckedPercent: test.percent, MinDataPlanes: &test.least, Timeout: durationpb.New(time.Hour)}
+		if got := resumeWait(t, req, errLost); got.GetMinDataPlanes() != test.want || got.GetTimeout().AsDuration() >= time.Hour {
+			t.Errorf("%v continues with %v", req, got)
+		}
 	}
 }
