@@ -56,7 +56,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	conn, err := failover.Dial(ctx, failover.Config{
 		Addresses: addresses, TLS: cfg.TLS.Clone(), Secret: secret, Timeout: cmp.Or(cfg.Timeout, failover.DefaultTimeout),
-		UserAgent: "muster-client", Keepalive: true,
+		UserAgent: "muster-client",
 	})
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)

@@ -46,8 +46,6 @@ type Config struct {
 	// Timeout bounds one unary call, including its retries.
 	Timeout   time.Duration
 	UserAgent string
-	// Keepalive pings the server during calls, so that streams notice a server that hangs.
-	Keepalive bool
 	// Slow, if set, is called once for a call that has been failing for half a second.
 	Slow func()
 	// Lookup resolves names. Nil is the system's resolver.
@@ -137,7 +135,7 @@ func (c *Conn) dialOptions() []grpc.DialOption {
 	if c.cfg.Addresses[0].TLS {
 		creds = credentials.NewTLS(c.cfg.TLS)
 	}
-	opts := []grpc.DialOption{
+	return []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage)),
 		grpc.WithDisableRetry(), // Retry is the one place that retries
@@ -147,11 +145,9 @@ func (c *Conn) dialOptions() []grpc.DialOption {
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: ResponseTimeout,
 		}),
+		// Streams notice a server that hangs. Servers allow a ping every 10 s.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 15 * time.Second, Timeout: 10 * time.Second}),
 	}
-	if c.cfg.Keepalive { // servers allow a ping every 10 s
-		opts = append(opts, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 15 * time.Second, Timeout: 10 * time.Second}))
-	}
-	return opts
 }
 
 // Close ends the connections and the calls in progress.

@@ -3,9 +3,11 @@ package failover
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -85,4 +87,46 @@ func TestConn_FollowsANameToNewAddresses(t *testing.T) {
 	if err != nil || len(c.Servers()) != 2 {
 		t.Errorf("%d servers after %d lookups: %v", len(c.Servers()), lookups.Load(), err)
 	}
+}
+
+// The server begins an HTTP/2 connection and then only reads, as the kernel does for a stopped process.
+func TestConn_StreamNoticesAServerThatHangs(t *testing.T) {
+	t.Parallel()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer ln.Close()
+	serving.Go(func() {
+		if conn, err := ln.Accept(); err == nil {
+			defer conn.Close()
+			const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+			_, _ = io.WriteString(conn, emptySettings)
+			_, _ = io.Copy(io.Discard, conn)
+		}
+	})
+	c := dial(t, Config{Addresses: Addresses{{HostPort: ln.Addr().String()}}})
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	stream, err := healthv1.NewHealthClient(c).Watch(ctx, &healthv1.HealthCheckRequest{})
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if !Retriable(err) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func dial(t *testing.T, cfg Config) *Conn {
+	t.Helper()
+	cfg.Secret = func(context.Context) (string, error) { return "", nil }
+	c, err := Dial(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
 }
