@@ -10,12 +10,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/server/admin"
 )
@@ -129,4 +132,22 @@ func dial(t *testing.T, cfg Config) *Conn {
 	}
 	t.Cleanup(c.Close)
 	return c
+}
+
+func TestRetry_RepeatsALongCallThatBreaks(t *testing.T) {
+	c := dial(t, Config{Addresses: Addresses{{HostPort: "127.0.0.1:1"}}}) // never called
+	synctest.Test(t, func(t *testing.T) {
+		first := true
+		err := c.Retry(t.Context(), func() error {
+			if !first {
+				return nil
+			}
+			first = false
+			Sleep(t.Context(), 2*retryUnreachable)
+			return status.Error(codes.Unavailable, "error reading from server: EOF")
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
 }

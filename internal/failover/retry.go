@@ -35,11 +35,14 @@ var ErrSilent = errors.New("the server did not respond in time")
 func (c *Conn) Retry(ctx context.Context, call func() error) error {
 	pause, limit := firstPause, retryUnreachable
 	slow := c.cfg.Slow
-	var refusal error // the last one of a reachable server, which says more than a failed connection
-	start := time.Now()
+	var refusal error   // the last one of a reachable server, which says more than a failed connection
+	var start time.Time // of the failures: a call may have run for long before its connection broke
 	for attempt := 1; ; attempt++ {
 		s, turn := c.selected()
 		err := call()
+		if attempt == 1 {
+			start = time.Now()
+		}
 		if errors.Is(err, ErrSilent) {
 			limit = retryNoLeader // it may have waited for a leader
 			c.next(turn)
