@@ -91,7 +91,7 @@ func (c *Conn) Unavailable(err error) error {
 		cause, text = NotReady, ": "+msg
 	case strings.Contains(msg, "first record does not look like a TLS handshake"):
 		cause, text = NoTLS, " does not use TLS"
-	case strings.Contains(msg, "server preface"):
+	case strings.Contains(msg, "server preface") && !c.cfg.Addresses[0].TLS: // with TLS, it has refused the client's certificate
 		cause, text = NoPlaintext, " does not accept plaintext gRPC"
 	case strings.Contains(msg, x509.UnknownAuthorityError{}.Error()):
 		cause = UnknownCA

@@ -151,3 +151,11 @@ func TestRetry_RepeatsALongCallThatBreaks(t *testing.T) {
 		}
 	})
 }
+
+func TestUnavailable_NamesARefusedClientCertificate(t *testing.T) {
+	c := &Conn{cfg: Config{Addresses: Addresses{{HostPort: "a:1", TLS: true}}}}
+	err := c.Unavailable(status.Error(codes.Unavailable, `connection error: desc = "error reading server preface: remote error: tls: expired certificate"`))
+	if !strings.HasSuffix(err.Error(), "tls: expired certificate") {
+		t.Errorf("got %v", err)
+	}
+}
