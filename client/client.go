@@ -50,7 +50,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	secret := cfg.Token
 	if secret == nil {
-		secret = func(context.Context) (string, error) { return strings.TrimSpace(cfg.APIKey), nil }
+		secret = func(context.Context) (string, error) { return cfg.APIKey, nil }
 	} else if cfg.APIKey != "" {
 		return nil, errors.New("client: set either APIKey or Token")
 	}

@@ -158,6 +158,7 @@ func TestClient_Errors(t *testing.T) {
 	}{
 		"no such group":      {c, "other", one, client.Options{}, client.ErrNotFound, codes.NotFound, "other"},
 		"a wrong key":        {withKey("wrong"), "edge", one, client.Options{}, client.ErrDenied, codes.Unauthenticated, ""},
+		"a key from a file":  {withKey(adminKey + "\n"), "other", one, client.Options{}, client.ErrNotFound, codes.NotFound, "other"},
 		"a viewer":           {withKey(viewerKey), "edge", one, client.Options{}, client.ErrDenied, codes.PermissionDenied, ""},
 		"an old revision":    {c, "edge", one, client.Options{ExpectedRevision: &old}, client.ErrConflict, codes.Aborted, "at revision 1, not 0"},
 		"no objects":         {c, "edge", nil, client.Options{}, client.ErrInvalid, codes.InvalidArgument, "AllowEmpty"},

@@ -253,7 +253,7 @@ func (c *Conn) authorize(ctx context.Context) (context.Context, error) {
 		return nil, err
 	}
 	ctx = metadata.AppendToOutgoingContext(ctx, level.Header, level.Newest.String())
-	if secret == "" {
+	if secret = strings.TrimSpace(secret); secret == "" { // it often comes from a file
 		return ctx, nil
 	}
 	return metadata.AppendToOutgoingContext(ctx, "x-api-key", secret), nil
