@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -145,7 +146,14 @@ func (e Env) TLS(t Target) (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read --cert-file: %w", err)
 		}
-		conf.Certificates = []tls.Certificate{pair}
+		// Servers close a connection when its certificate expires, and the controller must come back with a renewed one.
+		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			if time.Now().Before(pair.Leaf.NotAfter) {
+				return &pair, nil
+			}
+			renewed, err := tls.LoadX509KeyPair(e.Path(t.certFile), e.Path(t.keyFile))
+			return &renewed, err
+		}
 	}
 	return conf, nil
 }
