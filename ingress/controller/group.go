@@ -3,7 +3,6 @@ package controller
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -176,7 +175,7 @@ func (g *group) claim(ctx context.Context, meta *musterv1.Group) error {
 		return err
 	}
 	_, err := g.admin.UpdateGroup(ctx, &musterv1.UpdateGroupRequest{
-		Group: &musterv1.Group{Id: meta.GetId(), ManagedBy: &g.manager}, UpdateMask: []string{state.FieldManagedBy}, RequestId: rand.Text(),
+		Group: &musterv1.Group{Id: meta.GetId(), ManagedBy: &g.manager}, UpdateMask: []string{state.FieldManagedBy},
 	})
 	if err != nil {
 		return fmt.Errorf("claim the group %s: %w", g.id, err)

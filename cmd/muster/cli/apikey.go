@@ -263,7 +263,7 @@ func (a *app) createInCluster(ctx context.Context, key *musterv1.ApiKey, secret 
 	defer c.close()
 	hash := sha256.Sum256([]byte(secret))
 	key.Sha256 = hash[:]
-	_, err = c.access.CreateApiKey(ctx, &musterv1.CreateApiKeyRequest{Key: key, RequestId: requestID()})
+	_, err = c.access.CreateApiKey(ctx, &musterv1.CreateApiKeyRequest{Key: key})
 	if status.Code(err) == codes.AlreadyExists {
 		return &failure{err: err, code: exitConflict, try: "another name; or muster api-key rotate " + shellQuote(key.GetName())}
 	}
@@ -404,7 +404,7 @@ lifetime as the old one.`,
 		secret := auth.GenerateKey()
 		hash := sha256.Sum256([]byte(secret))
 		resp, err := c.access.RotateApiKey(cmd.Context(), &musterv1.RotateApiKeyRequest{
-			Name: args[0], Sha256: hash[:], Overlap: durationpb.New(both), RequestId: requestID(),
+			Name: args[0], Sha256: hash[:], Overlap: durationpb.New(both),
 		})
 		if err != nil {
 			return noKey(err)
@@ -455,7 +455,7 @@ including copies in their key files.`,
 			return a.revokeInFile(cmd, where, args[0])
 		}
 		return a.connected(func(cmd *cobra.Command, args []string, c *client) error {
-			if _, err := c.access.RevokeApiKey(cmd.Context(), &musterv1.RevokeApiKeyRequest{Name: args[0], RequestId: requestID()}); err != nil {
+			if _, err := c.access.RevokeApiKey(cmd.Context(), &musterv1.RevokeApiKeyRequest{Name: args[0]}); err != nil {
 				return noKey(err)
 			}
 			a.say("Key %q is revoked.", args[0])
@@ -511,7 +511,7 @@ and track their last use, and they can be rotated and revoked. The file is not m
 		for _, k := range keys {
 			key := k.Proto()
 			key.Sha256 = k.Hash[:]
-			_, err := c.access.CreateApiKey(cmd.Context(), &musterv1.CreateApiKeyRequest{Key: key, RequestId: requestID()})
+			_, err := c.access.CreateApiKey(cmd.Context(), &musterv1.CreateApiKeyRequest{Key: key})
 			switch {
 			case err == nil:
 				a.say("Key %q is imported.", k.Name)

@@ -88,7 +88,7 @@ certificates, join tokens and copies of ca.pem keep working until the old CA is 
 	cmd.Flags().StringVar(&keyFile, "new-key-file", "", "PEM key of the new CA")
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-		req := &musterv1.RotateAuthorityRequest{RequestId: requestID()}
+		req := &musterv1.RotateAuthorityRequest{}
 		if (certFile == "") != (keyFile == "") {
 			return usagef("--new-cert-file and --new-key-file must be set together")
 		}

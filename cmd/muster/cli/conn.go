@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/x509"
 
 	musterclient "github.com/musterhq/muster/client"
@@ -156,6 +155,3 @@ func classifyCall(e *failover.Error) (code int, try string) {
 	}
 	return exitUnavailable, "check MUSTER_ADDR, --addr or the context"
 }
-
-// requestID makes a write safe to repeat.
-func requestID() string { return rand.Text() }

@@ -113,7 +113,6 @@ func (a *app) groupCreateCommand() *cobra.Command {
 				Id: args[0], Name: f.name, Description: f.description, Labels: labels, Type: typ,
 				ControlPlaneKeyPrefix: prefix, ImageTag: f.imageTag, HistoryLimit: f.historyLimit, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
 			},
-			RequestId: requestID(),
 		})
 		if err != nil {
 			if status.Code(err) == codes.AlreadyExists {
@@ -265,7 +264,6 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 				ImageTag: f.imageTag, HistoryLimit: f.historyLimit, ManagedBy: managedBy, Level: f.level, MinDataPlanes: f.minDataPlanes, Rollout: f.rollout,
 			},
 			UpdateMask: mask,
-			RequestId:  requestID(),
 			Force:      *force,
 		})
 		if info, _ := detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonDataPlanesOlder {
@@ -333,7 +331,7 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 		if err := a.confirm(yes, action, id, try); err != nil {
 			return err
 		}
-		if _, err := c.DeleteGroup(cmd.Context(), &musterv1.DeleteGroupRequest{Group: id, Force: force, RequestId: requestID()}); err != nil {
+		if _, err := c.DeleteGroup(cmd.Context(), &musterv1.DeleteGroupRequest{Group: id, Force: force}); err != nil {
 			if status.Code(err) == codes.FailedPrecondition {
 				return &failure{err: err, code: exitConflict, try: try + " --force"}
 			}

@@ -120,7 +120,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 		if err := p.confirm(p.yes, action, p.to, p.command()); err != nil {
 			return err
 		}
-		req.DryRun, req.RequestId = false, requestID()
+		req.DryRun = false
 		if resp, err = c.commit(ctx, req, nil); err != nil {
 			return err
 		}

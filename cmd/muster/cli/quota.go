@@ -62,7 +62,7 @@ given are unchanged.`,
 			}
 		}
 		if proto.Size(set) > 0 {
-			if _, err := c.access.SetQuota(cmd.Context(), &musterv1.SetQuotaRequest{Group: args[0], Quota: set, RequestId: requestID()}); err != nil {
+			if _, err := c.access.SetQuota(cmd.Context(), &musterv1.SetQuotaRequest{Group: args[0], Quota: set}); err != nil {
 				return noGroup(err)
 			}
 		}

@@ -49,7 +49,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err != nil {
 			return err
 		}
-		req := &musterv1.RollbackRequest{Group: c.group, ToRevision: n, ExpectedRevision: expected, DryRun: true, Message: w.message, RequestId: requestID()}
+		req := &musterv1.RollbackRequest{Group: c.group, ToRevision: n, ExpectedRevision: expected, DryRun: true, Message: w.message}
 		preview, err := c.Rollback(ctx, req)
 		if err != nil {
 			return c.conflict(ctx, c.noRevision(err), expected)
@@ -73,7 +73,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err := a.confirm(yes, action, c.group, fmt.Sprintf("muster rollback --to %s -g %s", rev(n), shellQuote(c.group))); err != nil {
 			return err
 		}
-		req.DryRun, req.RequestId = false, requestID()
+		req.DryRun = false
 		resp, err := c.Rollback(ctx, req)
 		if err != nil {
 			return c.conflict(ctx, c.noRevision(err), expected)

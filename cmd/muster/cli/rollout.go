@@ -117,7 +117,7 @@ func (a *app) rolloutActionCommand(action musterv1.RolloutAction, help string) *
 		} else if r == nil {
 			return &failure{err: fmt.Errorf("group %s has no running rollout", c.group), code: exitConflict, try: "muster rollout status -g " + shellQuote(c.group)}
 		}
-		req := &musterv1.ChangeRolloutRequest{Group: c.group, Id: r.GetId(), Action: action, Message: *message, RequestId: requestID()}
+		req := &musterv1.ChangeRolloutRequest{Group: c.group, Id: r.GetId(), Action: action, Message: *message}
 		subject := fmt.Sprint("rollout ", r.GetId())
 		if action == musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE { // never the next step, if the rollout advances meanwhile
 			index := cmp.Or(step, r.GetStep()+1) - 1
