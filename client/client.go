@@ -24,7 +24,8 @@ type Config struct {
 	// Token replaces APIKey for credentials that change. It returns an API key or an OpenID Connect ID token,
 	// and is called for each call, also concurrently.
 	Token func(context.Context) (string, error)
-	// TLS has the CAs to trust and the client certificate, if any. Nil trusts the system's CAs.
+	// TLS has the CAs to trust and the client certificate, if any. Nil trusts the system's CAs. Servers close a
+	// connection when its certificate expires; set GetClientCertificate to continue with a renewed one.
 	TLS *tls.Config
 	// Insecure allows http:// addresses that are not loopback, which exposes the credentials.
 	Insecure bool

@@ -28,7 +28,7 @@ var (
 	ErrConflict = errors.New("conflict")
 	// ErrDenied means that the credentials are missing, wrong or insufficient.
 	ErrDenied = errors.New("denied")
-	// ErrUnsupported means that the server is too old for the method or for an object.
+	// ErrUnsupported means that the server is too old for the method or for a part of the request.
 	ErrUnsupported = errors.New("not supported by the server")
 	// ErrUnavailable means that no server could serve the call. A write may have been committed.
 	ErrUnavailable = errors.New("unavailable")

@@ -15,8 +15,9 @@ import (
 
 // Wait waits until the group's data planes have acknowledged a revision, or ctx ends. By default that is
 // the current revision, and all connected data planes, of which there must be one. If a server fails, the
-// wait continues at the next, and needs as many acknowledgements as before. It fails with ErrUnavailable if no
-// server is left, and with ErrRefused when all data planes have responded and waiting longer would not help.
+// wait continues at the next, once as many data planes are connected as it needed before. It fails with
+// ErrUnavailable if no server is left, and with ErrRefused when all data planes have responded and waiting
+// longer would not help.
 //
 // Success covers this revision's changes at connected data planes. The status counts those that are Offline, and
 // in AckedRefusing those that still refuse an earlier change. Data planes acknowledge their own side of a
