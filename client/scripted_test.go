@@ -70,11 +70,12 @@ func TestWrite_SaysWhenItsOutcomeIsUnknown(t *testing.T) {
 		dryRun, unknown bool
 		kind            error
 	}{
-		"lost, then denied":         {[]error{errLost, denied}, false, true, client.ErrUnavailable},
-		"unknown, then no majority": {[]error{unknown, noMajority}, false, true, client.ErrUnavailable},
-		"lost, then a conflict":     {[]error{errLost, withReason(codes.Aborted, "REVISION_CONFLICT", nil)}, false, false, client.ErrConflict},
-		"no majority, then denied":  {[]error{noMajority, denied}, false, false, client.ErrDenied},
-		"a dry run":                 {[]error{errLost, denied}, true, false, client.ErrDenied},
+		"lost, then denied":        {[]error{errLost, denied}, false, true, client.ErrUnavailable},
+		"unknown, then denied":     {[]error{unknown, denied}, false, true, client.ErrUnavailable},
+		"lost, then no majority":   {[]error{errLost, noMajority}, false, true, client.ErrUnavailable},
+		"lost, then a conflict":    {[]error{errLost, withReason(codes.Aborted, "REVISION_CONFLICT", nil)}, false, false, client.ErrConflict},
+		"no majority, then denied": {[]error{noMajority, denied}, false, false, client.ErrDenied},
+		"a dry run":                {[]error{errLost, denied}, true, false, client.ErrDenied},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
