@@ -24,7 +24,8 @@ type Config struct {
 	// Token replaces APIKey for credentials that change. It returns an API key or an OpenID Connect ID token,
 	// and is called for each call, also concurrently.
 	Token func(context.Context) (string, error)
-	// TLS has the CAs to trust and the client certificate, if any. Nil trusts the system's CAs.
+	// TLS has the CAs to trust and the client certificate, if any. Nil trusts the system's CAs. Servers close a
+	// connection when its certificate expires; set GetClientCertificate to continue with a renewed one.
 	TLS *tls.Config
 	// Insecure allows http:// addresses that are not loopback, which exposes the credentials.
 	Insecure bool
@@ -50,13 +51,13 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	secret := cfg.Token
 	if secret == nil {
-		secret = func(context.Context) (string, error) { return strings.TrimSpace(cfg.APIKey), nil }
+		secret = func(context.Context) (string, error) { return cfg.APIKey, nil }
 	} else if cfg.APIKey != "" {
 		return nil, errors.New("client: set either APIKey or Token")
 	}
 	conn, err := failover.Dial(ctx, failover.Config{
 		Addresses: addresses, TLS: cfg.TLS.Clone(), Secret: secret, Timeout: cmp.Or(cfg.Timeout, failover.DefaultTimeout),
-		UserAgent: "muster-client", Keepalive: true,
+		UserAgent: "muster-client",
 	})
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)

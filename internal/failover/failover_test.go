@@ -3,17 +3,22 @@ package failover
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/server/admin"
 )
@@ -42,8 +47,8 @@ func TestCheckSize(t *testing.T) {
 func TestTimeout_NamesTheLimit(t *testing.T) {
 	for _, limit := range []string{"200ms", "10s", "1m", "1m30s", "10m", "2h"} {
 		d, _ := time.ParseDuration(limit)
-		c := &Conn{cfg: Config{Addresses: Addresses{{HostPort: "a:1"}}, Timeout: d}}
-		if got, want := c.Timeout().Error(), "a:1: no response within "+limit; got != want {
+		c := &Conn{cfg: Config{Addresses: Addresses{{HostPort: "a:1"}}}}
+		if got, want := c.Timeout(d).Error(), "a:1: no response within "+limit; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -84,5 +89,73 @@ func TestConn_FollowsANameToNewAddresses(t *testing.T) {
 	}
 	if err != nil || len(c.Servers()) != 2 {
 		t.Errorf("%d servers after %d lookups: %v", len(c.Servers()), lookups.Load(), err)
+	}
+}
+
+// The server begins an HTTP/2 connection and then only reads, as the kernel does for a stopped process.
+func TestConn_StreamNoticesAServerThatHangs(t *testing.T) {
+	t.Parallel()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer ln.Close()
+	serving.Go(func() {
+		if conn, err := ln.Accept(); err == nil {
+			defer conn.Close()
+			const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+			_, _ = io.WriteString(conn, emptySettings)
+			_, _ = io.Copy(io.Discard, conn)
+		}
+	})
+	c := dial(t, Config{Addresses: Addresses{{HostPort: ln.Addr().String()}}})
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	stream, err := healthv1.NewHealthClient(c).Watch(ctx, &healthv1.HealthCheckRequest{})
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if !Retriable(err) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func dial(t *testing.T, cfg Config) *Conn {
+	t.Helper()
+	cfg.Secret = func(context.Context) (string, error) { return "", nil }
+	c, err := Dial(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func TestRetry_RepeatsALongCallThatBreaks(t *testing.T) {
+	c := dial(t, Config{Addresses: Addresses{{HostPort: "127.0.0.1:1"}}}) // never called
+	synctest.Test(t, func(t *testing.T) {
+		first := true
+		err := c.Retry(t.Context(), func() error {
+			if !first {
+				return nil
+			}
+			first = false
+			Sleep(t.Context(), 2*retryUnreachable)
+			return status.Error(codes.Unavailable, "error reading from server: EOF")
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestUnavailable_NamesARefusedClientCertificate(t *testing.T) {
+	c := &Conn{cfg: Config{Addresses: Addresses{{HostPort: "a:1", TLS: true}}}}
+	err := c.Unavailable(status.Error(codes.Unavailable, `connection error: desc = "error reading server preface: remote error: tls: expired certificate"`))
+	if !strings.HasSuffix(err.Error(), "tls: expired certificate") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
 
@@ -34,11 +35,14 @@ var ErrSilent = errors.New("the server did not respond in time")
 func (c *Conn) Retry(ctx context.Context, call func() error) error {
 	pause, limit := firstPause, retryUnreachable
 	slow := c.cfg.Slow
-	var refusal error // the last one of a reachable server, which says more than a failed connection
-	start := time.Now()
+	var refusal error   // the last one of a reachable server, which says more than a failed connection
+	var start time.Time // of the failures: a call may have run for long before its connection broke
 	for attempt := 1; ; attempt++ {
 		s, turn := c.selected()
 		err := call()
+		if attempt == 1 {
+			start = time.Now()
+		}
 		if errors.Is(err, ErrSilent) {
 			limit = retryNoLeader // it may have waited for a leader
 			c.next(turn)
@@ -102,18 +106,54 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Upload runs a client-streaming call that is safe to repeat. If conn is a *Conn, it has the time limit
-// and the retries of a unary call.
-func Upload(ctx context.Context, conn grpc.ClientConnInterface, call func(context.Context) error) error {
-	c, ok := conn.(*Conn)
-	if !ok {
-		ctx, cancel := context.WithTimeout(ctx, DefaultTimeout)
-		defer cancel()
-		return call(ctx)
+// An Attempt calls one server. It passes the option sent to the call that changes something, if there is one.
+type Attempt func(ctx context.Context, server grpc.ClientConnInterface, sent grpc.CallOption) error
+
+// Call runs an attempt that is safe to repeat. If conn is a *Conn, it has the time limit and the retries of a
+// unary call. wait is how long the first of several servers may take; 0 is no limit.
+func Call(ctx context.Context, conn grpc.ClientConnInterface, wait time.Duration, attempt Attempt) error {
+	if c, ok := conn.(*Conn); ok {
+		return c.call(ctx, wait, attempt)
 	}
+	ctx, cancel := context.WithTimeout(ctx, DefaultTimeout)
+	defer cancel()
+	return attempt(ctx, conn, grpc.EmptyCallOption{})
+}
+
+func (c *Conn) call(ctx context.Context, wait time.Duration, attempt Attempt) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	return c.orTimeout(c.Retry(ctx, func() error { return call(ctx) }))
+	deadline, _ := ctx.Deadline() // the caller's may be earlier
+	limit := max(0, time.Until(deadline).Round(10*time.Millisecond))
+	ctx, err := c.authorize(ctx)
+	if err != nil {
+		return err
+	}
+	unknown := false
+	err = c.Retry(ctx, func() error {
+		s, _ := c.selected()
+		limited := ctx
+		if wait > 0 && len(c.Servers()) > 1 {
+			var cancel context.CancelFunc
+			limited, cancel = context.WithTimeout(ctx, wait)
+			defer cancel()
+		}
+		var to peer.Peer // gRPC sets it if the call got a connection
+		err := attempt(limited, s.conn, grpc.Peer(&to))
+		unknown = unknown || to.Addr != nil && undecided(err)
+		if status.Code(err) == codes.DeadlineExceeded && limited != ctx && ctx.Err() == nil {
+			wait *= 2
+			return ErrSilent
+		}
+		return err
+	})
+	if status.Code(err) == codes.DeadlineExceeded && !Responded(err) {
+		err = c.Timeout(limit)
+	}
+	if unknown {
+		return afterUndecided(err)
+	}
+	return err
 }
 
 // errBroken ends a Retry whose stream broke after it had worked, so that the next has its full time.
@@ -121,7 +161,8 @@ var errBroken = errors.New("the stream broke")
 
 // Receive calls handle with each message of a server-streaming call, until the stream ends or handle
 // fails. If conn is a *Conn, a stream that breaks, or does not begin in time, is opened again at the next
-// server, and so is one for which handle returns a Retriable error. The method must send its first message at once.
+// server, and so is one for which handle returns a Retriable error. One whose credentials expire is opened
+// again with the current ones. The method must send its first message at once.
 func Receive[T any](ctx context.Context, conn grpc.ClientConnInterface, open func(context.Context) (grpc.ServerStreamingClient[T], error), handle func(*T) error) error {
 	c, ok := conn.(*Conn)
 	if !ok {
@@ -141,6 +182,8 @@ func Receive[T any](ctx context.Context, conn grpc.ClientConnInterface, open fun
 			} else if began && Retriable(err) {
 				c.next(turn)
 				return errBroken
+			} else if code := status.Code(err); began && (code == codes.Unauthenticated || code == codes.PermissionDenied) {
+				return errBroken // its token has expired, or its roles have changed; a new one may work
 			}
 			return err
 		})
