@@ -31,6 +31,7 @@ const (
 // transaction is one attempt of a write.
 type transaction struct {
 	*call
+	in       *series // nil in a dry run
 	req      *musterv1.CommitRequest
 	kept     []string // the fields that the request omitted and the object keeps
 	warnings []*musterv1.Warning
@@ -122,7 +123,7 @@ func (c *call) retry(ctx context.Context, build func(context.Context, *transacti
 
 func (c *call) attempt(ctx context.Context, s *series, build func(context.Context, *transaction) error) (*musterv1.CommitResponse, error) {
 	// The request id lets a server forward the commit again when the leader changes.
-	tx := &transaction{call: c, req: &musterv1.CommitRequest{Group: c.group, RequestId: uuid.NewString(), SeriesBase: s.base, Message: "Admin API", Rollout: noRollout}}
+	tx := &transaction{call: c, in: s, req: &musterv1.CommitRequest{Group: c.group, RequestId: uuid.NewString(), SeriesBase: s.base, Message: "Admin API", Rollout: noRollout}}
 	tx.req.Lint = c.tool != adc // it visits every route, and adc shows no warnings
 	if s.base > 0 {
 		tx.req.Message += fmt.Sprintf(", in a series after r%d", s.base)

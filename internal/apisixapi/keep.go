@@ -43,7 +43,8 @@ func lackingOf(kind musterv1.Kind) lacking {
 	case musterv1.Kind_KIND_ROUTE:
 		return lacking{
 			api7: fields{"name", "service_id", "remote_addrs", "plugin_config_id"},
-			adc:  fields{"hosts", "status", "upstream", "upstream_id"}, a7: fields{"vars", "status", "timeout", "enable_websocket"},
+			adc:  fields{"hosts", "status", "upstream", "upstream_id"}, adcAPISIX: fields{"plugin_config_id", "upstream", "upstream_id"},
+			a7: fields{"vars", "status", "timeout", "enable_websocket"},
 		}
 	case musterv1.Kind_KIND_STREAM_ROUTE:
 		return lacking{api7: fields{"name", "service_id"}, adc: fields{"sni", "upstream", "upstream_id"}}
@@ -77,10 +78,7 @@ func (c *call) keep(r, old *musterv1.Resource, sent object) (kept []string) {
 		return nil
 	}
 	for _, path := range c.unsendable(resource.KeyOf(r).Kind) {
-		if (path == "upstream" || path == "upstream_id") && (sent["upstream"] != nil || sent["upstream_id"] != nil) {
-			continue // they exclude each other
-		}
-		if !keepField(messageOf(r), messageOf(old), sent, path) {
+		if replacesUpstream(path, sent) || !keepField(messageOf(r), messageOf(old), sent, path) {
 			continue
 		}
 		kept = append(kept, path)
@@ -90,6 +88,11 @@ func (c *call) keep(r, old *musterv1.Resource, sent object) (kept []string) {
 		}
 	}
 	return kept
+}
+
+// replacesUpstream reports whether path is upstream or upstream_id, and one of them is sent. They exclude each other.
+func replacesUpstream(path string, sent object) bool {
+	return (path == "upstream" || path == "upstream_id") && (sent["upstream"] != nil || sent["upstream_id"] != nil)
 }
 
 func keepField(to, from protoreflect.Message, sent object, path string) bool {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
@@ -25,6 +26,8 @@ type series struct {
 	plan string        // the group's rollout plan at that time
 	turn chan struct{} // held by the one write that waits for the quota
 	last time.Time     // guarded by allSeries.mu
+	// safe is set once checkTakeover has passed.
+	safe atomic.Bool
 }
 
 // writer identifies a key and a group, without holding the key.

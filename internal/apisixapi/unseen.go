@@ -19,8 +19,8 @@ import (
 // checkPut rejects a tool's PUT of r, which has its kept fields, in place of old, which may be nil.
 func (tx *transaction) checkPut(ctx context.Context, r, old *musterv1.Resource, sent object) error {
 	switch {
-	case tx.tool.isADC() && disabled(old) && !disabled(r): // it always sends status 1
-		return tx.conflict("%s is disabled, which adc cannot see. Enable it with PATCH, or delete it", resource.KeyOf(old))
+	case (tx.tool.isADC() || tx.tool == a7 && r.GetSsl() != nil) && disabled(old) && !disabled(r): // they send status 1 unasked
+		return tx.conflict("%s is disabled, and this tool would enable it. Enable it with PATCH first, or delete it", resource.KeyOf(old))
 	case tx.tool != a7:
 		return nil
 	case old == nil:
@@ -29,9 +29,9 @@ func (tx *transaction) checkPut(ctx context.Context, r, old *musterv1.Resource, 
 		return nil
 	}
 	// `a7 KIND update` with flags sends only those. A file without an id looks the same.
-	for _, name := range []string{"plugins", "hosts", "methods", "remote_addr", "sni"} {
-		fd := fieldOf(messageOf(r), name)
-		if _, isSent := sent[name]; !isSent && fd != nil && messageOf(old).Has(fd) && !messageOf(r).Has(fd) {
+	for _, name := range []string{"plugins", "hosts", "methods", "remote_addr", "server_addr", "sni", "upstream", "upstream_id"} {
+		_, isSent := sent[name]
+		if fd := fieldOf(messageOf(r), name); !isSent && !replacesUpstream(name, sent) && fd != nil && messageOf(old).Has(fd) && !messageOf(r).Has(fd) {
 			return invalid("this update would remove the %s of %s, because a7 sends only what it is given. Use `update -f` with the whole object; to remove the field, set it to null there",
 				name, resource.KeyOf(old))
 		}
@@ -40,19 +40,20 @@ func (tx *transaction) checkPut(ctx context.Context, r, old *musterv1.Resource, 
 }
 
 // checkNamesakes rejects a7's creation of a service or route that replaces a guarded one under another id.
-// a7 creates before it deletes, so the deletion would be too late.
+// a7 creates before it deletes, so the deletion would be too late. Routes without a name are compared by their paths.
 func (tx *transaction) checkNamesakes(ctx context.Context, r *musterv1.Resource) error {
-	name, service := text(r, "name"), r.GetRoute().GetServiceId()
-	if name == "" || r.GetService() == nil && service == "" {
+	name, route := text(r, "name"), r.GetRoute()
+	if route.GetServiceId() == "" && r.GetService().GetName() == "" {
 		return nil
 	}
 	resp, err := tx.admin.ListResources(ctx, &musterv1.ListResourcesRequest{
-		Group: tx.group, Kinds: []musterv1.Kind{resource.KeyOf(r).Kind}, Parent: service,
+		Group: tx.group, Kinds: []musterv1.Kind{resource.KeyOf(r).Kind}, Parent: route.GetServiceId(),
 		Search: fmt.Sprintf("%.60s", name), // a search has at most 256 bytes
 	})
 	for _, stored := range resp.GetResources() {
-		if err == nil && text(stored.GetResource(), "name") == name {
-			err = tx.checkNoUnseenGuard(ctx, stored.GetResource(), "Give the object its old id, or another name")
+		other := stored.GetResource()
+		if err == nil && text(other, "name") == name && (name != "" || slices.Equal(other.GetRoute().GetUris(), route.GetUris())) {
+			err = tx.checkNoUnseenGuard(ctx, other)
 		}
 	}
 	return err
@@ -65,12 +66,37 @@ func (tx *transaction) checkDelete(ctx context.Context, r *musterv1.Resource) er
 	if !tx.tool.isADC() {
 		return nil
 	}
-	return tx.checkNoUnseenGuard(ctx, r, "To keep it, give the objects their ids in the file (adc dump --with-id). To delete it, use `muster delete` or force=true")
+	if err := tx.checkNoUnseenGuard(ctx, r); err != nil || !foreign(r) || tx.in.safe.Load() {
+		return err
+	}
+	return tx.checkTakeover(ctx)
+}
+
+// foreign reports whether r is a service, or a route of one, that adc has not written.
+func foreign(r *musterv1.Resource) bool {
+	const derivedLength = 40 // a SHA-1 in hex
+	labeled, _ := messageOf(r).Interface().(interface{ GetLabels() map[string]string })
+	return (r.GetService() != nil || text(r, "service_id") != "") && labeled.GetLabels()["managed-by"] != "adc" && len(idOf(r)) != derivedLength
+}
+
+// checkTakeover fails if a foreign object is guarded. A sync that deletes one foreign object usually replaces them
+// all, and must fail before it has deleted the others.
+func (tx *transaction) checkTakeover(ctx context.Context) error {
+	resp, err := tx.admin.ListResources(ctx, &musterv1.ListResourcesRequest{
+		Group: tx.group, Kinds: []musterv1.Kind{musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE},
+	})
+	for _, stored := range resp.GetResources() {
+		if r := stored.GetResource(); err == nil && foreign(r) {
+			err = tx.checkUnguarded(withUpstreams(r)...)
+		}
+	}
+	tx.in.safe.Store(err == nil)
+	return err
 }
 
 // checkNoUnseenGuard fails if r, or an object that belongs to it, has a guard that the client cannot send.
-func (tx *transaction) checkNoUnseenGuard(ctx context.Context, r *musterv1.Resource, advice string) error {
-	all := []*musterv1.Resource{r}
+func (tx *transaction) checkNoUnseenGuard(ctx context.Context, r *musterv1.Resource) error {
+	all := withUpstreams(r)
 	if service := r.GetService(); service != nil {
 		routes, err := tx.routesOf(ctx, service.GetId(), 0)
 		if err != nil {
@@ -79,9 +105,31 @@ func (tx *transaction) checkNoUnseenGuard(ctx context.Context, r *musterv1.Resou
 		for _, stored := range routes.GetResources() {
 			all = append(all, stored.GetResource())
 		}
-		for _, u := range service.GetUpstreams() {
-			all = append(all, upstreamResource(u))
+		if service.GetUpstreamId() == service.GetId() { // as the backend apisix stores it
+			own, err := tx.fetch(ctx, resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: service.GetId()}, 0)
+			if err != nil {
+				return err
+			} else if own != nil {
+				all = append(all, own.GetResource().GetResource())
+			}
 		}
+	}
+	return tx.checkUnguarded(all...)
+}
+
+// withUpstreams returns r and its named upstreams.
+func withUpstreams(r *musterv1.Resource) []*musterv1.Resource {
+	all := []*musterv1.Resource{r}
+	for _, u := range r.GetService().GetUpstreams() {
+		all = append(all, upstreamResource(u))
+	}
+	return all
+}
+
+func (tx *transaction) checkUnguarded(all ...*musterv1.Resource) error {
+	advice := "Give the object its old id, or another name"
+	if tx.tool.isADC() {
+		advice = "To keep it, give the objects their ids in the file (adc dump --with-id). Otherwise remove the field or the object first, with curl or muster"
 	}
 	for _, r := range all {
 		if guard := tx.unseenGuard(r); guard != "" {
@@ -113,7 +161,7 @@ func disabled(r *musterv1.Resource) bool {
 	return route != nil && route.Status != nil && route.GetStatus() == 0 || ssl != nil && ssl.Status != nil && ssl.GetStatus() == 0
 }
 
-// conflict is an error that stops a sync halfway.
+// conflict is an error that may stop a sync halfway.
 func (tx *transaction) conflict(format string, args ...any) error {
-	return fail(http.StatusConflict, format+". `muster rollback --to r%d` undoes what this sync has changed", append(args, tx.req.GetSeriesBase())...)
+	return fail(http.StatusConflict, format+". `muster history -g %q` shows what a sync has changed so far", append(args, tx.group)...)
 }

@@ -29,7 +29,7 @@ func (c *call) put(ctx context.Context, k collection) (reply, error) {
 	if err := identify(sent, at); err != nil {
 		return reply{}, err
 	}
-	if c.tool == adc && k.kind == musterv1.Kind_KIND_GLOBAL_RULE && len(sent.GetGlobalRule().GetPlugins()) == 1 && sent.GetGlobalRule().GetPlugins()[at.id] != nil {
+	if c.tool.isADC() && k.kind == musterv1.Kind_KIND_GLOBAL_RULE && len(sent.GetGlobalRule().GetPlugins()) == 1 && sent.GetGlobalRule().GetPlugins()[at.id] != nil {
 		return c.putGlobalPlugin(ctx, at, sent)
 	}
 	fields, _ := parse(c.body).(object)
@@ -125,7 +125,7 @@ func (c *call) delete(ctx context.Context, k collection) (reply, error) {
 		switch {
 		case err != nil:
 			return err
-		case k.kind == musterv1.Kind_KIND_GLOBAL_RULE && (c.api7 && holder == nil || c.tool == adc && holder.GetGlobalRule().GetPlugins()[at.id] != nil):
+		case k.kind == musterv1.Kind_KIND_GLOBAL_RULE && ((c.api7 || c.tool.isADC()) && holder == nil || c.tool.isADC() && holder.GetGlobalRule().GetPlugins()[at.id] != nil):
 			return tx.deleteGlobalPlugin(ctx, at)
 		case holder == nil && k.kind == musterv1.Kind_KIND_CREDENTIAL && c.tool == adcAPISIX: // it deletes them after their consumer
 			return nil

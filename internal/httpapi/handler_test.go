@@ -221,7 +221,8 @@ func TestGuard_BoundsTheLargeBodiesOfEachCaller(t *testing.T) {
 			var admitted atomic.Int64
 			release := make(chan struct{})
 			h := Guard(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				if Authenticate(named{}, r) == nil && Authenticate(named{}, r) == nil {
+				first := Authenticate(named{}, r) // the second call must not take another slot
+				if first == nil && Authenticate(named{}, r) == nil {
 					admitted.Add(1)
 					<-release
 				}
