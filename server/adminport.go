@@ -89,14 +89,18 @@ func (s *Server) httpHandler(conn grpc.ClientConnInterface) http.Handler {
 		return mux
 	}
 	v1 := httpapi.New(conn)
-	mux.Handle("/console/", s.console.Handler(conn, v1))
+	console := s.console.Handler(conn, v1)
+	mux.Handle("/console/", console) // for the redirect of /console
 	mux.Handle("GET /openapi.yaml", httpapi.OpenAPI(apisixapi.OpenAPI()))
 	return httpapi.Guard(apisixapi.New(conn, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, "/v1/") { // the mux would redirect an empty segment or .. to another operation
+		switch { // the mux would redirect an empty segment or .. to another operation
+		case strings.HasPrefix(r.URL.Path, "/v1/"):
 			v1.ServeHTTP(w, r)
-			return
+		case strings.HasPrefix(r.URL.Path, "/console/"):
+			console.ServeHTTP(w, r)
+		default:
+			mux.ServeHTTP(w, r)
 		}
-		mux.ServeHTTP(w, r)
 	})))
 }
 

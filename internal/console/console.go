@@ -86,10 +86,13 @@ func (c *Console) Handler(conn grpc.ClientConnInterface, api http.Handler) http.
 	mux.Handle("POST "+root+"auth/sign-out", endpoint(h.signOut))
 	mux.Handle("POST "+root+"auth/link", endpoint(h.link))
 	mux.Handle("POST "+root+"auth/provider", endpoint(h.beginAtProvider))
-	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPatch, http.MethodDelete} {
-		mux.HandleFunc(method+" "+root+"api/v1/", h.forward)
-	}
-	protected := http.NewCrossOriginProtection().Handler(mux)
+	protected := http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, root+"api/v1/") { // the mux would redirect an empty segment or .. to another operation
+			h.forward(w, r)
+		} else {
+			mux.ServeHTTP(w, r)
+		}
+	}))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Security-Policy", policy)
 		w.Header().Set("Cross-Origin-Opener-Policy", "same-origin")
