@@ -282,7 +282,7 @@ func TestHTTP_OddPathsDeleteNothingElse(t *testing.T) {
 	}
 }
 
-func TestHTTP_ListsMessagesOfUnknownTypes(t *testing.T) {
+func TestHTTP_ReadsAndWritesMessagesOfUnknownTypes(t *testing.T) {
 	t.Parallel()
 	w := newWeb(start(t, testConfig(t)))
 	w.group("g")
@@ -303,6 +303,28 @@ func TestHTTP_ListsMessagesOfUnknownTypes(t *testing.T) {
 		code, _, body := w.do(testKey, w.parse(request, ""))
 		if code != http.StatusOK || slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(body, s) }) {
 			t.Errorf("%s: %d %s", request, code, body)
+		}
+	}
+
+	const commit = "POST /v1/groups/g/commit"
+	changes := func(id, message string) string {
+		return `{"changes":[{"put":{"xds_resource":{"id":"` + id + `","resource":` + message + `}}}]}`
+	}
+	for _, c := range []struct {
+		request, body string
+		code          int
+		want          string
+	}{
+		{commit, changes("custom", `{"@type":"`+custom+`","@bytes":"***"}`), 200, "UNCHANGED"},
+		{commit, changes("newer", `{ "@bytes": "CgFi+H8B", "@type": "`+cluster+`" }`), 200, "UNCHANGED"},
+		{commit, changes("custom", `{"@type":"`+custom+`","@bytes":"CgFk"}`), 200, "UPDATED"},
+		{"GET /v1/groups/g/resources/xds_resource/custom?reveal_secrets=true", "", 200, `"@bytes":"CgFk"`},
+		{"POST /v1/groups/g/describe-changes", `{"changes":[{"after":{"xds_resource":{"id":"custom","resource":{"@type":"` + custom + `","@bytes":"***"}}}}]}`, 200, "acme.Custom"},
+		{commit, changes("custom", `{"@type":"`+custom+`","@bytes":"?"}`), 400, "changes[0].put.xds_resource.resource"},
+		{commit, changes("known", `{"@type":"`+cluster+`","name":"a","transport_socket":{"typed_config":{"@type":"`+custom+`","@bytes":"CgFk"}}}`), 400, "changes[0].put.xds_resource.resource"},
+	} {
+		if code, _, body := w.do(testKey, w.parse(c.request, c.body)); code != c.code || !strings.Contains(body, c.want) {
+			t.Errorf("%s %s: %d %s; want %d %s", c.request, c.body, code, body, c.code, c.want)
 		}
 	}
 }

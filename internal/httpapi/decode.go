@@ -179,12 +179,15 @@ func (rt route) decodeBody(req protoreflect.Message, body []byte) error {
 	default:
 		at, req = rt.body, req.Mutable(fieldNamed(req.Descriptor(), rt.body)).Message()
 	}
-	err := protojson.Unmarshal(body, req.Interface())
-	if err == nil {
+	if protojson.Unmarshal(body, req.Interface()) == nil {
 		return nil
 	}
 	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(body, &json.RawMessage{})); ok {
 		return invalid("", fmt.Sprintf("the body is not JSON: %v at byte %d", syntax, syntax.Offset))
+	}
+	body, err := unmarshalOpaque(body, req)
+	if err == nil {
+		return nil
 	}
 	return locate(req.Descriptor(), body, at, err)
 }

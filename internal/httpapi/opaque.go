@@ -4,7 +4,12 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
 
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -16,25 +21,70 @@ import (
 
 // An xds_resource may hold types and fields that muster does not know. Files write such a message as `@type` and
 // `@bytes`. protojson would fail the whole response, or omit the fields, and has no hook. So it gets a StringValue
-// under a marked type URL, and its output is corrected.
+// under a marked type URL in either direction, and its result is corrected.
 
 // opaqueMark ends such a URL. Its random part keeps user data from imitating it.
 var opaqueMark = "/" + rand.Text() + "/google.protobuf.StringValue"
 
 // markOpaque replaces the opaque messages in m.
 func markOpaque(m protoreflect.Message) {
+	eachXDSResource(m, func(r *musterv1.Resource) {
+		var file struct {
+			Resource struct {
+				Bytes *string `json:"@bytes"`
+			} `json:"resource"`
+		}
+		if text, err := resource.EncodeObject(r); err == nil && json.Unmarshal(text, &file) == nil && file.Resource.Bytes != nil {
+			raw := r.GetXdsResource()
+			url := raw.GetResource().GetTypeUrl()
+			raw.Resource, _ = anypb.New(wrapperspb.String(*file.Resource.Bytes)) // the text is ASCII
+			raw.Resource.TypeUrl = url + opaqueMark
+		}
+	})
+}
+
+// unmarkOpaque corrects the compact JSON of a message that markOpaque has changed.
+func unmarkOpaque(text []byte) []byte {
+	return bytes.ReplaceAll(text, []byte(opaqueMark+`","value":`), []byte(`","@bytes":`))
+}
+
+// opaqueObject matches an opaque message. It cannot match within a JSON string, whose quotes are escaped.
+var opaqueObject = regexp.MustCompile(`\{\s*(?:"@type"\s*:\s*"[^"]*"\s*,\s*"@bytes"|"@bytes"\s*:\s*"[^"]*"\s*,\s*"@type")\s*:\s*"[^"]*"\s*\}`)
+
+// unmarshalOpaque is protojson.Unmarshal for JSON with opaque messages. It returns the JSON that an error refers to.
+func unmarshalOpaque(text []byte, m protoreflect.Message) ([]byte, error) {
+	var messages []*anypb.Any
+	marked := opaqueObject.ReplaceAllFunc(text, func(object []byte) []byte {
+		r, _, problems := resource.DecodeObject(musterv1.Kind_KIND_XDS_RESOURCE, fmt.Appendf(nil, `{"id":"opaque","resource":%s}`, object))
+		if len(problems) > 0 {
+			return object
+		}
+		messages = append(messages, r.GetXdsResource().GetResource())
+		return fmt.Appendf(nil, `{"@type":%q,"value":"%d"}`, opaqueMark, len(messages)-1)
+	})
+	if err := protojson.Unmarshal(marked, m.Interface()); err != nil {
+		return marked, err
+	}
+	restored := 0
+	eachXDSResource(m, func(r *musterv1.Resource) {
+		var index wrapperspb.StringValue
+		if raw := r.GetXdsResource(); raw.GetResource().GetTypeUrl() == opaqueMark && raw.GetResource().UnmarshalTo(&index) == nil {
+			i, _ := strconv.Atoi(index.GetValue()) // written above
+			raw.Resource = messages[i]
+			restored++
+		}
+	})
+	if restored != len(messages) {
+		return text, errors.New("`@bytes` is allowed only for the whole message of an xds_resource")
+	}
+	return marked, nil
+}
+
+// eachXDSResource calls visit for the resources in m that are an xds_resource.
+func eachXDSResource(m protoreflect.Message, visit func(*musterv1.Resource)) {
 	if r, ok := m.Interface().(*musterv1.Resource); ok {
-		if raw := r.GetXdsResource(); raw != nil {
-			var file struct {
-				Resource struct {
-					Bytes *string `json:"@bytes"`
-				} `json:"resource"`
-			}
-			if text, err := resource.EncodeObject(r); err == nil && json.Unmarshal(text, &file) == nil && file.Resource.Bytes != nil {
-				url := raw.GetResource().GetTypeUrl()
-				raw.Resource, _ = anypb.New(wrapperspb.String(*file.Resource.Bytes)) // the text is ASCII
-				raw.Resource.TypeUrl = url + opaqueMark
-			}
+		if r.GetXdsResource() != nil {
+			visit(r)
 		}
 		return
 	}
@@ -43,16 +93,11 @@ func markOpaque(m protoreflect.Message) {
 		case f.Message() == nil || f.IsMap(): // no map has resources
 		case f.IsList():
 			for i := range v.List().Len() {
-				markOpaque(v.List().Get(i).Message())
+				eachXDSResource(v.List().Get(i).Message(), visit)
 			}
 		default:
-			markOpaque(v.Message())
+			eachXDSResource(v.Message(), visit)
 		}
 		return true
 	})
-}
-
-// unmarkOpaque corrects the compact JSON of a message that markOpaque has changed.
-func unmarkOpaque(text []byte) []byte {
-	return bytes.ReplaceAll(text, []byte(opaqueMark+`","value":`), []byte(`","@bytes":`))
 }
