@@ -1,0 +1,29 @@
+package examples
+
+import (
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestDockerignoreAdmitsWhatTheImageIsBuiltFrom(t *testing.T) {
+	text, err := os.ReadFile("../../.dockerignore")
+	if err != nil {
+		t.Fatal(err)
+	}
+	admitted := strings.Fields(string(text))
+	for _, program := range []string{"cmd/muster", "ingress/cmd/muster-ingress"} {
+		packages, err := exec.CommandContext(t.Context(), "go", "-C", "../../"+program, "list", "-deps").Output()
+		if err != nil {
+			t.Fatalf("list the packages of %s: %v", program, err)
+		}
+		for name := range strings.FieldsSeq(string(packages)) {
+			inside, ours := strings.CutPrefix(name, "github.com/musterhq/muster/")
+			if top, _, _ := strings.Cut(inside, "/"); ours && !slices.Contains(admitted, "!"+top) {
+				t.Errorf("%s needs %s, but .dockerignore lacks !%s", program, inside, top)
+			}
+		}
+	}
+}
