@@ -66,14 +66,16 @@ function Frame() {
   const leaving = useAction();
   const main = useRef<HTMLElement>(null);
   const { pathname } = url.value;
-  const firstPath = useRef<string | undefined>(pathname);
+  const place = `${pathname} ${param("page")}`;
+  const firstPlace = useRef<string | undefined>(place);
   useEffect(() => {
-    if (pathname === firstPath.current) return;
-    firstPath.current = undefined;
+    if (place === firstPlace.current) return;
+    firstPlace.current = undefined;
     setMenu(false);
-    main.current?.focus({ preventScroll: true });
+    // A filter also leads to the first page, and keeps the focus.
+    if (!document.activeElement?.matches("input, select")) main.current?.focus({ preventScroll: true });
     scrollTo(0, 0);
-  }, [pathname]);
+  }, [place]);
   useEffect(() => {
     addEventListener("keydown", focusSearch);
     return () => removeEventListener("keydown", focusSearch);

@@ -41,11 +41,19 @@ function quote(word: string): string {
   return `$'${word.replace(/[\p{C}'\\]/gu, (c) => `\\U${c.codePointAt(0)?.toString(16).padStart(8, "0")}`)}'`;
 }
 
-/** A command's argument. A pair is a flag, which is left out if it has no value. */
+/** Quotes a value of a flag that takes a list, which muster reads as CSV. */
+export const listItem = (value?: string) => (value && /[",]/.test(value) ? `"${value.replaceAll('"', '""')}"` : value);
+
+/** A command's argument. A pair is a flag, which is left out if its value is undefined. */
 export type Argument = string | false | undefined | [flag: string, value: string | undefined];
 
 /** Returns a command line of muster. */
 export function command(name: string, ...args: Argument[]): string {
-  const words = args.flatMap((arg) => (Array.isArray(arg) ? (arg[1] ? [arg[0], arg[1]] : []) : arg || []));
+  const wordsOf = (arg: Argument) => (Array.isArray(arg) ? (arg[1] === undefined ? [] : [arg[0], arg[1]]) : arg || []);
+  const operands = args.filter((arg) => typeof arg === "string");
+  // An id may start with a hyphen.
+  const words = operands.some((operand) => operand.startsWith("-"))
+    ? [...args.filter(Array.isArray).flatMap((flag) => wordsOf(flag as Argument)), "--", ...operands]
+    : args.flatMap(wordsOf);
   return ["muster", name, ...words.map(quote)].join(" ");
 }

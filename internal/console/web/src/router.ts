@@ -1,5 +1,6 @@
 // The URL is the state of the console: its path selects the view, and its query holds the filters.
 import { computed, signal } from "@preact/signals";
+import { useLayoutEffect } from "preact/hooks";
 import { path, type Query, queryString } from "./api/http";
 import type { ResourceKey } from "./api/types";
 import { kindOf } from "./objects";
@@ -22,8 +23,17 @@ export const param = (name: string) => url.value.searchParams.get(name) ?? undef
 /** Set while the page has text that leaving it would lose. */
 export const unsaved = signal(false);
 
-const mayLeave = (to: URL) =>
-  to.pathname === url.value.pathname || !unsaved.value || confirm("Discard your unpublished changes?");
+export function useUnsaved(edited: boolean) {
+  useLayoutEffect(() => {
+    unsaved.value = edited;
+    return () => {
+      unsaved.value = false;
+    };
+  }, [edited]);
+}
+
+export const mayDiscard = () => !unsaved.value || confirm("Discard your unpublished changes?");
+const mayLeave = (to: URL) => to.pathname === url.value.pathname || mayDiscard();
 
 export function navigate(href: string, { replace = false } = {}) {
   const to = new URL(href, location.href);

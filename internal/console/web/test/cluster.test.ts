@@ -114,6 +114,28 @@ test("the command for a new data plane works as it is shown", async () => {
   await see(rows(page, "Data planes"), "synced");
 });
 
+test("single sign-on after the end of a session keeps unpublished text", async () => {
+  await page.goto(`${origins[0]}/console/groups/edge/objects/service/a`);
+  await button(page, "Review changes").waitFor();
+  const editor = page.getByRole("textbox", { name: "YAML" });
+  await editor.click();
+  await page.keyboard.insertText("# mine");
+  await profile.context.clearCookies();
+  await page.keyboard.insertText(" still");
+  const [tab] = await Promise.all([
+    profile.context.waitForEvent("page"),
+    link(page, "Sign in with single sign-on in a new tab").click(),
+  ]);
+  await button(tab, "Sign in with single sign-on").click();
+  await tab.locator("[name=login]").fill("ann+ops");
+  await tab.locator("[name=password]").fill("any");
+  await button(tab, "Sign-in").click();
+  await button(tab, "Continue").click();
+  await see(editor, "# mine");
+  await tab.close();
+  await button(page, "Reset").click();
+});
+
 test("without a leader the console is read-only", async () => {
   await eventually(async () => {
     const peers = JSON.parse(await processes.muster(["cluster", "peers", "-o", "json"]));

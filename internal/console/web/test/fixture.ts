@@ -52,7 +52,8 @@ const devPorts = [7443, 7943, 9080, 9443, 7085, 7180, ...relayPorts];
 
 export type Fixture = Awaited<ReturnType<typeof startFixture>>;
 
-export async function startFixture(processes: Processes) {
+/** Starts `muster dev` as it comes. */
+export async function startDev(processes: Processes) {
   const offset = await freeOffset(devPorts);
   const address = (port = 0) => `127.0.0.1:${port + offset}`;
   const keys: Record<string, string> = { dev: "the-key-of-muster-dev" };
@@ -87,6 +88,12 @@ export async function startFixture(processes: Processes) {
     simulators[process].child.stdin.write(`${JSON.stringify({ Group, Server, Prefix, Count, Version: "1.40.0", ...more })}\n`);
   }
 
+  return { origin, link, keys, api, apply, settled, xds: address(7943), simulate, simulators, relays };
+}
+
+export async function startFixture(processes: Processes) {
+  const dev = await startDev(processes);
+  const { keys, api, apply, settled, xds, simulate, simulators, relays } = dev;
   const groups = {
     storefront: "Public traffic of the web shop",
     payments: "Card and wallet APIs",
@@ -111,13 +118,7 @@ export async function startFixture(processes: Processes) {
   await apply("internal", service("reports"), "Move reports behind the gateway", "ops");
 
   for (const [index, id] of ["eu-west", "us-east", "ap-south"].entries()) {
-    const flags = [
-      `--relay-id=${id}`,
-      `--data-dir=${id}`,
-      `--xds-addr=${relays[index]}`,
-      `--upstream=${address(7943)}`,
-      "--insecure",
-    ];
+    const flags = [`--relay-id=${id}`, `--data-dir=${id}`, `--xds-addr=${relays[index]}`, `--upstream=${xds}`, "--insecure"];
     processes.start(setting("MUSTER"), "relay", ...flags);
   }
   await eventually(async () => assert.equal((await api("GET", "groups/storefront/data-planes")).relays.length, 3));
@@ -132,8 +133,8 @@ export async function startFixture(processes: Processes) {
   });
   simulate(0, "partners", relays[2], "b2b", 6);
   simulate(0, "partners", relays[2], "b2b-slow", 2, { Hang: true });
-  simulate(0, "internal", address(7943), "int", 13);
-  simulate(1, "internal", address(7943), "int-old", 1);
+  simulate(0, "internal", xds, "int", 13);
+  simulate(1, "internal", xds, "int-old", 1);
   await Promise.all([
     settled("storefront", { synced: 106 }),
     settled("payments", { synced: 12 }),
@@ -152,5 +153,5 @@ export async function startFixture(processes: Processes) {
     settled("internal", { synced: 13, offline: 1 }),
   ]);
 
-  return { origin, link, keys, api, apply, settled, xds: address(7943), simulate };
+  return dev;
 }

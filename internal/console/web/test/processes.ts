@@ -76,8 +76,17 @@ export class Processes {
 
   /** Runs a command of muster, and returns its output. */
   muster(args: string[], input = ""): Promise<string> {
+    return this.run(setting("MUSTER"), args, input);
+  }
+
+  /** Runs a command line as a user who pastes it, and returns its output. */
+  shell(line: string): Promise<string> {
+    return this.run("bash", ["-c", `muster() { EDITOR=true "$0" "$@"; }; ${line}`, setting("MUSTER")], "");
+  }
+
+  private run(program: string, args: string[], input: string): Promise<string> {
     return new Promise((resolve, reject) => {
-      const child = execFile(setting("MUSTER"), args, { cwd: this.dir, env: this.env }, (error, stdout) =>
+      const child = execFile(program, args, { cwd: this.dir, env: this.env }, (error, stdout) =>
         error ? reject(error) : resolve(stdout.trim()),
       );
       child.stdin?.on("error", () => {}).end(input); // most commands do not read it

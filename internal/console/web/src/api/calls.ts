@@ -14,6 +14,7 @@ export const peers = () => get<t.Peers>("cluster/peers");
 export const diagnose = () => get<t.Diagnosis>("doctor");
 export const audit = (query: Query) => get<t.AuditRecords>("audit", query);
 
+export const getGroup = (group: string) => get<t.GroupResponse>(path`groups/${group}`);
 export const createGroup = (group: t.Group) => post<t.GroupResponse>("groups", group);
 /** Replaces the fields that `changed` has, unless the settings are no longer those of `read`. */
 export const updateGroup = (read: t.Group, changed: t.Group) =>

@@ -1,13 +1,17 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { canI } from "./calls";
-import { token } from "./http";
+import { Code, hasCode, token } from "./http";
 import { connected, hasLeader } from "./live";
 
 export interface Result<T> {
   data?: T;
   error?: unknown;
+  /** Set while the data is that of the previous key. */
+  superseded?: boolean;
   reload: () => void;
 }
+
+const retryMs = 2000;
 
 interface QueryOptions {
   /** Loads again when this value changes. */
@@ -18,7 +22,7 @@ interface QueryOptions {
 
 /**
  * Loads data for a key. Refreshes are merged, wait while the tab is hidden, and take at most a quarter of
- * the time, so that an open page puts little load on a busy server.
+ * the time, so that an open page puts little load on a busy server. An unavailable server is asked again.
  */
 export function useQuery<T>(key: unknown[], load: () => Promise<T>, { refresh, keep }: QueryOptions = {}): Result<T> {
   const id = JSON.stringify(key);
@@ -33,13 +37,15 @@ export function useQuery<T>(key: unknown[], load: () => Promise<T>, { refresh, k
       if (running || !active || !wanted || (document.hidden && !first)) return;
       [running, wanted] = [true, false];
       const started = performance.now();
+      let pause = 0;
       try {
         const data = await latest.current();
         if (active) setState({ id, data });
       } catch (error) {
         if (active) setState((old) => ({ id, data: old.id === id ? old.data : undefined, error }));
+        if (hasCode(error, Code.Unavailable)) [wanted, pause] = [true, retryMs];
       }
-      await new Promise((resolve) => setTimeout(resolve, Math.min(3 * (performance.now() - started), 5000)));
+      await new Promise((resolve) => setTimeout(resolve, Math.min(pause + 3 * (performance.now() - started), 5000)));
       running = false;
       run(false);
     }
@@ -67,6 +73,7 @@ export function useQuery<T>(key: unknown[], load: () => Promise<T>, { refresh, k
   return {
     data: current || keep ? state.data : undefined,
     error: current ? state.error : undefined,
+    superseded: !current,
     reload: () => reload.current(),
   };
 }

@@ -3,6 +3,7 @@
 // A browser opens at most six HTTP/1.1 connections to a server, over all its tabs. So only the tab that
 // holds a Web Lock watches, and it passes the updates on. When it closes, the next tab gets the lock.
 import { batch, computed, effect, signal } from "@preact/signals";
+import { now } from "../format";
 import { send, token } from "./http";
 import type { Summary, SummaryUpdate } from "./types";
 
@@ -23,11 +24,15 @@ const retryMs = 2_000;
 
 type Message = { update: SummaryUpdate } | { lost: true } | { hello: true };
 
+/** When the last update arrived, by this browser's clock. */
+let heardAt = Date.now();
+
 function apply(message: Message) {
   if ("lost" in message) connected.value = false;
   if (!("update" in message)) return;
   const { update } = message;
   if (!update.initial && !summaries.value) return;
+  heardAt = Date.now();
   batch(() => {
     connected.value = true;
     hasLeader.value = update.has_leader ?? false;
@@ -88,8 +93,13 @@ async function watch(channel: BroadcastChannel, stop: AbortSignal) {
 
 /** Keeps the signals current for as long as there is a session. */
 export function startLive() {
+  // The watching tab cannot report a loss while it is frozen, and its timer stands still while the computer sleeps.
+  effect(() => {
+    if (now.value - heardAt > silenceMs && token.value) connected.value = false;
+  });
   effect(() => {
     if (!token.value) return;
+    heardAt = Date.now();
     const name = `muster-watch-${token.value}`;
     const channel = new BroadcastChannel(name);
     const stop = new AbortController();

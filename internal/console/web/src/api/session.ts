@@ -1,6 +1,6 @@
 // Signing in and out.
 import { computed, effect, signal } from "@preact/signals";
-import { navigate, unsaved } from "../router";
+import { mayDiscard, navigate, unsaved } from "../router";
 import { whoAmI } from "./calls";
 import { Code, hasCode, request, setToken, token } from "./http";
 import type { Caller } from "./types";
@@ -22,6 +22,7 @@ export async function signIn(body: { key: string } | { link: string } | { code: 
 }
 
 export async function signOut() {
+  if (!mayDiscard()) return;
   await request("POST", "auth/sign-out").catch((error) => {
     if (!hasCode(error, Code.Unauthenticated)) throw error;
   });

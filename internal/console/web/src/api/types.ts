@@ -50,6 +50,7 @@ export type Counts = Api<fleet.DataPlaneCountsJson>;
 export type DataPlane = Api<fleet.DataPlaneJson>;
 export type DataPlanes = Api<fleet.ListDataPlanesResponseJson>;
 export type Refusal = Api<fleet.RefusalJson>;
+export type RefusalCount = Api<fleet.RefusalCountJson>;
 export type Relay = Api<fleet.RelayJson>;
 export type Summary = Api<fleet.GroupSummaryJson>;
 export type SummaryUpdate = Api<fleet.WatchGroupSummariesResponseJson>;

@@ -1,5 +1,5 @@
 import * as api from "../api/calls";
-import { useQuery } from "../api/hooks";
+import { useCan, useQuery } from "../api/hooks";
 import { changes, summaries } from "../api/live";
 import type { DataPlane } from "../api/types";
 import { command, duration, every, number, plural, rev } from "../format";
@@ -9,7 +9,7 @@ import { Facet, GroupSelect, Search, Select } from "../ui/Filters";
 import { Banner, Command, Empty, Loaded, Panel, Tags, Time } from "../ui/Page";
 import { DataPlaneStatus, Status, states } from "../ui/Status";
 import { Pager, pageSize, Table } from "../ui/Table";
-import { RefusalBanner, RefusedObject } from "./Refusals";
+import { RefusalBanners, RefusedObject } from "./Refusals";
 import { milliseconds } from "./relays";
 
 /** Returns a value that changes when the data planes of a group, or of any, may have changed. */
@@ -24,18 +24,11 @@ export function DataPlanes({ group, chooseGroup }: { group?: string; chooseGroup
   const list = useQuery([group, query], () => api.dataPlanes(group, query), { refresh: fleetVersion(group), keep: true });
   const { facets = {}, turned_away: rejected = [] } = list.data ?? {};
   const counts = facets.states ?? {};
+  const mayAdd = useCan("write", "join-token", group);
   const filtered = Object.values(filters).some((value) => value !== undefined);
   return (
     <>
-      {facets.refusals?.slice(0, 3).map(({ group: of, refusal, data_planes }) => (
-        <RefusalBanner
-          key={`${of} ${refusal?.resource_name}`}
-          group={of}
-          refusal={refusal}
-          count={data_planes}
-          nameGroup={!group}
-        />
-      ))}
+      <RefusalBanners of={facets.refusals} nameGroup={!group} />
       {rejected.length > 0 && (
         <Banner tone="warn">
           {plural(rejected.length, "client")} cannot connect:
@@ -52,7 +45,7 @@ export function DataPlanes({ group, chooseGroup }: { group?: string; chooseGroup
           {chooseGroup && <GroupSelect />}
           <Select label="Relay" name="relay" options={options(facets.relays, "No relay")} />
           <Select label="Version" name="version" options={options(facets.versions, "Unknown")} />
-          {group && (
+          {group && mayAdd && (
             <div class="actions">
               <a class="button primary" href={groupUrl(group, "/add-data-plane")}>
                 Add a data plane
@@ -61,11 +54,11 @@ export function DataPlanes({ group, chooseGroup }: { group?: string; chooseGroup
           )}
         </div>
         <nav class="toolbar facets" aria-label="States">
-          <Facet name="state" count={states.reduce((total, { name }) => total + (counts[name] ?? 0), 0)}>
+          <Facet name="state" count={list.data && states.reduce((total, { name }) => total + (counts[name] ?? 0), 0)}>
             All
           </Facet>
           {states.map(({ name, word, tone }) => (
-            <Facet key={name} name="state" value={name} count={counts[name]}>
+            <Facet key={name} name="state" value={name} count={list.data && (counts[name] ?? 0)}>
               <Status tone={tone}>{word}</Status>
             </Facet>
           ))}
@@ -81,13 +74,15 @@ export function DataPlanes({ group, chooseGroup }: { group?: string; chooseGroup
               <Empty title="No data plane matches">Remove a filter to see more.</Empty>
             ) : (
               <Empty title="No data planes yet">
-                {group ? "Choose" : "Select a group, and choose"} Add a data plane to get the command that starts one.
+                {group && !mayAdd
+                  ? "An admin of this group can add one."
+                  : `${group ? "Choose" : "Select a group, and choose"} Add a data plane to get the command that starts one.`}
               </Empty>
             )
           }
         </Loaded>
       </Panel>
-      <Command text={command("dp status", group ? ["-g", group] : "-A", ["--state", filters.states])} />
+      <Command text={command(group ? "dp status" : "dp status -A", ["-g", group], ["--state", filters.states])} />
     </>
   );
 }

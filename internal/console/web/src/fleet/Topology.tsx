@@ -51,7 +51,7 @@ export function Topology() {
         <GroupSelect />
       </Header>
       <Loaded query={query}>{(list) => <Content group={group} list={list} />}</Loaded>
-      <Command text={command("dp status", group ? ["-g", group] : "-A")} />
+      <Command text={command(group ? "dp status" : "dp status -A", ["-g", group])} />
     </>
   );
 }

@@ -4,8 +4,8 @@ import * as api from "../api/calls";
 import { ApiError, token } from "../api/http";
 import { readOnly } from "../api/live";
 import type { CommitResponse, ResourceKey, TextProblem } from "../api/types";
-import { keyOf } from "../objects";
-import { unsaved } from "../router";
+import { keyOf, titleOf } from "../objects";
+import { useUnsaved } from "../router";
 import { Failure, Panel } from "../ui/Page";
 import { Status } from "../ui/Status";
 import { YamlEditor } from "../ui/YamlEditor";
@@ -33,12 +33,7 @@ export function Draft({ group, title, editing, original, text, onInput, restrict
   const edited = text !== original;
   const signedIn = Boolean(token.value);
 
-  useEffect(() => {
-    unsaved.value = edited;
-    return () => {
-      unsaved.value = false;
-    };
-  }, [edited]);
+  useUnsaved(edited);
 
   useEffect(() => {
     let current = signedIn;
@@ -62,7 +57,10 @@ export function Draft({ group, title, editing, original, text, onInput, restrict
       .map(({ put }) => keyOf(put))
       .map((key) => (editing && editing.key.kind === key.kind && editing.key.id === key.id ? editing : { key, revision: "0" }));
     try {
-      return await api.commit(group, { ...options, changes, preconditions });
+      const response = await api.commit(group, { ...options, changes, preconditions });
+      if (!editing || preconditions.includes(editing)) return response;
+      const message = `${titleOf(editing.key)} stays as it is, because the text no longer declares it. Another id is another object.`;
+      return { ...response, warnings: [{ message }, ...(response.warnings ?? [])] };
     } catch (error) {
       if (!(error instanceof ApiError) || error.problems.length === 0) throw error;
       setChecked({ text, ...(await api.checkText(group, text, error.problems)) });

@@ -1,6 +1,7 @@
 // The header and tabs of a group, and the views below them.
+import { useRef } from "preact/hooks";
 import { summaries } from "../api/live";
-import type { Group } from "../api/types";
+import type { Group, Summary } from "../api/types";
 import { AddDataPlane } from "../fleet/AddDataPlane";
 import { DataPlanePage } from "../fleet/DataPlanePage";
 import { DataPlanes } from "../fleet/DataPlanes";
@@ -8,7 +9,7 @@ import { Upstreams } from "../fleet/Upstreams";
 import { rev } from "../format";
 import { RolloutMark } from "../rollout/marks";
 import { RolloutPage } from "../rollout/RolloutPage";
-import { groupUrl, revisionUrl } from "../router";
+import { groupUrl, revisionUrl, unsaved } from "../router";
 import { Banner, Empty, Header, Loading, Tags, useTitle } from "../ui/Page";
 import { Share } from "../ui/Status";
 import { History, RevisionDiff, Rollback } from "./History";
@@ -29,7 +30,11 @@ const tabs = [
 ] as const;
 
 export function GroupPage({ id, path }: { id: string; path: string[] }) {
-  const summary = summaries.value?.get(id);
+  // A group that disappears stays on the page for as long as that has unpublished text.
+  const known = useRef<Summary>(undefined);
+  const live = summaries.value?.get(id);
+  known.current = live ?? (unsaved.value ? { group: known.current?.group } : undefined);
+  const summary = known.current;
   const [view = "objects"] = path;
   const tab = { new: "objects", "add-data-plane": "data-planes" }[view] ?? view;
   useTitle([path.at(-1), summary?.group?.name ?? id].filter(Boolean).join(" · "));
@@ -79,6 +84,7 @@ export function GroupPage({ id, path }: { id: string; path: string[] }) {
           </a>
         ))}
       </nav>
+      {!live && <Banner tone="bad">This group was deleted, or you lost your role in it. Copy your text before you leave.</Banner>}
       {summary.withheld && <Banner tone="bad">The newest revision is not published: {summary.withheld}</Banner>}
       <View id={id} group={group} path={path} />
     </>

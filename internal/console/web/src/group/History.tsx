@@ -16,6 +16,9 @@ const currentOf = (group: string) => summaryOf(group)?.group?.revision ?? "0";
 const previous = (revision: string) => `${Math.max(0, Number(revision) - 1)}`;
 const rollbackUrl = (group: string, to?: string) => groupUrl(group, "/history/rollback", { to });
 
+const useMayRollBack = (group: string) =>
+  [useRestriction(group, "write", "*"), useRestriction(group, "delete", "*")].every((restriction) => restriction === "");
+
 /** A form that leads to the diff of any two revisions. */
 function Compare({ group, from, to }: { group: string; from: string; to: string }) {
   return (
@@ -40,7 +43,7 @@ function Compare({ group, from, to }: { group: string; from: string; to: string 
 export function History({ group }: { group: string }) {
   const query = { search: param("q"), limit: pageSize, max_changes: 3, page_token: param("page") };
   const list = useQuery([group, query], () => api.revisions(group, query), { refresh: versionOf(group), keep: true });
-  const mayRollBack = useRestriction(group, "write", "*") === "";
+  const mayRollBack = useMayRollBack(group);
   const current = currentOf(group);
   return (
     <>
@@ -118,8 +121,8 @@ export function RevisionDiff({ group }: { group: string }) {
   const to = param("to") ?? currentOf(group);
   const from = param("from") ?? previous(to);
   const query = { from, to, page_size: changesPerPage, page_token: param("page") };
-  const diff = useQuery([group, query], () => api.diff(group, query), { refresh: diffExists(group, to) });
-  const mayRollBack = useRestriction(group, "write", "*") === "";
+  const diff = useQuery([group, query], () => api.diff(group, query), { refresh: versionOf(group) });
+  const mayRollBack = useMayRollBack(group);
   return (
     <>
       <Panel
@@ -147,9 +150,6 @@ export function RevisionDiff({ group }: { group: string }) {
     </>
   );
 }
-
-/** A follower may not have a revision yet that the leader has just confirmed. */
-const diffExists = (group: string, to: string) => Number(to) <= Number(currentOf(group));
 
 export function Rollback({ group }: { group: string }) {
   const to = param("to");

@@ -5,7 +5,7 @@ import { useQuery } from "../api/hooks";
 import { Code, hasCode } from "../api/http";
 import { readOnly } from "../api/live";
 import type { CommitResponse, ObjectText } from "../api/types";
-import { RefusalBanner } from "../fleet/Refusals";
+import { RefusalBanner, useRefusals } from "../fleet/Refusals";
 import { command, number, rev } from "../format";
 import { keyFrom, keyOf, kinds, nameOf, titleOf } from "../objects";
 import { rolloutUrl } from "../rollout/marks";
@@ -14,7 +14,7 @@ import { Banner, Command, Facts, Loaded, Panel, Time } from "../ui/Page";
 import { TextDiff } from "./Changes";
 import { Draft } from "./Draft";
 import { Review } from "./Review";
-import { summaryOf, useRestriction, versionOf } from "./state";
+import { useRestriction, versionOf } from "./state";
 
 export function NewObject({ group }: { group: string }) {
   const kind = param("kind") ?? "service";
@@ -43,6 +43,7 @@ export function NewObject({ group }: { group: string }) {
 
 export function ObjectPage({ group, kind, id }: { group: string; kind: string; id: string }) {
   const stored = useQuery([group, kind, id], () => api.objectText(group, kind, id), { refresh: versionOf(group) });
+  const editable = useRestriction(group, "write", kind) === "";
   const deleted = hasCode(stored.error, Code.NotFound) && stored.data;
   return (
     <>
@@ -50,7 +51,7 @@ export function ObjectPage({ group, kind, id }: { group: string; kind: string; i
       <Loaded query={deleted ? { ...stored, error: undefined } : stored}>
         {(latest) => <StoredObject group={group} kind={kind} id={id} latest={latest} reload={stored.reload} />}
       </Loaded>
-      <Command text={command("edit", `${kind}/${id}`, ["-g", group])} />
+      <Command text={command(editable ? "edit" : "get", `${kind}/${id}`, ["-g", group], !editable && ["-o", "yaml"])} />
     </>
   );
 }
@@ -66,28 +67,30 @@ interface Props {
 function StoredObject({ group, kind, id, latest, reload }: Props) {
   const key = keyFrom(kind, id);
   // base is the version that the text was derived from. Publishing requires that it is still the stored one.
-  const [{ base, text }, setDraft] = useState({ base: latest, text: latest.text ?? "" });
+  // original is its text, or the text that was just published.
+  const fresh = { base: latest, original: latest.text ?? "", text: latest.text ?? "" };
+  const [{ base, original, text }, setDraft] = useState(fresh);
   const [published, setPublished] = useState<CommitResponse>();
   const [deleting, setDeleting] = useState(false);
   const restriction = useRestriction(group, "write", kind);
   const mayDelete = useRestriction(group, "delete", kind) === "";
-  const discard = () => setDraft({ base: latest, text: latest.text ?? "" });
-  const outdated = latest.revision !== base.revision;
-  const edited = text !== base.text;
+  const discard = () => setDraft(fresh);
+  // After a restore, the same revision can have other content.
+  const outdated = latest.revision !== base.revision || latest.text !== base.text;
+  const edited = text !== original;
   useEffect(() => {
     if (outdated && !edited) discard();
   });
 
   function onPublished({ revision, rollout, changes = [] }: CommitResponse) {
     const own = changes.some((c) => c.key?.kind === key.kind && c.key?.id === id && c.result !== "CHANGE_RESULT_UNCHANGED");
-    setDraft(own ? { base: { ...base, text }, text } : { base, text: base.text ?? "" });
+    // What was typed while the request ran stays.
+    setDraft((draft) => (own ? { ...draft, original: text } : draft.text === text ? { ...draft, text: draft.original } : draft));
     setPublished({ revision, rollout });
     reload();
   }
 
-  const refusals = summaryOf(group)?.refusals?.filter(({ refusal }) =>
-    refusal?.objects?.some((o) => o.kind === key.kind && o.id === id),
-  );
+  const refusals = useRefusals(group).filter(({ refusal }) => refusal?.objects?.some((o) => o.kind === key.kind && o.id === id));
   return (
     <>
       {published && !edited && (
@@ -104,7 +107,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
           {published.rollout ? "Staged" : "Published"} as {rev(published.revision)}.
         </Banner>
       )}
-      {refusals?.map(({ refusal, data_planes }) => (
+      {refusals.map(({ refusal, data_planes }) => (
         <RefusalBanner key={refusal?.resource_name} group={group} refusal={refusal} count={data_planes} />
       ))}
       {outdated && edited && (
@@ -118,7 +121,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             <button type="button" onClick={discard}>
               Discard my text
             </button>
-            <button type="button" onClick={() => setDraft({ base: latest, text })}>
+            <button type="button" onClick={() => setDraft({ ...fresh, text })}>
               Keep my text and compare it with {rev(latest.revision)}
             </button>
           </div>
@@ -142,7 +145,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             group={group}
             title={titleOf(key)}
             editing={{ key, revision: base.revision }}
-            original={base.text ?? ""}
+            original={original}
             text={text}
             onInput={(text) => setDraft((draft) => ({ ...draft, text }))}
             restriction={restriction}

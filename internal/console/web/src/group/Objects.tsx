@@ -1,7 +1,7 @@
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
-import type { Resources } from "../api/types";
-import { RefusalBanner } from "../fleet/Refusals";
+import type { RefusalCount, Resources } from "../api/types";
+import { RefusalBanners, useRefusals } from "../fleet/Refusals";
 import { command, rev } from "../format";
 import { bodyOf, keyFrom, keyOf, kindOf, kinds, labelOf, matchOf, nameOf, nodesOf, titleOf } from "../objects";
 import { groupUrl, objectUrl, param, revisionUrl } from "../router";
@@ -15,6 +15,7 @@ export function Objects({ group }: { group: string }) {
   const [kind, search] = [param("kind"), param("q")];
   const query = { kinds: kind, search, settings: true, counts: true, page_size: pageSize, page_token: param("page") };
   const list = useQuery([group, query], () => api.resources(group, query), { refresh: versionOf(group), keep: true });
+  const refusals = useRefusals(group);
   const counts = list.data?.counts ?? {};
   const total = Object.values(counts).reduce((a, b) => a + b, 0);
   const create = useRestriction(group, "write", kind ?? "service") === "" && (
@@ -24,21 +25,19 @@ export function Objects({ group }: { group: string }) {
   );
   return (
     <>
-      {summaryOf(group)?.refusals?.map(({ refusal, data_planes }) => (
-        <RefusalBanner key={refusal?.resource_name} group={group} refusal={refusal} count={data_planes} />
-      ))}
+      <RefusalBanners of={refusals} total={summaryOf(group)?.refused_objects} />
       <Panel>
         <div class="toolbar">
           <Search label="Search name, host, path, plugin or label" />
           <div class="actions">{create}</div>
         </div>
         <nav class="toolbar facets" aria-label="Kinds">
-          <Facet name="kind" count={total}>
+          <Facet name="kind" count={list.data && total}>
             All
           </Facet>
           {Object.entries(kinds).map(([name, { title, example }]) =>
             example || counts[name] || name === kind ? (
-              <Facet key={name} name="kind" value={name} count={counts[name]}>
+              <Facet key={name} name="kind" value={name} count={list.data && (counts[name] ?? 0)}>
                 {title}
               </Facet>
             ) : null,
@@ -48,11 +47,13 @@ export function Objects({ group }: { group: string }) {
           {({ resources, next_page_token }) =>
             resources ? (
               <>
-                <ObjectTable group={group} rows={resources} />
+                <ObjectTable group={group} rows={resources} refusals={refusals} />
                 <Pager shown={resources.length} total={kind ? counts[kind] : total} next={next_page_token} />
               </>
             ) : search ? (
               <Empty title="No object matches">Every word must occur in an id, name, host, path, node, plugin or label.</Empty>
+            ) : !create ? (
+              <Empty title="Nothing here yet" />
             ) : (
               <Empty
                 title="Nothing here yet"
@@ -70,8 +71,14 @@ export function Objects({ group }: { group: string }) {
   );
 }
 
-function ObjectTable({ group, rows }: { group: string; rows: NonNullable<Resources["resources"]> }) {
-  const refused = summaryOf(group)?.refusals?.flatMap(({ refusal }) => refusal?.objects?.slice(0, 1) ?? []) ?? [];
+interface TableProps {
+  group: string;
+  rows: NonNullable<Resources["resources"]>;
+  refusals: RefusalCount[];
+}
+
+function ObjectTable({ group, rows, refusals }: TableProps) {
+  const refused = refusals.flatMap(({ refusal }) => refusal?.objects?.slice(0, 1) ?? []);
   return (
     <Table
       label="Objects"

@@ -1,8 +1,9 @@
 // Every change of objects passes through here: a dry run, its diff, and only then the real request.
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import * as api from "../api/calls";
 import { useAction } from "../api/hooks";
 import { Code, hasCode } from "../api/http";
-import type { CommitRequest, CommitResponse } from "../api/types";
+import type { CommitRequest, CommitResponse, Group } from "../api/types";
 import { plural } from "../format";
 import { Field, Form } from "../ui/Form";
 import { Banner, Empty, Failure, Loading, Panel } from "../ui/Page";
@@ -24,39 +25,51 @@ interface Props {
   onDone: (response: CommitResponse) => void;
 }
 
+/** Returns what a review depends on and no precondition covers: a restore reuses revisions, and a plan has none. */
+const basisOf = (group?: Group) => `${group?.epoch} ${group?.rollout}`;
+
 export function Review({ group, title, submit, danger, wholeGroup, send, onCancel, onDone }: Props) {
   // The request id makes a second click safe when the outcome of the first is unknown.
-  const [plan, setPlan] = useState<CommitResponse & { requestId: string }>();
+  const [plan, setPlan] = useState<CommitResponse & { requestId: string; group?: Group }>();
   const [overtaken, setOvertaken] = useState(false);
+  const [message, setMessage] = useState<string>();
   const planning = useAction();
   const element = useRef<HTMLDivElement>(null);
 
   const dryRun = () =>
     planning.run(async () => {
       setPlan(undefined);
-      setPlan({ ...(await send({ dry_run: true })), requestId: crypto.randomUUID() });
+      const read = await api.getGroup(group);
+      setPlan({ ...(await send({ dry_run: true })), ...read, requestId: crypto.randomUUID() });
     });
-  useEffect(() => {
-    element.current?.focus();
+  useLayoutEffect(() => {
+    const review = element.current;
+    review?.focus();
     dryRun();
+    return () => {
+      // The keyboard continues from here, not from the top of the page.
+      if (document.activeElement === document.body || review?.contains(document.activeElement))
+        document.querySelector("main")?.focus({ preventScroll: true });
+    };
   }, []);
 
   async function publish(message?: string) {
     const expected_revision = wholeGroup ? (plan?.revision ?? "0") : undefined;
     try {
-      onDone(await send({ message, request_id: plan?.requestId, expected_revision }));
+      if (basisOf((await api.getGroup(group)).group) === basisOf(plan?.group))
+        return onDone(await send({ message, request_id: plan?.requestId, expected_revision }));
     } catch (error) {
       if (!hasCode(error, Code.Aborted)) throw error;
-      setOvertaken(true);
-      await dryRun();
     }
+    setMessage(message);
+    setOvertaken(true);
+    await dryRun();
   }
 
   const changes = plan?.changes?.filter((change) => change.result !== "CHANGE_RESULT_UNCHANGED") ?? [];
-  const summary = summaryOf(group);
   const effect = plan?.rollout
-    ? `starts a rollout with the plan ${summary?.group?.rollout}`
-    : `reaches ${plural(connectedOf(summary?.data_planes), "connected data plane")}`;
+    ? `starts a rollout with the plan ${plan.group?.rollout}`
+    : `reaches ${plural(connectedOf(summaryOf(group)?.data_planes), "connected data plane")}`;
   return (
     <div ref={element} tabIndex={-1}>
       <Panel
@@ -70,7 +83,14 @@ export function Review({ group, title, submit, danger, wholeGroup, send, onCance
         {overtaken && (
           <Banner tone="warn">Somebody changed the group after your review, so nothing was published. Review it again.</Banner>
         )}
-        <Failure error={planning.error} />
+        <Failure
+          error={planning.error}
+          actions={
+            <button type="button" onClick={dryRun}>
+              Retry
+            </button>
+          }
+        />
         {planning.busy && <Loading />}
         {plan?.warnings?.map(({ field = "", message, hint }) => (
           <Banner key={`${field} ${message}`} tone="warn">
@@ -86,6 +106,7 @@ export function Review({ group, title, submit, danger, wholeGroup, send, onCance
               <Field
                 label="Message"
                 name="message"
+                initial={message}
                 placeholder="Why this change?"
                 hint={`Changes ${plural(changes.length, "object")} and ${effect}.`}
               />

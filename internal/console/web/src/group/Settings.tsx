@@ -4,8 +4,8 @@ import * as api from "../api/calls";
 import { useCan } from "../api/hooks";
 import { summaries } from "../api/live";
 import type { Group } from "../api/types";
-import { type Argument, command, plural } from "../format";
-import { groupUrl, navigate } from "../router";
+import { type Argument, command, listItem, number, plural } from "../format";
+import { groupUrl, navigate, unsaved, useUnsaved } from "../router";
 import { Field, Form, type Values } from "../ui/Form";
 import { Banner, Command, Facts, Header, Panel, Time } from "../ui/Page";
 
@@ -24,12 +24,14 @@ function groupOf({ labels, history_limit, min_data_planes, ...texts }: Values): 
 
 function flagsOf({ id: _, labels, ...fields }: Values): Argument[] {
   const flags = Object.entries(fields).map(([name, value]): Argument => [`--${name.replaceAll("_", "-")}`, value]);
-  return [...flags, ...lines(labels).map((label): Argument => ["--label", label])];
+  const pairs = labels === undefined ? [] : lines(labels).length > 0 ? lines(labels) : [""];
+  return [...flags, ...pairs.map((label): Argument => ["--label", listItem(label)])];
 }
 
 export function NewGroup() {
   const [values, setValues] = useState<Values>({});
   const [created, setCreated] = useState<string>();
+  const allowed = useCan("write", "group");
   // The group's page reads the watch, which follows a moment later.
   const listed = created !== undefined && summaries.value?.has(created);
   useEffect(() => {
@@ -41,10 +43,11 @@ export function NewGroup() {
       <Panel>
         <Form
           submit="Create group"
-          disabled={created !== undefined}
-          onChange={setValues}
+          disabled={allowed === false || created !== undefined}
+          onChange={(values) => setValues(Object.fromEntries(Object.entries(values).filter(([, value]) => value)))}
           onSubmit={async (values) => setCreated((await api.createGroup(groupOf(values))).group?.id)}
         >
+          {allowed === false && <p>Only an editor of all groups can create one.</p>}
           <Field
             label="ID"
             name="id"
@@ -92,16 +95,26 @@ function valuesFrom(group: Group): Values {
   };
 }
 
+function quotaOf({ quota: { deny_xds_resources, ...limits } = {} }: Group): string {
+  const set = Object.entries(limits).filter(([, limit]) => Number(limit));
+  const texts = set.map(([name, limit]) => `${number(Number(limit))} ${name.replaceAll("_", " ")}`);
+  return [...texts, ...(deny_xds_resources ? ["no xDS resources"] : [])].join(", ");
+}
+
 export function Settings({ group }: { group: Group }) {
   const id = group.id ?? "";
   const [mayWrite, mayDelete] = [useCan("write", "group", id), useCan("delete", "group", id)];
+  // Names and labels decide who has access.
+  const fixed = useCan("write", "group") === false && { disabled: true, hint: "Only an editor of all groups can change this." };
   // The form keeps the settings as it read them, so that saving fails if they changed meanwhile.
   const [read, setRead] = useState(group);
   const [changed, setChanged] = useState<Values>({});
   const [saved, setSaved] = useState(false);
   const initial = valuesFrom(read);
   const edited = Object.keys(changed).length > 0;
-  const outdated = Date.parse(group.updated_at ?? "") > Date.parse(read.updated_at ?? "");
+  // The response to saving may be newer than the watch. Only a restore makes the settings older.
+  const outdated = group.epoch !== read.epoch || Date.parse(group.updated_at ?? "") > Date.parse(read.updated_at ?? "");
+  useUnsaved(edited);
   function load(from: Group) {
     setRead(from);
     setChanged({});
@@ -137,7 +150,8 @@ export function Settings({ group }: { group: Group }) {
             }
             onSubmit={save}
           >
-            <Field label="Name" name="name" initial={initial.name} required />
+            {mayWrite === false && <p class="muted">Read-only. Your role does not allow changes here.</p>}
+            <Field label="Name" name="name" initial={initial.name} required {...fixed} />
             <Field label="Description" name="description" type="lines" initial={initial.description} />
             <Field
               label="Image tag"
@@ -145,12 +159,27 @@ export function Settings({ group }: { group: Group }) {
               initial={initial.image_tag}
               hint="The version that the group's data planes should run."
             />
-            <Field label="Labels" name="labels" type="lines" initial={initial.labels} hint="One name=value per line." />
-            <Field label="Revisions to keep" name="history_limit" type="number" min={1} initial={initial.history_limit} />
+            <Field
+              label="Labels"
+              name="labels"
+              type="lines"
+              initial={initial.labels}
+              hint="One name=value per line."
+              {...fixed}
+            />
+            <Field
+              label="Revisions to keep"
+              name="history_limit"
+              type="number"
+              required
+              min={1}
+              initial={initial.history_limit}
+            />
             <Field
               label="Minimum of connected data planes"
               name="min_data_planes"
               type="number"
+              required
               min={0}
               initial={initial.min_data_planes}
             />
@@ -172,6 +201,7 @@ export function Settings({ group }: { group: Group }) {
                 "Key prefix": <code>{group.control_plane_key_prefix}</code>,
                 "Feature level": group.level,
                 "Managed by": group.managed_by,
+                Quota: quotaOf(group),
                 Created: <Time at={group.created_at} />,
               }}
             />
@@ -188,6 +218,7 @@ function DeleteGroup({ group: { id = "", resources = "0", data_planes } }: { gro
   async function remove({ confirmation }: Values) {
     if (confirmation !== id) throw new Error(`That is not the group's ID, ${id}.`);
     await api.deleteGroup(id, true);
+    unsaved.value = false;
     navigate("/console/");
   }
   return (

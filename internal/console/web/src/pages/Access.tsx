@@ -33,7 +33,11 @@ export function Access() {
       {grants.some((grant) => grant.role === "ROLE_ADMIN") && <JoinTokens />}
       {admin === false && <p class="muted">Only an admin of all groups can see and create API keys.</p>}
       <Command
-        text={admin ? `${command("api-key list")} && ${command("join-token list")}` : command("auth can-i", "write", "route")}
+        text={
+          admin
+            ? `${command("api-key list")} && ${command("join-token list")}`
+            : command("auth can-i --why", "read", "route", ["-g", [...(summaries.value?.keys() ?? [])][0]])
+        }
       />
     </>
   );

@@ -1,7 +1,7 @@
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import { summaries } from "../api/live";
-import { command, every, number, rev } from "../format";
+import { command, every, listItem, number, rev } from "../format";
 import { param, revisionUrl, withParams } from "../router";
 import { GroupSelect, Search, Select } from "../ui/Filters";
 import { Command, Empty, Header, Loaded, Panel } from "../ui/Page";
@@ -74,7 +74,7 @@ export function Audit() {
         text={command(
           "audit",
           ["-g", filters.groups],
-          ["--author", filters.authors],
+          ["--author", listItem(filters.authors)],
           ["--action", filters.actions],
           ["--result", filters.results],
         )}

@@ -39,20 +39,19 @@ export function useCluster() {
     refresh: every(15),
   });
   const diagnosis = useQuery([], api.diagnose, { refresh: every(30) });
-  const leader = peers.data?.find((peer) => peer.leader);
-  const lostRelays = relays.data?.filter((relay) => !relay.connected).length ?? 0;
+  // A figure that could not be refreshed is unknown.
+  const servers = peers.error ? undefined : peers.data;
+  const merged = relays.error ? undefined : relays.data;
+  const leader = servers?.find((peer) => peer.leader);
+  const lostRelays = merged?.filter((relay) => !relay.connected).length ?? 0;
   const stats = (
     <>
-      <Stat
-        title="Servers ready"
-        value={peers.data && number(peers.data.filter((peer) => peer.ready).length)}
-        of={peers.data?.length}
-      >
-        {leader ? <span class="muted">Leader: {leader.id}</span> : peers.data && <Status tone="bad">No leader</Status>}
+      <Stat title="Servers ready" value={servers && number(servers.filter((peer) => peer.ready).length)} of={servers?.length}>
+        {leader ? <span class="muted">Leader: {leader.id}</span> : servers && <Status tone="bad">No leader</Status>}
       </Stat>
-      <Stat title="Relays connected" value={relays.data && number(relays.data.length - lostRelays)} of={relays.data?.length}>
+      <Stat title="Relays connected" value={merged && number(merged.length - lostRelays)} of={merged?.length}>
         {lostRelays > 0 && <Status tone="off">{number(lostRelays)} offline</Status>}
-        {lostRelays === 0 && relays.data && <span class="muted">{relays.data.length ? "None offline" : "None in use"}</span>}
+        {lostRelays === 0 && merged && <span class="muted">{merged.length ? "None offline" : "None in use"}</span>}
       </Stat>
     </>
   );

@@ -1,7 +1,7 @@
 import { useCan } from "../api/hooks";
 import { summaries } from "../api/live";
 import type { Summary } from "../api/types";
-import { RefusalBanner } from "../fleet/Refusals";
+import { RefusalBanners } from "../fleet/Refusals";
 import { command, number, plural, rev } from "../format";
 import { lostOf, Problems, problemsOf, worstFirst } from "../group/Problems";
 import { RolloutMark } from "../rollout/marks";
@@ -48,6 +48,11 @@ function Content({ groups, mayCreate }: { groups: Summary[]; mayCreate?: boolean
         </Stat>
         {cluster.stats}
       </div>
+      <RefusalBanners
+        of={groups.flatMap((s) => s.refusals ?? []).slice(0, pageSize)}
+        total={sum((s) => s.refused_objects)}
+        nameGroup
+      />
       <Panel title="Groups" actions={groups.length > 0 && <Search label="Search groups" />}>
         {groups.length > 0 ? (
           <Groups groups={groups} />
@@ -61,18 +66,6 @@ function Content({ groups, mayCreate }: { groups: Summary[]; mayCreate?: boolean
           </Empty>
         )}
       </Panel>
-      {groups
-        .flatMap((summary) => summary.refusals ?? [])
-        .slice(0, 3)
-        .map(({ group, refusal, data_planes }) => (
-          <RefusalBanner
-            key={`${group} ${refusal?.resource_name}`}
-            group={group}
-            refusal={refusal}
-            count={data_planes}
-            nameGroup
-          />
-        ))}
       <ClusterPanels cluster={cluster} />
       <Command text={`${command("group list")} && ${command("doctor")}`} />
     </>

@@ -1,5 +1,6 @@
 import { useAction, useQuery } from "../api/hooks";
 import { caller, signIn, signInAtProvider, signInError, signInMethods } from "../api/session";
+import { unsaved } from "../router";
 import { Field, Form } from "../ui/Form";
 import { Banner, Failure } from "../ui/Page";
 
@@ -17,9 +18,16 @@ export function SignIn() {
       <div class="panel">
         {methods.data?.provider && (
           <div class="form">
-            <button type="button" disabled={leaving.busy} onClick={() => leaving.run(signInAtProvider)}>
-              Sign in with single sign-on
-            </button>
+            {/* Leaving for the provider would lose the text. All tabs share the new session. */}
+            {unsaved.value ? (
+              <a class="button" href="/console/" target="_blank" rel="noopener">
+                Sign in with single sign-on in a new tab
+              </a>
+            ) : (
+              <button type="button" disabled={leaving.busy} onClick={() => leaving.run(signInAtProvider)}>
+                Sign in with single sign-on
+              </button>
+            )}
           </div>
         )}
         <Form reads submit="Sign in" onSubmit={({ key = "" }) => signIn({ key: key.trim() })}>

@@ -56,7 +56,7 @@ export function GroupSelect() {
   return <Select label="Group" name="group" options={ids.map((id) => [id, id])} />;
 }
 
-/** One value of a filter, with the number of its matches. */
+/** One value of a filter, with the number of its matches if that is known. */
 export function Facet({
   name,
   value,
@@ -70,7 +70,7 @@ export function Facet({
 }) {
   return (
     <a class="facet" href={withParams({ [name]: value })} aria-current={param(name) === value ? "true" : undefined}>
-      {children} <span class="count">{number(count)}</span>
+      {children} {count !== undefined && <span class="count">{number(count)}</span>}
     </a>
   );
 }

@@ -49,7 +49,8 @@ export function Form({ submit, onSubmit, onChange, reads, danger, disabled, chil
   );
 }
 
-interface FieldProps extends Pick<InputHTMLAttributes, "required" | "placeholder" | "autocomplete" | "pattern" | "min"> {
+interface FieldProps
+  extends Pick<InputHTMLAttributes, "required" | "placeholder" | "autocomplete" | "pattern" | "min" | "disabled"> {
   label: string;
   name: string;
   initial?: string;

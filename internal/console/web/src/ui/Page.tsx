@@ -76,6 +76,7 @@ export function Loaded<T>({ query, children }: { query: Result<T>; children: (da
   return (
     <>
       <Failure error={query.error} actions={retry} />
+      {query.superseded && query.data !== undefined && <p class="superseded visually-hidden">Loading…</p>}
       {query.data !== undefined ? children(query.data) : !query.error && <Loading />}
     </>
   );

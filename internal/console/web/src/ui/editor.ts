@@ -1,9 +1,9 @@
 // CodeMirror, set up for YAML.
-import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
+import { defaultKeymap, history, historyKeymap, isolateHistory } from "@codemirror/commands";
 import { yaml } from "@codemirror/lang-yaml";
 import { HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { type Diagnostic, setDiagnostics } from "@codemirror/lint";
-import { Compartment, EditorState, type Text } from "@codemirror/state";
+import { Compartment, EditorState, type Text, Transaction } from "@codemirror/state";
 import { EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
 import type { TextProblem } from "../api/types";
@@ -47,7 +47,7 @@ export function createEditor(
   // In a shadow root CodeMirror adopts style sheets. Elsewhere it adds a style element, which the CSP forbids.
   const root = host.attachShadow({ mode: "open" });
   const readOnly = new Compartment();
-  let replacing = false;
+  let [replacing, typed] = [false, false];
   const submit = () => {
     onSubmit();
     return true;
@@ -67,14 +67,20 @@ export function createEditor(
       readOnly.of([]),
       EditorView.lineWrapping,
       EditorView.contentAttributes.of({ "aria-label": "YAML" }),
-      EditorView.updateListener.of((update) => update.docChanged && !replacing && onInput(update.state.doc.toString())),
+      EditorView.updateListener.of((update) => {
+        if (!update.docChanged) return;
+        typed = !replacing;
+        if (typed) onInput(update.state.doc.toString());
+      }),
     ],
   });
   return {
     setText(text: string) {
       if (text === view.state.doc.toString()) return;
       replacing = true;
-      view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: text } });
+      // Undo brings back what the user typed, but neither the empty editor nor an outdated version.
+      const annotations = [Transaction.addToHistory.of(typed), isolateHistory.of("full")];
+      view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: text }, annotations });
       replacing = false;
     },
     setReadOnly: (value: boolean) => view.dispatch({ effects: readOnly.reconfigure(EditorState.readOnly.of(value)) }),
