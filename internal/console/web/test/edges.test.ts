@@ -289,6 +289,31 @@ test("figures that cannot be refreshed are not shown as current", async () => {
   await see(servers, "–");
 });
 
+test("a request that hangs is given up and repeated", async () => {
+  await page.clock.install();
+  await page.route("**/resources?*", () => {}, { times: 1 });
+  await Promise.all([page.waitForRequest("**/resources?*"), open("groups/default")]);
+  await page.clock.fastForward(140_000);
+  await rows(page, "Objects").first().waitFor();
+});
+
+test("a sign-in as somebody else in another tab leaves nothing of the first person", async () => {
+  await createGroup("private");
+  await open("");
+  await see(rows(page, "Groups"), "private");
+  const key = await processes.muster(["api-key", "create", "next", "--role=viewer", "--group=default"]);
+  const other = await profile.context.newPage();
+  await other.goto(page.url());
+  await Promise.all([other.waitForEvent("load"), button(other, "Sign out").click()]);
+  await see(page, "Your session has ended");
+  await signIn(other, key);
+  for (const tab of [page, other]) {
+    await see(tab.getByRole("banner"), "next");
+    await see(rows(tab, "Groups"), "default");
+    assert.doesNotMatch(await tab.content(), /private/);
+  }
+});
+
 test("a tab notices that the watching tab has fallen silent", async () => {
   await see(page, "Live");
   const other = await profile.context.newPage();
@@ -299,7 +324,7 @@ test("a tab notices that the watching tab has fallen silent", async () => {
   await see(other, "This is the status as of");
 });
 
-test("the next page starts at its top", async () => {
+test("the next page starts at its top, and a long review with its totals", async () => {
   await createGroup("many");
   const services = Array.from({ length: 250 }, (_, n) => service(`s${n}`).services).flat();
   await muster.apply("many", { services }, "Fill", "dev");
@@ -307,6 +332,9 @@ test("the next page starts at its top", async () => {
   await link(page, "Next page").click();
   await link(page, "First page").waitFor();
   await page.waitForFunction(() => scrollY === 0);
+
+  await open("groups/many/history/rollback?to=1");
+  await see(page, "250 deleted");
 });
 
 test("the settings follow a restore", async () => {

@@ -96,6 +96,34 @@ test("a narrow screen gets a menu", async () => {
   await page.setViewportSize({ width: 1360, height: 850 });
 });
 
+test("every view fits a narrow screen, in the dark", async () => {
+  await page.setViewportSize({ width: 390, height: 800 });
+  await page.evaluate(() => localStorage.setItem("muster-console-theme", "dark"));
+  const inGroup = ["", "/objects/service/wallets", "/history", "/history/diff", "/history/rollback?to=1", "/settings"];
+  for (const [index, path] of [
+    ...["data-planes", "access", "audit", "groups/storefront/trace?url=http://shop.example.com/orders/17"],
+    ...[...inGroup, "/data-planes/pay-iad-01", "/add-data-plane"].map((view) => `groups/payments${view}`),
+  ].entries()) {
+    await open(path);
+    await page.getByRole("figure").first().waitFor();
+    await inspect(page, `narrow-${index}`);
+    for (const control of await page.locator(".tabs a, td button").all()) {
+      const { x = 0, width = 0 } = (await control.boundingBox()) ?? {};
+      assert.ok(x + width <= 390, `${path}: ${await control.innerText()} is out of sight`);
+    }
+  }
+  await page.evaluate(() => localStorage.removeItem("muster-console-theme"));
+  await page.setViewportSize({ width: 1360, height: 850 });
+});
+
+test("the overview leads to the refusing data planes, and those to who made the change and why", async () => {
+  await open("");
+  await link(page.getByRole("region", { name: "Data planes synced" }), "3 refusing").click();
+  await eventually(async () => assert.equal(await rows(page, "Data planes").count(), 3));
+  await link(page.getByRole("alert"), "r2").click();
+  await see(page, /by pay-team, .*: Add wallets/);
+});
+
 test("objects are found by a part of a path", async () => {
   await open("groups/storefront");
   await see(rows(page, "Objects"), "catalog");

@@ -74,8 +74,11 @@ export async function send(method: string, path: string, { query, body, signal }
   throw new ApiError(await response.json().catch(() => ({ message: `The server responded with status ${response.status}.` })));
 }
 
+/** A little more than the server allows a request. Without it, a dead connection would stop a view's refreshes for good. */
+const timeoutMs = 130_000;
+
 export async function request<T>(method: string, path: string, options?: Options): Promise<T> {
-  return (await send(method, path, options)).json();
+  return (await send(method, path, { signal: AbortSignal.timeout(timeoutMs), ...options })).json();
 }
 
 /** A template tag that escapes each value as one segment of a path. */

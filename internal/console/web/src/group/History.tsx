@@ -117,6 +117,20 @@ export function History({ group }: { group: string }) {
   );
 }
 
+/** Says who made a revision, when and why. */
+function Origin({ group, revision }: { group: string; revision: string }) {
+  // A page starts at the revision that its token names.
+  const query = { limit: 1, max_changes: 0, page_token: revision };
+  const made = useQuery([group, query], () => api.revisions(group, query), { refresh: versionOf(group) }).data?.revisions?.[0];
+  if (made?.revision !== revision) return null;
+  return (
+    <span>
+      by {made.author}, <Time at={made.committed_at} />
+      {made.message && `: ${made.message}`}
+    </span>
+  );
+}
+
 export function RevisionDiff({ group }: { group: string }) {
   const to = param("to") ?? currentOf(group);
   const from = param("from") ?? previous(to);
@@ -135,6 +149,7 @@ export function RevisionDiff({ group }: { group: string }) {
               <>
                 <div class="toolbar">
                   <span class="muted">{plural(total, "object")}</span>
+                  {from === previous(to) && <Origin group={group} revision={to} />}
                   {mayRollBack && from !== "0" && <a href={rollbackUrl(group, from)}>Roll back to {rev(from)}</a>}
                 </div>
                 <Changes group={group} changes={changes} />

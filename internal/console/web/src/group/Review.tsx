@@ -3,8 +3,8 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useAction } from "../api/hooks";
 import { Code, hasCode } from "../api/http";
-import type { CommitRequest, CommitResponse, Group } from "../api/types";
-import { plural } from "../format";
+import type { CommitRequest, CommitResponse, Group, ResourceChange } from "../api/types";
+import { enumWord, number, plural } from "../format";
 import { Field, Form } from "../ui/Form";
 import { Banner, Empty, Failure, Loading, Panel } from "../ui/Page";
 import { connectedOf } from "../ui/Status";
@@ -27,6 +27,20 @@ interface Props {
 
 /** Returns what a review depends on and no precondition covers: a restore reuses revisions, and a plan has none. */
 const basisOf = (group?: Group) => `${group?.epoch} ${group?.rollout}`;
+
+/** Counts the changes by result, because a long list shows only its first ones. */
+function Totals({ changes }: { changes: ResourceChange[] }) {
+  const results = changes.map((change) => enumWord(change.result, "CHANGE_RESULT_"));
+  return (
+    <p class="toolbar">
+      {[...new Set(results)].sort().map((result) => (
+        <span key={result} class={`tag ${result}`}>
+          {number(results.filter((other) => other === result).length)} {result}
+        </span>
+      ))}
+    </p>
+  );
+}
 
 export function Review({ group, title, submit, danger, wholeGroup, send, onCancel, onDone }: Props) {
   // The request id makes a second click safe when the outcome of the first is unknown.
@@ -101,6 +115,7 @@ export function Review({ group, title, submit, danger, wholeGroup, send, onCance
         {plan && changes.length === 0 && <Empty title="Nothing would change" />}
         {changes.length > 0 && (
           <>
+            {changes.length > 1 && <Totals changes={changes} />}
             <Changes group={group} changes={changes} />
             <Form submit={submit} danger={danger} onSubmit={({ message }) => publish(message)}>
               <Field

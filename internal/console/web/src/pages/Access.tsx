@@ -119,7 +119,7 @@ function ApiKeys() {
                 cell: (key) => (inFile.includes(key) ? "this server's key file" : key.created_by),
               },
               { title: "Last used (to the hour)", class: "optional", cell: (key) => <Time at={key.used_at} /> },
-              { title: "Expires", cell: (key) => (key.expires_at ? <Time at={key.expires_at} /> : "never") },
+              { title: "Expires", class: "optional", cell: (key) => (key.expires_at ? <Time at={key.expires_at} /> : "never") },
               { title: "Action", class: "text", cell: revoke },
             ]}
           />

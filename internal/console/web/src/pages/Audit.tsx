@@ -59,7 +59,7 @@ export function Audit() {
                       ),
                     },
                     { title: "Address", class: "optional", cell: ({ address }) => address },
-                    { title: "Detail", class: "text fill", cell: ({ detail }) => detail },
+                    { title: "Detail", class: "text fill detail", cell: ({ detail }) => detail },
                   ]}
                 />
                 <Pager shown={records.length} next={next_page_token} />

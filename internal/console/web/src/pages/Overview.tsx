@@ -8,7 +8,7 @@ import { RolloutMark } from "../rollout/marks";
 import { groupUrl, param, revisionUrl } from "../router";
 import { Search } from "../ui/Filters";
 import { Command, Empty, Header, Loading, Panel, Time } from "../ui/Page";
-import { connectedOf, Share, Status } from "../ui/Status";
+import { connectedOf, Share, Status, type Tone } from "../ui/Status";
 import { Pager, pageSize, Table } from "../ui/Table";
 import { ClusterPanels, Stat, useCluster } from "./Cluster";
 
@@ -27,6 +27,15 @@ export function Overview() {
   );
 }
 
+const stateLink = (state: string, tone: Tone, count: number, word: string) =>
+  count > 0 && (
+    <a href={`/console/data-planes?state=${state}`}>
+      <Status tone={tone}>
+        {number(count)} {word}
+      </Status>
+    </a>
+  );
+
 function Content({ groups, mayCreate }: { groups: Summary[]; mayCreate?: boolean }) {
   const cluster = useCluster();
   const sum = (count: (summary: Summary) => number | undefined) =>
@@ -41,9 +50,9 @@ function Content({ groups, mayCreate }: { groups: Summary[]; mayCreate?: boolean
           {troubled > 0 ? <Status tone="warn">{number(troubled)} with problems</Status> : <span class="muted">No problems</span>}
         </Stat>
         <Stat title="Data planes synced" value={number(synced)} of={connected}>
-          {nacked > 0 && <Status tone="bad">{number(nacked)} refusing</Status>}
-          {stale > 0 && <Status tone="warn">{number(stale)} stale</Status>}
-          {lost > 0 && <Status tone="off">{number(lost)} lost</Status>}
+          {stateLink("nacked", "bad", nacked, "refusing")}
+          {stateLink("stale", "warn", stale, "stale")}
+          {stateLink("offline", "off", lost, "lost")}
           {nacked + stale + lost === 0 && <span class="muted">{connected ? "All up to date" : "None connected"}</span>}
         </Stat>
         {cluster.stats}
