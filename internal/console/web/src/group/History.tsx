@@ -16,6 +16,9 @@ const currentOf = (group: string) => summaryOf(group)?.group?.revision ?? "0";
 const previous = (revision: string) => `${Math.max(0, Number(revision) - 1)}`;
 const rollbackUrl = (group: string, to?: string) => groupUrl(group, "/history/rollback", { to });
 
+const useMayRollBack = (group: string) =>
+  [useRestriction(group, "write", "*"), useRestriction(group, "delete", "*")].every((restriction) => restriction === "");
+
 /** A form that leads to the diff of any two revisions. */
 function Compare({ group, from, to }: { group: string; from: string; to: string }) {
   return (
@@ -40,7 +43,7 @@ function Compare({ group, from, to }: { group: string; from: string; to: string 
 export function History({ group }: { group: string }) {
   const query = { search: param("q"), limit: pageSize, max_changes: 3, page_token: param("page") };
   const list = useQuery([group, query], () => api.revisions(group, query), { refresh: versionOf(group), keep: true });
-  const mayRollBack = useRestriction(group, "write", "*") === "";
+  const mayRollBack = useMayRollBack(group);
   const current = currentOf(group);
   return (
     <>
@@ -114,12 +117,26 @@ export function History({ group }: { group: string }) {
   );
 }
 
+/** Says who made a revision, when and why. */
+function Origin({ group, revision }: { group: string; revision: string }) {
+  // A page starts at the revision that its token names.
+  const query = { limit: 1, max_changes: 0, page_token: revision };
+  const made = useQuery([group, query], () => api.revisions(group, query), { refresh: versionOf(group) }).data?.revisions?.[0];
+  if (made?.revision !== revision) return null;
+  return (
+    <span>
+      by {made.author}, <Time at={made.committed_at} />
+      {made.message && `: ${made.message}`}
+    </span>
+  );
+}
+
 export function RevisionDiff({ group }: { group: string }) {
   const to = param("to") ?? currentOf(group);
   const from = param("from") ?? previous(to);
   const query = { from, to, page_size: changesPerPage, page_token: param("page") };
-  const diff = useQuery([group, query], () => api.diff(group, query), { refresh: diffExists(group, to) });
-  const mayRollBack = useRestriction(group, "write", "*") === "";
+  const diff = useQuery([group, query], () => api.diff(group, query), { refresh: versionOf(group) });
+  const mayRollBack = useMayRollBack(group);
   return (
     <>
       <Panel
@@ -132,6 +149,7 @@ export function RevisionDiff({ group }: { group: string }) {
               <>
                 <div class="toolbar">
                   <span class="muted">{plural(total, "object")}</span>
+                  {from === previous(to) && <Origin group={group} revision={to} />}
                   {mayRollBack && from !== "0" && <a href={rollbackUrl(group, from)}>Roll back to {rev(from)}</a>}
                 </div>
                 <Changes group={group} changes={changes} />
@@ -147,9 +165,6 @@ export function RevisionDiff({ group }: { group: string }) {
     </>
   );
 }
-
-/** A follower may not have a revision yet that the leader has just confirmed. */
-const diffExists = (group: string, to: string) => Number(to) <= Number(currentOf(group));
 
 export function Rollback({ group }: { group: string }) {
   const to = param("to");

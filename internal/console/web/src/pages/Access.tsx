@@ -33,7 +33,11 @@ export function Access() {
       {grants.some((grant) => grant.role === "ROLE_ADMIN") && <JoinTokens />}
       {admin === false && <p class="muted">Only an admin of all groups can see and create API keys.</p>}
       <Command
-        text={admin ? `${command("api-key list")} && ${command("join-token list")}` : command("auth can-i", "write", "route")}
+        text={
+          admin
+            ? `${command("api-key list")} && ${command("join-token list")}`
+            : command("auth can-i --why", "read", "route", ["-g", [...(summaries.value?.keys() ?? [])][0]])
+        }
       />
     </>
   );
@@ -115,7 +119,7 @@ function ApiKeys() {
                 cell: (key) => (inFile.includes(key) ? "this server's key file" : key.created_by),
               },
               { title: "Last used (to the hour)", class: "optional", cell: (key) => <Time at={key.used_at} /> },
-              { title: "Expires", cell: (key) => (key.expires_at ? <Time at={key.expires_at} /> : "never") },
+              { title: "Expires", class: "optional", cell: (key) => (key.expires_at ? <Time at={key.expires_at} /> : "never") },
               { title: "Action", class: "text", cell: revoke },
             ]}
           />

@@ -1,7 +1,7 @@
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import { summaries } from "../api/live";
-import { command, every, number, rev } from "../format";
+import { command, every, listItem, number, rev } from "../format";
 import { param, revisionUrl, withParams } from "../router";
 import { GroupSelect, Search, Select } from "../ui/Filters";
 import { Command, Empty, Header, Loaded, Panel } from "../ui/Page";
@@ -59,7 +59,7 @@ export function Audit() {
                       ),
                     },
                     { title: "Address", class: "optional", cell: ({ address }) => address },
-                    { title: "Detail", class: "text fill", cell: ({ detail }) => detail },
+                    { title: "Detail", class: "text fill detail", cell: ({ detail }) => detail },
                   ]}
                 />
                 <Pager shown={records.length} next={next_page_token} />
@@ -74,7 +74,7 @@ export function Audit() {
         text={command(
           "audit",
           ["-g", filters.groups],
-          ["--author", filters.authors],
+          ["--author", listItem(filters.authors)],
           ["--action", filters.actions],
           ["--result", filters.results],
         )}
