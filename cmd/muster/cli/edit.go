@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 )
 
 func (a *app) editCommand() *cobra.Command {
@@ -57,7 +58,7 @@ it is saved in a file.`,
 		}
 		var resp *musterv1.CommitResponse
 		if err == nil {
-			resp, err = a.applyEdited(cmd.Context(), c, file, before, &w)
+			resp, err = a.applyEdited(cmd.Context(), c, file, before, reveal, &w)
 		}
 		if err != nil {
 			code, _ := classify(err)
@@ -122,7 +123,7 @@ func (a *app) runEditor(ctx context.Context, file string) error {
 }
 
 // applyEdited commits the edited object, unless somebody else has changed it since before.
-func (a *app) applyEdited(ctx context.Context, c *client, file string, before *musterv1.StoredResource, w *writeFlags) (*musterv1.CommitResponse, error) {
+func (a *app) applyEdited(ctx context.Context, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
 	key := resource.KeyOf(before.GetResource())
 	src, err := a.readSource([]string{file})
 	if err != nil {
@@ -131,11 +132,12 @@ func (a *app) applyEdited(ctx context.Context, c *client, file string, before *m
 	if len(src.resources) != 1 || resource.KeyOf(src.resources[0]) != key {
 		return nil, usagef("the file must declare only %s, with the same id", key)
 	}
-	now, seen, err := c.listOne(ctx, key, 0, false)
+	now, seen, err := c.listOne(ctx, key, 0, reveal)
 	if err != nil {
 		return nil, err
 	}
-	if at := now[0]; at.GetRevision() != before.GetRevision() {
+	// Revisions alone do not tell: a restore reuses their numbers.
+	if at := now[0]; !proto.Equal(at, before) {
 		return nil, &failure{code: exitConflict, err: fmt.Errorf("%s was changed by %s at %s while you edited it; nothing was overwritten", key, orDash(at.GetAuthor()), rev(at.GetRevision()))}
 	}
 	expected, err := w.base(seen)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -226,6 +227,13 @@ func TestSync_ManyPages(t *testing.T) {
 }
 
 func TestEdit_OverwritesNoOtherChange(t *testing.T) {
+	t.Run("at a later revision", func(t *testing.T) { editDuringAChange(t, false, "r2") })
+	t.Run("at the same revision after a restore", func(t *testing.T) { editDuringAChange(t, true, "r1") })
+}
+
+// editDuringAChange edits a consumer while somebody changes it, and expects a conflict that names the revision.
+func editDuringAChange(t *testing.T, restore bool, revision string) {
+	t.Helper()
 	srv, err := startFakeServer()
 	if err != nil {
 		t.Fatal(err)
@@ -241,7 +249,9 @@ func TestEdit_OverwritesNoOtherChange(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	var beforeApply *state.State
 	for _, args := range [][]string{{"group", "create", "default"}, {"apply", "-f", "a.yaml"}} {
+		beforeApply = srv.store.State()
 		if code, _, said := run(t, dir, vars, args...); code != 0 {
 			t.Fatal(said)
 		}
@@ -262,13 +272,18 @@ func TestEdit_OverwritesNoOtherChange(t *testing.T) {
 			t.Fatal("the editor did not start")
 		}
 	}
+	if restore {
+		srv.store.mu.Lock()
+		srv.store.st = beforeApply
+		srv.store.mu.Unlock()
+	}
 	if code, _, said := run(t, dir, vars, "apply", "-f", "b.yaml"); code != 0 {
 		t.Error(said)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "close"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-edited; got.code != exitConflict || !strings.Contains(got.said, "consumer/a was changed by alice at r2 while you edited it") {
+	if got := <-edited; got.code != exitConflict || !strings.Contains(got.said, "consumer/a was changed by alice at "+revision+" while you edited it") {
 		t.Errorf("edit: %d\n%s", got.code, got.said)
 	}
 }
