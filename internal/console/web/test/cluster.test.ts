@@ -15,6 +15,7 @@ let browser: Browser;
 let profile: Awaited<ReturnType<typeof newProfile>>;
 let page: Page;
 let origins: string[];
+let first: ReturnType<Processes["start"]>;
 let second: ReturnType<Processes["start"]>;
 
 before(async () => {
@@ -50,7 +51,7 @@ before(async () => {
         ...more,
       ],
     );
-  start("a", 0, "--bootstrap");
+  first = start("a", 0, "--bootstrap");
   Object.assign(processes.env, { MUSTER_ADDR: origins[0], MUSTER_API_KEY: key, MUSTER_CA_FILE: "a/tls/ca.pem" });
   browser = await launch();
   const token = await eventually(() => processes.muster(["join-token", "create", "--for=server", "--uses=1"]));
@@ -150,4 +151,21 @@ test("without a leader the console is read-only", async () => {
   await see(rows(page, "Groups"), "1/1");
   await see(rows(page, "Servers"), "unreachable");
   await inspect(page, "no-leader");
+});
+
+test("an open page follows the return of the leader, and the restart of its server", async () => {
+  const restart = ({ child }: typeof first) => processes.start(child.spawnfile, ...child.spawnargs.slice(1));
+  restart(second);
+  await page.getByText("Read-only: this server has no leader").waitFor({ state: "hidden" });
+  await eventually(() => processes.muster(["group", "create", "after-election"]));
+  await see(rows(page, "Groups"), "after-election");
+
+  await kill(first.child);
+  await see(page, "as of");
+  restart(first);
+  await eventually(() => processes.muster(["group", "create", "after-restart"]));
+  // The session was in the server's memory.
+  await button(page, "Sign in with single sign-on").click();
+  await button(page, "Continue").click();
+  await see(rows(page, "Groups"), "after-restart");
 });
