@@ -58,7 +58,7 @@ func (s *Server) scheduleBackups() *backup.Schedule {
 	}
 	schedule := backup.New(backup.Config{
 		Store: store, Keys: b.Keys, Interval: cmp.Or(b.Interval, time.Hour), Keep: cmp.Or(b.Keep, 168),
-		Series: func() string { return backupSeries(s.store.State()) }, Leads: s.leads, Logger: s.cfg.Logger,
+		Series: func() string { return backupSeries(s.store.State(), b.Keys.Public()) }, Leads: s.leads, Logger: s.cfg.Logger,
 		Save: func(ctx context.Context, w io.Writer) error {
 			if err := s.store.Diverged(); err != nil {
 				return err
@@ -79,15 +79,15 @@ func (s *Server) takeBackups(ctx context.Context) error {
 	return nil
 }
 
-// backupSeries identifies a cluster by its oldest group. That survives a restore on new servers, and
-// differs after a rebuild or the deletion of all groups.
-func backupSeries(st *state.State) string {
+// backupSeries identifies the backups that can replace each other. The oldest group differs in a rebuilt cluster,
+// and the epoch in a restored one, which may run beside the original. Nobody may have the key of a new recipient.
+func backupSeries(st *state.State, recipient string) string {
 	var oldest *musterv1.Group
 	for g := range st.Groups() {
 		if oldest == nil || g.Meta().GetCreatedAt().AsTime().Before(oldest.GetCreatedAt().AsTime()) {
 			oldest = g.Meta()
 		}
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d", oldest.GetId(), oldest.GetCreatedAt().AsTime().UnixNano()))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d %s", oldest.GetId(), oldest.GetCreatedAt().AsTime().UnixNano(), st.Epoch(), recipient))
 	return fmt.Sprintf("%x", sum[:4])
 }

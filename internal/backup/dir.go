@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/atomicfile"
@@ -35,7 +36,19 @@ func (d Dir) Put(_ context.Context, name string, content []byte) error {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
+	d.removeUnfinished()
 	return atomicfile.Write(filepath.Join(string(d), name), content, 0o600)
+}
+
+// removeUnfinished removes the temporary files of servers that were killed during a backup.
+func (d Dir) removeUnfinished() {
+	names, _ := fs.Glob(os.DirFS(string(d)), "."+namePrefix+"*.snap.tmp-*") // the pattern is valid
+	for _, name := range names {
+		path := filepath.Join(string(d), name)
+		if info, err := os.Stat(path); err == nil && time.Since(info.ModTime()) > attemptTimeout {
+			_ = os.Remove(path) // the next backup tries again
+		}
+	}
 }
 
 // Delete implements Store.

@@ -43,8 +43,8 @@ type Config struct {
 	// Interval is the time between backups, and Keep their number.
 	Interval time.Duration
 	Keep     int
-	// Series identifies the cluster. Backups of another series are ignored, so that a rebuilt, empty cluster
-	// never deletes the backups that it should be restored from.
+	// Series identifies the backups that can replace each other. Those of another series are ignored, so that a
+	// rebuilt, empty cluster never deletes the backups that it should be restored from.
 	Series func() string
 	// Save writes a snapshot of everything that is committed.
 	Save func(context.Context, io.Writer) error
@@ -61,7 +61,11 @@ type Schedule struct {
 	interval prometheus.Gauge
 	failures prometheus.Counter
 
+	// misdated has the backups that were once seen with a date in the future. Only Run uses it.
+	misdated map[string]bool
+
 	mu     sync.Mutex
+	listed bool
 	newest entry
 	err    error
 }
@@ -77,7 +81,7 @@ func New(cfg Config) *Schedule {
 	s := &Schedule{
 		cfg: cfg,
 		lastTime: prometheus.NewDesc("muster_backup_last_timestamp_seconds",
-			"When the cluster's newest backup in this server's store was taken, in Unix time; 0 if there is none.", nil, nil),
+			"When the cluster's newest backup in this server's store was taken, in Unix time; 0 if none is known.", nil, nil),
 		interval: prometheus.NewGauge(prometheus.GaugeOpts{Name: "muster_backup_interval_seconds", Help: "The configured time between backups."}),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "muster_backup_failures_total", Help: "Failed attempts to list, take or delete backups."}),
 	}
@@ -118,21 +122,30 @@ func (s *Schedule) Run(ctx context.Context) {
 func (s *Schedule) check(ctx context.Context, maxAge time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	suffix := "-" + s.cfg.Series() + ".snap"
-	kept, err := s.list(ctx, suffix)
+	series := s.cfg.Series()
+	suffix := "-" + series + ".snap"
+	kept, misdated, err := s.list(ctx, suffix)
 	if err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
 	s.found(kept)
 	if now := time.Now().UTC().Truncate(time.Second); len(kept) == 0 || now.Sub(kept[0].at) >= maxAge {
 		taken := entry{namePrefix + now.Format(timeLayout) + suffix, now}
-		if err := s.take(ctx, taken.name); err != nil {
+		file, err := s.encrypted(ctx)
+		if s.cfg.Series() != series {
+			return nil // it may hold a restored state, which must not displace a backup of this series
+		}
+		if err == nil {
+			err = s.cfg.Store.Put(ctx, taken.name, file)
+		}
+		if err != nil {
 			return fmt.Errorf("take backup %s: %w", taken.name, err)
 		}
 		s.cfg.Logger.Info("backup taken", "name", taken.name)
 		kept = slices.Insert(kept, 0, taken)
 		s.found(kept)
 	}
+	kept = append(kept, misdated...)
 	for _, old := range kept[min(len(kept), s.cfg.Keep):] {
 		if err := s.cfg.Store.Delete(ctx, old.name); err != nil {
 			return fmt.Errorf("delete backup %s: %w", old.name, err)
@@ -142,39 +155,48 @@ func (s *Schedule) check(ctx context.Context, maxAge time.Duration) error {
 }
 
 // list returns the backups of a series, newest first. It ignores those that a wrong clock dated far into
-// the future, because they would stop the schedule.
-func (s *Schedule) list(ctx context.Context, suffix string) ([]entry, error) {
+// the future, because they would stop the schedule. When their date comes they are misdated: older than it says.
+func (s *Schedule) list(ctx context.Context, suffix string) (kept, misdated []entry, err error) {
 	objects, err := s.cfg.Store.List(ctx, namePrefix)
-	var kept []entry
+	if err != nil {
+		return nil, nil, err
+	}
+	slices.SortFunc(objects, func(a, b dataplane.Object) int { return strings.Compare(b.Name, a.Name) })
+	known := s.misdated
+	s.misdated = map[string]bool{}
 	for _, o := range objects {
 		stamp, ours := strings.CutSuffix(strings.TrimPrefix(o.Name, namePrefix), suffix)
-		if at, err := time.Parse(timeLayout, stamp); ours && err == nil && time.Until(at) < s.cfg.Interval {
+		switch at, err := time.Parse(timeLayout, stamp); {
+		case !ours || err != nil:
+		case time.Until(at) >= s.cfg.Interval:
+			s.misdated[o.Name] = true
+		case known[o.Name]:
+			s.misdated[o.Name], misdated = true, append(misdated, entry{o.Name, at})
+		default:
 			kept = append(kept, entry{o.Name, at})
 		}
 	}
-	slices.SortFunc(kept, func(a, b entry) int { return b.at.Compare(a.at) })
-	return kept, err
+	return kept, misdated, nil
 }
 
-func (s *Schedule) take(ctx context.Context, name string) error {
+// encrypted returns the content of a new backup.
+func (s *Schedule) encrypted(ctx context.Context) ([]byte, error) {
 	var file bytes.Buffer
 	secret, err := s.cfg.Keys.Encrypt(&file)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := s.cfg.Save(ctx, secret); err != nil {
-		return err
+		return nil, err
 	}
-	if err := secret.Close(); err != nil {
-		return err
-	}
-	return s.cfg.Store.Put(ctx, name, file.Bytes())
+	err = secret.Close()
+	return file.Bytes(), err
 }
 
 func (s *Schedule) found(kept []entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newest = entry{}
+	s.listed, s.newest = true, entry{}
 	if len(kept) > 0 {
 		s.newest = kept[0]
 	}
@@ -184,7 +206,7 @@ func (s *Schedule) found(kept []entry) {
 func (s *Schedule) Status() *musterv1.BackupStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	status := &musterv1.BackupStatus{Interval: durationpb.New(s.cfg.Interval), Newest: s.newest.name}
+	status := &musterv1.BackupStatus{Interval: durationpb.New(s.cfg.Interval), Listed: s.listed, Newest: s.newest.name}
 	if s.newest.name != "" {
 		status.NewestAt = timestamppb.New(s.newest.at)
 	}

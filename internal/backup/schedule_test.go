@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/backup"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
@@ -140,4 +141,67 @@ func TestSchedule_AFailureDeletesNothingAndIsRetried(t *testing.T) {
 			t.Errorf("status after the retry: %v", status)
 		}
 	})
+}
+
+func TestSchedule_BackupsOfAFastClockNeverCountAsFresh(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		for _, name := range []string{"muster-20000101T023000Z-aa.snap", "muster-20000101T033000Z-aa.snap"} {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte("old"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		cfg := config(t, dir)
+		cfg.Keep = 2
+		run(t, 225*time.Minute, cfg)
+		wantFiles(t, dir, "muster-20000101T020000Z-aa.snap", "muster-20000101T030000Z-aa.snap")
+	})
+}
+
+func TestSchedule_ARestoreDuringABackupDisplacesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, series := t.TempDir(), "aa"
+		cfg := config(t, dir)
+		cfg.Keep, cfg.Series = 1, func() string { return series }
+		run(t, time.Second, cfg)
+		cfg.Save = func(context.Context, io.Writer) error { series = "bb"; return nil }
+		run(t, 90*time.Minute, cfg)
+		wantFiles(t, dir, "muster-20000101T000000Z-aa.snap", "muster-20000101T010101Z-bb.snap")
+	})
+}
+
+// hanging is a store that never responds.
+type hanging struct{ backup.Store }
+
+func (hanging) List(ctx context.Context, _ string) ([]dataplane.Object, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestSchedule_TellsAnUnreadStoreFromAnEmptyOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := config(t, t.TempDir())
+		cfg.Save = func(context.Context, io.Writer) error { return errors.New("no leader") }
+		if status := run(t, time.Second, cfg).Status(); !status.GetListed() {
+			t.Errorf("an empty store: %v", status)
+		}
+		cfg.Store = hanging{}
+		if status := run(t, 45*time.Minute, cfg).Status(); status.GetListed() || status.GetError() == "" {
+			t.Errorf("a hanging store: %v", status)
+		}
+	})
+}
+
+func TestDir_RemovesWhatAKilledServerLeft(t *testing.T) {
+	dir := t.TempDir()
+	for name, age := range map[string]time.Duration{".muster-1.snap.tmp-1": time.Hour, ".muster-2.snap.tmp-1": 0, ".other.tmp-1": time.Hour} {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chtimes(path, time.Time{}, time.Now().Add(-age))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := backup.Dir(dir).Put(t.Context(), "muster-3.snap", nil); err != nil {
+		t.Fatal(err)
+	}
+	wantFiles(t, dir, ".muster-2.snap.tmp-1", ".other.tmp-1", "muster-3.snap")
 }

@@ -28,7 +28,7 @@ type Severity int32
 
 const (
 	Severity_SEVERITY_UNSPECIFIED Severity = 0
-	// The check passed.
+	// The check passed, and left nothing out.
 	Severity_SEVERITY_OK Severity = 1
 	// Something needs attention, or could not be checked.
 	Severity_SEVERITY_WARNING Severity = 2
@@ -83,7 +83,7 @@ func (Severity) EnumDescriptor() ([]byte, []int) {
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// `quorum`, `servers`, `disks`, `clocks`, `versions`, `addresses`, `expiry`, `backups`, `secrets`,
-	// `dependencies`, `objects`, `data-planes` or `cost`.
+	// `dependencies`, `objects`, `rollouts`, `data-planes` or `cost`.
 	Check    string   `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
 	Severity Severity `protobuf:"varint,2,opt,name=severity,proto3,enum=muster.v1.Severity" json:"severity,omitempty"`
 	// The id of the group that it concerns; empty for the cluster.
@@ -361,7 +361,8 @@ func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
 
 type DiagnoseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most severe first. Each check that ran has at least one, and at most 10 and a summary of the rest.
+	// The most severe first. Each check that ran has at least one, and at most 10, a summary of the rest and
+	// one that says what could not be checked.
 	Findings []*Finding `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
 	// The next 10 to expire.
 	Expirations []*Expiration `protobuf:"bytes,2,rep,name=expirations,proto3" json:"expirations,omitempty"`
@@ -578,10 +579,12 @@ type ServerReport struct {
 	// The certificates of its ports, and the CAs that they trust.
 	Expirations []*Expiration `protobuf:"bytes,4,rep,name=expirations,proto3" json:"expirations,omitempty"`
 	// Absent if the server takes no scheduled backups.
-	Backups       *BackupStatus         `protobuf:"bytes,5,opt,name=backups,proto3" json:"backups,omitempty"`
-	Debug         *GetDebugInfoResponse `protobuf:"bytes,6,opt,name=debug,proto3" json:"debug,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Backups *BackupStatus         `protobuf:"bytes,5,opt,name=backups,proto3" json:"backups,omitempty"`
+	Debug   *GetDebugInfoResponse `protobuf:"bytes,6,opt,name=debug,proto3" json:"debug,omitempty"`
+	// Whether it leads, and has looked up all secrets since its election.
+	SecretsChecked bool `protobuf:"varint,7,opt,name=secrets_checked,json=secretsChecked,proto3" json:"secrets_checked,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ServerReport) Reset() {
@@ -656,6 +659,13 @@ func (x *ServerReport) GetDebug() *GetDebugInfoResponse {
 	return nil
 }
 
+func (x *ServerReport) GetSecretsChecked() bool {
+	if x != nil {
+		return x.SecretsChecked
+	}
+	return false
+}
+
 // BackupStatus is the state of a server's scheduled backups.
 type BackupStatus struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -664,7 +674,9 @@ type BackupStatus struct {
 	Newest   string                 `protobuf:"bytes,2,opt,name=newest,proto3" json:"newest,omitempty"`
 	NewestAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=newest_at,json=newestAt,proto3" json:"newest_at,omitempty"`
 	// Why the last attempt failed; empty after a success.
-	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// Whether the server has listed the store since it started. Until then `newest` is absent.
+	Listed        bool `protobuf:"varint,5,opt,name=listed,proto3" json:"listed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -727,6 +739,13 @@ func (x *BackupStatus) GetError() string {
 	return ""
 }
 
+func (x *BackupStatus) GetListed() bool {
+	if x != nil {
+		return x.Listed
+	}
+	return false
+}
+
 var File_muster_v1_doctor_proto protoreflect.FileDescriptor
 
 const file_muster_v1_doctor_proto_rawDesc = "" +
@@ -767,7 +786,7 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"goroutines\x18\x02 \x01(\fR\n" +
 	"goroutines\"+\n" +
 	"\x13ServerReportRequest\x12\x14\n" +
-	"\x05debug\x18\x01 \x01(\bR\x05debug\"\x9d\x02\n" +
+	"\x05debug\x18\x01 \x01(\bR\x05debug\"\xc6\x02\n" +
 	"\fServerReport\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x04R\blogBytes\x12\x1d\n" +
@@ -775,12 +794,14 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"free_bytes\x18\x03 \x01(\x04R\tfreeBytes\x127\n" +
 	"\vexpirations\x18\x04 \x03(\v2\x15.muster.v1.ExpirationR\vexpirations\x121\n" +
 	"\abackups\x18\x05 \x01(\v2\x17.muster.v1.BackupStatusR\abackups\x125\n" +
-	"\x05debug\x18\x06 \x01(\v2\x1f.muster.v1.GetDebugInfoResponseR\x05debug\"\xac\x01\n" +
+	"\x05debug\x18\x06 \x01(\v2\x1f.muster.v1.GetDebugInfoResponseR\x05debug\x12'\n" +
+	"\x0fsecrets_checked\x18\a \x01(\bR\x0esecretsChecked\"\xc4\x01\n" +
 	"\fBackupStatus\x125\n" +
 	"\binterval\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\tR\x06newest\x127\n" +
 	"\tnewest_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bnewestAt\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error*a\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x16\n" +
+	"\x06listed\x18\x05 \x01(\bR\x06listed*a\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vSEVERITY_OK\x10\x01\x12\x14\n" +
