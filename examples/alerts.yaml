@@ -7,6 +7,15 @@ groups:
         expr: sum by (job) (muster_store_leader) != 1
         for: 30s
         labels: {severity: critical}
+      # A server that is down exports nothing, so no other rule sees it.
+      - alert: MusterServerDown
+        expr: count by (job) (muster_store_voters) < max by (job) (muster_store_voters + muster_store_non_voters)
+        for: 2m
+        labels: {severity: warning}
+      - alert: MusterClusterDown
+        expr: count by (job) (last_over_time(muster_store_voters[1d])) unless count by (job) (muster_store_voters)
+        for: 1m
+        labels: {severity: critical}
       - alert: MusterServerNotReady
         expr: muster_store_ready == 0
         for: 1m
@@ -25,8 +34,9 @@ groups:
       - alert: MusterStateDiffers
         expr: muster_store_diverged == 1 or increase(muster_store_state_mismatches_total[15m]) > 0
         labels: {severity: critical}
+      # A new server's first minutes, in which it copies the state, predict nothing.
       - alert: MusterDiskFull
-        expr: muster_store_disk_full == 1 or predict_linear(muster_store_free_bytes[6h], 86400) < 0
+        expr: muster_store_disk_full == 1 or (predict_linear(muster_store_free_bytes[6h], 86400) < 0 and muster_store_free_bytes offset 1h)
         for: 5m
         labels: {severity: critical}
       - alert: MusterServerWithoutVote

@@ -9,6 +9,16 @@ tests:
       - {alertname: MusterNoLeader, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
   - interval: 1m
     input_series:
+      - {series: 'muster_store_voters{instance="a"}', values: 2x19 stale}
+      - {series: 'muster_store_voters{instance="b"}', values: 2x9 stale}
+      - {series: 'muster_store_non_voters{instance="a"}', values: 0x19 stale}
+    alert_rule_test:
+      - {alertname: MusterServerDown, eval_time: 9m}
+      - {alertname: MusterServerDown, eval_time: 15m, exp_alerts: [exp_labels: {severity: warning}]}
+      - {alertname: MusterClusterDown, eval_time: 15m}
+      - {alertname: MusterClusterDown, eval_time: 25m, exp_alerts: [exp_labels: {severity: critical}]}
+  - interval: 1m
+    input_series:
       - {series: 'muster_store_ready', values: 1x9 0x9}
     alert_rule_test:
       - {alertname: MusterServerNotReady, eval_time: 9m}
@@ -40,10 +50,11 @@ tests:
       - {alertname: MusterStateDiffers, eval_time: 15m, exp_alerts: [exp_labels: {severity: critical}]}
   - interval: 1m
     input_series:
-      - {series: 'muster_store_free_bytes', values: 1000000x9 900000-90000x9}
+      - {series: 'muster_store_free_bytes', values: 1000000x69 900000-90000x9}
+      - {series: 'muster_store_free_bytes{instance="new"}', values: _x60 1000000 900000x20}
     alert_rule_test:
-      - {alertname: MusterDiskFull, eval_time: 9m}
-      - {alertname: MusterDiskFull, eval_time: 18m, exp_alerts: [exp_labels: {severity: critical}]}
+      - {alertname: MusterDiskFull, eval_time: 69m}
+      - {alertname: MusterDiskFull, eval_time: 78m, exp_alerts: [exp_labels: {severity: critical}]}
   - interval: 1m
     input_series:
       - {series: 'muster_store_non_voters', values: 0x9 1x15}
