@@ -42,31 +42,19 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 	if err != nil {
 		return nil, err
 	}
-	f := &doctor.Facts{
-		Tenant: !caller.Sees(nil), LearnAddresses: s.own != nil,
-		Servers: make([]doctor.Server, len(peers.GetPeers())), Relays: map[string][]*musterv1.Relay{}, Rollouts: map[string][]*musterv1.Rollout{},
-	}
-	var wg sync.WaitGroup
-	for i, p := range peers.GetPeers() {
-		server := &f.Servers[i]
-		if server.Peer = p; p.GetReachable() && !f.Tenant {
-			wg.Go(func() {
-				server.Asked = time.Now()
-				server.Report, _ = s.reportOf(ctx, p.GetId(), &musterv1.ServerReportRequest{}) // a missing one is a finding
-				server.Answered = time.Now()
-			})
-		}
-	}
-	wg.Wait()
-	if f.Fleet, err = s.admin.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true}); err != nil {
+	f := &doctor.Facts{Tenant: !caller.Sees(nil), LearnAddresses: s.own != nil, Relays: map[string][]*musterv1.Relay{}, Rollouts: map[string][]*musterv1.Rollout{}}
+	var secretsChecked bool
+	f.Servers, secretsChecked = d.servers(ctx, peers.GetPeers(), f.Tenant)
+	if f.Fleet, err = d.fleet(ctx, f.Tenant); err != nil {
 		f.FleetError = status.Convert(err).Message()
 	}
-	visible := map[string]bool{}
+	visible, relaysOf := map[string]bool{}, s.fleet.RelayLister()
 	for g := range s.store.State().Groups() {
 		if !caller.Sees(g.Meta()) {
 			continue
 		}
-		visible[g.ID()], f.Relays[g.ID()] = true, s.fleet.Relays(g.ID())
+		visible[g.ID()], f.Relays[g.ID()] = true, relaysOf(g.ID())
+		f.SecretsUnchecked = f.SecretsUnchecked || !secretsChecked && refersToSecrets(g)
 		if r := g.Rollout(); r != nil {
 			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
 		}
@@ -90,13 +78,74 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 	return doctor.Diagnose(f), nil
 }
 
+// servers returns the members with their reports, which a tenant does not get, and whether the leader has looked
+// up the secrets.
+func (d doctorService) servers(ctx context.Context, peers []*musterv1.Peer, tenant bool) (all []doctor.Server, secretsChecked bool) {
+	all = make([]doctor.Server, len(peers))
+	var wg sync.WaitGroup
+	for i, p := range peers {
+		server := &all[i]
+		if server.Peer = p; !p.GetReachable() || tenant && !p.GetLeader() {
+			continue
+		}
+		wg.Go(func() {
+			asked := time.Now()
+			report, _ := d.s.reportOf(ctx, p.GetId(), &musterv1.ServerReportRequest{}) // a missing one is a finding
+			if p.GetLeader() {
+				secretsChecked = report.GetSecretsChecked()
+			}
+			if !tenant {
+				server.Report, server.Asked, server.Answered = report, asked, time.Now()
+			}
+		})
+	}
+	wg.Wait()
+	return all, secretsChecked
+}
+
+// fleet fails at a server that has not caught up, whose list would be empty or outdated.
+func (d doctorService) fleet(ctx context.Context, tenant bool) (*musterv1.ListDataPlanesResponse, error) {
+	if err := d.s.store.Ready(); err != nil {
+		return nil, err
+	}
+	fleet, err := d.s.admin.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true})
+	if err == nil && !tenant {
+		fleet.FailingDependencies = append(fleet.FailingDependencies, d.s.fleet.ServerDependencies()[""]...) // those of no group
+	}
+	return fleet, err
+}
+
+func refersToSecrets(g *state.Group) bool {
+	for _, v := range []state.View{g.View(), g.Stable().View()} {
+		for range v.SecretRefs() {
+			return true
+		}
+	}
+	return false
+}
+
+// lookUpSecrets refreshes the secrets, and records the term if this server leads.
+func (s *Server) lookUpSecrets(ctx context.Context) error {
+	st, _ := s.store.Status() // without one the term is 0, which no leader has
+	leads := s.leads()
+	err := s.admin.RefreshSecrets(ctx)
+	if leads {
+		s.secretsTerm.Store(st.Term)
+	}
+	return err
+}
+
 // lastManualBackup returns the zero time if the audit log has none.
 func lastManualBackup(st *state.State) time.Time {
+	const action = "save-snapshot"
 	for batch := range st.Audit() {
+		if !bytes.Contains(batch.GetRecords(), []byte(action)) {
+			continue // decoding the whole log would take most of the call's time
+		}
 		records := &musterv1.AuditRecords{}
 		_ = proto.Unmarshal(batch.GetRecords(), records) // ListAuditRecords reports a damaged batch
 		for _, r := range slices.Backward(records.GetRecords()) {
-			if r.GetAction() == "save-snapshot" && r.GetResult() == "ok" {
+			if r.GetAction() == action && r.GetResult() == "ok" {
 				return r.GetAt().AsTime()
 			}
 		}
@@ -149,6 +198,7 @@ func (s *Server) report(req *musterv1.ServerReportRequest) (*musterv1.ServerRepo
 		return nil, err
 	}
 	report := &musterv1.ServerReport{Time: timestamppb.Now(), LogBytes: st.LogBytes, FreeBytes: st.FreeBytes, Expirations: s.ownExpirations()}
+	report.SecretsChecked = s.leads() && s.secretsTerm.Load() == st.Term
 	if s.backups != nil {
 		report.Backups = s.backups.Status()
 	}

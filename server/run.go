@@ -241,7 +241,7 @@ func (s *Server) refreshSecrets(ctx context.Context) error {
 	renewals.Go(func() { s.renewManagerTokens(ctx) })
 	defer renewals.Wait()
 	return every(ctx, secretsInterval, func() {
-		if err := s.admin.RefreshSecrets(ctx); err != nil && ctx.Err() == nil {
+		if err := s.lookUpSecrets(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("secrets were deleted, or cannot be refreshed", "error", err)
 		}
 	})

@@ -69,6 +69,8 @@ type Server struct {
 	published       func(*state.State) bool
 	publisherBehind atomic.Bool
 
+	secretsTerm atomic.Uint64 // the last term in which this server looked up the secrets as the leader
+
 	adminLn, xdsLn, opsLn net.Listener
 	adminTLS, xdsTLS      *auth.TLS       // nil for plaintext
 	own                   *ownCertificate // nil when certificates come as files

@@ -36,6 +36,9 @@ type Facts struct {
 	// ManualBackup is when a snapshot was last saved through the API; zero if that is not known.
 	ManualBackup time.Time
 
+	// SecretsUnchecked is set if objects refer to secrets, and no leader has looked them up since its election.
+	SecretsUnchecked bool
+
 	// Fleet has the data planes of all groups. FleetError says why it is nil.
 	Fleet      *musterv1.ListDataPlanesResponse
 	FleetError string
@@ -61,32 +64,42 @@ type Server struct {
 func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 	resp := &musterv1.DiagnoseResponse{}
 	expirations, costs := f.expirations(), f.costs()
+	gap, incomplete := f.gaps(), []*musterv1.Finding{}
 	for _, c := range []struct {
 		name string
 		runs bool
+		gap  string // what the check cannot see
 		run  func(*findings) (passed string)
 	}{
-		{"quorum", true, f.checkQuorum},
-		{"servers", !f.Tenant, f.checkServers},
-		{"disks", !f.Tenant, f.checkDisks},
-		{"clocks", !f.Tenant, f.checkClocks},
-		{"backups", !f.Tenant, f.checkBackups},
-		{"expiry", true, func(out *findings) string { return f.checkExpiry(out, expirations) }},
-		{"data-planes", true, f.checkDataPlanes},
-		{"versions", f.Fleet != nil, f.checkVersions},
-		{"addresses", f.Fleet != nil && !f.Tenant, f.checkAddresses},
-		{"objects", f.Fleet != nil, f.checkObjects},
-		{"rollouts", len(f.Rollouts) > 0, f.checkRollouts},
-		{"secrets", f.Fleet != nil, f.checkSecrets},
-		{"dependencies", f.Fleet != nil, f.checkDependencies},
-		{"cost", true, func(out *findings) string { return checkCosts(out, costs) }},
+		{"quorum", true, "", f.checkQuorum},
+		{"servers", !f.Tenant, "", f.checkServers},
+		{"disks", !f.Tenant, gap.disks, f.checkDisks},
+		{"clocks", !f.Tenant, gap.reports, f.checkClocks},
+		{"backups", !f.Tenant, gap.reports, f.checkBackups},
+		{"expiry", true, cmp.Or(gap.state, gap.reports, gap.fleet), func(out *findings) string { return f.checkExpiry(out, expirations) }},
+		{"data-planes", true, gap.fleet, f.checkDataPlanes},
+		{"versions", f.Fleet != nil, cmp.Or(gap.fleet, gap.versions), f.checkVersions},
+		{"addresses", f.Fleet != nil && !f.Tenant, gap.fleet, f.checkAddresses},
+		{"objects", f.Fleet != nil, gap.fleet, f.checkObjects},
+		{"rollouts", len(f.Rollouts) > 0, cmp.Or(gap.state, gap.fleet), f.checkRollouts},
+		{"secrets", f.Fleet != nil, gap.secrets, f.checkSecrets},
+		{"dependencies", f.Fleet != nil, cmp.Or(gap.fleet, gap.reports), f.checkDependencies},
+		{"cost", true, gap.state, func(out *findings) string { return checkCosts(out, costs) }},
 	} {
-		if c.runs {
-			out := &findings{check: c.name}
-			passed := c.run(out)
-			resp.Findings = append(resp.Findings, out.bounded(passed)...)
+		if !c.runs {
+			continue
 		}
+		out := &findings{check: c.name}
+		passed := c.run(out)
+		switch {
+		case c.gap != "":
+			incomplete = append(incomplete, out.unchecked(c.gap, passed))
+		case len(out.list) == 0:
+			out.add(ok, "", "", "%s", passed)
+		}
+		resp.Findings = append(resp.Findings, out.bounded()...)
 	}
+	resp.Findings = append(resp.Findings, incomplete...)
 	slices.SortStableFunc(resp.Findings, worseFirst)
 	resp.Expirations, resp.Costs = expirations[:min(len(expirations), maxExpirations)], costs[:min(len(costs), maxCosts)]
 	return resp
@@ -102,11 +115,17 @@ func (f *findings) add(severity musterv1.Severity, group, action, format string,
 	f.list = append(f.list, &musterv1.Finding{Check: f.check, Severity: severity, Group: group, Message: fmt.Sprintf(format, args...), Action: action})
 }
 
-// bounded returns the worst problems and a count of the others, or the message passed if there are none.
-func (f *findings) bounded(passed string) []*musterv1.Finding {
-	if len(f.list) == 0 {
-		f.add(ok, "", "", "%s", passed)
+// unchecked returns the finding of a check that could not see everything.
+func (f *findings) unchecked(gap, passed string) *musterv1.Finding {
+	message := "not checked: " + gap
+	if len(f.list) == 0 && passed != "" {
+		message += "; otherwise " + passed
 	}
+	return &musterv1.Finding{Check: f.check, Severity: warning, Message: message, Action: "Fix what the checks quorum and servers found. After an election, wait a minute."}
+}
+
+// bounded returns the worst problems and a count of the others.
+func (f *findings) bounded() []*musterv1.Finding {
 	slices.SortStableFunc(f.list, worseFirst)
 	if more := len(f.list) - maxFindings; more > 1 {
 		severity := f.list[maxFindings].GetSeverity()

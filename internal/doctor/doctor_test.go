@@ -77,15 +77,16 @@ func lostAt(revision uint64, ago time.Duration, state musterv1.RolloutState) fun
 	}
 }
 
-// actionable returns the findings that have an action, and fails for a problem without one.
+// actionable returns the findings that have an action, and fails for a problem without one. What was not checked has
+// a test of its own.
 func actionable(t *testing.T, f *doctor.Facts) (lines []string) {
 	t.Helper()
 	for _, found := range doctor.Diagnose(f).GetFindings() {
 		line := fmt.Sprintf("%s %s: %s", strings.TrimPrefix(found.GetSeverity().String(), "SEVERITY_"), found.GetCheck(), found.GetMessage())
-		if found.GetAction() != "" {
-			lines = append(lines, line)
-		} else if found.GetSeverity() != musterv1.Severity_SEVERITY_OK {
+		if found.GetAction() == "" && found.GetSeverity() != musterv1.Severity_SEVERITY_OK {
 			t.Errorf("no action for %s", line)
+		} else if found.GetAction() != "" && !strings.HasPrefix(found.GetMessage(), "not checked: ") {
+			lines = append(lines, line)
 		}
 	}
 	return lines
@@ -116,6 +117,9 @@ func TestDiagnose(t *testing.T) {
 			"WARNING servers: server c sent no report, so its disk, clock, certificates and backups were not checked",
 			"WARNING versions: the servers run different versions: 0, 1",
 		}},
+		{"builds without a version", func(f *doctor.Facts) { f.Servers[0].Level, f.Servers[1].Level, f.Servers[2].Level = 4, 4, 3 }, []string{
+			"WARNING versions: the servers have different feature levels: 3, 4",
+		}},
 		{"disks", func(f *doctor.Facts) { f.Servers[0].Report.LogBytes, f.Servers[1].DiskFull = 11<<30, true }, []string{
 			"FAILURE disks: the disk of server b is full", "WARNING disks: server a has 10 GiB free, beside a log of 11 GiB",
 		}},
@@ -130,6 +134,14 @@ func TestDiagnose(t *testing.T) {
 			f.Servers[0].Report.Backups.Error = "denied"
 			f.Servers[1].Report.Backups.NewestAt = in(-3 * time.Hour)
 		}, []string{"FAILURE backups: the newest backup of server b is 3 hours old", "WARNING backups: the last attempt of server a failed: denied"}},
+		{"a store that was not listed", func(f *doctor.Facts) {
+			f.Servers[0].Report.Backups = &musterv1.BackupStatus{}
+			f.Servers[1].Report.Backups = &musterv1.BackupStatus{Error: "denied"}
+			f.Servers[2].Report.Backups = &musterv1.BackupStatus{Listed: true}
+		}, []string{
+			"FAILURE backups: the backups of server b are unknown: denied",
+			"WARNING backups: server a has not listed its backups", "WARNING backups: server c has no backup of this cluster yet",
+		}},
 		{"no backups", unscheduled, []string{"WARNING backups: no backups are scheduled, and the audit log has no muster snapshot save"}},
 		{"a manual backup", func(f *doctor.Facts) { unscheduled(f); f.ManualBackup = in(-time.Hour).AsTime() }, nil},
 		{"a certificate is not due", expiring("stored_certificate", day, 15*day), nil},
@@ -141,6 +153,18 @@ func TestDiagnose(t *testing.T) {
 			offline(f, musterv1.OfflineReason_OFFLINE_REASON_LOST)
 			f.Relays = map[string][]*musterv1.Relay{"shop": {{Id: "eu"}, {Id: "gw", Agent: true}}}
 		}, []string{"FAILURE data-planes: 1 relay (eu) lost", "FAILURE data-planes: 1 data plane (gw) lost"}},
+		{"a lost relay of many groups", func(f *doctor.Facts) {
+			f.Relays = map[string][]*musterv1.Relay{}
+			for i := range 1000 {
+				f.Relays[fmt.Sprint(i)] = []*musterv1.Relay{{Id: "eu"}, {Id: "us", OfflineReason: musterv1.OfflineReason_OFFLINE_REASON_STOPPED}}
+			}
+		}, []string{"FAILURE data-planes: 1 relay (eu) lost, in the groups 0, 1, 10, 100, 101 and 995 more"}},
+		{"a token that no server can renew", func(f *doctor.Facts) {
+			f.Fleet.FailingDependencies = slices.Repeat([]*musterv1.FailingDependency{{Kind: "vault-token", Address: "vault/1"}}, 3)
+		}, []string{"WARNING dependencies: vault-token vault/1 is failing for a server"}},
+		{"a withheld revision", func(f *doctor.Facts) {
+			f.Fleet.CompileReports = []*musterv1.CompileReport{{Group: "shop", Revision: 7, Withheld: "a quoted secret"}}
+		}, []string{"FAILURE objects: revision 7 is withheld"}},
 		{"a recent change", func(f *doctor.Facts) { f.Fleet.DataPlanes[0].State = musterv1.DataPlaneState_DATA_PLANE_STATE_STALE }, nil},
 		{"a stuck data plane", func(f *doctor.Facts) {
 			f.Fleet.DataPlanes[0].State, f.Fleet.DataPlanes[0].Lag = musterv1.DataPlaneState_DATA_PLANE_STATE_STALE, durationpb.New(time.Hour)
@@ -196,5 +220,53 @@ func TestDiagnose_IsBoundedAndKeepsTheWorst(t *testing.T) {
 	}
 	if len(d.GetExpirations()) != 10 || d.GetExpirations()[0].GetName() != "999" || len(d.GetCosts()) != 5 || d.GetCosts()[0].GetGroup() != "999" {
 		t.Errorf("expirations %v, costs %v", d.GetExpirations(), d.GetCosts())
+	}
+}
+
+func TestDiagnose_NeverPassesWhatItCouldNotCheck(t *testing.T) {
+	noQuorum := func(f *doctor.Facts) { down(&f.Servers[0]); down(&f.Servers[1]) }
+	for _, c := range []struct {
+		name   string
+		change func(*doctor.Facts)
+		want   string
+	}{
+		{"healthy", func(*doctor.Facts) {}, ""},
+		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, "disks clocks backups expiry data-planes versions addresses objects dependencies"},
+		{"an older server", func(f *doctor.Facts) { f.Servers[1].Report = nil }, "disks clocks backups expiry dependencies"},
+		{"an unknown version", func(f *doctor.Facts) { f.Servers[1].Version = "" }, "versions"},
+		{"unknown free space", func(f *doctor.Facts) { f.Servers[1].Report.FreeBytes = 0 }, "disks"},
+		{"no quorum", noQuorum, "disks clocks backups expiry data-planes versions addresses objects secrets dependencies cost"},
+		{"a tenant without a quorum", func(f *doctor.Facts) { noQuorum(f); f.Tenant = true }, "expiry data-planes versions objects secrets dependencies cost"},
+		{"a new leader", func(f *doctor.Facts) { f.SecretsUnchecked = true }, "secrets"},
+		{"a server that is behind", func(f *doctor.Facts) {
+			lostAt(5, time.Minute, musterv1.RolloutState_ROLLOUT_STATE_REVERTED)(f)
+			f.Fleet = nil
+		}, "expiry rollouts cost"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := healthy()
+			c.change(f)
+			var unchecked []string
+			for _, found := range doctor.Diagnose(f).GetFindings() { // the worst first
+				if strings.HasPrefix(found.GetMessage(), "not checked: ") && found.GetSeverity() == musterv1.Severity_SEVERITY_WARNING {
+					unchecked = append(unchecked, found.GetCheck())
+				} else if slices.Contains(unchecked, found.GetCheck()) && found.GetAction() == "" {
+					t.Errorf("it passes too: %v", found)
+				}
+			}
+			if got := strings.Join(unchecked, " "); got != c.want {
+				t.Errorf("not checked: %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestDiagnose_AdvisesARemovalOnlyWithAQuorum(t *testing.T) {
+	f := healthy()
+	for i, want := range []bool{true, false} {
+		down(&f.Servers[1-i])
+		if d := doctor.Diagnose(f); strings.Contains(d.String(), "cluster remove") != want {
+			t.Errorf("with %d servers down: %v", i+1, d)
+		}
 	}
 }

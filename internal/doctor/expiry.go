@@ -31,7 +31,7 @@ func describe(e *musterv1.Expiration) (what, action string) {
 	case "ca":
 		return "CA " + name, "Rotate the CA, and retire the old one; see docs/ca.md."
 	case "fleet_certificate":
-		return "the certificate of " + name, "Its log says why it cannot renew. If it is gone for good, run muster dp forget."
+		return "the certificate of " + name, "Its log says why it cannot renew. If it is gone for good, run muster dp forget -g " + cmp.Or(e.GetGroup(), "GROUP") + " ID."
 	case "stored_certificate":
 		return "a certificate in " + name, "Apply the object with a new certificate."
 	case "api_key":
@@ -54,9 +54,13 @@ func (f *Facts) checkExpiry(out *findings, all []*musterv1.Expiration) string {
 			out.add(failure, e.GetGroup(), action, "%s expired %s ago", what, span(f.Now.Sub(end)))
 		}
 	}
+	scope := "nothing"
+	if f.Tenant { // who may not see API keys and join tokens
+		scope = "no certificate of these groups"
+	}
 	if len(all) == 0 {
-		return "nothing expires"
+		return scope + " expires"
 	}
 	what, _ := describe(all[0])
-	return fmt.Sprintf("nothing is overdue; next is %s, in %s", what, span(all[0].GetExpiresAt().AsTime().Sub(f.Now)))
+	return fmt.Sprintf("%s is overdue; next is %s, in %s", scope, what, span(all[0].GetExpiresAt().AsTime().Sub(f.Now)))
 }

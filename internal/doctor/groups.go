@@ -58,7 +58,7 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 		out.add(failure, "", "Run muster doctor against another server.", "data planes, objects, secrets and versions were not checked: %s", f.FleetError)
 		return ""
 	}
-	planes, relays, strangers, live := affected{}, affected{}, affected{}, 0
+	planes, strangers, live := affected{}, affected{}, 0
 	for _, dp := range f.Fleet.GetDataPlanes() {
 		group := dp.GetGroup()
 		if !connected(dp) {
@@ -76,17 +76,10 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 			planes.add(dp.GetId(), problem{warning, group, "with a warning: " + dp.GetWarnings()[0], show})
 		}
 	}
-	for group, list := range f.Relays {
-		for _, r := range list {
-			if p, found := offline(group, r.GetOfflineReason()); found && !r.GetConnected() && !r.GetAgent() {
-				relays.add(r.GetId(), p)
-			}
-		}
-	}
 	for _, t := range f.Fleet.GetTurnedAway() {
 		strangers.add(cmp.Or(t.GetId(), t.GetAddress()), problem{warning, "", "refused at the xDS port within the last hour", "muster dp status -A has the reasons."})
 	}
-	relays.report(out, "relay")
+	f.offlineRelays().report(out, "relay")
 	planes.report(out, "data plane")
 	strangers.report(out, "client")
 	for _, s := range f.Fleet.GetShortfalls() {
@@ -96,16 +89,49 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 	return count(live, "data plane") + " connected, none lost"
 }
 
+// offlineRelays has each relay once, however many groups it serves.
+func (f *Facts) offlineRelays() affected {
+	type outage struct {
+		id     string
+		reason musterv1.OfflineReason
+	}
+	served := map[outage][]string{}
+	for group, list := range f.Relays {
+		for _, r := range list {
+			if !r.GetConnected() && !r.GetAgent() {
+				o := outage{r.GetId(), r.GetOfflineReason()}
+				served[o] = append(served[o], group)
+			}
+		}
+	}
+	relays := affected{}
+	for o, groups := range served {
+		p, found := offline(groups[0], o.reason)
+		if len(groups) > 1 {
+			slices.Sort(groups)
+			p, _ = offline("GROUP", o.reason)
+			p.group, p.message = "", p.message+", in the groups "+some(groups)
+		}
+		if found {
+			relays.add(o.id, p)
+		}
+	}
+	return relays
+}
+
 func (f *Facts) checkVersions(out *findings) string {
 	const action = "Finish the upgrade; see docs/upgrade.md."
-	var versions []string
+	var versions, levels []string
 	for _, s := range f.Servers {
 		if s.GetVersion() != "" && !f.Tenant {
 			versions = append(versions, s.GetVersion())
+			levels = append(levels, level.OrOldest(s.GetLevel()).String())
 		}
 	}
 	if versions = slices.Compact(slices.Sorted(slices.Values(versions))); len(versions) > 1 {
 		out.add(warning, "", action, "the servers run different versions: %s", some(versions))
+	} else if levels = slices.Compact(slices.Sorted(slices.Values(levels))); len(levels) > 1 { // builds from source may have the same version
+		out.add(warning, "", action, "the servers have different feature levels: %s", some(levels))
 	}
 	for _, line := range f.Fleet.GetUpgrades() {
 		out.add(warning, "", action, "%s", line)
@@ -141,9 +167,9 @@ func keyName(k *musterv1.ResourceKey) string { return resource.KindName(k.GetKin
 
 func (f *Facts) checkObjects(out *findings) string {
 	for _, r := range f.Fleet.GetCompileReports() {
-		action := "Fix the object, roll back, or upgrade the server; muster dp status -g " + r.GetGroup() + " lists all."
+		action := "Fix the object, roll back, or upgrade the server; muster dp status -g " + r.GetGroup() + " has the reasons."
 		if r.GetWithheld() != "" {
-			out.add(failure, r.GetGroup(), action, "revision %d is withheld: %s", r.GetRevision(), r.GetWithheld())
+			out.add(failure, r.GetGroup(), action, "revision %d is withheld", r.GetRevision()) // the reason may quote an object
 			continue
 		}
 		var names []string
@@ -187,11 +213,16 @@ func (f *Facts) checkSecrets(out *findings) string {
 
 func (f *Facts) checkDependencies(out *findings) string {
 	action := func(group string) string {
+		if group == "" {
+			return "Check that service; the servers' logs have the cause."
+		}
 		return "Check that service; muster dp status -g " + group + " has the cause."
 	}
+	seen := map[[3]string]bool{} // each server reports its own
 	for _, d := range f.Fleet.GetFailingDependencies() {
-		if d.GetKind() != "secret" && d.GetKind() != "secret-manager" {
-			out.add(warning, d.GetGroup(), action(d.GetGroup()), "the servers cannot use %s %s", d.GetKind(), d.GetAddress())
+		if key := [3]string{d.GetGroup(), d.GetKind(), d.GetAddress()}; !seen[key] && d.GetKind() != "secret" && d.GetKind() != "secret-manager" {
+			seen[key] = true
+			out.add(warning, d.GetGroup(), action(d.GetGroup()), "%s %s is failing for a server", d.GetKind(), d.GetAddress())
 		}
 	}
 	failing := affected{}

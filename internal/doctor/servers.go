@@ -3,6 +3,7 @@ package doctor
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -24,7 +25,7 @@ func (f *Facts) checkQuorum(out *findings) string {
 	var leader string
 	var voters, up int
 	for _, s := range f.Servers {
-		if s.GetLeader() && s.GetReachable() {
+		if s.leads() {
 			leader = s.GetId()
 		}
 		if s.GetVoter() {
@@ -53,7 +54,11 @@ func (f *Facts) checkServers(out *findings) string {
 	for _, s := range f.Servers {
 		switch id := s.GetId(); {
 		case !s.GetReachable():
-			out.add(failure, "", "Start it or check the network. If it is gone for good, run muster cluster remove "+id+".", "server %s is unreachable at %s", id, s.GetAddress())
+			action := "Start it or check the network."
+			if slices.ContainsFunc(f.Servers, Server.leads) { // a removal needs a quorum
+				action += " If it is gone for good, run muster cluster remove " + id + "."
+			}
+			out.add(failure, "", action, "server %s is unreachable at %s", id, s.GetAddress())
 		case !s.GetReady():
 			out.add(failure, "", "Read its log; docs/troubleshooting.md explains servers that are behind or differ.",
 				"server %s is not ready: %s", id, cmp.Or(s.GetNotReadyReason(), "it is catching up"))
@@ -68,7 +73,7 @@ func (f *Facts) checkServers(out *findings) string {
 }
 
 func (f *Facts) checkDisks(out *findings) string {
-	passed := "no server reported its free space"
+	var passed string
 	var least uint64
 	for _, s := range f.Servers {
 		const action = "Free some space in its data directory, or enlarge the disk."
@@ -124,6 +129,10 @@ func (f *Facts) checkBackups(out *findings) string {
 			cause = ": " + b.GetError()
 		}
 		switch age := f.Now.Sub(at); {
+		case b.GetNewest() == "" && !b.GetListed() && cause == "":
+			out.add(warning, "", "It lists the store once it is ready. Until then, look in the store itself.", "server %s has not listed its backups", s.GetId())
+		case b.GetNewest() == "" && !b.GetListed():
+			out.add(failure, "", action, "the backups of server %s are unknown%s", s.GetId(), cause)
 		case b.GetNewest() == "" && cause == "":
 			out.add(warning, "", "Wait for its first backup to finish.", "server %s has no backup of this cluster yet", s.GetId())
 		case b.GetNewest() == "":
@@ -136,7 +145,7 @@ func (f *Facts) checkBackups(out *findings) string {
 			newest, passed = at, fmt.Sprintf("the newest backup of this cluster is %s old: %s", span(age), b.GetNewest())
 		}
 	}
-	if scheduled {
+	if scheduled || slices.ContainsFunc(f.Servers, func(s Server) bool { return !s.GetReachable() }) { // that one may take them
 		return passed
 	}
 	const action = "Set backup_store and backup_recipient on the servers; see docs/backup.md."

@@ -1,0 +1,65 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// finding returns the worst finding of a check.
+func (n *node) finding(check string) string {
+	n.t.Helper()
+	d, err := doctorService{s: n.srv}.Diagnose(n.t.Context(), &musterv1.DiagnoseRequest{})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	for _, f := range d.GetFindings() {
+		if f.GetCheck() == check {
+			return f.GetSeverity().String() + " " + f.GetMessage()
+		}
+	}
+	return ""
+}
+
+func TestDoctor_SecretsPassOnlyAfterTheLeadersLookup(t *testing.T) {
+	t.Parallel()
+	dir, cfg := t.TempDir(), testConfig(t)
+	cfg.SecretsFile = filepath.Join(dir, "secrets.yaml")
+	managers := fmt.Appendf(nil, "managers: [{name: files/1, groups: [g], directory: %s}]", dir)
+	if err := errors.Join(os.WriteFile(cfg.SecretsFile, managers, 0o600), os.WriteFile(filepath.Join(dir, "net"), []byte("10.0.0.0/8"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	n := start(t, cfg)
+	n.group("g")
+	want := func(check, prefix string) {
+		t.Helper()
+		if got := n.finding(check); !strings.HasPrefix(got, prefix) {
+			t.Errorf("%s: %q, want %q", check, got, prefix)
+		}
+	}
+	want("secrets", "SEVERITY_OK")
+
+	route := routeOf("r", "pay", "/pay")
+	config, _ := structpb.NewStruct(map[string]any{"whitelist": []any{"$secret://files/1/net"}})
+	route.GetRoute().Plugins = map[string]*structpb.Struct{"ip-restriction": config}
+	if _, err := n.admin.Commit(n.ctx(), &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{put(serviceOf("pay", 8080)), put(route)}}); err != nil {
+		t.Fatal(err)
+	}
+	if got := n.finding("secrets"); n.srv.secretsTerm.Load() == 0 && !strings.Contains(got, "not checked") { // a slow run may see the first lookup
+		t.Errorf("before a lookup: %s", got)
+	}
+	if err := n.srv.lookUpSecrets(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	want("secrets", "SEVERITY_OK")
+
+	n.srv.fleet.Dependencies().Report("", "vault-token", "vault/1", errors.New("refused"))
+	want("dependencies", "SEVERITY_WARNING vault-token vault/1")
+}
