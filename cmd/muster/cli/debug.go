@@ -12,8 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/musterhq/muster/internal/atomicfile"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -29,7 +33,9 @@ func (a *app) debugCommand() *cobra.Command {
 		Short: "Write the state of the cluster and its data planes to a zip file",
 		Long: `Write a zip file with the findings of muster doctor, the status of the servers and data
 planes, the list of groups, and each server's metrics and goroutines. It contains no objects,
-keys, tokens or secrets, but it has names, addresses and error messages.
+keys, tokens or secrets, but it has names, addresses and the servers' error messages. Text that
+could quote a secret is masked: descriptions, labels, rollout plans, the errors of data planes
+and compile errors. muster dp status shows those errors.
 
 It works without a quorum. What cannot be collected is listed in missing.txt. Metrics and
 goroutines need the role admin. FILE defaults to muster-debug-TIME.zip.`,
@@ -44,7 +50,7 @@ goroutines need the role admin. FILE defaults to muster-debug-TIME.zip.`,
 		if _, err := os.Lstat(a.env.path(name)); err == nil {
 			return &failure{err: fmt.Errorf("%s exists", name), code: exitConflict, try: "another name"}
 		}
-		c.preferLed(cmd.Context())
+		c.preferLedFrom(cmd.Context(), level.Fourth)
 		b, err := c.collectBundle(cmd.Context())
 		if err != nil {
 			return err
@@ -85,10 +91,14 @@ func (c *client) collectBundle(ctx context.Context) (*debugBundle, error) {
 	b.json("peers.json")(peers, nil)
 	b.json("cluster.json")(c.cluster.GetClusterStatus(ctx, &musterv1.GetClusterStatusRequest{}))
 	b.json("doctor.json")(doctor.Diagnose(ctx, &musterv1.DiagnoseRequest{}))
-	b.json("groups.json")(c.ListGroups(ctx, &musterv1.ListGroupsRequest{Stale: true}))
-	b.json("data-planes.json")(c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true, Types: true}))
+	b.json("groups.json")(masked(c.ListGroups(ctx, &musterv1.ListGroupsRequest{Stale: true})))
+	// Only with facets does the list have the relays.
+	b.json("data-planes.json")(masked(c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true, Types: true, Facets: true})))
 	for _, p := range peers.GetPeers() {
-		info, err := doctor.GetDebugInfo(ctx, &musterv1.GetDebugInfoRequest{ServerId: p.GetId()})
+		var info *musterv1.GetDebugInfoResponse
+		if err = errors.New("the server is unreachable"); p.GetReachable() {
+			info, err = doctor.GetDebugInfo(ctx, &musterv1.GetDebugInfoRequest{ServerId: p.GetId()})
+		}
 		b.add("server-"+p.GetId()+"-metrics.txt.gz", info.GetMetrics(), err)
 		b.add("server-"+p.GetId()+"-goroutines.txt.gz", info.GetGoroutines(), err)
 	}
@@ -96,6 +106,37 @@ func (c *client) collectBundle(ctx context.Context) (*debugBundle, error) {
 		b.add("missing.txt", []byte(strings.Join(b.missing, "\n")+"\n"), nil)
 	}
 	return b, ctx.Err()
+}
+
+// shareable reports whether a string field has only names, addresses or text of the servers' own.
+func shareable(fd protoreflect.FieldDescriptor) bool {
+	switch fd.Name() {
+	case "id", "name", "group", "type", "kind", "image_tag", "managed_by", "control_plane_key_prefix", "server", "relay", "address", "hostname",
+		"user_agent", "version", "protocol", "type_url", "resource_name", "field", "author", "serving_version", "effect", "warnings", "upgrades":
+		return true
+	}
+	return fd.FullName() == "muster.v1.TurnedAway.reason"
+}
+
+// masked hides all text in the result of a call that is not known to be shareable. A data plane's error can quote any
+// part of its configuration.
+func masked(m proto.Message, err error) (proto.Message, error) {
+	if err != nil {
+		return nil, err
+	}
+	return m, protorange.Range(m.ProtoReflect(), func(p protopath.Values) error {
+		if parent, ok := p.Index(-1).Value.Interface().(protoreflect.Message); ok {
+			for fd := range parent.Range {
+				switch {
+				case fd.IsMap() && fd.MapValue().Kind() == protoreflect.StringKind, fd.IsList() && fd.Kind() == protoreflect.StringKind && !shareable(fd):
+					parent.Clear(fd)
+				case fd.Kind() == protoreflect.StringKind && !shareable(fd):
+					parent.Set(fd, protoreflect.ValueOfString("***"))
+				}
+			}
+		}
+		return nil
+	})
 }
 
 func (b *debugBundle) add(name string, content []byte, err error) {

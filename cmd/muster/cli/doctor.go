@@ -19,13 +19,14 @@ func (a *app) doctorCommand() *cobra.Command {
 stale secrets, failing dependencies, refused objects, lost data planes, overdue rollouts and the
 costliest groups. It works without a quorum. A key for some groups gets the checks of those groups.
 
-The exit code is 7 if a check fails. Warnings do not change it.`,
+The exit code is 7 if a check fails. Warnings do not change it. A check that could not see
+everything, as when a server is unreachable, is a warning.`,
 		Example: "  muster doctor\n  muster doctor -o json",
 		Args:    noArgs,
 	}
 	a.outputFlag(cmd)
 	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-		c.preferLed(cmd.Context())
+		c.preferLedFrom(cmd.Context(), level.Fourth)
 		if err := c.requireServer(cmd.Context(), level.Fourth, "muster doctor"); err != nil {
 			return err
 		}
@@ -52,7 +53,8 @@ The exit code is 7 if a check fails. Warnings do not change it.`,
 
 func (t *table) diagnosis(d *musterv1.DiagnoseResponse) {
 	t.header("RESULT", "CHECK", "FINDING")
-	for _, f := range d.GetFindings() {
+	all := d.GetFindings()
+	for i, f := range all {
 		result, text := t.paint(red, "FAIL"), f.GetMessage()
 		if f.GetSeverity() == musterv1.Severity_SEVERITY_OK {
 			result = t.paint(green, "OK")
@@ -63,7 +65,7 @@ func (t *table) diagnosis(d *musterv1.DiagnoseResponse) {
 			text = "group " + f.GetGroup() + ": " + text
 		}
 		t.row(result, f.GetCheck(), text)
-		if f.GetAction() != "" {
+		if f.GetAction() != "" && (i+1 == len(all) || all[i+1].GetAction() != f.GetAction()) { // once for consecutive findings
 			t.row(t.paint(plain, ""), "", "-> "+f.GetAction())
 		}
 	}

@@ -3,13 +3,21 @@ package cli
 import (
 	"archive/zip"
 	"compress/gzip"
+	"context"
+	"fmt"
 	"io"
+	"net"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
 	"filippo.io/age"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 const withACredential = `consumers:
@@ -48,7 +56,7 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 	c := startCluster(t, 3)
 	c.write("ann.yaml", withACredential)
 	for _, group := range []string{"shop", "private"} {
-		c.muster("group", "create", group)
+		c.muster("group", "create", group, "--description", "anns-secret-key")
 		c.muster("apply", "-g", group, "-f", "ann.yaml")
 	}
 	finds := func(code int, patterns ...string) {
@@ -105,8 +113,75 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 	finds(exitTimeout, `FAIL +quorum`, `FAIL +servers +server b is unreachable`)
 	c.muster("debug", "bundle", "broken.zip")
 	files = bundleText(t, filepath.Join(c.dir, "broken.zip"))
-	if !strings.Contains(files["missing.txt"], "server-b-metrics") || files["server-a-metrics.txt.gz"] == "" || !strings.Contains(files["doctor.json"], "no quorum") {
+	if !strings.Contains(files["missing.txt"], "server-b-metrics.txt.gz: the server is unreachable") || files["server-a-metrics.txt.gz"] == "" || !strings.Contains(files["doctor.json"], "no quorum") {
 		t.Errorf("without a quorum the bundle has %d files, and is missing:\n%s", len(files), files["missing.txt"])
+	}
+
+	c.members["a"].stop()
+	c.start("a")
+	c.vars["MUSTER_ADDR"] = c.members["a"].admin
+	finds(exitTimeout, `FAIL +data-planes +data planes, objects, secrets and versions were not checked`, `WARN +expiry +not checked`)
+}
+
+func TestDebugBundle_MasksTextThatMayQuoteASecret(t *testing.T) {
+	const secret = "canary"
+	refusal := &musterv1.Refusal{ResourceName: "kept", Detail: secret}
+	failing := []*musterv1.FailingDependency{{Kind: "kept", Cause: secret}}
+	for _, m := range []proto.Message{
+		&musterv1.ListGroupsResponse{Groups: []*musterv1.Group{{Id: "kept", Description: secret, Rollout: secret, Labels: map[string]string{"a": secret}}}},
+		&musterv1.ListDataPlanesResponse{
+			DataPlanes:     []*musterv1.DataPlane{{Refusals: []*musterv1.Refusal{refusal}, FailingDependencies: failing}},
+			CompileReports: []*musterv1.CompileReport{{Withheld: secret, Faults: []*musterv1.CompileFault{{Effect: "kept", Reason: secret}}}},
+			TurnedAway:     []*musterv1.TurnedAway{{Reason: "kept"}},
+		},
+	} {
+		before := strings.Count(fmt.Sprint(m), "kept")
+		got, err := masked(m, nil)
+		if text := fmt.Sprint(got); err != nil || strings.Contains(text, secret) || strings.Count(text, "kept") != before {
+			t.Errorf("%s (%v)", text, err)
+		}
+	}
+}
+
+// leveled is a ready server of some level, whose diagnosis is empty.
+type leveled struct {
+	musterv1.UnimplementedAdminServiceServer
+	musterv1.UnimplementedClusterServiceServer
+	musterv1.UnimplementedDoctorServiceServer
+	level uint32
+}
+
+func (s leveled) GetServerInfo(context.Context, *musterv1.GetServerInfoRequest) (*musterv1.GetServerInfoResponse, error) {
+	return &musterv1.GetServerInfoResponse{Level: s.level}, nil
+}
+
+func (leveled) GetClusterStatus(context.Context, *musterv1.GetClusterStatusRequest) (*musterv1.GetClusterStatusResponse, error) {
+	return &musterv1.GetClusterStatusResponse{LeaderId: "a", Ready: true}, nil
+}
+
+func (leveled) Diagnose(context.Context, *musterv1.DiagnoseRequest) (*musterv1.DiagnoseResponse, error) {
+	return &musterv1.DiagnoseResponse{}, nil
+}
+
+func TestDoctor_AsksAServerThatIsNewEnough(t *testing.T) {
+	t.Parallel()
+	var addrs []string
+	for _, s := range []leveled{{level: 3}, {level: 4}} {
+		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := grpc.NewServer()
+		musterv1.RegisterAdminServiceServer(server, s)
+		musterv1.RegisterClusterServiceServer(server, s)
+		musterv1.RegisterDoctorServiceServer(server, s)
+		var serving sync.WaitGroup
+		serving.Go(func() { _ = server.Serve(listener) })
+		t.Cleanup(func() { server.Stop(); serving.Wait() })
+		addrs = append(addrs, listener.Addr().String())
+	}
+	if code, _, said := run(t, t.TempDir(), map[string]string{"MUSTER_ADDR": strings.Join(addrs, ","), "MUSTER_API_KEY": "key"}, "doctor"); code != exitOK {
+		t.Errorf("exit code %d: %s", code, said)
 	}
 }
 

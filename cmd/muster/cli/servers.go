@@ -4,12 +4,16 @@ import (
 	"context"
 
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // preferLed selects the first server that has a leader and is ready, or else one that has a leader:
 // the others may have an outdated view of the cluster.
-func (c *client) preferLed(ctx context.Context) {
+func (c *client) preferLed(ctx context.Context) { c.preferLedFrom(ctx, level.First) }
+
+// preferLedFrom is preferLed among the servers that have at least a level.
+func (c *client) preferLedFrom(ctx context.Context, need level.Level) {
 	servers := c.servers.Servers()
 	if len(servers) == 1 {
 		return
@@ -18,6 +22,9 @@ func (c *client) preferLed(ctx context.Context) {
 	bestLed := false
 	for _, s := range servers {
 		answer, err := c.statusAt(ctx, s)
+		if err == nil && need > level.First && !c.hasLevel(ctx, s, need) {
+			continue
+		}
 		led := answer.GetLeaderId() != ""
 		if led && answer.GetReady() {
 			best = s
@@ -30,6 +37,12 @@ func (c *client) preferLed(ctx context.Context) {
 	if best != nil {
 		c.servers.Select(best)
 	}
+}
+
+func (c *client) hasLevel(ctx context.Context, s *failover.Server, need level.Level) bool {
+	ctx, cancel := context.WithTimeout(ctx, min(failover.ResponseTimeout, c.app.requestTimeout))
+	defer cancel()
+	return failover.Require(ctx, s, need, "") == nil
 }
 
 func (c *client) statusAt(ctx context.Context, s *failover.Server) (*musterv1.GetClusterStatusResponse, error) {
