@@ -3,6 +3,7 @@ package gateway
 import (
 	"crypto/tls"
 	"fmt"
+	"iter"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -37,10 +38,11 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 		m.Certificate, m.ClientCertificate = chain.tls.common.certificateSecrets[0], chain.tls.require
 		chain.tls = nil // the handshake is taken to succeed
 	}
-	bodies, err := x.table.setDomains(chain.routeConfigName, cfg)
-	if err != nil {
-		return m, err
+	routes := &routev3.RouteConfiguration{}
+	if err := proto.Unmarshal(cfg.RouteConfiguration, routes); err != nil {
+		return m, fmt.Errorf("route configuration: %w", err)
 	}
+	x.table.routeConfigs[chain.routeConfigName] = &routeConfig{name: chain.routeConfigName, vhostHeader: headerName(routes.GetVhostHeader())}
 	bad := x.refusal()
 	switch h := x.in.Header; { // as in framedConn and handle
 	case h["Content-Length"] != nil && h["Transfer-Encoding"] != nil:
@@ -52,7 +54,7 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 		x.prepareHeaders()
 		bad = (&listenerServer{name: l.name}).routeIn(x)
 	}
-	if bad != noRoute { // which is certain otherwise: the virtual hosts have no routes yet
+	if bad != noRoute { // which is certain otherwise: the table has no virtual hosts
 		m.Rejected = bad.status
 		return m, nil
 	}
@@ -62,11 +64,12 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 		match, err := newRouteMatch(conditions)
 		return err == nil && match.matches(x)
 	}
-	if x.vhost != nil {
-		m.VirtualHost = x.vhost.name
-		if m.Routes, err = x.matchingRoutes(bodies[x.vhost]); err != nil {
-			return m, fmt.Errorf("virtual host %s: %w", m.VirtualHost, err)
-		}
+	var vhost []byte
+	if m.VirtualHost, vhost, err = findVirtualHost(cfg.VirtualHosts, x.vhostKey()); err != nil {
+		return m, err
+	}
+	if m.Routes, err = x.matchingRoutes(vhost); err != nil {
+		return m, fmt.Errorf("virtual host %s: %w", m.VirtualHost, err)
 	}
 	return m, nil
 }
@@ -125,33 +128,37 @@ func tracedExchange(g *Gateway, l *listenerConfig, req routing.Request) *exchang
 	return x
 }
 
-// setDomains adds a route configuration whose virtual hosts have only their domains, so that a group's
-// routes need not be decoded. It returns the encoding of each.
-func (t *table) setDomains(name string, cfg routing.Config) (map[*virtualHost][]byte, error) {
+// findVirtualHost returns the name and encoding of the virtual host for a key; nil if there is none. It decodes
+// only domains, and indexes only those that could match, because a group may have thousands.
+func findVirtualHost(all iter.Seq2[string, []byte], key string) (string, []byte, error) {
 	const domainsField = 2
-	m := &routev3.RouteConfiguration{}
-	if err := proto.Unmarshal(cfg.RouteConfiguration, m); err != nil {
-		return nil, fmt.Errorf("route configuration: %w", err)
-	}
 	bodies, txn := map[*virtualHost][]byte{}, newDomains().txn()
-	for name, body := range cfg.VirtualHosts {
-		v := &virtualHost{name: name}
+	for name, body := range all {
+		var domains []string
 		for rest := body; len(rest) > 0; {
 			number, _, size := protowire.ConsumeField(rest)
 			if size < 0 {
-				return nil, fmt.Errorf("virtual host %s: %w", name, protowire.ParseError(size))
+				return "", nil, fmt.Errorf("virtual host %s: %w", name, protowire.ParseError(size))
 			}
 			if number == domainsField {
 				domain, _ := protowire.ConsumeString(rest[protowire.SizeTag(number):])
-				v.domains = append(v.domains, strings.ToLower(domain))
+				domain = strings.ToLower(domain)
+				if start, _, _ := strings.Cut(domain, "*"); strings.HasPrefix(key, start) {
+					domains = append(domains, domain)
+				}
 			}
 			rest = rest[size:]
 		}
-		bodies[v] = body
-		txn.addFree(v)
+		if domains != nil {
+			v := &virtualHost{name: name, domains: domains}
+			bodies[v] = body
+			txn.addFree(v)
+		}
 	}
-	t.routeConfigs[name], t.domains[name] = &routeConfig{name: name, vhostHeader: headerName(m.GetVhostHeader())}, txn.commit()
-	return bodies, nil
+	if v := txn.commit().find(key); v != nil {
+		return v.name, bodies[v], nil
+	}
+	return "", nil, nil
 }
 
 // matchingRoutes returns the routes of a virtual host that take the request, for all random numbers.

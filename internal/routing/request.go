@@ -17,6 +17,9 @@ import (
 // maxRequest bounds the method, URL and headers of a request, in bytes.
 const maxRequest = 128 << 10
 
+// maxHost bounds the Host and the server name, in bytes: the longest DNS name with a dot and a port.
+const maxHost = 260
+
 // defaultClient is in a range for documentation (RFC 5737), which no configuration should trust.
 const defaultClient = "192.0.2.1"
 
@@ -75,13 +78,17 @@ func Parse(m *musterv1.TraceRequestRequest) (Request, error) {
 			return Request{}, &FieldError{fmt.Sprintf("headers[%d]", i), "must have the form `Name: value`"}
 		case !strings.EqualFold(name, "host"):
 			r.Headers = append(r.Headers, [2]string{name, value})
-		case value == "" || !httpguts.ValidHostHeader(value):
+		case !validHost(value):
 			return Request{}, &FieldError{fmt.Sprintf("headers[%d]", i), "is not a valid Host"}
 		default:
 			r.Host = value
 		}
 	}
 	return r, nil
+}
+
+func validHost(host string) bool {
+	return host != "" && len(host) <= maxHost && httpguts.ValidHostHeader(host)
 }
 
 // setURL reports whether the URL is valid. The target is not decoded: routing must see the client's
@@ -94,7 +101,7 @@ func (r *Request) setURL(text string) bool {
 		authority, r.Target = authority[:at], "/"+strings.TrimPrefix(authority[at:], "/")
 	}
 	u, err := url.Parse(scheme + "://" + authority)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || !httpguts.ValidHostHeader(authority) {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || !validHost(authority) {
 		return false
 	}
 	port, err := strconv.ParseUint(cmp.Or(u.Port(), "0"), 10, 16)

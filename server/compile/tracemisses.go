@@ -33,6 +33,12 @@ type candidate struct {
 	samePath, sameHost, alikePath int
 }
 
+// compared holds the forms of a request's host and path, so that the cost for each route does not grow with them.
+type compared struct {
+	levels                        []level
+	reversedHost, path, lowerPath string
+}
+
 func compareCandidates(a, b candidate) int {
 	return cmp.Or(cmp.Compare(a.misses, b.misses), cmp.Compare(b.samePath, a.samePath), cmp.Compare(b.sameHost, a.sameHost), cmp.Compare(b.alikePath, a.alikePath))
 }
@@ -41,9 +47,10 @@ func compareCandidates(a, b candidate) int {
 // other conditions.
 func (t *requestTrace) nearMisses() []*musterv1.TracedRoute {
 	var all []candidate
-	levels, path := levelsOf(t.match.Host), requestPath(t.match.Path)
+	path := requestPath(t.match.Path)
+	to := compared{levelsOf(t.match.Host), reversed(t.match.Host), path, lower(path)}
 	for e := range t.view.All(musterv1.Kind_KIND_ROUTE) {
-		if c, ok := t.candidate(e.Key.ID, levels, path); ok {
+		if c, ok := t.candidate(e.Key.ID, to); ok {
 			all = append(all, c)
 		}
 	}
@@ -69,20 +76,21 @@ func (t *requestTrace) nearMisses() []*musterv1.TracedRoute {
 }
 
 // candidate compares a route with the request by text alone, which is cheap enough for all of a group.
-func (t *requestTrace) candidate(id string, levels []level, path string) (best candidate, ok bool) {
+func (t *requestTrace) candidate(id string, to compared) (best candidate, ok bool) {
+	path := to.path
 	service, route := t.served(id)
 	host := candidate{service: service, route: route, misses: 1}
 	for _, h := range (&routeCompiler{service: service, route: route}).hosts() {
 		l := levelOf(h)
-		if slices.Contains(levels, l) {
+		if slices.Contains(to.levels, l) {
 			host.misses = 0
 		}
-		host.sameHost = max(host.sameHost, commonPrefix(l, t.match.Host)+commonPrefix(reversed(l), reversed(t.match.Host)))
+		host.sameHost = max(host.sameHost, commonPrefix(l, t.match.Host)+commonPrefix(reversed(l), to.reversedHost))
 	}
 	for _, uri := range route.GetUris() {
 		c := host
 		c.pattern = parsePattern(trimmedPrefix(service), uri)
-		c.samePath = commonPrefix(lower(c.pattern.literal), lower(path))
+		c.samePath = commonPrefix(lower(c.pattern.literal), to.lowerPath)
 		for i := range min(len(c.pattern.literal), len(path)) {
 			if c.pattern.literal[i] == path[i] {
 				c.alikePath++
