@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
+	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
 
@@ -33,6 +36,8 @@ type requestTrace struct {
 	req   routing.Request
 	match routing.Match
 	out   *musterv1.TraceRequestResponse
+	// preflighted is set once a cors plugin has responded.
+	preflighted bool
 }
 
 // Trace explains how data planes handle a request, for the server's TraceRequest. v must be the view that
@@ -60,6 +65,13 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 	if host, _, _ := strings.Cut(req.Host, ":"); req.TLS && !strings.EqualFold(strings.TrimSuffix(host, "."), req.ServerName) {
 		t.note("The Host is not the TLS server name. If its own ssl requires client certificates, the response is 421.")
 	}
+	path, _, _ := strings.Cut(req.Target, "?")
+	if _, err := url.PathUnescape(path); err != nil {
+		t.note("The path has a %% that begins no escape. The embedded gateway rejects it, as traced; Envoy routes it.")
+	}
+	if strings.ContainsFunc(req.Target, func(r rune) bool { return r > unicode.MaxASCII }) {
+		t.note("The URL has unescaped non-ASCII characters. Over HTTP/1.1, Envoy responds with 400 unless the client escapes them.")
+	}
 	switch {
 	case t.match.NoChain && req.ServerName == "":
 		t.reject(0, "the TLS handshake fails: an IP address is not sent as a server name, and the listener has no default certificate")
@@ -75,6 +87,10 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 
 func (t *requestTrace) note(format string, args ...any) {
 	t.out.Notes = append(t.out.Notes, fmt.Sprintf(format, args...))
+}
+
+func (t *requestTrace) respond(status int, reason string) {
+	t.out.Outcome, t.out.Status, t.out.Reason = musterv1.TraceOutcome_TRACE_OUTCOME_RESPONDED, uint32(status), reason
 }
 
 func (t *requestTrace) reject(status int, reason string) {
@@ -95,6 +111,10 @@ func (t *requestTrace) listener() (*Resource, error) {
 	}
 	if id == "" && t.effective(Key{wire.ListenerType, streamPrefix + strconv.Itoa(int(port))}) != nil {
 		t.reject(0, fmt.Sprintf("port %d belongs to stream routes, which do not see HTTP requests", port))
+		return nil, nil
+	}
+	if raw := t.rawListenerOn(t.req.Port); id == "" && raw != nil {
+		t.reject(0, fmt.Sprintf("port %d belongs to %s, whose requests are not traced", port, raw.Origins[0]))
 		return nil, nil
 	}
 	t.out.Listener = cmp.Or(id, scheme)
@@ -121,6 +141,18 @@ func (t *requestTrace) listener() (*Resource, error) {
 	return nil, nil
 }
 
+// rawListenerOn returns the listener of an xds_resource that has a port, or nil.
+func (c *Compiled) rawListenerOn(port uint16) (found *Resource) {
+	c.raw.Root().WalkPrefix(outKey(Key{TypeURL: wire.ListenerType}), func(_ []byte, r *Resource) bool {
+		l := &listenerv3.Listener{}
+		if port != 0 && proto.Unmarshal(r.Body, l) == nil && l.GetAddress().GetSocketAddress().GetPortValue() == uint32(port) {
+			found = r
+		}
+		return found != nil
+	})
+	return found
+}
+
 // virtualHosts yields those of the route configuration, raw ones last.
 func (c *Compiled) virtualHosts(yield func(string, []byte) bool) {
 	prefix, stopped := outKey(Key{wire.VirtualHostType, RouteConfig + "/"}), false
@@ -135,61 +167,67 @@ func (c *Compiled) virtualHosts(yield func(string, []byte) bool) {
 // routed explains a request that reaches the routes.
 func (t *requestTrace) routed() error {
 	if len(t.match.Routes) == 0 {
-		t.noRoute()
+		t.noRoute(nil)
 		return nil
 	}
 	first := t.match.Routes[0]
 	vhost := t.effective(Key{wire.VirtualHostType, t.match.VirtualHost})
 	var service *musterv1.Service
 	var route *musterv1.Route
+	raw := len(vhost.Origins) > 0 && vhost.Origins[0].Kind == musterv1.Kind_KIND_XDS_RESOURCE
 	if p := t.placementOf(vhost, first.Route); p != nil {
 		service, route = t.served(p.route.ID)
 		t.out.Route = tracedRoute(service, route, p.pattern)
-	} else if len(vhost.Origins) > 0 && vhost.Origins[0].Kind == musterv1.Kind_KIND_XDS_RESOURCE {
+	} else if raw {
 		t.note("The request is routed by %s. Its filters are not listed.", vhost.Origins[0])
 	}
 	closed := slices.IndexFunc(t.faults, func(f fault) bool { return f.effect == closedRoute && f.object.ID == route.GetId() })
 	nowhere := first.GetRoute().GetCluster() == missingCluster
-	respond := func(status int, reason string) {
-		t.out.Outcome, t.out.Status, t.out.Reason = musterv1.TraceOutcome_TRACE_OUTCOME_RESPONDED, uint32(status), reason
-	}
 	switch {
 	case nowhere && route == nil:
-		if t.noRoute(); first.RefusesUpgrade {
+		if t.noRoute(first.Route); first.RefusesUpgrade {
 			t.out.Status = 403
 		}
 		return nil
 	case first.RefusesUpgrade:
-		respond(403, "the route does not accept WebSockets; see enable_websocket")
+		t.respond(403, "the route does not accept WebSockets; see enable_websocket")
 		return nil
+	case raw && first.Status != 0:
+		t.respond(first.Status, "the route responds itself")
 	case first.GetName() == "" && first.Status == 400:
 		t.reject(400, "the request is ambiguous: an upstream could read its path, method or parameters differently, and so bypass a route's conditions or plugins")
 		return nil
 	case closed >= 0:
-		respond(first.Status, "the route cannot be compiled; `muster dp status` shows why")
+		t.respond(first.Status, "the route cannot be compiled; `muster dp status` shows why")
 		service, route = nil, nil
-	case nowhere && t.match.Meets(anyPath((&conditions{}).preflight())):
-		respond(200, "cors responds to the preflight request")
 	case nowhere:
-		respond(404, "the route has no upstream")
+		t.respond(404, "the route has no upstream")
 	case first.Status != 0:
-		respond(first.Status, "the route responds itself, as its plugins specify")
+		t.respond(first.Status, "the route responds itself, as its plugins specify")
 	default:
 		t.out.Outcome = musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED
 	}
 	t.listPlugins(service, route, first.Route)
+	if t.preflighted {
+		return nil
+	}
 	for _, r := range t.match.Routes {
-		if err := t.addUpstream(r, t.rewritesWithSecret(service, route)); err != nil {
+		if t.rewritesWithSecret(service, route) {
+			r.UpstreamPath = masked
+		}
+		if err := t.addUpstreams(r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *requestTrace) noRoute() {
+// noRoute explains a request that no route of the group takes. matched is the Envoy route, if any.
+func (t *requestTrace) noRoute(matched *routev3.Route) {
 	t.out.Outcome, t.out.Status, t.out.Reason = musterv1.TraceOutcome_TRACE_OUTCOME_NO_ROUTE, 404, "no route matches"
-	t.listPlugins(nil, nil, nil)
-	t.out.NearMisses = t.nearMisses()
+	if t.listPlugins(nil, nil, matched); !t.preflighted {
+		t.out.NearMisses = t.nearMisses()
+	}
 }
 
 // placementOf returns the placement that an Envoy route of a virtual host comes from, or nil. Names do not
@@ -236,16 +274,28 @@ func anyPath(c *conditions) *routev3.RouteMatch {
 	return m
 }
 
-// addUpstream adds where a route forwards to, if it does.
-func (t *requestTrace) addUpstream(r routing.Route, secretPath bool) error {
-	name := r.GetRoute().GetCluster()
-	if name == "" || name == missingCluster {
-		return nil
+// addUpstreams adds where a route forwards to, if it does. Only raw routes have weighted clusters.
+func (t *requestTrace) addUpstreams(r routing.Route) error {
+	clusters := r.GetRoute().GetWeightedClusters().GetClusters()
+	if name := r.GetRoute().GetCluster(); name != "" && name != missingCluster {
+		return t.addUpstream(name, r.Share, r.UpstreamPath)
 	}
-	up := &musterv1.TracedUpstream{Cluster: name, Percent: math.Round(r.Share*1e4) / 100, Path: r.UpstreamPath}
-	if secretPath {
-		up.Path = masked
+	var total float64
+	for _, c := range clusters {
+		total += float64(c.GetWeight().GetValue())
 	}
+	for _, c := range clusters {
+		if weight := float64(c.GetWeight().GetValue()); weight > 0 {
+			if err := t.addUpstream(c.GetName(), r.Share*weight/total, r.UpstreamPath); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (t *requestTrace) addUpstream(name string, share float64, path string) (err error) {
+	up := &musterv1.TracedUpstream{Cluster: name, Percent: math.Round(share*1e4) / 100, Path: path}
 	t.out.Upstreams = append(t.out.Upstreams, up)
 	found := t.effective(Key{wire.ClusterType, name})
 	if found == nil {
@@ -253,29 +303,36 @@ func (t *requestTrace) addUpstream(r routing.Route, secretPath bool) error {
 		return nil
 	}
 	up.Source, up.SourceName = sourceOf(t.view, found)
+	if up.Nodes, err = t.publicNodes(t.view, found); len(up.Nodes) == 0 {
+		t.note("The upstream %s has no nodes, so the response is 503.", name)
+	}
+	return err
+}
+
+// publicNodes returns the nodes of a cluster as they are configured, with addresses from secrets masked.
+func (c *Compiled) publicNodes(v state.View, r *Resource) (nodes []*musterv1.TracedNode, err error) {
 	cluster := &clusterv3.Cluster{}
-	err := proto.Unmarshal(found.Body, cluster)
+	err = proto.Unmarshal(r.Body, cluster)
 	assignment := cluster.GetLoadAssignment()
-	if endpoints := t.effective(Key{wire.EndpointType, name}); endpoints != nil && assignment == nil {
+	if endpoints := c.effective(Key{wire.EndpointType, r.Name}); endpoints != nil && assignment == nil {
 		assignment = &endpointv3.ClusterLoadAssignment{}
 		err = errors.Join(err, proto.Unmarshal(endpoints.Body, assignment))
 	}
 	if err != nil {
-		return fmt.Errorf("cluster %s: %w", name, err)
+		return nil, fmt.Errorf("cluster %s: %w", r.Name, err)
 	}
+	secrets := secretsOfOrigin(v, r)
 	for _, locality := range assignment.GetEndpoints() {
 		for _, e := range locality.GetLbEndpoints() {
 			socket := e.GetEndpoint().GetAddress().GetSocketAddress()
 			address := net.JoinHostPort(socket.GetAddress(), strconv.Itoa(int(socket.GetPortValue())))
-			up.Nodes = append(up.Nodes, &musterv1.TracedNode{
-				Address: publicAddress(t.view, found, address), Weight: max(1, e.GetLoadBalancingWeight().GetValue()), Backup: locality.GetPriority() > 0,
-			})
+			if slices.ContainsFunc(secrets, func(secret string) bool { return strings.Contains(secret, lower(socket.GetAddress())) }) {
+				address = masked
+			}
+			nodes = append(nodes, &musterv1.TracedNode{Address: address, Weight: max(1, e.GetLoadBalancingWeight().GetValue()), Backup: locality.GetPriority() > 0})
 		}
 	}
-	if len(up.Nodes) == 0 {
-		t.note("The upstream %s has no nodes, so the response is 503.", name)
-	}
-	return nil
+	return nodes, nil
 }
 
 // sourceOf returns the key and name of the object that a resource comes from; nil if it has none.
@@ -296,18 +353,16 @@ func nameOf(v state.View, key resource.Key) string {
 	return cmp.Or(r.GetRoute().GetName(), r.GetService().GetName(), r.GetPluginConfig().GetName(), r.GetUpstream().GetName(), r.GetStreamRoute().GetName())
 }
 
-// publicAddress masks the address of a cluster's node if it comes from a secret, as it can in a plugin.
-func publicAddress(v state.View, cluster *Resource, address string) string {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil || len(cluster.Origins) == 0 {
-		return address
+// secretsOfOrigin returns the secrets of the object that a resource comes from, in lower case.
+func secretsOfOrigin(v state.View, r *Resource) (secrets []string) {
+	if len(r.Origins) == 0 {
+		return nil
 	}
-	if e, found := v.Get(cluster.Origins[0]); found {
+	if e, found := v.Get(r.Origins[0]); found {
 		for _, ref := range resource.SecretRefs(e.Resource) {
-			if secret, _ := v.Secret(ref); strings.Contains(lower(secret), lower(host)) {
-				return masked
-			}
+			secret, _ := v.Secret(ref)
+			secrets = append(secrets, lower(secret))
 		}
 	}
-	return address
+	return secrets
 }

@@ -2,7 +2,9 @@ package compile
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
@@ -61,20 +63,32 @@ func compareRuns(a, b plugin.Configured) int {
 // listPlugins lists those of global rules and of a route, which may be nil. matched is its Envoy route.
 func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Route, matched *routev3.Route) {
 	var all []plugin.Configured
+	sources := []resource.Key{
+		{Kind: musterv1.Kind_KIND_SERVICE, ID: service.GetId()}, {Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()},
+		{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()},
+	}
 	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
+		sources = append(sources, e.Key)
 		all = append(all, plugin.Of(e.Key, resource.WhereGlobalRule, e.Served().GetGlobalRule().GetPlugins())...)
 	}
 	if route != nil {
 		all = append(all, pluginsOf(t.view, service, route)...)
 	}
 	slices.SortStableFunc(all, compareRuns)
+	// Envoy's cors filter ignores routes that respond themselves.
+	preflight := matched.GetRoute() != nil && t.match.Meets(anyPath((&conditions{}).preflight()))
 	authenticates := false
 	for _, c := range all {
-		p := &musterv1.TracedPlugin{
-			Name: c.Name, Source: c.Origin.Proto(), SourceName: nameOf(t.view, c.Origin), Config: t.publicConfig(c), Skipped: t.skipped(c, matched),
+		skipped := t.skipped(c, matched, preflight)
+		t.addPlugin(c, skipped)
+		authenticates = authenticates || skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates)
+		if preflight && skipped == "" && c.Name == "cors" {
+			t.preflighted = true
+			t.respond(200, "cors responds to the preflight request")
 		}
-		t.out.Plugins = append(t.out.Plugins, p)
-		authenticates = authenticates || p.Skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates)
+	}
+	for _, key := range sources {
+		t.addDroppedPlugins(key)
 	}
 	if authenticates {
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
@@ -84,21 +98,55 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	}
 }
 
+func (t *requestTrace) addPlugin(c plugin.Configured, skipped string) {
+	t.out.Plugins = append(t.out.Plugins, &musterv1.TracedPlugin{
+		Name: c.Name, Source: c.Origin.Proto(), SourceName: nameOf(t.view, c.Origin), Config: t.publicConfig(c), Skipped: skipped,
+	})
+}
+
+// addDroppedPlugins lists the plugins that an object has and that the compiler does not get.
+func (t *requestTrace) addDroppedPlugins(key resource.Key) {
+	if e, found := t.view.Get(key); found {
+		for _, name := range slices.Sorted(maps.Keys(pluginsIn(e.Resource))) {
+			if _, served := pluginsIn(e.Served())[name]; !served {
+				t.addPlugin(plugin.Configured{Name: name, Origin: key}, "a secret that it needs was deleted")
+			}
+		}
+	}
+}
+
+// pluginsIn returns the plugins of a route, service, plugin config or global rule.
+func pluginsIn(r *musterv1.Resource) map[string]*structpb.Struct {
+	for _, plugins := range []map[string]*structpb.Struct{r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins()} {
+		if plugins != nil {
+			return plugins
+		}
+	}
+	return r.GetGlobalRule().GetPlugins()
+}
+
 // skipped returns why a plugin does not see the request; "" if it does.
-func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route) string {
+func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, preflight bool) string {
 	row, global := catalog.PluginNamed(c.Name), c.Where == resource.WhereGlobalRule
 	// Only redirectEarly gives a route settings for a filter of global rules.
 	early := matched.GetTypedPerFilterConfig()[plugin.GlobalPrefix+wire.AccessFilter] != nil
 	callsService := c.Name == "forward-auth" || row.Agent == catalog.Always || isSharedLimit(c)
-	switch {
+	onlyCors := preflight && !global && matched.GetRoute().GetCluster() == missingCluster && matched.GetTypedPerFilterConfig()["cors"] != nil
+	switch step, _ := runsAt(c); {
 	case c.Disabled():
 		return "it is disabled"
 	case !row.Present():
 		return "muster does not implement it"
 	case early && row.Phase == catalog.Access && (!global || callsService):
 		return "the route responds before it"
-	case !global && c.Name != "cors" && matched.GetRoute().GetCluster() == missingCluster && t.out.Status == 200:
+	case slices.ContainsFunc(t.faults, func(f fault) bool {
+		return f.effect == withoutPlugin && f.cause.Object == c.Origin && strings.HasPrefix(f.cause.Path+".", "plugins."+c.Name+".")
+	}):
+		return "it cannot be compiled"
+	case t.preflighted && step < 2*len(runOrder), onlyCors && c.Name != "cors":
 		return "cors responds before it"
+	case onlyCors:
+		return ""
 	}
 	for _, part := range t.fixed.plugins.Parts([]plugin.Configured{c}) {
 		for _, all := range part.When() {
@@ -127,8 +175,7 @@ func (t *requestTrace) publicConfig(c plugin.Configured) *structpb.Struct {
 	if !found {
 		return nil
 	}
-	r := resource.Redact(e.Resource)
-	return cmp.Or(r.GetRoute().GetPlugins()[c.Name], r.GetService().GetPlugins()[c.Name], r.GetPluginConfig().GetPlugins()[c.Name], r.GetGlobalRule().GetPlugins()[c.Name])
+	return pluginsIn(resource.Redact(e.Resource))[c.Name]
 }
 
 // rewritesWithSecret reports whether the path for the upstream would reveal something that publicConfig hides.

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -46,19 +47,34 @@ func (c *Compiled) CountUpstreams() (checked, unchecked uint32) {
 // the view that c was compiled from.
 func (c *Compiled) DescribeNode(v state.View, n *musterv1.DownNodeStatus) {
 	cluster := c.effective(Key{wire.ClusterType, n.GetCluster()})
-	if strings.HasPrefix(n.GetCluster(), plugin.CalloutPrefix) && !withoutSecrets(v, cluster) { // its name has the host
-		n.Cluster, n.Address = plugin.CalloutPrefix+masked, masked
-	}
 	if cluster != nil {
 		n.Source, n.SourceName = sourceOf(v, cluster)
-		n.Address = publicAddress(v, cluster, n.GetAddress())
-		return
 	}
-	// Only a plugin's cluster can have a secret address, and nothing is left to tell.
+	// Only a plugin's cluster can have a secret address.
 	ofObjects := []string{serviceCluster(""), upstreamCluster(""), routeCluster(""), streamCluster("")}
-	if n.GetAddress() != "" && !slices.ContainsFunc(ofObjects, func(prefix string) bool { return strings.HasPrefix(n.GetCluster(), prefix) }) {
+	switch {
+	case strings.HasPrefix(n.GetCluster(), plugin.CalloutPrefix) && !withoutSecrets(v, cluster): // its name has the host
+		n.Cluster, n.Address = plugin.CalloutPrefix+masked, masked
+	case n.GetAddress() == "", slices.ContainsFunc(ofObjects, func(prefix string) bool { return strings.HasPrefix(n.GetCluster(), prefix) }):
+	case cluster == nil || !c.explains(v, cluster, n.GetAddress()):
 		n.Address = masked
 	}
+}
+
+// explains reports whether a cluster's public nodes account for a reported address. Data planes report what
+// names resolve to, and may still have the previous value of a secret.
+func (c *Compiled) explains(v state.View, cluster *Resource, address string) bool {
+	nodes, _ := c.publicNodes(v, cluster) // none if it cannot be decoded
+	reported, _ := netip.ParseAddrPort(address)
+	var hasName, hasSecret bool
+	for _, n := range nodes {
+		literal, notIP := netip.ParseAddrPort(n.GetAddress())
+		if notIP == nil && literal == reported {
+			return true
+		}
+		hasName, hasSecret = hasName || notIP != nil, hasSecret || n.GetAddress() == masked
+	}
+	return hasName && !hasSecret
 }
 
 // withoutSecrets reports whether a resource, which may be nil, comes from an object that refers to no secret.

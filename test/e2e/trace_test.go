@@ -44,11 +44,12 @@ func (g *testGroup) runTraced(ctx context.Context, c *behaviour.Case, w *behavio
 }
 
 // contradiction returns how a trace disagrees with what a data plane did. A trace runs no plugin, so a
-// plugin that it lists as running explains a response of the kind that this plugin can give.
+// plugin that it lists as running explains a response of the kind that this plugin can give. The trace itself
+// accounts for the responses of cors.
 func contradiction(e behaviour.Exchange, trace *musterv1.TraceRequestResponse) error {
 	runs := func(traits catalog.Traits, names ...string) bool {
 		return slices.ContainsFunc(trace.GetPlugins(), func(p *musterv1.TracedPlugin) bool {
-			return p.GetSkipped() == "" && (catalog.PluginNamed(p.GetName()).Is(traits) || slices.Contains(names, p.GetName()))
+			return p.GetSkipped() == "" && p.GetName() != "cors" && (catalog.PluginNamed(p.GetName()).Is(traits) || slices.Contains(names, p.GetName()))
 		})
 	}
 	notes := strings.Join(trace.GetNotes(), " ")
