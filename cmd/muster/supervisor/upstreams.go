@@ -15,7 +15,7 @@ import (
 )
 
 // Envoy lists all clusters in its main thread. The pause between two lists is clustersPauseFactor times as
-// long as the last one took, within these bounds.
+// long as the faster of the last two took, within these bounds. One stall thus does not delay the next list.
 const (
 	minClustersPause, maxClustersPause = 2 * time.Second, time.Minute
 	clustersPauseFactor                = 50
@@ -34,6 +34,7 @@ func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
 		defer s.health.Store(nil)
 		var last *musterv1.UpstreamHealth
 		var calls outcomes
+		var took time.Duration
 		timer := time.NewTimer(minClustersPause)
 		defer timer.Stop()
 		for s.cfg.AdminSocket != "" {
@@ -49,7 +50,9 @@ func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
 				last = nodehealth.Next(last, down, began)
 				s.health.Store(last)
 			}
-			timer.Reset(min(max(minClustersPause, clustersPauseFactor*time.Since(began)), maxClustersPause))
+			before := took
+			took = time.Since(began)
+			timer.Reset(min(max(minClustersPause, clustersPauseFactor*min(before, took)), maxClustersPause))
 		}
 	})
 	return func() { cancel(); task.Wait() }

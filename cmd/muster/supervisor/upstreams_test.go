@@ -1,11 +1,50 @@
 package supervisor
 
 import (
+	"bufio"
+	"context"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 )
+
+func TestWatchUpstreams_PausesOnlyForAnEnvoyThatStaysSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var envoy sync.WaitGroup
+		delays, asked, start := []time.Duration{0, 10 * time.Second, 0, time.Second, time.Second, 0}, make(chan time.Duration, 10), time.Now()
+		s := &Supervisor{cfg: Config{AdminSocket: "admin"}}
+		s.admin.transport = &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
+			client, server := net.Pipe()
+			delay := delays[min(len(asked), len(delays)-1)]
+			asked <- time.Since(start)
+			envoy.Go(func() {
+				defer server.Close()
+				_, _ = http.ReadRequest(bufio.NewReader(server))
+				time.Sleep(delay)
+				_, _ = io.WriteString(server, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+			})
+			return client, nil
+		}}
+		stop := s.watchUpstreams(t.Context())
+		time.Sleep(73 * time.Second)
+		stop()
+		envoy.Wait()
+		var got []time.Duration
+		for len(asked) > 0 {
+			got = append(got, <-asked)
+		}
+		if want := "[2s 4s 16s 18s 21s 1m12s]"; fmt.Sprint(got) != want {
+			t.Errorf("Envoy was asked at %v, want %s", got, want)
+		}
+	})
+}
 
 func TestParseClusters(t *testing.T) {
 	down, err := parseClusters(strings.NewReader(`muster_xds::observability_name::muster_xds
