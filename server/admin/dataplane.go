@@ -82,8 +82,9 @@ func relaysOnWay(dp *musterv1.DataPlane, all []*musterv1.Relay) []*musterv1.Rela
 // compareConfiguration sets the counts and changes of a response from its data plane.
 func compareConfiguration(g *state.Group, resp *musterv1.GetDataPlaneResponse) {
 	dp := resp.GetDataPlane()
+	resp.Rollout, resp.Candidate = g.Rollout().GetId(), getsCandidate(g, dp)
 	expected := g.Stable().View()
-	if getsCandidate(g, dp) {
+	if resp.Candidate {
 		expected = g.View()
 	}
 	var acknowledged state.View
@@ -102,7 +103,7 @@ func compareConfiguration(g *state.Group, resp *musterv1.GetDataPlaneResponse) {
 			break
 		}
 		acknowledged, _ = g.At(revision)
-		if r := g.Rollout(); r != nil && !getsCandidate(g, dp) {
+		if r := g.Rollout(); r != nil && !resp.Candidate {
 			changes = onSide(changes, g, expected, revision)
 			for _, c := range g.Staged() {
 				if revision >= r.GetId() {
@@ -111,6 +112,7 @@ func compareConfiguration(g *state.Group, resp *musterv1.GetDataPlaneResponse) {
 			}
 		}
 		resp.Pending, resp.PendingTotal = shownChanges(changes)
+		resp.PendingSecrets = renewedSince(revision, acknowledged, expected)
 	}
 	resp.Refused, _ = shownChanges(refusedChanges(g, expected, dp))
 	counts := map[musterv1.Kind]*musterv1.ObjectCount{}
@@ -136,6 +138,21 @@ func compareConfiguration(g *state.Group, resp *musterv1.GetDataPlaneResponse) {
 	}
 	maps.DeleteFunc(counts, func(_ musterv1.Kind, n *musterv1.ObjectCount) bool { return n.GetExpected()+n.GetAcknowledged() == 0 })
 	resp.Objects = slices.SortedFunc(maps.Values(counts), func(a, b *musterv1.ObjectCount) int { return cmp.Compare(a.GetKind(), b.GetKind()) })
+}
+
+// renewedSince returns the first objects with secrets that are newer than a revision, but have the same content. The
+// history does not record the changes of secrets.
+func renewedSince(revision uint64, then, now state.View) (keys []*musterv1.ResourceKey) {
+	for e := range now.Entries() {
+		if e.Revision <= revision || len(keys) == maxShownChanges {
+			continue
+		}
+		before, _ := then.Get(e.Key)
+		if (state.Change{Before: before, After: e}).Result() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED && len(resource.SecretRefs(e.Resource)) > 0 {
+			keys = append(keys, e.Key.Proto())
+		}
+	}
+	return keys
 }
 
 // getsCandidate reports whether a data plane is on the candidate side of the group's rollout.

@@ -5,9 +5,11 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 func TestUpstreamStatus_UnknownIsNeverHealthy(t *testing.T) {
@@ -30,6 +32,46 @@ func TestUpstreamStatus_UnknownIsNeverHealthy(t *testing.T) {
 	}
 	if n := resp.GetDown()[0]; n.GetDataPlanes() != 1001 || len(n.GetDataPlaneIds()) != maxNamedIDs || len(n.GetReasons()) != 2 || n.GetSince().GetSeconds() != 5 {
 		t.Errorf("the node is %v", n)
+	}
+}
+
+func TestUpstreamStatus_OtherUpstreamsAreUnknown(t *testing.T) {
+	for name, c := range map[string]struct {
+		dp      *musterv1.DataPlane
+		unknown uint32
+	}{
+		"behind":            {&musterv1.DataPlane{Revision: 1, GroupRevision: 2}, 1},
+		"of an older epoch": {&musterv1.DataPlane{State: musterv1.DataPlaneState_DATA_PLANE_STATE_STALE}, 1},
+		"refuses a cluster": {&musterv1.DataPlane{Refusals: []*musterv1.Refusal{{TypeUrl: wire.ClusterType}}}, 1},
+		"refuses nodes":     {&musterv1.DataPlane{Refusals: []*musterv1.Refusal{{TypeUrl: wire.EndpointType}}}, 1},
+		"refuses a secret":  {&musterv1.DataPlane{Refusals: []*musterv1.Refusal{{TypeUrl: wire.SecretType}}}, 0},
+	} {
+		c.dp.UpstreamHealth = &musterv1.UpstreamHealth{}
+		if resp := upstreamStatus([]*musterv1.DataPlane{c.dp}); resp.GetUnknown() != c.unknown {
+			t.Errorf("%s: got %v, want %d unknown", name, resp, c.unknown)
+		}
+	}
+}
+
+func TestCompareConfiguration_NamesObjectsWithNewSecrets(t *testing.T) {
+	h := newHarness(t)
+	h.group("g")
+	route := routeOf("r", "s", "/")
+	route.GetRoute().Plugins = map[string]*structpb.Struct{"cors": {Fields: map[string]*structpb.Value{"key": structpb.NewStringValue("$env://A")}}}
+	for _, commit := range []*musterv1.CommitCommand{
+		{Group: "g", Secrets: map[string]string{"$env://A": "old"}, Changes: []*musterv1.Change{put(serviceOf("s", "10.0.0.1")), put(route)}},
+		{Group: "g", Secrets: map[string]string{"$env://A": "new"}},
+	} {
+		if result := h.store.commit(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}); result.Err != nil {
+			t.Fatal(result.Err)
+		}
+	}
+	g, _ := h.store.State().Group("g")
+	for revision, want := range []int{0, 1, 0} {
+		resp := &musterv1.GetDataPlaneResponse{DataPlane: &musterv1.DataPlane{Epoch: g.Epoch(), Revision: uint64(revision)}}
+		if compareConfiguration(g, resp); len(resp.GetPendingSecrets()) != want {
+			t.Errorf("at revision %d: got %v, want %d objects", revision, resp.GetPendingSecrets(), want)
+		}
 	}
 }
 

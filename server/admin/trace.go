@@ -27,6 +27,8 @@ const (
 type publishedCompiler interface {
 	// Current returns the state that this server serves for a group and its compilation, or nil.
 	Current(group string) (*state.Group, *compile.Compiled)
+	// CurrentStable is Current for the data planes outside the cohort of a rollout.
+	CurrentStable(group string) (*state.Group, *compile.Compiled)
 }
 
 // inspector implements InspectService.
@@ -56,6 +58,9 @@ func (s *inspector) trace(ctx context.Context, req *musterv1.TraceRequestRequest
 	if err != nil {
 		return nil, err
 	}
+	if req.GetStable() && len(req.GetChanges()) > 0 {
+		return nil, &routing.FieldError{Field: "stable", Reason: "cannot be combined with changes"}
+	}
 	g, compiled, basis, err := s.traced(ctx, req)
 	if err != nil {
 		return nil, err
@@ -72,9 +77,6 @@ func (s *inspector) trace(ctx context.Context, req *musterv1.TraceRequestRequest
 		return nil, status.Errorf(codes.FailedPrecondition, "the request cannot be traced, because the embedded gateway does not support this configuration: %v", err)
 	}
 	resp.Revision, resp.Notes = basis.revision, append(resp.Notes, basis.texts...)
-	if r := g.Rollout(); r != nil {
-		resp.Notes = append(resp.Notes, fmt.Sprintf("This is the candidate of rollout %d. Data planes outside its cohort still serve the staged objects as they were before.", r.GetId()))
-	}
 	return resp, nil
 }
 
@@ -100,18 +102,38 @@ func (s *inspector) traced(ctx context.Context, req *musterv1.TraceRequestReques
 			return nil, nil, traceBasis{}, err
 		}
 		if e.compiled != nil {
-			return e.outcome.Group, e.compiled, traceBasis{revision: e.outcome.Group.Revision() - 1}, nil
+			g := e.outcome.Group
+			basis := traceBasis{revision: g.Revision() - 1}
+			if id := g.Rollout().GetId(); id > basis.revision {
+				basis.texts = []string{"Applying the changes would start a rollout. This is its candidate, which only the cohort gets at first."}
+			} else if id != 0 {
+				basis.texts = []string{candidateNote(id)}
+			}
+			return g, e.compiled, basis, nil
 		}
 	}
-	g, compiled, err := s.published(ctx, req.GetGroup())
+	g, compiled, err := s.published(ctx, req.GetGroup(), publishedCompiler.Current)
 	if err != nil {
 		return nil, nil, traceBasis{}, err
 	}
-	basis := traceBasis{revision: g.Revision()}
-	if why := s.cfg.Compiler.Withheld(g.ID()); why != "" {
-		basis.texts = []string{"Data planes are not receiving the newest revision: " + why}
+	var basis traceBasis
+	if id := g.Rollout().GetId(); id != 0 && req.GetStable() {
+		basis.texts = []string{fmt.Sprintf("This is the stable side of rollout %d, which data planes outside its cohort serve.", id)}
+		if g, compiled, err = s.published(ctx, g.ID(), publishedCompiler.CurrentStable); err != nil {
+			return nil, nil, traceBasis{}, err
+		}
+	} else if id != 0 {
+		basis.texts = []string{candidateNote(id)}
 	}
+	if why := s.cfg.Compiler.Withheld(g.ID()); why != "" {
+		basis.texts = append(basis.texts, "Data planes are not receiving the newest revision: "+why)
+	}
+	basis.revision = g.Revision()
 	return g, compiled, basis, nil
+}
+
+func candidateNote(rollout uint64) string {
+	return fmt.Sprintf("This is the candidate of rollout %d, which only its cohort serves. For the other data planes, use `muster trace --stable`.", rollout)
 }
 
 // catchUp waits briefly for writes through other servers. Without a quorum this server's state counts.
@@ -123,9 +145,12 @@ func (s *inspector) catchUp(ctx context.Context) {
 	}
 }
 
+// publishedSide is one of the methods of publishedCompiler.
+type publishedSide func(publishedCompiler, string) (*state.Group, *compile.Compiled)
+
 // published returns the state that this server serves for a group, and its compilation. It waits for a
 // revision that is committed and still being compiled.
-func (s *inspector) published(ctx context.Context, idOrName string) (*state.Group, *compile.Compiled, error) {
+func (s *inspector) published(ctx context.Context, idOrName string, side publishedSide) (*state.Group, *compile.Compiled, error) {
 	publisher, ok := s.cfg.Compiler.(publishedCompiler)
 	if !ok {
 		return nil, nil, status.Error(codes.Unimplemented, "this server does not keep compiled groups")
@@ -141,7 +166,7 @@ func (s *inspector) published(ctx context.Context, idOrName string) (*state.Grou
 	poll := time.NewTicker(publishPoll)
 	defer poll.Stop()
 	for {
-		g, compiled := publisher.Current(want.ID())
+		g, compiled := side(publisher, want.ID())
 		why := s.cfg.Compiler.Withheld(want.ID())
 		switch {
 		case g != nil && (why != "" || !wire.NewVersion(g.Epoch(), g.Revision()).Less(wire.NewVersion(want.Epoch(), want.Revision()))):

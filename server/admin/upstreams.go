@@ -8,6 +8,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/wire"
 )
 
 // Limits of a GetUpstreamStatusResponse.
@@ -20,7 +21,7 @@ const (
 func (s *inspector) GetUpstreamStatus(ctx context.Context, req *musterv1.GetUpstreamStatusRequest) (*musterv1.GetUpstreamStatusResponse, error) {
 	ctx, cancel := withDeadline(ctx, commitTimeout)
 	defer cancel()
-	g, compiled, err := s.published(ctx, req.GetGroup())
+	g, compiled, err := s.published(ctx, req.GetGroup(), publishedCompiler.Current)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -43,7 +44,7 @@ func upstreamStatus(planes []*musterv1.DataPlane) *musterv1.GetUpstreamStatusRes
 		case dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE:
 			resp.Offline++
 			continue
-		case health == nil, health.GetOmitted() > 0, dp.GetRevision() == 0 && dp.GetGroupRevision() > 0: // it has no upstreams yet
+		case health == nil, health.GetOmitted() > 0, !hasCurrentUpstreams(dp):
 			resp.Unknown++
 			resp.UnknownIds = appendID(resp.UnknownIds, dp)
 		default:
@@ -71,6 +72,14 @@ func upstreamStatus(planes []*musterv1.DataPlane) *musterv1.GetUpstreamStatusRes
 	})
 	resp.Down, resp.DownTotal = down[:min(len(down), maxDownNodes)], uint32(len(down))
 	return resp
+}
+
+// hasCurrentUpstreams reports whether a data plane checks the nodes that the group has now.
+func hasCurrentUpstreams(dp *musterv1.DataPlane) bool {
+	return dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_STALE && dp.GetRevision() == dp.GetGroupRevision() &&
+		!slices.ContainsFunc(dp.GetRefusals(), func(r *musterv1.Refusal) bool {
+			return r.GetTypeUrl() == wire.ClusterType || r.GetTypeUrl() == wire.EndpointType
+		})
 }
 
 func appendID(ids []string, dp *musterv1.DataPlane) []string {

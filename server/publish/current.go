@@ -15,3 +15,13 @@ func (p *Publisher) Current(id string) (*state.Group, *compile.Compiled) {
 	}
 	return nil, nil
 }
+
+// CurrentStable is Current for the data planes outside the cohort of a rollout.
+func (p *Publisher) CurrentStable(id string) (*state.Group, *compile.Compiled) {
+	if g := p.group(id); g != nil {
+		if pub := g.current.Load(); pub != nil {
+			return pub.group.Stable(), pub.stable()
+		}
+	}
+	return nil, nil
+}

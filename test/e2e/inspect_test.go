@@ -112,6 +112,8 @@ func TestTrace_ExplainsRequests(t *testing.T) {
 		{args: "shop.test/new", want: "Result: 404…Group: shop, r1\n"},
 		{args: "shop.test/new -f -", stdin: `routes: [{id: new, service_id: none, uri: /new}]`, want: "service_id"},
 		{args: "shop.test/ --listener none", want: "listener…must be http, https or the id"},
+		{args: strings.Repeat("a.", 200) + "test/", want: "url must be an http or https URL"},
+		{args: "shop.test/ -H Host:" + strings.Repeat("a.", 200), want: "headers[0] is not a valid Host"},
 		{args: "ftp://shop.test/", want: "url must be an http or https URL"},
 		{args: "shop.test/ -H hush", want: "headers[0] must have the form"},
 		{args: "shop.test/orders/7 --api-key-file " + viewer, want: "Route: orders"},
@@ -168,6 +170,12 @@ func TestInspect_Gateway(t *testing.T) {
 		s.awaitOutput(t, "State: SYNCED\nHostname: "+hostname+"…r1 acknowledged, r1 expected\nNodes down: "+down+" of service/checked…service 2 2", show...)
 		revive()
 		s.awaitOutput(t, "PLANES\nservice/empty", status...)
+		s.output(t, "", "group", "update", "shop", "--rollout", "1%:approve")
+		out := s.output(t, "routes: [{id: new, service_id: checked, uri: /new}]", "trace", "-g", "shop", "a.test/new", "-f", "-")
+		if err := expectOutput(out, "Route: new…Applying the changes would start a rollout"); err != nil {
+			t.Error(err)
+		}
+		s.output(t, "", "group", "update", "shop", "--rollout", "none")
 	})
 	s.awaitOutput(t, "The health of the nodes is unknown…0 reporting, 0 unknown, 1 offline", status...)
 	if _, err := s.sync(t.Context(), "shop", config+"consumers: [{username: ann, plugins: {key-auth: {key: hush-key}}}]"); err != nil {

@@ -95,6 +95,10 @@ func TestRolloutSides_Envoys(t *testing.T) {
 		}
 	}
 	s.awaitOutput(t, "candidate of rollout", "trace", "http://shop.example.com/shop/x")
+	s.awaitOutput(t, "Result: forwarded…candidate of rollout", "trace", "http://new.example.com/new/x")
+	s.awaitOutput(t, "Result: 404…stable side of rollout", "trace", "http://new.example.com/new/x", "--stable")
+	s.awaitOutput(t, "in the cohort, so it gets the candidate", "dp", "show", cohort[0].id)
+	s.awaitOutput(t, "outside the cohort", "dp", "show", rest.id)
 	cli("rollout", "abort")
 	awaitBackend(t, "a", all...)
 	s.awaitSynced(t, 3)

@@ -98,6 +98,13 @@ func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, c
 		revision += ", behind for " + lag
 	}
 	t.row("Revision:", revision)
+	if id := resp.GetRollout(); id != 0 {
+		side := "outside the cohort, so it gets the stable side"
+		if resp.GetCandidate() {
+			side = "in the cohort, so it gets the candidate"
+		}
+		t.row("Rollout:", fmt.Sprintf("%d; %s", id, side))
+	}
 	health, label := dp.GetUpstreamHealth(), "Nodes down:"
 	if health == nil {
 		t.row(label, "unknown")
@@ -133,6 +140,9 @@ func configurationTable(t *table, resp *musterv1.GetDataPlaneResponse) {
 		}
 		t.row(resource.KindName(n.GetKind()), strconv.FormatUint(uint64(n.GetExpected()), 10), acknowledged)
 	}
+	if dp := resp.GetDataPlane(); dp.GetLevel() != 0 && dp.GetLevel() < dp.GetGroupLevel() { // remarks leaves out what it refuses
+		t.text("\nIt is too old for the group, which has level %d. Upgrade it; see docs/upgrade.md.", dp.GetGroupLevel())
+	}
 	if why := resp.GetWithheld(); why != "" {
 		t.text("\nData planes are not receiving the newest revision: %s", why)
 	}
@@ -146,5 +156,8 @@ func configurationTable(t *table, resp *musterv1.GetDataPlaneResponse) {
 	if more := int(resp.GetPendingTotal()) - len(resp.GetPending()); more > 0 {
 		dp := resp.GetDataPlane()
 		t.text("and %d more; see muster diff %s -g %s", more, rev(dp.GetRevision()), shellQuote(dp.GetGroup()))
+	}
+	if keys := resp.GetPendingSecrets(); len(keys) > 0 {
+		t.text("\nIt may still have previous secrets of %s.", firstFew(each(keys, func(k *musterv1.ResourceKey) string { return sourceName(k, "") })))
 	}
 }

@@ -31,7 +31,8 @@ which they run and where each is set, and the upstream with its nodes. If no rou
 show the nearest routes and why each does not.
 
 The request is not sent and no plugin runs, so credentials and limits are not checked.
-With --file the answer is for the group as "muster apply" would leave it; nothing is changed.`,
+With --file the answer is for the group as "muster apply" would leave it; nothing is changed.
+During a rollout the answer is for its candidate, unless --stable is set.`,
 		Example: `  muster trace https://api.example.com/orders/42 -g edge
   muster trace -X POST -H 'X-Version: 2' http://api.example.com/orders
   muster trace -f shop.yaml http://api.example.com/orders -o json`,
@@ -43,7 +44,9 @@ With --file the answer is for the group as "muster apply" would leave it; nothin
 	fl.StringArrayVarP(&req.Headers, "header", "H", nil, "request header as 'Name: value'; may be repeated")
 	fl.StringVar(&req.ClientAddress, "client-address", "", "IP address that the connection comes from (default 192.0.2.1)")
 	fl.StringVar(&req.Listener, "listener", "", "id of the listener (default: the one with the URL's port, else http or https)")
+	fl.BoolVar(&req.Stable, "stable", false, "during a rollout, answer for the data planes outside its cohort")
 	a.filesFlag(cmd, &files)
+	cmd.MarkFlagsMutuallyExclusive("stable", "file")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -98,7 +98,9 @@ type TraceRequestRequest struct {
 	// one named like its scheme.
 	Listener string `protobuf:"bytes,6,opt,name=listener,proto3" json:"listener,omitempty"`
 	// Traces as if these changes had been committed. They need the same permissions as a dry run of Commit.
-	Changes       []*Change `protobuf:"bytes,7,rep,name=changes,proto3" json:"changes,omitempty"`
+	Changes []*Change `protobuf:"bytes,7,rep,name=changes,proto3" json:"changes,omitempty"`
+	// During a rollout, traces what data planes outside the cohort do. Default: the candidate. Not with `changes`.
+	Stable        bool `protobuf:"varint,8,opt,name=stable,proto3" json:"stable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -180,6 +182,13 @@ func (x *TraceRequestRequest) GetChanges() []*Change {
 		return x.Changes
 	}
 	return nil
+}
+
+func (x *TraceRequestRequest) GetStable() bool {
+	if x != nil {
+		return x.Stable
+	}
+	return false
 }
 
 type TraceRequestResponse struct {
@@ -770,9 +779,15 @@ type GetDataPlaneResponse struct {
 	// `pending` and the acknowledged counts are then empty.
 	NotComparable string `protobuf:"bytes,8,opt,name=not_comparable,json=notComparable,proto3" json:"not_comparable,omitempty"`
 	// Why the group's newest revision is not published. Empty if it is.
-	Withheld      string `protobuf:"bytes,9,opt,name=withheld,proto3" json:"withheld,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Withheld string `protobuf:"bytes,9,opt,name=withheld,proto3" json:"withheld,omitempty"`
+	// The id of the group's rollout; 0 if it has none.
+	Rollout uint64 `protobuf:"varint,10,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// Whether the data plane is to get that rollout's candidate, and not the stable side.
+	Candidate bool `protobuf:"varint,11,opt,name=candidate,proto3" json:"candidate,omitempty"`
+	// The objects that are not in `pending`, but whose secrets may have been rotated or deleted since; 100 at most.
+	PendingSecrets []*ResourceKey `protobuf:"bytes,12,rep,name=pending_secrets,json=pendingSecrets,proto3" json:"pending_secrets,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetDataPlaneResponse) Reset() {
@@ -866,6 +881,27 @@ func (x *GetDataPlaneResponse) GetWithheld() string {
 		return x.Withheld
 	}
 	return ""
+}
+
+func (x *GetDataPlaneResponse) GetRollout() uint64 {
+	if x != nil {
+		return x.Rollout
+	}
+	return 0
+}
+
+func (x *GetDataPlaneResponse) GetCandidate() bool {
+	if x != nil {
+		return x.Candidate
+	}
+	return false
+}
+
+func (x *GetDataPlaneResponse) GetPendingSecrets() []*ResourceKey {
+	if x != nil {
+		return x.PendingSecrets
+	}
+	return nil
 }
 
 // ObjectCount counts the objects of one kind.
@@ -983,7 +1019,8 @@ type GetUpstreamStatusResponse struct {
 	DownTotal uint32 `protobuf:"varint,2,opt,name=down_total,json=downTotal,proto3" json:"down_total,omitempty"`
 	// The connected data planes whose reports are complete.
 	Reporting uint32 `protobuf:"varint,3,opt,name=reporting,proto3" json:"reporting,omitempty"`
-	// The connected data planes that do not report, or not all nodes that are down.
+	// The connected data planes that do not report, report only some of the nodes that are down, or lack the
+	// group's current upstreams.
 	Unknown uint32 `protobuf:"varint,4,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	// The first 20 of them by id.
 	UnknownIds []string `protobuf:"bytes,5,rep,name=unknown_ids,json=unknownIds,proto3" json:"unknown_ids,omitempty"`
@@ -1194,7 +1231,7 @@ var File_muster_v1_inspect_proto protoreflect.FileDescriptor
 
 const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/v1/inspect.proto\x12\tmuster.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\"\xdf\x01\n" +
+	"\x17muster/v1/inspect.proto\x12\tmuster.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15muster/v1/fleet.proto\x1a\x15muster/v1/group.proto\x1a\x19muster/v1/resources.proto\"\xf7\x01\n" +
 	"\x13TraceRequestRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x10\n" +
@@ -1202,7 +1239,8 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\aheaders\x18\x04 \x03(\tR\aheaders\x12%\n" +
 	"\x0eclient_address\x18\x05 \x01(\tR\rclientAddress\x12\x1a\n" +
 	"\blistener\x18\x06 \x01(\tR\blistener\x12+\n" +
-	"\achanges\x18\a \x03(\v2\x11.muster.v1.ChangeR\achanges\"\xc0\x03\n" +
+	"\achanges\x18\a \x03(\v2\x11.muster.v1.ChangeR\achanges\x12\x16\n" +
+	"\x06stable\x18\b \x01(\bR\x06stable\"\xc0\x03\n" +
 	"\x14TraceRequestResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x121\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x17.muster.v1.TraceOutcomeR\aoutcome\x12\x16\n" +
@@ -1253,7 +1291,7 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\x06backup\x18\x03 \x01(\bR\x06backup\";\n" +
 	"\x13GetDataPlaneRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xa0\x03\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\x99\x04\n" +
 	"\x14GetDataPlaneResponse\x123\n" +
 	"\n" +
 	"data_plane\x18\x01 \x01(\v2\x14.muster.v1.DataPlaneR\tdataPlane\x12(\n" +
@@ -1264,7 +1302,11 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\rpending_total\x18\x06 \x01(\rR\fpendingTotal\x123\n" +
 	"\arefused\x18\a \x03(\v2\x19.muster.v1.ResourceChangeR\arefused\x12%\n" +
 	"\x0enot_comparable\x18\b \x01(\tR\rnotComparable\x12\x1a\n" +
-	"\bwithheld\x18\t \x01(\tR\bwithheld\"r\n" +
+	"\bwithheld\x18\t \x01(\tR\bwithheld\x12\x18\n" +
+	"\arollout\x18\n" +
+	" \x01(\x04R\arollout\x12\x1c\n" +
+	"\tcandidate\x18\v \x01(\bR\tcandidate\x12?\n" +
+	"\x0fpending_secrets\x18\f \x03(\v2\x16.muster.v1.ResourceKeyR\x0ependingSecrets\"r\n" +
 	"\vObjectCount\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.muster.v1.KindR\x04kind\x12\x1a\n" +
 	"\bexpected\x18\x02 \x01(\rR\bexpected\x12\"\n" +
@@ -1360,22 +1402,23 @@ var file_muster_v1_inspect_proto_depIdxs = []int32{
 	10, // 13: muster.v1.GetDataPlaneResponse.objects:type_name -> muster.v1.ObjectCount
 	19, // 14: muster.v1.GetDataPlaneResponse.pending:type_name -> muster.v1.ResourceChange
 	19, // 15: muster.v1.GetDataPlaneResponse.refused:type_name -> muster.v1.ResourceChange
-	20, // 16: muster.v1.ObjectCount.kind:type_name -> muster.v1.Kind
-	13, // 17: muster.v1.GetUpstreamStatusResponse.down:type_name -> muster.v1.DownNodeStatus
-	15, // 18: muster.v1.DownNodeStatus.source:type_name -> muster.v1.ResourceKey
-	21, // 19: muster.v1.DownNodeStatus.reasons:type_name -> muster.v1.DownReason
-	22, // 20: muster.v1.DownNodeStatus.since:type_name -> google.protobuf.Timestamp
-	1,  // 21: muster.v1.InspectService.TraceRequest:input_type -> muster.v1.TraceRequestRequest
-	8,  // 22: muster.v1.InspectService.GetDataPlane:input_type -> muster.v1.GetDataPlaneRequest
-	11, // 23: muster.v1.InspectService.GetUpstreamStatus:input_type -> muster.v1.GetUpstreamStatusRequest
-	2,  // 24: muster.v1.InspectService.TraceRequest:output_type -> muster.v1.TraceRequestResponse
-	9,  // 25: muster.v1.InspectService.GetDataPlane:output_type -> muster.v1.GetDataPlaneResponse
-	12, // 26: muster.v1.InspectService.GetUpstreamStatus:output_type -> muster.v1.GetUpstreamStatusResponse
-	24, // [24:27] is the sub-list for method output_type
-	21, // [21:24] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	15, // 16: muster.v1.GetDataPlaneResponse.pending_secrets:type_name -> muster.v1.ResourceKey
+	20, // 17: muster.v1.ObjectCount.kind:type_name -> muster.v1.Kind
+	13, // 18: muster.v1.GetUpstreamStatusResponse.down:type_name -> muster.v1.DownNodeStatus
+	15, // 19: muster.v1.DownNodeStatus.source:type_name -> muster.v1.ResourceKey
+	21, // 20: muster.v1.DownNodeStatus.reasons:type_name -> muster.v1.DownReason
+	22, // 21: muster.v1.DownNodeStatus.since:type_name -> google.protobuf.Timestamp
+	1,  // 22: muster.v1.InspectService.TraceRequest:input_type -> muster.v1.TraceRequestRequest
+	8,  // 23: muster.v1.InspectService.GetDataPlane:input_type -> muster.v1.GetDataPlaneRequest
+	11, // 24: muster.v1.InspectService.GetUpstreamStatus:input_type -> muster.v1.GetUpstreamStatusRequest
+	2,  // 25: muster.v1.InspectService.TraceRequest:output_type -> muster.v1.TraceRequestResponse
+	9,  // 26: muster.v1.InspectService.GetDataPlane:output_type -> muster.v1.GetDataPlaneResponse
+	12, // 27: muster.v1.InspectService.GetUpstreamStatus:output_type -> muster.v1.GetUpstreamStatusResponse
+	25, // [25:28] is the sub-list for method output_type
+	22, // [22:25] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_inspect_proto_init() }

@@ -1,0 +1,20 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+func TestConfigurationTable_ExplainsWhatTheDiffLacks(t *testing.T) {
+	for want, resp := range map[string]*musterv1.GetDataPlaneResponse{
+		"too old for the group, which has level 4": {DataPlane: &musterv1.DataPlane{Level: 2, GroupLevel: 4}},
+		"previous secrets of route/r.":             {PendingSecrets: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}}},
+	} {
+		out := &table{}
+		if configurationTable(out, resp); !strings.Contains(strings.Join(out.blocks, ""), want) {
+			t.Errorf("want %q in %q", want, out.blocks)
+		}
+	}
+}
