@@ -44,6 +44,9 @@ type requestTrace struct {
 // c was compiled from. The result has no secrets, and no revision.
 func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matcher) (*musterv1.TraceRequestResponse, error) {
 	t := &requestTrace{Compiled: c, view: v, req: req, out: &musterv1.TraceRequestResponse{}}
+	if why := c.Report(0).GetWithheld(); why != "" {
+		t.note("Data planes would not receive this revision: %s", why)
+	}
 	listener, err := t.listener()
 	if listener == nil {
 		return t.out, err
@@ -201,7 +204,7 @@ func (t *requestTrace) routed() error {
 		t.respond(first.Status, "the route cannot be compiled; `muster dp status` shows why")
 		service, route = nil, nil
 	case nowhere:
-		t.respond(404, "the route has no upstream")
+		t.respond(503, "the route has no upstream")
 	case first.Status != 0:
 		t.respond(first.Status, "the route responds itself, as its plugins specify")
 	default:

@@ -101,17 +101,23 @@ xds_resources:
 		"preflight and global cors": {corsRule, "a.test/plain/", true, preflighted + "; cors;;"},
 		"preflight without a route": {corsRule, "a.test/none", true, preflighted + "; cors;;"},
 		"preflight of a redirect":   {corsRule, "a.test/moved", true, "302 the route responds itself"},
+		"no upstream":               {`routes: [{id: o, uris: [/o], methods: [OPTIONS], plugins: {cors: {}}}]`, "OPTIONS a.test/o", false, "503 the route has no upstream"},
+		"guard before a 404":        {rule, "a.test/none", false, "The status may be another, because of ip-restriction."},
 		"deleted secret":            {"", "a.test/deleted", false, "0; http-logger a secret that it needs was deleted; service/s"},
 		"invalid logger":            {"", "a.test/invalid", false, "0; http-logger it cannot be compiled; service/s"},
 		"raw listener":              {raw, "a.test:8000/cors", false, "0 port 8000 belongs to xds_resource/listener"},
 		"raw response":              {raw, "raw.test/bad", false, "400 the route responds itself;;"},
 		"raw weights":               {raw, "raw.test/a", false, "0; service/s 75; other 25;;"},
+		"withheld":                  {`global_rules: [{id: g, plugins: {future-auth: {}}}]`, "a.test/plain/", false, "would not receive this revision"},
 		"invalid escape":            {"", "a.test/plain/%zz", false, "Envoy routes it"},
 		"unescaped character":       {"", "a.test/plain/é", false, "Envoy responds with 400"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			view, compiled := compiledWith(t, shop+c.more, map[string]string{"$env://A": "http://logs.test"}, "$env://A")
 			m := &musterv1.TraceRequestRequest{Url: "http://" + c.url}
+			if method, url, found := strings.Cut(c.url, " "); found {
+				m.Method, m.Url = method, "http://"+url
+			}
 			if c.preflight {
 				m.Method, m.Headers = "OPTIONS", []string{"Origin: https://o.test", "Access-Control-Request-Method: GET"}
 			}

@@ -32,6 +32,9 @@ var runOrder = [2][]string{{
 	"traffic-split", "limit-conn", "api-breaker", "proxy-mirror", "proxy-buffering", "proxy-control",
 }}
 
+// changeStatus lists the plugins other than guards that may replace a response of the data plane itself.
+var changeStatus = []string{"fault-injection", "limit-conn", "limit-count", "limit-req", "response-rewrite"}
+
 func isSharedLimit(c plugin.Configured) bool {
 	policy := c.Config.GetFields()["policy"].GetStringValue()
 	return slices.Contains([]string{"limit-count", "limit-req", "limit-conn"}, c.Name) && policy != "" && policy != "local"
@@ -78,10 +81,14 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	// Envoy's cors filter ignores routes that respond themselves.
 	preflight := matched.GetRoute() != nil && t.match.Meets(anyPath((&conditions{}).preflight()))
 	authenticates := false
+	var deciding []string
 	for _, c := range all {
 		skipped := t.skipped(c, matched, preflight)
 		t.addPlugin(c, skipped)
 		authenticates = authenticates || skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates)
+		if skipped == "" && (catalog.PluginNamed(c.Name).Is(catalog.Guard) || slices.Contains(changeStatus, c.Name)) && !slices.Contains(deciding, c.Name) {
+			deciding = append(deciding, c.Name)
+		}
 		if preflight && skipped == "" && c.Name == "cors" {
 			t.preflighted = true
 			t.respond(200, "cors responds to the preflight request")
@@ -89,6 +96,9 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	}
 	for _, key := range sources {
 		t.addDroppedPlugins(key)
+	}
+	if t.out.Status != 0 && len(deciding) > 0 {
+		t.note("The status may be another, because of %s.", strings.Join(deciding, ", "))
 	}
 	if authenticates {
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")

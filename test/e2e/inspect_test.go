@@ -109,6 +109,7 @@ func TestTrace_ExplainsRequests(t *testing.T) {
 		{args: "shop.test/orders;a/7", want: "Result: 400, the request is ambiguous"},
 		{args: "https://shop.test/orders/7", want: "Result: the connection fails"},
 		{args: "shop.test/new -f -", stdin: newRoute, want: "r1 with 1 change, not applied…Route: new"},
+		{args: "shop.test/new -f -", want: "Result: 404…The files change nothing."},
 		{args: "shop.test/new", want: "Result: 404…Group: shop, r1\n"},
 		{args: "shop.test/new -f -", stdin: `routes: [{id: new, service_id: none, uri: /new}]`, want: "service_id"},
 		{args: "shop.test/ --listener none", want: "listener…must be http, https or the id"},

@@ -72,6 +72,8 @@ func contradiction(e behaviour.Exchange, trace *musterv1.TraceRequestResponse) e
 		}) {
 			return errors.New("none of its upstreams has the node that responded, with the path that it saw")
 		}
+	case !forwarded && e.Status != 0 && e.Status != int(trace.GetStatus()) && !regexp.MustCompile("status may be another|421").MatchString(notes):
+		return errors.New("the status differs, and no note says that it may")
 	case explained:
 	case !forwarded && e.Status != int(trace.GetStatus()):
 		return errors.New("the status differs")

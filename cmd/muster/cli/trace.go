@@ -72,6 +72,9 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 		if err != nil {
 			return err
 		}
+		if src != nil && len(req.GetChanges()) == 0 {
+			resp.Notes = append(resp.Notes, "The files change nothing.")
+		}
 		return a.print(resp, func(t *table) { traceTable(t, req, resp) })
 	}
 	return cmd
