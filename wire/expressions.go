@@ -66,9 +66,10 @@ const (
 	// OtherPortExpression gives the port of the Host, unless it is the local port. RouteKeyHeader must hold a colon
 	// and the local port.
 	OtherPortExpression = `request.host.contains(':') && !request.host.endsWith(request.headers['` + RouteKeyHeader + `']) ? re.capture(request.host, r'\C*:(\d+)') : ''`
-	// CheckedPathExpression is PathExpression, but gives RefusedPath for a method that nginx refuses, such as
-	// one in lower case.
-	CheckedPathExpression = `request.method.matches('^[A-Z_-]+$') ? (` +
+	// CheckedPathExpression is PathExpression, but gives RefusedPath for what nginx refuses: a method such as one
+	// in lower case, and a % that begins no escape. IIS would read /%u0061dmin as /admin. A literal % would end the format.
+	CheckedPathExpression = `request.method.matches('^[A-Z_-]+$') && ` +
+		`!(request.url_path.contains('\x25') && request.url_path.matches('\x25[0-9A-Fa-f]?(?:[^0-9A-Fa-f]|$)')) ? (` +
 		PathExpression + `) : '` + RefusedPath + `'`
 	// BytewiseRefusalText gives the same as RefusalText, with at most one regular expression.
 	BytewiseRefusalText = `%CEL(response.code_details.contains('{') ? re.capture(response.code_details, r'[ -z]*(\{\C*\})\]') : ` +

@@ -34,7 +34,7 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 	switch text {
 	case wire.HostExpression, wire.BytewiseHostExpression:
 		return func(x *exchange, _ http.Header) string { host, _ := splitPort(x.host); return strings.ToLower(host) }, nil
-	case wire.PathExpression, wire.CheckedPathExpression: // exchange.refusal has checked the method
+	case wire.PathExpression, wire.CheckedPathExpression: // exchange.refusal has checked the method and the escapes
 		return func(x *exchange, _ http.Header) string { return withoutParameters(x.path) }, nil
 	case wire.PortExpression, wire.OtherPortExpression: // writing the same port again changes nothing
 		return func(x *exchange, _ http.Header) string { _, port := splitPort(x.host); return port }, nil

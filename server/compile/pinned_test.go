@@ -97,7 +97,7 @@ func TestPinned_Expressions(t *testing.T) {
 		"BytewiseHostExpression":     "c1b7a098714fd7d5",
 		"BytewiseRefusalText":        "e11143ca3b978612",
 		"OtherPortExpression":        "81c04c8ceaf11c64",
-		"CheckedPathExpression":      "0477f52106f0b534",
+		"CheckedPathExpression":      "263098fea77773f1",
 		"RouteChallengeExpression":   "6a2006593dfff504",
 		"RouteAddressExpression":     "b8cc0b6c3a50daa8",
 		"ChallengeExpression":        "be8c257f4f579c59",

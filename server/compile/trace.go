@@ -19,6 +19,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
 
+	levels "github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -69,8 +70,8 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 		t.note("The Host is not the TLS server name. If its own ssl requires client certificates, the response is 421.")
 	}
 	path, _, _ := strings.Cut(req.Target, "?")
-	if _, err := url.PathUnescape(path); err != nil {
-		t.note("The path has a %% that begins no escape. The embedded gateway rejects it, as traced; Envoy routes it.")
+	if _, err := url.PathUnescape(path); err != nil && v.Level() < levels.Fourth {
+		t.note("The path has a %% that begins no escape. The embedded gateway rejects it, as traced; below level 4, Envoy routes it.")
 	}
 	if strings.ContainsFunc(req.Target, func(r rune) bool { return r > unicode.MaxASCII }) {
 		t.note("The URL has unescaped non-ASCII characters. Over HTTP/1.1, Envoy responds with 400 unless the client escapes them.")
