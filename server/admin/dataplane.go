@@ -114,7 +114,8 @@ func compareConfiguration(g *state.Group, resp *musterv1.GetDataPlaneResponse) {
 		resp.Pending, resp.PendingTotal = shownChanges(changes)
 		resp.PendingSecrets = renewedSince(revision, acknowledged, expected)
 	}
-	resp.Refused, _ = shownChanges(refusedChanges(g, expected, dp))
+	refused := refusedChanges(g, expected, dp)
+	resp.Refused, _ = shownChanges(refused)
 	counts := map[musterv1.Kind]*musterv1.ObjectCount{}
 	count := func(e *state.Entry) *musterv1.ObjectCount {
 		if counts[e.Key.Kind] == nil {
@@ -125,14 +126,20 @@ func compareConfiguration(g *state.Group, resp *musterv1.GetDataPlaneResponse) {
 	for e := range expected.Entries() {
 		count(e).Expected++
 	}
+	lacks := map[resource.Key]bool{}
+	for _, c := range refused {
+		lacks[c.Key] = c.Before == nil
+	}
 	for e := range acknowledged.Entries() {
-		count(e).Acknowledged++
+		if !lacks[e.Key] {
+			count(e).Acknowledged++
+		}
 	}
 	for _, c := range unstaged {
 		switch {
 		case c.Before == nil && c.After != nil:
 			count(c.After).Acknowledged++
-		case c.Before != nil && c.After == nil:
+		case c.Before != nil && c.After == nil && !lacks[c.Key]:
 			count(c.Before).Acknowledged--
 		}
 	}

@@ -92,19 +92,19 @@ func TestCompareConfiguration(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		dp   *musterv1.DataPlane
-		want string // pending, refused, and whether it is comparable
+		want string // pending, refused, whether it is comparable, and the services that it has
 	}{
-		"synced":          {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 2}, "[] [] true"},
-		"stale":           {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 1}, "[s UPDATED r CREATED] [] true"},
-		"new":             {&musterv1.DataPlane{}, "[s CREATED r CREATED] [] true"},
-		"ahead":           {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 3}, "[] [] false"},
-		"other epoch":     {&musterv1.DataPlane{Epoch: g.Epoch() + 1, Revision: 2}, "[] [] false"},
-		"keeps a version": {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 2, Refusals: refusing(fmt.Sprintf("%d.1.abcdefgh", g.Epoch()))}, "[] [s UPDATED] true"},
-		"has no version":  {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 2, Refusals: refusing("")}, "[] [s CREATED] true"},
+		"synced":          {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 2}, "[] [] true 1"},
+		"stale":           {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 1}, "[s UPDATED r CREATED] [] true 1"},
+		"new":             {&musterv1.DataPlane{}, "[s CREATED r CREATED] [] true 0"},
+		"ahead":           {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 3}, "[] [] false 0"},
+		"other epoch":     {&musterv1.DataPlane{Epoch: g.Epoch() + 1, Revision: 2}, "[] [] false 0"},
+		"keeps a version": {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 2, Refusals: refusing(fmt.Sprintf("%d.1.abcdefgh", g.Epoch()))}, "[] [s UPDATED] true 1"},
+		"has no version":  {&musterv1.DataPlane{Epoch: g.Epoch(), Revision: 2, Refusals: refusing("")}, "[] [s CREATED] true 0"},
 	} {
 		resp := &musterv1.GetDataPlaneResponse{DataPlane: c.dp}
 		compareConfiguration(g, resp)
-		if got := fmt.Sprint(describe(resp.GetPending()), describe(resp.GetRefused()), resp.GetNotComparable() == ""); got != c.want {
+		if got := fmt.Sprint(describe(resp.GetPending()), describe(resp.GetRefused()), resp.GetNotComparable() == "", resp.GetObjects()[0].GetAcknowledged()); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}

@@ -910,7 +910,7 @@ type ObjectCount struct {
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.v1.Kind" json:"kind,omitempty"`
 	// In the group's revision.
 	Expected uint32 `protobuf:"varint,2,opt,name=expected,proto3" json:"expected,omitempty"`
-	// In the revision that the data plane acknowledged.
+	// In the revision that the data plane acknowledged, without those of which it has refused every version.
 	Acknowledged  uint32 `protobuf:"varint,3,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
