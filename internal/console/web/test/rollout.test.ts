@@ -85,6 +85,11 @@ test("the group's plan stages a change, which an editor steers and a viewer watc
   await tab("Data planes");
   await see(rows(page, "Data planes").filter({ hasText: "site=2" }), "candidate");
   await see(rows(page, "Data planes").filter({ hasText: "site=1" }), "stable");
+  await open("groups/default/trace?url=http://any.test/");
+  await see(page, "This is the candidate of rollout 2");
+  await link(page, "Stable").click();
+  await see(page, "This is the stable side of rollout 2");
+  assert.match(await processes.shell(await page.getByRole("figure").locator("code").innerText()), /stable side of rollout 2/);
   await open("groups/default/history/rollback?to=1");
   await see(page, "This also aborts rollout 2");
 

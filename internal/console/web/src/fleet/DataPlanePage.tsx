@@ -3,7 +3,7 @@ import { useCan, useQuery } from "../api/hooks";
 import type { DataPlaneDetails } from "../api/types";
 import { capitalize, command, number, plural, rev } from "../format";
 import { Changes } from "../group/Changes";
-import { kindOf, kinds } from "../objects";
+import { kindOf, kinds, titleOf } from "../objects";
 import { useSides } from "../rollout/marks";
 import { groupUrl, navigate } from "../router";
 import { ConfirmButton } from "../ui/Form";
@@ -39,6 +39,7 @@ function Details({ group, id, details }: { group: string; id: string; details: D
   const warnings = [
     ...(plane.warnings ?? []),
     ...(plane.failing_dependencies ?? []).map(({ kind, address, cause }) => `${kind} at ${address} is failing: ${cause}`),
+    ...(details.pending_secrets ?? []).map((key) => `It may still have previous secrets of ${titleOf(key)}`),
     ...(plane.upstream_health?.down ?? []).map(({ cluster, address = "every node" }) => `${cluster}: ${address} is down`),
   ];
   return (

@@ -6,16 +6,19 @@ import type { ResourceKey, Trace } from "../api/types";
 import { type Argument, capitalize, command, rev } from "../format";
 import { keyFrom, titleOf } from "../objects";
 import { objectUrl, param, setParams } from "../router";
+import { Facet } from "../ui/Filters";
 import { valuesOf } from "../ui/Form";
 import { Banner, Command, Empty, Loaded, Panel } from "../ui/Page";
 import { Table } from "../ui/Table";
-import { versionOf } from "./state";
+import { summaryOf, versionOf } from "./state";
 
 export function TracePage({ group }: { group: string }) {
   const [url, method = "GET"] = [param("url"), param("method")];
   // Headers stay out of the page's URL, because they may hold credentials.
   const [headers, setHeaders] = useState<string[]>([]);
-  const request = { url, method, headers };
+  const staged = Boolean(summaryOf(group)?.rollout);
+  const stable = staged && param("side") === "stable";
+  const request = { url, method, headers, stable };
   const trace = useQuery([group, request], async () => url && api.trace(group, request), { refresh: versionOf(group) });
   return (
     <>
@@ -50,6 +53,14 @@ export function TracePage({ group }: { group: string }) {
             placeholder="Headers, one Name: value per line"
           />
         </form>
+        {staged && (
+          <nav class="toolbar facets" aria-label="Side of the rollout">
+            <Facet name="side">Candidate</Facet>
+            <Facet name="side" value="stable">
+              Stable
+            </Facet>
+          </nav>
+        )}
       </Panel>
       {url ? (
         <Loaded query={trace}>{(data) => data && <Result group={group} trace={data} />}</Loaded>
@@ -59,10 +70,13 @@ export function TracePage({ group }: { group: string }) {
         </Empty>
       )}
       <Command
-        text={command("trace", method !== "GET" && ["-X", method], ...headers.map((h): Argument => ["-H", h]), url ?? "URL", [
-          "-g",
-          group,
-        ])}
+        text={command(
+          stable ? "trace --stable" : "trace",
+          method !== "GET" && ["-X", method],
+          ...headers.map((h): Argument => ["-H", h]),
+          url ?? "URL",
+          ["-g", group],
+        )}
       />
     </>
   );
@@ -84,7 +98,7 @@ function Result({ group, trace }: { group: string; trace: Trace }) {
   const running = plugins.filter((plugin) => !plugin.skipped);
   return (
     <>
-      <Banner tone={forwarded || outcome === "TRACE_OUTCOME_RESPONDED" ? "ok" : "warn"}>
+      <Banner tone={forwarded || (outcome === "TRACE_OUTCOME_RESPONDED" && (trace.status ?? 0) < 400) ? "ok" : "warn"}>
         <strong>{forwarded ? "Forwarded" : trace.status ? `Status ${trace.status}` : "Rejected"}</strong> at {rev(trace.revision)}
         {forwarded && running.length > 0 && ", unless a plugin refuses it"}. {capitalize(trace.reason ?? "")}
         {trace.notes?.map((note) => (
