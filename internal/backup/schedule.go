@@ -124,7 +124,7 @@ func (s *Schedule) check(ctx context.Context, maxAge time.Duration) error {
 	defer cancel()
 	series := s.cfg.Series()
 	suffix := "-" + series + ".snap"
-	kept, misdated, err := s.list(ctx, suffix)
+	kept, err := s.list(ctx, suffix)
 	if err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
@@ -145,7 +145,6 @@ func (s *Schedule) check(ctx context.Context, maxAge time.Duration) error {
 		kept = slices.Insert(kept, 0, taken)
 		s.found(kept)
 	}
-	kept = append(kept, misdated...)
 	for _, old := range kept[min(len(kept), s.cfg.Keep):] {
 		if err := s.cfg.Store.Delete(ctx, old.name); err != nil {
 			return fmt.Errorf("delete backup %s: %w", old.name, err)
@@ -155,11 +154,12 @@ func (s *Schedule) check(ctx context.Context, maxAge time.Duration) error {
 }
 
 // list returns the backups of a series, newest first. It ignores those that a wrong clock dated far into
-// the future, because they would stop the schedule. When their date comes they are misdated: older than it says.
-func (s *Schedule) list(ctx context.Context, suffix string) (kept, misdated []entry, err error) {
+// the future, also when their date has come, because they would stop the schedule. They are not deleted either: the
+// wrong clock may be this one.
+func (s *Schedule) list(ctx context.Context, suffix string) (kept []entry, err error) {
 	objects, err := s.cfg.Store.List(ctx, namePrefix)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	slices.SortFunc(objects, func(a, b dataplane.Object) int { return strings.Compare(b.Name, a.Name) })
 	known := s.misdated
@@ -168,15 +168,13 @@ func (s *Schedule) list(ctx context.Context, suffix string) (kept, misdated []en
 		stamp, ours := strings.CutSuffix(strings.TrimPrefix(o.Name, namePrefix), suffix)
 		switch at, err := time.Parse(timeLayout, stamp); {
 		case !ours || err != nil:
-		case time.Until(at) >= s.cfg.Interval:
+		case known[o.Name] || time.Until(at) >= s.cfg.Interval:
 			s.misdated[o.Name] = true
-		case known[o.Name]:
-			s.misdated[o.Name], misdated = true, append(misdated, entry{o.Name, at})
 		default:
 			kept = append(kept, entry{o.Name, at})
 		}
 	}
-	return kept, misdated, nil
+	return kept, nil
 }
 
 // encrypted returns the content of a new backup.

@@ -143,7 +143,8 @@ func TestSchedule_AFailureDeletesNothingAndIsRetried(t *testing.T) {
 	})
 }
 
-func TestSchedule_BackupsOfAFastClockNeverCountAsFresh(t *testing.T) {
+// Either the clock that dated them was ahead, or the schedule's own is behind and they are the newest backups.
+func TestSchedule_BackupsFromTheFutureAreNeitherFreshNorDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		for _, name := range []string{"muster-20000101T023000Z-aa.snap", "muster-20000101T033000Z-aa.snap"} {
@@ -154,7 +155,7 @@ func TestSchedule_BackupsOfAFastClockNeverCountAsFresh(t *testing.T) {
 		cfg := config(t, dir)
 		cfg.Keep = 2
 		run(t, 225*time.Minute, cfg)
-		wantFiles(t, dir, "muster-20000101T020000Z-aa.snap", "muster-20000101T030000Z-aa.snap")
+		wantFiles(t, dir, "muster-20000101T020000Z-aa.snap", "muster-20000101T023000Z-aa.snap", "muster-20000101T030000Z-aa.snap", "muster-20000101T033000Z-aa.snap")
 	})
 }
 
