@@ -346,6 +346,12 @@ test("the settings follow a restore", async () => {
   assert.equal(await tag.inputValue(), "new");
   await processes.muster(["snapshot", "restore", "settings.snap", "--yes"]);
   await eventually(async () => assert.equal(await tag.inputValue(), "old"));
+
+  // This restore changes only the epoch.
+  await tag.fill("mine");
+  await processes.muster(["snapshot", "restore", "settings.snap", "--yes"]);
+  await button(page, "Load their settings").click();
+  await eventually(async () => assert.equal(await tag.inputValue(), "old"));
 });
 
 test("a revision that is used again after a restore is not overwritten", async () => {

@@ -142,7 +142,7 @@ export function Settings({ group }: { group: Group }) {
       <div class="columns wide-first">
         <Panel title="Settings">
           <Form
-            key={read.updated_at}
+            key={`${read.epoch} ${read.updated_at}`}
             submit="Save"
             disabled={!mayWrite}
             onChange={(values) =>
