@@ -322,6 +322,7 @@ func TestHTTP_ReadsAndWritesMessagesOfUnknownTypes(t *testing.T) {
 		{"POST /v1/groups/g/describe-changes", `{"changes":[{"after":{"xds_resource":{"id":"custom","resource":{"@type":"` + custom + `","@bytes":"***"}}}}]}`, 200, "acme.Custom"},
 		{commit, changes("custom", `{"@type":"`+custom+`","@bytes":"?"}`), 400, "changes[0].put.xds_resource.resource"},
 		{commit, changes("known", `{"@type":"`+cluster+`","name":"a","transport_socket":{"typed_config":{"@type":"`+custom+`","@bytes":"CgFk"}}}`), 400, "changes[0].put.xds_resource.resource"},
+		{commit, changes("known", `{"@type":"`+cluster+`","typed_extension_protocol_options":{"@type":"`+custom+`","@bytes":"CgFk"}}`), 400, "@bytes"},
 	} {
 		if code, _, body := w.do(testKey, w.parse(c.request, c.body)); code != c.code || !strings.Contains(body, c.want) {
 			t.Errorf("%s %s: %d %s; want %d %s", c.request, c.body, code, body, c.code, c.want)

@@ -3,13 +3,14 @@ package httpapi
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
-	"strconv"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -20,7 +21,7 @@ import (
 )
 
 // An xds_resource may hold types and fields that muster does not know. Files write such a message as `@type` and
-// `@bytes`. protojson would fail the whole response, or omit the fields, and has no hook. So it gets a StringValue
+// `@bytes`. protojson would fail the whole response, or omit the fields, and has no hook. So it gets a wrapper
 // under a marked type URL in either direction, and its result is corrected.
 
 // opaqueMark ends such a URL. Its random part keeps user data from imitating it.
@@ -53,28 +54,27 @@ var opaqueObject = regexp.MustCompile(`\{\s*(?:"@type"\s*:\s*"[^"]*"\s*,\s*"@byt
 
 // unmarshalOpaque is protojson.Unmarshal for JSON with opaque messages. It returns the JSON that an error refers to.
 func unmarshalOpaque(text []byte, m protoreflect.Message) ([]byte, error) {
-	var messages []*anypb.Any
+	const mark = "@bytes/google.protobuf.BytesValue" // errors quote it, so it must not be opaqueMark
+	misplaced := 0
 	marked := opaqueObject.ReplaceAllFunc(text, func(object []byte) []byte {
 		r, _, problems := resource.DecodeObject(musterv1.Kind_KIND_XDS_RESOURCE, fmt.Appendf(nil, `{"id":"opaque","resource":%s}`, object))
 		if len(problems) > 0 {
 			return object
 		}
-		messages = append(messages, r.GetXdsResource().GetResource())
-		return fmt.Appendf(nil, `{"@type":%q,"value":"%d"}`, opaqueMark, len(messages)-1)
+		misplaced++
+		message, _ := proto.Marshal(r.GetXdsResource().GetResource()) // its URL is valid UTF-8
+		return fmt.Appendf(nil, `{"@type":%q,"value":%q}`, mark, base64.StdEncoding.EncodeToString(message))
 	})
 	if err := protojson.Unmarshal(marked, m.Interface()); err != nil {
 		return marked, err
 	}
-	restored := 0
 	eachXDSResource(m, func(r *musterv1.Resource) {
-		var index wrapperspb.StringValue
-		if raw := r.GetXdsResource(); raw.GetResource().GetTypeUrl() == opaqueMark && raw.GetResource().UnmarshalTo(&index) == nil {
-			i, _ := strconv.Atoi(index.GetValue()) // written above
-			raw.Resource = messages[i]
-			restored++
+		var message wrapperspb.BytesValue
+		if raw := r.GetXdsResource().GetResource(); raw.GetTypeUrl() == mark && raw.UnmarshalTo(&message) == nil && proto.Unmarshal(message.GetValue(), raw) == nil {
+			misplaced--
 		}
 	})
-	if restored != len(messages) {
+	if misplaced != 0 {
 		return text, errors.New("`@bytes` is allowed only for the whole message of an xds_resource")
 	}
 	return marked, nil
