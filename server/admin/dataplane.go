@@ -42,7 +42,7 @@ func (s *inspector) GetDataPlane(ctx context.Context, req *musterv1.GetDataPlane
 		return nil, status.Errorf(codes.NotFound, "group %q has no data plane %q", g.ID(), req.GetId())
 	}
 	dp := planes[0]
-	dp.UpstreamHealth = s.publicHealth(g.ID(), dp.GetUpstreamHealth())
+	dp.UpstreamHealth = s.publicHealth(g.ID(), dp.GetUpstreamHealth(), hasNewestUpstreams(g, dp))
 	resp := &musterv1.GetDataPlaneResponse{DataPlane: dp, Relays: relaysOnWay(dp, s.relaysOf(g)), Withheld: s.cfg.Compiler.Withheld(g.ID())}
 	resp.ServerVersion, _ = s.cfg.PeerInfo(dp.GetServer())
 	compareConfiguration(g, resp)
@@ -50,7 +50,7 @@ func (s *inspector) GetDataPlane(ctx context.Context, req *musterv1.GetDataPlane
 }
 
 // publicHealth returns a copy of a report without addresses that may be secrets.
-func (s *inspector) publicHealth(group string, health *musterv1.UpstreamHealth) *musterv1.UpstreamHealth {
+func (s *inspector) publicHealth(group string, health *musterv1.UpstreamHealth, current bool) *musterv1.UpstreamHealth {
 	view, compiled := state.View{}, compile.Empty()
 	if publisher, ok := s.cfg.Compiler.(publishedCompiler); ok {
 		if g, c := publisher.Current(group); g != nil {
@@ -60,7 +60,7 @@ func (s *inspector) publicHealth(group string, health *musterv1.UpstreamHealth) 
 	health = proto.CloneOf(health)
 	for _, n := range health.GetDown() {
 		described := &musterv1.DownNodeStatus{Cluster: n.GetCluster(), Address: n.GetAddress()}
-		compiled.DescribeNode(view, described)
+		compiled.DescribeNode(view, described, current)
 		n.Cluster, n.Address = described.GetCluster(), described.GetAddress()
 	}
 	return health

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/wire"
 )
@@ -26,10 +27,19 @@ func (s *inspector) GetUpstreamStatus(ctx context.Context, req *musterv1.GetUpst
 		return nil, toStatus(err)
 	}
 	s.cfg.Refresh(ctx)
-	resp := upstreamStatus(s.cfg.Fleet.List(g.ID(), fleet.ListOptions{Health: true}))
+	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{Health: true})
+	resp := upstreamStatus(planes)
 	resp.CheckedUpstreams, resp.UncheckedUpstreams = compiled.CountUpstreams()
+	current := map[[2]string]bool{}
+	for _, dp := range planes {
+		if hasNewestUpstreams(g, dp) {
+			for _, n := range dp.GetUpstreamHealth().GetDown() {
+				current[[2]string{n.GetCluster(), n.GetAddress()}] = true
+			}
+		}
+	}
 	for _, n := range resp.GetDown() {
-		compiled.DescribeNode(g.View(), n)
+		compiled.DescribeNode(g.View(), n, current[[2]string{n.GetCluster(), n.GetAddress()}])
 	}
 	return resp, nil
 }
@@ -80,6 +90,11 @@ func hasCurrentUpstreams(dp *musterv1.DataPlane) bool {
 		!slices.ContainsFunc(dp.GetRefusals(), func(r *musterv1.Refusal) bool {
 			return r.GetTypeUrl() == wire.ClusterType || r.GetTypeUrl() == wire.EndpointType
 		})
+}
+
+// hasNewestUpstreams is hasCurrentUpstreams, but false on the stable side of a rollout.
+func hasNewestUpstreams(g *state.Group, dp *musterv1.DataPlane) bool {
+	return hasCurrentUpstreams(dp) && (g.Rollout() == nil || getsCandidate(g, dp))
 }
 
 func appendID(ids []string, dp *musterv1.DataPlane) []string {

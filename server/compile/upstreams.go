@@ -44,8 +44,8 @@ func (c *Compiled) CountUpstreams() (checked, unchecked uint32) {
 }
 
 // DescribeNode sets the source of a node's cluster, and masks the address if it may come from a secret. v must be
-// the view that c was compiled from.
-func (c *Compiled) DescribeNode(v state.View, n *musterv1.DownNodeStatus) {
+// the view that c was compiled from. current says whether a data plane that reports the node has the clusters of c.
+func (c *Compiled) DescribeNode(v state.View, n *musterv1.DownNodeStatus, current bool) {
 	cluster := c.effective(Key{wire.ClusterType, n.GetCluster()})
 	if cluster != nil {
 		n.Source, n.SourceName = sourceOf(v, cluster)
@@ -56,14 +56,14 @@ func (c *Compiled) DescribeNode(v state.View, n *musterv1.DownNodeStatus) {
 	case strings.HasPrefix(n.GetCluster(), plugin.CalloutPrefix) && !withoutSecrets(v, cluster): // its name has the host
 		n.Cluster, n.Address = plugin.CalloutPrefix+masked, masked
 	case n.GetAddress() == "", slices.ContainsFunc(ofObjects, func(prefix string) bool { return strings.HasPrefix(n.GetCluster(), prefix) }):
-	case cluster == nil || !c.explains(v, cluster, n.GetAddress()):
+	case cluster == nil || !c.explains(v, cluster, n.GetAddress(), current):
 		n.Address = masked
 	}
 }
 
 // explains reports whether a cluster's public nodes account for a reported address. Data planes report what
 // names resolve to, and may still have the previous value of a secret.
-func (c *Compiled) explains(v state.View, cluster *Resource, address string) bool {
+func (c *Compiled) explains(v state.View, cluster *Resource, address string, current bool) bool {
 	nodes, _ := c.publicNodes(v, cluster) // none if it cannot be decoded
 	reported, _ := netip.ParseAddrPort(address)
 	var hasName, hasSecret bool
@@ -74,7 +74,7 @@ func (c *Compiled) explains(v state.View, cluster *Resource, address string) boo
 		}
 		hasName, hasSecret = hasName || notIP != nil, hasSecret || n.GetAddress() == masked
 	}
-	return hasName && !hasSecret
+	return current && hasName && !hasSecret
 }
 
 // withoutSecrets reports whether a resource, which may be nil, comes from an object that refers to no secret.

@@ -1020,13 +1020,13 @@ type GetUpstreamStatusResponse struct {
 	// The connected data planes whose reports are complete.
 	Reporting uint32 `protobuf:"varint,3,opt,name=reporting,proto3" json:"reporting,omitempty"`
 	// The connected data planes that do not report, report only some of the nodes that are down, or lack the
-	// group's current upstreams.
+	// current upstreams of their side of a rollout, or of the group.
 	Unknown uint32 `protobuf:"varint,4,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	// The first 20 of them by id.
 	UnknownIds []string `protobuf:"bytes,5,rep,name=unknown_ids,json=unknownIds,proto3" json:"unknown_ids,omitempty"`
 	// The data planes that are not connected. Their reports do not count.
 	Offline uint32 `protobuf:"varint,6,opt,name=offline,proto3" json:"offline,omitempty"`
-	// The number of upstreams with active or passive health checks.
+	// The number of upstreams with active or passive health checks; during a rollout, those of its candidate.
 	CheckedUpstreams uint32 `protobuf:"varint,7,opt,name=checked_upstreams,json=checkedUpstreams,proto3" json:"checked_upstreams,omitempty"`
 	// The number of those without. Data planes do not know whether their nodes are down.
 	UncheckedUpstreams uint32 `protobuf:"varint,8,opt,name=unchecked_upstreams,json=uncheckedUpstreams,proto3" json:"unchecked_upstreams,omitempty"`
