@@ -34,6 +34,7 @@ func fixedAtLevel4() []string {
 	return []string{
 		"agent_response_filters", "multi_auth_order", "response_rewrite_global", // the order of plugins
 		"basic_auth", "multi_auth", // the word Basic in any case
+		"error_bad_escape_before_guards",                             // an expression that older gateways reject
 		"gzip_ranges_and_types", "methods_custom", "upgrade_offered", // fields that older gateways reject
 		"openid_login_unauth_action", "openid_login_unfinished", // the cookies of unfinished logins
 		"referer_restriction_case", // a case-sensitive whitelist
