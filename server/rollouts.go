@@ -109,28 +109,39 @@ func (w *rolloutWatch) watches(r *musterv1.Rollout) bool {
 	return w.judge != nil
 }
 
-// changedRoutes returns the routes that a rollout adds or changes, or nil if it may affect any route.
+// changedRoutes returns the routes that a rollout adds or changes, also through the objects that they use, sorted.
+// It is nil if there are none, as for a global rule. Stream routes are among them although nothing counts their
+// traffic, so that other requests do not pass their gates.
 func changedRoutes(g *state.Group) (routes []string) {
-	add := func(e *state.Entry) {
+	view := g.View()
+	addRoute := func(serviceID, name string) {
 		var service *musterv1.Service
-		route := e.Resource.GetRoute()
-		if parent, found := g.View().Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}); found {
+		if parent, found := view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: serviceID}); found {
 			service = parent.Resource.GetService()
 		}
-		routes = append(routes, wire.TrafficRoute(cmp.Or(service.GetName(), service.GetId()), cmp.Or(route.GetName(), route.GetId())))
+		routes = append(routes, wire.TrafficRoute(cmp.Or(service.GetName(), service.GetId()), name))
+	}
+	var add func(*state.Entry)
+	add = func(e *state.Entry) {
+		var users []*state.Entry
+		switch key := resource.KeyOf(e.Resource); key.Kind {
+		case musterv1.Kind_KIND_ROUTE:
+			addRoute(e.Resource.GetRoute().GetServiceId(), cmp.Or(e.Resource.GetRoute().GetName(), key.ID))
+		case musterv1.Kind_KIND_STREAM_ROUTE:
+			addRoute(e.Resource.GetStreamRoute().GetServiceId(), cmp.Or(e.Resource.GetStreamRoute().GetName(), key.ID))
+		case musterv1.Kind_KIND_SERVICE:
+			users = slices.AppendSeq(slices.Collect(view.RoutesOf(key.ID)), view.StreamRoutesOf(key.ID))
+		case musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG:
+			users = slices.Collect(view.Referrers(key))
+		default:
+		}
+		for _, user := range users {
+			add(user)
+		}
 	}
 	for _, c := range g.Staged() {
-		switch c.Key.Kind {
-		case musterv1.Kind_KIND_ROUTE:
-			if c.After != nil {
-				add(c.After)
-			}
-		case musterv1.Kind_KIND_SERVICE:
-			for route := range g.View().RoutesOf(c.Key.ID) {
-				add(route)
-			}
-		default:
-			return nil
+		if c.After != nil {
+			add(c.After)
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(routes)))

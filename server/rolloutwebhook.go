@@ -29,9 +29,10 @@ type webhook struct {
 	status string // why the last call did not let the step pass
 }
 
-// decide keeps the verdict if the webhook consents, and otherwise turns it into a revert or a wait.
+// decide keeps the verdict if the webhook consents, and otherwise turns it into a revert or a wait. An approved
+// step does not wait, but the webhook can still reject it.
 func (h *webhook) decide(ctx context.Context, group string, r *musterv1.Rollout, v *rollout.Verdict) {
-	if time.Since(h.asked) >= webhookInterval {
+	if r.GetApproved() || time.Since(h.asked) >= webhookInterval {
 		code, err := h.post(ctx, group, r, v.Progress)
 		switch {
 		case err != nil:
@@ -47,7 +48,9 @@ func (h *webhook) decide(ctx context.Context, group string, r *musterv1.Rollout,
 		}
 		h.asked = time.Now()
 	}
-	v.Transition, v.Progress.Status = nil, h.status
+	if !r.GetApproved() {
+		v.Transition, v.Progress.Status = nil, h.status
+	}
 }
 
 // post follows no redirect and reads no body, so that an editor of a group learns nothing but a status code.

@@ -23,8 +23,12 @@ const (
 const (
 	// allRoutes is the sum of a side. It shows what no single route does, such as the 404s of a deleted one.
 	allRoutes = "*"
-	// sigmas is the confidence of a failure. It is high because every route is tested again every second.
-	sigmas = 4
+	// certain is the confidence of a failure, in standard deviations. It is high because every route is tested
+	// again every second. An excess that is only likely makes the step wait for more traffic.
+	certain, likely = 4, 3
+	// The bounds are too narrow for small counts, so each confidence also needs so many bad requests. Otherwise
+	// one error on a rarely used route would fail a gate.
+	certainCount, likelyCount = 5, 3
 	// maxRoutes bounds the routes of a side, whose names data planes report. Others count only in the sum.
 	maxRoutes = 100_000
 	// buckets is the length of RouteTraffic.latency. Each bound is at least twice the one before.
@@ -81,6 +85,9 @@ func (s share) bound(z float64) float64 {
 	return (p + z*z/(2*n) + z*math.Sqrt(p*(1-p)/n+z*z/(4*n*n))) / (1 + z*z/n)
 }
 
+// exceeds returns by how much s is above another share at least, with a confidence of z standard deviations.
+func (s share) exceeds(other share, z float64) float64 { return s.bound(-z) - other.bound(z) }
+
 // shares returns what a gate counts as bad on both sides.
 func shares(gate string, cohort, rest *musterv1.RouteTraffic) (share, share) {
 	switch gate {
@@ -108,12 +115,17 @@ func slower(t *musterv1.RouteTraffic, bucket int) (s share) {
 	return s
 }
 
+// sides is the traffic of a period.
+type sides struct{ cohort, rest side }
+
+func newSides() sides { return sides{side{}, side{}} }
+
 // evaluate compares the sides. A gate fails if the cohort certainly exceeds the rest by more than the plan allows,
-// on one route or on all together. It passes only with enough traffic on the changed routes; nil means all.
-func evaluate(plan *musterv1.RolloutPlan, cohort, rest side, changed []string) []*musterv1.RolloutGate {
+// on one route or on all together. It passes only with enough traffic on the changed routes, and if no excess is
+// even likely. changed is sorted; nil means all routes.
+func (s sides) evaluate(plan *musterv1.RolloutPlan, changed []string) []*musterv1.RolloutGate {
 	least := uint64(plan.GetRequests())
-	enough := cohort.requests(changed) >= least && rest.requests(nil) >= least
-	routes := slices.Sorted(maps.Keys(cohort))
+	routes := slices.Sorted(maps.Keys(s.cohort))
 	var gates []*musterv1.RolloutGate
 	for _, g := range []struct {
 		name   string
@@ -122,28 +134,58 @@ func evaluate(plan *musterv1.RolloutPlan, cohort, rest side, changed []string) [
 		result := func(result, route string, c, r share) *musterv1.RolloutGate {
 			return &musterv1.RolloutGate{Name: g.name, Result: result, Route: route, CohortShare: c.value(), RestShare: r.value(), CohortRequests: c.all, RestRequests: r.all}
 		}
-		c, r := shares(g.name, cohort[allRoutes], rest[allRoutes])
+		c, r := shares(g.name, s.cohort[allRoutes], s.rest[allRoutes])
 		gate, worst := result(quiet, allRoutes, c, r), g.margin/100
 		if g.margin == 0 {
 			gates = append(gates, result(off, allRoutes, c, r))
 			continue
 		}
-		if enough {
+		if s.enough(least, changed) && s.missed(changed) == "" {
 			gate.Result = pass
 		}
 		for _, route := range routes {
-			baseline := rest[route]
+			baseline := s.rest[route]
 			if baseline == nil && g.name == gateErrors { // a new route may be slow or guarded by design, but not broken
-				baseline = rest[allRoutes]
+				baseline = s.rest[allRoutes]
 			}
-			c, r := shares(g.name, cohort[route], baseline)
-			excess := c.bound(-sigmas) - r.bound(sigmas)
+			c, r := shares(g.name, s.cohort[route], baseline)
+			if c.bad < likelyCount || r.all == 0 {
+				continue
+			}
+			excess := c.exceeds(r, certain)
 			namesIt := excess == worst && gate.GetResult() == fail && gate.GetRoute() == allRoutes // the only busy route
-			if c.all > 0 && r.all > 0 && (excess > worst || namesIt) {
+			if c.bad >= certainCount && (excess > worst || namesIt) {
 				gate, worst = result(fail, route, c, r), excess
+			}
+			// Among many rarely used routes, one always looks bad by chance.
+			_, isChanged := slices.BinarySearch(changed, route)
+			if gate.GetResult() == pass && (isChanged || c.all >= least) && c.exceeds(r, likely) > worst {
+				gate = result(quiet, route, c, r)
 			}
 		}
 		gates = append(gates, gate)
 	}
 	return gates
+}
+
+// enough reports whether the cohort had so many requests on the changed routes, and the rest on any.
+func (s sides) enough(least uint64, changed []string) bool {
+	return s.cohort.requests(changed) >= least && s.rest.requests(nil) >= least
+}
+
+// unused returns the changed routes without a request in the cohort.
+func (s sides) unused(changed []string) []string {
+	return slices.DeleteFunc(slices.Clone(changed), func(route string) bool { return s.cohort[route].GetRequests() > 0 })
+}
+
+// missed returns a changed route that is so busy in the rest that chance does not explain why it is unused in the
+// cohort; empty if there is none. If it no longer matches, its 404s can be too few to fail the gate of all routes.
+func (s sides) missed(changed []string) string {
+	none := share{0, s.cohort.requests(nil)}
+	for _, route := range s.unused(changed) {
+		if (share{s.rest[route].GetRequests(), s.rest.requests(nil)}).exceeds(none, certain) > 0 {
+			return route
+		}
+	}
+	return ""
 }

@@ -20,6 +20,8 @@ const (
 	stuckAfter = 5 * time.Minute
 	// A cohort that drops out maxDrops times within stuckAfter is crashing. Rolling restarts cause fewer.
 	maxDrops = 5
+	// The gates also judge each window by itself, because hours of good traffic would hide a failure that begins late.
+	window = time.Minute
 	// pointEvery and maxPoints shape the chart.
 	pointEvery = 5 * time.Second
 	maxPoints  = 120
@@ -32,21 +34,25 @@ type Judge struct {
 	id      uint64
 	changed []string
 
-	step         uint32
-	cohort, rest side
-	acked        time.Time            // since when the cohort has had the candidate; zero before
-	missing      map[string]time.Time // since when each member has been offline or without it
-	dropped      map[string]bool      // the members that went offline during the hold
-	drops        []time.Time          // when too many had, recently
+	step uint32
+	// whole is the traffic of the step, recent that of the window since opened, and closed the result of the last one.
+	whole, recent sides
+	opened        time.Time
+	closed        []*musterv1.RolloutGate
+
+	acked   time.Time            // since when the cohort has had the candidate; zero before
+	missing map[string]time.Time // since when each member has been offline or without it
+	dropped map[string]bool      // the members that went offline during the hold
+	drops   []time.Time          // when too many had, recently
 
 	open   *musterv1.RolloutPoint
 	points []*musterv1.RolloutPoint
 }
 
-// NewJudge returns the Judge of a rollout. changed lists the routes that it adds or changes, which
+// NewJudge returns the Judge of a rollout. changed lists the routes that it adds or changes, sorted, which
 // need traffic for the gates to pass; nil means that any route counts.
 func NewJudge(r *musterv1.Rollout, changed []string) *Judge {
-	return &Judge{id: r.GetId(), changed: changed, step: r.GetStep(), cohort: side{}, rest: side{}, dropped: map[string]bool{}, open: newPoint()}
+	return &Judge{id: r.GetId(), changed: changed, step: r.GetStep(), whole: newSides(), recent: newSides(), dropped: map[string]bool{}, open: newPoint()}
 }
 
 func newPoint() *musterv1.RolloutPoint {
@@ -58,8 +64,10 @@ func (j *Judge) Add(t *musterv1.RolloutTraffic) {
 	if t.GetId() != j.id {
 		return
 	}
-	j.cohort.add(t.GetCohort())
-	j.rest.add(t.GetRest())
+	for _, s := range []sides{j.whole, j.recent} {
+		s.cohort.add(t.GetCohort())
+		s.rest.add(t.GetRest())
+	}
 	for _, route := range t.GetCohort() {
 		addTraffic(j.open.GetCohort(), route)
 	}
@@ -85,14 +93,14 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 	c := j.count(r, planes, now)
 	p := c.progress
 	if j.step != r.GetStep() {
-		j.step, j.cohort, j.acked = r.GetStep(), side{}, time.Time{}
+		j.step, j.whole.cohort, j.acked = r.GetStep(), side{}, time.Time{}
 		clear(j.dropped)
 		if step.GetPercent() != 100 && p.GetRest() > p.GetIneligible() { // otherwise there is no rest, and the last one is the baseline
-			j.rest = side{}
+			j.whole.rest = side{}
 		}
 	}
 	j.restartHold(plan, p.GetCohort(), now)
-	p.Gates, p.Points = evaluate(plan, j.cohort, j.rest, j.changed), j.chart(now, pointEvery)
+	p.Gates, p.Points = j.gates(plan, now), j.chart(now, pointEvery)
 	act := func(action musterv1.RolloutAction, cohort []string, format string, args ...any) Verdict {
 		p.Status = fmt.Sprintf(format, args...)
 		return Verdict{Progress: p, Transition: &musterv1.RolloutTransition{Action: action, Id: r.GetId(), Step: r.GetStep(), Cohort: cohort}}
@@ -115,6 +123,8 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 		how = "was approved"
 	} else if isQuiet(p) {
 		how = "passed with too little traffic for its gates"
+	} else if unused := j.whole.unused(j.changed); len(unused) > 0 {
+		how = fmt.Sprintf("passed, but %d of the %d changed routes had no requests in the cohort: %s", len(unused), len(j.changed), some(unused))
 	}
 	v := act(musterv1.RolloutAction_ROLLOUT_ACTION_FINISH, nil, "step %d %s", r.GetStep()+1, how)
 	if next := int(r.GetStep()) + 1; next < len(plan.GetSteps()) {
@@ -124,8 +134,25 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 		}
 		v.Transition.Action, v.Transition.Cohort = musterv1.RolloutAction_ROLLOUT_ACTION_ADVANCE, joining(r.GetId(), plan.GetSteps()[next], r.GetCohort(), planes)
 	}
-	v.AskWebhook = plan.GetWebhook() != "" && !r.GetApproved()
+	v.AskWebhook = plan.GetWebhook() != ""
 	return v
+}
+
+// some joins the first few names.
+func some(names []string) string { return strings.Join(names[:min(len(names), 5)], ", ") }
+
+// gates returns the results for the whole step, except where only the last window failed.
+func (j *Judge) gates(plan *musterv1.RolloutPlan, now time.Time) []*musterv1.RolloutGate {
+	if now.Sub(j.opened) >= window {
+		j.closed, j.recent, j.opened = j.recent.evaluate(plan, nil), newSides(), now
+	}
+	gates := j.whole.evaluate(plan, j.changed)
+	for i, g := range j.closed {
+		if g.GetResult() == fail && gates[i].GetResult() != fail {
+			gates[i] = g
+		}
+	}
+	return gates
 }
 
 // restartHold begins the step's duration again if too many members went offline during it. A data plane that
@@ -226,22 +253,25 @@ func (j *Judge) failure(r *musterv1.Rollout, epoch uint64, c *census) string {
 		return c.refusal
 	case float64(c.lost)*100 > r.GetPlan().GetLost()*float64(c.progress.GetCohort()):
 		return fmt.Sprintf("%d of the cohort's %d data planes are lost or do not acknowledge: %s",
-			c.lost, c.progress.GetCohort(), strings.Join(c.lostIDs[:min(len(c.lostIDs), 5)], ", "))
+			c.lost, c.progress.GetCohort(), some(c.lostIDs))
 	case len(j.drops) >= maxDrops:
 		return fmt.Sprintf("the cohort's data planes went offline %d times within %v", len(j.drops), stuckAfter)
 	}
 	for _, g := range c.progress.GetGates() {
-		if g.GetResult() != fail {
-			continue
+		if g.GetResult() == fail {
+			return describe(g, "failed")
 		}
-		where := "route " + g.GetRoute()
-		if g.GetRoute() == allRoutes || g.GetRoute() == "" {
-			where = "all routes"
-		}
-		return fmt.Sprintf("gate %s failed on %s: %.1f%% of %d requests in the cohort, %.1f%% of %d in the rest",
-			g.GetName(), where, 100*g.GetCohortShare(), g.GetCohortRequests(), 100*g.GetRestShare(), g.GetRestRequests())
 	}
 	return ""
+}
+
+func describe(g *musterv1.RolloutGate, result string) string {
+	where := "route " + g.GetRoute()
+	if g.GetRoute() == allRoutes || g.GetRoute() == "" {
+		where = "all routes"
+	}
+	return fmt.Sprintf("gate %s %s on %s: %.1f%% of %d requests in the cohort, %.1f%% of %d in the rest",
+		g.GetName(), result, where, 100*g.GetCohortShare(), g.GetCohortRequests(), 100*g.GetRestShare(), g.GetRestRequests())
 }
 
 // waitingFor returns why the step has not passed; empty if it has.
@@ -265,14 +295,26 @@ func (j *Judge) waitingFor(r *musterv1.Rollout, c *census, now time.Time) string
 	case left > 0:
 		return "holding for " + left.Round(time.Second).String()
 	case isQuiet(p) && !r.GetPlan().GetProceedWhenQuiet():
-		return fmt.Sprintf("too little traffic: the changed routes had %d requests in the cohort and the rest had %d, but each needs %d; approve the step to proceed",
-			j.cohort.requests(j.changed), j.rest.requests(nil), r.GetPlan().GetRequests())
+		return "too little traffic: " + j.whyQuiet(r.GetPlan(), p) + "; approve the step to proceed"
 	}
 	return ""
 }
 
-func isQuiet(p *musterv1.RolloutProgress) bool {
-	return slices.ContainsFunc(p.GetGates(), func(g *musterv1.RolloutGate) bool { return g.GetResult() == quiet })
+func undecided(g *musterv1.RolloutGate) bool { return g.GetResult() == quiet }
+
+func isQuiet(p *musterv1.RolloutProgress) bool { return slices.ContainsFunc(p.GetGates(), undecided) }
+
+// whyQuiet says what the first undecided gate lacks.
+func (j *Judge) whyQuiet(plan *musterv1.RolloutPlan, p *musterv1.RolloutProgress) string {
+	s := j.whole
+	if !s.enough(uint64(plan.GetRequests()), j.changed) {
+		return fmt.Sprintf("the changed routes had %d requests in the cohort and the rest had %d, but each needs %d",
+			s.cohort.requests(j.changed), s.rest.requests(nil), plan.GetRequests())
+	}
+	if route := s.missed(j.changed); route != "" {
+		return fmt.Sprintf("route %s had %d requests in the rest and none in the cohort", route, s.rest[route].GetRequests())
+	}
+	return describe(p.GetGates()[slices.IndexFunc(p.GetGates(), undecided)], "is undecided")
 }
 
 // chart closes the open point if it has reached an age, and returns the points, which are never modified.

@@ -199,6 +199,50 @@ func TestJudge(t *testing.T) {
 	}
 }
 
+func TestJudge_PassesOnlyWhatTheTrafficShows(t *testing.T) {
+	type routes = []*musterv1.RouteTraffic
+	of := func(route string, requests, errors uint64) *musterv1.RouteTraffic {
+		return &musterv1.RouteTraffic{Route: route, Requests: requests, Errors: errors}
+	}
+	for _, c := range []struct {
+		cohort, rest routes
+		want         musterv1.RolloutAction
+		status       string
+	}{
+		{routes{of("a", 100, 25)}, routes{of("a", 100, 0)}, 0, "too little traffic: gate errors is undecided on all routes: 25.0% of 100 requests in the cohort, 0.0% of 100"},
+		{routes{of("a", 1000, 250)}, routes{of("a", 1000, 0)}, revert, "gate errors failed"},
+		{routes{of("a", 500, 0), of("b", 3, 3)}, routes{of("a", 9500, 0), of("b", 57, 0)}, 0, "gate errors is undecided on route b"},
+		{routes{of("a", 500, 0), of("b", 5, 5)}, routes{of("a", 9500, 0), of("b", 95, 0)}, revert, "gate errors failed on route b"},
+		{routes{of("a", 500, 0), of("b", 1, 1)}, routes{of("a", 9500, 0), of("b", 1500, 15)}, finish, "step 1 passed"},
+		{routes{of("a", 500, 0), of("b", 3, 0), of("other", 3, 3)}, routes{of("a", 9500, 0), of("b", 57, 0), of("other", 57, 0)}, finish, "step 1 passed"},
+		{routes{of("a", 950, 0), {Requests: 50, Denied: 50}}, routes{of("a", 19000, 0), of("b", 1000, 0)}, 0, "route b had 1000 requests in the rest and none in the cohort"},
+		{routes{of("a", 500, 0)}, routes{of("a", 9500, 0), of("b", 20, 0)}, finish, "passed, but 1 of the 2 changed routes had no requests in the cohort: b"},
+	} {
+		w := start(t, 7, "5%:10s")
+		w.judge = rollout.NewJudge(w.rollout, []string{"a", "b"})
+		w.judge.Add(&musterv1.RolloutTraffic{Id: 7, Cohort: c.cohort, Rest: c.rest})
+		if got := w.run(time.Minute, nil); got != c.want || !strings.Contains(w.last.Progress.GetStatus(), c.status) {
+			t.Errorf("got %v (%s), want %v (%s)", got, w.last.Progress.GetStatus(), c.want, c.status)
+		}
+	}
+}
+
+func TestJudge_HoursOfGoodTrafficDoNotHideAFailure(t *testing.T) {
+	w := start(t, 7, "5%:approve")
+	w.run(3*time.Hour, steady(nil))
+	if got := w.run(2*time.Minute, steady(func(r *musterv1.RouteTraffic) { r.Errors = r.GetRequests() / 4 })); got != revert {
+		t.Errorf("got %v: %s", got, w.last.Progress.GetStatus())
+	}
+}
+
+func TestJudge_AnApprovedStepStillAsksTheWebhook(t *testing.T) {
+	w := start(t, 7, "5%:approve;webhook=https://ci.test")
+	w.rollout.Approved = true
+	if got := w.run(time.Second, steady(nil)); got != finish || !w.last.AskWebhook {
+		t.Errorf("got %v, and asks: %v", got, w.last.AskWebhook)
+	}
+}
+
 func TestJudge_ANewLeaderHoldsAgain(t *testing.T) {
 	w := start(t, 7, "5%:1m")
 	w.run(59*time.Second, steady(nil))
