@@ -6,26 +6,17 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 )
 
 const (
-	// lostAfter is how long a member may be offline, which includes a failover of its server or relay;
-	// stuckAfter how long it may be connected without the candidate.
-	lostAfter  = 30 * time.Second
-	stuckAfter = 5 * time.Minute
-	// A cohort that drops out maxDrops times within stuckAfter is crashing. Rolling restarts cause fewer.
-	maxDrops = 5
 	// The gates also judge each window by itself, because hours of good traffic would hide a failure that begins late.
 	window = time.Minute
 	// pointEvery and maxPoints shape the chart.
 	pointEvery = 5 * time.Second
 	maxPoints  = 120
-	maxNames   = 20
 )
 
 // Judge watches one rollout. Its observations are in memory only: a new leader makes a new Judge, which
@@ -40,10 +31,9 @@ type Judge struct {
 	opened        time.Time
 	closed        []*musterv1.RolloutGate
 
-	acked   time.Time            // since when the cohort has had the candidate; zero before
-	missing map[string]time.Time // since when each member has been offline or without it
-	dropped map[string]bool      // the members that went offline during the hold
-	drops   []time.Time          // when too many had, recently
+	canaries canaries
+	acked    time.Time       // since when the cohort has had the candidate; zero before
+	dropped  map[string]bool // the members that went offline during the hold
 
 	open   *musterv1.RolloutPoint
 	points []*musterv1.RolloutPoint
@@ -52,7 +42,7 @@ type Judge struct {
 // NewJudge returns the Judge of a rollout. changed lists the routes that it adds or changes, sorted, which
 // need traffic for the gates to pass; nil means that any route counts.
 func NewJudge(r *musterv1.Rollout, changed []string) *Judge {
-	return &Judge{id: r.GetId(), changed: changed, step: r.GetStep(), whole: newSides(), recent: newSides(), dropped: map[string]bool{}, open: newPoint()}
+	return &Judge{id: r.GetId(), changed: changed, step: r.GetStep(), whole: newSides(), recent: newSides(), canaries: canaries{}, dropped: map[string]bool{}, open: newPoint()}
 }
 
 func newPoint() *musterv1.RolloutPoint {
@@ -90,16 +80,15 @@ type Verdict struct {
 func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.DataPlane, now time.Time) Verdict {
 	plan := r.GetPlan()
 	step := plan.GetSteps()[r.GetStep()]
-	c := j.count(r, planes, now)
+	c := j.canaries.count(r, planes, now)
 	p := c.progress
 	if j.step != r.GetStep() {
 		j.step, j.whole.cohort, j.acked = r.GetStep(), side{}, time.Time{}
-		clear(j.dropped)
 		if step.GetPercent() != 100 && p.GetRest() > p.GetIneligible() { // otherwise there is no rest, and the last one is the baseline
 			j.whole.rest = side{}
 		}
 	}
-	j.restartHold(plan, p.GetCohort(), now)
+	j.restartHold(plan, c)
 	p.Gates, p.Points = j.gates(plan, now), j.chart(now, pointEvery)
 	act := func(action musterv1.RolloutAction, cohort []string, format string, args ...any) Verdict {
 		p.Status = fmt.Sprintf(format, args...)
@@ -109,7 +98,7 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 		p.Points = j.chart(now, time.Nanosecond) // with the requests that failed a gate
 		return act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, nil, "%s", reason)
 	}
-	if p.GetCohort() == c.lost && r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_RUNNING {
+	if c.remaining() == 0 && r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_RUNNING {
 		if more := joining(r.GetId(), step, r.GetCohort(), planes); len(more) > 0 {
 			j.acked = time.Time{}
 			return act(musterv1.RolloutAction_ROLLOUT_ACTION_EXTEND, more, "the cohort's data planes are gone; %d others join it", len(more))
@@ -121,10 +110,11 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 	how := "passed"
 	if r.GetApproved() {
 		how = "was approved"
-	} else if isQuiet(p) {
-		how = "passed with too little traffic for its gates"
+	}
+	if isQuiet(p) {
+		how += " with too little traffic for its gates"
 	} else if unused := j.whole.unused(j.changed); len(unused) > 0 {
-		how = fmt.Sprintf("passed, but %d of the %d changed routes had no requests in the cohort: %s", len(unused), len(j.changed), some(unused))
+		how += fmt.Sprintf(", but %d of the %d changed routes had no requests in the cohort: %s", len(unused), len(j.changed), some(unused))
 	}
 	v := act(musterv1.RolloutAction_ROLLOUT_ACTION_FINISH, nil, "step %d %s", r.GetStep()+1, how)
 	if next := int(r.GetStep()) + 1; next < len(plan.GetSteps()) {
@@ -157,91 +147,14 @@ func (j *Judge) gates(plan *musterv1.RolloutPlan, now time.Time) []*musterv1.Rol
 
 // restartHold begins the step's duration again if too many members went offline during it. A data plane that
 // crashes reports no errors, and may be back before it counts as lost.
-func (j *Judge) restartHold(plan *musterv1.RolloutPlan, cohort uint32, now time.Time) {
-	j.drops = slices.DeleteFunc(j.drops, func(at time.Time) bool { return now.Sub(at) >= stuckAfter })
-	if float64(len(j.dropped))*100 > plan.GetLost()*float64(cohort) {
-		j.acked, j.drops = time.Time{}, append(j.drops, now)
+func (j *Judge) restartHold(plan *musterv1.RolloutPlan, c *census) {
+	for _, id := range c.dropped {
+		j.dropped[id] = true
+	}
+	if j.acked.IsZero() || c.tooMany(plan, len(j.dropped)) {
+		j.acked = time.Time{}
 		clear(j.dropped)
 	}
-}
-
-// census is the state of the cohort.
-type census struct {
-	progress *musterv1.RolloutProgress
-	lost     uint32
-	lostIDs  []string
-	refusal  string
-}
-
-// count compares the fleet with the stored cohort, so that a change which kills its canaries does not pass.
-// Members that stopped cleanly or now get the stable side through an older relay do not take part.
-func (j *Judge) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, now time.Time) *census {
-	p := &musterv1.RolloutProgress{Id: r.GetId(), Step: r.GetStep()}
-	c := &census{progress: p}
-	members := map[string]*musterv1.DataPlane{}
-	for _, dp := range planes {
-		switch inCohort := member(r.GetCohort(), dp); {
-		case connected(dp) && !dp.GetStageable():
-			p.Rest, p.Ineligible = p.GetRest()+1, p.GetIneligible()+1
-		case connected(dp) && !inCohort:
-			p.Rest++
-		}
-		members[dp.GetId()] = dp
-	}
-	missing := map[string]time.Time{}
-	for _, id := range r.GetCohort() {
-		dp := members[id]
-		online := dp != nil && connected(dp)
-		if online && !dp.GetStageable() || dp.GetOfflineReason() == musterv1.OfflineReason_OFFLINE_REASON_STOPPED {
-			continue
-		}
-		p.Cohort++
-		if refusal := refusalOf(r, dp); refusal != "" {
-			c.refusal = refusal
-		}
-		if online && dp.GetEpoch() == r.GetEpoch() && dp.GetRevision() >= r.GetStepRevision() {
-			p.Acked++
-			continue
-		}
-		// Going offline starts the clock again, and so does coming back.
-		key, limit := "offline "+id, lostAfter
-		if online {
-			key, limit = "online "+id, stuckAfter
-		} else if len(p.GetOffline()) < maxNames {
-			p.Offline = append(p.Offline, id)
-		}
-		since, known := j.missing[key]
-		if !known {
-			since = now
-			if !online && !j.acked.IsZero() {
-				j.dropped[id] = true
-			}
-		}
-		if missing[key] = since; now.Sub(since) >= limit {
-			c.lost, c.lostIDs = c.lost+1, append(c.lostIDs, id)
-		}
-	}
-	j.missing = missing
-	return c
-}
-
-// refusalOf describes a data plane's refusal of the candidate; empty if it has none. Refusals that were there
-// before, or are of other writes, are not the rollout's.
-func refusalOf(r *musterv1.Rollout, dp *musterv1.DataPlane) string {
-	staged := func(k *musterv1.ResourceKey) bool {
-		return slices.ContainsFunc(r.GetStaged(), func(s *musterv1.ResourceKey) bool { return proto.Equal(s, k) })
-	}
-	for _, refusal := range dp.GetRefusals() {
-		what, revision := refusal.GetResourceName(), refusal.GetRevision()
-		if objects := refusal.GetObjects(); len(objects) > 0 {
-			what = resource.KeyFromProto(objects[0]).String()
-		}
-		recent := revision > r.GetId() || revision == 0 && refusal.GetAt().AsTime().After(r.GetStartedAt().AsTime())
-		if revision == r.GetId() || recent && (len(refusal.GetObjects()) == 0 || slices.ContainsFunc(refusal.GetObjects(), staged)) {
-			return fmt.Sprintf("%s refused %s: %s", dp.GetId(), what, refusal.GetDetail())
-		}
-	}
-	return ""
 }
 
 // failure returns why the rollout must be reverted; empty if it need not.
@@ -251,11 +164,9 @@ func (j *Judge) failure(r *musterv1.Rollout, epoch uint64, c *census) string {
 		return "the cluster was restored or recovered"
 	case c.refusal != "":
 		return c.refusal
-	case float64(c.lost)*100 > r.GetPlan().GetLost()*float64(c.progress.GetCohort()):
-		return fmt.Sprintf("%d of the cohort's %d data planes are lost or do not acknowledge: %s",
-			c.lost, c.progress.GetCohort(), some(c.lostIDs))
-	case len(j.drops) >= maxDrops:
-		return fmt.Sprintf("the cohort's data planes went offline %d times within %v", len(j.drops), stuckAfter)
+	case c.tooMany(r.GetPlan(), len(c.lost)):
+		return fmt.Sprintf("%d of the cohort's %d data planes are lost, keep restarting or do not acknowledge: %s",
+			len(c.lost), c.progress.GetCohort(), some(c.lost))
 	}
 	for _, g := range c.progress.GetGates() {
 		if g.GetResult() == fail {
@@ -277,7 +188,7 @@ func describe(g *musterv1.RolloutGate, result string) string {
 // waitingFor returns why the step has not passed; empty if it has.
 func (j *Judge) waitingFor(r *musterv1.Rollout, c *census, now time.Time) string {
 	p, step := c.progress, r.GetPlan().GetSteps()[r.GetStep()]
-	complete := p.GetAcked() > 0 && p.GetAcked()+c.lost == p.GetCohort()
+	complete := p.GetAcked() > 0 && int(p.GetAcked()) == c.remaining()
 	if complete && j.acked.IsZero() {
 		j.acked = now
 	}
@@ -285,7 +196,7 @@ func (j *Judge) waitingFor(r *musterv1.Rollout, c *census, now time.Time) string
 	switch {
 	case r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED:
 		return "paused"
-	case p.GetCohort() == c.lost:
+	case c.remaining() == 0:
 		return "waiting for a data plane that can take part"
 	case !complete:
 		return fmt.Sprintf("waiting for the cohort: %d of %d have acknowledged", p.GetAcked(), p.GetCohort())

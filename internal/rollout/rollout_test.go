@@ -171,7 +171,7 @@ func TestJudge(t *testing.T) {
 		{"traffic only on other routes", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Route = "route-1" }), 0, "the changed routes had 0 requests"},
 		{"no traffic, and the plan proceeds", plan + ";quiet=proceed", nil, nil, finish, "passed with too little traffic"},
 		{"an approval is missing", "5%:approve", nil, steady(nil), 0, "waiting for approval"},
-		{"an approval ends the wait for traffic", "5%:1h", func(w *world) { w.rollout.Approved = true }, nil, finish, "was approved"},
+		{"an approval ends the wait for traffic", "5%:1h", func(w *world) { w.rollout.Approved = true }, nil, finish, "was approved with too little traffic"},
 		{"an approval does not override a gate", "5%:1h", func(w *world) { w.rollout.Approved = true }, failing, revert, "gate errors"},
 		{"paused", plan, func(w *world) { w.rollout.State = musterv1.RolloutState_ROLLOUT_STATE_PAUSED }, steady(nil), 0, "paused"},
 		{"paused and failing", plan, func(w *world) { w.rollout.State = musterv1.RolloutState_ROLLOUT_STATE_PAUSED }, failing, revert, "gate errors"},
@@ -271,6 +271,42 @@ func TestJudge_ACrashingCanaryDoesNotPass(t *testing.T) {
 		if got != want {
 			t.Errorf("%d crashes: got %v (%s), want %v", crashes, got, w.last.Progress.GetStatus(), want)
 		}
+	}
+}
+
+// The cohort is never complete in these loops, and no member is offline for long.
+func TestJudge_ACrashLoopReverts(t *testing.T) {
+	const synced, stale = musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED, musterv1.DataPlaneState_DATA_PLANE_STATE_STALE
+	for name, c := range map[string]struct {
+		up     musterv1.DataPlaneState
+		reason musterv1.OfflineReason
+	}{
+		"before the ACK":      {stale, musterv1.OfflineReason_OFFLINE_REASON_LOST},
+		"after the ACK":       {synced, musterv1.OfflineReason_OFFLINE_REASON_LOST},
+		"by a liveness probe": {synced, musterv1.OfflineReason_OFFLINE_REASON_STOPPED},
+	} {
+		w := start(t, 7, "5%:5m")
+		var got musterv1.RolloutAction
+		for i := 0; i < 20 && got == 0; i++ {
+			down, up := w.canaries()[i%2], w.canaries()[1-i%2]
+			down.State, down.OfflineReason = musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE, c.reason
+			up.State, up.OfflineReason = c.up, 0
+			got = w.run(10*time.Second, steady(nil))
+		}
+		if got != revert || !strings.Contains(w.last.Progress.GetStatus(), "keep restarting") {
+			t.Errorf("%s: got %v: %s", name, got, w.last.Progress.GetStatus())
+		}
+	}
+}
+
+func TestJudge_AStoppedCanaryIsNotLostWhenTheFleetForgetsIt(t *testing.T) {
+	w := start(t, 7, "5%:2m")
+	stopped := w.canaries()[0]
+	stopped.State, stopped.OfflineReason = musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE, musterv1.OfflineReason_OFFLINE_REASON_STOPPED
+	w.run(time.Second, steady(nil))
+	w.planes = slices.DeleteFunc(w.planes, func(dp *musterv1.DataPlane) bool { return dp == stopped })
+	if got := w.run(3*time.Minute, steady(nil)); got != finish {
+		t.Errorf("got %v: %s", got, w.last.Progress.GetStatus())
 	}
 }
 
