@@ -3,13 +3,10 @@ package promote
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -42,7 +39,7 @@ func Select(source Objects, named []resource.Key) []resource.Key {
 
 // Promote returns the selected objects as the target is to have them. source and target have masked secrets.
 // Each field that belongs to an environment comes from the object in given, or else from that in target; the problems say
-// where neither has it.
+// where neither has it. Those that are warnings do not prevent the promotion.
 func Promote(keys []resource.Key, source, target, given Objects) (puts []*musterv1.Resource, problems resource.Problems) {
 	foreign := addresses(source)
 	for address := range addresses(target) {
@@ -54,44 +51,51 @@ func Promote(keys []resource.Key, source, target, given Objects) (puts []*muster
 		if given[key] != nil {
 			r, _, _ = resource.Unmask(r, given[key])
 		}
-		_, _, secrets := resource.Unmask(r, target[key]) // the server fills in the target's
-		for _, path := range append(l.missing, secrets...) {
-			problems = append(problems, resource.Problem{
-				Object: key, Path: path, Code: resource.CodeRequired,
-				Message: "is not copied between groups, and the target does not have it", Hint: "give the object with this field in a file, with -f",
-			})
+		r, _, secrets := resource.Unmask(r, target[key]) // the server fills in the masks that remain
+		for _, path := range slices.Compact(slices.Sorted(slices.Values(append(l.missing, secrets...)))) {
+			problems = append(problems, resource.Problem{Object: key, Path: path, Code: resource.CodeRequired, Message: "is never copied, and the target has none"})
+		}
+		for _, path := range slices.Sorted(slices.Values(l.omitted)) {
+			problems = append(problems, resource.Problem{Object: key, Path: path, Warning: true, Message: "is left out, because the target has none; -f can give it"})
 		}
 		puts = append(puts, r)
 	}
-	return puts, problems
+	return puts, slices.Concat(problems, namesakes(keys, source, target), openings(puts, source, target))
 }
 
-func upstreamsOf(r *musterv1.Resource) []*musterv1.Upstream {
-	return append([]*musterv1.Upstream{r.GetUpstream(), r.GetService().GetUpstream(), r.GetRoute().GetUpstream()}, r.GetService().GetUpstreams()...)
-}
-
-// addresses returns the ways in which plugins may name the nodes of some objects.
-func addresses(objects Objects) map[string]bool {
-	all := map[string]bool{}
-	for _, r := range objects {
-		for _, u := range upstreamsOf(r) {
-			for _, n := range u.GetNodes() {
-				all[net.JoinHostPort(n.GetHost(), strconv.Itoa(int(n.GetPort())))] = true
-				if port := n.GetPort(); port == 0 || port == 80 || port == 443 {
-					all[n.GetHost()] = true
-				}
-			}
+// namesakes refuses objects that the target has under another id. The copy would stand beside that object, which
+// would go on serving its requests.
+func namesakes(keys []resource.Key, source, target Objects) (problems resource.Problems) {
+	type identity struct {
+		kind          musterv1.Kind
+		service, name string
+	}
+	identify := func(key resource.Key, r *musterv1.Resource) identity {
+		return identity{key.Kind, r.GetRoute().GetServiceId(), cmp.Or(r.GetService().GetName(), r.GetRoute().GetName())}
+	}
+	ids := map[identity]string{}
+	for key, r := range target {
+		if id := identify(key, r); id.name != "" && source[key] == nil {
+			ids[id] = max(ids[id], key.ID)
 		}
 	}
-	return all
+	for _, key := range keys {
+		if other := ids[identify(key, source[key])]; other != "" && target[key] == nil {
+			problems = append(problems, resource.Problem{
+				Object: key, Path: "id", Code: resource.CodeConflict,
+				Message: fmt.Sprintf("is %s in the source and %s in the target; give it the same id in both groups", key.ID, other),
+			})
+		}
+	}
+	return problems
 }
 
 // localizer replaces what belongs to the source's environment in one object.
 type localizer struct {
-	// foreign holds the addresses of nodes that only the source has.
+	// foreign holds the hosts and the addresses of nodes that only the source has.
 	foreign map[string]bool
-	// missing lists the fields for which the target has no value.
-	missing []string
+	// missing and omitted list the required and the optional fields for which the target has no value.
+	missing, omitted []string
 }
 
 // object takes each value from given, or else from target. Both may be nil.
@@ -99,16 +103,25 @@ func (l *localizer) object(r, given, target *musterv1.Resource) *musterv1.Resour
 	switch k := r.GetKind().(type) {
 	case *musterv1.Resource_Service:
 		s, g, t := k.Service, given.GetService(), target.GetService()
-		s.Hosts = l.hosts(s.GetHosts(), g.GetHosts(), t.GetHosts(), target != nil)
-		l.upstream("upstream", s.GetUpstream(), g.GetUpstream(), t.GetUpstream())
+		s.Hosts = l.hosts(s.GetHosts(), g.GetHosts(), t.GetHosts(), t != nil)
+		s.ListenerIds = firstOf(g.GetListenerIds(), t.GetListenerIds(), s.GetListenerIds())
+		s.Upstream, s.UpstreamId = l.backend(s, g, t)
 		for i, u := range s.GetUpstreams() {
 			l.upstream(fmt.Sprintf("upstreams[%d]", i), u, upstreamOf(g, u), upstreamOf(t, u))
+		}
+		for _, u := range t.GetUpstreams() { // routes that are not promoted may use them
+			if upstreamOf(s, u) == nil && u.GetId()+u.GetName() != "" {
+				s.Upstreams = append(s.Upstreams, u)
+			}
 		}
 		l.plugins(s.GetPlugins(), g.GetPlugins(), t.GetPlugins())
 	case *musterv1.Resource_Route:
 		route, g, t := k.Route, given.GetRoute(), target.GetRoute()
-		route.Hosts = l.hosts(route.GetHosts(), g.GetHosts(), t.GetHosts(), target != nil)
-		l.upstream("upstream", route.GetUpstream(), g.GetUpstream(), t.GetUpstream())
+		// A route without hosts has those of its service, and loses them when it leaves the service.
+		chosen := t != nil && t.GetServiceId() == route.GetServiceId()
+		route.Hosts = l.hosts(route.GetHosts(), g.GetHosts(), t.GetHosts(), chosen)
+		route.ListenerIds = firstOf(g.GetListenerIds(), t.GetListenerIds(), route.GetListenerIds())
+		route.Upstream, route.UpstreamId = l.backend(route, g, t)
 		l.plugins(route.GetPlugins(), g.GetPlugins(), t.GetPlugins())
 	case *musterv1.Resource_PluginConfig:
 		l.plugins(k.PluginConfig.GetPlugins(), given.GetPluginConfig().GetPlugins(), target.GetPluginConfig().GetPlugins())
@@ -116,6 +129,16 @@ func (l *localizer) object(r, given, target *musterv1.Resource) *musterv1.Resour
 		l.plugins(k.GlobalRule.GetPlugins(), given.GetGlobalRule().GetPlugins(), target.GetGlobalRule().GetPlugins())
 	}
 	return r
+}
+
+// firstOf returns the first list that is not empty.
+func firstOf(lists ...[]string) []string {
+	for _, list := range lists {
+		if len(list) > 0 {
+			return list
+		}
+	}
+	return nil
 }
 
 // upstreamOf returns the service's upstream with the id of another, or with its name if one of them has no id.
@@ -133,28 +156,59 @@ func upstreamOf(s *musterv1.Service, like *musterv1.Upstream) *musterv1.Upstream
 }
 
 // hosts refuses to turn a restriction to some hosts into none, unless the target's object has chosen that before.
-func (l *localizer) hosts(source, given, target []string, exists bool) []string {
-	if len(given) > 0 {
-		return given
-	}
-	if len(source) > 0 && !exists {
+func (l *localizer) hosts(source, given, target []string, chosen bool) []string {
+	own := firstOf(given, target)
+	switch {
+	case len(source) == 0 || own != nil:
+	case chosen:
+		l.omitted = append(l.omitted, "hosts")
+	default:
 		l.missing = append(l.missing, "hosts")
 	}
-	return target
+	return own
+}
+
+// backed is a service or a route.
+type backed interface {
+	GetUpstream() *musterv1.Upstream
+	GetUpstreamId() string
+}
+
+// backend keeps the target's nodes, whether it has them inline or in a shared upstream, and wherever the source has its own.
+func (l *localizer) backend(source, given, target backed) (inline *musterv1.Upstream, id string) {
+	g, t := given.GetUpstream(), target.GetUpstream()
+	switch {
+	case given.GetUpstreamId() != "":
+		return nil, given.GetUpstreamId()
+	case g == nil && target.GetUpstreamId() != "":
+		return nil, target.GetUpstreamId()
+	}
+	inline = cmp.Or(source.GetUpstream(), proto.CloneOf(cmp.Or(t, g)))
+	if inline == nil {
+		return nil, source.GetUpstreamId()
+	}
+	l.upstream("upstream", inline, g, t)
+	return inline, ""
 }
 
 // upstream replaces the nodes, and everything that names or authenticates them.
 func (l *localizer) upstream(path string, u, given, target *musterv1.Upstream) {
-	own := cmp.Or(given, target)
-	switch {
-	case u == nil:
-		return
-	case own == nil:
-		l.missing = append(l.missing, path+".nodes")
-		u.Tls = nil
-		return
-	case target != nil && len(own.GetNodes()) == 0 && own.GetServiceName() == "":
+	own := given
+	if len(own.GetNodes()) == 0 && own.GetServiceName() == "" {
 		own = target
+	}
+	if own == nil {
+		l.missing = append(l.missing, path+".nodes")
+	}
+	if target == nil {
+		// A file that has only the nodes of a new upstream must not turn off its TLS.
+		target = &musterv1.Upstream{Scheme: u.GetScheme(), PassHost: u.GetPassHost()}
+		if u.GetTls() != nil && given.GetTls() == nil && given.GetScheme() != "http" {
+			l.missing = append(l.missing, path+".tls")
+		}
+		if u.GetUpstreamHost() != "" && given.GetUpstreamHost() == "" && given.GetPassHost() == "" {
+			l.missing = append(l.missing, path+".upstream_host")
+		}
 	}
 	u.Nodes, u.ServiceName, u.DiscoveryType, u.DiscoveryArgs = own.GetNodes(), own.GetServiceName(), own.GetDiscoveryType(), own.GetDiscoveryArgs()
 	u.Tls, u.UpstreamHost = cmp.Or(given.GetTls(), target.GetTls()), cmp.Or(given.GetUpstreamHost(), target.GetUpstreamHost())
@@ -163,41 +217,4 @@ func (l *localizer) upstream(path string, u, given, target *musterv1.Upstream) {
 		g, t := given.GetChecks().GetActive(), target.GetChecks().GetActive()
 		check.Host, check.Port = cmp.Or(g.GetHost(), t.GetHost()), cmp.Or(g.GetPort(), t.GetPort())
 	}
-}
-
-func (l *localizer) plugins(plugins, given, target map[string]*structpb.Struct) {
-	for name, config := range plugins {
-		l.value("plugins."+name, structpb.NewStructValue(config), structpb.NewStructValue(given[name]), structpb.NewStructValue(target[name]))
-	}
-	slices.Sort(l.missing)
-}
-
-// value replaces inline nodes, such as those of traffic-split, and strings that name a node of the source, by the
-// value at the same path.
-func (l *localizer) value(path string, v, given, target *structpb.Value) *structpb.Value {
-	_, address, isURL := strings.Cut(v.GetStringValue(), "://")
-	if !isURL {
-		address = v.GetStringValue()
-	}
-	address, _, _ = strings.Cut(address, "/")
-	if strings.HasSuffix(path, ".upstream.nodes") || l.foreign[address] {
-		if given == nil && target == nil {
-			l.missing = append(l.missing, path)
-		}
-		return cmp.Or(given, target, v)
-	}
-	for name, field := range v.GetStructValue().GetFields() {
-		v.GetStructValue().Fields[name] = l.value(path+"."+name, field, given.GetStructValue().GetFields()[name], target.GetStructValue().GetFields()[name])
-	}
-	for i, item := range v.GetListValue().GetValues() {
-		v.GetListValue().Values[i] = l.value(fmt.Sprintf("%s[%d]", path, i), item, itemOf(given, i), itemOf(target, i))
-	}
-	return v
-}
-
-func itemOf(list *structpb.Value, i int) *structpb.Value {
-	if items := list.GetListValue().GetValues(); i < len(items) {
-		return items[i]
-	}
-	return nil
 }

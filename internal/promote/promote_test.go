@@ -3,6 +3,8 @@ package promote_test
 import (
 	"testing"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/internal/promote"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -23,5 +25,42 @@ func TestPromote_MatchesUpstreamsWithoutAnIDByName(t *testing.T) {
 	}
 	if len(problems) != 1 || problems[0].Path != "upstreams[1].nodes" {
 		t.Errorf("the target lacks red, but the problems are %v", problems)
+	}
+}
+
+func TestPromote_KeepsTheTargetsReferencesToSecrets(t *testing.T) {
+	key := resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: "forms"}
+	group := func(secret string) promote.Objects {
+		if secret == "" {
+			return nil
+		}
+		plugins := map[string]*structpb.Struct{"csrf": {Fields: map[string]*structpb.Value{"key": structpb.NewStringValue(secret)}}}
+		return promote.Objects{key: {Kind: &musterv1.Resource_PluginConfig{PluginConfig: &musterv1.PluginConfig{Id: key.ID, Plugins: plugins}}}}
+	}
+	const staging, production = "$secret://vault/1/staging/key", "$secret://vault/1/production/key"
+	for _, c := range []struct{ source, target, given, want string }{
+		{staging, production, "", production},
+		{staging, "***", "", "***"},
+		{"***", production, "", production},
+		{staging, "", production, production},
+		{staging, "", "", ""},
+	} {
+		puts, problems := promote.Promote([]resource.Key{key}, group(c.source), group(c.target), group(c.given))
+		got := puts[0].GetPluginConfig().GetPlugins()["csrf"].GetFields()["key"].GetStringValue()
+		if refused := len(problems) > 0; refused != (c.want == "") || !refused && got != c.want {
+			t.Errorf("%+v: got %q and the problems %v", c, got, problems)
+		}
+	}
+}
+
+func TestPromote_ANewUpstreamKeepsTheSourcesScheme(t *testing.T) {
+	key := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: "shop"}
+	group := func(scheme, host string) promote.Objects {
+		u := &musterv1.Upstream{Scheme: scheme, Nodes: []*musterv1.Node{{Host: host}}}
+		return promote.Objects{key: {Kind: &musterv1.Resource_Service{Service: &musterv1.Service{Id: key.ID, Upstream: u}}}}
+	}
+	puts, problems := promote.Promote([]resource.Key{key}, group("https", "staging"), nil, group("", "production"))
+	if u := puts[0].GetService().GetUpstream(); u.GetScheme() != "https" || len(problems) > 0 {
+		t.Errorf("got %v and the problems %v", u, problems)
 	}
 }

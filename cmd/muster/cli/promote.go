@@ -2,8 +2,9 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -23,6 +24,8 @@ type promotion struct {
 	only, files []string
 	yes         bool
 	write       writeFlags
+	// warnings follow the diff.
+	warnings []string
 }
 
 func (a *app) promoteCommand() *cobra.Command {
@@ -34,10 +37,10 @@ func (a *app) promoteCommand() *cobra.Command {
 transaction whose message records the source revision. The command shows the changes and asks
 for confirmation. It deletes nothing.
 
-The target keeps its own hosts, upstream nodes and secret values. An object for which it has
-none is refused until a file gives them: write the object there, and only those fields are
-taken from it. The file may also add shared upstreams. Consumers, credentials and certificates
-are never copied.`,
+The target keeps its own hosts, upstream nodes, secrets and the addresses that plugins call. An
+object for which it has none is refused until a file gives them: write the object there, and
+only those fields are taken from it. The file may also add shared upstreams. Consumers,
+credentials and certificates are never copied.`,
 		Example: `  muster promote --from staging --to production
   muster promote --from staging --to production --only service/shop --rollout 5%:2m,100%
   muster promote --from staging --to production -f production-nodes.yaml --yes`,
@@ -113,6 +116,9 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	if err := t.flush(p.env.Stderr); err != nil {
 		return err
 	}
+	for _, warning := range p.warnings {
+		p.say("warning: %s", warning)
+	}
 	called := names{}.learnChanges(preview.GetChanges())
 	resp := preview
 	if !p.write.dryRun && different(nil, preview.GetChanges()) != nil {
@@ -184,12 +190,22 @@ func (p *promotion) changes(keys []resource.Key, source, target promote.Objects)
 		}
 	}
 	promoted, problems := promote.Promote(keys, source, target, given)
-	if len(problems) > 0 {
-		lines, called := []string{fmt.Sprintf("group %s lacks values that are never copied; nothing was changed", p.to)}, namesOf(promoted)
-		for _, problem := range problems {
-			lines = append(lines, fmt.Sprintf("  %s: %s", called.of(problem.Object), problem.Path))
+	called := namesOf(append(slices.Collect(maps.Values(target)), promoted...))
+	var refusals []string
+	try := ""
+	for _, problem := range problems {
+		line := called.of(problem.Object) + ": " + strings.TrimSpace(problem.Path+" "+problem.Message)
+		if problem.Warning {
+			p.warnings = append(p.warnings, line)
+			continue
 		}
-		return nil, &failure{err: errors.New(strings.Join(lines, "\n")), code: exitInvalid, try: "-f FILE, with these objects and the target's values"}
+		if refusals = append(refusals, line); problem.Code == resource.CodeRequired {
+			try = "-f FILE, with these objects and the target's values"
+		}
+	}
+	if len(refusals) > 0 {
+		err := fmt.Errorf("cannot promote to group %s; nothing was changed\n  %s", p.to, strings.Join(refusals, "\n  "))
+		return nil, &failure{err: err, code: exitInvalid, try: try}
 	}
 	var changes []*musterv1.Change
 	for _, r := range append(puts, promoted...) {
