@@ -141,3 +141,62 @@ test("the chart shows the cohort's errors, and the history why the rollout rever
   await link(page, "Overview").click();
   await see(rows(page, "Groups"), "rollout reverted");
 });
+
+test("an emergency fix aborts the rollout that stages its object, or skips the group's plan", async () => {
+  const serves = (statuses: number[]) => eventually(async () => assert.deepEqual(await request(), statuses));
+  const emergency = page.getByLabel("Emergency fix");
+  async function review(status: number) {
+    await page.getByRole("textbox", { name: "YAML" }).click();
+    await page.keyboard.press("ControlOrMeta+a");
+    await page.keyboard.insertText(route(status));
+    await button(page, "Review changes").click();
+  }
+  await processes.muster(["group", "update", "default", "--rollout", "site=2:approve"]);
+  await processes.muster(["apply", "-", "--now"], route(201));
+  await open("groups/default/objects/route/hello");
+  await review(202);
+  await button(page, "Publish").click();
+  await see(page, "This only started a rollout");
+  await see(page, "Only the cohort has this version");
+  await serves([201, 202, 201, 201]);
+
+  await review(203);
+  await see(page, /is staged in rollout \d+/);
+  await emergency.check();
+  await see(page, /This aborts rollout \d+/);
+  await inspect(page, "rollout-emergency");
+  await serves([201, 202, 201, 201]);
+
+  // A rollout that the review did not name is not aborted.
+  await processes.muster(["rollout", "abort"]);
+  await processes.muster(["apply", "-"], route(202).replaceAll("hello", "other"));
+  await page.getByRole("button", { name: /^Keep my text/ }).click();
+  await emergency.check();
+  await see(page, /This aborts rollout \d+/);
+  await processes.muster(["rollout", "abort"]);
+  await processes.muster(["apply", "-"], route(202).replaceAll("hello", "third"));
+  await button(page, "Publish").click();
+  await see(page, "Somebody changed the group after your review");
+  await button(page, "Publish").click();
+  await see(page, "Published as");
+  await serves([203, 203, 203, 203]);
+  assert.match(await processes.muster(["rollout", "status", "-o", "json"]), /ABORTED/i);
+
+  // The fix may also be of the staged object itself.
+  await review(202);
+  await button(page, "Publish").click();
+  await serves([203, 202, 203, 203]);
+  await see(page, "Only the cohort has this version");
+  await review(200);
+  await emergency.check();
+  await button(page, "Publish").click();
+  await serves([200, 200, 200, 200]);
+  await see(page, "Published as");
+
+  await review(201);
+  await see(page, "starts a rollout with the plan");
+  await emergency.check();
+  await see(page, "reaches 4 connected data planes");
+  await button(page, "Publish").click();
+  await serves([201, 201, 201, 201]);
+});

@@ -179,6 +179,7 @@ export function Rollback({ group }: { group: string }) {
         submit="Roll back"
         danger
         wholeGroup
+        unstaged
         send={(options) => api.rollback(group, { ...options, to_revision: to })}
         onCancel={() => navigate(groupUrl(group, "/history"))}
         onDone={() => navigate(groupUrl(group, "/history"))}

@@ -8,7 +8,7 @@ import type { CommitResponse, ObjectText } from "../api/types";
 import { RefusalBanner, useRefusals } from "../fleet/Refusals";
 import { command, number, rev } from "../format";
 import { keyFrom, keyOf, kinds, nameOf, titleOf } from "../objects";
-import { rolloutUrl } from "../rollout/marks";
+import { rolloutUrl, useStagedIn } from "../rollout/marks";
 import { groupUrl, navigate, objectUrl, param, revisionUrl, unsaved } from "../router";
 import { Banner, Command, Facts, Loaded, Panel, Time } from "../ui/Page";
 import { TextDiff } from "./Changes";
@@ -90,6 +90,7 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
     reload();
   }
 
+  const stagedIn = useStagedIn(group, key);
   const refusals = useRefusals(group).filter(({ refusal }) => refusal?.objects?.some((o) => o.kind === key.kind && o.id === id));
   return (
     <>
@@ -104,7 +105,14 @@ function StoredObject({ group, kind, id, latest, reload }: Props) {
             )
           }
         >
-          {published.rollout ? "Staged" : "Published"} as {rev(published.revision)}.
+          {published.rollout
+            ? `Staged as ${rev(published.revision)}. This only started a rollout: the change reaches all data planes if that finishes.`
+            : `Published as ${rev(published.revision)}.`}
+        </Banner>
+      )}
+      {stagedIn && (
+        <Banner tone="warn" actions={<a href={rolloutUrl(group, stagedIn)}>Show the rollout</a>}>
+          This object is staged in rollout {stagedIn}. Only the cohort has this version.
         </Banner>
       )}
       {refusals.map(({ refusal, data_planes }) => (

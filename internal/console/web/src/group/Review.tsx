@@ -1,7 +1,7 @@
 // Every change of objects passes through here: a dry run, its diff, and only then the real request.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import * as api from "../api/calls";
-import { useAction } from "../api/hooks";
+import { useAction, useCan } from "../api/hooks";
 import { Code, hasCode } from "../api/http";
 import type { CommitRequest, CommitResponse, Group, ResourceChange } from "../api/types";
 import { enumWord, number, plural } from "../format";
@@ -11,7 +11,7 @@ import { connectedOf } from "../ui/Status";
 import { Changes } from "./Changes";
 import { summaryOf } from "./state";
 
-export type SendOptions = Pick<CommitRequest, "dry_run" | "message" | "request_id" | "expected_revision">;
+export type SendOptions = Pick<CommitRequest, "dry_run" | "message" | "request_id" | "expected_revision" | "now">;
 
 interface Props {
   group: string;
@@ -20,6 +20,8 @@ interface Props {
   danger?: boolean;
   /** Set if the effect depends on the whole group, which then must not change after the dry run. */
   wholeGroup?: boolean;
+  /** Set for a rollback, which is never staged and so needs no emergency fix. */
+  unstaged?: boolean;
   send: (options: SendOptions) => Promise<CommitResponse>;
   onCancel: () => void;
   onDone: (response: CommitResponse) => void;
@@ -27,6 +29,12 @@ interface Props {
 
 /** Returns what a review depends on and no precondition covers: a restore reuses revisions, and a plan has none. */
 const basisOf = (group?: Group) => `${group?.epoch} ${group?.rollout}`;
+
+/** Returns the id of the group's rollout, unless it has ended. */
+async function runningRollout(group: string) {
+  const { rollout } = await api.rollout(group);
+  return rollout?.ended_revision ? undefined : rollout?.id;
+}
 
 /** Counts the changes by result, because a long list shows only its first ones. */
 function Totals({ changes }: { changes: ResourceChange[] }) {
@@ -42,19 +50,23 @@ function Totals({ changes }: { changes: ResourceChange[] }) {
   );
 }
 
-export function Review({ group, title, submit, danger, wholeGroup, send, onCancel, onDone }: Props) {
+export function Review({ group, title, submit, danger, wholeGroup, unstaged, send, onCancel, onDone }: Props) {
   // The request id makes a second click safe when the outcome of the first is unknown.
-  const [plan, setPlan] = useState<CommitResponse & { requestId: string; group?: Group }>();
+  const [plan, setPlan] = useState<CommitResponse & { requestId: string; group?: Group; aborts?: string }>();
+  // An emergency fix, as with --now.
+  const [now, setNow] = useState(false);
+  const [mayWrite, mayDelete] = [useCan("write", "*", group), useCan("delete", "*", group)];
   const [overtaken, setOvertaken] = useState(false);
   const [message, setMessage] = useState<string>();
   const planning = useAction();
   const element = useRef<HTMLDivElement>(null);
 
-  const dryRun = () =>
+  const dryRun = (urgent = now) =>
     planning.run(async () => {
       setPlan(undefined);
       const read = await api.getGroup(group);
-      setPlan({ ...(await send({ dry_run: true })), ...read, requestId: crypto.randomUUID() });
+      const aborts = urgent ? await runningRollout(group) : undefined;
+      setPlan({ ...(await send({ dry_run: true, now: urgent || undefined })), ...read, aborts, requestId: crypto.randomUUID() });
     });
   useLayoutEffect(() => {
     const review = element.current;
@@ -69,9 +81,13 @@ export function Review({ group, title, submit, danger, wholeGroup, send, onCance
 
   async function publish(message?: string) {
     const expected_revision = wholeGroup ? (plan?.revision ?? "0") : undefined;
+    const abort = plan?.aborts ? `Abort rollout ${plan.aborts}, and change` : "Change";
+    if (now && !confirm(`${abort} all data planes at once?`)) return;
     try {
-      if (basisOf((await api.getGroup(group)).group) === basisOf(plan?.group))
-        return onDone(await send({ message, request_id: plan?.requestId, expected_revision }));
+      // A rollout that started since must not be aborted unseen. One that ended may have been aborted by a first click.
+      const running = now ? await runningRollout(group) : undefined;
+      if (basisOf((await api.getGroup(group)).group) === basisOf(plan?.group) && (!running || running === plan?.aborts))
+        return onDone(await send({ message, request_id: plan?.requestId, expected_revision, now: now || undefined }));
     } catch (error) {
       if (!hasCode(error, Code.Aborted)) throw error;
     }
@@ -84,6 +100,12 @@ export function Review({ group, title, submit, danger, wholeGroup, send, onCance
   const effect = plan?.rollout
     ? `starts a rollout with the plan ${plan.group?.rollout}`
     : `reaches ${plural(connectedOf(summaryOf(group)?.data_planes), "connected data plane")}`;
+  const summary = summaryOf(group);
+  const offersNow =
+    !unstaged &&
+    mayWrite &&
+    mayDelete &&
+    Boolean(now || summary?.rollout || plan?.rollout || (planning.error && summary?.group?.rollout));
   return (
     <div ref={element} tabIndex={-1}>
       <Panel
@@ -100,11 +122,31 @@ export function Review({ group, title, submit, danger, wholeGroup, send, onCance
         <Failure
           error={planning.error}
           actions={
-            <button type="button" onClick={dryRun}>
+            <button type="button" onClick={() => dryRun()}>
               Retry
             </button>
           }
         />
+        {offersNow && (
+          <label class="toolbar">
+            <input
+              type="checkbox"
+              checked={now}
+              disabled={planning.busy}
+              onChange={({ currentTarget: { checked } }) => {
+                setNow(checked);
+                dryRun(checked);
+              }}
+            />
+            Emergency fix: abort a running rollout, and change all data planes at once
+          </label>
+        )}
+        {plan?.aborts && (
+          <Banner tone="warn">
+            This aborts rollout {plan.aborts}. An object that you publish keeps the staged changes that its text has; the others
+            return to their stable versions.
+          </Banner>
+        )}
         {planning.busy && <Loading />}
         {plan?.warnings?.map(({ field = "", message, hint }) => (
           <Banner key={`${field} ${message}`} tone="warn">
@@ -117,7 +159,7 @@ export function Review({ group, title, submit, danger, wholeGroup, send, onCance
           <>
             {changes.length > 1 && <Totals changes={changes} />}
             <Changes group={group} changes={changes} />
-            <Form submit={submit} danger={danger} onSubmit={({ message }) => publish(message)}>
+            <Form submit={submit} danger={danger || now} onSubmit={({ message }) => publish(message)}>
               <Field
                 label="Message"
                 name="message"

@@ -1,7 +1,7 @@
 // How other views mention rollouts.
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
-import type { DataPlane, Rollout, RolloutEvent, Summary } from "../api/types";
+import type { DataPlane, ResourceKey, Rollout, RolloutEvent, Summary } from "../api/types";
 import { enumWord } from "../format";
 import { summaryOf, versionOf } from "../group/state";
 import { groupUrl } from "../router";
@@ -51,4 +51,11 @@ export function useSides(group = "") {
   });
   if (!data) return undefined;
   return ({ id = "", stageable }: DataPlane) => (!stageable ? "stable, cannot take part" : data.has(id) ? "candidate" : "stable");
+}
+
+/** Returns the id of the running rollout, if it stages the object. */
+export function useStagedIn(group: string, key: ResourceKey) {
+  const id = summaryOf(group)?.rollout?.id;
+  const { data } = useQuery([group, id], async () => (id ? (await api.rollout(group, id)).rollout?.staged : undefined));
+  return data?.some((staged) => staged.kind === key.kind && staged.id === key.id) ? id : undefined;
 }
