@@ -4,7 +4,9 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -19,7 +21,7 @@ func newRolloutCollector(st func() *state.State) *rolloutCollector {
 		state: st,
 		step:  prometheus.NewDesc("muster_rollout_step", "The step of the group's running rollout, from 1.", []string{"group"}, nil),
 		last: prometheus.NewDesc("muster_rollout_changed_timestamp_seconds",
-			"When the group's newest rollout began its step or ended, in Unix time.", []string{"group", "state"}, nil),
+			"When the group's newest rollout began its step or ended, and when the last was reverted, in Unix time.", []string{"group", "state"}, nil),
 	}
 }
 
@@ -32,19 +34,26 @@ func (c *rolloutCollector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *rolloutCollector) Collect(ch chan<- prometheus.Metric) {
 	for g := range c.state().Groups() {
-		r, at := g.Rollout(), g.Rollout().GetStepStartedAt()
-		if r != nil {
-			ch <- prometheus.MustNewConstMetric(c.step, prometheus.GaugeValue, float64(r.GetStep()+1), g.ID())
-		}
-		for revision := range g.Revisions() {
-			if r != nil {
-				break
-			}
-			r, at = revision.GetRollout().GetRollout(), revision.GetCommittedAt()
-		}
-		if r != nil {
+		changed := func(r *musterv1.Rollout, at *timestamppb.Timestamp) {
 			name := strings.ToLower(strings.TrimPrefix(r.GetState().String(), "ROLLOUT_STATE_"))
 			ch <- prometheus.MustNewConstMetric(c.last, prometheus.GaugeValue, float64(at.GetSeconds()), g.ID(), name)
+		}
+		newest := g.Rollout()
+		if newest != nil {
+			ch <- prometheus.MustNewConstMetric(c.step, prometheus.GaugeValue, float64(newest.GetStep()+1), g.ID())
+			changed(newest, newest.GetStepStartedAt())
+		}
+		// A later rollout does not hide a revert: a pipeline may start one before the next scrape.
+		for revision := range g.Revisions() {
+			r := revision.GetRollout().GetRollout()
+			reverted := r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_REVERTED
+			if r != nil && (newest == nil || reverted) {
+				newest = r
+				changed(r, revision.GetCommittedAt())
+			}
+			if reverted {
+				break
+			}
 		}
 	}
 }
