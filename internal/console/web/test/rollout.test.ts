@@ -200,3 +200,16 @@ test("an emergency fix aborts the rollout that stages its object, or skips the g
   await button(page, "Publish").click();
   await serves([201, 201, 201, 201]);
 });
+
+test("a change that was reviewed as a rollout is not published to all because another has started", async () => {
+  await open("groups/default/objects/route/hello");
+  await page.getByRole("textbox", { name: "YAML" }).click();
+  await page.keyboard.press("ControlOrMeta+a");
+  await page.keyboard.insertText(route(500));
+  await button(page, "Review changes").click();
+  await see(page, "starts a rollout with the plan");
+  await processes.muster(["apply", "-"], route(202).replaceAll("hello", "other"));
+  await button(page, "Publish").click();
+  await see(page, /rollout \d+ is still running/);
+  assert.deepEqual(await request(), [201, 201, 201, 201]);
+});

@@ -11,7 +11,7 @@ import { connectedOf } from "../ui/Status";
 import { Changes } from "./Changes";
 import { summaryOf } from "./state";
 
-export type SendOptions = Pick<CommitRequest, "dry_run" | "message" | "request_id" | "expected_revision" | "now">;
+export type SendOptions = Pick<CommitRequest, "dry_run" | "message" | "request_id" | "expected_revision" | "now" | "rollout">;
 
 interface Props {
   group: string;
@@ -81,13 +81,15 @@ export function Review({ group, title, submit, danger, wholeGroup, unstaged, sen
 
   async function publish(message?: string) {
     const expected_revision = wholeGroup ? (plan?.revision ?? "0") : undefined;
+    // Without a plan of its own, the change would reach all data planes if another rollout has started since.
+    const rollout = plan?.rollout ? plan.group?.rollout : undefined;
     const abort = plan?.aborts ? `Abort rollout ${plan.aborts}, and change` : "Change";
     if (now && !confirm(`${abort} all data planes at once?`)) return;
     try {
       // A rollout that started since must not be aborted unseen. One that ended may have been aborted by a first click.
       const running = now ? await runningRollout(group) : undefined;
       if (basisOf((await api.getGroup(group)).group) === basisOf(plan?.group) && (!running || running === plan?.aborts))
-        return onDone(await send({ message, request_id: plan?.requestId, expected_revision, now: now || undefined }));
+        return onDone(await send({ message, request_id: plan?.requestId, expected_revision, rollout, now: now || undefined }));
     } catch (error) {
       if (!hasCode(error, Code.Aborted)) throw error;
     }
