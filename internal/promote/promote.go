@@ -3,6 +3,7 @@ package promote
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -33,7 +34,7 @@ func Select(source Objects, named []resource.Key) []resource.Key {
 			keys = append(keys, resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetRoute().GetPluginConfigId()})
 		}
 	}
-	slices.SortFunc(keys, func(a, b resource.Key) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(keys, compareKeys)
 	return slices.Compact(keys)
 }
 
@@ -60,8 +61,23 @@ func Promote(keys []resource.Key, source, target, given Objects) (puts []*muster
 		}
 		puts = append(puts, r)
 	}
-	return puts, slices.Concat(problems, namesakes(keys, source, target), openings(puts, source, target))
+	return puts, slices.Concat(problems, namesakes(keys, source, target), borrowed(given, foreign), openings(puts, source, target))
 }
+
+// borrowed warns of given objects with the source's own addresses, as in a copy of its file. The groups may share
+// a node on purpose, so that is no error.
+func borrowed(given Objects, foreign map[string]bool) (warnings resource.Problems) {
+	for _, key := range slices.SortedFunc(maps.Keys(given), compareKeys) {
+		for _, address := range slices.Sorted(maps.Keys(addresses(Objects{key: given[key]}))) {
+			if foreign[address] {
+				warnings = append(warnings, resource.Problem{Object: key, Warning: true, Message: "the file has " + address + ", which so far only the source uses"})
+			}
+		}
+	}
+	return warnings
+}
+
+func compareKeys(a, b resource.Key) int { return strings.Compare(a.String(), b.String()) }
 
 // namesakes refuses objects that the target has under another id. The copy would stand beside that object, which
 // would go on serving its requests.

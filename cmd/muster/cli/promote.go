@@ -181,8 +181,8 @@ func (p *promotion) changes(keys []resource.Key, source, target promote.Objects)
 			resource.Normalize(r)
 			switch key := resource.KeyOf(r); {
 			case key.Kind == musterv1.Kind_KIND_UPSTREAM:
-				puts = append(puts, r)
-			case source[key] == nil:
+				puts, given[key] = append(puts, r), r
+			case source[key] == nil && target[key] == nil: // a dump of the target is a valid file
 				return nil, usagef("the files have %s, which group %s does not promote", namesOf(src.resources).of(key), p.from)
 			default:
 				given[key] = r
