@@ -63,6 +63,8 @@ type transaction struct {
 	// staging is the group's rollout afterwards, and event its transition, if there is one.
 	staging *staging
 	event   *musterv1.RolloutEvent
+	// stableOnly holds the objects that an abort deletes, and that the candidate had deleted already.
+	stableOnly []Change
 }
 
 // stamp is recorded with each changed resource.
@@ -92,10 +94,11 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 		}
 	}
 	secrets := secretsOf(cmd)
+	tx := newTransaction(g.view, stamp{g.Revision() + 1, author, at.GetSeconds()})
 	if reverts(cmd) && g.staging != nil {
+		tx.stableOnly = g.deletedFromStable(changes)
 		changes, secrets = g.withStable(changes, secrets)
 	}
-	tx := newTransaction(g.view, stamp{g.Revision() + 1, author, at.GetSeconds()})
 	if l := cmd.GetLevel(); l != 0 {
 		if err := checkLevel(l); err != nil {
 			return nil, err
@@ -338,6 +341,9 @@ func (t *transaction) answer(bodies bool) []*musterv1.ResourceChange {
 	out := make([]*musterv1.ResourceChange, 0, len(t.touched))
 	for _, key := range t.explicit {
 		out = append(out, t.change(key).committed(bodies))
+	}
+	for _, c := range t.stableOnly {
+		out = append(out, c.committed(bodies))
 	}
 	for _, key := range t.cascaded {
 		if c := t.change(key); c.Before != c.After {

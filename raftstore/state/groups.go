@@ -173,8 +173,8 @@ func (s *State) deleteGroup(c *musterv1.DeleteGroupCommand) (*State, Result) {
 	if !found {
 		return s, Result{Err: &NotFoundError{Group: c.GetId()}}
 	}
-	if g.view.Len() > 0 && !c.GetForce() {
-		return s, Result{Err: fmt.Errorf("group %q: %d resources: %w", g.ID(), g.view.Len(), ErrGroupNotEmpty)}
+	if n := max(g.view.Len(), g.Stable().view.Len()); n > 0 && !c.GetForce() {
+		return s, Result{Err: fmt.Errorf("group %q: %d resources: %w", g.ID(), n, ErrGroupNotEmpty)}
 	}
 	next := *s
 	next.groups, _, _ = s.groups.Delete([]byte(g.ID()))

@@ -15,12 +15,12 @@ const burstPause = time.Minute
 
 // thinned drops one minor revision from the older half of a history that exceeds its limit by one, so that
 // the others stay: the oldest change of endpoints, or else the oldest revision that its author followed up
-// within a burst or a series. The revision before a series is never minor. The newer half stays complete,
-// for readers that catch up. The caller must own the records.
+// within a burst or a series. The revision before a series is never minor, nor are the start and the end of a
+// rollout. The newer half stays complete, for readers that catch up. The caller must own the records.
 func (h history) thinned() history {
 	drop, ends := 0, h.seriesEnds()
 	for i := 1; i < len(h.records)/2; i++ { // the oldest anchors the base
-		if _, base := ends[h.records[i].revision()]; base {
+		if _, base := ends[h.records[i].revision()]; base || boundsRollout(h.records[i].info) {
 			continue
 		}
 		if h.records[i].endpoints && !precedesRun(h.records[i:]) {
@@ -41,6 +41,12 @@ func (h history) thinned() history {
 	}
 	h.records = slices.Delete(h.records, drop, drop+1)
 	return h
+}
+
+// boundsRollout reports whether a revision starts or ends a rollout. The start keeps the content before the
+// rollout, and only the end tells that the revisions between hold a candidate that was rejected.
+func boundsRollout(info *musterv1.Revision) bool {
+	return info.GetRollout().GetAction() == actionStart || info.GetRollout().GetRollout().GetEndedRevision() != 0
 }
 
 // seriesEnds returns the index of the newest record of each series, by the revision before the series.

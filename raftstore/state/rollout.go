@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -199,6 +200,18 @@ func (g *Group) withStable(changes []*musterv1.Change, secrets map[string]string
 	return slices.Concat(givenPuts, puts, givenDeletes, deletes), needed
 }
 
+// deletedFromStable returns the deletions among some changes of objects that only the stable side has.
+func (g *Group) deletedFromStable(changes []*musterv1.Change) (deleted []Change) {
+	for _, c := range changes {
+		key := resource.KeyFromProto(c.GetDelete())
+		if _, exists := g.view.Get(key); g.staging.staged[key] && !exists {
+			before, _ := g.staging.stable.Get(key)
+			deleted = append(deleted, Change{key, before, nil})
+		}
+	}
+	return deleted
+}
+
 // redoing returns the commands that make changes in another view, and the given secrets with those of v
 // that the puts need. Puts must come first, so that no cascade deletes a route that only moved.
 func (v View) redoing(changes []Change, secrets map[string]string) (puts, deletes []*musterv1.Change, needed map[string]string) {
@@ -299,7 +312,7 @@ func (t *transaction) transition(action musterv1.RolloutAction, cmd *musterv1.Co
 		return
 	}
 	if action >= actionFinish {
-		r.EndedRevision, r.Reason, t.staging = t.stamp.revision, cmd.GetMessage(), nil
+		r.EndedRevision, r.Reason, t.staging = t.stamp.revision, cmp.Or(cmd.GetMessage(), "requested by "+t.stamp.author), nil
 	} else {
 		t.staging = &staging{r, t.staging.staged, t.staging.stable}
 	}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // starting returns a transaction that starts a rollout of three steps; the second needs an approval.
@@ -67,6 +69,37 @@ func TestRollout_ARollbackRestoresOnlyAFinishedCandidate(t *testing.T) {
 				t.Errorf("after %v, a rollback to %d: %v", action, to, result.Err)
 			}
 		}
+	}
+}
+
+// Without the revision that ended a rollout, its candidate would pass for ordinary content.
+func TestRollout_AThinnedHistoryKeepsItsEnd(t *testing.T) {
+	s := do(t, New(), &musterv1.Group{Id: "g", Level: 4, HistoryLimit: 8}, by("ann", 0, commit("g", upstream("", 1))),
+		by("bob", 100, starting(upstream("", 2), put(service("a", "")))))
+	s = do(t, s, by("cy", 200, acting(group(t, s, "g"), actionAbort)))
+	for i := range 6 {
+		s = do(t, s, by("cy", 201+i, commit("g", put(service("b", itoa(i))))))
+	}
+	if _, result := s.Apply(command(&musterv1.CommitCommand{Group: "g", RollbackTo: 2})); result.Err == nil {
+		t.Errorf("rolled back to the aborted candidate; the history has %s", keptRevisions(group(t, s, "g")))
+	}
+}
+
+func TestRollout_AGroupIsNotEmptyWhileItsStableSideHasObjects(t *testing.T) {
+	s := do(t, New(), &musterv1.Group{Id: "g"}, commit("g", put(service("a", ""))), starting(del("service/a")))
+	if err := fails(t, s, &musterv1.DeleteGroupCommand{Id: "g"}); !errors.Is(err, ErrGroupNotEmpty) {
+		t.Error(err)
+	}
+}
+
+func TestRollout_AnEmergencyReportsWhatItDeletesAndWhoAsked(t *testing.T) {
+	s := do(t, New(), &musterv1.Group{Id: "g"}, commit("g", put(service("a", ""))), starting(del("service/a")))
+	s, result := s.Apply(command(acting(group(t, s, "g"), actionAbort, del("service/a"))))
+	if got := results(result.Commit.GetChanges()); got != "deleted service/a" {
+		t.Errorf("got %q, %v", got, result.Err)
+	}
+	if info, _ := group(t, s, "g").RevisionInfo(3); info.GetRollout().GetRollout().GetReason() != "requested by alice" {
+		t.Errorf("the revision is %v", info)
 	}
 }
 
@@ -225,6 +258,105 @@ func TestRollout_KeepsItsInvariantsInAnyOrder(t *testing.T) {
 			}
 			if !bytes.Equal(encoded(t, s), encoded(t, restored)) || first.Of(s) != second.Of(restored) {
 				t.Fatal("a server that restored a snapshot differs from one that did not")
+			}
+		}
+	})
+}
+
+// drawWithSecret returns a change of an upstream, of a route that refers to one and to a secret, or of a consumer.
+func drawWithSecret(t *rapid.T) *musterv1.Change {
+	ids := rapid.SampledFrom([]string{"a", "b"})
+	id := ids.Draw(t, "id")
+	var r *musterv1.Resource
+	switch rapid.IntRange(0, 4).Draw(t, "kind") {
+	case 0:
+		r = &musterv1.Resource{Kind: &musterv1.Resource_Upstream{Upstream: &musterv1.Upstream{Id: id, Desc: ids.Draw(t, "desc")}}}
+	case 1:
+		r = consumer(id)
+	case 2:
+		r = credential(id, "k")
+	default:
+		r = route(id, "", "")
+		r.GetRoute().UpstreamId = rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "upstream")
+		ref := structpb.NewStringValue("$env://" + ids.Draw(t, "secret"))
+		r.GetRoute().Plugins = map[string]*structpb.Struct{"openid-connect": {Fields: map[string]*structpb.Value{"client_secret": ref}}}
+	}
+	if rapid.IntRange(0, 2).Draw(t, "delete") == 0 {
+		return del(resource.KeyOf(r).String())
+	}
+	return put(r)
+}
+
+// The model is what a secret manager holds, and which consumers and credentials were last written.
+func TestRollout_NeverDelaysOrUndoesWhatIsUrgent(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		s := do(discard{}, New(), &musterv1.Group{Id: "g", HistoryLimit: 4, Level: 4})
+		manager, urgent := map[string]string{"$env://a": "first", "$env://b": "first"}, content{}
+		for step := range rapid.IntRange(10, 60).Draw(t, "steps") {
+			g, _ := s.Group("g")
+			changes := rapid.SliceOfN(rapid.Custom(drawWithSecret), 1, 3).Draw(t, "changes")
+			c, mustSucceed := commit("g", changes...), false
+			switch ref := "$env://" + rapid.SampledFrom([]string{"a", "b"}).Draw(t, "ref"); rapid.IntRange(0, 9).Draw(t, "what") {
+			case 0, 1:
+				c = starting(changes...)
+			case 2:
+				c, mustSucceed = acting(g, rapid.SampledFrom([]musterv1.RolloutAction{actionFinish, actionAbort, actionRevert}).Draw(t, "end")), g.Rollout() != nil
+			case 3:
+				c = acting(g, actionAbort, changes...)
+			case 4:
+				manager[ref] = itoa(step)
+				c, mustSucceed = &musterv1.CommitCommand{Group: "g", Secrets: map[string]string{ref: manager[ref]}}, true
+			case 5:
+				manager[ref] = tombstone
+				c, mustSucceed = &musterv1.CommitCommand{Group: "g", DeletedSecrets: []string{ref}}, true
+			case 6:
+				if len(urgent) > 0 {
+					c, mustSucceed = commit("g", del(rapid.SampledFrom(slices.Sorted(maps.Keys(urgent))).Draw(t, "revoked"))), true
+				}
+			case 7: // a restore
+				restored, err := Restore(s.Snapshot())
+				if err != nil {
+					t.Fatal(err)
+				}
+				s = restored.WithEpoch(g.Epoch() + 1)
+			}
+			if c.Secrets == nil {
+				c.Secrets = map[string]string{}
+			}
+			for _, change := range c.GetChanges() { // the leader looks up the secrets of a transaction
+				for _, ref := range resource.SecretRefs(change.GetPut()) {
+					if manager[ref] == tombstone {
+						c.DeletedSecrets = append(c.DeletedSecrets, ref)
+					} else {
+						c.Secrets[ref] = manager[ref]
+					}
+				}
+			}
+			next, result := s.Apply(command(c))
+			if s = next; mustSucceed && result.Err != nil {
+				t.Fatalf("%v was refused: %v", c, result.Err)
+			}
+			for _, change := range c.GetChanges() {
+				if key := resource.KeyOf(change.GetPut()).String(); result.Err == nil && isUrgent(key) {
+					urgent[key] = ""
+				} else if key := resource.KeyFromProto(change.GetDelete()).String(); result.Err == nil && isUrgent(key) {
+					children := "credential/" + strings.TrimPrefix(key, "consumer/") + "/"
+					maps.DeleteFunc(urgent, func(k, _ string) bool { return k == key || strings.HasPrefix(k, children) })
+				}
+			}
+			g, _ = s.Group("g")
+			for side, view := range map[string]View{"candidate": g.View(), "stable side": g.Stable().View()} {
+				if has := contentOf(view).only(isUrgent); !maps.Equal(has, urgent) {
+					t.Fatalf("the %s has %v, want %v", side, has, urgent)
+				}
+				for e := range view.Entries() {
+					for _, ref := range resource.SecretRefs(e.Resource) {
+						served := e.Served().GetRoute().GetPlugins()["openid-connect"].GetFields()["client_secret"].GetStringValue()
+						if cmp.Or(served, tombstone) != manager[ref] {
+							t.Fatalf("the %s serves %s with %q, want %q", side, e.Key, served, manager[ref])
+						}
+					}
+				}
 			}
 		}
 	})
