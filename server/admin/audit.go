@@ -123,20 +123,53 @@ func (s *Service) noteCommit(ctx context.Context, tx *transaction, resp *musterv
 	for _, c := range resp.GetChanges() {
 		objects.add(c.GetResult(), resource.KeyFromProto(c.GetKey()))
 	}
-	if change.Objects = objects.String(); change.Objects != "" || err != nil {
+	change.Objects = objects.String()
+	if event := s.rolloutEventOf(ctx, tx, resp); event != "" {
+		change.Objects = strings.TrimSuffix(event+"; "+change.Objects, "; ")
+	}
+	if change.Objects != "" || err != nil {
 		auth.NoteChange(ctx, change)
 	}
 }
 
+// rolloutEventOf describes the start or abort of a rollout by a transaction; empty if there was none.
+func (s *Service) rolloutEventOf(ctx context.Context, tx *transaction, resp *musterv1.CommitResponse) string {
+	mayAbort := tx.forward.GetCommit().GetNow() || tx.forward.GetRollback() != nil
+	if resp.GetRevision() <= tx.seen || resp.GetRollout() == 0 && !mayAbort {
+		return ""
+	}
+	g, err := s.groupAt(ctx, tx.group, resp.GetRevision())
+	if err != nil {
+		return ""
+	}
+	info, _ := g.RevisionInfo(resp.GetRevision())
+	switch r := info.GetRollout().GetRollout(); {
+	case r == nil:
+		return ""
+	case resp.GetRollout() != 0:
+		steps, _, _ := strings.Cut(r.GetPlan().GetText(), ";") // the options may have a webhook's URL
+		return fmt.Sprintf("started rollout %d with the plan %.100s", r.GetId(), steps)
+	case r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_ABORTED:
+		return fmt.Sprintf("aborted rollout %d: %.100s", r.GetId(), r.GetReason())
+	}
+	return ""
+}
+
 // onlyEndpoints reports whether a committed revision is known to have changed nothing but endpoints.
 func (s *Service) onlyEndpoints(ctx context.Context, group string, revision uint64) bool {
+	g, err := s.groupAt(ctx, group, revision)
+	return err == nil && g.OnlyEndpoints(revision)
+}
+
+// groupAt returns a group once this server has a committed revision of it.
+func (s *Service) groupAt(ctx context.Context, group string, revision uint64) (*state.Group, error) {
 	g, err := s.groupOf(group)
 	if err == nil && g.Revision() < revision { // a follower gets the leader's response before the log entry
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		g, err = s.readGroup(ctx, group, false)
+		return s.readGroup(ctx, group, false)
 	}
-	return err == nil && g.OnlyEndpoints(revision)
+	return g, err
 }
 
 // objectsOf lists the objects of a group that is deleted.

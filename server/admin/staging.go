@@ -78,7 +78,37 @@ func kindOf(c *musterv1.Change) musterv1.Kind {
 	return resource.KeyOf(c.GetPut()).Kind
 }
 
-// unstagedWarnings says which changes reach all data planes at once although the caller may expect otherwise.
+// rolloutWarnings says which changes are staged, or are not, although the caller may expect otherwise.
+func rolloutWarnings(before *state.Group, req *musterv1.CommitRequest, after state.Outcome) []*musterv1.Warning {
+	warnings := unstagedWarnings(before, req, after)
+	if after.Answer.GetRollout() == 0 {
+		return warnings
+	}
+	for _, c := range after.Group.Staged() {
+		if retiresCertificate(c) {
+			warnings = append(warnings, &musterv1.Warning{
+				Message: fmt.Sprintf("%s is staged: its old keys and client CA stay in use outside the cohort, and a revert restores them", c.Key),
+				Hint:    "if they are compromised, repeat the change with --now",
+			})
+		}
+	}
+	return warnings
+}
+
+// retiresCertificate reports whether a change deletes an ssl, or replaces its private keys or its client CA.
+func retiresCertificate(c state.Change) bool {
+	if c.Key.Kind != musterv1.Kind_KIND_SSL || c.Before == nil {
+		return false
+	}
+	if c.After == nil {
+		return true
+	}
+	before, after := c.Before.Resource.GetSsl(), c.After.Resource.GetSsl()
+	ca := before.GetClient().GetCa()
+	return before.GetKey() != after.GetKey() || !slices.Equal(before.GetKeys(), after.GetKeys()) || ca != "" && ca != after.GetClient().GetCa()
+}
+
+// unstagedWarnings says which changes reach all data planes at once.
 func unstagedWarnings(before *state.Group, req *musterv1.CommitRequest, after state.Outcome) []*musterv1.Warning {
 	changed := func(c state.Change) bool { return c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED }
 	urgent := slices.ContainsFunc(after.Changes, func(c state.Change) bool { return changed(c) && c.Urgent() })
@@ -99,6 +129,19 @@ func unstagedWarnings(before *state.Group, req *musterv1.CommitRequest, after st
 // before, and neither a quota nor a secret manager may prevent an abort.
 func onlyTransition(commit *musterv1.CommitCommand) bool {
 	return commit.GetRollout() != nil && len(commit.GetChanges()) == 0 && commit.GetRollbackTo() == 0
+}
+
+// beyondAbort returns an outcome that includes an abort as a change of the stable side. Only that is validated,
+// because most data planes serve the restored objects already, and they must not block an emergency fix.
+func beyondAbort(before *state.Group, after state.Outcome) state.Outcome {
+	staged := map[resource.Key]bool{}
+	for _, c := range before.Staged() {
+		staged[c.Key] = true
+	}
+	after.Changes = slices.DeleteFunc(after.Group.StableChanges(before), func(c state.Change) bool {
+		return staged[c.Key] && c.Result() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED
+	})
+	return after
 }
 
 // checkStable validates what a transaction does to the stable side of a rollout.

@@ -42,6 +42,8 @@ type transaction struct {
 	documents map[string]error
 	// startRefusal, which command sets, is returned if the transaction would start a rollout.
 	startRefusal error
+	// seen is the revision of the group that this server had when the call began.
+	seen uint64
 	// forward is the request as another server gets it, without the author.
 	forward *musterv1.WriteRequest
 }
@@ -57,6 +59,9 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 	// Here as well as at the leader, which may be too old to check.
 	if err := s.checkServers(ctx, tx.forward.GetCommit().GetChanges()); err != nil {
 		return nil, err
+	}
+	if g, err := s.groupOf(tx.group); err == nil {
+		tx.seen = g.Revision()
 	}
 	run := s.commit
 	if tx.dryRun {
@@ -292,22 +297,27 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 	if commit.GetLevel() != 0 {
 		e.compiled = nil // the publisher compiles the whole group again
 	}
-	if len(problems) == 0 && len(e.outcome.Changes) > 0 {
-		if err := s.checkRoom(g, e.outcome.Group); err != nil {
+	before, own, base := g, e.outcome, compiled
+	if err == nil && commit.GetRollout().GetAction() == musterv1.RolloutAction_ROLLOUT_ACTION_ABORT {
+		before, own, base = g.Stable(), beyondAbort(g, e.outcome), nil
+		defer func() { e.compiled = nil }() // it lacks the restored objects' new entries
+	}
+	if len(problems) == 0 && len(own.Changes) > 0 {
+		if err := s.checkRoom(before, own.Group); err != nil {
 			return nil, err
 		}
-		if err := s.checkRawResources(g.ID(), e.outcome.Changes); err != nil {
+		if err := s.checkRawResources(g.ID(), own.Changes); err != nil {
 			return nil, err
 		}
-		if err := s.checkDocuments(tx, e.outcome); err != nil {
+		if err := s.checkDocuments(tx, own); err != nil {
 			return nil, err
 		}
-		if problems, err = s.checkSecrets(e.outcome.Group, e.outcome.Changes, onlyLearns(commit)); err != nil {
+		if problems, err = s.checkSecrets(own.Group, own.Changes, onlyLearns(commit)); err != nil {
 			return nil, err
 		}
-		problems = append(problems, s.checkReferences(e.outcome.Group.View(), e.outcome.Changes)...)
+		problems = append(problems, s.checkReferences(own.Group.View(), own.Changes)...)
 		if len(problems) == 0 { // else the compiler would repeat them
-			if e.compiled, problems, err = s.trial(ctx, tx, compiled, g, e.outcome); err != nil {
+			if e.compiled, problems, err = s.trial(ctx, tx, base, before, own); err != nil {
 				return nil, err
 			}
 			if e.compiled != nil {
@@ -331,7 +341,7 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 		return nil, &invalidError{violationsOf(problems, commit.GetChanges())}
 	}
 	if req := tx.forward.GetCommit(); req != nil {
-		e.warnings = append(e.warnings, unstagedWarnings(g, req, e.outcome)...)
+		e.warnings = append(e.warnings, rolloutWarnings(g, req, e.outcome)...)
 	}
 	e.warnings = append(e.warnings, s.openIDWarnings(tx, e.outcome.Group.View(), commit.GetChanges())...)
 	return e, nil
