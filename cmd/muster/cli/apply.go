@@ -20,6 +20,8 @@ type writeFlags struct {
 	now      bool
 	// wholeGroup is set if the command also deletes what its files lack, so that every staged change is its own.
 	wholeGroup bool
+	// staged is the last rollout on which a transaction depended, or 0. waitFor sets it.
+	staged uint64
 }
 
 func (w *writeFlags) add(cmd *cobra.Command) {
@@ -152,7 +154,7 @@ func (c *client) apply(ctx context.Context, src *source, w *writeFlags) (*differ
 		return nil, nil, err
 	}
 	if w.now {
-		if err := d.override(ctx, c, src, false); err != nil {
+		if err := d.override(ctx, c, src, nil); err != nil {
 			return nil, nil, err
 		}
 	}

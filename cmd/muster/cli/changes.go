@@ -80,14 +80,29 @@ func (c *client) compare(ctx context.Context, src *source, deletions bool) (*dif
 	return d, nil
 }
 
-// override prepares the difference for --now. With prune, objects that the files lack stay deleted.
-func (d *difference) override(ctx context.Context, c *client, src *source, prune bool) error {
+// override prepares the difference for --now. Objects in prune that the files lack stay deleted; nil means none.
+func (d *difference) override(ctx context.Context, c *client, src *source, prune *scope) error {
 	r, err := c.runningRollout(ctx)
+	if r == nil {
+		return err
+	}
+	foreign := map[resource.Key]bool{}
+	if prune != nil && prune.limits() {
+		deleted, err := c.stagedDeletions(ctx, r, d.stored)
+		if err != nil {
+			return err
+		}
+		hasKind := prune.kindFilter(src)
+		for _, object := range deleted {
+			foreign[resource.KeyOf(object)] = !prune.owns(object) || !hasKind(object)
+			d.called.learn(object)
+		}
+	}
 	d.Override(r, d.stored, func(key resource.Key) bool {
 		_, declared := src.places[key]
-		return declared || !prune
+		return declared || prune == nil || foreign[key]
 	})
-	return err
+	return nil
 }
 
 // commit sends the difference as one transaction, based on the compared revision.

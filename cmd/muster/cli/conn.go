@@ -117,8 +117,8 @@ func (a *app) complete(list func(*client) ([]string, error)) ([]string, cobra.Sh
 }
 
 // each returns what get returns for each element.
-func each[T any](all []T, get func(T) string) []string {
-	out := make([]string, len(all))
+func each[T, U any](all []T, get func(T) U) []U {
+	out := make([]U, len(all))
 	for i, one := range all {
 		out[i] = get(one)
 	}

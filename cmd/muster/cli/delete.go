@@ -1,7 +1,12 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -47,6 +52,9 @@ for confirmation.`,
 		changes := make([]*musterv1.Change, len(keys))
 		for i, key := range keys {
 			found, err := c.find(ctx, key, 0, false)
+			if w.now && status.Code(err) == codes.NotFound {
+				found, err = c.findStable(ctx, key, err)
+			}
 			if err != nil {
 				return c.noResource(err, key)
 			}
@@ -94,6 +102,20 @@ for confirmation.`,
 		return w.waitFor(ctx, c, resp)
 	}
 	return cmd
+}
+
+// findStable finds an object that the running rollout deletes, and that the other data planes still serve. If
+// there is none, it returns notFound.
+func (c *client) findStable(ctx context.Context, key resource.Key, notFound error) (*musterv1.StoredResource, error) {
+	r, _ := c.runningRollout(ctx)
+	if r.GetId() <= 1 {
+		return nil, notFound
+	}
+	staged := each(r.GetStaged(), resource.KeyFromProto)
+	if found, err := c.find(ctx, key, r.GetId()-1, false); err == nil && slices.Contains(staged, resource.KeyOf(found.GetResource())) {
+		return found, nil
+	}
+	return nil, notFound
 }
 
 // deleteArgs parses `route orders` or any number of `route/orders`.

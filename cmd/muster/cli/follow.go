@@ -156,7 +156,7 @@ func (w *watcher) sync(ctx context.Context) error {
 		return errNotYet
 	}
 	maps.Copy(w.texts, src.texts)
-	revision, err := w.group.sync(ctx, src, attempt{mayDelete: mayDelete, repair: w.synced && w.backoff == 0})
+	revision, err := w.group.sync(ctx, src, attempt{mayDelete: mayDelete, repair: w.synced && w.backoff == 0, files: w.state})
 	if err == nil {
 		w.revision, w.texts = revision, src.texts
 	}

@@ -58,7 +58,12 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if w.dryRun {
 			return a.printChanges(c.group, rolledBack(preview), called, true)
 		}
-		if err := different(nil, preview.GetChanges()); err == nil {
+		running, err := c.runningRollout(ctx)
+		if err != nil {
+			return err
+		}
+		// The preview compares with the candidate, which most data planes may not have.
+		if running == nil && different(nil, preview.GetChanges()) == nil {
 			a.say("Group %s already has the content of %s.", c.group, rev(n))
 			return a.printChanges(c.group, rolledBack(preview), called, false)
 		}
@@ -70,6 +75,9 @@ rewritten. The command shows the changes and asks for confirmation.`,
 			}
 		}
 		action := fmt.Sprintf("roll group %s back to %s (%s)", c.group, rev(n), summary(preview.GetChanges()))
+		if running != nil {
+			action = fmt.Sprintf("abort rollout %d and %s", running.GetId(), action)
+		}
 		if err := a.confirm(yes, action, c.group, fmt.Sprintf("muster rollback --to %s -g %s", rev(n), shellQuote(c.group))); err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -51,6 +52,49 @@ func (c *client) runningRollout(ctx context.Context) (*musterv1.Rollout, error) 
 	return resp.GetRollout(), err
 }
 
+// rolloutOf returns the rollout on which the objects of a transaction depend, or 0: the one that it started, or
+// an earlier one that had staged them already. With wholeGroup every staged object counts.
+func (c *client) rolloutOf(ctx context.Context, resp *musterv1.CommitResponse, wholeGroup bool) (uint64, error) {
+	if resp.GetRollout() != 0 || !wholeGroup && unchanged(resp.GetChanges()) == 0 {
+		return resp.GetRollout(), nil
+	}
+	newest, err := c.getRollout(ctx, 0)
+	if status.Code(err) == codes.Unimplemented {
+		return 0, nil
+	}
+	r := newest.GetRollout()
+	ended := r.GetEndedRevision()
+	if r == nil || r.GetId() > resp.GetRevision() || ended != 0 && ended <= resp.GetRevision() {
+		return 0, err
+	}
+	if ended != 0 && !wholeGroup { // it has just ended, and no longer lists what it staged
+		start, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.group, From: r.GetId() - 1, To: r.GetId()})
+		if err != nil {
+			return 0, err
+		}
+		r.Staged = each(start.GetChanges(), (*musterv1.ResourceChange).GetKey)
+	}
+	if wholeGroup || plan.Stages(r, resp.GetChanges()) {
+		return r.GetId(), nil
+	}
+	return 0, nil
+}
+
+// stagedDeletions returns the objects that only the stable side of a rollout has, with masked secrets. The
+// candidate has the listed objects.
+func (c *client) stagedDeletions(ctx context.Context, r *musterv1.Rollout, candidate []*musterv1.StoredResource) ([]*musterv1.Resource, error) {
+	held := plan.ByKey(candidate)
+	keys := slices.DeleteFunc(each(r.GetStaged(), resource.KeyFromProto), func(key resource.Key) bool { return held[key] != nil })
+	before, err := c.fetch(ctx, r.GetId()-1, keys)
+	if status.Code(err) == codes.OutOfRange {
+		return nil, &failure{
+			err:  fmt.Errorf("the history no longer has the objects that rollout %d deletes; nothing was changed", r.GetId()),
+			code: exitConflict, try: "muster rollout abort -g " + shellQuote(c.group) + ", then repeat the command",
+		}
+	}
+	return each(keys, func(key resource.Key) *musterv1.Resource { return before[key].GetResource() }), err
+}
+
 // sayRollout says that data planes at one revision differ, if they do. It gives up quickly, because its callers
 // must also work without a quorum.
 func (c *client) sayRollout(ctx context.Context) {
@@ -63,25 +107,34 @@ func (c *client) sayRollout(ctx context.Context) {
 
 func (a *app) rolloutStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "status",
+		Use:   "status [ID]",
 		Short: "Show the group's rollout, or how the last one ended",
-		Long: `Show the steps and gates of the group's rollout, or how the last one ended. With --watch it
-prints the progress until the rollout ends, and exits with 8 if it was reverted or aborted.`,
-		Example: "  muster rollout status -g edge\n  muster rollout status --watch",
-		Args:    noArgs,
+		Long: `Show the steps and gates of the group's rollout, or how the last one ended. With an id from
+muster history it shows that rollout. With --watch it prints the progress until the rollout
+ends, and exits with 8 if it was reverted or aborted.`,
+		Example: "  muster rollout status -g edge\n  muster rollout status --watch\n  muster rollout status 42",
+		Args:    cobra.MaximumNArgs(1),
 	}
 	watch := cmd.Flags().BoolP("watch", "w", false, "follow the rollout until it ends")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) (err error) {
+		var id uint64
+		if len(args) > 0 {
+			if id, err = parseRev(args[0]); err != nil || id == 0 {
+				return usagef("%q is not the id of a rollout; muster history lists them", args[0])
+			}
+		}
 		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
 			return err
 		}
-		resp, err := c.getRollout(cmd.Context(), 0)
-		if err != nil {
+		resp, err := c.getRollout(cmd.Context(), id)
+		switch {
+		case err != nil:
 			return err
-		}
-		if resp.GetRollout() == nil {
+		case resp.GetRollout() == nil && id != 0:
+			return &failure{err: fmt.Errorf("the history of group %s has no rollout %d", c.group, id), code: exitNotFound, try: "muster history -g " + shellQuote(c.group)}
+		case resp.GetRollout() == nil:
 			return &failure{err: fmt.Errorf("the history of group %s has no rollout", c.group), code: exitNotFound, try: "muster apply FILE --rollout 5%:2m,100%"}
 		}
 		if *watch {
@@ -160,7 +213,7 @@ func (c *client) outcome(ctx context.Context, r *musterv1.Rollout) error {
 	}
 	return &failure{
 		err:  fmt.Errorf("rollout %d was %s in %s: %s", r.GetId(), rolloutState(r), rev(r.GetEndedRevision()), orDash(c.rolloutNamer(ctx)(r, r.GetReason()))),
-		code: exitReverted, try: "muster rollout status -g " + shellQuote(c.group),
+		code: exitReverted, try: fmt.Sprintf("muster rollout status %d -g %s", r.GetId(), shellQuote(c.group)),
 	}
 }
 

@@ -51,8 +51,8 @@ type syncing struct {
 	watch bool
 	write writeFlags
 	scope scope
-	// started is the rollout that the last change of the files started, and reverted whether it is known to have failed.
-	started  uint64
+	// files is the state of the files at the last transaction, and reverted whether its rollout is known to have failed.
+	files    string
 	reverted bool
 }
 
@@ -135,6 +135,8 @@ type attempt struct {
 	mayDelete bool
 	// repair is set if the group matched these files before. No difference means no commit and no output.
 	repair bool
+	// files identifies the state of watched files.
+	files string
 }
 
 // sync makes the group match what was read, and returns the revision at which it does.
@@ -159,11 +161,18 @@ func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, e
 	if err != nil {
 		return 0, err
 	}
+	if how.repair && len(d.Puts)+len(d.Deletions) == 0 {
+		return d.revision, nil
+	}
+	if reverted, err := s.wasReverted(ctx, c, how.files); reverted || err != nil {
+		return d.revision, err
+	}
+	if s.write.now {
+		if err := d.override(ctx, c, src, &s.scope); err != nil {
+			return 0, err
+		}
+	}
 	switch {
-	case how.repair && len(d.Puts)+len(d.Deletions) == 0:
-		return d.revision, nil
-	case how.repair && s.wasReverted(ctx, c):
-		return d.revision, nil
 	case len(d.Deletions) > 0 && !how.mayDelete:
 		return 0, errNotYet
 	case len(d.Deletions) > 0:
@@ -172,17 +181,12 @@ func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, e
 		}
 	}
 	s.write.wholeGroup = !s.scope.limits()
-	if s.write.now {
-		if err := d.override(ctx, c, src, s.write.wholeGroup); err != nil {
-			return 0, err
-		}
-	}
 	resp, err := d.commit(ctx, c, src, expected, s.write.request())
 	if err != nil {
 		return 0, err
 	}
-	if !how.repair || resp.GetRollout() != 0 {
-		s.started, s.reverted = resp.GetRollout(), false
+	if s.files != how.files {
+		s.files, s.write.staged, s.reverted = how.files, 0, false
 	}
 	s.yes = true // a watch asks only at startup
 	s.scope.remember(src.resources)
@@ -198,16 +202,23 @@ func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, e
 	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
 }
 
-// wasReverted reports whether the rollout of the current files failed. A repair would start it again and again.
-func (s *syncing) wasReverted(ctx context.Context, c *client) bool {
-	if s.started != 0 && !s.reverted {
-		resp, _ := c.getRollout(ctx, s.started) // after an error, the repair fails too
+// wasReverted reports whether the rollout of the files in this state failed. Repairs and retries would start it
+// again and again.
+func (s *syncing) wasReverted(ctx context.Context, c *client, files string) (bool, error) {
+	if s.write.staged == 0 || files != s.files {
+		return false, nil
+	}
+	if !s.reverted {
+		resp, err := c.getRollout(ctx, s.write.staged)
+		if err != nil {
+			return false, err
+		}
 		if r := resp.GetRollout(); r.GetEndedRevision() != 0 && c.outcome(ctx, r) != nil {
 			s.say("Not syncing again until the files change: %s.", c.outcome(ctx, r))
 			s.reverted = true
 		}
 	}
-	return s.reverted
+	return s.reverted, nil
 }
 
 // declinedError is the refusal to confirm deletions.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"time"
 
 	musterclient "github.com/musterhq/muster/client"
-	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -136,19 +136,21 @@ func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitRespons
 
 // waitFor waits for the revision of a transaction if --wait is set.
 func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.CommitResponse) error {
-	if !w.wait || w.dryRun {
+	if w.dryRun {
 		return nil
 	}
-	revision, id := resp.GetRevision(), resp.GetRollout()
-	if id == 0 { // a repeated command waits for the rollout of the first
-		r, err := c.runningRollout(ctx)
-		if err != nil {
-			return err
+	// Without --wait the transaction is the result, so a failure here only leaves out a note.
+	id, err := c.rolloutOf(ctx, resp, w.wholeGroup)
+	w.staged = cmp.Or(id, w.staged)
+	if !w.wait {
+		if id != resp.GetRollout() {
+			c.app.say("Rollout %d is not finished: only its cohort has the staged objects, and it may still be reverted.", id)
 		}
-		if w.wholeGroup || plan.Stages(r, resp.GetChanges()) {
-			id = r.GetId()
-		}
+		return nil
+	} else if err != nil {
+		return err
 	}
+	revision := resp.GetRevision()
 	if id != 0 {
 		ended, err := c.followRollout(ctx, id)
 		if err == nil {
