@@ -68,6 +68,21 @@ func TestNow_IsJudgedOnItsOwnChanges(t *testing.T) {
 	}
 }
 
+func TestNow_MayKeepTheCandidateAboveALoweredQuota(t *testing.T) {
+	h := newHarness(t)
+	h.group("g")
+	h.stored(starting(put(serviceOf("a", "10.0.0.1")), put(serviceOf("b", "10.0.0.1"))))
+	if _, err := h.svc.SetQuota(t.Context(), &musterv1.SetQuotaRequest{Group: "g", Quota: &musterv1.Quota{Objects: proto.Uint64(1)}}); err != nil {
+		t.Fatal(err)
+	}
+	changes := []*musterv1.Change{put(serviceOf("a", "10.0.0.2")), put(serviceOf("b", "10.0.0.2")), put(serviceOf("c", "10.0.0.2"))}
+	for _, n := range []int{3, 2} {
+		if _, err := h.admin.Commit(h.as(editorKey), &musterv1.CommitRequest{Group: "g", Now: true, Changes: changes[:n]}); (err == nil) != (n == 2) {
+			t.Errorf("%d objects: %v", n, err)
+		}
+	}
+}
+
 func TestAbort_NeedsNoCheckOfTheServers(t *testing.T) {
 	h := newHarness(t)
 	h.group("g")

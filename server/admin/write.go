@@ -303,7 +303,8 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 		defer func() { e.compiled = nil }() // it lacks the restored objects' new entries
 	}
 	if len(problems) == 0 && len(own.Changes) > 0 {
-		if err := s.checkRoom(before, own.Group); err != nil {
+		// An abort may keep the size of either side.
+		if err := s.checkRoom(before, own.Group); err != nil && s.checkRoom(g, own.Group) != nil {
 			return nil, err
 		}
 		if err := s.checkRawResources(g.ID(), own.Changes); err != nil {
