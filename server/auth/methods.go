@@ -139,7 +139,10 @@ func (n need) refused(g *musterv1.Grant, request any) (Action, bool) {
 	changes, writes := changesOf(request)
 	if !writes || len(changes) == 0 || may(Action{Write, KindAny}) && may(Action{Delete, KindAny}) {
 		changes = nil
-		if !may(n.Action) {
+		// A repeated apply commits no changes, and must succeed for whoever could make the first.
+		_, commits := request.(*musterv1.CommitRequest)
+		writesSome := func(r *musterv1.Rule) bool { return r.GetVerb() == Write && may(Action{Write, r.GetKind()}) }
+		if !may(n.Action) && (!commits || !slices.ContainsFunc(g.GetRules(), writesSome)) {
 			return n.Action, true
 		}
 	}
