@@ -26,6 +26,9 @@ const (
 	TrafficCohort, TrafficRest = "cohort", "rest"
 	// The tags of the histograms.
 	TrafficService, TrafficRouteName, TrafficStatus = "service", "route", "code"
+	// TrafficGRPCStatus is the tag with the grpc-status of the headers or trailers, and TrafficFlags
+	// is the one with Envoy's response flags.
+	TrafficGRPCStatus, TrafficFlags = "grpc", "flags"
 	// TrafficNode is the resource attribute with the node's id. [MetadataGroup] is the one with its group.
 	TrafficNode = "muster.node"
 )

@@ -64,6 +64,7 @@ type exchange struct {
 	ctx       context.Context // ends with the client or a timeout
 	body      *replay         // nil without a body
 	cut       atomic.Bool     // cutBody has run
+	truncated bool            // the upstream's body ended with an error while the client waited for it
 	idle      time.Duration
 	idleTimer *time.Timer
 	tryIdle   time.Duration

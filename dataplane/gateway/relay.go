@@ -106,6 +106,7 @@ func (x *exchange) copyBody(resp *http.Response) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
+			x.truncated = x.in.Context().Err() == nil
 			return err
 		}
 	}

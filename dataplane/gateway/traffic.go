@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
+	"net/http"
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/traffic"
@@ -34,7 +36,12 @@ func (x *exchange) countForRollout() {
 	if x.route != nil {
 		route = wire.TrafficRoute(x.route.metadata[wire.AboutRoute].GetFields()["service"].GetStringValue(), x.route.name)
 	}
-	x.gw.traffic.Count(x.gw.cfg.Group, x.table.rollout.id, x.table.rollout.candidate, route, x.status, x.gw.now().Sub(x.started))
+	h := x.w.Header()
+	o := traffic.Outcome{Status: x.status, GRPCStatus: cmp.Or(h.Get("Grpc-Status"), h.Get(http.TrailerPrefix+"Grpc-Status")), Truncated: x.truncated}
+	if x.status == statusClientGone && x.flags == failureFlags[errClient] { // only the log has this status
+		o.Status = 0
+	}
+	x.gw.traffic.Count(x.gw.cfg.Group, x.table.rollout.id, x.table.rollout.candidate, route, o, x.gw.now().Sub(x.started))
 }
 
 func (g *Gateway) reportTraffic(ctx context.Context, t *musterv1.RolloutTraffic) error {

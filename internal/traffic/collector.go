@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -88,22 +87,22 @@ func (s side) add(routes []*musterv1.RouteTraffic) {
 	}
 }
 
-// count adds n requests with the same status and duration.
-func count(t *musterv1.RouteTraffic, status int, milliseconds float64, n uint64) {
+// count adds n requests with the same outcome and duration.
+func count(t *musterv1.RouteTraffic, o Outcome, milliseconds float64, n uint64) {
 	bounds := wire.TrafficBounds()
 	bucket, _ := slices.BinarySearch(bounds[:], milliseconds)
 	t.Requests += n
 	t.Latency[bucket] += n
-	switch {
-	case status >= http.StatusInternalServerError:
+	switch failed, denied := o.class(); {
+	case failed:
 		t.Errors += n
-	case status == http.StatusUnauthorized, status == http.StatusForbidden, status == http.StatusNotFound:
+	case denied:
 		t.Denied += n
 	}
 }
 
 // Count adds one request.
-func (c *Collector) Count(group string, rollout uint64, candidate bool, route string, status int, took time.Duration) {
+func (c *Collector) Count(group string, rollout uint64, candidate bool, route string, o Outcome, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.of(group, rollout)
@@ -111,7 +110,7 @@ func (c *Collector) Count(group string, rollout uint64, candidate bool, route st
 	if candidate {
 		to = s.cohort
 	}
-	count(to.of(route), status, float64(took.Milliseconds()), 1)
+	count(to.of(route), o, float64(took.Milliseconds()), 1)
 }
 
 // Add adds a report. The caller must have checked that its group and rollout exist.

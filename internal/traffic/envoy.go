@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
 	metricsv1 "go.opentelemetry.io/proto/otlp/metrics/v1"
@@ -40,15 +41,26 @@ func (s side) addPoint(point *metricsv1.HistogramDataPoint) {
 	tags, bounds := point.GetAttributes(), point.GetExplicitBounds()
 	route := wire.TrafficRoute(tag(tags, wire.TrafficService), tag(tags, wire.TrafficRouteName))
 	status, _ := strconv.Atoi(tag(tags, wire.TrafficStatus)) // 0 without a response
+	o := Outcome{
+		Status:     status,
+		GRPCStatus: strings.Trim(attribute(tags, wire.TrafficGRPCStatus), "-"),
+		Truncated:  slices.ContainsFunc(strings.Split(attribute(tags, wire.TrafficFlags), ","), truncates),
+	}
 	for i, n := range point.GetBucketCounts() {
 		bound := math.Inf(1)
 		if i < len(bounds) {
 			bound = bounds[i]
 		}
 		if n > 0 {
-			count(s.of(route), status, bound, n)
+			count(s.of(route), o, bound, n)
 		}
 	}
+}
+
+// truncates reports whether a response flag means that the upstream closed or reset the stream, broke the protocol,
+// or ran into the route's or the idle timeout.
+func truncates(flag string) bool {
+	return flag == "UC" || flag == "UR" || flag == "UPE" || flag == "UT" || flag == "SI"
 }
 
 // tag returns the value of a tag. Envoy writes a dash for none.

@@ -10,6 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	metricsv1 "go.opentelemetry.io/proto/otlp/metrics/v1"
+	"google.golang.org/protobuf/encoding/protojson"
+
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
@@ -46,11 +49,11 @@ func TestCollector_SendsSumsOnce(t *testing.T) {
 		t.Errorf("sent %v without requests", sent)
 	}
 	sent := collect(t, func(c *Collector) {
-		c.Count("g", 1, true, "of an earlier rollout", 500, 0)
-		c.Count("g", 2, true, "a", 200, 5*time.Millisecond)
-		c.Count("g", 2, true, "a", 503, 6*time.Millisecond)
-		c.Count("g", 2, true, "a", 429, time.Minute)
-		c.Count("g", 2, false, "", 404, 0)
+		c.Count("g", 1, true, "of an earlier rollout", Outcome{Status: 500}, 0)
+		c.Count("g", 2, true, "a", Outcome{Status: 200}, 5*time.Millisecond)
+		c.Count("g", 2, true, "a", Outcome{Status: 503}, 6*time.Millisecond)
+		c.Count("g", 2, true, "a", Outcome{Status: 429}, time.Minute)
+		c.Count("g", 2, false, "", Outcome{Status: 404}, 0)
 		c.Add(&musterv1.RolloutTraffic{Group: "g", Id: 2, Cohort: []*musterv1.RouteTraffic{{Route: "a", Requests: 2, Denied: 9, Latency: []uint64{1, 20: 1}}}})
 	})
 	if len(sent) != 1 || sent[0].GetGroup() != "g" || sent[0].GetId() != 2 {
@@ -64,9 +67,9 @@ func TestCollector_SendsSumsOnce(t *testing.T) {
 
 func TestCollector_BoundsRoutesAndKeepsTheirRequests(t *testing.T) {
 	sent := collect(t, func(c *Collector) {
-		c.Count("g", 1, false, strings.Repeat("x", maxRouteID+1), 200, 0)
+		c.Count("g", 1, false, strings.Repeat("x", maxRouteID+1), Outcome{Status: 200}, 0)
 		for i := range 2 * maxRoutes {
-			c.Count("g", 1, false, fmt.Sprint(i), 200, 0)
+			c.Count("g", 1, false, fmt.Sprint(i), Outcome{Status: 200}, 0)
 		}
 	})
 	var requests uint64
@@ -90,6 +93,34 @@ func TestSample_IsBounded(t *testing.T) {
 		}
 		if n < c.least || n > c.most {
 			t.Errorf("%d of %d data planes report, want %d to %d", n, c.planes, c.least, c.most)
+		}
+	}
+}
+
+func TestFromEnvoy_CountsFailuresWithoutA5xx(t *testing.T) {
+	for _, c := range []struct{ code, grpc, flags, want string }{
+		{"200", "", "-", "ok"},
+		{"200", "", "DC", "ok"},
+		{"200", "0", "-", "ok"},
+		{"200", "3", "-", "ok"},
+		{"429", "", "RL", "ok"},
+		{"101", "", "SI", "ok"},
+		{"0", "", "DC", "error"},
+		{"200", "", "UPE", "error"},
+		{"200", "", "DI,UT", "error"},
+		{"200", "14", "UH", "error"},
+		{"200", "13", "-", "error"},
+		{"200", "16", "-", "denied"},
+		{"200", "12", "NC", "denied"},
+	} {
+		var export metricsv1.ResourceMetrics
+		if err := protojson.Unmarshal(fmt.Appendf(nil, `{"scopeMetrics": [{"metrics": [{"name": "muster_rollout.rest", "histogram": {
+			"aggregationTemporality": 1, "dataPoints": [{"bucketCounts": [1], "attributes": [{"key": "code", "value": {"stringValue": %q}},
+			{"key": "grpc", "value": {"stringValue": %q}}, {"key": "flags", "value": {"stringValue": %q}}]}]}}]}]}`, c.code, c.grpc, c.flags), &export); err != nil {
+			t.Fatal(err)
+		}
+		if r := FromEnvoy(&export).GetRest()[0]; (r.GetErrors() == 1) != (c.want == "error") || (r.GetDenied() == 1) != (c.want == "denied") {
+			t.Errorf("%+v: got %v", c, r)
 		}
 	}
 }

@@ -20,6 +20,9 @@ func addTrafficLoggers(m *hcmv3.HttpConnectionManager) {
 				{Name: wire.TrafficService, ValueFormat: "%METADATA(ROUTE:" + wire.AboutRoute + ":service)%"},
 				{Name: wire.TrafficRouteName, ValueFormat: "%ROUTE_NAME%"},
 				{Name: wire.TrafficStatus, ValueFormat: "%RESPONSE_CODE%"},
+				// %GRPC_STATUS% would be UNKNOWN for each stream that its client ends. The lengths bound the series.
+				{Name: wire.TrafficGRPCStatus, ValueFormat: "%RESP(grpc-status):2%%TRAILER(grpc-status):2%"},
+				{Name: wire.TrafficFlags, ValueFormat: "%RESPONSE_FLAGS%"},
 			}},
 		}}}
 		//lint:ignore SA1019 older Envoys know nothing else
