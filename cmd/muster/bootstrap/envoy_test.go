@@ -58,6 +58,14 @@ func TestTheBootstrapIsWhatItsMessageSays(t *testing.T) {
 	}
 }
 
+// Without eviction, Envoy 1.37 exports a histogram for each route every 5 seconds from its first rollout on.
+func TestEnvoy_EvictsTheHistogramsOfRollouts(t *testing.T) {
+	b := read(t, Envoy{Group: "g", NodeID: "n", Servers: []string{"127.0.0.1:7943"}})
+	if b.GetStatsEvictionInterval().AsDuration() <= 0 {
+		t.Error("no eviction interval")
+	}
+}
+
 func TestListenOptionsTravelInTheNodesMetadata(t *testing.T) {
 	b := read(t, Envoy{Group: "g", NodeID: "n", Servers: []string{"[::1]:7943"}, ListenAddress: "127.0.0.1", HTTPPort: 1, HTTPSPort: 2, SotW: true})
 	listen := b.GetNode().GetMetadata().GetFields()[wire.MetadataListen].GetStructValue().GetFields()
