@@ -199,9 +199,10 @@ func forwarding(id string, socket *corev3.TransportSocket, proxy *anypb.Any) *li
 	}
 }
 
-// shortened removes the host from a type URL. Protobuf reads only what follows the last slash.
+// shortened gives a type URL the shortest host. Protobuf reads only what follows the last slash, but without a
+// host Envoy cannot print its /config_dump.
 func shortened(a *anypb.Any) *anypb.Any {
-	return &anypb.Any{TypeUrl: "/" + string(a.MessageName()), Value: a.GetValue()}
+	return &anypb.Any{TypeUrl: "t/" + string(a.MessageName()), Value: a.GetValue()}
 }
 
 // terminating returns the chains of the outer listener and the matcher that selects them.

@@ -94,6 +94,18 @@ func TestHTTPSForEnvoy_Size(t *testing.T) {
 	}
 }
 
+// With a type URL that has no host, Envoy's /config_dump is only an error message.
+func TestHTTPSForEnvoy_TypeURLsHaveAHost(t *testing.T) {
+	chains, _ := chainsForEnvoy(t, httpsAfter(t, manySsls(2))[0], true)
+	for _, c := range chains {
+		for _, url := range []string{c.GetFilters()[0].GetTypedConfig().GetTypeUrl(), c.GetTransportSocket().GetTypedConfig().GetTypeUrl()} {
+			if strings.Index(url, "/") < 1 {
+				t.Errorf("the chain %q has the type URL %q", c.GetName(), url)
+			}
+		}
+	}
+}
+
 func TestFull_ReservesTheInternalListenersName(t *testing.T) {
 	file, _ := resource.DecodeFile("case.yaml", []byte(`xds_resources: [{id: x, resource: {"@type": `+wire.ListenerType+`, name: muster_tls}}]`))
 	for level, want := range map[uint32]int{2: 0, 3: 0, 4: 1} {
