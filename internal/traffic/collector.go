@@ -105,6 +105,9 @@ func count(t *musterv1.RouteTraffic, o Outcome, milliseconds float64, n uint64) 
 func (c *Collector) Count(group string, rollout uint64, candidate bool, route string, o Outcome, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if s := c.groups[group]; s != nil && rollout < s.rollout {
+		return // a long request of an earlier rollout must not displace the sums
+	}
 	s := c.of(group, rollout)
 	to := s.rest
 	if candidate {

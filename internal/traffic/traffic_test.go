@@ -65,6 +65,17 @@ func TestCollector_SendsSumsOnce(t *testing.T) {
 	}
 }
 
+// A WebSocket or a download may end long after the rollout that routed it.
+func TestCollector_KeepsItsSumsWhenARequestOfAnEarlierRolloutEnds(t *testing.T) {
+	sent := collect(t, func(c *Collector) {
+		c.Count("g", 2, true, "a", Outcome{Status: 500}, 0)
+		c.Count("g", 1, true, "a", Outcome{Status: 200}, time.Hour)
+	})
+	if len(sent) != 1 || sent[0].GetId() != 2 || text(sent[0].GetCohort()) != "a:1,1,0[1 0 0 0 0 0 0 0 0 0 0 0]" {
+		t.Errorf("sent %v", sent)
+	}
+}
+
 func TestCollector_BoundsRoutesAndKeepsTheirRequests(t *testing.T) {
 	sent := collect(t, func(c *Collector) {
 		c.Count("g", 1, false, strings.Repeat("x", maxRouteID+1), Outcome{Status: 200}, 0)
