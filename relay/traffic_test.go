@@ -21,8 +21,9 @@ import (
 	"github.com/musterhq/muster/test/e2e/pki"
 )
 
-func TestTraffic_OnlyForTheGroupOfTheCertificate(t *testing.T) {
-	t.Parallel()
+// dialWithCertificate starts a relay with TLS, and connects to it as the data plane gw of a group.
+func dialWithCertificate(t *testing.T, c *centre, group string) *grpc.ClientConn {
+	t.Helper()
 	ca, err := pki.New("traffic")
 	if err != nil {
 		t.Fatal(err)
@@ -31,15 +32,10 @@ func TestTraffic_OnlyForTheGroupOfTheCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := ca.Brief("gw", time.Hour, &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/group/mine/node/gw"})
+	leaf, err := ca.Brief("gw", time.Hour, &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/group/" + group + "/node/gw"})
 	pem := filepath.Join(t.TempDir(), "all.pem")
 	if err := errors.Join(err, os.WriteFile(pem, []byte(own.CertPEM+ca.CertPEM+own.KeyPEM), 0o600)); err != nil {
 		t.Fatal(err)
-	}
-	c := newCentre(t)
-	for _, group := range []string{"mine", "other"} {
-		c.group(group, nil)
-		c.service(group, "a", 80)
 	}
 	r := newRelay(t, "r", []string{c.addr()}, func(cfg *Config) {
 		cfg.Insecure, cfg.TrustDomain, cfg.TLS = false, "example.org", auth.TLSFiles{CertFile: pem, KeyFile: pem, ClientCAFile: pem}
@@ -48,7 +44,18 @@ func TestTraffic_OnlyForTheGroupOfTheCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+func TestTraffic_OnlyForTheGroupOfTheCertificate(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	for _, group := range []string{"mine", "other"} {
+		c.group(group, nil)
+		c.service(group, "a", 80)
+	}
+	conn := dialWithCertificate(t, c, "mine")
 	report := func(group, node string, relay bool) error {
 		_, err := musterv1.NewTrafficServiceClient(conn).ReportTraffic(t.Context(), &musterv1.ReportTrafficRequest{
 			Node: node, Relay: relay, Traffic: &musterv1.RolloutTraffic{Group: group, Id: 1},
@@ -71,4 +78,27 @@ func TestTraffic_OnlyForTheGroupOfTheCertificate(t *testing.T) {
 			t.Errorf("call %d: %v", i, err)
 		}
 	}
+}
+
+// Any data plane can call itself an agent.
+func TestTraffic_AnAgentOutsideTheCohortDoesNotCountForIt(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	c.group("edge", nil)
+	c.service("edge", "a", 80)
+	newPlane(t, "member", "edge", []string{c.addr()}, canary)
+	id := c.stage(1, stagedService())
+	client := musterv1.NewTrafficServiceClient(dialWithCertificate(t, c, "edge"))
+	one := []*musterv1.RouteTraffic{{Requests: 1}}
+	eventually(t, "the leader has a report", func() bool {
+		_, _ = client.ReportTraffic(t.Context(), &musterv1.ReportTrafficRequest{
+			Node: "gw", Relay: true, Traffic: &musterv1.RolloutTraffic{Group: "edge", Id: id, Cohort: one, Rest: one},
+		})
+		resp, _ := c.srv.Admin().GetRollout(c.as(), &musterv1.GetRolloutRequest{Group: "edge"})
+		gates := resp.GetProgress().GetGates()
+		if len(gates) > 0 && gates[0].GetCohortRequests() > 0 {
+			t.Fatalf("counted for the cohort: %v", gates[0])
+		}
+		return len(gates) > 0 && gates[0].GetRestRequests() > 0
+	})
 }

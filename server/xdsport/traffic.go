@@ -37,8 +37,18 @@ func (s trafficService) ReportTraffic(ctx context.Context, req *musterv1.ReportT
 	if err != nil {
 		return nil, err
 	}
+	relay := req.GetRelay()
+	if relay {
+		scope, err := s.port.identities().AuthorizeRelay(ctx, req.GetNode())
+		if err != nil {
+			return nil, err
+		}
+		if scope.IsAgent() { // it has the certificate of one data plane, and so that one's side
+			snap, relay = snap.For(req.GetNode()), false
+		}
+	}
 	if rollout, _ := snap.Side(); rollout == t.GetId() {
-		s.add(snap, t, req.GetRelay())
+		s.add(snap, t, relay)
 	}
 	return &musterv1.ReportTrafficResponse{}, nil
 }
