@@ -156,9 +156,14 @@ func TestRolloutSides_GRPC(t *testing.T) {
 	answered(t, canary, canary.Mark(), "old")
 }
 
-// Gateways, relays and agents of 4413781 stay on the stable side, also below a new relay or between two.
+// Gateways, relays and agents of earlier releases stay on the stable side, also below a new relay or between two.
 func TestUpgrade_RolloutKeepsOldProgramsStable(t *testing.T) {
-	old := released(t, "4413781")
+	for _, release := range []string{"4413781", "17f3e78"} {
+		t.Run(release, func(t *testing.T) { checkOldProgramsStayStable(t, released(t, release)) })
+	}
+}
+
+func checkOldProgramsStayStable(t *testing.T, old string) {
 	ctx := t.Context()
 	a, b := startBackend(t, "a"), startBackend(t, "b")
 	s := newSite(t, 0)

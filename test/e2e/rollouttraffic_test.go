@@ -20,13 +20,16 @@ func gatedShop(backend *upstream.Backend) string {
 	return fmt.Sprintf(`services: [{id: shop, upstream: {nodes: {%q: 1}}, routes: [{id: orders, name: "Orders, v1.2", uris: [/*]}]}]`, backend.Addr())
 }
 
-// TestRolloutTraffic_Gates stages a healthy, a failing and a slow upstream for one of two data planes below a relay.
+// TestRolloutTraffic_Gates stages healthy, failing and slow upstreams for one of two data planes below a relay.
 func TestRolloutTraffic_Gates(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 0)
 	below := s.below(startRelay(t, func() (*control.Relay, error) { return control.StartRelay(muster, t.TempDir(), "edge", s.XDSAddr()) }))
 	stable, healthy, failing, slow := startBackend(t, "stable"), startBackend(t, "healthy"), startBackend(t, "failing"), startBackend(t, "slow")
-	for backend, behaviour := range map[*upstream.Backend]upstream.Behaviour{failing: {Status: 500}, slow: {Delay: 3 * time.Second}} {
+	failingGRPC := startBackend(t, "failing-grpc")
+	for backend, behaviour := range map[*upstream.Backend]upstream.Behaviour{
+		failing: {Status: 500}, failingGRPC: {Headers: map[string]string{"Grpc-Status": "14"}}, slow: {Delay: 3 * time.Second},
+	} {
 		if err := backend.Set(behaviour); err != nil {
 			t.Fatal(err)
 		}
@@ -66,6 +69,7 @@ func TestRolloutTraffic_Gates(t *testing.T) {
 					t.Fatal(err)
 				}
 				s.awaitGate(t, g.name, g.planes, failing, "latency=off", "errors fail shop/Orders, v1.2")
+				s.awaitGate(t, g.name, g.planes, failingGRPC, "latency=off", "errors fail shop/Orders, v1.2")
 				s.awaitGate(t, g.name, g.planes, slow, "errors=off", "latency fail")
 				for _, p := range g.planes {
 					p.checkCountingEnded(t)
