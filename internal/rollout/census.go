@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -74,8 +75,9 @@ func (c *census) tooMany(plan *musterv1.RolloutPlan, n int) bool {
 }
 
 // count compares the fleet with the stored cohort, so that a change which kills its canaries does not pass.
-// Members that stopped cleanly or now get the stable side through an older relay do not take part. One that keeps
-// restarting is lost however it stops, because a liveness probe ends a process cleanly.
+// Members that stopped cleanly or now get the stable side through an older relay do not take part, except that
+// their refusals count. One that keeps restarting is lost however it stops, because a liveness probe ends a
+// process cleanly.
 func (all canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, now time.Time) *census {
 	p := &musterv1.RolloutProgress{Id: r.GetId(), Step: r.GetStep()}
 	c := &census{progress: p}
@@ -97,15 +99,13 @@ func (all canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, now
 		if m.observe(dp, now) && !m.stopped {
 			c.dropped = append(c.dropped, id)
 		}
+		c.refusal = cmp.Or(c.refusal, refusalOf(r, dp))
 		crashing := len(m.drops) >= maxDrops
 		if !m.offline && !dp.GetStageable() || m.stopped && !crashing {
 			m.missing = time.Time{}
 			continue
 		}
 		p.Cohort++
-		if refusal := refusalOf(r, dp); refusal != "" {
-			c.refusal = refusal
-		}
 		if m.offline && len(p.GetOffline()) < maxNames {
 			p.Offline = append(p.Offline, id)
 		}

@@ -176,6 +176,10 @@ func TestJudge(t *testing.T) {
 		{"paused", plan, func(w *world) { w.rollout.State = musterv1.RolloutState_ROLLOUT_STATE_PAUSED }, steady(nil), 0, "paused"},
 		{"paused and failing", plan, func(w *world) { w.rollout.State = musterv1.RolloutState_ROLLOUT_STATE_PAUSED }, failing, revert, "gate errors"},
 		{"a refusal", plan, refusing(7, "route-0"), nil, revert, "refused route/route-0: bad"},
+		{"a refusal before a clean stop", plan, func(w *world) {
+			refusing(7, "route-0")(w)
+			offline(musterv1.OfflineReason_OFFLINE_REASON_STOPPED)(w)
+		}, nil, revert, "refused route/route-0: bad"},
 		{"an earlier refusal", plan, refusing(6, "route-0"), steady(nil), finish, "passed"},
 		{"a refusal of another write", plan, refusing(8, "route-1"), steady(nil), finish, "passed"},
 		{"lost canaries", "5%:0s;quiet=proceed", offline(musterv1.OfflineReason_OFFLINE_REASON_LOST), nil, revert, "2 of the cohort's 2 data planes are lost"},

@@ -1017,7 +1017,7 @@ type RolloutPlan struct {
 	// The plan as it was written, such as `5%:2m,region=eu-1:approve,100%`.
 	Text  string         `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	Steps []*RolloutStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
-	// By how many percentage points the cohort may exceed the rest in 5xx responses; in 401, 403 and 404; and in
+	// By how many percentage points the cohort may exceed the rest in failed, in denied, and in
 	// slow requests. 0 turns a gate off.
 	Errors  float64 `protobuf:"fixed64,3,opt,name=errors,proto3" json:"errors,omitempty"`
 	Denied  float64 `protobuf:"fixed64,4,opt,name=denied,proto3" json:"denied,omitempty"`

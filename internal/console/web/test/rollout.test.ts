@@ -121,7 +121,7 @@ test("the chart shows the cohort's errors, and the history why the rollout rever
   await apply("site=1:approve,50%:5m;errors=off,latency=90%");
   await eventually(async () => assert.deepEqual(await request(), [500, 200, 200, 200]));
   await open("groups/default/rollout");
-  await whileRequesting(() => page.getByRole("img", { name: /^5xx responses: cohort [1-9][\d.]* %, rest 0 %$/ }).isVisible());
+  await whileRequesting(() => page.getByRole("img", { name: /^Failed requests: cohort [1-9][\d.]* %, rest 0 %$/ }).isVisible());
   await whileRequesting(async () => (await page.locator('.line.cohort[d*="L"]').count()) === 3);
   await inspect(page, "rollout");
   await button(page, "Switch between light and dark").click();
@@ -133,7 +133,7 @@ test("the chart shows the cohort's errors, and the history why the rollout rever
   await apply("site=1:approve");
   await whileRequesting(() => page.getByText(/Rollout \d+ reverted in/).isVisible());
   await see(rows(page, "Gates").first(), "fail");
-  await page.getByRole("img", { name: /^5xx responses: cohort [1-9]/ }).waitFor();
+  await page.getByRole("img", { name: /^Failed requests: cohort [1-9]/ }).waitFor();
   await inspect(page, "rollout-reverted");
   await tab("History");
   await see(rows(page, "Revisions").filter({ hasText: /Rollout \d+ reverted/ }), "gate errors failed");

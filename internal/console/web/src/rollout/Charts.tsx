@@ -39,8 +39,8 @@ function percentile90(traffic: RouteTraffic[]) {
 }
 
 const measures: Measure[] = [
-  share("5xx responses", "errors"),
-  share("401, 403 and 404", "denied"),
+  share("Failed requests", "errors"),
+  share("Denied requests", "denied"),
   { title: "Latency, 90th percentile", of: percentile90, tops: [10, 50, 100, 500, 1000, 5000, 20_000], text: duration },
 ];
 

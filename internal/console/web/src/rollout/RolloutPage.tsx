@@ -203,7 +203,7 @@ function Steps({ rollout }: { rollout: Rollout }) {
   );
 }
 
-const gateTitles: Record<string, string> = { errors: "5xx responses", denied: "401, 403 and 404", latency: "Slow requests" };
+const gateTitles: Record<string, string> = { errors: "Failed requests", denied: "Denied requests", latency: "Slow requests" };
 /** Any other result, such as too little traffic, is a warning. */
 const gateTones: Record<string, Tone> = { pass: "ok", fail: "bad", off: "off" };
 
