@@ -20,28 +20,34 @@ const (
 	// A member that goes offline maxDrops times within dropWindow is crashing. Rolling restarts cause fewer.
 	maxDrops   = 5
 	dropWindow = 15 * time.Minute
-	maxNames   = 20
+	// An outage shorter than reconnect, after at least steadyAfter online, is routine.
+	reconnect   = time.Second
+	steadyAfter = time.Minute
+	maxNames    = 20
 )
 
 // canary is the history of one member of the cohort.
 type canary struct {
 	offline bool
-	stopped bool        // it announced its stop; kept if the fleet forgets it
-	missing time.Time   // since when it has been offline, or online without the candidate; zero if neither
+	changed time.Time   // when offline last changed
+	counted bool        // the current outage is in drops
 	drops   []time.Time // when it went offline, within dropWindow
+	stopped bool        // it announced its stop; kept if the fleet forgets it
+	missing time.Time   // since when it has lacked the candidate or been offline; zero if neither
 }
 
-// observe records the state of the member, which is nil if the fleet does not know it. It reports whether
-// the member has just gone offline.
+// observe records the state of the member, which is nil if the fleet does not know it. It reports a new drop. A
+// brief outage is one only if it follows another closely, because servers and relays ask data planes to reconnect.
 func (m *canary) observe(dp *musterv1.DataPlane, now time.Time) (dropped bool) {
 	if dp != nil {
 		m.stopped = dp.GetOfflineReason() == musterv1.OfflineReason_OFFLINE_REASON_STOPPED
 	}
 	if offline := dp == nil || !connected(dp); offline != m.offline {
-		m.offline, m.missing, dropped = offline, time.Time{}, offline
+		dropped = offline && now.Sub(m.changed) < steadyAfter
+		m.offline, m.changed, m.counted = offline, now, false
 	}
-	if dropped {
-		m.drops = append(m.drops, now)
+	if dropped = dropped || m.offline && !m.counted && now.Sub(m.changed) >= reconnect; dropped {
+		m.drops, m.counted = append(m.drops, now), true
 	}
 	m.drops = slices.DeleteFunc(m.drops, func(at time.Time) bool { return now.Sub(at) >= dropWindow })
 	return dropped
@@ -52,7 +58,7 @@ func (m *canary) overdue(now time.Time) bool {
 	if m.missing.IsZero() {
 		m.missing = now
 	}
-	return now.Sub(m.missing) >= stuckAfter || m.offline && now.Sub(m.missing) >= lostAfter
+	return now.Sub(m.missing) >= stuckAfter || m.offline && now.Sub(m.changed) >= lostAfter
 }
 
 // canaries are the members of a cohort by id.

@@ -303,6 +303,24 @@ func TestJudge_ACrashLoopReverts(t *testing.T) {
 	}
 }
 
+// Servers with xds_connection_age cause these reconnects.
+func TestJudge_ToleratesOnlyOccasionalBriefOutages(t *testing.T) {
+	for every, want := range map[time.Duration]musterv1.RolloutAction{90 * time.Second: finish, 10 * time.Second: revert} {
+		w := start(t, 7, "5%:20m")
+		var got musterv1.RolloutAction
+		for end := w.now.Add(22 * time.Minute); got == 0 && w.now.Before(end); {
+			w.canaries()[0].State = musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE
+			if got = w.run(time.Second, steady(nil)); got == 0 {
+				w.canaries()[0].State = musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED
+				got = w.run(every, steady(nil))
+			}
+		}
+		if got != want {
+			t.Errorf("every %v: got %v (%s), want %v", every, got, w.last.Progress.GetStatus(), want)
+		}
+	}
+}
+
 func TestJudge_AStoppedCanaryIsNotLostWhenTheFleetForgetsIt(t *testing.T) {
 	w := start(t, 7, "5%:2m")
 	stopped := w.canaries()[0]
