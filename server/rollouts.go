@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -10,10 +9,7 @@ import (
 
 	"github.com/musterhq/muster/internal/rollout"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/raftstore/state"
-	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/fleet"
-	"github.com/musterhq/muster/wire"
 )
 
 const (
@@ -36,6 +32,7 @@ type rollouts struct {
 // rolloutWatch is the leader's state of one rollout.
 type rolloutWatch struct {
 	id      uint64
+	renamed map[string]string // see changedRoutes
 	mu      sync.Mutex
 	judge   *rollout.Judge // nil when the watch has ended
 	lastSaw *musterv1.RolloutProgress
@@ -48,8 +45,14 @@ func (r *rollouts) watchOf(group string) *rolloutWatch {
 }
 
 // AddTraffic counts the requests that data planes report. It ignores those of a rollout that this server does not run.
+// It may modify t.
 func (r *rollouts) AddTraffic(t *musterv1.RolloutTraffic) {
 	if w := r.watchOf(t.GetGroup()); w != nil {
+		for _, route := range t.GetRest() {
+			if name, found := w.renamed[route.GetRoute()]; found {
+				route.Route = name
+			}
+		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.judge != nil {
@@ -87,7 +90,8 @@ func (r *rollouts) run(ctx context.Context) error {
 		for g := range r.s.store.State().Groups() {
 			w := r.watchOf(g.ID())
 			if g.Rollout() != nil && r.s.leads() && r.s.Ready() == nil && !w.watches(g.Rollout()) {
-				w = &rolloutWatch{id: g.Rollout().GetId(), judge: rollout.NewJudge(g.Rollout(), changedRoutes(g)), lastSaw: &musterv1.RolloutProgress{}}
+				changed, renamed := changedRoutes(g)
+				w = &rolloutWatch{id: g.Rollout().GetId(), renamed: renamed, judge: rollout.NewJudge(g.Rollout(), changed), lastSaw: &musterv1.RolloutProgress{}}
 				running.Go(func() { r.watch(ctx, g.ID(), w) })
 			}
 			if w != nil {
@@ -107,44 +111,6 @@ func (w *rolloutWatch) watches(r *musterv1.Rollout) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.judge != nil
-}
-
-// changedRoutes returns the routes that a rollout adds or changes, also through the objects that they use, sorted.
-// It is nil if there are none, as for a global rule. Stream routes are among them although nothing counts their
-// traffic, so that other requests do not pass their gates.
-func changedRoutes(g *state.Group) (routes []string) {
-	view := g.View()
-	addRoute := func(serviceID, name string) {
-		var service *musterv1.Service
-		if parent, found := view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: serviceID}); found {
-			service = parent.Resource.GetService()
-		}
-		routes = append(routes, wire.TrafficRoute(cmp.Or(service.GetName(), service.GetId()), name))
-	}
-	var add func(*state.Entry)
-	add = func(e *state.Entry) {
-		var users []*state.Entry
-		switch key := resource.KeyOf(e.Resource); key.Kind {
-		case musterv1.Kind_KIND_ROUTE:
-			addRoute(e.Resource.GetRoute().GetServiceId(), cmp.Or(e.Resource.GetRoute().GetName(), key.ID))
-		case musterv1.Kind_KIND_STREAM_ROUTE:
-			addRoute(e.Resource.GetStreamRoute().GetServiceId(), cmp.Or(e.Resource.GetStreamRoute().GetName(), key.ID))
-		case musterv1.Kind_KIND_SERVICE:
-			users = slices.AppendSeq(slices.Collect(view.RoutesOf(key.ID)), view.StreamRoutesOf(key.ID))
-		case musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG:
-			users = slices.Collect(view.Referrers(key))
-		default:
-		}
-		for _, user := range users {
-			add(user)
-		}
-	}
-	for _, c := range g.Staged() {
-		if c.After != nil {
-			add(c.After)
-		}
-	}
-	return slices.Compact(slices.Sorted(slices.Values(routes)))
 }
 
 // isGRPCClient reports whether a data plane is a connected proxyless gRPC client.

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/encoding/prototext"
 
@@ -35,17 +36,31 @@ func TestChangedRoutes_FollowsReferences(t *testing.T) {
 		`route {id: "1" name: "cart" service_id: "s"}`, `route {id: "2" upstream_id: "u"}`, `route {id: "3" plugin_config_id: "p"}`,
 		`stream_route {id: "4" upstream_id: "db"}`))
 	for staged, want := range map[string]string{
-		`route {id: "3" name: "new"}`:            "[new]",
-		`service {id: "s" name: "shop"}`:         "[shop/cart]",
-		`upstream {id: "u" name: "changed"}`:     "[2 shop/cart]",
-		`plugin_config {id: "p" desc: "change"}`: "[3]",
-		`upstream {id: "db" name: "changed"}`:    "[4]",
-		`global_rule {id: "all"}`:                "[]",
+		`route {id: "3" name: "new"}`:            "[new] map[3:new]",
+		`service {id: "s" name: "store"}`:        "[store/cart] map[shop/cart:store/cart]",
+		`upstream {id: "u" name: "changed"}`:     "[2 shop/cart] map[]",
+		`plugin_config {id: "p" desc: "change"}`: "[3] map[]",
+		`upstream {id: "db" name: "changed"}`:    "[4] map[]",
+		`global_rule {id: "all"}`:                "[] map[]",
 	} {
 		g, _ := apply(base, commit(`rollout {action: ROLLOUT_ACTION_START plan {steps {percent: 5}}}`, staged)).Group("g")
 		if got := fmt.Sprint(changedRoutes(g)); got != want || g.Rollout() == nil {
 			t.Errorf("%s: got %s, want %s", staged, got, want)
 		}
+	}
+}
+
+func TestRollouts_CompareARenamedRouteWithItself(t *testing.T) {
+	plan, _ := rollout.Parse("5%:1m")
+	running := &musterv1.Rollout{Id: 1, Plan: plan}
+	w := &rolloutWatch{id: 1, renamed: map[string]string{"pay": "payments"}, judge: rollout.NewJudge(running, nil)}
+	(&rollouts{watches: map[string]*rolloutWatch{"g": w}}).AddTraffic(&musterv1.RolloutTraffic{
+		Group: "g", Id: 1,
+		Cohort: []*musterv1.RouteTraffic{{Route: "shop", Requests: 950}, {Route: "payments", Requests: 50, Denied: 50}},
+		Rest:   []*musterv1.RouteTraffic{{Route: "shop", Requests: 9500}, {Route: "pay", Requests: 500}},
+	})
+	if got := w.judge.Decide(running, 0, nil, time.Now()).Progress.GetStatus(); !strings.Contains(got, "gate denied failed on route payments") {
+		t.Error(got)
 	}
 }
 
