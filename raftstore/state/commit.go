@@ -63,8 +63,10 @@ type transaction struct {
 	// staging is the group's rollout afterwards, and event its transition, if there is one.
 	staging *staging
 	event   *musterv1.RolloutEvent
-	// stableOnly holds the objects that an abort deletes, and that the candidate had deleted already.
+	// stableOnly holds the objects that an abort deletes, and that the candidate had deleted already. aborted is
+	// the rollout that it ends.
 	stableOnly []Change
+	aborted    *staging
 }
 
 // stamp is recorded with each changed resource.
@@ -96,7 +98,7 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 	secrets := secretsOf(cmd)
 	tx := newTransaction(g.view, stamp{g.Revision() + 1, author, at.GetSeconds()})
 	if reverts(cmd) && g.staging != nil {
-		tx.stableOnly = g.deletedFromStable(changes)
+		tx.stableOnly, tx.aborted = g.deletedFromStable(changes), g.staging
 		changes, secrets = g.withStable(changes, secrets)
 	}
 	if l := cmd.GetLevel(); l != 0 {
@@ -340,7 +342,11 @@ func (c Change) committed(bodies bool) *musterv1.ResourceChange {
 func (t *transaction) answer(bodies bool) []*musterv1.ResourceChange {
 	out := make([]*musterv1.ResourceChange, 0, len(t.touched))
 	for _, key := range t.explicit {
-		out = append(out, t.change(key).committed(bodies))
+		c := t.change(key)
+		if s := t.aborted; s != nil && s.staged[key] && c.Before == c.After { // new outside the cohort
+			c.Before, _ = s.stable.Get(key)
+		}
+		out = append(out, c.committed(bodies))
 	}
 	for _, c := range t.stableOnly {
 		out = append(out, c.committed(bodies))

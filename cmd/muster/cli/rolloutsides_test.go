@@ -51,6 +51,7 @@ func TestRollout_StatusAndAuditTellOfEarlierOnes(t *testing.T) {
 	t.Parallel()
 	s := startStaged(t, 1)
 	s.says(0, "apply b.yaml"+oneCanary, "rollout 2 started")
+	s.says(0, "apply b.yaml --now --dry-run", "route/shop updated")
 	s.muster("apply", "b.yaml", "--now", "-m", "cannot wait")
 	s.says(0, "apply c.yaml"+oneCanary, "rollout 4 started")
 	s.says(0, "rollout status 2", "r3: cannot wait")
@@ -59,7 +60,7 @@ func TestRollout_StatusAndAuditTellOfEarlierOnes(t *testing.T) {
 	s.says(exitInvalid, "rollout status 0", "is not the id of a rollout")
 	s.muster("rollback", "--to", "r1", "--yes")
 	if !t.Failed() {
-		s.shows("audit", "started rollout 2 with the plan site=0:approve", "aborted rollout 2: cannot wait", "aborted rollout 4")
+		s.shows("audit", "started rollout 2 with the plan site=0:approve", "aborted rollout 2: cannot wait; updated route/", "aborted rollout 4")
 	}
 }
 
