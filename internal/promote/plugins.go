@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"net"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -131,70 +128,6 @@ func set(config *structpb.Struct, path string, v *structpb.Value) {
 	default:
 		config.Fields[name] = v
 	}
-}
-
-// value masks references to secrets, so that they are filled in like secret values. It replaces strings that name a
-// host or node of the source by the value at the same path.
-func (l *localizer) value(path string, v, given, target *structpb.Value) *structpb.Value {
-	switch text := v.GetStringValue(); {
-	case resource.IsSecretRef(text), text != "" && resource.IsSecretRef(target.GetStringValue()):
-		return structpb.NewStringValue("***")
-	case l.isForeign(text):
-		if given == nil && target == nil {
-			l.missing = append(l.missing, path)
-		}
-		return cmp.Or(given, target, v)
-	}
-	for name, field := range v.GetStructValue().GetFields() {
-		v.GetStructValue().Fields[name] = l.value(path+"."+name, field, given.GetStructValue().GetFields()[name], target.GetStructValue().GetFields()[name])
-	}
-	for i, item := range v.GetListValue().GetValues() {
-		v.GetListValue().Values[i] = l.value(fmt.Sprintf("%s[%d]", path, i), item, itemOf(given, i), itemOf(target, i))
-	}
-	return v
-}
-
-func itemOf(list *structpb.Value, i int) *structpb.Value {
-	if items := list.GetListValue().GetValues(); i < len(items) {
-		return items[i]
-	}
-	return nil
-}
-
-// isForeign reports whether a text is an address or URL of the source, or a list with one.
-func (l *localizer) isForeign(text string) bool {
-	for address := range strings.SplitSeq(strings.ToLower(text), ",") {
-		address, _, _ = strings.Cut(strings.TrimSpace(address), "$") // a variable, such as $uri
-		if u, err := url.Parse(address); err == nil && u.Host != "" {
-			address = u.Host
-		}
-		if l.foreign[address] {
-			return true
-		}
-	}
-	return false
-}
-
-// addresses returns the ways in which plugins may name the hosts and nodes of some objects.
-func addresses(objects Objects) map[string]bool {
-	all := map[string]bool{}
-	for _, r := range objects {
-		names := slices.Concat(r.GetService().GetHosts(), r.GetRoute().GetHosts())
-		for _, u := range append([]*musterv1.Upstream{r.GetUpstream(), r.GetService().GetUpstream(), r.GetRoute().GetUpstream()}, r.GetService().GetUpstreams()...) {
-			names = append(names, u.GetUpstreamHost())
-			for _, n := range u.GetNodes() {
-				names = append(names, net.JoinHostPort(n.GetHost(), strconv.Itoa(int(n.GetPort()))))
-				if port := n.GetPort(); port == 0 || port == 80 || port == 443 {
-					names = append(names, n.GetHost())
-				}
-			}
-		}
-		for _, name := range names {
-			all[strings.ToLower(name)] = true
-		}
-	}
-	delete(all, "")
-	return all
 }
 
 // inlineUpstream is an upstream in a rule of traffic-split.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -42,12 +43,10 @@ func Select(source Objects, named []resource.Key) []resource.Key {
 // Each field that belongs to an environment comes from the object in given, or else from that in target; the problems say
 // where neither has it. Those that are warnings do not prevent the promotion.
 func Promote(keys []resource.Key, source, target, given Objects) (puts []*musterv1.Resource, problems resource.Problems) {
-	foreign := addresses(source)
-	for address := range addresses(target) {
-		delete(foreign, address)
-	}
+	own := addresses(target)
+	foreign := addresses(source).without(own)
 	for _, key := range keys {
-		l := &localizer{foreign: foreign}
+		l := &localizer{foreign: foreign, own: own}
 		r := l.object(proto.CloneOf(source[key]), given[key], target[key])
 		if given[key] != nil {
 			r, _, _ = resource.Unmask(r, given[key])
@@ -66,7 +65,7 @@ func Promote(keys []resource.Key, source, target, given Objects) (puts []*muster
 
 // borrowed warns of given objects with the source's own addresses, as in a copy of its file. The groups may share
 // a node on purpose, so that is no error.
-func borrowed(given Objects, foreign map[string]bool) (warnings resource.Problems) {
+func borrowed(given Objects, foreign addressSet) (warnings resource.Problems) {
 	for _, key := range slices.SortedFunc(maps.Keys(given), compareKeys) {
 		for _, address := range slices.Sorted(maps.Keys(addresses(Objects{key: given[key]}))) {
 			if foreign[address] {
@@ -108,8 +107,8 @@ func namesakes(keys []resource.Key, source, target Objects) (problems resource.P
 
 // localizer replaces what belongs to the source's environment in one object.
 type localizer struct {
-	// foreign holds the hosts and the addresses of nodes that only the source has.
-	foreign map[string]bool
+	// foreign holds the hosts and the addresses of nodes that only the source has, and own those of the target.
+	foreign, own addressSet
 	// missing and omitted list the required and the optional fields for which the target has no value.
 	missing, omitted []string
 }
@@ -138,6 +137,9 @@ func (l *localizer) object(r, given, target *musterv1.Resource) *musterv1.Resour
 		route.Hosts = l.hosts(route.GetHosts(), g.GetHosts(), t.GetHosts(), chosen)
 		route.ListenerIds = firstOf(g.GetListenerIds(), t.GetListenerIds(), route.GetListenerIds())
 		route.Upstream, route.UpstreamId = l.backend(route, g, t)
+		if vars := route.GetVars(); vars != nil {
+			route.Vars = l.value("vars", structpb.NewListValue(vars), listValue(g.GetVars()), listValue(t.GetVars())).GetListValue()
+		}
 		l.plugins(route.GetPlugins(), g.GetPlugins(), t.GetPlugins())
 	case *musterv1.Resource_PluginConfig:
 		l.plugins(k.PluginConfig.GetPlugins(), given.GetPluginConfig().GetPlugins(), target.GetPluginConfig().GetPlugins())
@@ -145,6 +147,14 @@ func (l *localizer) object(r, given, target *musterv1.Resource) *musterv1.Resour
 		l.plugins(k.GlobalRule.GetPlugins(), given.GetGlobalRule().GetPlugins(), target.GetGlobalRule().GetPlugins())
 	}
 	return r
+}
+
+// listValue returns nil for an absent list.
+func listValue(list *structpb.ListValue) *structpb.Value {
+	if list == nil {
+		return nil
+	}
+	return structpb.NewListValue(list)
 }
 
 // firstOf returns the first list that is not empty.
@@ -228,9 +238,16 @@ func (l *localizer) upstream(path string, u, given, target *musterv1.Upstream) {
 	}
 	u.Nodes, u.ServiceName, u.DiscoveryType, u.DiscoveryArgs = own.GetNodes(), own.GetServiceName(), own.GetDiscoveryType(), own.GetDiscoveryArgs()
 	u.Tls, u.UpstreamHost = cmp.Or(given.GetTls(), target.GetTls()), cmp.Or(given.GetUpstreamHost(), target.GetUpstreamHost())
+	scheme := u.GetScheme()
 	u.Scheme, u.PassHost = cmp.Or(given.GetScheme(), target.GetScheme()), cmp.Or(given.GetPassHost(), target.GetPassHost())
 	if check := u.GetChecks().GetActive(); check != nil {
 		g, t := given.GetChecks().GetActive(), target.GetChecks().GetActive()
 		check.Host, check.Port = cmp.Or(g.GetHost(), t.GetHost()), cmp.Or(g.GetPort(), t.GetPort())
+		// Whether a probe uses TLS must fit the scheme, which an empty type follows.
+		if u.GetScheme() != scheme && check.GetType() != "tcp" {
+			if check.Type = cmp.Or(g.GetType(), t.GetType()); check.GetType() == "tcp" {
+				check.Type = ""
+			}
+		}
 	}
 }
