@@ -16,7 +16,7 @@ const (
 	Oldest Level = 2
 	// Third is the level of commit 17f3e78. Its groups are compiled like those of [Oldest].
 	Third Level = 3
-	// Fourth is not released yet.
+	// Fourth is the level of commit 6b2267e.
 	Fourth Level = 4
 	// Newest is the level of this program. A feature names its own level instead, which stays when
 	// a release is added.

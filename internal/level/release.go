@@ -15,7 +15,7 @@ var releases = [...]Release{
 	{Commit: "68ca236", Entry: 13, Format: 1},
 	{Commit: "4413781", Entry: 17, Format: 1},
 	{Commit: "17f3e78", Entry: 33, Format: 2},
-	{Entry: 34, Format: 3},
+	{Commit: "6b2267e", Entry: 34, Format: 3},
 }
 
 // Release returns the row of a level from [First] to [Newest].
