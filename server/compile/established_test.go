@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 )
@@ -17,14 +16,6 @@ const (
 
 func withPlugins(plugins string) string {
 	return `routes: [{id: r, uri: /a, upstream: {nodes: []}, plugins: {` + plugins + `}}]`
-}
-
-func storeOfLevel(t *testing.T, level uint32) *store {
-	s := newStore(t)
-	if level > 2 {
-		s.apply(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", Level: level}}})
-	}
-	return s
 }
 
 // nextWith commits a file and compiles the change.

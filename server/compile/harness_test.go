@@ -3,6 +3,7 @@ package compile_test
 import (
 	"testing"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -14,12 +15,21 @@ type store struct {
 	state *state.State
 }
 
-func newStore(t testing.TB) *store {
+func newStore(t testing.TB) *store { return storeOfLevel(t, uint32(level.Oldest)) }
+
+func storeOfLevel(t testing.TB, level uint32) *store {
 	s := &store{t, state.New()}
 	s.apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{
-		Id: "g", Name: "g", Type: "api7_gateway", ControlPlaneKeyPrefix: "/gateway_groups/g",
+		Id: "g", Name: "g", Type: "api7_gateway", ControlPlaneKeyPrefix: "/gateway_groups/g", Level: level,
 	}}})
 	return s
+}
+
+// atEachLevel runs a subtest for each level that a group can have, in ascending order.
+func atEachLevel(t *testing.T, test func(t *testing.T, level uint32)) {
+	for l := level.Oldest; l <= level.Newest; l++ {
+		t.Run("level "+l.String(), func(t *testing.T) { test(t, uint32(l)) })
+	}
 }
 
 func (s *store) apply(cmd *musterv1.Command) {

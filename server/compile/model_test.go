@@ -38,6 +38,30 @@ func object(t testing.TB, fields map[string]any) *structpb.Struct {
 	return s
 }
 
+// orderedConfigs are configurations of plugins that change a request or decide by it. The compiler's rules for
+// such pairs span several objects.
+var orderedConfigs = map[string][]string{
+	"proxy-rewrite":        {`{"headers": {"set": {"user-agent": "bot"}}}`, `{"headers": {"remove": ["x-role"]}}`, `{"method": "PUT"}`, `{"uri": "/fixed"}`},
+	"real-ip":              {`{"source": "http_x_client"}`, `{"source": "http_x_forwarded_for", "trusted_addresses": ["10.0.0.0/8"]}`},
+	"forward-auth":         {`{"uri": "http://10.0.0.9/a", "request_headers": ["x-role"]}`, `{"uri": "http://10.0.0.9/b", "upstream_headers": ["x-role", "x-consumer-username"]}`},
+	"ua-restriction":       {`{"denylist": ["^bot"]}`},
+	"referer-restriction":  {`{"whitelist": ["a.com"]}`},
+	"consumer-restriction": {`{"whitelist": ["1"]}`, `{"allowed_by_methods": [{"user": "1", "methods": ["GET"]}]}`},
+	"uri-blocker":          {`{"block_rules": ["/x"]}`},
+}
+
+// drawOrdered returns up to two of the named plugins of orderedConfigs.
+func drawOrdered(t *rapid.T, tb testing.TB, names ...string) map[string]*structpb.Struct {
+	out := map[string]*structpb.Struct{}
+	for _, name := range rapid.SliceOfN(rapid.SampledFrom(names), 0, 2).Draw(t, "ordered plugins") {
+		out[name] = &structpb.Struct{}
+		if err := out[name].UnmarshalJSON([]byte(rapid.SampledFrom(orderedConfigs[name]).Draw(t, name))); err != nil {
+			tb.Fatal(err)
+		}
+	}
+	return out
+}
+
 // draw makes a random resource of a small world, in which things collide.
 func draw(t *rapid.T, tb testing.TB) *musterv1.Resource {
 	pick := func(from []string, label string) string { return rapid.SampledFrom(from).Draw(t, label) }
@@ -69,6 +93,7 @@ func draw(t *rapid.T, tb testing.TB) *musterv1.Resource {
 				out[name] = object(tb, map[string]any{"_meta": map[string]any{"disable": rapid.Bool().Draw(t, "disable")}})
 			}
 		}
+		maps.Copy(out, drawOrdered(t, tb, "proxy-rewrite", "real-ip", "forward-auth", "ua-restriction", "referer-restriction", "consumer-restriction", "uri-blocker"))
 		return out
 	}
 	upstream := func() *musterv1.Upstream {
@@ -84,10 +109,11 @@ func draw(t *rapid.T, tb testing.TB) *musterv1.Resource {
 		}
 	}
 	limits := func() map[string]*structpb.Struct {
-		if rapid.Bool().Draw(t, "unlimited") {
-			return map[string]*structpb.Struct{}
+		out := drawOrdered(t, tb, "proxy-rewrite", "ua-restriction", "uri-blocker")
+		if !rapid.Bool().Draw(t, "unlimited") {
+			out["limit-count"] = object(tb, map[string]any{"count": rapid.IntRange(0, 3).Draw(t, "count"), "time_window": 60})
 		}
-		return map[string]*structpb.Struct{"limit-count": object(tb, map[string]any{"count": rapid.IntRange(0, 3).Draw(t, "count"), "time_window": 60})}
+		return out
 	}
 	id := pick(someIDs, "id")
 	switch pick([]string{"service", "route", "route", "route", "route", "route", "route", "ssl", "consumer", "credential", "rule", "xds", "settings", "upstream", "plugin config", "consumer group", "listener", "stream route"}, "kind") {
@@ -179,6 +205,17 @@ type world struct {
 	client   map[compile.Key]compile.Resource
 }
 
+// checkWorlds checks a property on worlds that begin with an empty group, at each level.
+func checkWorlds(t *testing.T, property func(*testing.T, *rapid.T, *world)) {
+	atEachLevel(t, func(t *testing.T, level uint32) {
+		rapid.Check(t, func(rt *rapid.T) {
+			w := &world{storeOfLevel(t, level), compile.Empty(), map[compile.Key]compile.Resource{}}
+			w.step(rt, w.store.group().View(), nil)
+			property(t, rt, w)
+		})
+	})
+}
+
 func (w *world) step(t *rapid.T, view state.View, changes []state.Change) {
 	next, delta, _ := w.compiled.Next(view, changes)
 	for _, r := range delta.Upsert {
@@ -208,9 +245,7 @@ func closedObjects(c *compile.Compiled) []string {
 }
 
 func TestNext_EqualsFull(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{newStore(t), compile.Empty(), map[compile.Key]compile.Resource{}}
-		w.step(rt, state.View{}, nil)
+	checkWorlds(t, func(t *testing.T, rt *rapid.T, w *world) {
 		steps := rapid.IntRange(1, 12).Draw(rt, "steps")
 		for range steps {
 			view, changes := w.change(rt, t)
@@ -351,9 +386,7 @@ func someRequests() []request {
 
 // What Envoy does with the virtual hosts, and what the routes say, are one.
 func TestFull_RoutesByPrecedence(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{newStore(t), compile.Empty(), map[compile.Key]compile.Resource{}}
-		w.step(rt, state.View{}, nil)
+	checkWorlds(t, func(t *testing.T, rt *rapid.T, w *world) {
 		for range rapid.IntRange(1, 8).Draw(rt, "steps") {
 			view, changes := w.change(rt, t)
 			w.step(rt, view, changes)
@@ -555,6 +588,8 @@ func matches(t testing.TB, m *routev3.RouteMatch, req request) bool {
 			if !matches(t, m, req) {
 				return false
 			}
+		case "x-envoy-external-address": // a variant of the route for the proxies that real-ip trusts
+			return false
 		default:
 			t.Fatalf("unexpected header %v", h)
 		}

@@ -22,8 +22,8 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// Every file in testdata/proxyless is a declarative file; the .grpc file beside
-// it tells what gRPC clients of it get, and what they cannot honour.
+// Each NAME.yaml in testdata/proxyless is a declarative file. NAME.LEVEL.grpc has the resources that gRPC
+// clients get, and the warnings about settings that they cannot honour.
 func TestProxyless_Golden(t *testing.T) {
 	files, err := filepath.Glob("testdata/proxyless/*.yaml")
 	if err != nil || len(files) == 0 {
@@ -31,19 +31,21 @@ func TestProxyless_Golden(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".yaml"), func(t *testing.T) {
-			view, changes := commitFile(t, file)
-			if _, _, problems := compile.Full(view); len(problems) > 0 {
-				t.Fatal(problems)
-			}
-			p, delta := compile.EmptyProxyless().Next(view, changes)
-			var b strings.Builder
-			for e := range view.All(musterv1.Kind_KIND_SERVICE) {
-				warnings, _ := p.Warnings(e.Key.ID)
-				for _, w := range warnings {
-					fmt.Fprintf(&b, "warning for %s: %s\n", e.Key.ID, w)
+			compareLevels(t, file, "grpc", func(t *testing.T, level uint32, file string) string {
+				view, changes := commitFile(t, level, file)
+				if _, _, problems := compile.Full(view); len(problems) > 0 {
+					t.Fatal(problems)
 				}
-			}
-			compareGolden(t, strings.TrimSuffix(file, ".yaml")+".grpc", b.String()+printed(t, delta, nil))
+				p, delta := compile.EmptyProxyless().Next(view, changes)
+				var b strings.Builder
+				for e := range view.All(musterv1.Kind_KIND_SERVICE) {
+					warnings, _ := p.Warnings(e.Key.ID)
+					for _, w := range warnings {
+						fmt.Fprintf(&b, "warning for %s: %s\n", e.Key.ID, w)
+					}
+				}
+				return b.String() + printed(t, delta, nil)
+			})
 		})
 	}
 }
@@ -72,8 +74,7 @@ func (w *grpcWorld) step(t testing.TB, view state.View, changes []state.Change) 
 }
 
 func TestProxyless_NextEqualsFull(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{newStore(t), compile.Empty(), map[compile.Key]compile.Resource{}}
+	checkWorlds(t, func(t *testing.T, rt *rapid.T, w *world) {
 		g := &grpcWorld{compile.EmptyProxyless(), map[compile.Key]compile.Resource{}}
 		for range rapid.IntRange(1, 12).Draw(rt, "steps") {
 			view, changes := w.change(rt, t)

@@ -20,9 +20,7 @@ import (
 
 // The size is at least that of the xDS resources, and a limit refuses exactly what exceeds it.
 func TestNextWithin_AgreesWithTheResult(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{newStore(t), compile.Empty(), map[compile.Key]compile.Resource{}}
-		w.step(rt, state.View{}, nil)
+	checkWorlds(t, func(t *testing.T, rt *rapid.T, w *world) {
 		for range rapid.IntRange(1, 4).Draw(rt, "steps") {
 			before := w.compiled
 			view, changes := w.change(rt, t)

@@ -1,0 +1,154 @@
+package behaviour
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"flag"
+	"fmt"
+	"hash"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/openid"
+	"github.com/musterhq/muster/internal/routing"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+var rewrite = flag.Bool("rewrite", false, "rewrite "+pinnedFile)
+
+const pinnedFile = "testdata/pinned.txt"
+
+const pinnedPublicKey = `-----BEGIN PUBLIC KEY-----
+MIIBIjANBgkqhkiG9w0BAQEFAAOCAQ8AMIIBCgKCAQEAr00VDzrfb7yphclkqptj
+g4no07hudF/7wyKauMGlRJvNxjs+YRCM22OUA/hmGOpLnF//NqeDG3YUWTZNTdXS
+baZ75KrZEwIR75HrOGHVx2KPk6v1qKVJLlQPqrLy0WFz7p1PmU9O+hKkuDH3jNe3
+gVQla9Xl3hVPEZR/92KtXVrT5fzBzJMF0P/v4jWngjd71nTxc1RqAWtXsQgDJQcC
+Q0PhxCQo/AaSTmDurUjhZl5tO4wei7QSKBzbMJ2tfZlmJsHwfqtGvYgvoSt1nQiN
+P+45UbXpaBSja6M8AFS9y3xgMPcZDvaBQdmAG5P0wrMItG0XAuJUVGenB0QJiil4
+3wIDAQAB
+-----END PUBLIC KEY-----`
+
+// Gateways of a released level stay in use, so what the compiler gives their groups must change only on purpose.
+func TestPinned_OutputAtReleasedLevels(t *testing.T) {
+	cases, err := Load("testdata")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := []string{"# case level xds problems traces; a level without a line has the digests of the level below"}
+	for _, c := range cases {
+		got = append(got, pinnedLines(t, c)...)
+	}
+	if *rewrite {
+		if err := os.WriteFile(pinnedFile, []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want, err := os.ReadFile(pinnedFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := gocmp.Diff(strings.Split(strings.TrimSpace(string(want)), "\n"), got); diff != "" {
+		t.Errorf("%s differs (-want +got). Run with -rewrite for a new or edited case, or for a fix that is meant "+
+			"for these levels and that their gateways accept. Any other change needs a feature in internal/level.\n%s", pinnedFile, diff)
+	}
+}
+
+func pinnedLines(t *testing.T, c *Case) (lines []string) {
+	var configs []string
+	for _, name := range slices.Sorted(maps.Keys(c.Configs)) {
+		configs = append(configs, withFixedValues(t, c.Configs[name]))
+	}
+	var below string
+	for l := level.Oldest; l <= level.Newest && l.Release().Commit != ""; l++ {
+		d := digests{sha256.New(), sha256.New(), sha256.New()}
+		for _, config := range configs {
+			d.add(t, l, config, c.Steps)
+		}
+		if sums := fmt.Sprintf("%.6x %.6x %.6x", d.xds.Sum(nil), d.problems.Sum(nil), d.traces.Sum(nil)); sums != below {
+			lines, below = append(lines, c.Name+" "+l.String()+" "+sums), sums
+		}
+	}
+	return lines
+}
+
+// withFixedValues is World.Expand with values that are the same in every run.
+func withFixedValues(t *testing.T, config string) string {
+	expanded := placeholder.ReplaceAllStringFunc(config, func(found string) string {
+		switch placeholder.FindStringSubmatch(found)[1] {
+		case "":
+			return "$"
+		case "idpkey", "rsakey":
+			return fmt.Sprintf("%q", pinnedPublicKey)
+		case "ca", "cert", "key":
+			return fmt.Sprintf("%q", found[1:])
+		}
+		sum := sha256.Sum256([]byte(found))
+		return fmt.Sprint(10000 + int(sum[0])<<7 + int(sum[1]))
+	})
+	if !convertComment.MatchString(config) {
+		return expanded
+	}
+	out, err := converted(expanded)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+type digests struct{ xds, problems, traces hash.Hash }
+
+// add compiles a configuration at a level, whether or not a server would accept it, and traces the steps.
+func (d digests) add(t *testing.T, l level.Level, config string, steps []Step) {
+	file, problems := resource.DecodeFile("config.yaml", []byte(config))
+	commit := &musterv1.CommitCommand{Group: "g", Secrets: map[string]string{}}
+	for _, r := range file.Resources {
+		problems = append(problems, resource.Validator{Plugins: plugin.Set()}.Resource(r)...)
+		fmt.Fprintln(d.problems, l.Lacks(r))
+		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+		if url := openid.DocumentURL(r); url != "" {
+			commit.Secrets[url] = openid.Placeholder
+		}
+	}
+	st, created := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", Name: "g", Level: uint32(l)}}})
+	st, committed := st.Take(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
+	if err := cmp.Or(created.Err, committed.Err); err != nil {
+		t.Fatalf("%v in:\n%s", err, config)
+	}
+	group, _ := st.Group("g")
+	compiled, delta, refused := compile.Full(group.View())
+	_, proxyless := compile.FullProxyless(group.View())
+	for _, r := range slices.Concat(delta.Upsert, proxyless.Upsert) {
+		fmt.Fprintln(d.xds, r.Key, r.View, r.Origins, len(r.Body))
+		d.xds.Write(r.Body)
+		if r.Name == compile.RouteConfig {
+			forEnvoy, _ := compile.RouteConfigurationForEnvoy(r.Body)
+			d.xds.Write(forEnvoy)
+		}
+	}
+	var lines []string
+	for _, p := range slices.Concat(problems, refused, compiled.Warnings()) {
+		lines = append(lines, fmt.Sprintln(p.Object, p.Path, p.Code, p.Warning, p.Message, p.Hint))
+	}
+	slices.Sort(lines)
+	fmt.Fprintln(d.problems, lines)
+	for _, s := range steps {
+		method, url, _ := strings.Cut(s.Send, " ")
+		if req, err := routing.Parse(&musterv1.TraceRequestRequest{Method: method, Url: url}); err == nil {
+			trace, err := compiled.Trace(group.View(), req, gateway.MatchRequest)
+			encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(trace)
+			fmt.Fprintln(d.traces, encoded, err)
+		}
+	}
+}
