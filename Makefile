@@ -227,19 +227,19 @@ oidc-provider: .tmp/oidc/installed
 	$(NPM) install --prefix .tmp/oidc --no-package-lock --ignore-scripts --no-audit --no-fund --loglevel error
 	touch $@
 
-CONSOLE := internal/console/web
+CONSOLE := server/internal/console/web
 # The browser that the console's tests drive, and where they leave their screenshots.
 CHROMIUM ?= $(shell command -v chromium chromium-browser google-chrome | head -1)
 SCREENSHOTS := $(CURDIR)/.tmp/console/screenshots
 
 .PHONY: console
-console: console-types ## Format the console's TypeScript, and build internal/console/dist.
+console: console-types ## Format the console's TypeScript, and build server/internal/console/dist.
 	cd $(CONSOLE) && $(NPM) run --silent format && node build.mjs
 
 .PHONY: console-check
 console-check: console-types ## Type-check and lint the console, and fail if the committed bundle is not what the source builds.
 	cd $(CONSOLE) && $(NPM) run --silent check && node build.mjs $(CURDIR)/.tmp/console/dist
-	@diff -rq .tmp/console/dist internal/console/dist || { echo "the console's bundle has drifted: run make console and commit the result"; exit 1; }
+	@diff -rq .tmp/console/dist server/internal/console/dist || { echo "the console's bundle has drifted: run make console and commit the result"; exit 1; }
 
 .PHONY: console-test
 console-test: console-tools ## Test the console in Chromium.

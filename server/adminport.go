@@ -17,10 +17,10 @@ import (
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/status"
 
-	"github.com/musterhq/muster/internal/apisixapi"
-	"github.com/musterhq/muster/internal/httpapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/apisixapi"
+	"github.com/musterhq/muster/server/internal/httpapi"
 	"github.com/musterhq/muster/server/ops"
 )
 

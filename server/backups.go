@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
-	"github.com/musterhq/muster/internal/backup"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/internal/backup"
 )
 
 // Backups configures scheduled backups. Without Dir and Bucket there are none.

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/discovery"
 	"github.com/musterhq/muster/server/secrets"
 	"github.com/musterhq/muster/server/xds"
 )

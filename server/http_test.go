@@ -18,9 +18,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	"github.com/musterhq/muster/internal/httpapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 // web calls the HTTP APIs of a server, and validates each response against its OpenAPI document.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/musterhq/muster/internal/httpapi"
+	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 // inMemoryBuffer is the size of each direction's buffer, in bytes.

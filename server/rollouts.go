@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/musterhq/muster/internal/rollout"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/rollout"
 )
 
 const (

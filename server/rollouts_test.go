@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/protobuf/encoding/prototext"
 
-	"github.com/musterhq/muster/internal/rollout"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/internal/rollout"
 )
 
 func TestChangedRoutes_FollowsReferences(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/musterhq/muster/internal/discovery"
-	"github.com/musterhq/muster/internal/rollout"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/internal/discovery"
+	"github.com/musterhq/muster/server/internal/rollout"
 )
 
 const (

@@ -17,8 +17,6 @@ import (
 
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/extension/limits/lease"
-	"github.com/musterhq/muster/internal/backup"
-	"github.com/musterhq/muster/internal/console"
 	"github.com/musterhq/muster/internal/traffic"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -31,6 +29,8 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/idp"
+	"github.com/musterhq/muster/server/internal/backup"
+	"github.com/musterhq/muster/server/internal/console"
 	"github.com/musterhq/muster/server/joinapi"
 	"github.com/musterhq/muster/server/ops"
 	"github.com/musterhq/muster/server/publish"

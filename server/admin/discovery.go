@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/discovery"
 )
 
 const (

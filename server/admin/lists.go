@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/musterhq/muster/internal/listing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/listing"
 )
 
 // maxSearch bounds a search, in bytes.

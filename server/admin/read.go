@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/musterhq/muster/internal/listing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/listing"
 )
 
 const maxPageSize = 10000

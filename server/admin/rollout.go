@@ -7,14 +7,14 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/rollout"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/discovery"
+	"github.com/musterhq/muster/server/internal/rollout"
 )
 
 // parsePlan refuses a webhook that no administrator has allowed, because the leader calls it.

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/slots"
+	"github.com/musterhq/muster/server/internal/slots"
 )
 
 // Registrar returns a registrar that bounds the requests of unary methods, which gRPC decodes before

@@ -1,8 +1,8 @@
 package fleet
 
 import (
-	"github.com/musterhq/muster/internal/listing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/internal/listing"
 )
 
 // summaryRefusals bounds the refusals of a summary.

@@ -2,8 +2,8 @@
 version: v2
 clean: true
 plugins:
-  - local: internal/console/web/node_modules/.bin/protoc-gen-es
-    out: internal/console/web/src/gen
+  - local: server/internal/console/web/node_modules/.bin/protoc-gen-es
+    out: server/internal/console/web/src/gen
     opt: [target=dts, json_types=true]
 inputs:
   - directory: proto

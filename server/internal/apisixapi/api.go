@@ -14,9 +14,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/musterhq/muster/internal/httpapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 // api holds what all requests share.

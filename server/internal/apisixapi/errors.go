@@ -13,8 +13,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/status"
 
-	"github.com/musterhq/muster/internal/httpapi"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 // maxListed bounds the problems in one error message.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
-	"github.com/musterhq/muster/internal/backup"
 	"github.com/musterhq/muster/raftstore/atrest"
+	"github.com/musterhq/muster/server/internal/backup"
 )
 
 // config keeps three hourly backups in dir. The clock of synctest starts at 2000-01-01T00:00:00Z.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/slots"
+	"github.com/musterhq/muster/server/internal/slots"
 )
 
 const (

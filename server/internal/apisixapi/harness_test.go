@@ -29,10 +29,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/musterhq/muster/internal/apisixapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/server/auth"
+	"github.com/musterhq/muster/server/internal/apisixapi"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

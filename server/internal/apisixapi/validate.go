@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/httpapi"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/httpapi"
 )
 
 // maxErrors bounds the errors that one validation reports.
