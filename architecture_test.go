@@ -75,72 +75,27 @@ func packages(t *testing.T) []listedPackage {
 	return all
 }
 
-// mayImport says, for the rooms of the map, which other rooms each may import.
-// The longest matching room decides; a room is always free to import itself and
-// internal/catalog and internal/protowalk, and internal/closed, internal/level and internal/openid if it may import resource.
+// base is the bottom layer. Every other package may import it, and it imports only itself.
+var base = []string{"proto", "wire", "resource", "internal"}
+
+// mayImport lists what each directory may import besides itself and [base]. The longest match takes precedence.
 var mayImport = map[string][]string{
-	"":                            nil,
-	"proto":                       nil,
-	"wire":                        nil,
-	"resource":                    {"wire", "proto"},
-	"internal/catalog":            {"wire"},
-	"internal/closed":             {"resource", "proto"},
-	"internal/expr":               {"resource"},
-	"internal/level":              {"resource", "proto"},
-	"internal/nodehealth":         {"proto"},
-	"internal/nodelabel":          {},
-	"internal/protowalk":          nil,
-	"internal/routing":            {"proto"},
-	"internal/overlap":            {"resource", "proto"},
-	"internal/openid":             {"proto"},
-	"server/internal/discovery":   {"internal/openid"},
-	"server/internal/listing":     {"resource", "proto"},
-	"internal/protodoc":           {"proto"},
-	"server/internal/apisixapi":   {"server/internal/httpapi", "server/compile/plugin", "resource", "proto"},
-	"server/internal/httpapi":     {"internal/protodoc", "server/internal/slots", "resource", "proto"},
-	"internal/signin":             {"proto"},
-	"server/internal/console":     {"server/internal/httpapi", "internal/signin", "server/idp", "proto"},
-	"internal/rotation":           {"proto"},
-	"convert":                     {"resource", "wire", "proto"},
-	"raftstore":                   {"internal/atomicfile", "internal/rotation", "join/revoked", "resource", "wire", "proto"},
-	"internal/pluginconfig":       nil,
-	"internal/jwtauth":            nil,
-	"internal/endpoints":          nil,
-	"internal/failover":           {"internal/endpoints", "resource", "proto"},
-	"internal/plan":               {"resource", "proto"},
-	"internal/profile":            {"internal/failover", "internal/atomicfile"},
-	"internal/ingressflags":       {"proto"},
-	"client":                      {"internal/failover", "internal/plan", "resource", "proto"},
-	"internal/push":               nil,
-	"internal/otlp":               {"internal/push"},
-	"server/internal/slots":       nil,
-	"internal/testseed":           nil,
-	"internal/ttlguard":           nil,
-	"internal/atomicfile":         nil,
-	"internal/dependency":         {"proto"},
-	"extension":                   {"internal/jwtauth", "internal/otlp", "internal/push", "internal/expr", "internal/ttlguard", "internal/dependency", "internal/pluginconfig", "resource", "wire", "proto"},
-	"server/compile":              {"internal/routing", "internal/expr", "internal/pluginconfig", "extension/settings", "raftstore/state", "resource", "wire", "proto"},
-	"server/snapshot":             {"server/compile", "raftstore/state", "resource", "wire", "proto"},
-	"internal/expiry":             {"proto"},
-	"server/internal/backup":      {"internal/atomicfile", "dataplane", "raftstore/atrest", "proto"},
-	"internal/traffic":            {"wire", "proto"},
-	"server/internal/rollout":     {"resource", "proto"},
-	"cmd/muster/internal/promote": {"resource", "proto"},
-	"server/internal/doctor":      {"resource", "proto"},
-	"manifest":                    {"wire", "proto"},
-	"join":                        {"internal/atomicfile", "internal/rotation", "internal/endpoints", "proto"},
-	"dataplane":                   {"internal/atomicfile", "internal/endpoints", "internal/expiry", "join", "manifest", "resource", "wire", "proto"},
-	"dataplane/gateway":           {"internal/traffic", "internal/nodehealth", "internal/routing", "internal/jwtauth", "internal/otlp", "internal/push", "internal/ttlguard", "internal/expiry", "extension", "dataplane", "resource", "wire", "proto"},
-	"server/ops":                  {"server/fleet", "proto"},
-	"server/xds/session":          {"server/compile", "server/snapshot", "resource", "wire", "proto"},
-	"server":                      {"internal/traffic", "internal/nodehealth", "internal/nodelabel", "internal/routing", "server/internal/apisixapi", "server/internal/console", "server/internal/httpapi", "server/internal/slots", "server/internal/listing", "internal/overlap", "server/internal/backup", "server/internal/doctor", "server/internal/rollout", "internal/otlp", "internal/push", "server/internal/discovery", "internal/dependency", "internal/atomicfile", "internal/expiry", "internal/rotation", "extension/limits/lease", "join", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
+	"": nil, "proto": nil, "wire": nil, "resource": nil, "internal": nil,
+	"client": nil, "convert": nil, "extension": nil, "join": nil, "manifest": nil,
+
+	"raftstore":         {"join/revoked"},
+	"dataplane":         {"join", "manifest"},
+	"dataplane/gateway": {"dataplane", "extension"},
+	"server":            {"raftstore", "dataplane", "join", "manifest", "extension/limits/lease"},
+	"server/compile":    {"raftstore/state", "extension/settings"},
+	"server/ops":        {"server/fleet"},
 	"relay": {
-		"server/compile", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport", "internal/traffic",
-		"internal/atomicfile", "internal/endpoints", "internal/expiry", "internal/ttlguard", "extension/limits/lease", "join", "dataplane", "manifest", "resource", "wire", "proto",
+		"server/compile", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport",
+		"dataplane", "join", "manifest", "extension/limits/lease",
 	},
-	"examples": {"client", "dataplane", "proto"},
-	"cmd":      {"cmd/muster/internal/promote", "internal/signin", "client", "internal/failover", "internal/plan", "internal/profile", "internal/ingressflags", "internal/nodehealth", "internal/nodelabel", "internal/routing", "internal/protodoc", "internal/overlap", "internal/ttlguard", "internal/atomicfile", "internal/rotation", "internal/endpoints", "extension", "join", "convert", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
-	"test":     {"cmd", "join", "relay", "server", "dataplane", "raftstore", "manifest", "resource", "wire", "proto"},
+	"cmd":      {"relay", "server", "raftstore", "dataplane", "join", "manifest", "extension", "client", "convert"},
+	"test":     {"cmd", "relay", "server", "raftstore", "dataplane", "join", "manifest"},
+	"examples": {"client", "dataplane"},
 }
 
 func ruleFor(room string) (string, []string, bool) {
@@ -170,11 +125,14 @@ func TestImportsPointOneWay(t *testing.T) {
 				continue
 			}
 			target := strings.TrimPrefix(strings.TrimPrefix(imp, module), "/")
-			if room == "test/e2e/internal/model" {
-				t.Errorf("%s imports %s; it must be independent of what it judges", room, target)
+			if in(room, "test/e2e/internal/model", "proto", "wire") {
+				t.Errorf("%s imports %s; it must be independent of the rest of the module", room, target)
 			}
-			if !in(target, rule, "internal/catalog", "internal/protowalk") && !in(target, allowed...) && !(in(target, "internal/closed", "internal/level", "internal/openid") && in("resource", allowed...)) {
-				t.Errorf("%s imports %s; %s may import only %v", room, target, rule, allowed)
+			if in(room, pureRooms...) && !in(target, pureRooms...) && target != protoPath {
+				t.Errorf("%s is pure and imports %s, which is not", room, target)
+			}
+			if !in(target, rule) && !in(target, base...) && !in(target, allowed...) {
+				t.Errorf("%s imports %s; %s may import only %v", room, target, rule, slices.Concat(base, allowed))
 			}
 		}
 	}
@@ -231,7 +189,7 @@ func TestIngressImportsNeitherTheCommandLineNorTheAdminServer(t *testing.T) {
 }
 
 // pureRooms hold no I/O, clock or transport: input in, output out.
-var pureRooms = []string{"wire", "internal/nodehealth", "internal/nodelabel", "internal/routing", "internal/catalog", "internal/closed", "server/internal/doctor", "cmd/muster/internal/promote", "server/internal/rollout", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "server/internal/listing", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/plan", "internal/pluginconfig", "internal/protowalk", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
+var pureRooms = []string{"wire", "internal/node", "internal/routing", "internal/catalog", "internal/closed", "server/internal/doctor", "cmd/muster/internal/promote", "server/internal/rollout", "internal/expiry", "internal/expr", "internal/rotation", "internal/level", "server/internal/listing", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/plan", "internal/pluginconfig", "internal/protowalk", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/snapshot", "server/xds/session"}
 
 func TestPureRoomsImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{

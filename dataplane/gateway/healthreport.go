@@ -1,7 +1,7 @@
 package gateway
 
 import (
-	"github.com/musterhq/muster/internal/nodehealth"
+	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -12,7 +12,7 @@ func (g *Gateway) upstreamHealth() *musterv1.UpstreamHealth {
 		down = c.appendDown(down)
 		return false
 	})
-	next := nodehealth.Next(g.health.Load(), down, g.now())
+	next := node.NextHealth(g.health.Load(), down, g.now())
 	g.health.Store(next)
 	return next
 }
@@ -21,7 +21,7 @@ func (c *cluster) appendDown(down []*musterv1.DownNode) []*musterv1.DownNode {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.hosts) == 0 {
-		return append(down, &musterv1.DownNode{Cluster: c.cfg.name, Reason: nodehealth.NoAddress})
+		return append(down, &musterv1.DownNode{Cluster: c.cfg.name, Reason: node.NoAddress})
 	}
 	if c.cfg.check == nil && c.cfg.outlier == nil {
 		return down
@@ -29,9 +29,9 @@ func (c *cluster) appendDown(down []*musterv1.DownNode) []*musterv1.DownNode {
 	for _, e := range c.resolved {
 		switch h := c.hosts[e.hostKey]; {
 		case c.cfg.check != nil && (h.failed.Load() || h.pending()):
-			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: nodehealth.Active})
+			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: node.Active})
 		case h.ejected.Load():
-			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: nodehealth.Passive})
+			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: node.Passive})
 		}
 	}
 	return down

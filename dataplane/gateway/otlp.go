@@ -16,7 +16,6 @@ import (
 	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
 
 	"github.com/musterhq/muster/internal/otlp"
-	"github.com/musterhq/muster/internal/push"
 )
 
 // recordFormat is a log record of OTLP for each request.
@@ -69,7 +68,7 @@ func (g *Gateway) newCollector(service *corev3.HttpService, resource map[string]
 
 // Write implements io.Writer.
 func (c collector) Write(items []byte) (int, error) {
-	to := push.Target{Transport: c, URL: c.url, Header: http.Header{}, Timeout: c.timeout}
+	to := otlp.Target{Transport: c, URL: c.url, Header: http.Header{}, Timeout: c.timeout}
 	for line := range strings.Lines(c.headers) {
 		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
 		to.Header.Set(name, value)

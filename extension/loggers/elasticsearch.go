@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/musterhq/muster/internal/push"
+	"github.com/musterhq/muster/internal/otlp"
 )
 
 type elasticsearchLogger struct {
@@ -28,7 +28,7 @@ func (c *elasticsearchLogger) open(in surroundings) store {
 	if c.Auth != nil && header["Authorization"] == nil {
 		(&http.Request{Header: header}).SetBasicAuth(c.Auth.Username, c.Auth.Password)
 	}
-	s := c.store(in, time.Second, header, withPath(c.Addrs, "/_bulk"), func(ctx context.Context, to push.Target, batch []entry) error {
+	s := c.store(in, time.Second, header, withPath(c.Addrs, "/_bulk"), func(ctx context.Context, to otlp.Target, batch []entry) error {
 		answer, err := to.Post(ctx, "application/x-ndjson", lines(batch))
 		if err != nil {
 			return err

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/musterhq/muster/internal/push"
+	"github.com/musterhq/muster/internal/otlp"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
@@ -30,14 +30,14 @@ func (c httpConfig) header() http.Header {
 }
 
 // postFunc sends a batch to one URL.
-type postFunc func(ctx context.Context, to push.Target, batch []entry) error
+type postFunc func(ctx context.Context, to otlp.Target, batch []entry) error
 
 // poster posts to one of several URLs, and turns to the next when that fails.
 type poster struct {
 	post      postFunc
 	report    func(address string, err error)
 	transport *http.Transport
-	targets   []push.Target
+	targets   []otlp.Target
 	current   atomic.Int64
 }
 
@@ -52,7 +52,7 @@ func (c httpConfig) store(in surroundings, unit time.Duration, header http.Heade
 	s := store{send: p.send, close: p.transport.CloseIdleConnections, senders: parallelBatches, batchBytes: batchBytes}
 	s.place = header.Get("X-Scope-OrgID") + " "
 	for _, to := range urls {
-		p.targets = append(p.targets, push.Target{Transport: p.transport, URL: to, Header: header, Timeout: duration(c.Timeout, unit)})
+		p.targets = append(p.targets, otlp.Target{Transport: p.transport, URL: to, Header: header, Timeout: duration(c.Timeout, unit)})
 		s.timeout += duration(c.Timeout, unit)
 		if u, err := url.Parse(to); err == nil {
 			s.hosts = append(s.hosts, u.Host)
@@ -70,7 +70,7 @@ func (p *poster) send(ctx context.Context, batch []entry) (err error) {
 		if _, is := errors.AsType[*partial](err); is || err == nil {
 			return err
 		}
-		response, responded := errors.AsType[*push.Error](err)
+		response, responded := errors.AsType[*otlp.Error](err)
 		if responded && response.Final() {
 			return &partial{error: err, refused: len(batch), tooLarge: response.Status == http.StatusRequestEntityTooLarge}
 		}
@@ -137,7 +137,7 @@ func (c *httpLogger) open(in surroundings) store {
 	if c.Auth != "" {
 		header.Set("Authorization", c.Auth)
 	}
-	return c.store(in, time.Second, header, []string{c.URI}, func(ctx context.Context, to push.Target, batch []entry) error {
+	return c.store(in, time.Second, header, []string{c.URI}, func(ctx context.Context, to otlp.Target, batch []entry) error {
 		_, err := to.Post(ctx, contentType, body(batch))
 		return err
 	})

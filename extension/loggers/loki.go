@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/musterhq/muster/internal/push"
+	"github.com/musterhq/muster/internal/otlp"
 )
 
 type lokiLogger struct {
@@ -39,9 +39,9 @@ func (c *lokiLogger) open(in surroundings) store {
 }
 
 // lokiPush sends a batch. Loki stores the valid entries even if it responds with 400.
-func lokiPush(ctx context.Context, to push.Target, batch []entry) error {
+func lokiPush(ctx context.Context, to otlp.Target, batch []entry) error {
 	_, err := to.Post(ctx, "application/json", lokiStreams(batch))
-	if response, is := errors.AsType[*push.Error](err); is && response.Status == http.StatusBadRequest {
+	if response, is := errors.AsType[*otlp.Error](err); is && response.Status == http.StatusBadRequest {
 		return &partial{error: err, refused: lokiRefused(response.Body, batch)}
 	}
 	return err

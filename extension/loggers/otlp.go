@@ -9,7 +9,6 @@ import (
 	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
 
 	"github.com/musterhq/muster/internal/otlp"
-	"github.com/musterhq/muster/internal/push"
 )
 
 type otlpLogger struct {
@@ -22,7 +21,7 @@ func (c *otlpLogger) open(in surroundings) store {
 	resource := object{"service.name": "muster", "service.instance.id": in.node, "host.name": in.hostname}
 	maps.Copy(resource, c.Resource)
 	source := otlp.NewSource(resource, "")
-	return c.store(in, time.Second, c.header(), []string{c.URI}, func(ctx context.Context, to push.Target, batch []entry) error {
+	return c.store(in, time.Second, c.header(), []string{c.URI}, func(ctx context.Context, to otlp.Target, batch []entry) error {
 		var records []byte
 		for _, e := range batch {
 			records = otlp.Append(records, &logsv1.LogRecord{

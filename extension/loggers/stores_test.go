@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/extension"
-	"github.com/musterhq/muster/internal/push"
+	"github.com/musterhq/muster/internal/otlp"
 )
 
 // What each store gets is in the behaviour cases agent_logger*. These tests are about stores that fail.
@@ -215,7 +215,7 @@ func TestPoster_GivesEachURLItsTimeoutAndObeysRetryAfter(t *testing.T) {
 		began, h := time.Now(), extension.New(extension.Env{})
 		var tries []string
 		to := httpConfig{Timeout: 2}.store(surroundings{report: func(string, error) {}}, time.Second, nil, []string{"hangs", "limits"},
-			func(ctx context.Context, to push.Target, batch []entry) error {
+			func(ctx context.Context, to otlp.Target, batch []entry) error {
 				tries = append(tries, fmt.Sprintf("%s %s@%v", to.URL, batch[0].text, time.Since(began)))
 				switch {
 				case to.URL == "hangs":
@@ -223,7 +223,7 @@ func TestPoster_GivesEachURLItsTimeoutAndObeysRetryAfter(t *testing.T) {
 					defer cancel()
 					return hang(ctx, batch)
 				case ctx.Err() == nil && time.Since(began) < 30*time.Second:
-					return &push.Error{Status: http.StatusTooManyRequests, RetryAfter: 30 * time.Second}
+					return &otlp.Error{Status: http.StatusTooManyRequests, RetryAfter: 30 * time.Second}
 				}
 				return ctx.Err()
 			})

@@ -13,8 +13,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
-
-	"github.com/musterhq/muster/internal/push"
 )
 
 // Source is the encoded origin of records or spans. It is comparable.
@@ -44,7 +42,7 @@ func (r *Rejected) Error() string {
 }
 
 // Export sends items of one kind. The error is a *Rejected, or one of Target.Post.
-func Export(ctx context.Context, to push.Target, from Source, items []byte) error {
+func Export(ctx context.Context, to Target, from Source, items []byte) error {
 	body := appendField(nil, 1, appendField([]byte(from.resource), 2, append([]byte(from.scope), items...)))
 	response, err := to.Post(ctx, "application/x-protobuf", body)
 	if err != nil {

@@ -13,8 +13,6 @@ import (
 	resourcev1 "go.opentelemetry.io/proto/otlp/resource/v1"
 	tracev1 "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/musterhq/muster/internal/push"
 )
 
 // export sends an item twice to a collector with a fixed response, and returns the request.
@@ -26,7 +24,7 @@ func export(t *testing.T, item proto.Message, response string) ([]byte, error) {
 		_, _ = io.WriteString(w, response)
 	}))
 	defer collector.Close()
-	to := push.Target{Transport: collector.Client().Transport, URL: collector.URL, Timeout: time.Minute}
+	to := Target{Transport: collector.Client().Transport, URL: collector.URL, Timeout: time.Minute}
 	err := Export(t.Context(), to, NewSource(map[string]string{"host": "a\xff"}, "scope"), Append(Append(nil, item), item))
 	return <-bodies, err
 }

@@ -14,7 +14,6 @@ import (
 	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
 
 	"github.com/musterhq/muster/internal/otlp"
-	"github.com/musterhq/muster/internal/push"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
@@ -87,12 +86,12 @@ func (e *exporter) send(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = otlp.Export(ctx, push.Target{Transport: e.transport, URL: e.url, Header: header, Timeout: exportTimeout},
+	err = otlp.Export(ctx, otlp.Target{Transport: e.transport, URL: e.url, Header: header, Timeout: exportTimeout},
 		otlp.NewSource(map[string]string{"service.name": "muster", "service.instance.id": e.cfg.ServerID}, "muster.audit"), e.batch)
 	lost := int64(e.records)
 	if rejected, is := errors.AsType[*otlp.Rejected](err); is {
 		lost = rejected.Items
-	} else if response, is := errors.AsType[*push.Error](err); !is {
+	} else if response, is := errors.AsType[*otlp.Error](err); !is {
 		return err
 	} else if !response.Final() {
 		e.notBefore = time.Now().Add(response.RetryAfter)

@@ -3,7 +3,7 @@ package fleet
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/nodehealth"
+	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
 )
@@ -18,7 +18,7 @@ func (r *Registry) SetHealth(groupID, id, hostname string, health *musterv1.Upst
 	if g == nil {
 		return false
 	}
-	hostname, health = xds.Printable(hostname, hostnameLimit), nodehealth.Sanitize(health)
+	hostname, health = xds.Printable(hostname, hostnameLimit), node.SanitizeHealth(health)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p := g.planes[id]

@@ -6,8 +6,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/internal/dependency"
-	"github.com/musterhq/muster/internal/nodehealth"
-	"github.com/musterhq/muster/internal/nodelabel"
+	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
 )
@@ -201,14 +200,14 @@ func planeOf(m *musterv1.DataPlane, away bool) *plane {
 
 		dependencies: dependency.Sanitize(m.GetFailingDependencies()),
 		hostname:     xds.Printable(m.GetHostname(), hostnameLimit),
-		health:       nodehealth.Sanitize(m.GetUpstreamHealth()),
+		health:       node.SanitizeHealth(m.GetUpstreamHealth()),
 
 		// The receiver adds these warnings itself.
 		warnings: slices.DeleteFunc(slices.Clone(m.GetWarnings()), func(w string) bool { return isAheadWarning(w) || isVulnerability(w) }),
 		hops:     hopsOf(m),
 		info: &xds.Stream{
 			Group: m.GetGroup(), Node: m.GetId(), UserAgent: xds.Printable(m.GetUserAgent(), 100), Protocol: m.GetProtocol(), Address: m.GetAddress(),
-			Level: m.GetLevel(), Labels: nodelabel.Sanitize(m.GetLabels()), Stageable: m.GetStageable(),
+			Level: m.GetLevel(), Labels: node.SanitizeLabels(m.GetLabels()), Stageable: m.GetStageable(),
 		},
 		acked:     Version{Epoch: m.GetEpoch(), Revision: m.GetRevision()},
 		connected: m.GetConnectedAt().AsTime(),

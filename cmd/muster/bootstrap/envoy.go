@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/musterhq/muster/internal/nodelabel"
+	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -120,7 +120,7 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 		metadata[wire.MetadataLogDir] = e.LogDir
 	}
 	if len(e.Labels) > 0 {
-		metadata[wire.MetadataLabels] = nodelabel.Metadata(e.Labels)
+		metadata[wire.MetadataLabels] = node.LabelMetadata(e.Labels)
 	}
 	if e.AgentSocket != "" {
 		metadata[wire.MetadataAgent] = true

@@ -9,7 +9,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/dataplane/gateway"
-	"github.com/musterhq/muster/internal/nodelabel"
+	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/wire"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -64,7 +64,7 @@ no server is reachable. It writes the access log to stdout.`,
 		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, readBuildVersion().Version, p.log
 		cfg.AccessLog = a.env.Stdout
 		if len(labels) > 0 {
-			cfg.Metadata = map[string]any{wire.MetadataLabels: nodelabel.Metadata(labels)}
+			cfg.Metadata = map[string]any{wire.MetadataLabels: node.LabelMetadata(labels)}
 		}
 		cfg.RenewTLS, cfg.Insecure, cfg.CacheKey, cfg.FallbackStore = p.tls, p.insecure, p.cacheKey, p.store
 		if cfg.CacheDir != "" {

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
 
-	"github.com/musterhq/muster/internal/ingressflags"
+	"github.com/musterhq/muster/internal/profile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -48,7 +48,7 @@ or in PATH.`,
 		Example: "  muster ingress -g edge --namespace muster --service envoy --workload deployment/envoy",
 		Args:    noArgs,
 	}
-	f := ingressflags.Add(cmd.Flags())
+	f := profile.AddIngressFlags(cmd.Flags())
 	a.groupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := f.Check(); err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/musterhq/muster/internal/nodelabel"
+	"github.com/musterhq/muster/internal/node"
 )
 
 // labelFlag adds --label, which sets the labels of a data plane.
@@ -26,7 +26,7 @@ func (l *nodeLabels) pairs() (pairs []string) {
 }
 
 func (l *nodeLabels) Set(s string) error {
-	labels, err := nodelabel.Parse(append(l.pairs(), strings.Split(s, ",")...))
+	labels, err := node.ParseLabels(append(l.pairs(), strings.Split(s, ",")...))
 	if err == nil {
 		*l = labels
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/echo"
 	"github.com/musterhq/muster/dataplane/gateway"
-	"github.com/musterhq/muster/internal/nodelabel"
+	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/wire"
 )
@@ -214,7 +214,7 @@ func (p *process) startGateways(ctx context.Context, cfg Config, client *api, in
 			Order:      orderOf(info),
 			Group:      group,
 			NodeID:     id,
-			Metadata:   map[string]any{wire.MetadataLabels: nodelabel.Metadata(map[string]string{"site": strconv.Itoa(i + 1)})},
+			Metadata:   map[string]any{wire.MetadataLabels: node.LabelMetadata(map[string]string{"site": strconv.Itoa(i + 1)})},
 			Insecure:   true,
 			CacheDir:   filepath.Join(dataDir(cfg), id),
 			AccessLog:  log,

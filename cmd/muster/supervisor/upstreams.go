@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/musterhq/muster/internal/nodehealth"
+	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -47,7 +47,7 @@ func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
 			if down, err := s.poll(ctx, &calls); err != nil {
 				s.health.Store(nil)
 			} else {
-				last = nodehealth.Next(last, down, began)
+				last = node.NextHealth(last, down, began)
 				s.health.Store(last)
 			}
 			before := took
@@ -96,7 +96,7 @@ func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 	empty := false
 	end := func() {
 		if empty {
-			down = append(down, &musterv1.DownNode{Cluster: cluster, Reason: nodehealth.NoAddress})
+			down = append(down, &musterv1.DownNode{Cluster: cluster, Reason: node.NoAddress})
 		}
 		cluster, empty = "", false
 	}
@@ -108,17 +108,17 @@ func parseClusters(r io.Reader, calls outcomes) ([]*musterv1.DownNode, error) {
 			}
 		}
 		calls.addNode(cluster, lines.Bytes())
-		node, flags, found := bytes.Cut(lines.Bytes(), []byte("::health_flags::"))
+		host, flags, found := bytes.Cut(lines.Bytes(), []byte("::health_flags::"))
 		if !found || cluster == "" {
 			continue
 		}
 		empty = false
-		n := &musterv1.DownNode{Cluster: cluster, Address: string(bytes.TrimPrefix(node, []byte(cluster+"::")))}
+		n := &musterv1.DownNode{Cluster: cluster, Address: string(bytes.TrimPrefix(host, []byte(cluster+"::")))}
 		switch {
 		case bytes.Contains(flags, []byte("/failed_active_hc")):
-			n.Reason = nodehealth.Active
+			n.Reason = node.Active
 		case bytes.Contains(flags, []byte("/failed_outlier_check")):
-			n.Reason = nodehealth.Passive
+			n.Reason = node.Passive
 		default:
 			continue
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/cmd/muster/login"
 	"github.com/musterhq/muster/internal/failover"
-	"github.com/musterhq/muster/internal/ingressflags"
 	"github.com/musterhq/muster/internal/profile"
 )
 
@@ -27,7 +26,7 @@ const (
 
 // options are the flags of `muster ingress`, including the global ones.
 type options struct {
-	controller *ingressflags.Flags
+	controller *profile.IngressFlags
 	servers    profile.Flags
 	group      string
 	insecure   bool
@@ -38,7 +37,7 @@ type options struct {
 func command(ctx context.Context, args []string, env profile.Env, stdout, stderr io.Writer) int {
 	fl := pflag.NewFlagSet("muster-ingress", pflag.ContinueOnError)
 	fl.SetOutput(io.Discard)
-	o := &options{controller: ingressflags.Add(fl)}
+	o := &options{controller: profile.AddIngressFlags(fl)}
 	o.servers.AddFlags(fl)
 	fl.StringVarP(&o.group, "group", "g", "", `group id or name (default: the context's, else "default")`)
 	fl.BoolVar(&o.insecure, "insecure", false, "allow plaintext to an address that is not loopback")

@@ -20,7 +20,6 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/ingress/controller"
-	"github.com/musterhq/muster/internal/ingressflags"
 	"github.com/musterhq/muster/internal/profile"
 )
 
@@ -32,7 +31,7 @@ func main() {
 }
 
 // run runs the controller until ctx ends.
-func run(ctx context.Context, cfg *ingressflags.Flags, admin *client.Client, group string, log *slog.Logger) error {
+func run(ctx context.Context, cfg *profile.IngressFlags, admin *client.Client, group string, log *slog.Logger) error {
 	klog.SetSlogLogger(log)
 	kube, namespace, err := connect(cfg)
 	if err != nil {
@@ -60,7 +59,7 @@ func run(ctx context.Context, cfg *ingressflags.Flags, admin *client.Client, gro
 	return nil
 }
 
-func connect(cfg *ingressflags.Flags) (_ dynamic.Interface, namespace string, _ error) {
+func connect(cfg *profile.IngressFlags) (_ dynamic.Interface, namespace string, _ error) {
 	rules, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
 	rules.ExplicitPath, overrides.Context.Namespace = cfg.Kubeconfig, cfg.Namespace
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)

@@ -1,4 +1,4 @@
-package nodehealth
+package node
 
 import (
 	"cmp"
@@ -28,9 +28,9 @@ const (
 	NoAddress = musterv1.DownReason_DOWN_REASON_NO_ADDRESS
 )
 
-// Next returns the report that follows previous, which may be nil. It takes over down, in any order. The
+// NextHealth returns the report that follows previous, which may be nil. It takes over down, in any order. The
 // same nodes give an equal report, so that nothing has to be sent.
-func Next(previous *musterv1.UpstreamHealth, down []*musterv1.DownNode, now time.Time) *musterv1.UpstreamHealth {
+func NextHealth(previous *musterv1.UpstreamHealth, down []*musterv1.DownNode, now time.Time) *musterv1.UpstreamHealth {
 	slices.SortFunc(down, compare)
 	down = slices.CompactFunc(down, func(a, b *musterv1.DownNode) bool { return compare(a, b) == 0 })
 	next := &musterv1.UpstreamHealth{Down: slices.Clone(down[:min(len(down), maxDown)]), Omitted: uint32(max(0, len(down)-maxDown))}
@@ -51,8 +51,8 @@ func compare(a, b *musterv1.DownNode) int {
 	)
 }
 
-// Sanitize returns what may be kept of a report, nil for nil. Nodes that are dropped count as omitted.
-func Sanitize(reported *musterv1.UpstreamHealth) *musterv1.UpstreamHealth {
+// SanitizeHealth returns what may be kept of a report, nil for nil. Nodes that are dropped count as omitted.
+func SanitizeHealth(reported *musterv1.UpstreamHealth) *musterv1.UpstreamHealth {
 	if reported == nil {
 		return nil
 	}

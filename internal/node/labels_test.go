@@ -1,4 +1,4 @@
-package nodelabel
+package node
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 
 func TestParse(t *testing.T) {
 	var many []string
-	for i := range limit + 1 {
+	for i := range maxLabels + 1 {
 		many = append(many, fmt.Sprintf("k%d=v", i))
 	}
 	for _, c := range []struct {
@@ -16,7 +16,7 @@ func TestParse(t *testing.T) {
 		want  string
 	}{
 		{[]string{"region=eu-1", "topology.kubernetes.io/zone=b"}, "map[region:eu-1 topology.kubernetes.io/zone:b]"},
-		{many[:limit], "k15:v"},
+		{many[:maxLabels], "k15:v"},
 		{many, "at most 16"},
 		{[]string{"region"}, "write KEY=VALUE"},
 		{[]string{"a=1", "a=2"}, "given twice"},
@@ -25,13 +25,13 @@ func TestParse(t *testing.T) {
 		{[]string{"a=b\n"}, "1 to 63"},
 		{[]string{"a=" + strings.Repeat("b", 64)}, "1 to 63"},
 	} {
-		labels, err := Parse(c.pairs)
+		labels, err := ParseLabels(c.pairs)
 		got := fmt.Sprint(labels)
 		if err != nil {
 			got = err.Error()
 		}
-		if !strings.Contains(got, c.want) || err != nil && Sanitize(labels) != nil {
-			t.Errorf("%q: %s, want %s; Sanitize keeps %v", c.pairs, got, c.want, Sanitize(labels))
+		if !strings.Contains(got, c.want) || err != nil && SanitizeLabels(labels) != nil {
+			t.Errorf("%q: %s, want %s; SanitizeLabels keeps %v", c.pairs, got, c.want, SanitizeLabels(labels))
 		}
 	}
 }

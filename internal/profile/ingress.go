@@ -1,4 +1,4 @@
-package ingressflags
+package profile
 
 import (
 	"errors"
@@ -8,8 +8,9 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// Flags holds the values of the flags.
-type Flags struct {
+// IngressFlags holds the flags of the Kubernetes controller. `muster ingress` parses them and passes them on
+// to the program muster-ingress, which parses them again.
+type IngressFlags struct {
 	Kubeconfig, Namespace, Service, StatusAddr, DefaultCertificate string
 	Workloads                                                      []string
 	LogLevel, LogFormat                                            string
@@ -23,9 +24,9 @@ type Flags struct {
 	proxyProtocol bool
 }
 
-// Add defines the flags.
-func Add(fl *pflag.FlagSet) *Flags {
-	f := &Flags{set: fl}
+// AddIngressFlags defines the flags.
+func AddIngressFlags(fl *pflag.FlagSet) *IngressFlags {
+	f := &IngressFlags{set: fl}
 	fl.StringVar(&f.Kubeconfig, "kubeconfig", "", "kubeconfig file (default: as for kubectl, else the pod's service account)")
 	fl.StringVar(&f.Namespace, "namespace", "", "namespace of the data planes and of the Lease (default: the pod's, or the kubeconfig's)")
 	fl.StringVar(&f.Service, "service", "", "Service of the data planes: the address of Ingresses, and the template for each Gateway's Service")
@@ -42,7 +43,7 @@ func Add(fl *pflag.FlagSet) *Flags {
 }
 
 // Check validates the parsed flags and completes f.
-func (f *Flags) Check() error {
+func (f *IngressFlags) Check() error {
 	if f.Service == "" {
 		return errors.New("--service is missing")
 	}

@@ -1,4 +1,4 @@
-package nodelabel
+package node
 
 import (
 	"fmt"
@@ -8,16 +8,16 @@ import (
 	"strings"
 )
 
-// limit is the number of labels that a data plane can have.
-const limit = 16
+// maxLabels is the number of labels that a data plane can have.
+const maxLabels = 16
 
 // word matches a key or value. It excludes the characters that separate the parts of a rollout plan.
 var word = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z_./-]{0,62}$`)
 
-// Check returns an error if there are too many labels or one is invalid.
-func Check(labels map[string]string) error {
-	if len(labels) > limit {
-		return fmt.Errorf("%d labels: a data plane can have at most %d", len(labels), limit)
+// CheckLabels returns an error if there are too many labels or one is invalid.
+func CheckLabels(labels map[string]string) error {
+	if len(labels) > maxLabels {
+		return fmt.Errorf("%d labels: a data plane can have at most %d", len(labels), maxLabels)
 	}
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if !word.MatchString(key) || !word.MatchString(labels[key]) {
@@ -27,8 +27,8 @@ func Check(labels map[string]string) error {
 	return nil
 }
 
-// Parse reads labels that are written as KEY=VALUE.
-func Parse(pairs []string) (map[string]string, error) {
+// ParseLabels reads labels that are written as KEY=VALUE.
+func ParseLabels(pairs []string) (map[string]string, error) {
 	labels := map[string]string{}
 	for _, pair := range pairs {
 		key, value, ok := strings.Cut(pair, "=")
@@ -40,19 +40,19 @@ func Parse(pairs []string) (map[string]string, error) {
 		}
 		labels[key] = value
 	}
-	return labels, Check(labels)
+	return labels, CheckLabels(labels)
 }
 
-// Sanitize returns reported labels if they are valid, and else none.
-func Sanitize(labels map[string]string) map[string]string {
-	if len(labels) == 0 || Check(labels) != nil {
+// SanitizeLabels returns reported labels if they are valid, and else none.
+func SanitizeLabels(labels map[string]string) map[string]string {
+	if len(labels) == 0 || CheckLabels(labels) != nil {
 		return nil
 	}
 	return labels
 }
 
-// Metadata returns labels as a value of node metadata.
-func Metadata(labels map[string]string) map[string]any {
+// LabelMetadata returns labels as a value of node metadata.
+func LabelMetadata(labels map[string]string) map[string]any {
 	values := make(map[string]any, len(labels))
 	for key, value := range labels {
 		values[key] = value

@@ -1,4 +1,4 @@
-package nodehealth
+package node
 
 import (
 	"fmt"
@@ -13,50 +13,50 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func node(cluster, address string) *musterv1.DownNode {
+func down(cluster, address string) *musterv1.DownNode {
 	return &musterv1.DownNode{Cluster: cluster, Address: address, Reason: Active, Since: &timestamppb.Timestamp{Seconds: 1}}
 }
 
 func TestNext_ChangesOnlyWithTheNodes(t *testing.T) {
-	first := Next(nil, []*musterv1.DownNode{node("b", "10.0.0.1:80"), node("a", "10.0.0.1:80")}, time.Unix(10, 0))
-	same := Next(first, []*musterv1.DownNode{node("a", "10.0.0.1:80"), node("b", "10.0.0.1:80"), node("a", "10.0.0.1:80")}, time.Unix(20, 0))
+	first := NextHealth(nil, []*musterv1.DownNode{down("b", "10.0.0.1:80"), down("a", "10.0.0.1:80")}, time.Unix(10, 0))
+	same := NextHealth(first, []*musterv1.DownNode{down("a", "10.0.0.1:80"), down("b", "10.0.0.1:80"), down("a", "10.0.0.1:80")}, time.Unix(20, 0))
 	if !proto.Equal(first, same) {
 		t.Errorf("%v became %v", first, same)
 	}
-	next := Next(same, []*musterv1.DownNode{node("b", "10.0.0.1:80"), node("c", "10.0.0.1:80")}, time.Unix(30, 0)).GetDown()
+	next := NextHealth(same, []*musterv1.DownNode{down("b", "10.0.0.1:80"), down("c", "10.0.0.1:80")}, time.Unix(30, 0)).GetDown()
 	if len(next) != 2 || next[0].GetSince().GetSeconds() != 10 || next[1].GetSince().GetSeconds() != 30 {
 		t.Errorf("got %v, want b since 10 and c since 30", next)
 	}
 }
 
 func TestNext_FailuresPrecedeEmptyUpstreams(t *testing.T) {
-	var down []*musterv1.DownNode
+	var empty []*musterv1.DownNode
 	for i := range 1000 {
-		down = append(down, node(fmt.Sprint(i), ""))
+		empty = append(empty, down(fmt.Sprint(i), ""))
 	}
-	got := Next(nil, append(down, node("z", "10.0.0.1:80")), time.Unix(1, 0))
+	got := NextHealth(nil, append(empty, down("z", "10.0.0.1:80")), time.Unix(1, 0))
 	if len(got.GetDown()) != maxDown || got.GetOmitted() != 1001-maxDown || got.GetDown()[0].GetCluster() != "z" {
 		t.Errorf("got %v", got)
 	}
 }
 
 func TestSanitize_CountsWhatItDrops(t *testing.T) {
-	if Sanitize(nil) != nil {
+	if SanitizeHealth(nil) != nil {
 		t.Error("an unknown health became known")
 	}
-	good := []*musterv1.DownNode{node("a", "[::1]:80"), node("a", "")}
+	good := []*musterv1.DownNode{down("a", "[::1]:80"), down("a", "")}
 	bad := []*musterv1.DownNode{
-		node("a", ""), node("a", "name:80"), node("a", "[fe80::1%\x1b]:80"), node("\x1b[2J", ""), node(strings.Repeat("a", maxName+1), ""), {Cluster: "no time"},
+		down("a", ""), down("a", "name:80"), down("a", "[fe80::1%\x1b]:80"), down("\x1b[2J", ""), down(strings.Repeat("a", maxName+1), ""), {Cluster: "no time"},
 	}
-	got := Sanitize(&musterv1.UpstreamHealth{Down: append(good, bad...), Omitted: 1})
+	got := SanitizeHealth(&musterv1.UpstreamHealth{Down: append(good, bad...), Omitted: 1})
 	if want := (&musterv1.UpstreamHealth{Down: good, Omitted: uint32(1 + len(bad))}); !proto.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	many := &musterv1.UpstreamHealth{Omitted: math.MaxUint32}
 	for i := range maxDown + 1 {
-		many.Down = append(many.Down, node(fmt.Sprint(i), ""))
+		many.Down = append(many.Down, down(fmt.Sprint(i), ""))
 	}
-	if got := Sanitize(many); len(got.GetDown()) != maxDown || got.GetOmitted() != math.MaxUint32 {
+	if got := SanitizeHealth(many); len(got.GetDown()) != maxDown || got.GetOmitted() != math.MaxUint32 {
 		t.Errorf("%d nodes were kept and %d omitted", len(got.GetDown()), got.GetOmitted())
 	}
 }

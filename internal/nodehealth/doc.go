@@ -1,2 +1,0 @@
-// Package nodehealth builds and bounds a data plane's report of the upstream nodes that are down.
-package nodehealth
