@@ -7,7 +7,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -25,7 +25,7 @@ const (
 // earlyMutations remove what a client may not say about itself and write what the gateway
 // knows, before the request is routed. proxies are those that the connection comes from, nil for
 // clients. Every request pays for each mutation, and most for those with CEL.
-func earlyMutations(at levels.Level, proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderMutation {
+func earlyMutations(at level.Level, proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderMutation {
 	all := []*mutationrulesv3.HeaderMutation{removeForged(proxies != nil), removeHeader("forwarded")}
 	if proxies == nil {
 		all = append(all, setHeader(forwardedProto, wire.SchemeFormat)) // Envoy writes it where it is still missing
@@ -36,11 +36,11 @@ func earlyMutations(at levels.Level, proxies *musterv1.TrustedProxies) []*mutati
 		// proxy.
 		all = append(all, setHeader(scratchHeader, peer), appendHeader(forwardedFor, "%REQ("+header+"?"+scratchHeader+")%"), removeHeader(scratchHeader))
 	}
-	if proxies != nil && at >= levels.Fourth { // older gateways do not know the expression
+	if proxies != nil && at >= level.Fourth { // older gateways do not know the expression
 		all = append(all, setHeader(forwardedFor, plugin.WithoutClientPort(max(uint32(proxies.GetHops()), 1)-1)))
 	}
 	local := addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%")
-	if proxies == nil && at >= levels.Fourth {
+	if proxies == nil && at >= level.Fourth {
 		// A direct client usually names the local port, which needs no regex. The route key holds it until it is written below.
 		all = append(all, setHeader(wire.RouteKeyHeader, ":%DOWNSTREAM_LOCAL_PORT%"), local, setHeader(forwardedPort, "%CEL("+wire.OtherPortExpression+")%"))
 	} else {

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -53,7 +53,7 @@ type upstream struct {
 	name    string
 	connect time.Duration
 	tuning  plugin.Tuning
-	level   levels.Level
+	level   level.Level
 	// path stands before the problems' paths: `upstream`, `upstreams[1]`, nothing.
 	path     string
 	problems resource.Problems
@@ -103,7 +103,7 @@ func (s scheme) port() int32 {
 // clusterOf compiles an upstream into a cluster and, when all nodes are IP
 // addresses, its endpoints, and, with a client certificate of its own, a secret.
 // With problems of the kind that would mislead, nothing is returned.
-func clusterOf(at levels.Level, name, path string, u *musterv1.Upstream, connect time.Duration, tuning plugin.Tuning) ([]Resource, resource.Problems) {
+func clusterOf(at level.Level, name, path string, u *musterv1.Upstream, connect time.Duration, tuning plugin.Tuning) ([]Resource, resource.Problems) {
 	c := &upstream{Upstream: u, name: name, path: path, connect: connect, tuning: tuning, level: at}
 	resources := c.compile()
 	if len(c.problems) > 0 {

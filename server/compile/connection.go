@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
@@ -30,7 +30,7 @@ import (
 // networkFilters are the network filters of a listener's chain for connections from trusted proxies, nil
 // for others. Changes of routes and certificates leave them as they are, and so drain no
 // connection.
-func networkFilters(at levels.Level, l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) []*listenerv3.Filter {
+func networkFilters(at level.Level, l *musterv1.Listener, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) []*listenerv3.Filter {
 	filter := func(name string, config *anypb.Any) *listenerv3.Filter {
 		return &listenerv3.Filter{Name: name, ConfigType: &listenerv3.Filter_TypedConfig{TypedConfig: config}}
 	}
@@ -70,7 +70,7 @@ func stateValue(key, kind, format string) *filterstatev3.FilterStateValue {
 	}
 }
 
-func connectionManager(at levels.Level, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
+func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen telemetry, proxies *musterv1.TrustedProxies) *hcmv3.HttpConnectionManager {
 	hops := uint32(1) // the connection itself
 	if proxies != nil {
 		hops += max(uint32(proxies.GetHops()), 1)
@@ -117,7 +117,7 @@ func connectionManager(at levels.Level, httpFilters []*hcmv3.HttpFilter, seen te
 			InitialConnectionWindowSize: wrapperspb.UInt32(1 << 20),
 		},
 	}
-	if at >= levels.Fourth && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
+	if at >= level.Fourth && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
 		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginAgain())
 	}
 	seen.trace(m)

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -118,7 +118,7 @@ func (c *routeCompiler) checkRenaming(configs []plugin.Configured) (parts []plug
 			}
 			p := resource.Problem{
 				Object: config.Origin, Path: "plugins." + config.Name + "." + field, Code: resource.CodeConflict,
-				Message: plugin.Renames, Hint: plugin.RenamesHint, Warning: c.view.Level() < levels.Fourth,
+				Message: plugin.Renames, Hint: plugin.RenamesHint, Warning: c.view.Level() < level.Fourth,
 			}
 			c.problems = append(c.problems, p)
 			if p.Warning { // a tolerated problem refuses only changes of its own object

@@ -9,7 +9,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -62,7 +62,7 @@ func tlsManagers(v state.View, l *musterv1.Listener) int {
 	for e := range v.All(musterv1.Kind_KIND_SSL) {
 		switch s := e.Served().GetSsl(); {
 		case !serves(s) || !offered(l, e.Key.ID) || ofListeners(s) && len(l.GetSslIds()) == 0:
-		case v.Level() >= levels.Fourth && isDefault(l) && s.GetClient().GetCa() == "":
+		case v.Level() >= level.Fourth && isDefault(l) && s.GetClient().GetCa() == "":
 			shared = 1
 		default:
 			own++

@@ -10,7 +10,7 @@ import (
 
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/expr"
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -18,7 +18,7 @@ import (
 
 // upstreamDifferences returns warnings of where a route's use of an upstream differs from APISIX's. The
 // upstream is defined in owner, at path.
-func upstreamDifferences(at levels.Level, u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) resource.Problems {
+func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) resource.Problems {
 	var warnings resource.Problems
 	warn := func(field, message, hint string) {
 		warnings = append(warnings, resource.Problem{
@@ -34,7 +34,7 @@ func upstreamDifferences(at levels.Level, u *musterv1.Upstream, owner resource.K
 		}
 	case u.GetType() == "chash":
 		warn("nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out")
-	case at < levels.Fourth:
+	case at < level.Fourth:
 		warn("nodes", "below level 4, Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
 	case missesNodes(sizes, retries) && (u.Retries == nil || retries >= len(weights)-1):
 		warn("retries", "is too low for Envoy to try every node, because it gives each priority as many tries as the first has nodes",

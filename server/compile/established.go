@@ -9,7 +9,7 @@ import (
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
 	"github.com/musterhq/muster/internal/catalog"
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -180,7 +180,7 @@ func (c *routeCompiler) knowsConsumers(configs []plugin.Configured) bool {
 // at level 2, and closed from level 4 on.
 func (c *routeCompiler) unseen(reader plugin.Configured, path, variable string, setter plugin.Configured) {
 	p := resource.Problem{
-		Object: reader.Origin, Path: path, Code: resource.CodeConflict, Warning: c.view.Level() < levels.Fourth,
+		Object: reader.Origin, Path: path, Code: resource.CodeConflict, Warning: c.view.Level() < level.Fourth,
 		Message: fmt.Sprintf("would see %s as the client sent it, not as %s of %s sets it", variable, setter.Name, setter.Origin),
 		Hint:    "conditions are evaluated before any plugin runs: use another variable, or let the upstream decide",
 	}

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/catalog"
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -61,7 +61,7 @@ func (u *upstream) hashVariable(name string) []*routev3.RouteAction_HashPolicy {
 		u.problem(resource.CodeUnsupported, "key", fmt.Sprintf("Envoy cannot hash the variable %q", name), "supported variables are "+catalog.VariablesIn(catalog.InHashKeys))
 		return nil
 	}
-	if v.Added&catalog.InHashKeys != 0 && u.level < levels.Fourth {
+	if v.Added&catalog.InHashKeys != 0 && u.level < level.Fourth {
 		u.problem(resource.CodeUnsupported, "key", "hashing by "+name+" needs level 4", "raise the group's level")
 	}
 	pathWithout := func(regex string) *routev3.RouteAction_HashPolicy {

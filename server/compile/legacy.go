@@ -12,7 +12,7 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
@@ -61,8 +61,8 @@ func RouteConfigurationForEnvoy(body []byte) ([]byte, bool) {
 
 // managerAt removes what gateways of level 2 refuse: custom methods, ignored upgrades and the
 // mapper of api-breaker, which is the first. It gives refusals the format that those gateways know.
-func managerAt(at levels.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConnectionManager {
-	if at < levels.Fourth {
+func managerAt(at level.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConnectionManager {
+	if at < level.Fourth {
 		m.HttpProtocolOptions.AllowCustomMethods, m.HttpProtocolOptions.IgnoreHttp_11Upgrade = false, nil
 		m.LocalReplyConfig.Mappers = m.LocalReplyConfig.Mappers[1:]
 		for _, mapper := range m.LocalReplyConfig.Mappers {
@@ -75,24 +75,24 @@ func managerAt(at levels.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConne
 }
 
 // targetExpressionsAt returns the expressions for the Host without its port, and the path without parameters.
-func targetExpressionsAt(at levels.Level) (host, path string) {
-	if at < levels.Fourth {
+func targetExpressionsAt(at level.Level) (host, path string) {
+	if at < level.Fourth {
 		return wire.HostExpression, wire.PathExpression
 	}
 	return wire.BytewiseHostExpression, wire.CheckedPathExpression
 }
 
 // removedByRoute returns the headers that each route removes. From level 4 the route configuration does that.
-func removedByRoute(at levels.Level) []string {
-	if at < levels.Fourth {
+func removedByRoute(at level.Level) []string {
+	if at < level.Fourth {
 		return []string{wire.RouteKeyHeader}
 	}
 	return nil
 }
 
 // retryPolicyAt removes retry_priority, which gateways of level 2 refuse.
-func retryPolicyAt(at levels.Level, p *routev3.RetryPolicy) *routev3.RetryPolicy {
-	if at < levels.Fourth {
+func retryPolicyAt(at level.Level, p *routev3.RetryPolicy) *routev3.RetryPolicy {
+	if at < level.Fourth {
 		p.RetryPriority = nil
 	}
 	return p
@@ -100,9 +100,9 @@ func retryPolicyAt(at levels.Level, p *routev3.RetryPolicy) *routev3.RetryPolicy
 
 // compressorAt returns a filter's configuration without the fields of compressors that gateways of
 // level 2 refuse.
-func compressorAt(at levels.Level, config proto.Message) proto.Message {
+func compressorAt(at level.Level, config proto.Message) proto.Message {
 	c, ok := config.(*compressorv3.Compressor)
-	if !ok || at >= levels.Fourth {
+	if !ok || at >= level.Fourth {
 		return config
 	}
 	c = proto.CloneOf(c)

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
@@ -33,7 +33,7 @@ func (c *Compiled) recompile(v state.View) (*Compiled, Delta, resource.Problems)
 
 // newerVars returns a problem for each condition that the group's level does not have.
 func (c *routeCompiler) newerVars(path string, vars []resource.Condition) resource.Problems {
-	if c.view.Level() >= levels.Fourth {
+	if c.view.Level() >= level.Fourth {
 		return nil
 	}
 	var problems resource.Problems

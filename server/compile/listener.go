@@ -14,13 +14,13 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // httpListener is a listener without TLS.
-func httpListener(at levels.Level, object *musterv1.Listener, settings *musterv1.Settings, chain []plugin.ChainFilter, seen telemetry) *listenerv3.Listener {
+func httpListener(at level.Level, object *musterv1.Listener, settings *musterv1.Settings, chain []plugin.ChainFilter, seen telemetry) *listenerv3.Listener {
 	l := listener(object)
 	l.ListenerFilters, l.Metadata = listenerFilters(settings), listenerMetadata(settings, seen)
 	proxies := settings.GetTrustedProxies()
@@ -37,7 +37,7 @@ func httpListener(at levels.Level, object *musterv1.Listener, settings *musterv1
 }
 
 // httpsListener is a listener with TLS and a filter chain for each offer, nil without one.
-func httpsListener(at levels.Level, object *musterv1.Listener, settings *musterv1.Settings, plugins []plugin.ChainFilter, seen telemetry, offers []offer) *listenerv3.Listener {
+func httpsListener(at level.Level, object *musterv1.Listener, settings *musterv1.Settings, plugins []plugin.ChainFilter, seen telemetry, offers []offer) *listenerv3.Listener {
 	httpFilters := httpsFilters(plugins)
 	filters := networkFilters(at, object, httpFilters, seen, nil)
 	var chains []*listenerv3.FilterChain
@@ -50,7 +50,7 @@ func httpsListener(at levels.Level, object *musterv1.Listener, settings *musterv
 		return nil
 	}
 	metadata := listenerMetadata(settings, seen)
-	if at >= levels.Fourth && isDefault(object) { // older gateways reject it
+	if at >= level.Fourth && isDefault(object) { // older gateways reject it
 		chains, metadata = compact(chains, offers), withMetadata(metadata, compactMetadata, &structpb.Struct{})
 	}
 	if proxies := settings.GetTrustedProxies(); proxies != nil {

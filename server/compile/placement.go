@@ -9,36 +9,36 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// A level is a host as routes have it: exact (`api.example.com`), wildcard
-// (`*.example.com`) or none (""). Levels are lower-cased.
-type level = string
+// A tier is a host as routes have it: exact (`api.example.com`), wildcard
+// (`*.example.com`) or none (""). Tiers are lower-cased.
+type tier = string
 
-// levelOf normalises a host of a resource.
-func levelOf(host string) level {
+// tierOf normalises a host of a resource.
+func tierOf(host string) tier {
 	if host == "*" {
 		return ""
 	}
 	return lower(strings.TrimSuffix(host, "."))
 }
 
-func isWildcard(l level) bool { return strings.HasPrefix(l, "*.") }
+func isWildcard(l tier) bool { return strings.HasPrefix(l, "*.") }
 
-// isExact reports whether a level has virtual hosts of its own.
-func isExact(l level) bool { return l != "" && !isWildcard(l) }
+// isExact reports whether a tier has virtual hosts of its own.
+func isExact(l tier) bool { return l != "" && !isWildcard(l) }
 
-// levelsOf lists the levels whose routes a request for the exact host may use, in order of
+// tiersOf lists the tiers whose routes a request for the exact host may use, in order of
 // precedence.
-func levelsOf(host string) []level {
-	levels := []level{host}
+func tiersOf(host string) []tier {
+	tiers := []tier{host}
 	for rest := host; ; {
 		dot := strings.IndexByte(rest, '.')
 		if dot < 0 {
 			break
 		}
 		rest = rest[dot+1:]
-		levels = append(levels, "*."+rest)
+		tiers = append(tiers, "*."+rest)
 	}
-	return append(levels, "")
+	return append(tiers, "")
 }
 
 // pattern is one URI of a route.
@@ -108,7 +108,7 @@ func (p pattern) reaches(node string) bool {
 
 // placement is one URI of one route at one host.
 type placement struct {
-	// order sorts the placements of a level by precedence.
+	// order sorts the placements of a tier by precedence.
 	order string
 	pattern
 	// conditional routes may decline a request whose path matches.
@@ -117,8 +117,8 @@ type placement struct {
 	// for the catch-all virtual host, where a route of a wildcard host must look at the
 	// host itself.
 	body, open []byte
-	// level is where the placement stands.
-	level level
+	// tier is where the placement stands.
+	tier tier
 	// route and service made it; service may be zero.
 	route, service resource.Key
 }
@@ -127,7 +127,7 @@ func (p *placement) equal(q *placement) bool {
 	return p.order == q.order && p.conditional == q.conditional && string(p.body) == string(q.body) && string(p.open) == string(q.open)
 }
 
-// orderOf is the precedence within a level: longest path first, exact before
+// orderOf is the precedence within a tier: longest path first, exact before
 // prefix, higher priority, longest parameters, more conditions, id. Between different paths of one
 // length, which never match the same request, the path itself decides, so that
 // equal ones stand together.
@@ -154,7 +154,7 @@ func orderOf(p pattern, priority int32, conditions int, id string) string {
 
 // openOrder is the precedence of a wildcard or hostless placement in the
 // catch-all virtual host: longest suffix first, hostless last.
-func openOrder(l level, order string) []byte {
+func openOrder(l tier, order string) []byte {
 	var b []byte
 	if l == "" {
 		b = append(b, 1)

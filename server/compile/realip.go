@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -84,7 +84,7 @@ func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Par
 		atRule.Object, atRule.Path = rule, "plugins."+plugin.RealIP
 		atRule.Message = fmt.Sprintf("makes %s of %s match what a proxy forwards; in APISIX it matches the connection", p.Path, p.Object)
 		p.Message = fmt.Sprintf("matches what a proxy forwards, because of real-ip in %s; in APISIX it matches the connection", rule)
-		if c.view.Level() < levels.Fourth {
+		if c.view.Level() < level.Fourth {
 			c.warnings = append(c.warnings, p, atRule)
 		} else {
 			c.problems = append(c.problems, p, atRule)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -49,7 +49,7 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 		w.Hint = closesAtLevel4(c.view.Level())
 		c.warnings = append(c.warnings, w)
 	}
-	if c.view.Level() < levels.Fourth { // there guards precede both
+	if c.view.Level() < level.Fourth { // there guards precede both
 		return parts
 	}
 	for _, variable := range append(c.inspected(configs), inspectedByConsumer) {
@@ -94,7 +94,7 @@ func (c *routeCompiler) inspected(configs []plugin.Configured) (variables []stri
 // decidesByRewrite reports whether one of a consumer's plugins admits requests by a header that its proxy-rewrite changes.
 func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
 	at := slices.IndexFunc(plugins, func(p plugin.Configured) bool { return p.Name == proxyRewrite })
-	if at < 0 || t.view.Level() < levels.Fourth {
+	if at < 0 || t.view.Level() < level.Fourth {
 		return false
 	}
 	changed := plugins[at].Sets()
@@ -107,7 +107,7 @@ func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
 // refuses it if one of its plugins decides by that.
 func (t *txn) checkGroupsRewrite(consumer resource.Key, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
 	own, group := t.rewriteOf(consumer)
-	if !own || !t.hasRewrite(group) || t.view.Level() < levels.Fourth {
+	if !own || !t.hasRewrite(group) || t.view.Level() < level.Fourth {
 		return nil, nil
 	}
 	if !t.decidesByRewrite(plugins) {
@@ -157,8 +157,8 @@ func (t *txn) warnOfRewrites() {
 }
 
 // closesAtLevel4 is the hint of a warning about a proxy-rewrite that APISIX skips.
-func closesAtLevel4(l levels.Level) string {
-	if l >= levels.Fourth {
+func closesAtLevel4(l level.Level) string {
+	if l >= level.Fourth {
 		return ""
 	}
 	return "remove one of them: from level 4, a route responds with 503 if a later plugin decides by a header that the consumer's changes"

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -241,7 +241,7 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	}
 	if c.enablesWebSockets() {
 		action.UpgradeConfigs = []*routev3.RouteAction_UpgradeConfig{{UpgradeType: "websocket"}}
-		if o.MaxBody > 0 && c.view.Level() < levels.Fourth { // servers of that level close the route
+		if o.MaxBody > 0 && c.view.Level() < level.Fourth { // servers of that level close the route
 			c.problem("enable_websocket", resource.CodeConflict, "client-control on a route for WebSockets needs level 4", "raise the group's level, or use a separate route without the plugin for WebSockets")
 		}
 	}
@@ -414,10 +414,10 @@ func (c *routeCompiler) placed(hosts []string, p pattern, priority int32, condit
 	for i, h := range hosts {
 		one := &placement{
 			order: order, pattern: p, conditional: conditions.n > 0 || p.parameters != "", body: body,
-			level: levelOf(h), route: c.key, service: service,
+			tier: tierOf(h), route: c.key, service: service,
 		}
-		if isWildcard(one.level) {
-			one.open = openBody(routes, one.level)
+		if isWildcard(one.tier) {
+			one.open = openBody(routes, one.tier)
 			c.count(len(one.open))
 		}
 		placements[i] = one
@@ -425,11 +425,11 @@ func (c *routeCompiler) placed(hosts []string, p pattern, priority int32, condit
 	return placements
 }
 
-// distinct keeps the first of the placements that have the same level and order.
+// distinct keeps the first of the placements that have the same tier and order.
 func distinct(placements []*placement) []*placement {
 	seen := map[[2]string]bool{}
 	return slices.DeleteFunc(placements, func(p *placement) bool {
-		at := [2]string{p.level, p.order}
+		at := [2]string{p.tier, p.order}
 		again := seen[at]
 		seen[at] = true
 		return again
@@ -502,7 +502,7 @@ func (c *routeCompiler) pathWith(regex, field string) []*routev3.HeaderMatcher {
 }
 
 // openBody encodes routes for the catch-all, where they match the host.
-func openBody(routes []*routev3.Route, l level) []byte {
+func openBody(routes []*routev3.Route, l tier) []byte {
 	open := make([]*routev3.Route, len(routes))
 	for i, r := range routes {
 		open[i] = proto.CloneOf(r)

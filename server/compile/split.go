@@ -10,7 +10,7 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/proto"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -93,7 +93,7 @@ func (c *routeCompiler) whens(split plugin.Split) [][]*conditions {
 // splitUpstream returns the group's upstream with an id and its cluster, or else that of the route's service.
 func (c *routeCompiler) splitUpstream(id string) (*musterv1.Upstream, string) {
 	up, _ := upstreamOf(c.view, nil, id)
-	if named := c.serviceUpstream(id); up == nil && named != nil && c.view.Level() >= levels.Fourth { // servers of that level close the route
+	if named := c.serviceUpstream(id); up == nil && named != nil && c.view.Level() >= level.Fourth { // servers of that level close the route
 		return named, namedCluster(c.service.GetId(), id)
 	}
 	return up, upstreamCluster(id)
@@ -132,7 +132,7 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 			a.route = own()
 		case up == nil:
 			hint := "create it, or refer to another"
-			if c.view.Level() < levels.Fourth && len(c.service.GetUpstreams()) > 0 {
+			if c.view.Level() < level.Fourth && len(c.service.GetUpstreams()) > 0 {
 				hint += "; those of the service need level 4"
 			}
 			c.problems = append(c.problems, resource.Problem{
@@ -160,7 +160,7 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 }
 
 // clustersOf compiles the upstreams that an object's own plugins need.
-func clustersOf(at levels.Level, o *plugin.Output, m *meter, object resource.Key) ([]Resource, resource.Problems) {
+func clustersOf(at level.Level, o *plugin.Output, m *meter, object resource.Key) ([]Resource, resource.Problems) {
 	var out []Resource
 	var problems resource.Problems
 	for _, u := range o.Upstreams {

@@ -9,7 +9,7 @@ import (
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -125,7 +125,7 @@ func tlsVersions(protocols []string) *tlsv3.TlsParameters {
 }
 
 // chainOf is the filter chain of an ssl for those of its names that are its own.
-func chainOf(at levels.Level, s *musterv1.Ssl, snis []string) *listenerv3.FilterChain {
+func chainOf(at level.Level, s *musterv1.Ssl, snis []string) *listenerv3.FilterChain {
 	name := "" // only clientCertificates asks for it, and thousands of chains have to fit
 	if s.GetClient().GetCa() != "" {
 		name = sslSecret(s.GetId())
@@ -139,9 +139,9 @@ func chainOf(at levels.Level, s *musterv1.Ssl, snis []string) *listenerv3.Filter
 
 // socketOf is the transport socket of an ssl. Envoy verifies a client only in the handshake. From level 4 the
 // socket's name has a digest of the client CA, so that a change of it makes Envoy drain the connections.
-func socketOf(at levels.Level, s *musterv1.Ssl, context *tlsv3.DownstreamTlsContext) *corev3.TransportSocket {
+func socketOf(at level.Level, s *musterv1.Ssl, context *tlsv3.DownstreamTlsContext) *corev3.TransportSocket {
 	name := "tls"
-	if client := s.GetClient(); at >= levels.Fourth && client.GetCa() != "" {
+	if client := s.GetClient(); at >= level.Fourth && client.GetCa() != "" {
 		name += "/" + shortDigest(client)
 	}
 	return &corev3.TransportSocket{Name: name, ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: packed(context)}}

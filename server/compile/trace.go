@@ -19,7 +19,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
 
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -70,7 +70,7 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 		t.note("The Host is not the TLS server name. If its own ssl requires client certificates, the response is 421.")
 	}
 	path, _, _ := strings.Cut(req.Target, "?")
-	if _, err := url.PathUnescape(path); err != nil && v.Level() < levels.Fourth {
+	if _, err := url.PathUnescape(path); err != nil && v.Level() < level.Fourth {
 		t.note("The path has a %% that begins no escape. The embedded gateway rejects it, as traced; below level 4, Envoy routes it.")
 	}
 	if strings.ContainsFunc(req.Target, func(r rune) bool { return r > unicode.MaxASCII }) {
@@ -237,18 +237,18 @@ func (t *requestTrace) noRoute(matched *routev3.Route) {
 // placementOf returns the placement that an Envoy route of a virtual host comes from, or nil. Names do not
 // tell, because routes of different services may share one.
 func (t *requestTrace) placementOf(vhost *Resource, r *routev3.Route) (best *placement) {
-	encoded, levels := encodedRoutes(r), levelsOf(t.match.Host)
+	encoded, tiers := encodedRoutes(r), tiersOf(t.match.Host)
 	for _, key := range vhost.Origins {
 		if key.Kind != musterv1.Kind_KIND_ROUTE {
 			continue
 		}
 		placed, _ := t.routes.Get([]byte(key.ID))
 		for _, p := range placed.placements {
-			rank := slices.Index(levels, p.level)
+			rank := slices.Index(tiers, p.tier)
 			if rank < 0 || !bytes.Contains(p.body, encoded) && !bytes.Contains(p.open, encoded) {
 				continue
 			}
-			if best == nil || cmp.Or(cmp.Compare(rank, slices.Index(levels, best.level)), byOrder(p, best)) < 0 {
+			if best == nil || cmp.Or(cmp.Compare(rank, slices.Index(tiers, best.tier)), byOrder(p, best)) < 0 {
 				best = p
 			}
 		}

@@ -35,7 +35,7 @@ type candidate struct {
 
 // compared holds the forms of a request's host and path, so that the cost for each route does not grow with them.
 type compared struct {
-	levels                        []level
+	tiers                         []tier
 	reversedHost, path, lowerPath string
 }
 
@@ -48,7 +48,7 @@ func compareCandidates(a, b candidate) int {
 func (t *requestTrace) nearMisses() []*musterv1.TracedRoute {
 	var all []candidate
 	path := requestPath(t.match.Path)
-	to := compared{levelsOf(t.match.Host), reversed(t.match.Host), path, lower(path)}
+	to := compared{tiersOf(t.match.Host), reversed(t.match.Host), path, lower(path)}
 	for e := range t.view.All(musterv1.Kind_KIND_ROUTE) {
 		if c, ok := t.candidate(e.Key.ID, to); ok {
 			all = append(all, c)
@@ -81,8 +81,8 @@ func (t *requestTrace) candidate(id string, to compared) (best candidate, ok boo
 	service, route := t.served(id)
 	host := candidate{service: service, route: route, misses: 1}
 	for _, h := range (&routeCompiler{service: service, route: route}).hosts() {
-		l := levelOf(h)
-		if slices.Contains(to.levels, l) {
+		l := tierOf(h)
+		if slices.Contains(to.tiers, l) {
 			host.misses = 0
 		}
 		host.sameHost = max(host.sameHost, commonPrefix(l, t.match.Host)+commonPrefix(reversed(l), to.reversedHost))
@@ -127,8 +127,8 @@ func (t *requestTrace) mismatches(c candidate) (out []*musterv1.TraceMismatch) {
 	if !enabled(route.Status) {
 		miss("status", "the route is disabled")
 	}
-	hosts, levels := (&routeCompiler{service: c.service, route: route}).hosts(), levelsOf(t.match.Host)
-	if !slices.ContainsFunc(hosts, func(h string) bool { return slices.Contains(levels, levelOf(h)) }) {
+	hosts, tiers := (&routeCompiler{service: c.service, route: route}).hosts(), tiersOf(t.match.Host)
+	if !slices.ContainsFunc(hosts, func(h string) bool { return slices.Contains(tiers, tierOf(h)) }) {
 		miss("hosts", "the host %s is not %s", t.match.Host, listed(hosts))
 	}
 	if !slices.ContainsFunc(route.GetUris(), func(uri string) bool { return t.match.Meets(parsePattern(trimmedPrefix(c.service), uri).match()) }) {

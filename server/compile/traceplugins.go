@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/catalog"
-	levels "github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -103,7 +103,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	if authenticates {
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
 	}
-	if len(all) > 1 && t.view.Level() < levels.Fourth {
+	if len(all) > 1 && t.view.Level() < level.Fourth {
 		t.note("The group is below level 4, where plugins run in an older order than listed; see docs/extensions.md.")
 	}
 }

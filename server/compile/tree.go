@@ -15,7 +15,7 @@ type tree struct {
 	// exact holds the nodes of exact hosts by reversed host and path, byPath the
 	// same nodes by path and reversed host.
 	exact, byPath *iradix.Tree[*node]
-	// open holds the nodes of wildcard hosts and of none by level and path.
+	// open holds the nodes of wildcard hosts and of none by tier and path.
 	open *iradix.Tree[*node]
 	// catchAll holds every placement of open in the order of the catch-all.
 	catchAll *iradix.Tree[*placement]
@@ -27,15 +27,15 @@ func newTree() tree {
 
 func exactKey(host, path string) []byte { return []byte(reversed(host) + "\x00" + path) }
 func pathKey(host, path string) []byte  { return []byte(path + "\x00" + reversed(host)) }
-func openKey(l level, path string) []byte {
+func openKey(l tier, path string) []byte {
 	return []byte(l + "\x00" + path)
 }
 
 // place names a node, whether or not it is there.
-type place struct{ level, path string }
+type place struct{ tier, path string }
 
 func comparePlaces(a, b place) int {
-	return cmp.Or(strings.Compare(a.level, b.level), strings.Compare(a.path, b.path))
+	return cmp.Or(strings.Compare(a.tier, b.tier), strings.Compare(a.path, b.path))
 }
 
 // treeTxn collects edits of a tree.
@@ -50,7 +50,7 @@ func (t tree) txn() *treeTxn {
 	return &treeTxn{t, map[place]map[string]*placement{}, map[place][]*placement{}}
 }
 
-func (t *treeTxn) edit(l level, p pattern, order string, value, old *placement) {
+func (t *treeTxn) edit(l tier, p pattern, order string, value, old *placement) {
 	at := place{l, p.node()}
 	if t.edits[at] == nil {
 		t.edits[at] = map[string]*placement{}
@@ -61,11 +61,11 @@ func (t *treeTxn) edit(l level, p pattern, order string, value, old *placement) 
 	}
 }
 
-// set puts a placement at a level; old is the one that it replaces, if any.
-func (t *treeTxn) set(l level, p, old *placement) { t.edit(l, p.pattern, p.order, p, old) }
+// set puts a placement at a tier; old is the one that it replaces, if any.
+func (t *treeTxn) set(l tier, p, old *placement) { t.edit(l, p.pattern, p.order, p, old) }
 
 // remove takes a placement away.
-func (t *treeTxn) remove(l level, p *placement) { t.edit(l, p.pattern, p.order, nil, p) }
+func (t *treeTxn) remove(l tier, p *placement) { t.edit(l, p.pattern, p.order, nil, p) }
 
 // commit applies the edits. It returns the new tree, the nodes of exact hosts
 // whose virtual hosts may differ, and whether the catch-all may.
@@ -76,21 +76,21 @@ func (t *treeTxn) commit() (after tree, dirty map[place]struct{}, catchAll bool)
 	exact, byPath, open, all := t.exact.Txn(), t.byPath.Txn(), t.open.Txn(), t.tree.catchAll.Txn()
 	for _, at := range slices.SortedFunc(maps.Keys(t.edits), comparePlaces) {
 		edits := t.edits[at]
-		if isExact(at.level) {
-			n := change(exact, exactKey(at.level, at.path), at, edits)
+		if isExact(at.tier) {
+			n := change(exact, exactKey(at.tier, at.path), at, edits)
 			if n == nil {
-				byPath.Delete(pathKey(at.level, at.path))
+				byPath.Delete(pathKey(at.tier, at.path))
 			} else {
-				byPath.Insert(pathKey(at.level, at.path), n)
+				byPath.Insert(pathKey(at.tier, at.path), n)
 			}
 			continue
 		}
-		change(open, openKey(at.level, at.path), at, edits)
+		change(open, openKey(at.tier, at.path), at, edits)
 		for order, p := range edits {
 			if p == nil {
-				all.Delete(openOrder(at.level, order))
+				all.Delete(openOrder(at.tier, order))
 			} else {
-				all.Insert(openOrder(at.level, order), p)
+				all.Insert(openOrder(at.tier, order), p)
 			}
 		}
 	}
@@ -103,7 +103,7 @@ func (t *treeTxn) commit() (after tree, dirty map[place]struct{}, catchAll bool)
 func change(txn *iradix.Txn[*node], key []byte, at place, edits map[string]*placement) *node {
 	n, found := txn.Get(key)
 	if !found {
-		n = &node{host: at.level, path: at.path}
+		n = &node{host: at.tier, path: at.path}
 	}
 	n = n.edited(edits)
 	if len(n.places) == 0 {
@@ -126,7 +126,7 @@ func (t *treeTxn) reach(after tree) (dirty map[place]struct{}, catchAll bool) {
 		if budget < 0 {
 			break
 		}
-		if !isExact(at.level) {
+		if !isExact(at.tier) {
 			catchAll = true
 		}
 		placements := slices.Clone(t.gone[at])
@@ -154,17 +154,17 @@ func (t *treeTxn) reach(after tree) (dirty map[place]struct{}, catchAll bool) {
 		}
 		below := slices.ContainsFunc(placements, func(p *placement) bool { return !p.exact })
 		switch {
-		case isExact(at.level):
+		case isExact(at.tier):
 			dirty[at] = struct{}{}
 			if below {
-				after.exact.Root().WalkPrefix(exactKey(at.level, at.path+"/"), mark)
+				after.exact.Root().WalkPrefix(exactKey(at.tier, at.path+"/"), mark)
 			}
 		default:
-			hosts := reversed(strings.TrimPrefix(at.level, "*"))
+			hosts := reversed(strings.TrimPrefix(at.tier, "*"))
 			for _, path := range ancestors(at.path) {
 				after.byPath.Root().WalkPrefix([]byte(path+"\x00"+hosts), mark)
 			}
-			if below && at.level == "" {
+			if below && at.tier == "" {
 				after.byPath.Root().WalkPrefix([]byte(at.path+"/"), mark)
 			} else if below {
 				after.exact.Root().WalkPrefix([]byte(hosts), mark)
@@ -177,7 +177,7 @@ func (t *treeTxn) reach(after tree) (dirty map[place]struct{}, catchAll bool) {
 			return false
 		})
 		for at := range t.edits {
-			if isExact(at.level) {
+			if isExact(at.tier) {
 				dirty[at] = struct{}{}
 			} else {
 				catchAll = true
@@ -197,9 +197,9 @@ func ancestors(path string) []string {
 	return paths
 }
 
-// gather lists, in order, the placements of one level that a request below the
-// node could use. Of an exact level, deeper nodes are not the node's concern.
-func (t tree) gather(l level, path string) []*placement {
+// gather lists, in order, the placements of one tier that a request below the
+// node could use. Of an exact tier, deeper nodes are not the node's concern.
+func (t tree) gather(l tier, path string) []*placement {
 	var found []*placement
 	get := func(at string) (*node, bool) {
 		if isExact(l) {

@@ -361,20 +361,20 @@ func (t *txn) route(key resource.Key) compiledRoute {
 
 // place edits the tree by what differs between a route's placements before and after.
 func (t *txn) place(before, after []*placement) {
-	type at struct{ level, order string }
+	type at struct{ tier, order string }
 	had := make(map[at]*placement, len(before))
 	for _, p := range before {
-		had[at{p.level, p.order}] = p
+		had[at{p.tier, p.order}] = p
 	}
 	for _, p := range after {
-		k := at{p.level, p.order}
+		k := at{p.tier, p.order}
 		if q := had[k]; q == nil || !q.equal(p) {
-			t.tree.set(p.level, p, q)
+			t.tree.set(p.tier, p, q)
 		}
 		delete(had, k)
 	}
 	for _, p := range had {
-		t.tree.remove(p.level, p)
+		t.tree.remove(p.tier, p)
 	}
 }
 
@@ -384,8 +384,8 @@ func (t *txn) compileTree() {
 	t.after = after
 	last := t.from.fixed.notFound
 	for _, at := range slices.SortedFunc(maps.Keys(dirty), comparePlaces) {
-		key := Key{wire.VirtualHostType, virtualHostName(at.level, at.path)}
-		n, found := after.exact.Get(exactKey(at.level, at.path))
+		key := Key{wire.VirtualHostType, virtualHostName(at.tier, at.path)}
+		n, found := after.exact.Get(exactKey(at.tier, at.path))
 		if !found {
 			t.drop(key)
 			continue

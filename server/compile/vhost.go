@@ -116,11 +116,11 @@ func (v *virtualHost) finish() Resource {
 }
 
 // shadow knows which patterns are hidden by routes without conditions. Placements are added
-// by level and in order, so within a level only equal literals hide each other, and those are
+// by tier and in order, so within a tier only equal literals hide each other, and those are
 // neighbours.
 type shadow struct {
-	exact, prefix string // the last ones of this level
-	// current holds this level's prefixes; above those of earlier levels, by
+	exact, prefix string // the last ones of this tier
+	// current holds this tier's prefixes; above those of earlier tiers, by
 	// length and literal.
 	current []string
 	above   map[int]map[string]struct{}
@@ -149,7 +149,7 @@ func (s *shadow) add(p pattern) {
 	}
 }
 
-// next begins a level that serves at least the hosts of the one before.
+// next begins a tier that serves at least the hosts of the one before.
 func (s *shadow) next() {
 	for _, literal := range s.current {
 		if s.above == nil {
@@ -163,7 +163,7 @@ func (s *shadow) next() {
 	s.exact, s.prefix, s.current = "", "", s.current[:0]
 }
 
-// forget begins a level that serves other hosts.
+// forget begins a tier that serves other hosts.
 func (s *shadow) forget() { *s = shadow{} }
 
 // nodeHost builds the virtual host of a node of an exact host.
@@ -178,7 +178,7 @@ func (t tree) nodeHost(n *node, notFound []byte) Resource {
 		domains = domains[1:]
 	}
 	v := newVirtualHost(virtualHostName(n.host, n.path), notFound, size, len(n.places), domains...)
-	for _, l := range levelsOf(n.host) {
+	for _, l := range tiersOf(n.host) {
 		if !isExact(l) && t.open.Len() == 0 {
 			break
 		}
@@ -200,11 +200,11 @@ func (t tree) catchAllHost(notFound []byte) Resource {
 		return false
 	})
 	v := newVirtualHost(CatchAll, notFound, size, len(places), "*")
-	var at level
+	var at tier
 	for _, p := range places {
-		if p.level != at {
+		if p.tier != at {
 			v.shadow.forget()
-			at = p.level
+			at = p.tier
 		}
 		if p.open != nil {
 			v.add(p, p.open)
