@@ -461,7 +461,7 @@ vulncheck: ## Report known vulnerabilities in code that muster calls. Needs the 
 
 .PHONY: generate
 generate: generate-go ## Generate Go from the protos, and the reference pages of docs/.
-	$(GO) test ./internal/level -run TestTables_Newest -rewrite
+	$(GO) test ./internal/level -run IsCurrent -rewrite
 	$(GO) test ./cmd/muster/cli -run TestPages -rewrite
 	$(GO) test ./convert -run 'Page$$' -rewrite
 

@@ -170,14 +170,14 @@ func (s *Store) RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uin
 		return info, nil, err
 	}
 	warnings = trustWarnings(st, current, expected, time.Now())
-	if servers < level.Fourth && current.SharesHistory(st) {
+	if !servers.Has(level.TrustInRestores) && current.SharesHistory(st) {
 		st = expected // an older leader would take the backup's keys and tokens
 	}
 	err = s.askLeader(ctx, func(ctx context.Context) error {
 		info, err = s.restore(ctx, st, servers)
 		return err
 	}, func(ctx context.Context, client musterv1.PeerServiceClient) (*musterv1.StoreError, error) {
-		if servers >= level.Fourth {
+		if servers.Has(level.TrustInRestores) {
 			ctx = metadata.AppendToOutgoingContext(ctx, allCurrentKey, "true")
 		}
 		ctx, sent := withSent(ctx)
@@ -194,7 +194,7 @@ func (s *Store) RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uin
 	return info, warnings, err
 }
 
-// allCurrentKey is in the metadata of a forwarded restore if all servers are at level 4.
+// allCurrentKey is in the metadata of a forwarded restore if all servers have [level.TrustInRestores].
 const allCurrentKey = "muster-servers-level-4"
 
 const snapshotChunk = 256 << 10
@@ -235,7 +235,7 @@ func (s *Store) restoreAsLeader(ctx context.Context, r io.Reader) (SnapshotInfo,
 	defer cancel()
 	servers := level.Oldest
 	if len(metadata.ValueFromIncomingContext(ctx, allCurrentKey)) > 0 {
-		servers = level.Fourth
+		servers = level.TrustInRestores.Level()
 	}
 	return s.restore(ctx, st, servers)
 }

@@ -79,7 +79,7 @@ const NewestEntry = typeCommitGatewayFields
 // commandType returns the type of a command's entry, or 0 if the command is not set. From level 3 on, each level
 // has one type for all commands that need it. Its objects need none, because they come only after such an entry.
 func commandType(cmd *musterv1.Command) uint16 {
-	if l := commandLevel(cmd); l >= level.Third {
+	if l := commandLevel(cmd); l > level.Oldest {
 		return min(l, level.Newest).Release().Entry
 	}
 	switch cmd.GetCommand().(type) {
@@ -115,19 +115,14 @@ func commandType(cmd *musterv1.Command) uint16 {
 // commandLevel returns the level that a command needs if that is 3 or higher, and otherwise a lower one.
 func commandLevel(cmd *musterv1.Command) level.Level {
 	created, commit, change := cmd.GetCreateGroup(), cmd.GetCommit(), cmd.GetChangeGroup()
-	l := max(level.Level(created.GetLevel()), state.QuotaLevel(cmd.GetSetQuota().GetQuota()))
-	if commit.GetLevel() != 0 {
-		l = max(level.Third, level.Level(commit.GetLevel()))
-	}
-	switch {
-	case created.GetMinDataPlanes() > 0, created.GetRollout() != "",
-		len(commit.GetDeletedSecrets()) > 0, commit.GetRollout() != nil,
-		slices.Contains(change.GetFields(), state.FieldRollout), slices.Contains(change.GetFields(), state.FieldMinDataPlanes),
-		change.GetExpectedUpdatedAt() != nil,
-		cmd.GetChangeJoining().GetAuthority().GetVersion() != 0, cmd.GetReadmit() != nil:
-		return max(l, level.Fourth)
-	}
-	return l
+	return max(level.Level(created.GetLevel()), level.Level(commit.GetLevel()), state.QuotaLevel(cmd.GetSetQuota().GetQuota())).
+		With(level.GroupLevels, commit.GetLevel() != 0).
+		With(level.MinDataPlanes, created.GetMinDataPlanes() > 0 || slices.Contains(change.GetFields(), state.FieldMinDataPlanes)).
+		With(level.Rollouts, created.GetRollout() != "" || commit.GetRollout() != nil || slices.Contains(change.GetFields(), state.FieldRollout)).
+		With(level.DeletedSecrets, len(commit.GetDeletedSecrets()) > 0).
+		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
+		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).
+		With(level.Readmissions, cmd.GetReadmit() != nil)
 }
 
 // isCommit reports whether a type is one of those for a commit that keeps the level.

@@ -42,7 +42,7 @@ func (s *Store) LoggedAuthority() (*musterv1.ClusterAuthority, error) {
 func applyAuthority(st *state.State, data []byte) *state.State {
 	entries, _ := splitBatch(data)
 	for _, e := range entries {
-		if len(e) < headerSize || !slices.Contains([]uint16{typeChangeJoining, level.Fourth.Release().Entry}, binary.BigEndian.Uint16(e[4:])) {
+		if len(e) < headerSize || !slices.Contains([]uint16{typeChangeJoining, level.CARotation.Level().Release().Entry}, binary.BigEndian.Uint16(e[4:])) {
 			continue
 		}
 		if cmd, err := decodeCommand(e); err == nil && cmd.GetChangeJoining().GetAuthority() != nil {
@@ -60,13 +60,13 @@ func (s *Store) withTrust(backup, current *state.State, servers level.Level) (*s
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	if ca != current.Authority() && ca.GetVersion() != 0 && servers < level.Fourth {
-		return nil, fmt.Errorf("%w: the backup has another CA, and trusting both needs level %s on every server", ErrRefused, level.Fourth)
+	if ca != current.Authority() && ca.GetVersion() != 0 && !servers.Has(level.CARotation) {
+		return nil, fmt.Errorf("%w: the backup has another CA, and trusting both needs %s on every server", ErrRefused, level.CARotation)
 	}
 	restored := backup.WithTrustOf(current, ca, servers, now)
-	if added := addedRevocations(backup, current, restored); len(added) > 0 && servers < level.Fourth {
-		return nil, fmt.Errorf("%w: the id of the backup's group %s was given to another group, and revoking that group's certificates needs level %s on every server",
-			ErrRefused, added[0].GetGroup(), level.Fourth)
+	if added := addedRevocations(backup, current, restored); len(added) > 0 && !servers.Has(level.TrustInRestores) {
+		return nil, fmt.Errorf("%w: the id of the backup's group %s was given to another group, and revoking that group's certificates needs %s on every server",
+			ErrRefused, added[0].GetGroup(), level.TrustInRestores)
 	}
 	return restored, nil
 }

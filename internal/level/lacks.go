@@ -37,7 +37,7 @@ func (l Level) Lacks(r *musterv1.Resource) string {
 	if i := slices.Index(r.GetSsl().GetSnis(), "*"); i >= 0 {
 		return "ssl.snis[" + strconv.Itoa(i) + "]"
 	}
-	if path := limitOfLevel4(r); path != "" {
+	if path := lackedLimit(r); path != "" {
 		return w.kind + path
 	}
 	if s := r.GetUpstream().GetScheme(); s == "tcp" || s == "tls" {

@@ -11,15 +11,15 @@ import (
 // dollarKey matches the keys of type var that levels 1 to 3 refuse, and that later levels count by address.
 var dollarKey = regexp.MustCompile(`^\$\w+$`)
 
-// limitOfLevel4 returns the path of a field in a limit that levels 1 to 3 refuse because of its value or place, or "".
-func limitOfLevel4(r *musterv1.Resource) string {
+// lackedLimit returns the path of a field in a limit that levels 1 to 3 refuse because of its value or place, or "".
+func lackedLimit(r *musterv1.Resource) string {
 	ofConsumer := r.GetConsumer() != nil || r.GetConsumerGroup() != nil
 	for _, plugins := range []map[string]*structpb.Struct{
 		r.GetConsumer().GetPlugins(), r.GetConsumerGroup().GetPlugins(), r.GetRoute().GetPlugins(),
 		r.GetService().GetPlugins(), r.GetPluginConfig().GetPlugins(), r.GetGlobalRule().GetPlugins(),
 	} {
 		for _, name := range []string{"limit-conn", "limit-count", "limit-req"} {
-			if field := fieldOfLevel4(plugins[name].GetFields(), ofConsumer); field != "" {
+			if field := lackedLimitField(plugins[name].GetFields(), ofConsumer); field != "" {
 				return ".plugins." + name + "." + field
 			}
 		}
@@ -27,7 +27,7 @@ func limitOfLevel4(r *musterv1.Resource) string {
 	return ""
 }
 
-func fieldOfLevel4(f map[string]*structpb.Value, ofConsumer bool) string {
+func lackedLimitField(f map[string]*structpb.Value, ofConsumer bool) string {
 	key, kind, status := f["key"].GetStringValue(), f["key_type"].GetStringValue(), f["rejected_code"].GetNumberValue()
 	switch {
 	case (kind == "" || kind == "var") && dollarKey.MatchString(key):

@@ -2,8 +2,10 @@ package level
 
 // Release is what the programs of one level write.
 type Release struct {
-	// Commit is empty until the level is released.
+	// Commit is empty until the level is released. The Makefile reads it.
 	Commit string
+	// Number is the version without a patch number, such as 0.4.
+	Number string
 	// Entry is the type of a log entry that needs the level. Older servers stop at it.
 	Entry uint16
 	// Format is the format of a snapshot that needs the level. Older servers refuse it.
@@ -12,10 +14,10 @@ type Release struct {
 
 // releases has a row for each level, from [First]. The fields of level N are in N.txt.
 var releases = [...]Release{
-	{Commit: "68ca236", Entry: 13, Format: 1},
-	{Commit: "4413781", Entry: 17, Format: 1},
-	{Commit: "17f3e78", Entry: 33, Format: 2},
-	{Commit: "6b2267e", Entry: 34, Format: 3},
+	{Commit: "68ca236", Number: "0.1", Entry: 13, Format: 1},
+	{Commit: "4413781", Number: "0.2", Entry: 17, Format: 1},
+	{Commit: "17f3e78", Number: "0.3", Entry: 33, Format: 2},
+	{Commit: "6b2267e", Number: "0.4", Entry: 34, Format: 3},
 }
 
 // Release returns the row of a level from [First] to [Newest].

@@ -376,7 +376,7 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	if t.view.level != g.view.level {
 		info.Level = cmd.GetLevel()
 	}
-	if t.view.Level() >= level.Fourth {
+	if t.view.Level().Has(level.SeriesBases) {
 		info.SeriesBase = cmd.GetSeriesBase()
 	}
 	for _, c := range t.differ {
@@ -385,7 +385,7 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	next := &Group{meta: proto.CloneOf(g.meta), view: t.view, staging: t.staging}
 	next.meta.Revision, next.meta.Level = t.stamp.revision, t.view.level
 	switch {
-	case t.view.Level() < level.Fourth:
+	case !t.view.Level().Has(level.KeptKeyShards):
 		next.meta.KeyShards = nil
 	case cmd.GetKeyShards():
 		next.meta.KeyShards = new(true)

@@ -34,7 +34,7 @@ func (t viewTxn) withDocument(e *Entry) {
 
 // refusesDocument reports whether a reference is that of a document which the group cannot have.
 func (t viewTxn) refusesDocument(ref string) bool {
-	return strings.HasPrefix(ref, documentPrefix) && level.OrOldest(t.level) < level.Fourth
+	return strings.HasPrefix(ref, documentPrefix) && !level.OrOldest(t.level).Has(level.DiscoveryDocuments)
 }
 
 // dropDocuments removes the documents of a group whose level is lowered.

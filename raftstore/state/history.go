@@ -120,14 +120,14 @@ func (h history) at(revision uint64) (View, bool) {
 
 // with returns the history with one more revision, trimmed to the limit.
 func (h history) with(r *record, limit uint32) history {
-	if l := level.Level(r.info.GetLevel()); l != 0 && l < level.Fourth { // lower levels have no gaps
+	if l := level.Level(r.info.GetLevel()); l != 0 && !l.Has(level.ThinnedHistory) { // lower levels have no gaps
 		h = h.consecutive()
 	}
 	records := make([]*record, len(h.records)+1)
 	copy(records, h.records)
 	records[len(h.records)] = r
 	h.records, limit = records, max(limit, 1)
-	if len(h.records) > int(limit) && r.view.Level() >= level.Fourth {
+	if len(h.records) > int(limit) && r.view.Level().Has(level.ThinnedHistory) {
 		h = h.thinned()
 	}
 	if excess := len(h.records) - int(limit); excess > 0 {

@@ -31,24 +31,27 @@ func checkLevel(l uint32) error {
 // DropAbove clears the fields of a group that need more than level l. An older program carries such fields
 // along without acting on them, so they do not count in data that it wrote.
 func DropAbove(l level.Level, g *musterv1.Group) {
-	if l < level.Third {
+	if !l.Has(level.GroupLevels) {
 		g.Level = 0
 	}
-	if l < level.Fourth {
-		g.MinDataPlanes, g.Rollout, g.KeyShards = 0, "", nil
-		if q := g.GetQuota(); q != nil {
-			q.CompiledBytes, q.DenyXdsResources = nil, nil
-		}
+	if !l.Has(level.MinDataPlanes) {
+		g.MinDataPlanes = 0
+	}
+	if !l.Has(level.Rollouts) {
+		g.Rollout = ""
+	}
+	if !l.Has(level.KeptKeyShards) {
+		g.KeyShards = nil
+	}
+	if q := g.GetQuota(); q != nil && !l.Has(level.CompilerQuotas) {
+		q.CompiledBytes, q.DenyXdsResources = nil, nil
 	}
 }
 
 // Level returns the lowest feature level at which a server understands the whole state. It may
 // visit every kept object.
 func (s *State) Level() level.Level {
-	l := level.First
-	if s.Authority().GetVersion() != 0 {
-		l = level.Fourth
-	}
+	l := level.First.With(level.CARotation, s.Authority().GetVersion() != 0)
 	for g := range s.Groups() {
 		l = max(l, level.Level(g.view.level))
 	}
@@ -57,19 +60,18 @@ func (s *State) Level() level.Level {
 
 // contentLevel is Level without the levels of the groups themselves, and at least l.
 func (s *State) contentLevel(l level.Level) level.Level {
-	if len(s.joining.readmissions()) > 0 || slices.ContainsFunc(s.Revoked().All(), func(r *musterv1.Revocation) bool { return r.Since != nil }) {
-		l = max(l, level.Fourth)
-	}
-	if s.apiKeys.Len() > 0 || s.joining.authority != nil || s.joining.revoked != nil || s.joining.tokens.Len() > 0 {
-		l = max(l, level.Oldest)
-	}
+	l = l.With(level.Readmissions, len(s.joining.readmissions()) > 0).
+		With(level.TrustInRestores, slices.ContainsFunc(s.Revoked().All(), func(r *musterv1.Revocation) bool { return r.Since != nil })).
+		With(level.StoredAPIKeys, s.apiKeys.Len() > 0).
+		With(level.JoinTokens, s.joining.authority != nil || s.joining.tokens.Len() > 0).
+		With(level.Revocations, s.joining.revoked != nil)
 	for g := range s.Groups() {
 		if g.meta.GetQuota() != nil || g.meta.GetManagedBy() != "" {
 			l = max(l, QuotaLevel(g.meta.GetQuota()))
 		}
-		if g.meta.GetMinDataPlanes() > 0 || g.view.hasDeletedSecrets() || g.meta.GetRollout() != "" || g.staging != nil {
-			l = max(l, level.Fourth)
-		}
+		l = l.With(level.MinDataPlanes, g.meta.GetMinDataPlanes() > 0).
+			With(level.DeletedSecrets, g.view.hasDeletedSecrets()).
+			With(level.Rollouts, g.meta.GetRollout() != "" || g.staging != nil)
 		most := g.view.Level()
 		if slices.ContainsFunc(g.history.records, func(r *record) bool { return r.info.GetLevel() != 0 }) {
 			most = level.Newest // the history may be from before the level was lowered
@@ -84,7 +86,7 @@ func (s *State) contentLevel(l level.Level) level.Level {
 	return l
 }
 
-// keptObjects yields the objects of the kept revisions that a snapshot below level 4 would contain.
+// keptObjects yields the objects of the kept revisions that a snapshot without [level.ThinnedHistory] would contain.
 func (g *Group) keptObjects() iter.Seq[*musterv1.Resource] {
 	return func(yield func(*musterv1.Resource) bool) {
 		h := g.history.consecutive()

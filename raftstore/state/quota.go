@@ -33,9 +33,9 @@ func (s *State) setQuota(c *musterv1.SetQuotaCommand) (*State, Result) {
 // QuotaLevel returns the lowest feature level whose servers understand a quota or a change of one.
 func QuotaLevel(q *musterv1.Quota) level.Level {
 	if q != nil && (q.CompiledBytes != nil || q.DenyXdsResources != nil) {
-		return level.Fourth
+		return level.CompilerQuotas.Level()
 	}
-	return level.Oldest
+	return level.Quotas.Level()
 }
 
 // Bytes returns the size of the group's encoded resources. It costs O(resources) unless the group
@@ -70,11 +70,11 @@ func (e *Entry) size() uint64 {
 }
 
 // limitsPerGroup reports whether audit records and join tokens are limited for each group, and not
-// only for the cluster. Servers below level 4 have no such rule, and cannot hold a state for which
+// only for the cluster. Older servers have no such rule, and cannot hold a state for which
 // this is true: one with a group of a higher level.
 func (s *State) limitsPerGroup() bool {
 	for g := range s.Groups() {
-		if g.view.Level() >= level.Fourth {
+		if g.view.Level().Has(level.PerGroupLimits) {
 			return true
 		}
 	}

@@ -286,7 +286,9 @@ func (b *builder) revision(r *musterv1.SnapshotRevision) error {
 
 // allowsGaps reports whether revisions may be missing from the group's history. Resource records between two
 // revisions then hold what the missing ones changed.
-func (b *builder) allowsGaps() bool { return level.OrOldest(b.group.meta.GetLevel()) >= level.Fourth }
+func (b *builder) allowsGaps() bool {
+	return level.OrOldest(b.group.meta.GetLevel()).Has(level.ThinnedHistory)
+}
 
 // setBase ends the resource records: they are the group at a revision.
 func (b *builder) setBase(revision uint64) error {

@@ -49,13 +49,13 @@ func (s *State) Encoded() iter.Seq2[[]byte, error] { return s.EncodedFor(level.N
 func (s *State) EncodedFor(reader level.Level) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		var needs level.Level
-		if reader >= level.Third {
+		if reader.Has(level.GroupLevels) {
 			needs = s.Level()
 		} else if needs = s.contentLevel(level.Oldest); needs == level.Oldest {
 			needs = level.First
 		}
 		sum := newChecksum()
-		for r := range s.records(needs, needs >= level.Fourth) {
+		for r := range s.records(needs, needs.Has(level.ThinnedHistory)) {
 			data, err := marshal.Marshal(r)
 			if err != nil {
 				yield(nil, err)

@@ -64,7 +64,7 @@ func (s *State) sameGroup(other *State, id string) bool {
 func (s *State) WithTrustOf(current *State, ca *musterv1.ClusterAuthority, servers level.Level, now time.Time) *State {
 	m := trustMerge{
 		backup: s, current: current, savedAt: s.lastRecorded(), reused: current.reusedIDs(s),
-		imports: !current.SharesHistory(s), marks: servers >= level.Fourth,
+		imports: !current.SharesHistory(s), marks: servers.Has(level.TrustInRestores),
 	}
 	revocations := slices.Clone(current.Revoked().All())
 	for id, since := range m.reused {

@@ -36,11 +36,11 @@ func earlyMutations(at level.Level, proxies *musterv1.TrustedProxies) []*mutatio
 		// proxy.
 		all = append(all, setHeader(scratchHeader, peer), appendHeader(forwardedFor, "%REQ("+header+"?"+scratchHeader+")%"), removeHeader(scratchHeader))
 	}
-	if proxies != nil && at >= level.Fourth { // older gateways do not know the expression
+	if proxies != nil && at.Has(level.AddressesWithPorts) { // older gateways do not know the expression
 		all = append(all, setHeader(forwardedFor, plugin.WithoutClientPort(max(uint32(proxies.GetHops()), 1)-1)))
 	}
 	local := addHeader(forwardedPort, "%DOWNSTREAM_LOCAL_PORT%")
-	if proxies == nil && at >= level.Fourth {
+	if proxies == nil && at.Has(level.FastExpressions) {
 		// A direct client usually names the local port, which needs no regex. The route key holds it until it is written below.
 		all = append(all, setHeader(wire.RouteKeyHeader, ":%DOWNSTREAM_LOCAL_PORT%"), local, setHeader(forwardedPort, "%CEL("+wire.OtherPortExpression+")%"))
 	} else {

@@ -117,7 +117,7 @@ func connectionManager(at level.Level, httpFilters []*hcmv3.HttpFilter, seen tel
 			InitialConnectionWindowSize: wrapperspb.UInt32(1 << 20),
 		},
 	}
-	if at >= level.Fourth && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
+	if at.Has(level.RepeatedLogins) && slices.ContainsFunc(httpFilters, hasLogins) { // older gateways reject it
 		m.LocalReplyConfig.Mappers = append(m.LocalReplyConfig.Mappers, loginAgain())
 	}
 	seen.trace(m)

@@ -62,7 +62,7 @@ func tlsManagers(v state.View, l *musterv1.Listener) int {
 	for e := range v.All(musterv1.Kind_KIND_SSL) {
 		switch s := e.Served().GetSsl(); {
 		case !serves(s) || !offered(l, e.Key.ID) || ofListeners(s) && len(l.GetSslIds()) == 0:
-		case v.Level() >= level.Fourth && isDefault(l) && s.GetClient().GetCa() == "":
+		case v.Level().Has(level.SharedTLS) && isDefault(l) && s.GetClient().GetCa() == "":
 			shared = 1
 		default:
 			own++

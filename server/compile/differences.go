@@ -34,8 +34,8 @@ func upstreamDifferences(at level.Level, u *musterv1.Upstream, owner resource.Ke
 		}
 	case u.GetType() == "chash":
 		warn("nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out")
-	case at < level.Fourth:
-		warn("nodes", "below level 4, Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
+	case !at.Has(level.RetryPriorities):
+		warn("nodes", "below "+level.RetryPriorities.String()+", Envoy does not retry on nodes of a lower priority", "raise the group's level, or add checks.active")
 	case missesNodes(sizes, retries) && (u.Retries == nil || retries >= len(weights)-1):
 		warn("retries", "is too low for Envoy to try every node, because it gives each priority as many tries as the first has nodes",
 			fmt.Sprintf("set it to %d, or add checks.active", retriesForAll(sizes)))

@@ -177,10 +177,10 @@ func (c *routeCompiler) knowsConsumers(configs []plugin.Configured) bool {
 }
 
 // unseen reports a condition on a variable that an earlier plugin sets. A stored route is served as before
-// at level 2, and closed from level 4 on.
+// in a group without [level.ClosedConditions].
 func (c *routeCompiler) unseen(reader plugin.Configured, path, variable string, setter plugin.Configured) {
 	p := resource.Problem{
-		Object: reader.Origin, Path: path, Code: resource.CodeConflict, Warning: c.view.Level() < level.Fourth,
+		Object: reader.Origin, Path: path, Code: resource.CodeConflict, Warning: !c.view.Level().Has(level.ClosedConditions),
 		Message: fmt.Sprintf("would see %s as the client sent it, not as %s of %s sets it", variable, setter.Name, setter.Origin),
 		Hint:    "conditions are evaluated before any plugin runs: use another variable, or let the upstream decide",
 	}

@@ -112,7 +112,7 @@ func (t *txn) missingSecrets(e *state.Entry) resource.Problems {
 		return nil
 	}
 	var problems resource.Problems
-	for _, ref := range resource.SecretRefs(withoutLevel1Plugins(e.Resource)) {
+	for _, ref := range resource.SecretRefs(withoutLegacyPlugins(e.Resource)) {
 		if _, known := t.view.Secret(ref); !known && !t.view.SecretDeleted(ref) {
 			problems = append(problems, resource.Problem{Object: e.Key, Code: resource.CodeReference, Message: "the secret " + ref + " is not available"})
 		}

@@ -61,8 +61,8 @@ func (u *upstream) hashVariable(name string) []*routev3.RouteAction_HashPolicy {
 		u.problem(resource.CodeUnsupported, "key", fmt.Sprintf("Envoy cannot hash the variable %q", name), "supported variables are "+catalog.VariablesIn(catalog.InHashKeys))
 		return nil
 	}
-	if v.Added&catalog.InHashKeys != 0 && u.level < level.Fourth {
-		u.problem(resource.CodeUnsupported, "key", "hashing by "+name+" needs level 4", "raise the group's level")
+	if v.Added&catalog.InHashKeys != 0 && !u.level.Has(level.MoreVariables) {
+		u.problem(resource.CodeUnsupported, "key", "hashing by "+name+" needs "+level.MoreVariables.String(), "raise the group's level")
 	}
 	pathWithout := func(regex string) *routev3.RouteAction_HashPolicy {
 		p := hashHeader(":path")

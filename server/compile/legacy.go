@@ -2,6 +2,7 @@ package compile
 
 import (
 	"slices"
+	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
@@ -12,7 +13,9 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
@@ -48,7 +51,7 @@ func ClientCertificatesForEnvoy(body []byte) ([]byte, bool) {
 // older gateways reject all other places for a mark.
 const oldScriptsMark = wire.PrivateHeaderPrefix + "level-3-scripts"
 
-// RouteConfigurationForEnvoy returns a route configuration with the current scripts in place of those of level 3,
+// RouteConfigurationForEnvoy returns a route configuration with the current scripts in place of the legacy ones,
 // and whether it differs from body.
 func RouteConfigurationForEnvoy(body []byte) ([]byte, bool) {
 	config := &routev3.RouteConfiguration{}
@@ -59,16 +62,20 @@ func RouteConfigurationForEnvoy(body []byte) ([]byte, bool) {
 	return marshal(config), true
 }
 
-// managerAt removes what gateways of level 2 refuse: custom methods, ignored upgrades and the
-// mapper of api-breaker, which is the first. It gives refusals the format that those gateways know.
+// managerAt removes from a connection manager what the gateways of a level reject.
 func managerAt(at level.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConnectionManager {
-	if at < level.Fourth {
-		m.HttpProtocolOptions.AllowCustomMethods, m.HttpProtocolOptions.IgnoreHttp_11Upgrade = false, nil
-		m.LocalReplyConfig.Mappers = m.LocalReplyConfig.Mappers[1:]
-		for _, mapper := range m.LocalReplyConfig.Mappers {
-			if text := mapper.GetBodyFormatOverride().GetTextFormatSource(); text.GetInlineString() == wire.BytewiseRefusalText {
-				text.Specifier = inline(wire.RefusalText).Specifier
-			}
+	if !at.Has(level.CustomMethods) {
+		m.HttpProtocolOptions.AllowCustomMethods = false
+	}
+	if !at.Has(level.IgnoredUpgrades) {
+		m.HttpProtocolOptions.IgnoreHttp_11Upgrade = nil
+	}
+	if !at.Has(level.BreakerResponses) {
+		m.LocalReplyConfig.Mappers = m.LocalReplyConfig.Mappers[1:] // the first is that of api-breaker
+	}
+	for _, mapper := range m.LocalReplyConfig.Mappers {
+		if text := mapper.GetBodyFormatOverride().GetTextFormatSource(); !at.Has(level.FastExpressions) && text.GetInlineString() == wire.BytewiseRefusalText {
+			text.Specifier = inline(wire.RefusalText).Specifier
 		}
 	}
 	return m
@@ -76,36 +83,64 @@ func managerAt(at level.Level, m *hcmv3.HttpConnectionManager) *hcmv3.HttpConnec
 
 // targetExpressionsAt returns the expressions for the Host without its port, and the path without parameters.
 func targetExpressionsAt(at level.Level) (host, path string) {
-	if at < level.Fourth {
-		return wire.HostExpression, wire.PathExpression
+	host, path = wire.BytewiseHostExpression, wire.CheckedPathExpression
+	if !at.Has(level.FastExpressions) {
+		host = wire.HostExpression
 	}
-	return wire.BytewiseHostExpression, wire.CheckedPathExpression
+	if !at.Has(level.InvalidEscapes) {
+		path = wire.PathExpression
+	}
+	return host, path
 }
 
-// removedByRoute returns the headers that each route removes. From level 4 the route configuration does that.
+// removedByRoute returns the headers that each route removes, where the route configuration does not.
 func removedByRoute(at level.Level) []string {
-	if at < level.Fourth {
+	if !at.Has(level.LightRoutes) {
 		return []string{wire.RouteKeyHeader}
 	}
 	return nil
 }
 
-// retryPolicyAt removes retry_priority, which gateways of level 2 refuse.
+// retryPolicyAt removes retry_priority, which older gateways reject.
 func retryPolicyAt(at level.Level, p *routev3.RetryPolicy) *routev3.RetryPolicy {
-	if at < level.Fourth {
+	if !at.Has(level.RetryPriorities) {
 		p.RetryPriority = nil
 	}
 	return p
 }
 
-// compressorAt returns a filter's configuration without the fields of compressors that gateways of
-// level 2 refuse.
+// compressorAt returns a filter's configuration without the fields of compressors that older gateways reject.
 func compressorAt(at level.Level, config proto.Message) proto.Message {
 	c, ok := config.(*compressorv3.Compressor)
-	if !ok || at >= level.Fourth {
+	if !ok || at.Has(level.UncompressedRanges) {
 		return config
 	}
 	c = proto.CloneOf(c)
 	c.ResponseDirectionConfig = &compressorv3.Compressor_ResponseDirectionConfig{CommonConfig: c.GetResponseDirectionConfig().GetCommonConfig()}
 	return c
+}
+
+// newerVars returns a problem for each condition that the group's level does not have.
+func (c *routeCompiler) newerVars(path string, vars []resource.Condition) resource.Problems {
+	if c.view.Level().Has(level.MoreConditions) {
+		return nil
+	}
+	var problems resource.Problems
+	for _, v := range vars {
+		what := ""
+		switch ofAddress := v.Op == "ipmatch" && !v.Negated; {
+		case v.Logic == "AND":
+			problems = append(problems, c.newerVars(path, v.All)...)
+		case v.Logic != "":
+			what = v.Logic
+		case catalog.VariableNamed(v.Var).Added&catalog.InConditions != 0:
+			what = "the variable " + v.Var
+		case strings.ContainsAny(v.Op, "<>"), v.Var == "remote_addr" && !ofAddress, v.Var != "remote_addr" && v.Op == "ipmatch":
+			what = "this comparison"
+		}
+		if what != "" {
+			problems = append(problems, *unsupported(path+v.Path, what+" needs "+level.MoreConditions.String(), "raise the group's level"))
+		}
+	}
+	return problems
 }

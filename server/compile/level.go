@@ -2,10 +2,7 @@ package compile
 
 import (
 	"slices"
-	"strings"
 
-	"github.com/musterhq/muster/internal/catalog"
-	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
@@ -29,29 +26,4 @@ func (c *Compiled) recompile(v state.View) (*Compiled, Delta, resource.Problems)
 	slices.SortFunc(delta.Remove, compareKeys)
 	delta.Remove = slices.Compact(delta.Remove)
 	return next, delta, problems
-}
-
-// newerVars returns a problem for each condition that the group's level does not have.
-func (c *routeCompiler) newerVars(path string, vars []resource.Condition) resource.Problems {
-	if c.view.Level() >= level.Fourth {
-		return nil
-	}
-	var problems resource.Problems
-	for _, v := range vars {
-		what := ""
-		switch ofAddress := v.Op == "ipmatch" && !v.Negated; {
-		case v.Logic == "AND":
-			problems = append(problems, c.newerVars(path, v.All)...)
-		case v.Logic != "":
-			what = v.Logic
-		case catalog.VariableNamed(v.Var).Added&catalog.InConditions != 0:
-			what = "the variable " + v.Var
-		case strings.ContainsAny(v.Op, "<>"), v.Var == "remote_addr" && !ofAddress, v.Var != "remote_addr" && v.Op == "ipmatch":
-			what = "this comparison"
-		}
-		if what != "" {
-			problems = append(problems, *unsupported(path+v.Path, what+" needs level 4", "raise the group's level"))
-		}
-	}
-	return problems
 }

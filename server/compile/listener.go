@@ -50,7 +50,7 @@ func httpsListener(at level.Level, object *musterv1.Listener, settings *musterv1
 		return nil
 	}
 	metadata := listenerMetadata(settings, seen)
-	if at >= level.Fourth && isDefault(object) { // older gateways reject it
+	if at.Has(level.SharedTLS) && isDefault(object) { // older gateways reject it
 		chains, metadata = compact(chains, offers), withMetadata(metadata, compactMetadata, &structpb.Struct{})
 	}
 	if proxies := settings.GetTrustedProxies(); proxies != nil {

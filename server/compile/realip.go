@@ -44,7 +44,7 @@ func (t *txn) withProxiesOfRule(settings *musterv1.Settings, from []resource.Key
 
 // checkForwarded reports the conditions that would see a proxy's headers because of a global rule's real-ip,
 // where APISIX's see the connection. The rule is compiled as trusted_proxies, which acts before routing and
-// also on the scheme. From level 4 such a change is refused; a stored route is served as before.
+// also on the scheme. With [level.RefusedForwardedConditions] such a change is refused; a stored route is served as before.
 // It returns the route's index entries.
 func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Part {
 	var found resource.Problems
@@ -84,7 +84,7 @@ func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Par
 		atRule.Object, atRule.Path = rule, "plugins."+plugin.RealIP
 		atRule.Message = fmt.Sprintf("makes %s of %s match what a proxy forwards; in APISIX it matches the connection", p.Path, p.Object)
 		p.Message = fmt.Sprintf("matches what a proxy forwards, because of real-ip in %s; in APISIX it matches the connection", rule)
-		if c.view.Level() < level.Fourth {
+		if !c.view.Level().Has(level.RefusedForwardedConditions) {
 			c.warnings = append(c.warnings, p, atRule)
 		} else {
 			c.problems = append(c.problems, p, atRule)

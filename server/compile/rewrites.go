@@ -46,10 +46,10 @@ func (c *routeCompiler) checkRewrites(configs []plugin.Configured) []plugin.Part
 	if consumer := c.rewriterOf(anyHeader); consumer != "" {
 		w := p
 		w.Code, w.Message, w.Warning = resource.CodeUnsupported, "the proxy-rewrite of "+consumer+" applies too; APISIX skips it on a route that has the plugin", true
-		w.Hint = closesAtLevel4(c.view.Level())
+		w.Hint = skippedRewriteHint(c.view.Level())
 		c.warnings = append(c.warnings, w)
 	}
-	if c.view.Level() < level.Fourth { // there guards precede both
+	if !c.view.Level().Has(level.ClosedRewrites) { // in the older order, guards precede both
 		return parts
 	}
 	for _, variable := range append(c.inspected(configs), inspectedByConsumer) {
@@ -94,7 +94,7 @@ func (c *routeCompiler) inspected(configs []plugin.Configured) (variables []stri
 // decidesByRewrite reports whether one of a consumer's plugins admits requests by a header that its proxy-rewrite changes.
 func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
 	at := slices.IndexFunc(plugins, func(p plugin.Configured) bool { return p.Name == proxyRewrite })
-	if at < 0 || t.view.Level() < level.Fourth {
+	if at < 0 || !t.view.Level().Has(level.ClosedRewrites) {
 		return false
 	}
 	changed := plugins[at].Sets()
@@ -107,7 +107,7 @@ func (t *txn) decidesByRewrite(plugins []plugin.Configured) bool {
 // refuses it if one of its plugins decides by that.
 func (t *txn) checkGroupsRewrite(consumer resource.Key, plugins []plugin.Configured) ([]plugin.Part, resource.Problems) {
 	own, group := t.rewriteOf(consumer)
-	if !own || !t.hasRewrite(group) || t.view.Level() < level.Fourth {
+	if !own || !t.hasRewrite(group) || !t.view.Level().Has(level.ClosedRewrites) {
 		return nil, nil
 	}
 	if !t.decidesByRewrite(plugins) {
@@ -144,7 +144,7 @@ func (t *txn) warnOfRewrites() {
 		if !own {
 			continue
 		}
-		w := resource.Problem{Object: key, Path: "plugins." + proxyRewrite, Code: resource.CodeUnsupported, Hint: closesAtLevel4(t.view.Level()), Warning: true}
+		w := resource.Problem{Object: key, Path: "plugins." + proxyRewrite, Code: resource.CodeUnsupported, Hint: skippedRewriteHint(t.view.Level()), Warning: true}
 		if t.hasRewrite(group) {
 			w.Message = "replaces that of " + group.String() + "; APISIX runs neither if both have the plugin"
 		} else if route.ID != "" {
@@ -156,12 +156,12 @@ func (t *txn) warnOfRewrites() {
 	}
 }
 
-// closesAtLevel4 is the hint of a warning about a proxy-rewrite that APISIX skips.
-func closesAtLevel4(l level.Level) string {
-	if l >= level.Fourth {
+// skippedRewriteHint is the hint of a warning about a proxy-rewrite that APISIX skips.
+func skippedRewriteHint(l level.Level) string {
+	if l.Has(level.ClosedRewrites) {
 		return ""
 	}
-	return "remove one of them: from level 4, a route responds with 503 if a later plugin decides by a header that the consumer's changes"
+	return "remove one of them: from " + level.ClosedRewrites.String() + ", a route responds with 503 if a later plugin decides by a header that the consumer's changes"
 }
 
 // hasRewrite reports whether a consumer group has proxy-rewrite, even a disabled one.

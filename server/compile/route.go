@@ -241,8 +241,8 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	}
 	if c.enablesWebSockets() {
 		action.UpgradeConfigs = []*routev3.RouteAction_UpgradeConfig{{UpgradeType: "websocket"}}
-		if o.MaxBody > 0 && c.view.Level() < level.Fourth { // servers of that level close the route
-			c.problem("enable_websocket", resource.CodeConflict, "client-control on a route for WebSockets needs level 4", "raise the group's level, or use a separate route without the plugin for WebSockets")
+		if o.MaxBody > 0 && !c.view.Level().Has(level.WebSocketBodyLimits) { // older servers close the route
+			c.problem("enable_websocket", resource.CodeConflict, "client-control on a route for WebSockets needs "+level.WebSocketBodyLimits.String(), "raise the group's level, or use a separate route without the plugin for WebSockets")
 		}
 	}
 	var tracing *routev3.Tracing

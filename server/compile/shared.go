@@ -137,7 +137,7 @@ func (t *txn) globalRules() {
 	if removedByRoute(t.view.Level()) == nil {
 		private = append(private, wire.RouteKeyHeader, wire.BasicHeader)
 	}
-	if t.view.Level() < level.Fourth && plugin.UseScriptsOfLevel3(perFilter) {
+	if t.plugins.UseLegacyScripts(perFilter) {
 		private = append(private, oldScriptsMark)
 	}
 	t.put(Resource{
@@ -321,7 +321,7 @@ func rawName(x *musterv1.XdsResource) string {
 // clashes reports raw messages under a name that is taken.
 func (t *txn) clashes(next *Compiled, k Key) {
 	_, compiled := next.out.Get(outKey(k))
-	compiled = compiled || k == Key{wire.ListenerType, wire.InternalTLS} && t.view.Level() >= level.Fourth // in the view for Envoys
+	compiled = compiled || k == Key{wire.ListenerType, wire.InternalTLS} && t.view.Level().Has(level.SharedTLS) // in the view for Envoys
 	var first *Resource
 	next.raw.Root().WalkPrefix(append(outKey(k), 0), func(_ []byte, r *Resource) bool {
 		switch {

@@ -93,7 +93,7 @@ func (c *routeCompiler) whens(split plugin.Split) [][]*conditions {
 // splitUpstream returns the group's upstream with an id and its cluster, or else that of the route's service.
 func (c *routeCompiler) splitUpstream(id string) (*musterv1.Upstream, string) {
 	up, _ := upstreamOf(c.view, nil, id)
-	if named := c.serviceUpstream(id); up == nil && named != nil && c.view.Level() >= level.Fourth { // servers of that level close the route
+	if named := c.serviceUpstream(id); up == nil && named != nil && c.view.Level().Has(level.SplitToServiceUpstreams) { // older servers close the route
 		return named, namedCluster(c.service.GetId(), id)
 	}
 	return up, upstreamCluster(id)
@@ -132,8 +132,8 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 			a.route = own()
 		case up == nil:
 			hint := "create it, or refer to another"
-			if c.view.Level() < level.Fourth && len(c.service.GetUpstreams()) > 0 {
-				hint += "; those of the service need level 4"
+			if !c.view.Level().Has(level.SplitToServiceUpstreams) && len(c.service.GetUpstreams()) > 0 {
+				hint += "; those of the service need " + level.SplitToServiceUpstreams.String()
 			}
 			c.problems = append(c.problems, resource.Problem{
 				Object: split.Origin, Path: to.Path + ".upstream_id", Code: resource.CodeReference,

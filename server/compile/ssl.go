@@ -137,11 +137,11 @@ func chainOf(at level.Level, s *musterv1.Ssl, snis []string) *listenerv3.FilterC
 	}
 }
 
-// socketOf is the transport socket of an ssl. Envoy verifies a client only in the handshake. From level 4 the
+// socketOf is the transport socket of an ssl. Envoy verifies a client only in the handshake. With [level.ClientCADrains] the
 // socket's name has a digest of the client CA, so that a change of it makes Envoy drain the connections.
 func socketOf(at level.Level, s *musterv1.Ssl, context *tlsv3.DownstreamTlsContext) *corev3.TransportSocket {
 	name := "tls"
-	if client := s.GetClient(); at >= level.Fourth && client.GetCa() != "" {
+	if client := s.GetClient(); at.Has(level.ClientCADrains) && client.GetCa() != "" {
 		name += "/" + shortDigest(client)
 	}
 	return &corev3.TransportSocket{Name: name, ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: packed(context)}}

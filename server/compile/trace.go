@@ -70,8 +70,8 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 		t.note("The Host is not the TLS server name. If its own ssl requires client certificates, the response is 421.")
 	}
 	path, _, _ := strings.Cut(req.Target, "?")
-	if _, err := url.PathUnescape(path); err != nil && v.Level() < level.Fourth {
-		t.note("The path has a %% that begins no escape. The embedded gateway rejects it, as traced; below level 4, Envoy routes it.")
+	if _, err := url.PathUnescape(path); err != nil && !v.Level().Has(level.InvalidEscapes) {
+		t.note("The path has a %% that begins no escape. The embedded gateway rejects it, as traced; below %s, Envoy routes it.", level.InvalidEscapes)
 	}
 	if strings.ContainsFunc(req.Target, func(r rune) bool { return r > unicode.MaxASCII }) {
 		t.note("The URL has unescaped non-ASCII characters. Over HTTP/1.1, Envoy responds with 400 unless the client escapes them.")

@@ -103,8 +103,8 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 	if authenticates {
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
 	}
-	if len(all) > 1 && t.view.Level() < level.Fourth {
-		t.note("The group is below level 4, where plugins run in an older order than listed; see docs/extensions.md.")
+	if len(all) > 1 && !t.view.Level().Has(level.APISIXOrder) {
+		t.note("The group is below %s, where plugins run in an older order than listed; see docs/extensions.md.", level.APISIXOrder)
 	}
 }
 

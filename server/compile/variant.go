@@ -98,7 +98,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 // which it does in the phase before. Otherwise forward-auth would send a request that came without
 // TLS to its service.
 func (c *routeCompiler) redirectEarly(output *plugin.Output, configs []plugin.Configured) {
-	if len(output.Answers) == 0 || c.view.Level() < level.Fourth {
+	if len(output.Answers) == 0 || !c.view.Level().Has(level.APISIXOrder) {
 		return
 	}
 	earlier := slices.DeleteFunc(slices.Clone(configs), func(p plugin.Configured) bool { return catalog.PluginNamed(p.Name).Phase == catalog.Access })

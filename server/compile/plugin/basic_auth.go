@@ -6,7 +6,6 @@ import (
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/wire"
 )
 
 // basicAuth keeps users and passwords in the shards of key-auth, as the header Authorization has
@@ -15,7 +14,7 @@ func basicAuth() Plugin {
 	return Plugin{
 		Name: "basic-auth",
 		Text: `Requires a consumer's username and password, by HTTP basic authentication. Other requests get 401 with the
-body "Client authentication failed." From feature level 4 on, the word Basic may be in any case.
+body "Client authentication failed." From feature ` + level.AnyCaseBasic.String() + ` on, the word Basic may be in any case.
 
 The consumer's name, which may differ from the username, is sent upstream in X-Consumer-Username.`,
 		Example: `
@@ -68,18 +67,6 @@ type basicAuthConfig struct {
 	HideCredentials bool   `json:"hide_credentials"`
 	Anonymous       string `json:"anonymous_consumer"`
 	Realm           string `json:"realm"`
-}
-
-// basicFormat gives a request's Authorization as the shards have it. Unless basic-auth is alone on the
-// route, it gives nothing for other schemes.
-func basicFormat(l level.Level, alone bool) string {
-	switch {
-	case l >= level.Fourth:
-		return "%CEL(" + wire.AnyCaseBasicExpression + ")%"
-	case alone: // gateways of level 2 refuse that expression
-		return "%REQ(authorization)%"
-	}
-	return "%CEL(" + wire.BasicExpression + ")%"
 }
 
 // differsFromAPI7 is the warning at a field with which muster treats some requests otherwise than API7.

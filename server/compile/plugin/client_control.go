@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -71,7 +72,7 @@ services:
 		Shared:   []Shared{ownShared(ownBodyLimit, &rbacv3.RBAC{}), ownShared(ownBodyLength, &rbacv3.RBAC{})},
 		Identify: compileOwnBodyLimit,
 		Compile: func(out *Output, config Config) {
-			if out.ordered() {
+			if out.level.Has(level.ConsumerPlugins) {
 				out.configure(ownBodyLimit, switchedOff())
 				out.configure(ownBodyLength, switchedOff())
 			}

@@ -20,6 +20,7 @@ import (
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -147,7 +148,7 @@ func compileConsumerLimitReq(out *Output, _ string, config Config) {
 func (o *Output) deliverOwnLimit(config Config) {
 	o.deliver(o.plugin, o.owner.String(), sharedLimit(o, config))
 	o.deliver(wire.ConsumerLimit, anyConsumer, "")
-	if o.ordered() {
+	if o.level.Has(level.APISIXOrder) {
 		o.need(wire.AccessFilter)
 	} else {
 		o.need(wire.ExtensionFilter)

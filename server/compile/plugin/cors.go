@@ -17,6 +17,7 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -127,7 +128,7 @@ func checkCorsWildcards(config Config) resource.Problems {
 	var c corsConfig
 	config.decode(&c)
 	if c.AllowOriginsByRegex == nil && c.AllowOrigins != "*" && slices.Contains(words(c.AllowOrigins), "*") {
-		return problemAt("allow_origins", resource.CodeInvalid, "* beside commas or spaces allows no origin in APISIX and from feature level 4, and every origin below it", "remove *, or write it alone")
+		return problemAt("allow_origins", resource.CodeInvalid, "* beside commas or spaces allows no origin in APISIX and from feature "+level.CORSWildcardAlone.String()+", and every origin below it", "remove *, or write it alone")
 	}
 	return nil
 }
@@ -190,7 +191,7 @@ func compileCors(out *Output, config Config) {
 		policy.AllowOriginStringMatch = []*matcherv3.StringMatcher{regexMatcher(".*")}
 	default:
 		for _, o := range words(c.AllowOrigins) {
-			if o == "*" && out.ordered() {
+			if o == "*" && out.level.Has(level.CORSWildcardAlone) {
 				continue
 			}
 			policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: o}})

@@ -197,3 +197,11 @@ func (s *Plugins) effect(object resource.Key, configs []Configured) (*Effect, re
 	}
 	return e, append(problems, unsupported...)
 }
+
+// UseScriptsOfLevel3 replaces the scripts in a typed_per_filter_config by those of level 3, and reports
+// whether there were any to replace.
+//
+// Deprecated: use [Plugins.UseLegacyScripts].
+func UseScriptsOfLevel3(perFilter map[string]*anypb.Any) bool {
+	return Set().AtLevel(level.FixedScripts.Level() - 1).UseLegacyScripts(perFilter)
+}

@@ -6,6 +6,8 @@ import (
 
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+
+	"github.com/musterhq/muster/internal/level"
 )
 
 // A filter chain that Envoy is draining gets new routes, and ignores what they say to filters that
@@ -16,16 +18,16 @@ import (
 // PortKey is the filter state that holds the listener's port. Chains of feature level 1 lack it.
 const PortKey = "muster.port"
 
-// level1Guards are the guards that chains of feature level 1 can run.
-var level1Guards = []string{"key-auth", "ip-restriction"}
+// legacyGuards are the guards that chains of feature level 1 can run.
+var legacyGuards = []string{"key-auth", "ip-restriction"}
 
 // keyGuards use the filters of key-auth, which chains of feature level 1 have. There they send no challenge, and
-// jwt-auth finds no key and responds with 401. From level 4 their routes have no policy, which is the
+// jwt-auth finds no key and responds with 401. With [level.LightRoutes] their routes have no policy, which is the
 // costliest part of a route for Envoy.
 var keyGuards = []string{"basic-auth", "jwt-auth"}
 
-// level2Filters are the filters that every chain with PortKey has. Do not add to them.
-var level2Filters = strings.Fields(`
+// unmarkedFilters are the filters that every chain with PortKey has. Do not add to them.
+var unmarkedFilters = strings.Fields(`
 	brotli client-control config-names consumer-groups consumer-headers consumer-limit-count
 	consumer-limit-count-429 consumer-limits cors csrf csrf-key extension fault-injection forward-auth gzip
 	ip-restriction jwt-signature jwt-token key-auth key-hide key-shards key-source limit-count limit-count-429
@@ -35,7 +37,7 @@ var level2Filters = strings.Fields(`
 // FilterKey returns the filter state by which a chain says that it has a filter, "" for the filters
 // that need none.
 func FilterKey(filter string) string {
-	if filter = strings.TrimPrefix(filter, GlobalPrefix); slices.Contains(level2Filters, filter) {
+	if filter = strings.TrimPrefix(filter, GlobalPrefix); slices.Contains(unmarkedFilters, filter) {
 		return ""
 	}
 	return "muster.filter." + filter
@@ -57,7 +59,7 @@ func (o *Output) guardKeysOf(p *Plugin, compile func()) []string {
 // that the guard has switched on, beside those of its own that are on for all routes.
 func (o *Output) guardKeys(p *Plugin, enabled []string) []string {
 	var keys []string
-	if !slices.Contains(level1Guards, p.Name) && (!o.ordered() || !slices.Contains(keyGuards, p.Name)) {
+	if !slices.Contains(legacyGuards, p.Name) && (!o.level.Has(level.LightRoutes) || !slices.Contains(keyGuards, p.Name)) {
 		keys = append(keys, PortKey)
 	}
 	for _, f := range p.Filters {
@@ -88,7 +90,7 @@ func (o *Output) requireState(keys []string) {
 // hasState matches connections with a key in their filter state.
 func (o *Output) hasState(key string) *rbacconfigv3.Principal {
 	value := ".+"
-	if o.ordered() {
+	if o.level.Has(level.LightRoutes) {
 		value = `\d+` // the values are numbers, and Envoy compiles this faster
 	}
 	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -38,7 +39,7 @@ func accessFilter() Filter {
 // callingFilter returns the filter that calls a plugin of package extension.
 func (o *Output) callingFilter(plugin string) string {
 	switch phase := catalog.PluginNamed(plugin).Phase; {
-	case !o.ordered(), phase == catalog.Rewrite && !o.global():
+	case !o.level.Has(level.APISIXOrder), phase == catalog.Rewrite && !o.global():
 		return wire.ExtensionFilter
 	case phase == catalog.Rewrite:
 		return extensionOfRules

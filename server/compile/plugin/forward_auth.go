@@ -10,6 +10,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -139,7 +140,7 @@ func compileForwardAuth(out *Output, config Config) {
 	case !out.global():
 		out.require(wire.ForwardAuth)
 		out.note(wire.ForwardAuth, settings.Fields)
-	case out.ordered():
+	case out.level.Has(level.APISIXOrder):
 		out.configure(forwardAuthOfRules, script(forwardAuthScript, settings))
 	default:
 		out.need(wire.ForwardAuth)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/pluginconfig"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -22,7 +23,7 @@ Envoy normalizes the path before the signature is checked. It accepts signatures
 its common spellings, such as %2F, %7E and |, but not of double slashes, dot segments or escaped letters. The
 embedded gateway accepts the normalized path and the one that was sent.
 
-The consumer's name is sent upstream in X-Consumer-Username. Below feature level 4, restrictions and local limits
+The consumer's name is sent upstream in X-Consumer-Username. Below feature ` + level.APISIXOrder.String() + `, restrictions and local limits
 of global rules run earlier and cannot use it.` + needsAgent,
 		Example: `
 services:

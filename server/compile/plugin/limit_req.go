@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -67,7 +68,7 @@ services:
 				return
 			}
 			c, d := limitCountOf(config), counter(out, "limit-req/")
-			if out.ordered() && !out.global() {
+			if out.level.Has(level.ConsumerPlugins) && !out.global() {
 				d = d.where("of-route", false, presence(ownHeader(ownLimitReq), true))
 			}
 			out.rejected(c.RejectedText)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -165,7 +166,7 @@ func sharedLimit(out *Output, config Config) (l wire.Limit) {
 
 func compileSharedLimit(out *Output, plugin string, config Config) {
 	l := sharedLimit(out, config)
-	l.OfRoute = (plugin == "limit-count" || plugin == "limit-req" && out.ordered()) && !out.global()
+	l.OfRoute = (plugin == "limit-count" || plugin == "limit-req" && out.level.Has(level.ConsumerPlugins)) && !out.global()
 	if l.Degrade {
 		out.call(plugin, l, failOpen)
 	} else {

@@ -23,7 +23,7 @@ func multiAuth() Plugin {
 		Text: `Accepts any of several authentication methods: an API key, a username and password, or a JWT.
 
 If a caller sends several, only the one that is listed first is checked; API7 tries the next if it is invalid.
-Below feature level 4 the order is always that of the first sentence. Only the last plugin can have an
+Below feature ` + level.MultiAuthOrder.String() + ` the order is always that of the first sentence. Only the last plugin can have an
 anonymous_consumer.`,
 		Example: `
 services:
@@ -107,9 +107,9 @@ services:
 					c.anonymous = cmp.Or(c.anonymous, c.jwt.Anonymous)
 				}
 			}
-			if out.level < level.Fourth { // its gateways ignore the place of jwt-auth, and clients may rely on the old order
+			if !out.level.Has(level.MultiAuthOrder) { // older gateways ignore the place of jwt-auth, and clients may rely on the old order
 				if c.precedes("basic-auth", "key-auth") || c.precedes("jwt-auth", "key-auth") {
-					out.warn("auth_plugins", "below level 4 an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to level 4")
+					out.warn("auth_plugins", "below "+level.MultiAuthOrder.String()+" an API key takes precedence over the plugins that are listed before key-auth", "list key-auth first, or raise the group to "+level.MultiAuthOrder.String())
 				}
 				c.order = nil
 			}

@@ -104,8 +104,8 @@ services:
 				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64url."},
 				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether the token is sent upstream in X-Access-Token."},
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
-				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate. In a group below feature level 4 the default is false."},
-				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60. Needs feature level 4."},
+				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate. In a group below feature ` + level.VerifiedProviders.String() + ` the default is false."},
+				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60. Needs feature ` + level.KeyCacheTime.String() + `."},
 				"use_jwks": {"description": "Confirms that bearer tokens are verified with the provider's keys, which is the default here. APISIX introspects them without it."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},
 				"required_scopes": {"type": "array", "items": {"type": "string"}, "description": "Required scopes; a token without them gets 403."},
@@ -221,13 +221,13 @@ func (c openIDConfig) clearTokenHeaders(out *Output) {
 	m := []*mutationrulesv3.HeaderMutation{{Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{
 		RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: regexMatcher(tokenHeaders)},
 	}}}
-	if c.BearerOnly && !c.Introspect && out.level >= level.Fourth { // older gateways reject the expression
+	if c.BearerOnly && !c.Introspect && out.level.Has(level.StrictBearer) { // older gateways reject the expression
 		m = append(m, addition("authorization", "%CEL("+openid.BearerExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS))
 	}
 	if c.BearerOnly && c.AccessToken && !c.InAuthorization && !c.Introspect {
 		token := addition("x-access-token", "%CEL("+wire.TokenExpression+")%", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
 		m = append(m, token)
-		if out.global() && out.level < level.Fourth { // draining chains of that level lack the filter
+		if out.global() && !out.level.Has(level.APISIXOrder) { // draining chains with the older order lack the filter
 			out.RequestHeaders = append(out.RequestHeaders, token.GetAppend())
 		}
 	}
@@ -246,8 +246,8 @@ func keysMaxAge(config Config) *durationpb.Duration {
 
 func compileOpenID(out *Output, config Config) {
 	c := openIDOf(config)
-	if out.level < level.Fourth {
-		c.Verify = config.GetFields()["ssl_verify"].GetBoolValue() // the default of that level is false
+	if !out.level.Has(level.VerifiedProviders) {
+		c.Verify = config.GetFields()["ssl_verify"].GetBoolValue() // the older default is false
 	}
 	known, _ := providerOf(c.Discovery)
 	if config.GetFields()["end_session_endpoint"] != nil {
@@ -289,7 +289,7 @@ func compileOpenID(out *Output, config Config) {
 			},
 			AsyncFetch: &jwtv3.JwksAsyncFetch{FastListener: true},
 		}}
-		if out.level >= level.Fourth { // older gateways reject the field
+		if out.level.Has(level.KeyCacheTime) { // older gateways reject the field
 			provider.GetRemoteJwks().CacheDuration = keysMaxAge(config)
 		}
 	}

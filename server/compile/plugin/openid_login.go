@@ -148,7 +148,7 @@ func (c openIDConfig) missingEndpoints(provider openIDProvider) (problems resour
 	for _, field := range [][2]string{{"authorization_endpoint", c.Authorize + provider.authorize}, {"token_endpoint", c.Token + provider.token}} {
 		if field[1] == "" {
 			problems = append(problems, problemAt(field[0], resource.CodeRequired, "is required for this provider, as the servers have not read it from the discovery document",
-				"copy it from there; or add the provider to the servers' discovery_hosts, for a group of level 4")...)
+				"copy it from there; or add the provider to the servers' discovery_hosts, for a group of "+level.DiscoveryDocuments.String())...)
 		}
 	}
 	return problems
@@ -169,7 +169,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 		sum := sha256.Sum256([]byte("muster session\n" + c.Secret))
 		secret = hex.EncodeToString(sum[:])
 	}
-	if c.ClientAuth == "client_secret_basic" && out.level >= level.Fourth {
+	if c.ClientAuth == "client_secret_basic" && out.level.Has(level.EncodedClientSecret) {
 		c.Secret = strings.ReplaceAll(url.QueryEscape(c.Secret), "+", "%20") // RFC 6749, section 2.3.1; data planes send it as it is
 	}
 	endpoints := []*string{&c.Authorize, &c.Token, &c.EndSession}
@@ -229,7 +229,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 		config.DenyRedirectMatcher = []*routev3.HeaderMatcher{{Name: ":path", HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true}}}
 	case "pass": // without a cookie of the login
 		known := `.*` + cookies + `.*`
-		if out.level >= level.Fourth { // those of unfinished logins do not count
+		if out.level.Has(level.UnfinishedLogins) { // the cookies of unfinished logins do not count
 			known = `.*(?:` + cookies + `(?:access|id|refresh|session)[ \t]*=|` + openid.CallbackCookie + `).*`
 		}
 		config.PassThroughMatcher = []*routev3.HeaderMatcher{{
@@ -239,7 +239,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	}
 	out.chooseConfig("openid-connect", LoginFilter, wire.LoginHeader, &oauth2v3.OAuth2{Config: config})
 	out.changeNames(c.loginHeaders())
-	if out.level >= level.Fourth { // older gateways reject the expressions
+	if out.level.Has(level.UnfinishedLogins) { // older gateways reject the expressions
 		out.changeNames(c.sessionHeaders())
 	}
 	c.tellTokens(out, cookies)

@@ -192,7 +192,7 @@ func warnOpenTelemetry(config Config) resource.Problems {
 func compileOpenTelemetry(out *Output, config Config) {
 	var c tracesConfig
 	config.decode(&c)
-	if out.level < level.Fourth { // its gateways would refuse them
+	if !out.level.Has(level.MoreVariables) { // older gateways reject these variables
 		c.Variables = slices.DeleteFunc(c.Variables, func(name string) bool { return catalog.VariableNamed(name).Added&catalog.InLogFiles != 0 })
 	}
 	if out.global() {

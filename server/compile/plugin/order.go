@@ -15,6 +15,7 @@ import (
 
 	"github.com/musterhq/muster/extension/settings"
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -42,7 +43,7 @@ func (o *Output) mutate(filter string, changes ...*mutationrulesv3.HeaderMutatio
 // must still know the caller, so changes of the gateway's own headers wait until the request goes upstream.
 func (o *Output) forLaterPlugins(changes []*mutationrulesv3.HeaderMutation) []*mutationrulesv3.HeaderMutation {
 	o.withRealIP(changes)
-	if !o.ordered() || o.own != nil {
+	if !o.level.Has(level.APISIXOrder) || o.own != nil {
 		return changes
 	}
 	var now []*mutationrulesv3.HeaderMutation
@@ -78,7 +79,7 @@ func changedHeader(m *mutationrulesv3.HeaderMutation) string {
 // establish sets a header after authentication, for all later plugins and the upstream.
 func (o *Output) establish(header, value string) {
 	set := addition(header, value, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)
-	if !o.ordered() || o.global() {
+	if !o.level.Has(level.APISIXOrder) || o.global() {
 		o.RequestHeaders = append(o.RequestHeaders, set.GetAppend())
 		return
 	}
@@ -101,11 +102,11 @@ func SkipServices(perFilter map[string]*anypb.Any) {
 
 func switchedOff() proto.Message { return &routev3.FilterConfig{Disabled: true} }
 
-// refuseBeside is refuseNew for a conflict with other plugins. Below level 4 a problem refuses only changes
+// refuseBeside is refuseNew for a conflict with other plugins. A tolerated problem refuses only changes
 // of its own object, so each object that brings the plugins together gets it.
 func (o *Output) refuseBeside(others []string, field, message, hint string) {
 	o.refuseNew(field, message, hint)
-	if o.ordered() {
+	if o.level.Has(level.ClosedAuthConflicts) {
 		return
 	}
 	paths := map[resource.Key]string{o.object: "plugins"}
@@ -153,8 +154,8 @@ func (o *Output) checkRenaming(config Config) {
 
 // checkOrder reports where the plugin being compiled runs at another time than in APISIX.
 func (o *Output) checkOrder(config Config) {
-	if !o.ordered() {
-		o.warnAtLevel2(config)
+	if !o.level.Has(level.APISIXOrder) {
+		o.warnOfLegacyOrder(config)
 	} else if o.plugin == "hmac-auth" && o.own == nil && o.has("multi-auth") {
 		o.conflict = problemAt("", resource.CodeConflict, "would run before multi-auth, and in APISIX runs after it: the caller could be another consumer", "remove one")
 	}

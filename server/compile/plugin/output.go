@@ -217,7 +217,7 @@ func (o *Output) global() bool { return o.object.Kind == musterv1.Kind_KIND_GLOB
 
 // sharesExpressions reports whether the object leaves CEL and Lua to the filters, and gives them only
 // parameters. Envoy builds every route again when one changes. A global rule has no metadata, and is built once.
-func (o *Output) sharesExpressions() bool { return o.ordered() && !o.global() }
+func (o *Output) sharesExpressions() bool { return o.level.Has(level.LightRoutes) && !o.global() }
 
 // warn has lint and apply report a difference from APISIX at a field of the plugin being compiled, or
 // at the plugin if field is "". Use it for what Plugin.CheckNew cannot see: other plugins, and the level.
@@ -229,9 +229,9 @@ func (o *Output) warn(field, message, hint string) {
 }
 
 // refuseNew refuses a field of the plugin being compiled that would admit requests which APISIX refuses.
-// A stored object keeps serving at level 2, and is closed from level 4 on.
+// A stored object keeps serving in a group without [level.ClosedAuthConflicts].
 func (o *Output) refuseNew(field, message, hint string) {
-	o.conflict = append(o.conflict, resource.Problem{Path: field, Code: resource.CodeConflict, Message: message, Hint: hint, Warning: !o.ordered()})
+	o.conflict = append(o.conflict, resource.Problem{Path: field, Code: resource.CodeConflict, Message: message, Hint: hint, Warning: !o.level.Has(level.ClosedAuthConflicts)})
 }
 
 // has reports whether any of the plugins is enabled for the same requests.

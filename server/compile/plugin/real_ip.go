@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -44,7 +45,7 @@ the group's settings under trusted_proxies: then all of these use the client's a
 In a global rule the plugin is equivalent to that setting, and the setting takes precedence. The proxies are
 also trusted for X-Forwarded-Proto, -Host and -Port. As with the setting, changing the rule drains
 connections. APISIX matches a route's remote_addrs, and its vars on remote_addr, against the connection, as it
-does all conditions on scheme. From level 4 a change that combines these with the rule is rejected: use the
+does all conditions on scheme. From ` + level.RefusedForwardedConditions.String() + ` a change that combines these with the rule is rejected: use the
 setting. Stored routes keep matching the forwarded values.`,
 		Example: `
 services:
@@ -102,7 +103,7 @@ services:
 			for _, key := range [][2]string{{wire.RealClient, "envoy.network.ip"}, {wire.RealClientText, "envoy.string"}} {
 				for _, format := range formats {
 					v := clientState(key[0], key[1], format)
-					v.GetFormatString().OmitEmptyValues = out.ordered() // or a missing address gives a dash
+					v.GetFormatString().OmitEmptyValues = out.level.Has(level.AddressesWithPorts) // or a missing address gives a dash
 					state.OnRequestHeaders = append(state.OnRequestHeaders, v)
 				}
 			}
@@ -128,11 +129,8 @@ func addressReader() *setfilterstatev3.Config {
 
 // claimedAddress returns the format of the address in a header, and switches on what that needs.
 func (o *Output) claimedAddress(header string) string {
-	switch {
-	case !o.ordered() && header == "x-forwarded-for": // gateways below level 4 know only these expressions
-		return "%CEL(" + wire.LastForwardedExpression + ")%"
-	case !o.ordered():
-		return fmt.Sprintf(wire.AddressExpression, header)
+	if !o.level.Has(level.AddressesWithPorts) {
+		return legacyAddress(header)
 	}
 	spellings := catalog.Spellings(header)
 	o.note(wire.RealIP, map[string]*structpb.Value{
@@ -194,7 +192,9 @@ func (c Configured) trusted() *structpb.Value {
 }
 
 // mayHaveRealIP reports whether the object's plugins act on many routes, after the real-ip of those that have it.
-func (o *Output) mayHaveRealIP() bool { return o.ordered() && (o.global() || o.own != nil) }
+func (o *Output) mayHaveRealIP() bool {
+	return o.level.Has(level.APISIXOrder) && (o.global() || o.own != nil)
+}
 
 // from returns the alternatives that match clients in any of the ranges.
 func (o *Output) from(ranges []netip.Prefix) []*rbacconfigv3.Principal {
@@ -259,7 +259,7 @@ func notedAddress() *routev3.RateLimit_Action {
 
 // withRealIP has $remote_addr in changes of request headers give the address that real-ip has found.
 func (o *Output) withRealIP(changes []*mutationrulesv3.HeaderMutation) {
-	if !o.ordered() || !o.realIP && o.own == nil {
+	if !o.level.Has(level.APISIXOrder) || !o.realIP && o.own == nil {
 		return
 	}
 	for _, m := range changes {

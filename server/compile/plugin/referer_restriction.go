@@ -7,6 +7,8 @@ import (
 
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+
+	"github.com/musterhq/muster/internal/level"
 )
 
 func refererRestriction() Plugin {
@@ -15,7 +17,7 @@ func refererRestriction() Plugin {
 		Name: "referer-restriction",
 		Text: `Allows or denies requests by the host in their Referer header. Rejected requests get 403 with message.
 
-From feature level 4, whitelist is case-sensitive, as in APISIX. Browsers send hosts in lower case.`,
+From feature ` + level.CaseSensitiveReferers.String() + `, whitelist is case-sensitive, as in APISIX. Browsers send hosts in lower case.`,
 		Example: `
 services:
   - name: shop
@@ -42,10 +44,10 @@ services:
 				Message       string   `json:"message"`
 			}
 			config.decode(&c)
-			url := headerIs("referer", refererFrom(`[^:/?]+`, !out.ordered()))
+			url := headerIs("referer", refererFrom(`[^:/?]+`, !out.level.Has(level.CaseSensitiveReferers)))
 			for i, h := range c.Allowed {
 				if h != strings.ToLower(h) {
-					out.warn("whitelist["+strconv.Itoa(i)+"]", "matches no browser from feature level 4, as in APISIX: browsers send hosts in lower case", "write it in lower case")
+					out.warn("whitelist["+strconv.Itoa(i)+"]", "matches no browser from feature "+level.CaseSensitiveReferers.String()+", as in APISIX: browsers send hosts in lower case", "write it in lower case")
 				}
 			}
 			var refused []*rbacconfigv3.Permission
@@ -55,7 +57,7 @@ services:
 			if c.Denied != nil {
 				refused = append(refused, headerIs("referer", refererFrom(hostPatterns(c.Denied), true)))
 			} else {
-				refused = append(refused, both(url, except(headerIs("referer", refererFrom(hostPatterns(c.Allowed), !out.ordered())))))
+				refused = append(refused, both(url, except(headerIs("referer", refererFrom(hostPatterns(c.Allowed), !out.level.Has(level.CaseSensitiveReferers))))))
 			}
 			out.refuse("referer-restriction", 403, said("message", c.Message), refused...)
 		},

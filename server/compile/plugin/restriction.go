@@ -15,6 +15,7 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -49,7 +50,7 @@ func (o *Output) refusePolicy(plugin string, status int, body string, policy *rb
 	switch {
 	case o.own != nil:
 		o.own.policies[name] = policy
-	case !o.ordered():
+	case !o.level.Has(level.APISIXOrder):
 		o.enable(restrictions, denying(name, policy))
 	case o.plugin == "uri-blocker":
 		o.enable(uriBlockerFilter, denying(name, policy))

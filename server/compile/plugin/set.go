@@ -21,14 +21,18 @@ import (
 
 // Plugins is the set of plugins that muster knows. It is immutable.
 type Plugins struct {
-	all    []Plugin
 	byName map[string]*Plugin
-	chain  []ChainFilter
 	meta   *Schema
 	level  level.Level
-	// allAtLevel2 and chainAtLevel2 replace all and chain at that level.
-	allAtLevel2   []Plugin
-	chainAtLevel2 []ChainFilter
+	// forms has an entry for each level that a group can have.
+	forms *[level.Newest + 1]form
+}
+
+// form is what differs between levels for the whole set.
+type form struct {
+	plugins []Plugin
+	chain   []ChainFilter
+	scripts map[string]string // see scriptsAt
 }
 
 var (
@@ -43,41 +47,33 @@ func Set() *Plugins { return set() }
 var set = sync.OnceValue(newSet)
 
 func newSet() *Plugins {
-	s := &Plugins{all: All(), byName: map[string]*Plugin{}, meta: metaSchema(), level: level.Newest}
-	for i := range s.all {
-		s.byName[s.all[i].Name] = &s.all[i]
+	s := &Plugins{byName: map[string]*Plugin{}, meta: metaSchema(), level: level.Newest, forms: new([level.Newest + 1]form)}
+	all := All()
+	for i := range all {
+		s.byName[all[i].Name] = &all[i]
 	}
-	s.chain = orderedChain(s.all)
-	s.allAtLevel2 = level2Plugins(s.all)
-	s.chainAtLevel2 = level2Chain(s.allAtLevel2)
+	for l := level.Oldest; l <= level.Newest; l++ {
+		plugins := pluginsAt(l, all)
+		s.forms[l] = form{plugins, chainAt(l, plugins), scriptsAt(l)}
+	}
 	return s
 }
 
 // AtLevel returns the set as it compiles for a group of a feature level. Set compiles for the newest.
 func (s *Plugins) AtLevel(l level.Level) *Plugins {
 	at := *s
-	at.level = l
+	at.level = min(max(l, level.Oldest), level.Newest)
 	return &at
 }
 
 // Names lists the plugins in order.
 func (s *Plugins) Names() []string { return sortedKeys(s.byName) }
 
-// All lists the plugins as the function All does. The caller must not change them.
-func (s *Plugins) All() []Plugin {
-	if s.level < level.Fourth {
-		return s.allAtLevel2
-	}
-	return s.all
-}
+// All lists the plugins as the function All does, with the filters of the set's level. The caller must not change them.
+func (s *Plugins) All() []Plugin { return s.forms[s.level].plugins }
 
 // Chain lists the filters of the listeners, in the order in which requests pass them.
-func (s *Plugins) Chain() []ChainFilter {
-	if s.level < level.Fourth {
-		return s.chainAtLevel2
-	}
-	return s.chain
-}
+func (s *Plugins) Chain() []ChainFilter { return s.forms[s.level].chain }
 
 // PublicFields implements resource.PluginFields.
 func (s *Plugins) PublicFields(plugin string, where resource.Where) map[string]bool {
@@ -161,8 +157,8 @@ func (s *Plugins) checked(plugin string, where resource.Where, config *structpb.
 	if len(problems) == 0 && p.Check != nil {
 		problems = append(problems, p.Check(c)...)
 	}
-	if len(problems) == 0 && s.level < level.Fourth {
-		problems = newerVariables(plugin, c)
+	if len(problems) == 0 {
+		problems = s.newerVariables(plugin, c)
 	}
 	return c, problems
 }
@@ -230,7 +226,7 @@ func (s *Plugins) Streams(service *musterv1.Service, route *musterv1.StreamRoute
 func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*Plugin, *Output, Config)) (*Output, resource.Problems) {
 	out := &Output{object: object, configs: configs, level: s.level}
 	out.realIP = !out.global() && out.has(RealIP)
-	out.restricted = out.restrictedAtLevel2()
+	out.restricted = out.restrictedAfterExtension()
 	var problems resource.Problems
 	var needed []string // filter state of the chains that can run the guards
 	for _, c := range configs {
@@ -265,12 +261,12 @@ func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*P
 	}
 	if out.Guards && out.realIP { // it tells guards who the client is
 		needed = append(needed, out.guardKeys(s.byName[RealIP], nil)...)
-		if out.ordered() { // without the reader, the proxy would count as the client
+		if out.level.Has(level.AddressesWithPorts) { // without the reader, the proxy would count as the client
 			out.require(RealIP)
 		}
 	}
 	out.requireState(needed)
-	out.guardCacheAtLevel2()
+	out.guardLegacyCache()
 	return out, problems
 }
 

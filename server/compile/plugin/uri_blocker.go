@@ -9,6 +9,7 @@ import (
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -19,7 +20,7 @@ func uriBlocker() Plugin {
 
 Rules match the normalized URI, without dot segments and repeated slashes. They match the path however it is
 percent-encoded, and the query as the client sent it. If the path has an escape, they also match the decoded query.
-As in APISIX, a flag such as (?i) outside a group also applies to the later rules (level 4).`,
+As in APISIX, a flag such as (?i) outside a group also applies to the later rules (` + level.BlockRuleFlags.String() + `).`,
 		Example: `
 services:
   - name: shop
@@ -51,14 +52,14 @@ services:
 				body = said("error_msg", c.Message)
 			}
 			rules := c.Rules
-			if shared := sharingFlags(rules); out.ordered() {
+			if shared := sharingFlags(rules); out.level.Has(level.BlockRuleFlags) {
 				rules = shared
 			} else if len(shared) < len(rules) {
-				out.warn("block_rules", "below level 4 a flag such as (?i) applies only to its own rule; in APISIX and from level 4 also to the later ones",
-					"limit the flag with (?i:...), or raise the group to level 4")
+				out.warn("block_rules", "below "+level.BlockRuleFlags.String()+" a flag such as (?i) applies only to its own rule; in APISIX and from "+level.BlockRuleFlags.String()+" also to the later ones",
+					"limit the flag with (?i:...), or raise the group to "+level.BlockRuleFlags.String())
 			}
 			blocked := []*rbacconfigv3.Permission{c.matching(rules)}
-			if escaped := withEscapes(rules, out.ordered()); escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
+			if escaped := withEscapes(rules, out.level.Has(level.BlockRuleBoundaries)); escaped != nil { // APISIX decodes the path but not the query, and drops an empty query
 				blocked = append(blocked, both(headerIs(":path", regexMatcher(`[^?]*(?:%(?s:.*)|\?)`)), c.matching(escaped)))
 			}
 			out.refuse("uri-blocker", c.Status, body, append(blocked, unreadable(":path"))...)
@@ -81,7 +82,7 @@ func warnOfBlockRules(config Config) (problems resource.Problems) {
 	for i, rule := range sharingFlags(rules) {
 		if losesBoundary(rule) {
 			problems = append(problems, differsFromAPI7(fmt.Sprintf("block_rules[%d]", i),
-				"on a path with a percent-escape, a word boundary in it blocks more than in APISIX from level 4, and less below it",
+				"on a path with a percent-escape, a word boundary in it blocks more than in APISIX from "+level.BlockRuleBoundaries.String()+", and less below it",
 				`put \b and \B directly after a character: write \b(a|b) for (\ba|\bb)`)...)
 		}
 	}

@@ -101,23 +101,6 @@ func eachString(path string, v *structpb.Value, visit func(path, text string)) {
 	}
 }
 
-// newerVariables refuses the variables that servers and data planes of level 2 lack at their place.
-func newerVariables(plugin string, c Config) resource.Problems {
-	var problems resource.Problems
-	if plugin == "proxy-rewrite" && oldPath.MatchString(c.GetFields()["uri"].GetStringValue()) {
-		problems = problemAt("uri", resource.CodeUnsupported, "the variable uri needs level 4 here", "raise the group's level")
-	}
-	if plugin == "response-rewrite" && c.GetFields()["vars"] != nil {
-		problems = problemAt("vars", resource.CodeUnsupported, "needs level 4", "raise the group's level")
-	}
-	for _, u := range uses(plugin, c) {
-		if v := catalog.VariableNamed(u.name); v.Name != "" && v.Places&u.place == 0 {
-			problems = append(problems, problemAt(u.path, resource.CodeUnsupported, "the variable "+u.name+" needs level 4 here", "raise the group's level")...)
-		}
-	}
-	return problems
-}
-
 // differences warns if the value is not APISIX's.
 func (u use) differences() resource.Problems {
 	if v := catalog.VariableNamed(u.name); v.DiffersIn&u.place != 0 {

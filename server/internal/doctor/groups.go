@@ -143,7 +143,7 @@ func (f *Facts) checkVersions(out *findings) string {
 // addresses that they were configured with, so it names those that cannot learn others.
 func (f *Facts) checkAddresses(out *findings) string {
 	fixed := map[string][]string{}
-	learns := func(l uint32) bool { return f.LearnAddresses && level.Level(l) >= level.Fourth }
+	learns := func(l uint32) bool { return f.LearnAddresses && level.Level(l).Has(level.LearnedAddresses) }
 	for _, dp := range f.Fleet.GetDataPlanes() {
 		if connected(dp) && dp.GetRelay() == "" && !learns(dp.GetLevel()) {
 			fixed[dp.GetServer()] = append(fixed[dp.GetServer()], dp.GetId())

@@ -14,9 +14,9 @@ import (
 
 // This file keeps objects working that level 1 accepted and that are refused today.
 
-// withoutLevel1Plugins returns a copy of an object without the plugins in which level 1 took a
+// withoutLegacyPlugins returns a copy of an object without the plugins in which level 1 took a
 // reference to a secret for a plain string. A reference that the group cannot resolve stays one there.
-func withoutLevel1Plugins(r *musterv1.Resource) *musterv1.Resource {
+func withoutLegacyPlugins(r *musterv1.Resource) *musterv1.Resource {
 	r = proto.CloneOf(r)
 	for _, plugins := range []map[string]*structpb.Struct{r.GetRoute().GetPlugins(), r.GetService().GetPlugins(), r.GetGlobalRule().GetPlugins()} {
 		for _, name := range []string{"cors", "key-auth", "limit-count", "proxy-rewrite"} {

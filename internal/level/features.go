@@ -1,0 +1,200 @@
+package level
+
+// Feature is one thing that a level adds or changes. Its value is the first level that has it.
+//
+// The constants below are the table of features. docs/levels.md is generated from their comments, which are
+// Markdown for users. Kinds, fields and plugins need no feature: the files N.txt list them.
+type Feature Level
+
+// Has reports whether the level has the feature.
+func (l Level) Has(f Feature) bool { return l >= f.Level() }
+
+// With returns the level, raised to that of the feature if the feature is used.
+func (l Level) With(f Feature, used bool) Level {
+	if used {
+		return max(l, f.Level())
+	}
+	return l
+}
+
+// Level returns the first level that has the feature.
+func (f Feature) Level() Level { return Level(f) }
+
+// String returns the feature's level for a message, such as "level 4".
+func (f Feature) String() string { return "level " + f.Level().String() }
+
+// These change how a group at the level serves its existing objects:
+const (
+	// APISIXOrder: Plugins run in [APISIX's order](extensions.md#execution-order). A route with both `hmac-auth` and
+	// `multi-auth` responds with 503.
+	APISIXOrder Feature = 4
+	// ClosedConditions: A route responds with 503 if one of its plugins has a condition on a variable that an earlier plugin sets.
+	ClosedConditions Feature = 4
+	// ClosedAuthConflicts: A route responds with 503 if its authentication would not be enforced as written: `key-auth` beside
+	// `basic-auth` or `jwt-auth`, a `multi-auth` with an `anonymous_consumer` before its last plugin, or a `forward-auth` or `opa`
+	// that takes `X-Consumer-Username` from its service while consumers are authenticated or restricted. If a global rule takes
+	// that header, the group's revisions are withheld. Use `multi-auth`, or have the service use another header.
+	ClosedAuthConflicts Feature = 4
+	// ClosedRewrites: A route responds with 503 if a later plugin decides by a header that a consumer's `proxy-rewrite` changes,
+	// and the route or the consumer's group has `proxy-rewrite` too.
+	ClosedRewrites Feature = 4
+	// RefusedForwardedConditions: A change is rejected if a global rule's `real-ip` would make a condition on the connection, such as
+	// its scheme, match what a proxy forwards. Stored routes are served as before.
+	RefusedForwardedConditions Feature = 4
+	// MultiAuthOrder: `multi-auth` tries its plugins in the listed order. Below the level, an API key takes precedence.
+	MultiAuthOrder Feature = 4
+	// VerifiedProviders: `ssl_verify` of `openid-connect` defaults to true. Set it to false if data planes do not trust the
+	// provider's certificate.
+	VerifiedProviders Feature = 4
+	// StrictBearer: `openid-connect` rejects an Authorization header with text before `Bearer`.
+	StrictBearer Feature = 4
+	// EncodedClientSecret: `openid-connect` URL-encodes the client secret for `client_secret_basic`.
+	EncodedClientSecret Feature = 4
+	// CaseSensitiveReferers: The whitelist of `referer-restriction` is case-sensitive.
+	CaseSensitiveReferers Feature = 4
+	// BlockRuleFlags: A flag such as `(?i)` in a rule of `uri-blocker` also applies to the later rules. Limit it with `(?i:...)`.
+	BlockRuleFlags Feature = 4
+	// BlockRuleBoundaries: On paths with a percent-escape, `uri-blocker` ignores a word boundary that `lint` warns of.
+	BlockRuleBoundaries Feature = 4
+	// UserAgentCommas: In a User-Agent header with a comma that no space follows, `^` and `$` of a `denylist` also match at commas.
+	UserAgentCommas Feature = 4
+	// CORSWildcardAlone: A list of `cors` origins that contains `*` allows only its other origins. To allow every origin, write `*`
+	// alone, without commas or spaces.
+	CORSWildcardAlone Feature = 4
+	// UncachedRewrites: A route whose `proxy-rewrite` changes a variable of its `proxy-cache` is not cached.
+	UncachedRewrites Feature = 4
+	// UncachedLimits: A route with proxy-cache's `cache_strategy: disk` (the default) and a local `limit-count` or `limit-req` is not
+	// cached, because hits would skip the limit. Use `cache_strategy: memory` or a shared limit.
+	UncachedLimits Feature = 4
+	// InvalidEscapes: Envoy responds with 400 to a path with an invalid percent-escape.
+	InvalidEscapes Feature = 4
+	// SharedTLS: The `ssl` objects of the listener `https` [share a connection manager](capacity.md#many-certificates). With several
+	// of them, upgrade Envoys before 1.40 first, or pass them `--separate-ssls`.
+	SharedTLS Feature = 4
+)
+
+// A group at the level also gets these:
+const (
+	// ConsumerPlugins: Consumers and consumer groups can have their own restrictions, `limit-req` and `client-control`. Their
+	// `consumer-restriction` by `service_id` rejects requests to routes without a service with 401.
+	ConsumerPlugins Feature = 4
+	// MoreConditions: Conditions can use `OR`, negated groups, more comparisons and more variables, and `response-rewrite` can have them.
+	MoreConditions Feature = 4
+	// MoreVariables: More [variables](variables.md) work in hash keys, headers, limits, logs, traces and rewritten paths.
+	MoreVariables Feature = 4
+	// StreamedBodyLimits: `client-control` can limit a body while it streams.
+	StreamedBodyLimits Feature = 4
+	// WebSocketBodyLimits: A route for WebSockets can have `client-control`.
+	WebSocketBodyLimits Feature = 4
+	// SplitToServiceUpstreams: `traffic-split` can refer to an upstream of the route's service.
+	SplitToServiceUpstreams Feature = 4
+	// BreakerResponses: `api-breaker` can respond with 502 and with a body of its own.
+	BreakerResponses Feature = 4
+	// AnyCaseBasic: `basic-auth` accepts the word `Basic` in any case.
+	AnyCaseBasic Feature = 4
+	// AddressesWithPorts: `real-ip` and `trusted_proxies` accept a client address with a port.
+	AddressesWithPorts Feature = 4
+	// DiscoveryDocuments: Servers read the discovery documents of `openid-connect` from the hosts in `discovery_hosts`.
+	DiscoveryDocuments Feature = 4
+	// KeyCacheTime: `jwk_expires_in` of `openid-connect` takes effect.
+	KeyCacheTime Feature = 4
+	// UnfinishedLogins: The cookies of unfinished logins are bounded, and do not count as a session.
+	UnfinishedLogins Feature = 4
+	// RepeatedLogins: A session that a refresh left without an ID token starts a new login.
+	RepeatedLogins Feature = 4
+	// ClientCADrains: Changing the client CA of an `ssl` drains Envoy's connections.
+	ClientCADrains Feature = 4
+	// RetryPriorities: Envoy retries on nodes of a lower priority.
+	RetryPriorities Feature = 4
+	// CustomMethods: Envoy accepts methods such as QUERY.
+	CustomMethods Feature = 4
+	// IgnoredUpgrades: Envoy ignores offers such as `Upgrade: TLS/1.2`.
+	IgnoredUpgrades Feature = 4
+	// UncompressedRanges: Envoy leaves 206 responses uncompressed.
+	UncompressedRanges Feature = 4
+	// FixedScripts: The group's routes have the Lua scripts with the security fixes. Below the level, Envoy gets them from the
+	// server, relay or agent that it is connected to.
+	FixedScripts Feature = 4
+	// LightRoutes: Routes share their expressions, scripts and checks, so that Envoy rebuilds them faster.
+	LightRoutes Feature = 4
+	// FastExpressions: Envoy needs less CPU for the expressions that read a request's host and port, and that write refusals.
+	FastExpressions Feature = 4
+	// KeptKeyShards: A group keeps its API keys in shards once it has used shards, because Envoy can crash when they are removed.
+	KeptKeyShards Feature = 4
+	// SeriesBases: The history records the revision at which a series of writes, such as a sync by adc, began.
+	SeriesBases Feature = 4
+	// ThinnedHistory: The [history](capacity.md#history) keeps older revisions with gaps.
+	ThinnedHistory Feature = 4
+	// PerGroupLimits: Once any group has the level, audit records and join tokens are limited for each group, not only for the cluster.
+	PerGroupLimits Feature = 4
+)
+
+// These need the level on the servers:
+const (
+	// MoreKinds: Settings, upstreams, plugin configs, consumer groups and listeners.
+	MoreKinds Feature = 2
+	// LargeTransactions: Transactions above 16 MiB.
+	LargeTransactions Feature = 2
+	// StoredAPIKeys: API keys outside the key file.
+	StoredAPIKeys Feature = 2
+	// JoinTokens: The built-in CA and join tokens.
+	JoinTokens Feature = 2
+	// Revocations: Revoking certificates.
+	Revocations Feature = 2
+	// Quotas: Quotas of groups.
+	Quotas Feature = 2
+	// ManagedGroups: Groups that a controller manages.
+	ManagedGroups Feature = 2
+	// AllGroupsStatus: `muster dp status --all-groups`.
+	AllGroupsStatus Feature = 2
+	// GroupLevels: Setting a group's level.
+	GroupLevels Feature = 3
+	// Rollouts: [Rollouts](rollouts.md), and a group's default plan.
+	Rollouts Feature = 4
+	// CARotation: [Rotating the built-in CA](ca.md), and restoring a backup with another CA.
+	CARotation Feature = 4
+	// Readmissions: Readmitting expired certificates.
+	Readmissions Feature = 4
+	// DeletedSecrets: Secrets that are [deleted at their manager](secrets.md#deleted-secrets) stop working.
+	DeletedSecrets Feature = 4
+	// MinDataPlanes: A group's `--min-data-planes`.
+	MinDataPlanes Feature = 4
+	// CompilerQuotas: The quotas `--compiled-bytes` and `--deny-xds-resources`.
+	CompilerQuotas Feature = 4
+	// Preconditions: Writes with preconditions or in a series, such as those of the API7 Admin API.
+	Preconditions Feature = 4
+	// GroupPreconditions: Updating a group with `expected_updated_at`, as the console does.
+	GroupPreconditions Feature = 4
+	// TrustInRestores: A restore keeps the cluster's own API keys, tokens and revocations apart from the backup's, and revokes the
+	// certificates of a [reused group ID](backup.md#a-group-id-that-was-reused).
+	TrustInRestores Feature = 4
+	// MinEpoch: `muster snapshot restore --min-epoch`.
+	MinEpoch Feature = 4
+	// Diagnostics: `muster doctor`, and the servers' part of a debug bundle.
+	Diagnostics Feature = 4
+	// Inspection: Tracing requests, and reading the state of upstreams and of single data planes.
+	Inspection Feature = 4
+	// ForgetByState: `muster dp forget` without ids.
+	ForgetByState Feature = 4
+)
+
+// Gateways, agents and relays of the level have these, in groups of any level:
+const (
+	// ClientCAOnOpenConnections: Gateways stop serving a connection that was opened before its `ssl` got `client.ca`.
+	ClientCAOnOpenConnections Feature = 3
+	// WithdrawnAccess: Gateways stop serving [open connections](draining.md#access-that-is-checked-per-connection) whose access
+	// was withdrawn.
+	WithdrawnAccess Feature = 4
+	// RequiredClaims: `jwt-auth` rejects a token without the claims in `claims_to_verify`, or whose `exp` or `nbf` is not a number.
+	RequiredClaims Feature = 4
+	// SingleTokenParameter: `jwt-auth` rejects a repeated query parameter, of which it would verify only the first.
+	SingleTokenParameter Feature = 4
+	// PrivateCacheEntries: `proxy-cache` never gives one caller a response or a `response-rewrite` header that was made for another.
+	PrivateCacheEntries Feature = 4
+	// ClearedAuthHeaders: `forward-auth` removes the client's own `upstream_headers` in every spelling, also during an outage.
+	ClearedAuthHeaders Feature = 4
+	// StrictDegradation: `allow_degradation` of `forward-auth` applies only to real outages of the service.
+	StrictDegradation Feature = 4
+	// LearnedAddresses: They learn the addresses of the servers.
+	LearnedAddresses Feature = 4
+)
