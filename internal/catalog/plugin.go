@@ -60,6 +60,8 @@ const (
 	// Optional plugins can be left out without changing any response. Muster ignores those that it
 	// lacks, with a warning.
 	Optional
+	// Limits marks the rate and concurrency limits that muster has. Their policy says where they count.
+	Limits
 )
 
 // Is reports whether the plugin has any of the traits.

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -12,10 +14,18 @@ import (
 )
 
 func TestRunOrder_HasEachPluginThatActsOnRequests(t *testing.T) {
-	for _, p := range catalog.Plugins() {
-		if p.Present() && p.Phase <= catalog.Access && !slices.Contains(slices.Concat(runOrder[:]...), p.Name) {
-			t.Errorf("runOrder lacks %s", p.Name)
+	redis := &structpb.Struct{Fields: map[string]*structpb.Value{"policy": structpb.NewStringValue("redis")}}
+	taken := map[plugin.Position]string{plugin.Configured{Name: "limit-count", Config: redis}.Position(): "a shared limit"}
+	for _, p := range plugin.All() {
+		switch {
+		case p.Position == plugin.Position{}:
+			if catalog.PluginNamed(p.Name).Phase <= catalog.Access {
+				t.Errorf("%s has no Position", p.Name)
+			}
+		case taken[p.Position] != "":
+			t.Errorf("%s has the Position of %s", p.Name, taken[p.Position])
 		}
+		taken[p.Position] = p.Name
 	}
 }
 
@@ -33,7 +43,7 @@ func TestRunOrder_FollowsTheFilterChain(t *testing.T) {
 			where = resource.WhereGlobalRule
 		}
 		names := shared[name]
-		if names == nil && slices.Contains(slices.Concat(runOrder[:]...), name) {
+		if names == nil && plugin.Set().Named(name).Position.Step != 0 {
 			names = []string{name}
 		}
 		earlier := before

@@ -18,52 +18,26 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// sharedLimit is the entry in runOrder for the limits that package extension counts.
-const sharedLimit = "shared limit"
+// lastStep follows the steps of plugins that act on requests.
+const lastStep = 3
 
-// runOrder lists the plugins that act on a request, in the order of docs/extensions.md. Global rules run the
-// first list, then the route does, and likewise the second. Other plugins follow, in the catalog's order.
-var runOrder = [2][]string{{
-	"opentelemetry", "zipkin", "request-id", "cors", "fault-injection", "real-ip", "uri-blocker", "openid-connect", "hmac-auth",
-	"request-validation", "multi-auth", "basic-auth", "jwt-auth", "key-auth", "proxy-rewrite", "redirect",
-}, {
-	"ip-restriction", "ua-restriction", "referer-restriction", "consumer-restriction", "csrf", "forward-auth", "client-cert-auth", "htpasswd-auth",
-	"auth-request", "opa", "authz-keycloak", sharedLimit, "proxy-cache", "degraphql", "limit-count", "limit-req", "client-control", "mocking",
-	"traffic-split", "limit-conn", "api-breaker", "proxy-mirror", "proxy-buffering", "proxy-control",
-}}
-
-// changeStatus lists the plugins other than guards that may replace a response of the data plane itself.
-var changeStatus = []string{"fault-injection", "limit-conn", "limit-count", "limit-req", "response-rewrite"}
-
-func isSharedLimit(c plugin.Configured) bool {
-	policy := c.Config.GetFields()["policy"].GetStringValue()
-	return slices.Contains([]string{"limit-count", "limit-req", "limit-conn"}, c.Name) && policy != "" && policy != "local"
+// runsAt returns a plugin's step of the request, counting those of global rules and routes apart, and its rank within the step.
+func runsAt(c plugin.Configured) (step, rank int) {
+	at := c.Position()
+	if step = 2 * cmp.Or(at.Step, lastStep); c.Where != resource.WhereGlobalRule {
+		step++
+	}
+	return step, at.Rank
 }
 
-// runsAt returns a plugin's step of the request, and its place within the step.
-func runsAt(c plugin.Configured) (step, place int) {
-	name, ofRoute := c.Name, 1
-	if isSharedLimit(c) {
-		name = sharedLimit
-	}
-	if c.Where == resource.WhereGlobalRule {
-		ofRoute = 0
-	}
-	for i, list := range runOrder {
-		if at := slices.Index(list, name); at >= 0 {
-			return 2*i + ofRoute, at
-		}
-	}
-	return 2*len(runOrder) + ofRoute, 0
-}
-
+// compareRuns orders plugins as they run. Those without a position follow, in the catalog's order.
 func compareRuns(a, b plugin.Configured) int {
-	stepA, placeA := runsAt(a)
-	stepB, placeB := runsAt(b)
-	return cmp.Or(cmp.Compare(stepA, stepB), cmp.Compare(placeA, placeB), catalog.CompareOrder(a.Name, b.Name))
+	stepA, rankA := runsAt(a)
+	stepB, rankB := runsAt(b)
+	return cmp.Or(cmp.Compare(stepA, stepB), cmp.Compare(rankA, rankB), catalog.CompareOrder(a.Name, b.Name))
 }
 
-// listPlugins lists those of global rules and of a route, which may be nil. matched is its Envoy route.
+// listPlugins lists the plugins of global rules and of a route, which may be nil. matched is its Envoy route.
 func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Route, matched *routev3.Route) {
 	var all []plugin.Configured
 	sources := []resource.Key{
@@ -86,7 +60,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 		skipped := t.skipped(c, matched, preflight)
 		t.addPlugin(c, skipped)
 		authenticates = authenticates || skipped == "" && catalog.PluginNamed(c.Name).Is(catalog.Authenticates)
-		if skipped == "" && (catalog.PluginNamed(c.Name).Is(catalog.Guard) || slices.Contains(changeStatus, c.Name)) && !slices.Contains(deciding, c.Name) {
+		if skipped == "" && (catalog.PluginNamed(c.Name).Is(catalog.Guard) || t.fixed.plugins.Named(c.Name).ChangesStatus) && !slices.Contains(deciding, c.Name) {
 			deciding = append(deciding, c.Name)
 		}
 		if preflight && skipped == "" && c.Name == "cors" {
@@ -140,9 +114,9 @@ func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, pref
 	row, global := catalog.PluginNamed(c.Name), c.Where == resource.WhereGlobalRule
 	// Only redirectEarly gives a route settings for a filter of global rules.
 	early := matched.GetTypedPerFilterConfig()[plugin.GlobalPrefix+wire.AccessFilter] != nil
-	callsService := c.Name == "forward-auth" || row.Agent == catalog.Always || isSharedLimit(c)
+	callsService := c.Name == "forward-auth" || row.Agent == catalog.Always || c.IsSharedLimit()
 	onlyCors := preflight && !global && matched.GetRoute().GetCluster() == missingCluster && matched.GetTypedPerFilterConfig()["cors"] != nil
-	switch step, _ := runsAt(c); {
+	switch {
 	case c.Disabled():
 		return "it is disabled"
 	case !row.Present():
@@ -153,7 +127,7 @@ func (t *requestTrace) skipped(c plugin.Configured, matched *routev3.Route, pref
 		return f.effect == withoutPlugin && f.cause.Object == c.Origin && strings.HasPrefix(f.cause.Path+".", "plugins."+c.Name+".")
 	}):
 		return "it cannot be compiled"
-	case t.preflighted && step < 2*len(runOrder), onlyCors && c.Name != "cors":
+	case t.preflighted && c.Position().Step != 0, onlyCors && c.Name != "cors":
 		return "cors responds before it"
 	case onlyCors:
 		return ""

@@ -30,7 +30,8 @@ services:
       affinity-cookie: {max_age: 86400, same_site: Lax}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Rewriting,
+		Environment: Environment{Needed: "domain"},
+		Phase:       Rewriting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -24,6 +24,7 @@ services:
       api-breaker: {break_response_code: 503, unhealthy: {http_statuses: [500, 503], failures: 3}}
     routes:
       - {name: orders, uris: [/orders/*]}`,
+		Position: accessAt(210),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

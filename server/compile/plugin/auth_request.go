@@ -34,7 +34,12 @@ services:
         upstream_headers: [X-Auth-Request-User]
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Restricting,
+		Position:    accessAt(90),
+		Sets:        headersIn("upstream_headers"),
+		Renames:     "upstream_headers",
+		Inspects:    always("request_method", "http_"),
+		Environment: Environment{Needed: "uri signin"},
+		Phase:       Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

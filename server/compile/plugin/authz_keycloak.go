@@ -22,7 +22,10 @@ services:
         permissions: ["orders#view"]
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Authentication,
+		Position:    accessAt(110),
+		Inspects:    always("request_method", "http_authorization"),
+		Environment: Environment{Needed: "discovery token_endpoint resource_registration_endpoint access_denied_redirect_uri", Related: "client_id client_secret"},
+		Phase:       Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -29,7 +29,9 @@ consumers:
   - username: alice
     credentials:
       - {name: main, type: basic-auth, config: {username: alice, password: a-long-random-text}}`,
-		Phase: Authentication,
+		Position: rewriteAt(120),
+		Inspects: beforeRewrites,
+		Phase:    Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

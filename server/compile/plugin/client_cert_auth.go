@@ -30,7 +30,10 @@ services:
       client-cert-auth: {subject_regex: "^CN=(billing|shipping),O=Example$"}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Restricting,
+		Position: accessAt(70),
+		Sets:     always(headerVariables(settings.ClientCertHeaders()...)...),
+		Inspects: always(), // only the certificate
+		Phase:    Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

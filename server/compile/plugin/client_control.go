@@ -49,7 +49,8 @@ services:
       client-control: {max_body_size: 1048576}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Limiting,
+		Position: accessAt(170),
+		Phase:    Limiting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

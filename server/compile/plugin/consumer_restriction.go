@@ -96,6 +96,13 @@ consumers:
   - username: alice
     credentials:
       - {name: main, type: key-auth, config: {key: a-long-random-text}}`,
+		Position: accessAt(40),
+		Inspects: func(c Config) []string {
+			if c.GetFields()["allowed_by_methods"] == nil {
+				return nil
+			}
+			return []string{"request_method"}
+		},
 		Phase: Restricting,
 		Schemas: onRequests(`{
 			"type": "object",

@@ -55,7 +55,8 @@ services:
         allow_credential: true
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Early,
+		Position: rewriteAt(40),
+		Phase:    Early,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	_ "embed" // the script
 	"encoding/hex"
+	"fmt"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -43,6 +44,10 @@ services:
       csrf: {key: a-long-random-text}
     routes:
       - {name: orders, uris: [/orders/*]}`,
+		Position: accessAt(50),
+		Inspects: func(c Config) []string {
+			return []string{"request_method", "http_cookie", "http_" + fmt.Sprint(c.withDefaults()["name"])}
+		},
 		Phase: Restricting,
 		Schemas: onRequests(`{
 			"type": "object",

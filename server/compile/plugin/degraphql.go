@@ -19,7 +19,9 @@ services:
         plugins:
           proxy-rewrite: {uri: /graphql}
           degraphql: {query: "query ($item: String!) { price(item: $item) }", variables: [item]}`,
-		Phase: Authentication,
+		Position: accessAt(140),
+		Inspects: always(), // it only translates the request
+		Phase:    Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -35,7 +35,10 @@ services:
           fault-injection:
             delay: {duration: 0.5}
             abort: {http_status: 503, body: try later, percentage: 10}`,
-		Phase: Early,
+		Position:      rewriteAt(50),
+		ChangesStatus: true,
+		Inspects:      beforeRewrites,
+		Phase:         Early,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

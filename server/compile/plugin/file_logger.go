@@ -9,6 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -32,7 +33,8 @@ plugin_metadata:
     log_format: {time: $time_iso8601, client: $remote_addr, uri: $request_uri, status: $status}
 global_rules:
   file-logger: {path: logs/file.log}`,
-		Phase: Outermost,
+		variables: variablesIn(catalog.InLogFiles, "log_format"),
+		Phase:     Outermost,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

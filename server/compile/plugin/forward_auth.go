@@ -43,7 +43,14 @@ services:
         client_headers: [Location]
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Restricting,
+		Position: accessAt(60),
+		Sets:     headersIn("upstream_headers"),
+		Renames:  "upstream_headers",
+		Inspects: func(c Config) []string {
+			return append([]string{"request_method"}, headerVariables(forwardAuthOf(c).Request...)...)
+		},
+		Environment: Environment{Needed: "uri"},
+		Phase:       Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

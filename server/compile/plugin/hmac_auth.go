@@ -37,7 +37,9 @@ consumers:
   - username: alice
     credentials:
       - {name: main, type: hmac-auth, config: {key_id: alice-1, secret_key: a-long-random-text}}`,
-		Phase: Authentication,
+		Position: rewriteAt(90),
+		Inspects: beforeRewrites,
+		Phase:    Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -28,7 +28,10 @@ services:
           - {username: myName, hash: "$apr1$r31.....$HqJZimcKQFAMYayBlzkrA/"}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Restricting,
+		Position:    accessAt(80),
+		Inspects:    always("http_authorization"),
+		Environment: Environment{Needed: "users"},
+		Phase:       Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

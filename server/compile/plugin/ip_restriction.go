@@ -29,7 +29,9 @@ services:
       ip-restriction: {whitelist: [10.0.0.0/8, "2001:db8::/32"]}
     routes:
       - {name: admin, uris: [/admin/*]}`,
-		Phase: Restricting,
+		Position: accessAt(10),
+		Inspects: always(), // only the address
+		Phase:    Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

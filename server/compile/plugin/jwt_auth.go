@@ -68,7 +68,9 @@ consumers:
   - username: alice
     credentials:
       - {name: main, type: jwt-auth, config: {key: alice-key, secret: a-long-random-text}}`,
-		Phase: Authentication,
+		Position: rewriteAt(130),
+		Inspects: beforeRewrites,
+		Phase:    Authentication,
 		Schemas: Schemas{}.on(`{
 			"type": "object",
 			"properties": {

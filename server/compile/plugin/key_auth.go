@@ -17,7 +17,12 @@ const ConsumerHeader = "x-consumer-username"
 // PrivateHeaders returns the headers that no client may send. Upstreams that were behind API7
 // trust all of those about the consumer.
 func PrivateHeaders() []string {
-	return []string{ConsumerHeader, "x-credential-identifier", "x-consumer-custom-id", wire.HideHeader}
+	return append(consumerIdentity(), wire.HideHeader)
+}
+
+// consumerIdentity lists the headers that authentication sets.
+func consumerIdentity() []string {
+	return []string{ConsumerHeader, "x-credential-identifier", "x-consumer-custom-id"}
 }
 
 // keyAuth becomes many of Envoy's api_key_auth filters, each with the credentials of a
@@ -61,6 +66,8 @@ consumers:
   - username: alice
     credentials:
       - {name: main, type: key-auth, config: {key: a-long-random-text}}`,
+		Position: rewriteAt(140),
+		Inspects: beforeRewrites,
 		Phase:    Authentication,
 		Schemas:  schemas,
 		Check:    checkKeyNames,

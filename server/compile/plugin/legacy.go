@@ -70,7 +70,7 @@ func (s *Plugins) newerVariables(plugin string, c Config) (problems resource.Pro
 	if plugin == "proxy-rewrite" && oldPath.MatchString(c.GetFields()["uri"].GetStringValue()) {
 		refuse("uri", "the variable uri needs "+level.MoreVariables.String()+" here")
 	}
-	for _, u := range uses(plugin, c) {
+	for _, u := range s.byName[plugin].uses(c) {
 		if v := catalog.VariableNamed(u.name); v.Name != "" && v.Places&u.place == 0 {
 			refuse(u.path, "the variable "+u.name+" needs "+level.MoreVariables.String()+" here")
 		}

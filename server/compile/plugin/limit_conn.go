@@ -32,8 +32,18 @@ services:
       limit-conn: {conn: 50, burst: 0, default_conn_delay: 0.1, key: remote_addr, policy: group}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase:   Limiting,
-		Filters: []Filter{accessFilter()},
+		Position:      accessAt(200),
+		ChangesStatus: true,
+		Inspects:      countedVariables,
+		variables: func(c Config) []use {
+			if !isShared(c) {
+				return nil // it counts by upstream
+			}
+			return limitVariables(c)
+		},
+		Environment: redisEnvironment(),
+		Phase:       Limiting,
+		Filters:     []Filter{accessFilter()},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

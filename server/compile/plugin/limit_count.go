@@ -52,7 +52,12 @@ services:
         uris: [/orders/*]
         plugins:
           limit-count: {count: 100, time_window: 60, key: http_x_tenant, rejected_code: 429}`,
-		Phase: Limiting,
+		Position:      accessAt(150),
+		ChangesStatus: true,
+		Inspects:      countedVariables,
+		variables:     limitVariables,
+		Environment:   redisEnvironment(),
+		Phase:         Limiting,
 		Schemas: Schemas{}.on(`{
 			"type": "object",
 			"properties": {

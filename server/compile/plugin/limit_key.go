@@ -146,3 +146,32 @@ func (d descriptor) where(key string, match bool, headers ...*routev3.HeaderMatc
 func presence(header string, present bool) *routev3.HeaderMatcher {
 	return &routev3.HeaderMatcher{Name: header, HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: present}}
 }
+
+// countedVariables is the Plugin.Inspects of limits.
+func countedVariables(c Config) (all []string) {
+	for _, limit := range limitCountOf(c).all() {
+		all = append(all, limit.variables()...)
+	}
+	return all
+}
+
+// limitVariables is the Plugin.variables of limits.
+func limitVariables(c Config) (all []use) {
+	place := catalog.InLocalLimits
+	if isShared(c) {
+		place = catalog.InSharedLimits
+	}
+	limit := limitCountOf(c)
+	for i, one := range limit.all() {
+		path := "key"
+		if limit.Rules != nil {
+			path = fmt.Sprintf("rules[%d].key", i)
+		}
+		for _, name := range one.variables() {
+			if place == catalog.InLocalLimits || !sameForAll(name, c.where) {
+				all = append(all, use{path, name, place})
+			}
+		}
+	}
+	return all
+}

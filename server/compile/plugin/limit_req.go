@@ -35,7 +35,12 @@ services:
       limit-req: {rate: 10, burst: 20, key: remote_addr, rejected_code: 429, nodelay: true}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Limiting,
+		Position:      accessAt(160),
+		ChangesStatus: true,
+		Inspects:      countedVariables,
+		variables:     limitVariables,
+		Environment:   redisEnvironment(),
+		Phase:         Limiting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

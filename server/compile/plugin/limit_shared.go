@@ -205,3 +205,19 @@ func redisOf(config Config) wire.Redis {
 	c.ConnectTimeout, c.ReadTimeout = cmp.Or(c.ConnectTimeout, c.Timeout), cmp.Or(c.ReadTimeout, c.Timeout)
 	return c.Redis
 }
+
+// IsSharedLimit reports whether the plugin is a limit that package extension counts.
+func (c Configured) IsSharedLimit() bool {
+	return catalog.PluginNamed(c.Name).Is(catalog.Limits) && isShared(Config{Struct: c.Config})
+}
+
+// sharedLimitPosition takes precedence over the position of the limit's plugin.
+func sharedLimitPosition() Position { return accessAt(120) }
+
+func redisEnvironment() Environment {
+	return Environment{
+		Needed: "redis_host redis_cluster_nodes redis_sentinels",
+		Related: `policy redis_port redis_database redis_username redis_password redis_ssl redis_ssl_verify redis_cluster_name
+			redis_cluster_ssl redis_cluster_ssl_verify redis_master_name sentinel_username sentinel_password`,
+	}
+}

@@ -43,7 +43,8 @@ func httpLogger() Plugin {
 		Example: `
 global_rules:
   http-logger: {uri: "http://logs.internal:8080/gateway", max_retry_count: 10}`,
-		Check: checkHTTPStore,
+		Environment: Environment{Needed: "uri", Related: "auth_header headers"},
+		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["uri"], "properties": {
 		"uri": {"type": "string", "description": "URL to which batches are sent. It may contain a username and password."},
 		"auth_header": {"type": "string", "x-secret": true, "pattern": "^[^\\x00-\\x1f]*$", "description": "The value of the Authorization header."},
@@ -60,7 +61,8 @@ A batch is a JSON array. Unlike APISIX, muster terminates it with a newline and 
 		Example: `
 global_rules:
   tcp-logger: {host: logstash.internal, port: 5044}`,
-		Check: checkSocketStore,
+		Environment: Environment{Needed: "host", Related: "port tls tls_options"},
+		Check:       checkSocketStore,
 	}, `{"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`, `+storeTLS+`,
 		"tls_options": {"type": "string", "description": "The server name for TLS. The default is the host."},
 		`+storeTimeout("Milliseconds", 1000)+`, `+storeVerify(false)+`}}`)
@@ -76,7 +78,8 @@ Each datagram is a JSON array. A batch is sent before it exceeds the size of a d
 		Example: `
 global_rules:
   udp-logger: {host: logstash.internal, port: 5044, batch_max_size: 1}`,
-		Check: checkSocketStore,
+		Environment: Environment{Needed: "host", Related: "port"},
+		Check:       checkSocketStore,
 	}, `{"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`, `+storeTimeout("Seconds", 3)+`}}`)
 }
 
@@ -90,7 +93,8 @@ application apisix. flush_limit, drop_limit and pool_size have no effect.`,
 		Example: `
 global_rules:
   syslog: {host: syslog.internal, port: 514}`,
-		Check: checkSocketStore,
+		Environment: Environment{Needed: "host", Related: "port tls"},
+		Check:       checkSocketStore,
 	}, `{"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`, `+storeTLS+`,
 		"sock_type": {"type": "string", "enum": ["tcp", "udp"], "default": "tcp", "description": "The transport: a message is a line over TCP, or a UDP datagram."},
 		`+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+tunings("flush_limit drop_limit pool_size")+`}}`)
@@ -108,8 +112,9 @@ global_rules:
   kafka-logger:
     brokers: [{host: kafka.internal, port: 9092}]
     kafka_topic: requests`,
-		Check:    checkKafka,
-		CheckNew: checkKafkaLogins,
+		Environment: Environment{Needed: "brokers broker_list", Related: "tls"},
+		Check:       checkKafka,
+		CheckNew:    checkKafkaLogins,
 	}, `{"type": "object", "required": ["kafka_topic"], "oneOf": [{"required": ["brokers"]}, {"required": ["broker_list"]}], "properties": {
 		"brokers": {"type": "array", "minItems": 1, "description": "Seed brokers of the cluster.", "items": {"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`,
 			"sasl_config": {"type": "object", "required": ["user", "password"], "description": "SASL credentials. The first ones apply to all brokers.", "properties": {
@@ -138,6 +143,7 @@ global_rules:
   loki-logger:
     endpoint_addrs: ["http://loki.internal:3100"]
     log_labels: {job: gateway, service: $service_name}`,
+		Environment: Environment{Needed: "endpoint_addrs", Related: "tenant_id headers"},
 		Check: func(c Config) resource.Problems {
 			problems := checkHTTPStore(c)
 			for _, name := range sortedKeys(c.GetFields()["log_labels"].GetStructValue().GetFields()) {
@@ -171,7 +177,8 @@ global_rules:
   elasticsearch-logger:
     endpoint_addrs: ["https://search.internal:9200"]
     field: {index: "gateway-{%Y.%m.%d}"}`,
-		Check: checkHTTPStore,
+		Environment: Environment{Needed: "endpoint_addr endpoint_addrs", Related: "auth headers"},
+		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["field"], "oneOf": [{"required": ["endpoint_addrs"]}, {"required": ["endpoint_addr"]}], "properties": {`+storeURLs+`,
 		"endpoint_addr": {"type": "string", "description": "The older form of endpoint_addrs: one URL."},
 		"field": {"type": "object", "required": ["index"], "description": "Where entries are indexed.", "properties": {`+tunings("type")+`,
@@ -191,7 +198,8 @@ The entry is the body of a log record, as a map. APISIX has no such plugin.`,
 		Example: `
 global_rules:
   otlp-logger: {uri: "http://collector.internal:4318/v1/logs", resource: {service.name: edge}}`,
-		Check: checkHTTPStore,
+		Environment: Environment{Needed: "uri", Related: "headers"},
+		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["uri"], "properties": {
 		"uri": {"type": "string", "description": "The collector's URL, with its path."},
 		"resource": {"type": "object", "additionalProperties": {"type": "string"}, "description": "Resource attributes. service.name defaults to muster; service.instance.id and host.name identify the data plane."},

@@ -31,6 +31,9 @@ services:
         uris: [/status]
         plugins:
           mocking: {response_example: '{"open": true}'}`,
+		Position:  accessAt(180),
+		Inspects:  always(), // it responds to every request
+		variables: variablesIn(catalog.InRequestHeaders, "response_headers"),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

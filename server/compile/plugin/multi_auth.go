@@ -36,7 +36,9 @@ services:
           - basic-auth: {}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Authentication,
+		Position: rewriteAt(110),
+		Inspects: beforeRewrites,
+		Phase:    Authentication,
 		Schemas: Schemas{}.on(`{
 			"type": "object",
 			"properties": {

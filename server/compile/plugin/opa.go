@@ -23,7 +23,12 @@ services:
       opa: {host: "http://127.0.0.1:8181", policy: shop}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Authentication,
+		Position:    accessAt(100),
+		Sets:        headersIn("send_headers_upstream"),
+		Renames:     "send_headers_upstream",
+		Inspects:    always("request_method", "http_"),
+		Environment: Environment{Needed: "host"},
+		Phase:       Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -62,6 +62,14 @@ services:
             discovery: https://id.example.com/realms/shop/.well-known/openid-configuration
             bearer_only: true
             use_jwks: true`,
+		Position: rewriteAt(80),
+		Sets:     always("http_x-access-token", "http_x-id-token", "http_x-refresh-token", "http_x-userinfo"),
+		Inspects: beforeRewrites,
+		Environment: Environment{
+			Needed: `discovery public_key jwks_uri authorization_endpoint token_endpoint introspection_endpoint end_session_endpoint
+				claim_validator.issuer.valid_issuers`,
+			Related: "client_id client_secret redirect_uri post_logout_redirect_uri",
+		},
 		Phase: Authentication,
 		Schemas: onRequests(`{
 			"type": "object",

@@ -39,7 +39,8 @@ plugin_metadata:
     resource: {service.name: edge}
 global_rules:
   opentelemetry: {sampler: {name: trace_id_ratio, options: {fraction: 0.1}}}`,
-		Phase: Outermost,
+		Position: rewriteAt(10),
+		Phase:    Outermost,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

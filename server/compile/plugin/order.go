@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	"github.com/musterhq/muster/extension/settings"
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
@@ -124,16 +123,6 @@ func (o *Output) refuseBeside(others []string, field, message, hint string) {
 	}
 }
 
-// RenamingField returns the field by which the plugin lets a service replace or remove ConsumerHeader, "" if
-// it does not. Restrictions and limits know the consumer by that header; in APISIX they ignore it.
-func (c Configured) RenamingField() string {
-	field := map[string]string{"forward-auth": "upstream_headers", "auth-request": "upstream_headers", "opa": "send_headers_upstream"}[c.Name]
-	if field == "" || !slices.Contains(c.Sets(), Canonical("consumer_name")) {
-		return ""
-	}
-	return field
-}
-
 // The message and the hint for a RenamingField.
 const (
 	Renames     = "the service's X-Consumer-Username would decide which consumer's limits and restrictions apply; in APISIX only authentication does"
@@ -142,12 +131,13 @@ const (
 
 // checkRenaming refuses a RenamingField where requests can have a consumer, or need one.
 func (o *Output) checkRenaming(config Config) {
-	others := []string{"basic-auth", "consumer-restriction", "hmac-auth", "jwt-auth", "key-auth", "multi-auth"}
-	switch field := (Configured{Name: o.plugin, Config: config.Struct}).RenamingField(); {
-	case field == "":
-	case o.global() || o.has(others...):
+	field := o.set.renamingField(Configured{Name: o.plugin, Config: config.Struct})
+	if field == "" {
+		return
+	}
+	if others := append(catalog.PluginsWith(catalog.Credential), "consumer-restriction", "multi-auth"); o.global() || o.has(others...) {
 		o.refuseBeside(others, field, Renames, RenamesHint)
-	default:
+	} else {
 		o.warn(field, Renames, RenamesHint)
 	}
 }
@@ -169,103 +159,6 @@ func (o *Output) checkOrder(config Config) {
 	if o.Guards && catalog.PluginNamed(o.plugin).Phase == catalog.Access && o.has("mocking") {
 		o.warn("", "also applies to the responses of mocking; APISIX sends those before this plugin runs", "")
 	}
-}
-
-// Sets lists the variables to which the plugin gives a value for later plugins, each as [Canonical] has it.
-func (c Configured) Sets() []string {
-	var headers, others []string
-	fields := c.Config.GetFields()
-	listed := func(field string) {
-		for _, v := range fields[field].GetListValue().GetValues() {
-			headers = append(headers, v.GetStringValue())
-		}
-	}
-	switch {
-	case c.Disabled():
-	case c.Name == RealIP:
-		others = []string{"remote_addr"}
-	case c.Name == "client-cert-auth":
-		headers = settings.ClientCertHeaders()
-	case c.Name == "forward-auth", c.Name == "auth-request":
-		listed("upstream_headers")
-	case c.Name == "opa":
-		listed("send_headers_upstream")
-	case c.Name == "openid-connect":
-		headers = []string{"x-access-token", "x-id-token", "x-refresh-token", "x-userinfo"}
-	case c.Name == "request-id":
-		headers = []string{cmp.Or(fields["header_name"].GetStringValue(), "x-request-id")}
-	case c.Name == "proxy-rewrite":
-		changes, _ := mutations(fields["headers"].GetStructValue(), catalog.InRequestHeaders)
-		for _, m := range changes {
-			headers = append(headers, changedHeader(m))
-		}
-		if fields["method"] != nil {
-			others = []string{"request_method"}
-		}
-	case catalog.PluginNamed(c.Name).Is(catalog.Authenticates):
-		headers = []string{ConsumerHeader, "x-credential-identifier", "x-consumer-custom-id"}
-	}
-	for _, name := range headers {
-		others = append(others, Canonical("http_"+name))
-	}
-	return others
-}
-
-// Inspects lists the variables by which a plugin of APISIX's access phase admits requests, each as
-// [Canonical] has it. "http_" stands for all headers.
-func (s *Plugins) Inspects(c Configured) []string {
-	if p := s.byName[c.Name]; p == nil || p.Schemas[c.Where] == nil || c.Disabled() {
-		return nil
-	}
-	return inspected(c.Name, s.config(c.Name, c.Where, c.Config))
-}
-
-func inspected(plugin string, config Config) []string {
-	var all []string
-	switch plugin {
-	case "ua-restriction":
-		all = []string{"http_user-agent"}
-	case "referer-restriction":
-		all = []string{"http_referer"}
-	case "consumer-restriction":
-		if config.GetFields()["allowed_by_methods"] != nil {
-			all = []string{"request_method"}
-		}
-	case "csrf":
-		all = []string{"request_method", "http_cookie", "http_" + fmt.Sprint(config.withDefaults()["name"])}
-	case "authz-keycloak":
-		all = []string{"request_method", "http_authorization"}
-	case "htpasswd-auth":
-		all = []string{"http_authorization"}
-	case "opa", "auth-request":
-		all = []string{"request_method", "http_"}
-	case "forward-auth":
-		all = []string{"request_method"}
-		for _, name := range forwardAuthOf(config).Request {
-			all = append(all, "http_"+name)
-		}
-	case "limit-count", "limit-req", "limit-conn":
-		for _, limit := range limitCountOf(config).all() {
-			all = append(all, limit.variables()...)
-		}
-	}
-	for i, variable := range all {
-		all[i] = Canonical(variable)
-	}
-	return all
-}
-
-// Canonical returns one name for all variables that have their value from the same header.
-func Canonical(variable string) string {
-	switch header, isHeader := strings.CutPrefix(variable, "http_"); {
-	case isHeader:
-		return "http_" + catalog.Dashed(header)
-	case variable == "consumer_name":
-		return "http_" + ConsumerHeader
-	case strings.HasPrefix(variable, "cookie_"):
-		return "http_cookie"
-	}
-	return variable
 }
 
 // Conditions lists the plugin's expressions, with paths from the plugin. They become conditions of routes,

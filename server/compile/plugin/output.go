@@ -82,6 +82,7 @@ type Output struct {
 	// own is nil unless the object is a consumer, a consumer group or a credential.
 	own *ownPlugins
 	// level is the feature level of the group.
+	set   *Plugins
 	level level.Level
 	// route is the object if that is a route, with its service if it has one.
 	route   *musterv1.Route

@@ -74,7 +74,7 @@ func All() []Plugin {
 	return all
 }
 
-// Plugin is everything that muster knows of one of API7's plugins.
+// Plugin is everything that muster knows of one of API7's plugins, beside its row in the catalog.
 type Plugin struct {
 	Name string
 	// Text says what the plugin does, first in one sentence, and where that differs from
@@ -83,6 +83,24 @@ type Plugin struct {
 	Text, Example string
 	// Phase is when its filters see a request.
 	Phase Phase
+	// Position is where `muster trace` lists it; zero for a plugin that does not act on requests.
+	Position Position
+	// ChangesStatus is set if the plugin may replace a response of the data plane itself, although it is no guard.
+	ChangesStatus bool
+	// Sets lists the variables to which the plugin gives a value for later plugins. The configuration may be
+	// invalid. If Sets is nil, a plugin that authenticates sets the consumer's headers, and others set nothing.
+	Sets func(Config) []string
+	// Inspects lists the variables by which the plugin admits requests after a proxy-rewrite may have changed
+	// them; "http_" stands for all headers. Unsafe combinations are refused by it, so every guard must have it.
+	Inspects func(Config) []string
+	// Renames is the field that lists the headers which the plugin takes from a service, "" if there is none.
+	// With [ConsumerHeader] among them, the service would decide who the consumer is.
+	Renames string
+	// Environment has the fields that `muster promote` does not copy to another group.
+	Environment Environment
+	// variables lists the variables in a checked configuration, except those in conditions and of log stores.
+	// May be nil.
+	variables func(Config) []use
 	// Schemas say what a configuration may hold.
 	Schemas Schemas
 	// Check finds what a schema cannot say and what cannot be compiled. May be nil.
@@ -116,7 +134,7 @@ type Plugin struct {
 // Phase groups the plugins in the chain of HTTP filters. Responses pass it backwards.
 type Phase int
 
-// The phases. Requests pass Rewriting before Restricting from feature level 4 on.
+// The phases. In APISIX's order, requests pass Rewriting before Restricting.
 const (
 	Outermost      Phase = iota // sees every response, refusals included
 	Early                       // needs to know nothing about the caller

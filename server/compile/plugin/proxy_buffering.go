@@ -14,6 +14,7 @@ services:
       proxy-buffering: {disable_proxy_buffering: true}
     routes:
       - {name: events, uris: [/events]}`,
+		Position: accessAt(230),
 		Schemas: onRequests(`{"type": "object", "properties": {
 			"disable_proxy_buffering": {"type": "boolean", "default": false, "description": "Whether responses are streamed without buffering. They always are."}
 		}}`),
@@ -33,6 +34,7 @@ services:
       proxy-control: {request_buffering: false}
     routes:
       - {name: uploads, uris: [/uploads/*]}`,
+		Position: accessAt(240),
 		Schemas: onRequests(`{"type": "object", "properties": {
 			"request_buffering": {"type": "boolean", "default": true, "description": "Whether requests are buffered before they are proxied. They never are."}
 		}}`),

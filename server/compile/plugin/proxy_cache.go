@@ -49,7 +49,9 @@ services:
         uris: [/catalogue/*]
         plugins:
           proxy-cache: {cache_strategy: memory, cache_ttl: 60}`,
-		Phase: Authentication,
+		Position:  accessAt(130),
+		variables: cacheVariables,
+		Phase:     Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -120,11 +122,15 @@ func cacheMustBeBypassed(out *Output, config Config) bool {
 	return true
 }
 
+func cacheVariables(c Config) []use {
+	return variablesIn(catalog.InCacheKeys, "cache_key", "cache_bypass", "no_cache")(c)
+}
+
 // rewrittenCacheVariable returns a variable of the cache that the route's proxy-rewrite changes.
 func rewrittenCacheVariable(out *Output, config Config) (use, bool) {
 	for _, c := range out.configs {
-		for _, u := range uses("proxy-cache", config) {
-			if c.Name == "proxy-rewrite" && slices.Contains(c.Sets(), Canonical(u.name)) {
+		for _, u := range cacheVariables(config) {
+			if c.Name == "proxy-rewrite" && slices.Contains(out.set.sets(c), Canonical(u.name)) {
 				return u, true
 			}
 		}

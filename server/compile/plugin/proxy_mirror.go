@@ -32,6 +32,8 @@ services:
       proxy-mirror: {host: "http://10.0.0.9:8080", sample_ratio: 0.1}
     routes:
       - {name: orders, uris: [/orders/*]}`,
+		Position:    accessAt(220),
+		Environment: Environment{Needed: "host others"},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -62,7 +62,11 @@ services:
             headers: {set: {X-Client: $remote_addr}, remove: [X-Debug]}
 global_rules:
   proxy-rewrite: {headers: {set: {X-Gateway: muster}}}`,
-		Phase: Rewriting,
+		Position:    rewriteAt(150),
+		Sets:        rewrittenVariables,
+		variables:   variablesIn(catalog.InRequestHeaders, "headers"),
+		Environment: Environment{Needed: "host"},
+		Phase:       Rewriting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -308,4 +312,16 @@ func compileProxyRewrite(out *Output, config Config) {
 	if found := out.requestMutations(fields["headers"].GetStructValue()); len(found) > 0 {
 		out.enable("proxy-rewrite", &headermutationv3.HeaderMutationPerRoute{Mutations: &headermutationv3.Mutations{RequestMutations: out.keepRealIP(found)}})
 	}
+}
+
+// rewrittenVariables is the plugin's Sets.
+func rewrittenVariables(c Config) (variables []string) {
+	if c.GetFields()["method"] != nil {
+		variables = []string{"request_method"}
+	}
+	changes, _ := mutations(c.GetFields()["headers"].GetStructValue(), catalog.InRequestHeaders)
+	for _, m := range changes {
+		variables = append(variables, "http_"+changedHeader(m))
+	}
+	return variables
 }

@@ -56,7 +56,11 @@ services:
       ip-restriction: {blacklist: [198.51.100.7]}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Early,
+		Position:    rewriteAt(60),
+		Sets:        always("remote_addr"),
+		Inspects:    beforeRewrites,
+		Environment: Environment{Needed: "trusted_addresses"},
+		Phase:       Early,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -33,6 +33,8 @@ services:
     routes:
       - {name: orders, uris: [/orders/*]}
       - {name: moved, uris: [/old-orders], plugins: {redirect: {uri: /orders, ret_code: 301}}}`,
+		Position:  rewriteAt(160),
+		variables: variablesIn(catalog.InRequestHeaders, "uri"),
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

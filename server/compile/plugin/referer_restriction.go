@@ -25,7 +25,9 @@ services:
     plugins: {referer-restriction: {whitelist: [shop.example.com, "*.example.org"], bypass_missing: true}}
     routes:
       - {name: images, uris: [/images/*]}`,
-		Phase: Restricting,
+		Position: accessAt(30),
+		Inspects: always("http_referer"),
+		Phase:    Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

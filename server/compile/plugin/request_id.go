@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"cmp"
 	"regexp"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
@@ -23,6 +24,10 @@ global rules when the plugin is on a service or a route and the client sent no i
 		Example: `
 global_rules:
   request-id: {header_name: X-Correlation-Id}`,
+		Position: rewriteAt(30),
+		Sets: func(c Config) []string {
+			return headerVariables(cmp.Or(c.GetFields()["header_name"].GetStringValue(), "x-request-id"))
+		},
 		Phase: Outermost,
 		Schemas: onRequests(`{
 			"type": "object",

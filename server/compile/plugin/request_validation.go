@@ -29,7 +29,9 @@ services:
         plugins:
           request-validation:
             body_schema: {type: object, required: [item], properties: {count: {type: integer, minimum: 1}}}`,
-		Phase: Authentication,
+		Position: rewriteAt(100),
+		Inspects: beforeRewrites,
+		Phase:    Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -44,7 +44,9 @@ services:
         uris: [/returns/*]
         plugins:
           response-rewrite: {status_code: 410, body: '{"message": "closed"}', headers: {set: {Content-Type: application/json}}}`,
-		Phase: Outermost,
+		ChangesStatus: true,
+		variables:     variablesIn(catalog.InResponseHeaders, "headers"),
+		Phase:         Outermost,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

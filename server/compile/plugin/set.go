@@ -117,7 +117,7 @@ func (s *Plugins) Check(plugin string, where resource.Where, config *structpb.St
 	if check := s.byName[plugin].CheckNew; check != nil {
 		problems = append(problems, check(c)...)
 	}
-	for _, u := range uses(plugin, c) {
+	for _, u := range s.byName[plugin].uses(c) {
 		problems = append(problems, u.differencesAt(plugin, where)...)
 	}
 	return problems
@@ -224,7 +224,7 @@ func (s *Plugins) Streams(service *musterv1.Service, route *musterv1.StreamRoute
 }
 
 func (s *Plugins) compile(object resource.Key, configs []Configured, one func(*Plugin, *Output, Config)) (*Output, resource.Problems) {
-	out := &Output{object: object, configs: configs, level: s.level}
+	out := &Output{object: object, configs: configs, set: s, level: s.level}
 	out.realIP = !out.global() && out.has(RealIP)
 	out.restricted = out.restrictedAfterExtension()
 	var problems resource.Problems

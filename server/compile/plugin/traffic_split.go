@@ -2,6 +2,8 @@ package plugin
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -34,6 +36,10 @@ services:
               - match: [{vars: [[http_x_tester, ==, "yes"]]}]
                 weighted_upstreams: [{upstream_id: new}]
               - weighted_upstreams: [{upstream_id: new, weight: 1}, {weight: 9}]`,
+		Position: accessAt(190),
+		variables: func(c Config) []use {
+			return slices.DeleteFunc(variablesIn(catalog.InRequestHeaders, "rules")(c), func(u use) bool { return !strings.Contains(u.path, ".headers") })
+		},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

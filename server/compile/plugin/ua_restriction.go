@@ -26,7 +26,9 @@ services:
     plugins: {ua-restriction: {denylist: ["(?i)bot", ^curl/]}}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase: Restricting,
+		Position: accessAt(20),
+		Inspects: always("http_user-agent"),
+		Phase:    Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

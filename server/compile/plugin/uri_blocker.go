@@ -28,8 +28,10 @@ services:
     plugins: {uri-blocker: {block_rules: ["\\.php$", "^/internal/"], rejected_code: 404}}
     routes:
       - {name: orders, uris: [/orders/*]}`,
-		Phase:   Early,
-		Filters: []Filter{{Name: uriBlockerFilter, Config: &rbacv3.RBAC{}}},
+		Position: rewriteAt(70),
+		Inspects: beforeRewrites,
+		Phase:    Early,
+		Filters:  []Filter{{Name: uriBlockerFilter, Config: &rbacv3.RBAC{}}},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {

@@ -17,64 +17,29 @@ type use struct {
 	place      catalog.Places
 }
 
-// uses lists the variables of a checked configuration, except those in conditions and of log stores.
-func uses(plugin string, c Config) []use {
-	var all []use
-	texts := func(field string, place catalog.Places) {
-		eachString(field, c.GetFields()[field], func(path, text string) {
-			if resource.IsSecretRef(text) || setsHost(path, text) || plugin == "traffic-split" && !strings.Contains(path, ".headers") ||
-				place&(catalog.InLogFiles|catalog.InCacheKeys) != 0 && !strings.HasPrefix(text, "$") {
-				return
-			}
-			for _, name := range append(catalog.References(text), otherSyntax.FindAllString(text, -1)...) {
-				all = append(all, use{path, name, place})
-			}
-		})
+// uses lists the variables in a checked configuration.
+func (p *Plugin) uses(c Config) []use {
+	if p.variables == nil {
+		return nil
 	}
-	switch plugin {
-	case "proxy-rewrite":
-		texts("headers", catalog.InRequestHeaders)
-	case "response-rewrite":
-		texts("headers", catalog.InResponseHeaders)
-	case "traffic-split":
-		texts("rules", catalog.InRequestHeaders)
-	case "redirect":
-		texts("uri", catalog.InRequestHeaders)
-	case "mocking":
-		texts("response_headers", catalog.InRequestHeaders)
-	case "proxy-cache":
-		for _, field := range []string{"cache_key", "cache_bypass", "no_cache"} {
-			texts(field, catalog.InCacheKeys)
-		}
-	case FileLogger:
-		texts("log_format", catalog.InLogFiles)
-	case "limit-count", "limit-req", "limit-conn":
-		return limitUses(plugin, c)
-	}
-	return all
+	return p.variables(c)
 }
 
-func limitUses(plugin string, c Config) []use {
-	place := catalog.InLocalLimits
-	if isShared(c) {
-		place = catalog.InSharedLimits
-	} else if plugin == "limit-conn" {
-		return nil // it counts by upstream
-	}
-	var all []use
-	limit := limitCountOf(c)
-	for i, one := range limit.all() {
-		path := "key"
-		if limit.Rules != nil {
-			path = fmt.Sprintf("rules[%d].key", i)
+// variablesIn is the Plugin.variables of a plugin with variables in the strings below some fields.
+func variablesIn(place catalog.Places, fields ...string) func(Config) []use {
+	return func(c Config) (all []use) {
+		for _, field := range fields {
+			eachString(field, c.GetFields()[field], func(path, text string) {
+				if resource.IsSecretRef(text) || setsHost(path, text) || place&(catalog.InLogFiles|catalog.InCacheKeys) != 0 && !strings.HasPrefix(text, "$") {
+					return
+				}
+				for _, name := range append(catalog.References(text), otherSyntax.FindAllString(text, -1)...) {
+					all = append(all, use{path, name, place})
+				}
+			})
 		}
-		for _, name := range one.variables() {
-			if place == catalog.InLocalLimits || !sameForAll(name, c.where) {
-				all = append(all, use{path, name, place})
-			}
-		}
+		return all
 	}
-	return all
 }
 
 // setsHost reports whether a string at a path is the value of a Host among headers, which has no effect.

@@ -22,6 +22,8 @@ Envoy needs [an agent](extensions.md) for this plugin; without one requests pass
 		Example: `
 global_rules:
   zipkin: {endpoint: "http://127.0.0.1:9411/api/v2/spans", sample_ratio: 0.1}`,
+		Position:    rewriteAt(20),
+		Environment: Environment{Needed: "endpoint", Related: "server_addr"},
 		Schemas: onRequests(`{
 			"type": "object",
 			"required": ["endpoint", "sample_ratio"],

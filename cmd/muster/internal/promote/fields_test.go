@@ -56,15 +56,15 @@ func TestNoPluginFieldWithAnAddressOrSecretIsCopied(t *testing.T) {
 	seen := map[string]bool{}
 	var check func(name, path string, s *plugin.Schema)
 	check = func(name, path string, s *plugin.Schema) {
-		own := pluginFields[name]
-		if s == nil || s.Unsupported != "" || s.Ignored != "" || slices.Contains(strings.Fields(own.needed+" "+own.related), path) {
+		own := plugin.Set().Named(name).Environment
+		if s == nil || s.Unsupported != "" || s.Ignored != "" || slices.Contains(strings.Fields(own.Needed+" "+own.Related), path) {
 			seen[name+"."+path] = true
 			return
 		}
 		last := path[strings.LastIndex(path, ".")+1:]
 		address := suspect.MatchString(last) || strings.Contains(s.Description, "URL")
 		if path != "" && !s.Unused && s.Type != "boolean" && (address || s.Secret && !masked(t, name, path)) && !slices.Contains(copied, name+"."+path) && !seen[name+"."+path] {
-			t.Errorf("%s.%s may hold an address or a secret: add it to pluginFields, or to the fields that are copied", name, path)
+			t.Errorf("%s.%s may hold an address or a secret: add it to the Environment of the plugin, or to the fields that are copied", name, path)
 		}
 		seen[name+"."+path] = true
 		check(name, path, s.Items)
@@ -77,10 +77,11 @@ func TestNoPluginFieldWithAnAddressOrSecretIsCopied(t *testing.T) {
 			check(p.Name, "", p.Schemas[where])
 		}
 	}
-	for name, own := range pluginFields {
-		for field := range strings.FieldsSeq(own.needed + " " + own.related) {
+	for _, p := range plugin.All() {
+		name, own := p.Name, p.Environment
+		for field := range strings.FieldsSeq(own.Needed + " " + own.Related) {
 			if !seen[name+"."+field] {
-				t.Errorf("pluginFields has %s.%s, which the plugin does not", name, field)
+				t.Errorf("the Environment of %s has %s, which its schema does not", name, field)
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -82,7 +83,7 @@ func guards(objects Objects) map[resource.Key]map[string]bool {
 	return all
 }
 
-func isGuard(plugin string) bool {
-	return strings.Contains(plugin, "auth") || strings.HasSuffix(plugin, "-restriction") ||
-		slices.Contains([]string{"csrf", "opa", "openid-connect", "uri-blocker"}, plugin)
+// isGuard reports whether a plugin decides who gets in. The two exceptions check only the form of a request.
+func isGuard(name string) bool {
+	return catalog.PluginNamed(name).Is(catalog.Guard) && name != "degraphql" && name != "request-validation"
 }

@@ -11,64 +11,22 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
 )
-
-// ownFields are the fields of a plugin that belong to an environment, by path, separated by spaces.
-type ownFields struct {
-	// needed are addresses and credentials. If the source has any of them, the target must have one too.
-	needed string
-	// related say how to use those, and come from the same group.
-	related string
-}
-
-var redisFields = ownFields{
-	"redis_host redis_cluster_nodes redis_sentinels",
-	`policy redis_port redis_database redis_username redis_password redis_ssl redis_ssl_verify redis_cluster_name redis_cluster_ssl
-	redis_cluster_ssl_verify redis_master_name sentinel_username sentinel_password`,
-}
-
-// pluginFields has the ownFields of plugins. A test compares it with their schemas.
-var pluginFields = map[string]ownFields{
-	"affinity-cookie":      {needed: "domain"},
-	"auth-request":         {needed: "uri signin"},
-	"authz-keycloak":       {"discovery token_endpoint resource_registration_endpoint access_denied_redirect_uri", "client_id client_secret"},
-	"elasticsearch-logger": {"endpoint_addr endpoint_addrs", "auth headers"},
-	"forward-auth":         {needed: "uri"},
-	"htpasswd-auth":        {needed: "users"},
-	"http-logger":          {"uri", "auth_header headers"},
-	"kafka-logger":         {"brokers broker_list", "tls"},
-	"limit-conn":           redisFields,
-	"limit-count":          redisFields,
-	"limit-req":            redisFields,
-	"loki-logger":          {"endpoint_addrs", "tenant_id headers"},
-	"opa":                  {needed: "host"},
-	"openid-connect": {
-		`discovery public_key jwks_uri authorization_endpoint token_endpoint introspection_endpoint end_session_endpoint
-		claim_validator.issuer.valid_issuers`,
-		"client_id client_secret redirect_uri post_logout_redirect_uri",
-	},
-	"otlp-logger":   {"uri", "headers"},
-	"proxy-mirror":  {needed: "host others"},
-	"proxy-rewrite": {needed: "host"},
-	"real-ip":       {needed: "trusted_addresses"},
-	"syslog":        {"host", "port tls"},
-	"tcp-logger":    {"host", "port tls tls_options"},
-	"udp-logger":    {"host", "port"},
-	"zipkin":        {"endpoint", "server_addr"},
-}
 
 func (l *localizer) plugins(plugins, given, target map[string]*structpb.Struct) {
 	for name, config := range plugins {
-		path, own := "plugins."+name, pluginFields[name]
+		path, own := "plugins."+name, plugin.Set().Named(name).Environment
 		// These are taken out first, so that their content is not reported again.
-		had := present(config, own.needed)
-		related := own.related
-		if len(had) == 0 && len(present(given[name], own.needed))+len(present(target[name], own.needed)) == 0 {
+		had := present(config, own.Needed)
+		related := own.Related
+		if len(had) == 0 && len(present(given[name], own.Needed))+len(present(target[name], own.Needed)) == 0 {
 			related = ""
 		}
-		fields := strings.Fields(own.needed + " " + related)
+		fields := strings.Fields(own.Needed + " " + related)
 		for _, field := range fields {
 			set(config, field, nil)
 		}
@@ -83,7 +41,7 @@ func (l *localizer) plugins(plugins, given, target map[string]*structpb.Struct) 
 			set(config, field, cmp.Or(get(given[name], field), get(target[name], field)))
 		}
 		// A limit can do without Redis, if the file says so.
-		optional := len(present(config, own.needed)) > 0 || own == redisFields && get(given[name], "policy").GetStringValue() == "local"
+		optional := len(present(config, own.Needed)) > 0 || catalog.PluginNamed(name).Is(catalog.Limits) && get(given[name], "policy").GetStringValue() == "local"
 		for _, field := range had {
 			switch {
 			case get(config, field) != nil:
@@ -96,7 +54,7 @@ func (l *localizer) plugins(plugins, given, target map[string]*structpb.Struct) 
 	}
 }
 
-// present returns those of the fields that a configuration has.
+// present returns the listed fields that a configuration has.
 func present(config *structpb.Struct, fields string) []string {
 	return slices.DeleteFunc(strings.Fields(fields), func(field string) bool { return get(config, field) == nil })
 }
