@@ -2,7 +2,6 @@ package plugin
 
 import (
 	"encoding/base64"
-	"strings"
 
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
@@ -69,38 +68,4 @@ type basicAuthConfig struct {
 	HideCredentials bool   `json:"hide_credentials"`
 	Anonymous       string `json:"anonymous_consumer"`
 	Realm           string `json:"realm"`
-}
-
-// differsFromAPI7 is the warning at a field with which muster treats some requests otherwise than API7.
-func differsFromAPI7(path, message, hint string) resource.Problems {
-	return resource.Problems{{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true}}
-}
-
-// checkAnonymous warns that the filter which looks credentials up cannot fall back to a consumer.
-func checkAnonymous(config Config) resource.Problems {
-	if config.GetFields()["anonymous_consumer"] == nil {
-		return nil
-	}
-	return differsFromAPI7("anonymous_consumer", "applies only to requests without credentials: invalid ones get 401, where API7 uses this consumer", "have anonymous clients send no credentials")
-}
-
-// What several plugins that authenticate have in common.
-const (
-	anonymousSchema = `{"type": "string", "pattern": "^[A-Za-z0-9_-]+$", "description": "The consumer used for callers without credentials. While it does not exist, they get 401. So do callers with invalid credentials; API7 treats them as this consumer too."}`
-	realmSchema     = `{"type": "string", "pattern": "` + realmPattern + `", "description": "The realm in the WWW-Authenticate header of rejections. Without it the header is not sent."}`
-	// realmPattern keeps a realm within its quotes, also those of Envoy's expressions.
-	realmPattern = `^[^'\"%\\\\\\x00-\\x1f\\x7f]*$`
-)
-
-// challenge is the header with which a caller is refused, empty without a realm.
-func challenge(scheme, realm string) string {
-	if realm == "" {
-		return ""
-	}
-	return scheme + ` realm="` + realm + `"`
-}
-
-// unresolved is the problem with a secret that is a reference.
-func unresolved(field string) resource.Problems {
-	return problemAt(field, resource.CodeUnsupported, "a reference is not resolved here, and would be used literally as the "+strings.ReplaceAll(field, "_", " "), "write the value, or ${NAME} for an environment variable with the flag --env")
 }

@@ -270,7 +270,3 @@ func oneLine(list string) string {
 	}
 	return strings.Join(words(list), ",")
 }
-
-func regexMatcher(regex string) *matcherv3.StringMatcher {
-	return &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: regex}}}
-}

@@ -66,7 +66,7 @@ consumers:
 			}
 			fields := config.GetFields()
 			if size := fields["max_req_body_size"]; fields["validate_request_body"].GetBoolValue() && (size == nil || size.GetNumberValue() > wire.MaxBody) {
-				return differsFromAPI7("validate_request_body", "bodies above 1 MiB get 413; API7 reads up to max_req_body_size, by default 64 MiB", "set max_req_body_size to at most 1048576")
+				return difference("validate_request_body", "bodies above 1 MiB get 413; API7 reads up to max_req_body_size, by default 64 MiB", "set max_req_body_size to at most 1048576")
 			}
 			return nil
 		},

@@ -159,7 +159,7 @@ func checkRequiredClaims(config Config) resource.Problems {
 	config.decode(&c)
 	for _, name := range []string{"exp", "nbf"} {
 		if len(c.Required) > 0 && !slices.Contains(c.Required, name) {
-			return differsFromAPI7("claims_to_verify", name+" is verified too if a token has it; API7 ignores claims that are not listed", "")
+			return difference("claims_to_verify", name+" is verified too if a token has it; API7 ignores claims that are not listed", "")
 		}
 	}
 	return nil

@@ -11,20 +11,6 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// ConsumerHeader holds the caller's name for the upstream.
-const ConsumerHeader = "x-consumer-username"
-
-// PrivateHeaders returns the headers that no client may send. Upstreams that were behind API7
-// trust all of those about the consumer.
-func PrivateHeaders() []string {
-	return append(consumerIdentity(), wire.HideHeader)
-}
-
-// consumerIdentity lists the headers that authentication sets.
-func consumerIdentity() []string {
-	return []string{ConsumerHeader, "x-credential-identifier", "x-consumer-custom-id"}
-}
-
 // keyAuth becomes many of Envoy's api_key_auth filters, each with the credentials of a
 // shard, and one that chooses among them: see key_auth_shards.go.
 func keyAuth() Plugin {

@@ -319,12 +319,6 @@ func remoteAddress() *routev3.RateLimit_Action {
 	return &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_RemoteAddress_{RemoteAddress: &routev3.RateLimit_Action_RemoteAddress{}}}
 }
 
-func requestHeader(name string) *routev3.RateLimit_Action {
-	return &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_RequestHeaders_{
-		RequestHeaders: &routev3.RateLimit_Action_RequestHeaders{HeaderName: name, DescriptorKey: name},
-	}}
-}
-
 // maxDynamicDescriptors bounds the callers that one filter counts at a time;
 // the ones seen longest ago are forgotten first.
 const maxDynamicDescriptors = 65536

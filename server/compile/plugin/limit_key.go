@@ -175,3 +175,9 @@ func limitVariables(c Config) (all []use) {
 	}
 	return all
 }
+
+func requestHeader(name string) *routev3.RateLimit_Action {
+	return &routev3.RateLimit_Action{ActionSpecifier: &routev3.RateLimit_Action_RequestHeaders_{
+		RequestHeaders: &routev3.RateLimit_Action_RequestHeaders{HeaderName: name, DescriptorKey: name},
+	}}
+}

@@ -31,11 +31,6 @@ func storeVerify(usual bool) string {
 	return fmt.Sprintf(`"ssl_verify": {"type": "boolean", "default": %t, "description": "Whether the store's certificate is verified against the data plane's system CAs."}`, usual)
 }
 
-// tunings are fields with which APISIX tunes its Lua libraries.
-func tunings(names string) string {
-	return `"` + strings.Join(strings.Fields(names), `": {"x-unused": true}, "`) + `": {"x-unused": true}`
-}
-
 func httpLogger() Plugin {
 	return storeLogger(Plugin{
 		Name: firstLogger,
@@ -97,7 +92,7 @@ global_rules:
 		Check:       checkSocketStore,
 	}, `{"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`, `+storeTLS+`,
 		"sock_type": {"type": "string", "enum": ["tcp", "udp"], "default": "tcp", "description": "The transport: a message is a line over TCP, or a UDP datagram."},
-		`+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+tunings("flush_limit drop_limit pool_size")+`}}`)
+		`+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+unused("flush_limit drop_limit pool_size")+`}}`)
 }
 
 func kafkaLogger() Plugin {
@@ -128,7 +123,7 @@ global_rules:
 		"meta_format": {"type": "string", "enum": ["default", "origin"], "default": "default", "description": "With origin, an entry is the raw HTTP request."},
 		"tls": {"type": "object", "description": "If set, connections use TLS.", "properties": {
 			"verify": {"type": "boolean", "default": false, "description": "Whether the brokers' certificates are verified."}}},
-		`+storeTimeout("Seconds", 3)+`, `+tunings(`cluster_name api_version meta_refresh_interval
+		`+storeTimeout("Seconds", 3)+`, `+unused(`cluster_name api_version meta_refresh_interval
 			producer_type producer_batch_num producer_batch_size producer_max_buffering producer_time_linger`)+`}}`)
 }
 
@@ -157,7 +152,7 @@ global_rules:
 		"endpoint_uri": {"type": "string", "pattern": "^/", "default": "/loki/api/v1/push", "description": "The path of the push API."},
 		"tenant_id": {"type": "string", "default": "fake", "description": "The value of the X-Scope-OrgID header. VictoriaLogs accepts only digits."},
 		"log_labels": {"type": "object", "additionalProperties": {"type": "string"}, "default": {"job": "apisix"}, "description": "The labels. Values may contain variables; each set of values is a stream in Loki."},
-		`+storeHeaders+`, `+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+tunings("keepalive keepalive_timeout keepalive_pool")+`}}`)
+		`+storeHeaders+`, `+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+unused("keepalive keepalive_timeout keepalive_pool")+`}}`)
 }
 
 func elasticsearchLogger() Plugin {
@@ -181,7 +176,7 @@ global_rules:
 		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["field"], "oneOf": [{"required": ["endpoint_addrs"]}, {"required": ["endpoint_addr"]}], "properties": {`+storeURLs+`,
 		"endpoint_addr": {"type": "string", "description": "The older form of endpoint_addrs: one URL."},
-		"field": {"type": "object", "required": ["index"], "description": "Where entries are indexed.", "properties": {`+tunings("type")+`,
+		"field": {"type": "object", "required": ["index"], "description": "Where entries are indexed.", "properties": {`+unused("type")+`,
 			"index": {"type": "string", "pattern": "^([^%]|%[YymdHj])+$", "description": "The index. It may contain variables and, in braces, the request's UTC date with %Y %y %m %d %H %j."}}},
 		"auth": {"type": "object", "required": ["username", "password"], "description": "For basic authentication.", "properties": {
 			"username": {"type": "string", "description": "The username."},

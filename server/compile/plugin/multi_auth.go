@@ -83,7 +83,7 @@ services:
 				problems = append(problems, under(a.path, one[a.name].CheckNew(Config{Struct: a.config.GetStructValue(), schema: schema, where: resource.WhereRoute}))...)
 			}
 			if slices.ContainsFunc(alternatives(config), alternative.hasOwnHeader) {
-				problems = append(problems, differsFromAPI7("auth_plugins",
+				problems = append(problems, difference("auth_plugins",
 					"of several credentials in a request only the first is checked; API7 tries the next if it is invalid",
 					"have clients send one kind of credential")...)
 			}

@@ -2,7 +2,6 @@ package plugin
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
@@ -143,11 +142,6 @@ services:
 		},
 		Compile: compileOpenID,
 	}
-}
-
-// unused lists fields that are taken without effect, for a schema.
-func unused(names string) string {
-	return `"` + strings.Join(strings.Fields(names), `": {"x-unused": true}, "`) + `": {"x-unused": true}`
 }
 
 // tokenFilter is a jwt_authn filter, to which objects add providers and requirements.

@@ -272,15 +272,6 @@ func (r Regex) Rewritten(path string) string {
 	return cmp.Or(path[:at[0]]+strings.NewReplacer(pairs...).Replace(middle)+path[at[1]:], "/")
 }
 
-// regexes reads pairs of a regular expression and its replacement.
-func regexes(list *structpb.Value) []Regex {
-	var out []Regex
-	for pair := range slices.Chunk(list.GetListValue().GetValues(), 2) {
-		out = append(out, Regex{pair[0].GetStringValue(), pair[1].GetStringValue()})
-	}
-	return out
-}
-
 // methodFilter changes the method, which only a script can.
 const methodFilter = "proxy-rewrite-method"
 

@@ -329,3 +329,8 @@ func sortedKeys[V any](m map[string]V) []string {
 	sort.Strings(keys)
 	return keys
 }
+
+// unused returns the schemas of fields that are accepted without effect, such as those that tune APISIX's Lua libraries.
+func unused(names string) string {
+	return `"` + strings.Join(strings.Fields(names), `": {"x-unused": true}, "`) + `": {"x-unused": true}`
+}

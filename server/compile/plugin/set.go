@@ -1,10 +1,7 @@
 package plugin
 
 import (
-	"cmp"
-	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -306,53 +303,6 @@ func Merge(service *musterv1.Service, route *musterv1.Route) []Configured {
 	return append(all, Of(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()}, resource.WhereRoute, route.GetPlugins())...)
 }
 
-// Config is a plugin's configuration at a place, without `_meta`.
-type Config struct {
-	*structpb.Struct
-	schema *Schema
-	where  resource.Where
-	cache  *decoded // may be nil
-}
-
-// decoded caches what is derived from a Config, because many checks and the translation each read it.
-// A Config that has one is for a single goroutine.
-type decoded struct {
-	json  []byte
-	limit *limitCountConfig
-}
-
-func (s *Plugins) config(plugin string, where resource.Where, config *structpb.Struct) Config {
-	c := Config{Struct: config, schema: s.byName[plugin].Schemas[where], where: where, cache: &decoded{}}
-	if _, found := config.GetFields()["_meta"]; found {
-		c.Struct = &structpb.Struct{Fields: maps.Clone(config.GetFields())}
-		delete(c.Fields, "_meta")
-	} else if config == nil {
-		c.Struct = &structpb.Struct{}
-	}
-	return c
-}
-
-// withDefaults returns the fields that have an effect, with the schema's defaults.
-func (c Config) withDefaults() map[string]any {
-	fields := c.AsMap()
-	c.schema.prune(fields)
-	for name, field := range c.schema.Properties {
-		if _, given := fields[name]; !given && field.Default != nil {
-			fields[name] = field.Default
-		}
-	}
-	return fields
-}
-
-// decode reads a configuration that was found good, with the schema's defaults.
-func (c Config) decode(into any) {
-	cache := cmp.Or(c.cache, &decoded{})
-	if cache.json == nil {
-		cache.json, _ = json.Marshal(c.withDefaults()) // nil on an error, which decodes to nothing
-	}
-	_ = json.Unmarshal(cache.json, into) // its schema made sure of the types
-}
-
 // Enabled lists the plugins that are not switched off, in order.
 func Enabled(plugins map[string]*structpb.Struct) []string {
 	return slices.DeleteFunc(sortedKeys(plugins), func(name string) bool { return disabled(plugins[name]) })
@@ -361,17 +311,4 @@ func Enabled(plugins map[string]*structpb.Struct) []string {
 // disabled reports whether `_meta` switches a configuration off.
 func disabled(config *structpb.Struct) bool {
 	return config.GetFields()["_meta"].GetStructValue().GetFields()["disable"].GetBoolValue()
-}
-
-func problemAt(path, code, message, hint string) resource.Problems {
-	return resource.Problems{{Path: path, Code: code, Message: message, Hint: hint}}
-}
-
-// words splits a list that has commas between its words, or a line for each.
-func words(s string) []string {
-	fields := strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == '\n' || r == '\r' })
-	for i, f := range fields {
-		fields[i] = strings.TrimSpace(f)
-	}
-	return slices.DeleteFunc(fields, func(f string) bool { return f == "" })
 }

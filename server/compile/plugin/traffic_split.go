@@ -146,29 +146,3 @@ func inlineUpstream(config *structpb.Struct) (*musterv1.Upstream, resource.Probl
 	}
 	return u, problems
 }
-
-// under places problems below a path of the configuration.
-func under(path string, problems resource.Problems) resource.Problems {
-	var out resource.Problems
-	for _, p := range problems {
-		at := path
-		switch {
-		case p.Path == "":
-		case p.Path[0] == '[':
-			at += p.Path
-		default:
-			at += "." + p.Path
-		}
-		out = append(out, resource.Problem{Path: at, Code: p.Code, Message: p.Message, Hint: p.Hint, Warning: p.Warning})
-	}
-	return out
-}
-
-// items are the objects of a list.
-func items(config *structpb.Struct, field string) []*structpb.Struct {
-	var out []*structpb.Struct
-	for _, v := range config.GetFields()[field].GetListValue().GetValues() {
-		out = append(out, v.GetStructValue())
-	}
-	return out
-}

@@ -76,7 +76,7 @@ func warnOfAnchors(config Config) (problems resource.Problems) {
 	}
 	for i, rule := range uaRestrictionOf(config).Denied {
 		if !denies(rule) && slices.ContainsFunc(anchoredAtCommas([]string{rule}), denies) {
-			problems = append(problems, differsFromAPI7(fmt.Sprintf("denylist[%d]", i),
+			problems = append(problems, difference(fmt.Sprintf("denylist[%d]", i),
 				"from "+level.UserAgentCommas.String()+" also denies "+inApp+", unlike in APISIX: ^ and $ match at commas, with which Envoy joins repeated headers",
 				"name the client in the rule, or use an allowlist")...)
 		}

@@ -79,11 +79,11 @@ type uriBlockerConfig struct {
 func warnOfBlockRules(config Config) (problems resource.Problems) {
 	rules := uriBlockerOf(config).Rules
 	if len(rules) == 0 {
-		return differsFromAPI7("block_rules", "is empty, which blocks nothing; in API7 it blocks every request", "add a rule, or remove the plugin")
+		return difference("block_rules", "is empty, which blocks nothing; in API7 it blocks every request", "add a rule, or remove the plugin")
 	}
 	for i, rule := range sharingFlags(rules) {
 		if losesBoundary(rule) {
-			problems = append(problems, differsFromAPI7(fmt.Sprintf("block_rules[%d]", i),
+			problems = append(problems, difference(fmt.Sprintf("block_rules[%d]", i),
 				"on a path with a percent-escape, a word boundary in it blocks more than in APISIX from "+level.BlockRuleBoundaries.String()+", and less below it",
 				`put \b and \B directly after a character: write \b(a|b) for (\ba|\bb)`)...)
 		}

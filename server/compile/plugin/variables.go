@@ -87,11 +87,6 @@ func (u use) differencesAt(plugin string, where resource.Where) resource.Problem
 	return u.differences()
 }
 
-// difference is the warning that a field does not behave as in APISIX.
-func difference(path, message, hint string) resource.Problems {
-	return resource.Problems{{Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true}}
-}
-
 func variablesHint(place catalog.Places) string {
 	return "supported variables are " + catalog.VariablesIn(place)
 }
