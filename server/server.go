@@ -156,6 +156,7 @@ func New(cfg Config) (_ *Server, err error) {
 
 		Join: joins, Cluster: cluster, Limits: cfg.XDSLimits, Timing: cfg.XDSTiming, Metrics: s.metrics, Logger: cfg.Logger,
 	})
+	// Pass the store, publisher and fleet unwrapped: admin looks for optional methods on them (admin/backend.go).
 	s.admin = admin.New(admin.Config{
 		Store:    s.store,
 		Cluster:  s.store,

@@ -12,19 +12,10 @@ import (
 	"github.com/musterhq/muster/raftstore"
 )
 
-// keyRotator is a Cluster whose servers have at-rest keys.
-type keyRotator interface {
-	Members() []string
-	AtRestKey() *musterv1.AtRestKeyStatus
-	RotateAtRestKey(ctx context.Context, id string) (_ *musterv1.AtRestKeyStatus, changed bool, err error)
-}
-
-var _ keyRotator = (*raftstore.Store)(nil)
-
 // RotateAtRestKey implements ClusterService. A failure on one server does not stop the others.
 func (s *Service) RotateAtRestKey(ctx context.Context, req *musterv1.RotateAtRestKeyRequest) (*musterv1.RotateAtRestKeyResponse, error) {
-	cluster, ok := s.cfg.Cluster.(keyRotator)
-	if !ok {
+	cluster := s.backend.atRest
+	if cluster == nil {
 		return nil, status.Error(codes.Unimplemented, "this store has no at-rest keys")
 	}
 	ids := cluster.Members()

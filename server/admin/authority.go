@@ -153,11 +153,7 @@ func (s *Service) authorityStatus(ctx context.Context) (*state.State, *musterv1.
 		return nil, nil, err
 	}
 	s.cfg.Refresh(ctx)
-	var holders []fleet.Holder
-	if f, ok := s.cfg.Fleet.(interface{ Holders() []fleet.Holder }); ok {
-		holders = f.Holders()
-	}
-	sites, err := dependentSites(st, holders, s.cfg.CertificateLifetime)
+	sites, err := dependentSites(st, s.backend.holders(), s.cfg.CertificateLifetime)
 	now.Dependents = slices.Concat(servers, sites, dependentTokens(st, s.cfg.Now()))
 	return st, now, err
 }

@@ -46,16 +46,6 @@ type Cluster interface {
 	RestoreSnapshot(ctx context.Context, r io.Reader) (raftstore.SnapshotInfo, error)
 }
 
-// staleSaver is a Cluster that can save a snapshot without a quorum.
-type staleSaver interface {
-	SaveStaleSnapshot(ctx context.Context, w io.Writer) (raftstore.SnapshotInfo, error)
-}
-
-var (
-	_ Cluster    = (*raftstore.Store)(nil)
-	_ staleSaver = (*raftstore.Store)(nil)
-)
-
 // PeerInfo returns what another server reported about itself; empty while unknown.
 type PeerInfo func(id string) (version, adminAddress string)
 
@@ -112,8 +102,8 @@ func (s *Service) GetClusterStatus(ctx context.Context, _ *musterv1.GetClusterSt
 	} else if st.NotReady != "" {
 		resp.Ready, resp.NotReadyReason = false, st.NotReady
 	}
-	if keys, ok := s.cfg.Cluster.(keyRotator); ok {
-		resp.AtRestKey = keys.AtRestKey()
+	if s.backend.atRest != nil {
+		resp.AtRestKey = s.backend.atRest.AtRestKey()
 	}
 	if st.LastContact >= 0 {
 		resp.LastContact = durationpb.New(st.LastContact)
@@ -185,8 +175,8 @@ func (s *Service) SaveSnapshot(req *musterv1.SaveSnapshotRequest, stream grpc.Se
 	defer cancel()
 	s.noteOperation(ctx, "save a snapshot")
 	save := s.cfg.Cluster.SaveSnapshot
-	if saver, ok := s.cfg.Cluster.(staleSaver); ok && req.GetStale() {
-		save = saver.SaveStaleSnapshot
+	if req.GetStale() {
+		save = s.backend.saveStale
 	}
 	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
 		return len(p), stream.Send(&musterv1.SaveSnapshotResponse{Part: &musterv1.SaveSnapshotResponse_Chunk{Chunk: p}})
@@ -230,16 +220,7 @@ func (s *Service) RestoreSnapshot(stream grpc.ClientStreamingServer[musterv1.Res
 		m, err := stream.Recv()
 		return m.GetChunk(), err
 	}}
-	var info raftstore.SnapshotInfo
-	var warnings []string
-	switch c, ok := s.cfg.Cluster.(epochRestorer); {
-	case ok:
-		info, warnings, err = c.RestoreSnapshotAt(level.WithReader(ctx, has), file, first.GetMinEpoch())
-	case first.GetMinEpoch() != 0:
-		err = fmt.Errorf("%w: this server's store does not support min_epoch", raftstore.ErrRefused)
-	default:
-		info, err = s.cfg.Cluster.RestoreSnapshot(level.WithReader(ctx, has), file)
-	}
+	info, warnings, err := s.backend.restore(level.WithReader(ctx, has), file, first.GetMinEpoch())
 	if errors.Is(err, raftstore.ErrRefused) && who != "" {
 		err = fmt.Errorf("%w; %s", err, who)
 	}
@@ -248,13 +229,6 @@ func (s *Service) RestoreSnapshot(stream grpc.ClientStreamingServer[musterv1.Res
 	}
 	return stream.SendAndClose(&musterv1.RestoreSnapshotResponse{Info: infoMessage(info), Warnings: warnings})
 }
-
-// epochRestorer is a Cluster whose restores take a minimum epoch and return warnings.
-type epochRestorer interface {
-	RestoreSnapshotAt(ctx context.Context, r io.Reader, minEpoch uint64) (raftstore.SnapshotInfo, []string, error)
-}
-
-var _ epochRestorer = (*raftstore.Store)(nil)
 
 func infoMessage(i raftstore.SnapshotInfo) *musterv1.SnapshotInfo {
 	return &musterv1.SnapshotInfo{

@@ -52,8 +52,8 @@ func (s *inspector) GetDataPlane(ctx context.Context, req *musterv1.GetDataPlane
 // publicHealth returns a copy of a report without addresses that may be secrets.
 func (s *inspector) publicHealth(group string, health *musterv1.UpstreamHealth, current bool) *musterv1.UpstreamHealth {
 	view, compiled := state.View{}, compile.Empty()
-	if publisher, ok := s.cfg.Compiler.(publishedCompiler); ok {
-		if g, c := publisher.Current(group); g != nil {
+	if s.backend.published != nil {
+		if g, c := s.backend.published.Current(group); g != nil {
 			view, compiled = g.View(), c
 		}
 	}

@@ -180,7 +180,7 @@ func (s *Service) RefreshDocuments(ctx context.Context) error {
 		outcomes[host] = cmp.Or(outcomes[host], err)
 	}
 	for host, err := range outcomes {
-		s.reportDependency(host[0], openid.Plugin, host[1], err)
+		s.backend.reportDependency(host[0], openid.Plugin, host[1], err)
 	}
 	return errors.Join(errs...)
 }

@@ -128,7 +128,7 @@ func TestDiscovery_AWriteSucceedsWhileTheProviderIsDown(t *testing.T) {
 func TestDiscovery_OneRealmDoesNotHideTheFailureOfAnother(t *testing.T) {
 	d := newDiscoveryTest(t, 4, true)
 	d.fleet = fleet.New(fleet.Config{Server: "srv-1", Now: d.svc.cfg.Now})
-	d.svc.cfg.Fleet = d.fleet
+	d.reconfigure(func(cfg *Config) { cfg.Fleet = d.fleet })
 	d.login(false)
 	d.id, d.url = "another", strings.Replace(d.url, "/r/", "/broken/", 1)
 	d.login(false)

@@ -44,10 +44,10 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		s.cfg.Refresh(ctx)
 		resp := &musterv1.ListDataPlanesResponse{TurnedAway: s.turnedAway(ctx, nil)}
 		resp.CompileReports = s.compileReports(visible(ctx, st))
-		failing, relaysOf := s.failingDependencies(), s.relayLister()
+		failing, listRelays := s.backend.failingDependencies(), s.backend.relayLister()
 		for g := range visible(ctx, st) {
 			resp.FailingDependencies = append(resp.FailingDependencies, failing[g.ID()]...)
-			planes, relays := s.planesOf(g, opts), relaysOf(g)
+			planes, relays := s.planesOf(g, opts), withRelayLevels(listRelays(g.ID()))
 			resp.DataPlanes = append(resp.DataPlanes, planes...)
 			resp.Upgrades = append(resp.Upgrades, upgradesOf(g, planes, relays)...)
 			resp.Shortfalls = append(resp.Shortfalls, s.shortfalls(g)...)
@@ -73,29 +73,17 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		Shortfalls:    s.shortfalls(g),
 
 		CompileReports:      s.compileReports(slices.Values([]*state.Group{g})),
-		FailingDependencies: s.failingDependencies()[g.ID()],
+		FailingDependencies: s.backend.failingDependencies()[g.ID()],
 	})
 }
-
-// selfChecker is a Store that knows when its state is not the cluster's.
-type selfChecker interface {
-	Behind() bool
-	Diverged() error
-}
-
-var _ selfChecker = (*raftstore.Store)(nil)
 
 // checkCurrent fails at a server that would call data planes synced with an outdated or wrong revision.
 // Otherwise it needs no quorum.
 func (s *Service) checkCurrent() error {
-	store, ok := s.cfg.Store.(selfChecker)
-	if !ok {
-		return nil
-	}
-	if store.Behind() {
+	if s.backend.behind() {
 		return fmt.Errorf("%w: it is behind its cluster, and cannot tell which data planes are synced; ask another server", raftstore.ErrNotReady)
 	}
-	return store.Diverged()
+	return s.backend.diverged()
 }
 
 // shortfalls returns the group if it has fewer connected data planes than it requires.
@@ -151,12 +139,11 @@ func (s *Service) forgetOffline(ctx context.Context, g *state.Group, req *muster
 	if req.GetId() != "" {
 		return nil, toStatus(&state.InvalidError{Field: "id", Reason: "must be empty with all_stopped or all_offline"})
 	}
-	registry, ok := s.cfg.Fleet.(*fleet.Registry) // the interface Fleet is released, and lacks the method
-	if !ok {
+	if s.backend.forgetOffline == nil {
 		return nil, status.Error(codes.Unimplemented, "this server removes data planes only by id")
 	}
 	s.cfg.Refresh(ctx)
-	removed := registry.ForgetOffline(g.ID(), !req.GetAllOffline())
+	removed := s.backend.forgetOffline(g.ID(), !req.GetAllOffline())
 	auth.NoteChange(ctx, auth.Change{Group: g.ID(), Objects: fmt.Sprintf("offline data planes and relays: %d", removed)})
 	s.cfg.Refresh(ctx) // reports it to the other servers
 	return &musterv1.ForgetDataPlaneResponse{Removed: uint32(removed)}, nil

@@ -62,11 +62,11 @@ func TestListDataPlanes_FailsAtAServerThatIsNotCurrent(t *testing.T) {
 	h.group("g")
 	for _, req := range []*musterv1.ListDataPlanesRequest{{Group: "g"}, {AllGroups: true}} {
 		for _, store := range []checkedStore{{Store: h.store, behind: true}, {Store: h.store, diverged: raftstore.ErrNotReady}} {
-			h.svc.cfg.Store = store
+			h.reconfigure(func(cfg *Config) { cfg.Store = store })
 			_, err := h.svc.ListDataPlanes(t.Context(), req)
 			wantCode(t, err, codes.Unavailable, ReasonNotReady)
 		}
-		h.svc.cfg.Store = checkedStore{Store: h.store}
+		h.reconfigure(func(cfg *Config) { cfg.Store = checkedStore{Store: h.store} })
 		if _, err := h.svc.ListDataPlanes(t.Context(), req); err != nil {
 			t.Error(err)
 		}

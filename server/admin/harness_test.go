@@ -355,3 +355,9 @@ func infoIn(err error) map[string]string {
 	}
 	return nil
 }
+
+// reconfigure replaces dependencies of the service, and resolves their optional methods again.
+func (h *harness) reconfigure(change func(*Config)) {
+	change(&h.svc.cfg)
+	h.svc.backend = newBackend(h.svc.cfg)
+}

@@ -9,7 +9,6 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
-	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/internal/listing"
 )
 
@@ -85,16 +84,6 @@ func (s *Service) narrowPlanes(req *musterv1.ListDataPlanesRequest, resp *muster
 		return nil, toStatus(errPageToken())
 	}
 	return resp, nil
-}
-
-// relayLister returns relaysOf for many groups. It collects the reports of all relays and agents once.
-func (s *Service) relayLister() func(*state.Group) []*musterv1.Relay {
-	registry, ok := s.cfg.Fleet.(*fleet.Registry) // the interface Fleet is released, and lacks the method
-	if !ok {
-		return s.relaysOf
-	}
-	list := registry.RelayLister()
-	return func(g *state.Group) []*musterv1.Relay { return withRelayLevels(list(g.ID())) }
 }
 
 // labelRelays returns the relays of a group, without agents, for a list of all groups.

@@ -29,8 +29,8 @@ func (s *Service) GetQuota(ctx context.Context, req *musterv1.GetQuotaRequest) (
 		raw++
 	}
 	resp.UsedXdsResources = &raw
-	if limited, ok := s.cfg.Compiler.(limitedCompiler); ok {
-		compiled := cmp.Or(limited.Compiled(g.ID()), compile.Empty())
+	if s.backend.compiled != nil {
+		compiled := cmp.Or(s.backend.compiled(g.ID()), compile.Empty())
 		resp.UsedCompiledBytes = proto.Uint64(compiled.Size())
 		resp.MaxCompiledBytes = proto.Uint64(cmp.Or(resp.GetQuota().GetCompiledBytes(), compiled.DefaultLimit()))
 	}

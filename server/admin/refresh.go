@@ -41,7 +41,7 @@ func (s *Service) RefreshSecrets(ctx context.Context) error {
 	groups.SetLimit(concurrentRefreshes)
 	for g := range s.cfg.Store.State().Groups() {
 		if _, _, leader := s.cfg.Store.Leader(); !leader || ctx.Err() != nil {
-			s.resetDependencies()
+			s.backend.resetDependencies() // only the leader calls services for groups
 			break
 		}
 		if refs := onBothSides(g, state.View.SecretRefs); len(refs) > 0 {
@@ -133,7 +133,7 @@ func (s *Service) reportSecrets(group, kind string, refs []string, failures map[
 			err = fmt.Errorf("%s: %w", which, failures[refs[0]])
 			errs = append(errs, fmt.Errorf("group %q: %w", group, err))
 		}
-		s.reportDependency(group, kind, manager, err)
+		s.backend.reportDependency(group, kind, manager, err)
 	}
 	return errors.Join(errs...)
 }

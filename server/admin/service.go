@@ -49,15 +49,6 @@ type Compiler interface {
 	Withheld(group string) string
 }
 
-// limitedCompiler is a Compiler that can enforce the limit on the compiled size, as the publisher
-// does.
-type limitedCompiler interface {
-	// TrialWithin is Trial. It stops with a *compile.SizeError or the error of ctx.
-	TrialWithin(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error)
-	// Compiled returns what this server serves for a group, or nil.
-	Compiled(group string) *compile.Compiled
-}
-
 // Fleet is the registry of data planes.
 type Fleet interface {
 	List(group string, opts fleet.ListOptions) []*musterv1.DataPlane
@@ -150,6 +141,7 @@ type Service struct {
 	musterv1.UnimplementedJoinTokenServiceServer
 	musterv1.UnimplementedRolloutServiceServer
 	cfg       Config
+	backend   backend
 	pipelines pipelines
 	// dryRuns lets a group have one dry run at a time. Its pipelines never have pending commits.
 	dryRuns pipelines
@@ -172,7 +164,7 @@ var (
 // New returns the services.
 func New(cfg Config) *Service {
 	cfg.useOldFields()
-	s := &Service{cfg: cfg}
+	s := &Service{cfg: cfg, backend: newBackend(cfg)}
 	s.level2, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s

@@ -16,7 +16,6 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
-	"github.com/musterhq/muster/server/fleet"
 )
 
 const (
@@ -61,21 +60,16 @@ func (s *Service) hasLeader() bool {
 
 func (s *Service) summarize(groups []*state.Group) []*musterv1.GroupSummary {
 	summaries := make([]*musterv1.GroupSummary, len(groups))
-	compiler, reports := s.cfg.Compiler.(reporter)
 	for i, g := range groups {
 		summary := &musterv1.GroupSummary{Group: withLevel(g.Meta()), Withheld: s.cfg.Compiler.Withheld(g.ID()), Rollout: briefRollout(g)}
 		if info, ok := g.RevisionInfo(g.Revision()); ok {
 			summary.Group.ChangedAt = info.GetCommittedAt()
 			summary.LastChange, summary.ChangedObjects = withFirstChanges(info, summaryChanges), uint32(len(info.GetChanges()))
 		}
-		if reports {
-			summary.UncompiledObjects = compiler.Report(g.ID()).GetTotal()
-		}
+		summary.UncompiledObjects = s.backend.report(g.ID()).GetTotal()
 		summaries[i] = summary
 	}
-	if registry, ok := s.cfg.Fleet.(*fleet.Registry); ok { // the interface Fleet is released, and lacks the method
-		registry.Summarize(summaries)
-	}
+	s.backend.summarize(summaries)
 	for _, summary := range summaries {
 		c := summary.GetDataPlanes()
 		summary.Group.DataPlanes = proto.Uint32(c.GetSynced() + c.GetStale() + c.GetNacked())

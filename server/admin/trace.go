@@ -23,14 +23,6 @@ const (
 	publishPoll = 10 * time.Millisecond
 )
 
-// publishedCompiler is a Compiler that keeps what it serves, as the publisher does.
-type publishedCompiler interface {
-	// Current returns the state that this server serves for a group and its compilation, or nil.
-	Current(group string) (*state.Group, *compile.Compiled)
-	// CurrentStable is Current for the data planes outside the cohort of a rollout.
-	CurrentStable(group string) (*state.Group, *compile.Compiled)
-}
-
 // inspector implements InspectService.
 type inspector struct {
 	musterv1.UnimplementedInspectServiceServer
@@ -151,8 +143,7 @@ type publishedSide func(publishedCompiler, string) (*state.Group, *compile.Compi
 // published returns the state that this server serves for a group, and its compilation. It waits for a
 // revision that is committed and still being compiled.
 func (s *inspector) published(ctx context.Context, idOrName string, side publishedSide) (*state.Group, *compile.Compiled, error) {
-	publisher, ok := s.cfg.Compiler.(publishedCompiler)
-	if !ok {
+	if s.backend.published == nil {
 		return nil, nil, status.Error(codes.Unimplemented, "this server does not keep compiled groups")
 	}
 	if err := s.checkCurrent(); err != nil {
@@ -166,7 +157,7 @@ func (s *inspector) published(ctx context.Context, idOrName string, side publish
 	poll := time.NewTicker(publishPoll)
 	defer poll.Stop()
 	for {
-		g, compiled := side(publisher, want.ID())
+		g, compiled := side(s.backend.published, want.ID())
 		why := s.cfg.Compiler.Withheld(want.ID())
 		switch {
 		case g != nil && (why != "" || !wire.NewVersion(g.Epoch(), g.Revision()).Less(wire.NewVersion(want.Epoch(), want.Revision()))):

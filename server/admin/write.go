@@ -350,13 +350,8 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 
 // trial compiles the outcome of a transaction within the group's limit on the compiled size.
 func (s *Service) trial(ctx context.Context, tx *transaction, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, resource.Problems, error) {
-	limited, ok := s.cfg.Compiler.(limitedCompiler)
-	if !ok {
-		compiled, problems := s.cfg.Compiler.Trial(base, before, after.Group, after.Changes)
-		return compiled, problems, nil
-	}
 	limit := compile.Limit{Bytes: s.quotaOf(before.ID()).GetCompiledBytes(), Slack: tx.slack}
-	compiled, problems, err := limited.TrialWithin(ctx, limit, base, before, after.Group, after.Changes)
+	compiled, problems, err := s.backend.trial(ctx, limit, base, before, after.Group, after.Changes)
 	var size *compile.SizeError
 	switch {
 	case errors.As(err, &size):
