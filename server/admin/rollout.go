@@ -12,7 +12,6 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
-	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/internal/discovery"
 	"github.com/musterhq/muster/server/internal/rollout"
 )
@@ -38,23 +37,6 @@ func (s *Service) checkDefaultPlan(ctx context.Context, plan string) error {
 		return err
 	}
 	return s.requireServers(ctx, level.Fourth, "group.rollout")
-}
-
-// chooseCohort returns the start of a rollout with its first cohort. Without one, the start is refused
-// only if the transaction turns out to stage something.
-func (s *Service) chooseCohort(g *state.Group, plan *musterv1.RolloutPlan) (*musterv1.RolloutTransition, error) {
-	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{})
-	cohort, err := rollout.Start(g.Revision()+1, plan, planes)
-	if err != nil {
-		err = &state.RolloutError{Group: g.ID(), Reason: err.Error()}
-	}
-	var connected uint32
-	for _, p := range planes {
-		if p.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
-			connected++
-		}
-	}
-	return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: plan, Cohort: cohort, DataPlanes: connected}, err
 }
 
 // GetRollout implements RolloutService.
@@ -112,31 +94,6 @@ func (s *Service) ChangeRollout(ctx context.Context, req *musterv1.ChangeRollout
 		return nil, toStatus(err)
 	}
 	return &musterv1.ChangeRolloutResponse{Revision: resp.GetRevision()}, nil
-}
-
-func changeRolloutOf(req *musterv1.ChangeRolloutRequest) (*transaction, error) {
-	switch req.GetAction() {
-	case musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE, musterv1.RolloutAction_ROLLOUT_ACTION_RESUME,
-		musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE, musterv1.RolloutAction_ROLLOUT_ACTION_ABORT:
-	default:
-		return nil, &state.InvalidError{Field: "action", Reason: "must be PAUSE, RESUME, APPROVE or ABORT"}
-	}
-	return &transaction{
-		group: req.GetGroup(), requestID: req.GetRequestId(),
-		// Pausing and resuming in turn would otherwise make revisions without limit.
-		counted: req.GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_RESUME,
-		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_ChangeRollout{ChangeRollout: req}},
-		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
-			t := &musterv1.RolloutTransition{Action: req.GetAction(), Id: g.Rollout().GetId(), Step: g.Rollout().GetStep()}
-			if req.GetId() != 0 {
-				t.Id = req.GetId()
-			}
-			if req.Step != nil {
-				t.Step = req.GetStep()
-			}
-			return &musterv1.CommitCommand{Message: req.GetMessage(), Rollout: t}, nil, nil
-		},
-	}, nil
 }
 
 // TransitionRollout commits the leader's decision on a group's rollout, in the name of the servers. The reason

@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"fmt"
+	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -125,4 +127,21 @@ func (s *Service) commitLearned(ctx context.Context, group, message string, secr
 		})
 	}
 	return err
+}
+
+// onBothSides returns the references of the group, and during a rollout also those of its stable side.
+func onBothSides(g *state.Group, references func(state.View) iter.Seq[string]) []string {
+	refs := slices.Collect(references(g.View()))
+	if g.Rollout() == nil {
+		return refs
+	}
+	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(refs, references(g.Stable().View())))))
+}
+
+// secretOf returns a secret or discovery document that either side has.
+func secretOf(g *state.Group, ref string) (string, bool) {
+	if secret, known := g.View().Secret(ref); known {
+		return secret, true
+	}
+	return g.Stable().View().Secret(ref)
 }

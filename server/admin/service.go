@@ -255,3 +255,19 @@ func (s *Service) readGroup(ctx context.Context, idOrName string, stale bool) (*
 	}
 	return g, nil
 }
+
+// groupOf returns a group by id or name as this server has it.
+func (s *Service) groupOf(idOrName string) (*state.Group, error) {
+	if g, ok := s.cfg.Store.State().Group(idOrName); ok {
+		return g, nil
+	}
+	return nil, &state.NotFoundError{Group: idOrName}
+}
+
+// groupID returns the id of a group by id or name, or what was given when there is no such group.
+func (s *Service) groupID(idOrName string) string {
+	if g, err := s.groupOf(idOrName); err == nil {
+		return g.ID()
+	}
+	return idOrName
+}

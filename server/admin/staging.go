@@ -3,13 +3,14 @@ package admin
 import (
 	"context"
 	"fmt"
-	"iter"
 	"slices"
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/rollout"
 )
 
 // noRollout is the plan that turns the group's default off.
@@ -49,6 +50,48 @@ func (s *Service) transitionFor(g *state.Group, req *musterv1.CommitRequest) (*m
 		return nil, err
 	}
 	return s.chooseCohort(g, parsed)
+}
+
+// chooseCohort returns the start of a rollout with its first cohort. Without one, the start is refused
+// only if the transaction turns out to stage something.
+func (s *Service) chooseCohort(g *state.Group, plan *musterv1.RolloutPlan) (*musterv1.RolloutTransition, error) {
+	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{})
+	cohort, err := rollout.Start(g.Revision()+1, plan, planes)
+	if err != nil {
+		err = &state.RolloutError{Group: g.ID(), Reason: err.Error()}
+	}
+	var connected uint32
+	for _, p := range planes {
+		if p.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
+			connected++
+		}
+	}
+	return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: plan, Cohort: cohort, DataPlanes: connected}, err
+}
+
+func changeRolloutOf(req *musterv1.ChangeRolloutRequest) (*transaction, error) {
+	switch req.GetAction() {
+	case musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE, musterv1.RolloutAction_ROLLOUT_ACTION_RESUME,
+		musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE, musterv1.RolloutAction_ROLLOUT_ACTION_ABORT:
+	default:
+		return nil, &state.InvalidError{Field: "action", Reason: "must be PAUSE, RESUME, APPROVE or ABORT"}
+	}
+	return &transaction{
+		group: req.GetGroup(), requestID: req.GetRequestId(),
+		// Pausing and resuming in turn would otherwise make revisions without limit.
+		counted: req.GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_RESUME,
+		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_ChangeRollout{ChangeRollout: req}},
+		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+			t := &musterv1.RolloutTransition{Action: req.GetAction(), Id: g.Rollout().GetId(), Step: g.Rollout().GetStep()}
+			if req.GetId() != 0 {
+				t.Id = req.GetId()
+			}
+			if req.Step != nil {
+				t.Step = req.GetStep()
+			}
+			return &musterv1.CommitCommand{Message: req.GetMessage(), Rollout: t}, nil, nil
+		},
+	}, nil
 }
 
 // refreshForCohort fetches the other servers' data planes if a transaction may start a rollout, so that
@@ -164,21 +207,4 @@ func (s *Service) checkStable(ctx context.Context, tx *transaction, before, afte
 		problems[i].Message = fmt.Sprintf("on the stable side of rollout %d: %s", after.Rollout().GetId(), problems[i].Message)
 	}
 	return problems, err
-}
-
-// onBothSides returns the references of the group, and during a rollout also those of its stable side.
-func onBothSides(g *state.Group, references func(state.View) iter.Seq[string]) []string {
-	refs := slices.Collect(references(g.View()))
-	if g.Rollout() == nil {
-		return refs
-	}
-	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(refs, references(g.Stable().View())))))
-}
-
-// secretOf returns a secret or discovery document that either side has.
-func secretOf(g *state.Group, ref string) (string, bool) {
-	if secret, known := g.View().Secret(ref); known {
-		return secret, true
-	}
-	return g.Stable().View().Secret(ref)
 }
