@@ -65,30 +65,28 @@ func (s *Service) commitOf(req *musterv1.CommitRequest) (*transaction, error) {
 	if err := checkShape(req); err != nil {
 		return nil, err
 	}
-	tx := &transaction{}
-	*tx = transaction{
+	return &transaction{
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Commit{Commit: req}},
-		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+		command: func(g *state.Group) (draft, error) {
 			if err := checkManager(g.Meta(), req.GetManager()); err != nil && !req.GetDryRun() {
-				return nil, nil, err
+				return draft{}, err
 			}
 			if err := checkPreconditions(g, req.GetPreconditions()); err != nil {
-				return nil, nil, err
+				return draft{}, err
 			}
-			transition, refusal := s.transitionFor(g, req)
-			if transition == nil && refusal != nil {
-				return nil, nil, refusal
+			transition, startRefusal, err := s.transitionFor(g, req)
+			if err != nil {
+				return draft{}, err
 			}
-			tx.startRefusal = refusal
 			changes, warnings, err := s.prepareObjects(g, req.GetChanges())
 			planes := func() []*musterv1.DataPlane { return s.planesOf(g, fleet.ListOptions{}) }
 			warnings = append(warnings, fixWarnings(fixes(), g, changes, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes(), s.relaysOf(g) })...)
 			warnings = append(warnings, withdrawalWarnings(g, changes, planes)...)
-			return &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase(), Rollout: transition}, warnings, err
+			commit := &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase(), Rollout: transition}
+			return draft{commit: commit, warnings: warnings, startRefusal: startRefusal}, err
 		},
-	}
-	return tx, nil
+	}, nil
 }
 
 // Rollback implements AdminService.
@@ -112,11 +110,11 @@ func (s *Service) rollbackOf(req *musterv1.RollbackRequest) (*transaction, error
 	return &transaction{
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Rollback{Rollback: req}},
-		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+		command: func(g *state.Group) (draft, error) {
 			if err := checkManager(g.Meta(), ""); err != nil && !req.GetDryRun() {
-				return nil, nil, err
+				return draft{}, err
 			}
-			return &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision()}, nil, nil
+			return draft{commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), RollbackTo: req.GetToRevision()}}, nil
 		},
 	}, nil
 }

@@ -1,17 +1,21 @@
-// Package admin implements the gRPC API muster.v1: AdminService, FleetService and
-// ClusterService.
+// Package admin implements the gRPC API muster.v1 of the admin port: AccessService, AdminService,
+// AuthorityService, ClusterService, ConsoleService, FleetService, InspectService, JoinTokenService
+// and RolloutService.
 //
-// A commit passes these checks, each of which reports all problems that it finds, as field
-// violations with a path in the request (`changes[3].put.route.uris[0]`):
+// A commit passes these checks, up to the first that fails. Problems of its objects are reported together,
+// as field violations with a path in the request (`changes[3].put.route.uris[0]`):
 //
 //  1. the shape of the request (validate.go)
 //  2. each object by itself, with stored secrets in place of `***` (objects.go)
-//  3. the transaction on the group: references, expected revision
-//  4. a trial compilation to xDS
+//  3. the transaction on the group: references, expected revision, feature level
+//  4. quotas, secrets and a trial compilation to xDS
+//  5. during a rollout, the same for the stable side
 //
-// The leader makes checks 2 to 4 on the group as it will be after all pending commits
-// (write.go, pipeline.go) and then proposes the transaction.
+// The leader makes checks 2 to 5 (evaluate.go) on the group as it will be after all pending commits
+// (pipeline.go), and then proposes the transaction (write.go). Other servers forward writes to the
+// leader (forward.go). staging.go has the rollout rules of the write path.
 //
 // Answers show secrets as `***`, unless the caller may write them and sets reveal_secrets.
-// errors.go is the only place that maps errors to gRPC statuses.
+// errors.go is the only place that maps errors to gRPC statuses, and backend.go the only one that
+// looks for optional methods of the dependencies in [Config].
 package admin

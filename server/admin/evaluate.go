@@ -15,111 +15,153 @@ import (
 	"github.com/musterhq/muster/server/compile"
 )
 
-// evaluation is what a valid transaction makes of a group.
+// errLeavesShards ends the stages of a transaction after which the group's API keys would not be in shards any more.
+var errLeavesShards = errors.New("the group would stop using key shards")
+
+// evaluation is a transaction applied to a group. The stages of evaluate fill it in.
 type evaluation struct {
-	command  *musterv1.Command
-	warnings []*musterv1.Warning
+	draft
+	tx       *transaction
+	before   *state.Group
+	command  *musterv1.Command // holds draft.commit
 	outcome  state.Outcome
-	compiled *compile.Compiled // what the group compiles to then
+	compiled *compile.Compiled // what outcome.Group compiles to; nil if unknown
 }
 
-// evaluate validates a transaction on a group: its objects, the references between objects,
-// and a trial compilation. compiled is what the group compiles to, if that is known.
-func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group, compiled *compile.Compiled) (*evaluation, error) {
-	commit, warnings, err := tx.command(g)
+// evaluate validates a transaction on a group. base is what the group compiles to, if that is known.
+// Envoy can crash when a group stops using key shards, so a transaction with that effect is
+// validated a second time, with a command that keeps the shards.
+func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group, base *compile.Compiled) (*evaluation, error) {
+	e, err := s.runStages(ctx, tx, g, base, false)
+	if errors.Is(err, errLeavesShards) {
+		return s.runStages(ctx, tx, g, base, true)
+	}
+	return e, err
+}
+
+// runStages stops at the first stage that refuses the transaction.
+func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group, base *compile.Compiled, keyShards bool) (_ *evaluation, err error) {
+	e := &evaluation{tx: tx, before: g}
+	if err := s.buildCommand(ctx, e, keyShards); err != nil {
+		return nil, err
+	}
+	if err := e.applyCommand(); err != nil {
+		return nil, err
+	}
+	if err := e.checkStart(); err != nil {
+		return nil, err
+	}
+	if deletesSecrets(e.commit) || onlyTransition(e.commit) {
+		return e, nil
+	}
+	if err := e.refuse(checkGroupLevel(g.View().Level(), e.outcome.Group.View().Level(), e.outcome)); err != nil {
+		return nil, err
+	}
+	if aborts(e.commit) {
+		err = s.checkAbort(ctx, e)
+	} else {
+		e.compiled, err = s.checkChanges(ctx, e, base, g, e.outcome)
+	}
 	if err != nil {
 		return nil, err
 	}
-	commit.Group, commit.Secrets, commit.KeyShards = g.ID(), tx.secrets, tx.keyShards
-	if !tx.dryRun {
-		commit.Mark = 1 + rand.Uint64N(math.MaxUint64)
-	}
-	e := &evaluation{command: s.command(ctx, tx.requestID), warnings: warnings, compiled: compiled}
-	e.command.Command = &musterv1.Command_Commit{Commit: commit}
-	if err := s.checkSizeForServers(ctx, e.command); err != nil {
+	if err := s.checkStable(ctx, e); err != nil {
 		return nil, err
-	}
-	e.outcome, err = state.Preview(g, commit, e.command.GetAuthor(), e.command.GetTime())
-	var problems resource.Problems
-	if err != nil && !errors.As(err, &problems) {
-		return nil, err
-	}
-	if e.outcome.Answer.GetRollout() != 0 && tx.startRefusal != nil {
-		return nil, tx.startRefusal
-	}
-	if err == nil {
-		problems = checkGroupLevel(g.View().Level(), e.outcome.Group.View().Level(), e.outcome)
-	}
-	if err == nil && (len(commit.GetDeletedSecrets()) > 0 || onlyTransition(commit)) {
-		e.compiled = nil
-		return e, nil // nothing may keep a deleted secret in use; the compiler closes what needs it
-	}
-	if commit.GetLevel() != 0 {
-		e.compiled = nil // the publisher compiles the whole group again
-	}
-	before, own, base := g, e.outcome, compiled
-	if err == nil && commit.GetRollout().GetAction() == musterv1.RolloutAction_ROLLOUT_ACTION_ABORT {
-		before, own, base = g.Stable(), beyondAbort(g, e.outcome), nil
-		defer func() { e.compiled = nil }() // it lacks the restored objects' new entries
-	}
-	if len(problems) == 0 && len(own.Changes) > 0 {
-		// An abort may keep the size of either side.
-		if err := s.checkRoom(before, own.Group); err != nil && s.checkRoom(g, own.Group) != nil {
-			return nil, err
-		}
-		if err := s.checkRawResources(g.ID(), own.Changes); err != nil {
-			return nil, err
-		}
-		if err := s.checkDocuments(tx, own); err != nil {
-			return nil, err
-		}
-		if problems, err = s.checkSecrets(own.Group, own.Changes, onlyLearns(commit)); err != nil {
-			return nil, err
-		}
-		problems = append(problems, s.checkReferences(own.Group.View(), own.Changes)...)
-		if len(problems) == 0 { // else the compiler would repeat them
-			if e.compiled, problems, err = s.trial(ctx, tx, base, before, own); err != nil {
-				return nil, err
-			}
-			if e.compiled != nil {
-				if e.compiled.LeftShards() && g.View().Level() >= level.Fourth && !tx.keyShards {
-					tx.keyShards = true // Envoy can crash when a group stops using shards
-					defer func() { tx.keyShards = false }()
-					return s.evaluate(ctx, tx, g, compiled)
-				}
-				for _, v := range violationsOf(e.compiled.Warnings(), commit.GetChanges()) {
-					e.warnings = append(e.warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
-				}
-			}
-		}
-	}
-	if len(problems) == 0 {
-		if problems, err = s.checkStable(ctx, tx, g, e.outcome.Group, onlyLearns(commit)); err != nil {
-			return nil, err
-		}
-	}
-	if len(problems) > 0 {
-		return nil, &invalidError{violationsOf(problems, commit.GetChanges())}
 	}
 	if req := tx.forward.GetCommit(); req != nil {
 		e.warnings = append(e.warnings, rolloutWarnings(g, req, e.outcome)...)
 	}
-	e.warnings = append(e.warnings, s.openIDWarnings(tx, e.outcome.Group.View(), commit.GetChanges())...)
+	e.warnings = append(e.warnings, s.openIDWarnings(tx, e.outcome.Group.View(), e.commit.GetChanges())...)
 	return e, nil
 }
 
-// trial compiles the outcome of a transaction within the group's limit on the compiled size.
-func (s *Service) trial(ctx context.Context, tx *transaction, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, resource.Problems, error) {
-	limit := compile.Limit{Bytes: s.quotaOf(before.ID()).GetCompiledBytes(), Slack: tx.slack}
+// buildCommand sets the draft and the command, which every server must be able to read.
+func (s *Service) buildCommand(ctx context.Context, e *evaluation, keyShards bool) (err error) {
+	if e.draft, err = e.tx.command(e.before); err != nil {
+		return err
+	}
+	e.commit.Group, e.commit.Secrets, e.commit.KeyShards = e.before.ID(), e.tx.secrets, keyShards
+	if !e.tx.dryRun {
+		e.commit.Mark = 1 + rand.Uint64N(math.MaxUint64)
+	}
+	e.command = s.command(ctx, e.tx.requestID)
+	e.command.Command = &musterv1.Command_Commit{Commit: e.commit}
+	return s.checkSizeForServers(ctx, e.command)
+}
+
+// applyCommand sets the outcome that the state machine would reach, or returns its refusal.
+func (e *evaluation) applyCommand() (err error) {
+	e.outcome, err = state.Preview(e.before, e.commit, e.command.GetAuthor(), e.command.GetTime())
+	if problems, ok := errors.AsType[resource.Problems](err); ok {
+		return e.refuse(problems)
+	}
+	return err
+}
+
+// deletesSecrets reports whether a command deletes secrets. No check may keep a deleted secret in use;
+// the compiler closes the objects that need it.
+func deletesSecrets(commit *musterv1.CommitCommand) bool { return len(commit.GetDeletedSecrets()) > 0 }
+
+// checkChanges validates the changes that lead from before to after, and adds the compiler's warnings. base
+// and the result are what before and after compile to; nil if unknown.
+func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, error) {
+	if len(after.Changes) == 0 {
+		if e.commit.GetLevel() != 0 {
+			return nil, nil // the publisher compiles the whole group again
+		}
+		return base, nil
+	}
+	// The two groups differ only for an abort, which may keep the size of either side.
+	if err := s.checkRoom(before, after.Group); err != nil && s.checkRoom(e.before, after.Group) != nil {
+		return nil, err
+	}
+	if err := s.checkRawResources(before.ID(), after.Changes); err != nil {
+		return nil, err
+	}
+	if err := s.checkDocuments(e.tx, after); err != nil {
+		return nil, err
+	}
+	compiled, problems, err := s.trial(ctx, e, base, before, after)
+	if err != nil {
+		return nil, err
+	}
+	if compiled != nil {
+		if compiled.LeftShards() && e.before.View().Level() >= level.Fourth && !e.commit.GetKeyShards() {
+			return nil, errLeavesShards
+		}
+		for _, v := range violationsOf(compiled.Warnings(), e.commit.GetChanges()) {
+			e.warnings = append(e.warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
+		}
+	}
+	return compiled, e.refuse(problems)
+}
+
+// trial checks the secrets and references of the changed objects, and then compiles them within the group's
+// limit on the compiled size.
+func (s *Service) trial(ctx context.Context, e *evaluation, base *compile.Compiled, before *state.Group, after state.Outcome) (*compile.Compiled, resource.Problems, error) {
+	problems, err := s.checkSecrets(after.Group, after.Changes, onlyLearns(e.commit))
+	if err != nil {
+		return nil, nil, err
+	}
+	if problems = append(problems, s.checkReferences(after.Group.View(), after.Changes)...); len(problems) > 0 {
+		return nil, problems, nil // the compiler would repeat them
+	}
+	limit := compile.Limit{Bytes: s.quotaOf(before.ID()).GetCompiledBytes(), Slack: e.tx.slack}
 	compiled, problems, err := s.backend.trial(ctx, limit, base, before, after.Group, after.Changes)
-	var size *compile.SizeError
-	switch {
-	case errors.As(err, &size):
+	if size, ok := errors.AsType[*compile.SizeError](err); ok {
 		return nil, nil, sizeRefusal(before.ID(), size)
-	case err != nil:
-		return nil, nil, tx.timedOut(ctx)
+	} else if err != nil {
+		return nil, nil, e.tx.timedOut(ctx)
 	}
 	return compiled, problems, nil
+}
+
+// refuse returns problems as an error with paths in the request; nil if there are none.
+func (e *evaluation) refuse(problems resource.Problems) error {
+	if len(problems) == 0 {
+		return nil
+	}
+	return &invalidError{violationsOf(problems, e.commit.GetChanges())}
 }
 
 // answer adds the warnings to an answer, which the store may share.

@@ -120,7 +120,7 @@ func TestEvaluate_RunsTheStagesThatATransactionNeeds(t *testing.T) {
 			cfg := h.svc.cfg
 			cfg.Compiler = compiler
 			svc := New(cfg)
-			tx := &transaction{group: "g", command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) { return c.command, nil, nil }}
+			tx := &transaction{group: "g", command: func(*state.Group) (draft, error) { return draft{commit: c.command}, nil }}
 			if c.request != nil {
 				c.request.Group = "g"
 				var err error

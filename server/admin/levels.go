@@ -164,8 +164,8 @@ func levelTransaction(req *musterv1.UpdateGroupRequest) *transaction {
 	return &transaction{
 		group:   req.GetGroup().GetId(),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_SetLevel{SetLevel: req}},
-		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
-			return &musterv1.CommitCommand{Level: l, Message: fmt.Sprintf("set level %d", l)}, nil, nil
+		command: func(*state.Group) (draft, error) {
+			return draft{commit: &musterv1.CommitCommand{Level: l, Message: fmt.Sprintf("set level %d", l)}}, nil
 		},
 	}
 }

@@ -54,10 +54,10 @@ func TestQuota_HoldsForTheStableSideOfARollout(t *testing.T) {
 	if _, err := h.svc.SetQuota(t.Context(), &musterv1.SetQuotaRequest{Group: "g", Quota: &musterv1.Quota{Objects: proto.Uint64(1)}}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := h.svc.commit(t.Context(), &transaction{group: "g", command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
-		return &musterv1.CommitCommand{Changes: []*musterv1.Change{del(musterv1.Kind_KIND_SERVICE, "a")}, Rollout: &musterv1.RolloutTransition{
+	_, err := h.svc.commit(t.Context(), &transaction{group: "g", command: func(*state.Group) (draft, error) {
+		return draft{commit: &musterv1.CommitCommand{Changes: []*musterv1.Change{del(musterv1.Kind_KIND_SERVICE, "a")}, Rollout: &musterv1.RolloutTransition{
 			Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: &musterv1.RolloutPlan{Steps: []*musterv1.RolloutStep{{Percent: 5}}},
-		}}, nil, nil
+		}}}, nil
 	}})
 	if err != nil {
 		t.Fatal(err)

@@ -109,8 +109,8 @@ func (s *Service) TransitionRollout(ctx context.Context, group string, t *muster
 	defer cancel()
 	resp, err := s.commit(ctx, &transaction{
 		group: group, counted: true,
-		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
-			return &musterv1.CommitCommand{Message: reason, Rollout: t}, nil, nil
+		command: func(*state.Group) (draft, error) {
+			return draft{commit: &musterv1.CommitCommand{Message: reason, Rollout: t}}, nil
 		},
 	})
 	if err == nil && s.cfg.Audit != nil {

@@ -113,8 +113,8 @@ func (s *Service) lookUp(ctx context.Context, tx *transaction, group string, unk
 func (s *Service) commitLearned(ctx context.Context, group, message string, secrets map[string]string, deleted ...string) error {
 	tx := &transaction{
 		group: group, secrets: secrets, counted: true, slack: secretsSlack,
-		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
-			return &musterv1.CommitCommand{Message: message, DeletedSecrets: deleted}, nil, nil
+		command: func(*state.Group) (draft, error) {
+			return draft{commit: &musterv1.CommitCommand{Message: message, DeletedSecrets: deleted}}, nil
 		},
 	}
 	ctx, cancel := context.WithTimeout(auth.WithIdentity(ctx, auth.Identity{Name: secretsAuthor}), commitTimeout)

@@ -129,8 +129,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Service implements the services of admin.proto, fleet.proto, cluster.proto and access.proto.
-// Its methods may be called concurrently.
+// Service implements the services that Register adds. Its methods may be called concurrently.
 type Service struct {
 	musterv1.UnimplementedAccessServiceServer
 	musterv1.UnimplementedAdminServiceServer

@@ -13,6 +13,8 @@ import (
 	"github.com/musterhq/muster/server/internal/rollout"
 )
 
+// This file has the rollout rules of the write path.
+
 // noRollout is the plan that turns the group's default off.
 const noRollout = "none"
 
@@ -28,32 +30,32 @@ func (s *Service) checkRolloutRequest(ctx context.Context, req *musterv1.CommitR
 	return s.requireServers(ctx, level.Fourth, "a rollout")
 }
 
-// transitionFor returns how a request changes the group's rollout; nil if it does not. A start may come with an
-// error; see chooseCohort.
-func (s *Service) transitionFor(g *state.Group, req *musterv1.CommitRequest) (*musterv1.RolloutTransition, error) {
+// transitionFor returns how a request changes the group's rollout; nil if it does not.
+func (s *Service) transitionFor(g *state.Group, req *musterv1.CommitRequest) (_ *musterv1.RolloutTransition, startRefusal, err error) {
 	plan, running := req.GetRollout(), g.Rollout()
 	switch {
 	case req.GetNow() && running != nil:
-		return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: running.GetId(), Step: running.GetStep()}, nil
+		return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: running.GetId(), Step: running.GetStep()}, nil, nil
 	case req.GetNow() || plan == noRollout:
-		return nil, nil
+		return nil, nil, nil
 	case plan != "" && req.GetManager() != "":
-		return nil, &state.InvalidError{Field: "rollout", Reason: "is not available to controllers, whose endpoint changes must not wait"}
+		return nil, nil, &state.InvalidError{Field: "rollout", Reason: "is not available to controllers, whose endpoint changes must not wait"}
 	case plan == "" && running == nil && req.GetManager() == "" && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
 		plan = g.Meta().GetRollout()
 	}
 	if plan == "" {
-		return nil, nil
+		return nil, nil, nil
 	}
 	parsed, err := s.parsePlan("rollout", plan)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return s.chooseCohort(g, parsed)
+	start, startRefusal := s.chooseCohort(g, parsed)
+	return start, startRefusal, nil
 }
 
-// chooseCohort returns the start of a rollout with its first cohort. Without one, the start is refused
-// only if the transaction turns out to stage something.
+// chooseCohort returns the start of a rollout with its first cohort. If there is no cohort, it returns the
+// start together with an error for checkStart.
 func (s *Service) chooseCohort(g *state.Group, plan *musterv1.RolloutPlan) (*musterv1.RolloutTransition, error) {
 	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{})
 	cohort, err := rollout.Start(g.Revision()+1, plan, planes)
@@ -69,6 +71,15 @@ func (s *Service) chooseCohort(g *state.Group, plan *musterv1.RolloutPlan) (*mus
 	return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: plan, Cohort: cohort, DataPlanes: connected}, err
 }
 
+// checkStart refuses a rollout without a cohort, but only if the transaction turns out to stage something.
+func (e *evaluation) checkStart() error {
+	if e.outcome.Answer.GetRollout() == 0 {
+		return nil
+	}
+	return e.startRefusal
+}
+
+// changeRolloutOf returns the transaction of an operator's transition.
 func changeRolloutOf(req *musterv1.ChangeRolloutRequest) (*transaction, error) {
 	switch req.GetAction() {
 	case musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE, musterv1.RolloutAction_ROLLOUT_ACTION_RESUME,
@@ -81,7 +92,7 @@ func changeRolloutOf(req *musterv1.ChangeRolloutRequest) (*transaction, error) {
 		// Pausing and resuming in turn would otherwise make revisions without limit.
 		counted: req.GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_RESUME,
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_ChangeRollout{ChangeRollout: req}},
-		command: func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
+		command: func(g *state.Group) (draft, error) {
 			t := &musterv1.RolloutTransition{Action: req.GetAction(), Id: g.Rollout().GetId(), Step: g.Rollout().GetStep()}
 			if req.GetId() != 0 {
 				t.Id = req.GetId()
@@ -89,13 +100,13 @@ func changeRolloutOf(req *musterv1.ChangeRolloutRequest) (*transaction, error) {
 			if req.Step != nil {
 				t.Step = req.GetStep()
 			}
-			return &musterv1.CommitCommand{Message: req.GetMessage(), Rollout: t}, nil, nil
+			return draft{commit: &musterv1.CommitCommand{Message: req.GetMessage(), Rollout: t}}, nil
 		},
 	}, nil
 }
 
 // refreshForCohort fetches the other servers' data planes if a transaction may start a rollout, so that
-// those that have just connected can be in its cohort. Other writes do not wait for that.
+// newly connected data planes can be in its cohort. Other writes do not wait for a refresh.
 func (s *Service) refreshForCohort(ctx context.Context, tx *transaction) {
 	req := tx.forward.GetCommit()
 	g, found := s.cfg.Store.State().Group(tx.group)
@@ -174,37 +185,46 @@ func onlyTransition(commit *musterv1.CommitCommand) bool {
 	return commit.GetRollout() != nil && len(commit.GetChanges()) == 0 && commit.GetRollbackTo() == 0
 }
 
-// beyondAbort returns an outcome that includes an abort as a change of the stable side. Only that is validated,
-// because most data planes serve the restored objects already, and they must not block an emergency fix.
-func beyondAbort(before *state.Group, after state.Outcome) state.Outcome {
+// aborts reports whether a command aborts the rollout.
+func aborts(commit *musterv1.CommitCommand) bool {
+	return commit.GetRollout().GetAction() == musterv1.RolloutAction_ROLLOUT_ACTION_ABORT
+}
+
+// checkAbort validates the changes that come with an abort, as changes of the stable side. The restored objects
+// are not validated: most data planes serve them already, and they must not block an emergency fix.
+func (s *Service) checkAbort(ctx context.Context, e *evaluation) error {
 	staged := map[resource.Key]bool{}
-	for _, c := range before.Staged() {
+	for _, c := range e.before.Staged() {
 		staged[c.Key] = true
 	}
-	after.Changes = slices.DeleteFunc(after.Group.StableChanges(before), func(c state.Change) bool {
+	own := e.outcome
+	own.Changes = slices.DeleteFunc(own.Group.StableChanges(e.before), func(c state.Change) bool {
 		return staged[c.Key] && c.Result() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED
 	})
-	return after
+	// The compilation is of no use, because it lacks the restored objects' new entries.
+	_, err := s.checkChanges(ctx, e, nil, e.before.Stable(), own)
+	return err
 }
 
 // checkStable validates what a transaction does to the stable side of a rollout.
-func (s *Service) checkStable(ctx context.Context, tx *transaction, before, after *state.Group, learns bool) (resource.Problems, error) {
+func (s *Service) checkStable(ctx context.Context, e *evaluation) error {
+	after := e.outcome.Group
 	if after.Rollout() == nil {
-		return nil, nil
+		return nil
 	}
-	outcome := state.Outcome{Group: after.Stable(), Changes: after.StableChanges(before)}
-	if len(outcome.Changes) == 0 {
-		return nil, nil
+	stable := state.Outcome{Group: after.Stable(), Changes: after.StableChanges(e.before)}
+	if len(stable.Changes) == 0 {
+		return nil
 	}
-	if err := s.checkRoom(before.Stable(), outcome.Group); err != nil { // an abort checks nothing
-		return nil, err
+	if err := s.checkRoom(e.before.Stable(), stable.Group); err != nil { // a later abort checks no quota
+		return err
 	}
-	problems, err := s.checkSecrets(outcome.Group, outcome.Changes, learns)
-	if problems = append(problems, s.checkReferences(outcome.Group.View(), outcome.Changes)...); err == nil && len(problems) == 0 {
-		_, problems, err = s.trial(ctx, tx, nil, before.Stable(), outcome)
+	_, problems, err := s.trial(ctx, e, nil, e.before.Stable(), stable)
+	if err != nil {
+		return err
 	}
 	for i := range problems {
 		problems[i].Message = fmt.Sprintf("on the stable side of rollout %d: %s", after.Rollout().GetId(), problems[i].Message)
 	}
-	return problems, err
+	return e.refuse(problems)
 }

@@ -17,28 +17,32 @@ import (
 // commitTimeout bounds a transaction when the call has no deadline.
 const commitTimeout = 10 * time.Second
 
-// transaction is what Commit and Rollback have in common.
+// transaction is a write to a group, such as a commit, a rollback or a change of its level or rollout.
 type transaction struct {
 	group     string // id or name
 	requestID string
 	dryRun    bool
-	counted   bool // against the quota of changes, or need not be
+	counted   bool // it has been counted against the quota of changes, or is exempt
 	// slack is compile.Limit.Slack.
 	slack uint32
-	// keyShards is CommitCommand.key_shards. It is set only while evaluate repeats itself.
-	keyShards bool
-	// command returns the command for the group as it is, and warnings about its objects.
-	command func(g *state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error)
-	// secrets are those that the transaction needs and the group may not have, by reference.
+	// command returns the command for the group as it is. It is called for each evaluation.
+	command func(g *state.Group) (draft, error)
+	// secrets holds the secrets that the transaction needs and the group may not have, by reference.
 	secrets map[string]string
 	// documents holds the discovery documents that it has tried to read, by URL, with nil or the error.
 	documents map[string]error
-	// startRefusal, which command sets, is returned if the transaction would start a rollout.
-	startRefusal error
 	// seen is the revision of the group that this server had when the call began.
 	seen uint64
 	// forward is the request as another server gets it, without the author.
 	forward *musterv1.WriteRequest
+}
+
+// draft is the command of a transaction before validation.
+type draft struct {
+	commit   *musterv1.CommitCommand
+	warnings []*musterv1.Warning // about its objects
+	// startRefusal is why the rollout that the command requests cannot start; see checkStart.
+	startRefusal error
 }
 
 // write commits a transaction, or forwards it to the leader, which alone knows the pending
@@ -117,8 +121,7 @@ func (s *Service) commit(ctx context.Context, tx *transaction) (*musterv1.Commit
 			}
 			return p.answer(res.Commit), err
 		}
-		var unknown *unknownSecrets
-		if errors.As(p.invalid, &unknown) {
+		if unknown, ok := errors.AsType[*unknownSecrets](p.invalid); ok {
 			if err := s.lookUp(ctx, tx, p.group.ID(), unknown); err != nil {
 				return nil, err
 			}
@@ -197,8 +200,7 @@ func (s *Service) propose(ctx context.Context, tx *transaction) (*proposal, erro
 		tx.counted = true
 	}
 	// The state machine refuses the command on any other content than this.
-	commit := p.command.GetCommit()
-	commit.ExpectedRevision, commit.JudgedOn = proto.Uint64(p.group.Revision()), proto.Uint64(p.group.Mark())
+	p.commit.ExpectedRevision, p.commit.JudgedOn = proto.Uint64(p.group.Revision()), proto.Uint64(p.group.Mark())
 	wait := s.cfg.Store.Begin(ctx, p.command)
 	pending := pipeline.add(p.outcome.Group, p.compiled)
 	p.result = func() (state.Result, error) {
@@ -219,7 +221,7 @@ func (s *Service) dryRun(ctx context.Context, tx *transaction) (*musterv1.Commit
 	return e.answer(e.outcome.Answer), nil
 }
 
-// preview returns what a dry run makes of its group.
+// preview evaluates a transaction on the newest committed state, with the secrets and documents that it needs.
 func (s *Service) preview(ctx context.Context, tx *transaction) (*evaluation, error) {
 	g, err := s.readGroup(ctx, tx.group, false)
 	if err != nil {
@@ -238,8 +240,7 @@ func (s *Service) preview(ctx context.Context, tx *transaction) (*evaluation, er
 		s.readDocuments(ctx, tx, unread)
 		e, err = evaluate()
 	}
-	var unknown *unknownSecrets
-	if errors.As(err, &unknown) {
+	if unknown, ok := errors.AsType[*unknownSecrets](err); ok {
 		if err := s.lookUp(ctx, tx, g.ID(), unknown); err != nil {
 			return nil, err
 		}
