@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"fmt"
+	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -111,8 +113,8 @@ func (s *Service) lookUp(ctx context.Context, tx *transaction, group string, unk
 func (s *Service) commitLearned(ctx context.Context, group, message string, secrets map[string]string, deleted ...string) error {
 	tx := &transaction{
 		group: group, secrets: secrets, counted: true, slack: secretsSlack,
-		command: func(*state.Group) (*musterv1.CommitCommand, []*musterv1.Warning, error) {
-			return &musterv1.CommitCommand{Message: message, DeletedSecrets: deleted}, nil, nil
+		command: func(*state.Group) (draft, error) {
+			return draft{commit: &musterv1.CommitCommand{Message: message, DeletedSecrets: deleted}}, nil
 		},
 	}
 	ctx, cancel := context.WithTimeout(auth.WithIdentity(ctx, auth.Identity{Name: secretsAuthor}), commitTimeout)
@@ -125,4 +127,21 @@ func (s *Service) commitLearned(ctx context.Context, group, message string, secr
 		})
 	}
 	return err
+}
+
+// onBothSides returns the references of the group, and during a rollout also those of its stable side.
+func onBothSides(g *state.Group, references func(state.View) iter.Seq[string]) []string {
+	refs := slices.Collect(references(g.View()))
+	if g.Rollout() == nil {
+		return refs
+	}
+	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(refs, references(g.Stable().View())))))
+}
+
+// secretOf returns a secret or discovery document that either side has.
+func secretOf(g *state.Group, ref string) (string, bool) {
+	if secret, known := g.View().Secret(ref); known {
+		return secret, true
+	}
+	return g.Stable().View().Secret(ref)
 }

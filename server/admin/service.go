@@ -49,15 +49,6 @@ type Compiler interface {
 	Withheld(group string) string
 }
 
-// limitedCompiler is a Compiler that can enforce the limit on the compiled size, as the publisher
-// does.
-type limitedCompiler interface {
-	// TrialWithin is Trial. It stops with a *compile.SizeError or the error of ctx.
-	TrialWithin(ctx context.Context, limit compile.Limit, base *compile.Compiled, before, after *state.Group, changes []state.Change) (*compile.Compiled, resource.Problems, error)
-	// Compiled returns what this server serves for a group, or nil.
-	Compiled(group string) *compile.Compiled
-}
-
 // Fleet is the registry of data planes.
 type Fleet interface {
 	List(group string, opts fleet.ListOptions) []*musterv1.DataPlane
@@ -138,8 +129,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Service implements the services of admin.proto, fleet.proto, cluster.proto and access.proto.
-// Its methods may be called concurrently.
+// Service implements the services that Register adds. Its methods may be called concurrently.
 type Service struct {
 	musterv1.UnimplementedAccessServiceServer
 	musterv1.UnimplementedAdminServiceServer
@@ -150,6 +140,7 @@ type Service struct {
 	musterv1.UnimplementedJoinTokenServiceServer
 	musterv1.UnimplementedRolloutServiceServer
 	cfg       Config
+	backend   backend
 	pipelines pipelines
 	// dryRuns lets a group have one dry run at a time. Its pipelines never have pending commits.
 	dryRuns pipelines
@@ -172,7 +163,7 @@ var (
 // New returns the services.
 func New(cfg Config) *Service {
 	cfg.useOldFields()
-	s := &Service{cfg: cfg}
+	s := &Service{cfg: cfg, backend: newBackend(cfg)}
 	s.level2, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
@@ -262,4 +253,20 @@ func (s *Service) readGroup(ctx context.Context, idOrName string, stale bool) (*
 		return nil, &state.NotFoundError{Group: idOrName}
 	}
 	return g, nil
+}
+
+// groupOf returns a group by id or name as this server has it.
+func (s *Service) groupOf(idOrName string) (*state.Group, error) {
+	if g, ok := s.cfg.Store.State().Group(idOrName); ok {
+		return g, nil
+	}
+	return nil, &state.NotFoundError{Group: idOrName}
+}
+
+// groupID returns the id of a group by id or name, or what was given when there is no such group.
+func (s *Service) groupID(idOrName string) string {
+	if g, err := s.groupOf(idOrName); err == nil {
+		return g.ID()
+	}
+	return idOrName
 }
