@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -143,7 +144,7 @@ func (k *kubernetes) balancing(i ingress, to plugins, up *musterv1.Upstream) {
 			config["secure"] = true
 		}
 		if !k.accepts("affinity-cookie", map[string]any{}) {
-			k.left(affinity, "is skipped: it needs feature level 4", "")
+			k.left(affinity, "is skipped: it needs feature "+level.AffinityCookies.String(), "")
 			return
 		}
 		k.add(to, resource.WhereService, "affinity-cookie", config, affinity)

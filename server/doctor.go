@@ -164,7 +164,7 @@ func (d doctorService) GetDebugInfo(ctx context.Context, req *musterv1.GetDebugI
 	report, err := d.s.reportOf(ctx, id, &musterv1.ServerReportRequest{Debug: true})
 	if err != nil {
 		// Not Unavailable, which would make clients try the other servers.
-		return nil, status.Errorf(codes.FailedPrecondition, "server %s is unreachable or below level %s: %v", id, level.Fourth, err)
+		return nil, status.Errorf(codes.FailedPrecondition, "server %s is unreachable or below %s: %v", id, level.Diagnostics, err)
 	}
 	return report.GetDebug(), nil
 }

@@ -27,10 +27,11 @@ func (p levelPlugins) Check(name string, where resource.Where, config *structpb.
 	if where != resource.WhereRoute && where != resource.WhereService {
 		return problems
 	}
-	if path := p.lacks(routeResource(&musterv1.Route{Plugins: plugins{name: config}})); path != "" {
+	route, has := routeResource(&musterv1.Route{Plugins: plugins{name: config}}), level.Level(p.Level)
+	if path := p.lacks(route); path != "" {
 		problems = append(problems, resource.Problem{
 			Path: strings.TrimPrefix(strings.TrimPrefix(path, "route.plugins."+name), "."), Code: resource.CodeUnsupported,
-			Message: "needs feature level " + level.Newest.String() + ", and the group has level " + level.Level(p.Level).String(),
+			Message: "needs feature level " + level.Of(route, has).String() + ", and the group has level " + has.String(),
 		})
 	}
 	return problems

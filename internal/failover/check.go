@@ -62,10 +62,10 @@ func (o release) lacks(what string, cause Cause, st error) error {
 	return &Error{Cause: cause, message: msg, status: st}
 }
 
-// Require refuses what needs a level that the server lacks.
-func Require(ctx context.Context, conn grpc.ClientConnInterface, need level.Level, what string) error {
+// Require refuses a request that needs a feature which the server lacks.
+func Require(ctx context.Context, conn grpc.ClientConnInterface, need level.Feature, what string) error {
 	o, err := serverOf(ctx, conn)
-	if err == nil && o.level < need {
+	if err == nil && !o.level.Has(need) {
 		return o.lacks(what, MissingFeature, status.Error(codes.FailedPrecondition, what))
 	}
 	return err
@@ -86,9 +86,9 @@ func explainUnimplemented(ctx context.Context, conn grpc.ClientConnInterface, me
 func CheckLevel(ctx context.Context, conn grpc.ClientConnInterface, req *musterv1.CommitRequest) error {
 	var err error
 	if plan := req.GetRollout(); plan != "" && plan != "none" {
-		err = Require(ctx, conn, level.Fourth, "a rollout")
+		err = Require(ctx, conn, level.Rollouts, "a rollout")
 	} else if len(req.GetPreconditions()) > 0 {
-		err = Require(ctx, conn, level.Fourth, "preconditions")
+		err = Require(ctx, conn, level.Preconditions, "preconditions")
 	}
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ const (
 	APISIXOrder Feature = 4
 	// ClosedConditions: A route responds with 503 if one of its plugins has a condition on a variable that an earlier plugin sets.
 	ClosedConditions Feature = 4
-	// ClosedAuthConflicts: A route responds with 503 if its authentication would not be enforced as written: `key-auth` beside
+	// ClosedAuthConflicts: A route responds with 503 if its authentication is not enforced as written below the level: `key-auth` beside
 	// `basic-auth` or `jwt-auth`, a `multi-auth` with an `anonymous_consumer` before its last plugin, or a `forward-auth` or `opa`
 	// that takes `X-Consumer-Username` from its service while consumers are authenticated or restricted. If a global rule takes
 	// that header, the group's revisions are withheld. Use `multi-auth`, or have the service use another header.
@@ -90,6 +90,10 @@ const (
 	SplitToServiceUpstreams Feature = 4
 	// BreakerResponses: `api-breaker` can respond with 502 and with a body of its own.
 	BreakerResponses Feature = 4
+	// AffinityCookies: The ingress controller converts ingress-nginx's session affinity, to `affinity-cookie`.
+	AffinityCookies Feature = 4
+	// MoreJWTAlgorithms: `jwt-auth` has algorithms other than HS256 and RS256.
+	MoreJWTAlgorithms Feature = 4
 	// AnyCaseBasic: `basic-auth` accepts the word `Basic` in any case.
 	AnyCaseBasic Feature = 4
 	// AddressesWithPorts: `real-ip` and `trusted_proxies` accept a client address with a port.

@@ -102,7 +102,7 @@ func (s *Service) changeKeys(ctx context.Context, requestID string, change *must
 	for range s.cfg.Store.State().APIKeys() {
 		return s.commitKeys(ctx, requestID, change) // the log has such entries already
 	}
-	if err := s.requireServers(ctx, level.Oldest, "an API key outside the key file"); err != nil {
+	if err := s.requireServers(ctx, level.StoredAPIKeys, "an API key outside the key file"); err != nil {
 		return err
 	}
 	return s.commitKeys(ctx, requestID, change)

@@ -42,7 +42,7 @@ func (s *Service) rotateAuthority(ctx context.Context, req *musterv1.RotateAutho
 	if err != nil {
 		return err
 	}
-	if err := s.requireServers(ctx, level.Fourth, "a rotation of the CA"); err != nil {
+	if err := s.requireServers(ctx, level.CARotation, "a rotation of the CA"); err != nil {
 		return err
 	}
 	next := req.GetAuthority()

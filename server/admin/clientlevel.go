@@ -17,7 +17,7 @@ import (
 // A command line converts objects to YAML and back, and loses the fields that it does not know.
 // It must therefore neither read nor replace an object that has any.
 
-// rememberedConnections bounds Service.level2.
+// rememberedConnections bounds Service.legacyClients.
 const rememberedConnections = 4096
 
 // clientLevel returns the level of the caller. Programs other than the command line that state none
@@ -30,19 +30,19 @@ func (s *Service) clientLevel(ctx context.Context) level.Level {
 	if len(agent) == 0 || !strings.HasPrefix(agent[0], "muster-cli/") {
 		return level.Newest
 	}
-	if p, ok := peer.FromContext(ctx); ok && s.level2.Contains(p.Addr) && !strings.Contains(agent[0], firstRelease) {
+	if p, ok := peer.FromContext(ctx); ok && s.legacyClients.Contains(p.Addr) && !ofFirstRelease(agent[0]) {
 		return level.Oldest
 	}
 	return level.First
 }
 
-// noteLevel2 records that the caller's connection may be that of a command line of level 2. Neither
+// noteLegacyClient records that the caller's connection may be that of a command line of level 2. Neither
 // released command line states a level, and a build may lack its version. Before it replaces an
-// object, that of level 2 lists resources with `settings` or gets the object, on the same connection.
-// That of level 1 never sets `settings`, and gets an object only to print it.
-func (s *Service) noteLevel2(ctx context.Context) {
+// object, a command line of level 2 lists resources with `settings` or gets the object, on the same connection.
+// One of level 1 never sets `settings`, and gets an object only to print it.
+func (s *Service) noteLegacyClient(ctx context.Context) {
 	if p, ok := peer.FromContext(ctx); ok && s.clientLevel(ctx) == level.First {
-		s.level2.Add(p.Addr, struct{}{}) // a pointer, which no later connection can have
+		s.legacyClients.Add(p.Addr, struct{}{}) // a pointer, which no later connection can have
 	}
 }
 

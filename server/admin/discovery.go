@@ -38,7 +38,7 @@ func (s *Service) documentRefusal(v state.View, at string, used func() int) erro
 		return errors.New("the field is not a plain URL")
 	case !discovery.Hosts(s.cfg.DiscoveryHosts).Allows(at):
 		return discovery.ErrNotAllowed
-	case v.Level() < level.Fourth:
+	case !v.Level().Has(level.DiscoveryDocuments):
 		return fmt.Errorf("the group has level %s", v.Level())
 	case used() > maxDocuments:
 		return fmt.Errorf("the group uses more than %d documents", maxDocuments)
@@ -113,16 +113,14 @@ func (s *Service) openIDWarnings(tx *transaction, v state.View, changes []*muste
 			warn("discovery", fmt.Sprintf("the document was not read (%v); without it muster has to guess %s", cause, strings.Join(openid.Derived(e.Resource), ", ")),
 				"let the servers read it, or copy these to the fields of the same names and the issuer to claim_validator.issuer.valid_issuers")
 		}
-		if v.Level() >= level.Fourth {
-			continue
+		config := openid.Config(e.Served())
+		if f := level.KeyCacheTime; !v.Level().Has(f) && config["jwk_expires_in"] != nil {
+			warn("jwk_expires_in", fmt.Sprintf("has no effect below %s: Envoy fetches the keys every 10 minutes", f), fmt.Sprintf("raise the group to %s", f))
 		}
-		config, raise := openid.Config(e.Served()), fmt.Sprintf("raise the group to level %s", level.Fourth)
-		if config["jwk_expires_in"] != nil {
-			warn("jwk_expires_in", "has no effect below level 4: Envoy fetches the keys every 10 minutes", raise)
-		}
-		if !config["bearer_only"].GetBoolValue() && config["token_endpoint_auth_method"].GetStringValue() != "client_secret_post" &&
+		if f := level.EncodedClientSecret; !v.Level().Has(f) && !config["bearer_only"].GetBoolValue() && config["token_endpoint_auth_method"].GetStringValue() != "client_secret_post" &&
 			strings.ContainsAny(config["client_secret"].GetStringValue(), "+%") {
-			warn("client_secret", "is sent unencoded below level 4, so the provider may misread it", raise+", or set token_endpoint_auth_method: client_secret_post")
+			warn("client_secret", fmt.Sprintf("is sent unencoded below %s, so the provider may misread it", f),
+				fmt.Sprintf("raise the group to %s, or set token_endpoint_auth_method: client_secret_post", f))
 		}
 	}
 	return warnings

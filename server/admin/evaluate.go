@@ -126,7 +126,7 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 		return nil, err
 	}
 	if compiled != nil {
-		if compiled.LeftShards() && e.before.View().Level() >= level.Fourth && !e.commit.GetKeyShards() {
+		if compiled.LeftShards() && e.before.View().Level().Has(level.KeptKeyShards) && !e.commit.GetKeyShards() {
 			return nil, errLeavesShards
 		}
 		for _, v := range violationsOf(compiled.Warnings(), e.commit.GetChanges()) {

@@ -15,8 +15,7 @@ import (
 // fix is a security fix that the servers alone cannot deliver. Fixes that older gateways accept apply
 // at every level and are not listed.
 type fix struct {
-	// level is the first that has the fix.
-	level level.Level
+	feature level.Feature
 	// compiled is set if the fix is in the compiler's output, so that the group needs the level.
 	// Otherwise it is in the embedded gateway, and each gateway needs it.
 	compiled bool
@@ -35,7 +34,7 @@ func fixes() []fix { return append(generalFixes(), addressFixes()...) }
 
 func generalFixes() []fix {
 	return []fix{{
-		level: 3,
+		feature: level.ClientCAOnOpenConnections,
 		field: func(r *musterv1.Resource) string {
 			if r.GetSsl().GetClient() == nil {
 				return ""
@@ -44,22 +43,22 @@ func generalFixes() []fix {
 		},
 		fault: "connections that were opened before this CA was set are served without a client certificate",
 	}, {
-		level: 4, script: true,
+		feature: level.RequiredClaims, script: true,
 		field: requiredClaims,
 		fault: "tokens are accepted without these claims, or with claims that are not numbers",
 	}, {
-		level: 4, script: true,
+		feature: level.SingleTokenParameter, script: true,
 		field: func(r *musterv1.Resource) string { return pluginWith(r, "jwt-auth", "") },
 		fault: "if a client repeats the token's query parameter, the upstream gets a token that was not verified",
 	}, {
-		level: 4, script: true,
+		feature: level.PrivateCacheEntries, script: true,
 		field: func(r *musterv1.Resource) string { return pluginWith(r, "proxy-cache", "") },
 		fault: "one caller can get a response or a response-rewrite header that was made for another",
 	}, {
-		level: 4, compiled: true, field: unverifiedProvider,
-		fault: "the identity provider's certificate is not verified; from level 4 it is, unless ssl_verify is false",
+		feature: level.VerifiedProviders, compiled: true, field: unverifiedProvider,
+		fault: "the identity provider's certificate is not verified; from " + level.VerifiedProviders.String() + " it is, unless ssl_verify is false",
 	}, {
-		level: 4, compiled: true,
+		feature: level.StrictBearer, compiled: true,
 		field: func(r *musterv1.Resource) string { return pluginWith(r, "openid-connect", "bearer_only") },
 		fault: "a client with a valid token can send the upstream another one, which is not verified, in Authorization",
 	}}
@@ -90,11 +89,11 @@ func (f fix) missingAt(g *state.Group, fleet fleetOf) (who, hint string) {
 		if !f.script {
 			relays = nil
 		}
-		if older := olderThan(f.level, planes, relays); older != "" {
+		if older := olderThan(f.feature.Level(), planes, relays); older != "" {
 			return older, "upgrade them"
 		}
-	} else if l := g.View().Level(); l < f.level {
-		return fmt.Sprintf("group %s (level %s)", g.ID(), l), fmt.Sprintf("raise the group to level %s", f.level)
+	} else if l := g.View().Level(); !l.Has(f.feature) {
+		return fmt.Sprintf("group %s (level %s)", g.ID(), l), fmt.Sprintf("raise the group to %s", f.feature)
 	}
 	return "", ""
 }

@@ -3,13 +3,14 @@ package admin
 import (
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // addressFixes are those for the client's address, and for forward-auth, which passes it on.
 func addressFixes() []fix {
 	return []fix{{
-		level: 4, compiled: true,
+		feature: level.AddressesWithPorts, compiled: true,
 		field: func(r *musterv1.Resource) string {
 			if r.GetSettings().GetTrustedProxies() != nil {
 				return "trusted_proxies"
@@ -18,13 +19,13 @@ func addressFixes() []fix {
 		},
 		fault: "a client whose address the proxy reports with a port is taken for the proxy",
 	}, {
-		level: 4,
-		field: func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "upstream_headers") },
-		fault: "a client's own header can reach the upstream in another spelling, or while allow_degradation applies",
+		feature: level.ClearedAuthHeaders,
+		field:   func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "upstream_headers") },
+		fault:   "a client's own header can reach the upstream in another spelling, or while allow_degradation applies",
 	}, {
-		level: 4,
-		field: func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "allow_degradation") },
-		fault: "a rejection with a body above 1 MiB, or a client that closes its side of the connection, is taken for an outage, and the request passes",
+		feature: level.StrictDegradation,
+		field:   func(r *musterv1.Resource) string { return pluginWith(r, "forward-auth", "allow_degradation") },
+		fault:   "a rejection with a body above 1 MiB, or a client that closes its side of the connection, is taken for an outage, and the request passes",
 	}}
 }
 

@@ -31,7 +31,7 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 		return nil, toStatus(err)
 	}
 	if g.GetMinDataPlanes() > 0 {
-		if err := s.requireServers(ctx, level.Fourth, "group."+state.FieldMinDataPlanes); err != nil {
+		if err := s.requireServers(ctx, level.MinDataPlanes, "group."+state.FieldMinDataPlanes); err != nil {
 			return nil, toStatus(err)
 		}
 	}
@@ -104,18 +104,18 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 		err = checkGroupName(req.GetGroup())
 	}
 	if err == nil && slices.Contains(fields, state.FieldManagedBy) {
-		err = s.requireServers(ctx, level.Oldest, "group.managed_by")
+		err = s.requireServers(ctx, level.ManagedGroups, "group.managed_by")
 	}
 	if err == nil && slices.Contains(fields, state.FieldMinDataPlanes) {
-		err = s.requireServers(ctx, level.Fourth, "group."+state.FieldMinDataPlanes)
+		err = s.requireServers(ctx, level.MinDataPlanes, "group."+state.FieldMinDataPlanes)
 	}
 	if err == nil && slices.Contains(fields, state.FieldRollout) {
-		if err = s.requireServers(ctx, level.Fourth, "group."+state.FieldRollout); err == nil {
+		if err = s.requireServers(ctx, level.Rollouts, "group."+state.FieldRollout); err == nil {
 			err = s.checkDefaultPlan(ctx, req.GetGroup().GetRollout())
 		}
 	}
 	if err == nil && req.GetExpectedUpdatedAt() != nil {
-		err = s.requireServers(ctx, level.Fourth, "expected_updated_at")
+		err = s.requireServers(ctx, level.GroupPreconditions, "expected_updated_at")
 		if slices.Contains(fields, fieldLevel) {
 			err = &state.InvalidError{Field: "expected_updated_at", Reason: "does not apply to a change of the level"}
 		}

@@ -33,8 +33,12 @@ func (s *Service) oldestServer(ctx context.Context, need level.Level) (level.Lev
 	return s.cfg.OldestServer(ctx, need)
 }
 
-// requireServers refuses what needs a level that a server of the cluster may lack.
-func (s *Service) requireServers(ctx context.Context, need level.Level, what string) error {
+// requireServers refuses a request that needs a feature which a server of the cluster may lack.
+func (s *Service) requireServers(ctx context.Context, f level.Feature, what string) error {
+	return s.requireLevel(ctx, f.Level(), what)
+}
+
+func (s *Service) requireLevel(ctx context.Context, need level.Level, what string) error {
 	if s.cfg.Outdated != nil {
 		return s.cfg.Outdated(ctx)
 	}
@@ -54,7 +58,7 @@ func (s *Service) checkServers(ctx context.Context, changes []*musterv1.Change) 
 		if need == has {
 			continue
 		}
-		if err := s.requireServers(ctx, need, fmt.Sprintf("%s: %s", resource.KeyOf(put), (need-1).Lacks(put))); err != nil {
+		if err := s.requireLevel(ctx, need, fmt.Sprintf("%s: %s", resource.KeyOf(put), (need-1).Lacks(put))); err != nil {
 			return err
 		}
 		has = need
@@ -65,31 +69,35 @@ func (s *Service) checkServers(ctx context.Context, changes []*musterv1.Change) 
 // checkSizeForServers refuses a command that a server of level 1 could not read.
 func (s *Service) checkSizeForServers(ctx context.Context, cmd *musterv1.Command) error {
 	const addedLater = 64 // the expected revision and mark
-	if has, _ := s.oldestServer(ctx, level.First); has > level.First || proto.Size(cmd)+addedLater <= level.MaxCommitAtFirst {
+	if has, _ := s.oldestServer(ctx, level.First); has.Has(level.LargeTransactions) || proto.Size(cmd)+addedLater <= level.MaxCommitAtFirst {
 		return nil
 	}
-	return s.requireServers(ctx, level.Oldest, fmt.Sprintf("a transaction of more than %d MiB", level.MaxCommitAtFirst>>20))
+	return s.requireServers(ctx, level.LargeTransactions, fmt.Sprintf("a transaction of more than %d MiB", level.MaxCommitAtFirst>>20))
 }
 
 // checkGroupLevel refuses objects above the group's level: the changed ones, or all when the level
 // is lowered.
 func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resource.Problems) {
-	check := func(e *state.Entry, hint string) {
+	check := func(e *state.Entry, stored bool) {
 		if path := l.Lacks(e.Resource); path != "" {
+			needs, hint := level.Of(e.Resource, l), "remove it before you lower the level"
+			if !stored {
+				hint = fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), needs)
+			}
 			problems = append(problems, resource.Problem{
 				Object: e.Key, Path: withoutKind(path), Code: resource.CodeUnsupported, Hint: hint,
-				Message: fmt.Sprintf("needs level %s, and group %q has level %s", level.Of(e.Resource, l), after.Group.ID(), l),
+				Message: fmt.Sprintf("needs level %s, and group %q has level %s", needs, after.Group.ID(), l),
 			})
 		}
 	}
 	if l < before {
 		for e := range after.Group.View().Entries() {
-			check(e, "remove it before you lower the level")
+			check(e, true)
 		}
 	}
 	for _, c := range after.Changes {
 		if c.After != nil {
-			check(c.After, fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), level.Newest))
+			check(c.After, false)
 		}
 	}
 	return problems
@@ -124,7 +132,7 @@ func (s *Service) checkRequestedLevel(ctx context.Context, l level.Level) error 
 	case l == level.Oldest:
 		return nil // stored as in groups without a level
 	}
-	return s.requireServers(ctx, l, "group.level")
+	return s.requireLevel(ctx, l, "group.level")
 }
 
 // setLevel changes the level of a group, as a revision.
@@ -143,7 +151,7 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 	if err := s.checkRequestedLevel(ctx, l); err != nil {
 		return err
 	}
-	if err := s.requireServers(ctx, level.Third, "a change of group.level"); err != nil {
+	if err := s.requireServers(ctx, level.GroupLevels, "a change of group.level"); err != nil {
 		return err
 	}
 	if l > g.View().Level() && !req.GetForce() {

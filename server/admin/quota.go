@@ -41,10 +41,10 @@ func (s *Service) GetQuota(ctx context.Context, req *musterv1.GetQuotaRequest) (
 func (s *Service) SetQuota(ctx context.Context, req *musterv1.SetQuotaRequest) (*musterv1.SetQuotaResponse, error) {
 	g, err := s.readGroup(ctx, req.GetGroup(), false)
 	if err == nil && g.Meta().GetQuota() == nil { // else the log has such entries already
-		err = s.requireServers(ctx, level.Oldest, "a quota")
+		err = s.requireServers(ctx, level.Quotas, "a quota")
 	}
-	if err == nil && state.QuotaLevel(req.GetQuota()) >= level.Fourth {
-		err = s.requireServers(ctx, level.Fourth, "a quota of compiled_bytes or deny_xds_resources")
+	if err == nil && state.QuotaLevel(req.GetQuota()).Has(level.CompilerQuotas) {
+		err = s.requireServers(ctx, level.CompilerQuotas, "a quota of compiled_bytes or deny_xds_resources")
 	}
 	if err != nil {
 		return nil, toStatus(err)

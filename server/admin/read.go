@@ -83,7 +83,7 @@ func (s *Service) getResource(ctx context.Context, req *musterv1.GetResourceRequ
 	if !ok {
 		return nil, &state.NotFoundError{Group: g.ID(), Key: key}
 	}
-	s.noteLevel2(ctx)
+	s.noteLegacyClient(ctx)
 	if err := checkReader(s.clientLevel(ctx), e.Resource); err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (s *Service) listResources(ctx context.Context, req *musterv1.ListResources
 		return nil, err
 	}
 	if req.GetSettings() {
-		s.noteLevel2(ctx)
+		s.noteLegacyClient(ctx)
 	}
 	client := s.clientLevel(ctx)
 	resp := &musterv1.ListResourcesResponse{Revision: revision}

@@ -35,7 +35,7 @@ func (s *Service) ReadmitCertificates(ctx context.Context, req *musterv1.Readmit
 		return nil, toStatus(err)
 	}
 	auth.Note(ctx, "action", "readmit certificates", "of", join.Subject{Role: holder.GetRole(), ID: holder.GetId()}.Name(), "for", ttl.String())
-	if err := s.requireServers(ctx, level.Fourth, "a readmission"); err != nil {
+	if err := s.requireServers(ctx, level.Readmissions, "a readmission"); err != nil {
 		return nil, toStatus(err)
 	}
 	cmd := s.command(ctx, "")

@@ -140,7 +140,7 @@ func (s *Service) reportSecrets(group, kind string, refs []string, failures map[
 
 // commitDeletions makes secrets stop working.
 func (s *Service) commitDeletions(ctx context.Context, group string, refs []string) error {
-	if err := s.requireServers(ctx, level.Fourth, "removing a secret"); err != nil {
+	if err := s.requireServers(ctx, level.DeletedSecrets, "removing a secret"); err != nil {
 		return err
 	}
 	return s.commitLearned(ctx, group, secretsMessage("deleted", refs), nil, refs...)

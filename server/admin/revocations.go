@@ -20,7 +20,7 @@ func (s *Service) RevokeCertificates(ctx context.Context, req *musterv1.RevokeCe
 	}
 	auth.Note(ctx, "action", "revoke certificates", "of", join.Subject{Role: r.GetRole(), ID: r.GetId()}.Name())
 	if s.cfg.Store.State().Revoked() == nil {
-		if err := s.requireServers(ctx, level.Oldest, "a revocation"); err != nil {
+		if err := s.requireServers(ctx, level.Revocations, "a revocation"); err != nil {
 			return nil, toStatus(err)
 		}
 	}

@@ -36,7 +36,7 @@ func (s *Service) checkDefaultPlan(ctx context.Context, plan string) error {
 	if _, err := s.parsePlan("group.rollout", plan); err != nil {
 		return err
 	}
-	return s.requireServers(ctx, level.Fourth, "group.rollout")
+	return s.requireServers(ctx, level.Rollouts, "group.rollout")
 }
 
 // GetRollout implements RolloutService.
@@ -83,7 +83,7 @@ func (s *Service) ChangeRollout(ctx context.Context, req *musterv1.ChangeRollout
 	tx, err := changeRolloutOf(req)
 	// Every leader of a cluster with a rollout knows this request, and an older follower must not block an abort.
 	if g, found := s.cfg.Store.State().Group(req.GetGroup()); err == nil && (!found || g.Rollout() == nil) {
-		err = s.requireServers(ctx, level.Fourth, "a rollout")
+		err = s.requireServers(ctx, level.Rollouts, "a rollout")
 	}
 	if err != nil {
 		return nil, toStatus(err)

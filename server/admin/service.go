@@ -146,8 +146,8 @@ type Service struct {
 	dryRuns pipelines
 	rates   changeRates
 	watches watches
-	// level2 holds the connections that noteLevel2 recorded.
-	level2 *lru.Cache[net.Addr, struct{}]
+	// legacyClients holds the connections that noteLegacyClient recorded.
+	legacyClients *lru.Cache[net.Addr, struct{}]
 
 	draining context.Context // ends with Drain
 	drain    context.CancelFunc
@@ -164,7 +164,7 @@ var (
 func New(cfg Config) *Service {
 	cfg.useOldFields()
 	s := &Service{cfg: cfg, backend: newBackend(cfg)}
-	s.level2, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
+	s.legacyClients, _ = lru.New[net.Addr, struct{}](rememberedConnections) // fails only for a size below 1
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
 }

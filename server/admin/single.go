@@ -22,7 +22,7 @@ func (s *Service) checkServersKnow(ctx context.Context, req *musterv1.CommitRequ
 	if len(req.GetPreconditions()) == 0 && req.GetSeriesBase() == 0 {
 		return nil
 	}
-	return s.requireServers(ctx, level.Fourth, "a write with preconditions or a series, such as any write of the API7 Admin API,")
+	return s.requireServers(ctx, level.Preconditions, "a write with preconditions or a series, such as any write of the API7 Admin API,")
 }
 
 func checkPreconditions(g *state.Group, preconditions []*musterv1.Precondition) error {

@@ -27,7 +27,7 @@ func (s *Service) checkRolloutRequest(ctx context.Context, req *musterv1.CommitR
 	case req.GetNow():
 		return &state.InvalidError{Field: "now", Reason: "cannot be combined with a rollout plan"}
 	}
-	return s.requireServers(ctx, level.Fourth, "a rollout")
+	return s.requireServers(ctx, level.Rollouts, "a rollout")
 }
 
 // transitionFor returns how a request changes the group's rollout; nil if it does not.

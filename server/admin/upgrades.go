@@ -11,8 +11,10 @@ import (
 	"github.com/musterhq/muster/server/fleet"
 )
 
-// firstRelease is in the version of programs of level 1, where their build recorded one.
-const firstRelease = "68ca236"
+// ofFirstRelease reports whether a version names the release of level 1, whose programs state no level.
+func ofFirstRelease(version string) bool {
+	return strings.Contains(version, level.First.Release().Commit)
+}
 
 // planesOf returns the data planes of a group with their levels and the warnings about versions.
 func (s *Service) planesOf(g *state.Group, opts fleet.ListOptions) []*musterv1.DataPlane {
@@ -31,7 +33,7 @@ func (s *Service) relaysOf(g *state.Group) []*musterv1.Relay {
 
 func withRelayLevels(relays []*musterv1.Relay) []*musterv1.Relay {
 	for _, r := range relays {
-		if r.Level = uint32(level.OrOldest(r.GetLevel())); strings.Contains(r.GetVersion(), firstRelease) {
+		if r.Level = uint32(level.OrOldest(r.GetLevel())); ofFirstRelease(r.GetVersion()) {
 			r.Level = uint32(level.First)
 		}
 	}
@@ -47,7 +49,7 @@ func levelOfPlane(dp *musterv1.DataPlane) level.Level {
 		return 0
 	case dp.GetLevel() != 0:
 		return level.Level(dp.GetLevel())
-	case strings.Contains(version, firstRelease), slices.ContainsFunc(dp.GetRefusals(), refusesCompression):
+	case ofFirstRelease(version), slices.ContainsFunc(dp.GetRefusals(), refusesCompression):
 		return level.First
 	}
 	return level.Oldest

@@ -16,7 +16,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// withdrawalWarnings warns at each changed field that Envoy and gateways below level 4 check only when a
+// withdrawalWarnings warns at each changed field that Envoy and older gateways check only when a
 // connection is opened, and says how long such connections last. It calls planes only if there is such a change.
 func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func() []*musterv1.DataPlane) (warnings []*musterv1.Warning) {
 	checksOnce := sync.OnceValues(func() (envoys, gateways []string) { return checkingOnConnect(planes()) })
@@ -58,7 +58,7 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 func checkedOnConnect(g *state.Group, changes []*musterv1.Change, before, after *musterv1.Resource) (field string, drains bool) {
 	if was, is := before.GetSsl().GetClient(), after.GetSsl().GetClient(); is != nil && !proto.Equal(was, is) {
 		if was != nil {
-			return "client", g.View().Level() >= level.Fourth
+			return "client", g.View().Level().Has(level.ClientCADrains)
 		}
 		for range g.View().All(musterv1.Kind_KIND_STREAM_ROUTE) { // HTTP requests are refused at once
 			return "client", true
@@ -96,7 +96,7 @@ func checkingOnConnect(planes []*musterv1.DataPlane) (envoys, gateways []string)
 		case dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE || strings.HasPrefix(dp.GetUserAgent(), "gRPC"):
 		case !strings.HasPrefix(dp.GetUserAgent(), "muster-gateway"):
 			envoys = append(envoys, dp.GetId())
-		case level.Level(dp.GetLevel()) < level.Fourth:
+		case !level.Level(dp.GetLevel()).Has(level.WithdrawnAccess):
 			gateways = append(gateways, dp.GetId())
 		}
 	}

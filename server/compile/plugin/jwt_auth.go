@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -54,7 +55,7 @@ requests get 401 with the body "Client authentication failed."
 The consumer's name is sent upstream in X-Consumer-Username. A token's alg must be the consumer's algorithm, and
 its exp and nbf must be numbers if it has them. A request that repeats the header or the parameter gets 401.
 
-Algorithms other than HS256 and RS256 need feature level 4. For HS384, HS512, PS256, PS384, PS512 and EdDSA,
+Algorithms other than HS256 and RS256 need feature ` + level.MoreJWTAlgorithms.String() + `. For HS384, HS512, PS256, PS384, PS512 and EdDSA,
 Envoy needs [an agent](extensions.md); without one it responds with 503 to the tokens of such consumers.`,
 		Example: `
 services:
