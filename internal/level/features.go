@@ -30,10 +30,11 @@ const (
 	APISIXOrder Feature = 4
 	// ClosedConditions: A route responds with 503 if one of its plugins has a condition on a variable that an earlier plugin sets.
 	ClosedConditions Feature = 4
-	// ClosedAuthConflicts: A route responds with 503 if its authentication is not enforced as written below the level: `key-auth` beside
-	// `basic-auth` or `jwt-auth`, a `multi-auth` with an `anonymous_consumer` before its last plugin, or a `forward-auth` or `opa`
-	// that takes `X-Consumer-Username` from its service while consumers are authenticated or restricted. If a global rule takes
-	// that header, the group's revisions are withheld. Use `multi-auth`, or have the service use another header.
+	// ClosedAuthConflicts: A route responds with 503 if it has `key-auth` beside `basic-auth` or `jwt-auth`; below the level that
+	// `key-auth` is not enforced. Keep one, or use `multi-auth`. So does a route whose `multi-auth` has an `anonymous_consumer` before
+	// its last plugin, and a route that authenticates or restricts consumers while its `forward-auth` or `opa` takes
+	// `X-Consumer-Username` from the service. If a global rule takes that header, the group's revisions are withheld. Have the
+	// service use another header.
 	ClosedAuthConflicts Feature = 4
 	// ClosedRewrites: A route responds with 503 if a later plugin decides by a header that a consumer's `proxy-rewrite` changes,
 	// and the route or the consumer's group has `proxy-rewrite` too.
@@ -199,6 +200,6 @@ const (
 	ClearedAuthHeaders Feature = 4
 	// StrictDegradation: `allow_degradation` of `forward-auth` applies only to real outages of the service.
 	StrictDegradation Feature = 4
-	// LearnedAddresses: They learn the addresses of the servers.
+	// LearnedAddresses: Gateways, agents and relays learn the servers' addresses from the servers.
 	LearnedAddresses Feature = 4
 )
