@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/musterhq/muster/internal/catalog"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -104,12 +103,7 @@ func causesOf(rs []*musterv1.Resource, refused map[resource.Key]resource.Problem
 
 // restricts reports whether a global rule may restrict access. One without plugins was not understood.
 func restricts(rule *musterv1.GlobalRule) bool {
-	for name := range rule.GetPlugins() {
-		if catalog.IsGuard(name) {
-			return true
-		}
-	}
-	return rule != nil && len(rule.GetPlugins()) == 0
+	return rule != nil && (len(rule.GetPlugins()) == 0 || hasGuard(rule.GetPlugins()))
 }
 
 // protects reports whether a global rule or a certificate applies to some requests of a route.

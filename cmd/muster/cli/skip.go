@@ -106,7 +106,7 @@ func (s *skipping) try(ctx context.Context, w *writeFlags) (*difference, *muster
 func (s *skipping) fetchServices(ctx context.Context) error {
 	needed := map[resource.Key]bool{}
 	for _, r := range s.resources {
-		needed[serviceOf(r.GetRoute())] = true
+		needed[closed.ServiceOf(r.GetRoute())] = true
 	}
 	for _, r := range s.resources {
 		delete(needed, resource.KeyOf(r))
@@ -126,10 +126,6 @@ func (s *skipping) fetchServices(ctx context.Context) error {
 	return nil
 }
 
-func serviceOf(route *musterv1.Route) resource.Key {
-	return resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}
-}
-
 // skip closes or leaves out the objects that have problems, and those that depend on them. It reports
 // whether that changed anything.
 func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, error) {
@@ -146,7 +142,7 @@ func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, 
 		if !affected {
 			continue
 		}
-		if why := s.indispensable(r, action, problems); why != "" {
+		if why := s.partial().Indispensable(r, action, problems); why != "" {
 			return false, s.refuse(key, why)
 		}
 		if s.copies[key] && action.Cause == key {
@@ -210,7 +206,7 @@ func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource
 			return s.refuse(key, "its stored version cannot be closed in a group of level "+has.String())
 		}
 		s.resources, s.copies[key] = append(s.resources, r), true
-		s.moved[key] = s.moved[key] || moves(r.GetService(), skipped[i].GetService())
+		s.moved[key] = s.moved[key] || closed.Moves(r.GetService(), skipped[i].GetService())
 	}
 	return nil
 }
@@ -248,4 +244,41 @@ func (s *skipping) print(d *difference, resp *musterv1.CommitResponse, dryRun bo
 			t.text("%s is closed", d.called.of(key))
 		}
 	})
+}
+
+func (s *skipping) partial() closed.Partial {
+	return closed.Partial{Resources: s.resources, Places: s.places, Held: s.held}
+}
+
+// checkCopies returns an error if a closed copy of a stored object would leave one of its users open.
+func (s *skipping) checkCopies(ctx context.Context) error {
+	if len(s.copies) == 0 {
+		return nil
+	}
+	stored, _, err := s.client.list(ctx, s.revision, false, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER)
+	if err != nil {
+		return err
+	}
+	return s.refuse(s.partial().LeftOpen(stored, s.copies, s.moved))
+}
+
+// checkUnread returns an error if a problem of decoding may hide a restriction.
+func (s *source) checkUnread(problems resource.Problems) error {
+	p, why := closed.Partial{Resources: s.resources, Places: s.places}.Unread(problems)
+	if why == closed.Unidentified {
+		return &usageError{err: &invalidError{problems: inOrder(s.skipped)}, try: "fix " + p.File + " first: " + why}
+	}
+	return s.refuse(p.Object, why)
+}
+
+// refuse returns the error for an invalid object without which nothing can be applied, or nil if why
+// is empty.
+func (s *source) refuse(key resource.Key, why string) error {
+	if why == "" {
+		return nil
+	}
+	s.skipped = append(s.skipped, at(resource.Problem{
+		Code: resource.CodeInvalid, Message: why + ": nothing is applied without it", Hint: "fix it, or remove it from the files",
+	}, s.places[key], key))
+	return &invalidError{problems: inOrder(s.skipped)}
 }
