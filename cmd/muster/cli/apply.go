@@ -1,88 +1,20 @@
 package cli
 
 import (
+	"bytes"
 	"context"
-	"errors"
-	"time"
+	"encoding/json"
+	"slices"
 
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/resource"
 )
 
-// writeFlags are the flags of the commands that commit a transaction.
-type writeFlags struct {
-	expected string
-	message  string
-	dryRun   bool
-	wait     bool
-	timeout  time.Duration
-	rollout  string
-	now      bool
-	// wholeGroup is set if the command also deletes what its files lack, so that every staged change is its own.
-	wholeGroup bool
-	// staged is the last rollout on which a transaction depended, or 0. waitFor sets it.
-	staged uint64
-}
-
-func (w *writeFlags) add(cmd *cobra.Command) {
-	fl := cmd.Flags()
-	fl.StringVar(&w.expected, "expected-revision", "", "refuse unless the group is at this revision (default: the one at the start of the command)")
-	fl.StringVarP(&w.message, "message", "m", "", "message for the history")
-	fl.BoolVar(&w.dryRun, "dry-run", false, "check everything and show the result, but change nothing")
-	fl.BoolVar(&w.wait, "wait", false, "wait until every connected data plane has acknowledged the revision")
-	fl.DurationVar(&w.timeout, "timeout", defaultWait, "timeout for --wait")
-}
-
-// addRollout adds the flags of commands whose changes can be staged.
-func (w *writeFlags) addRollout(cmd *cobra.Command, withNow bool) {
-	fl := cmd.Flags()
-	fl.StringVar(&w.rollout, "rollout", "", "roll the change out in steps, such as 5%:2m,region=eu-1:approve,100%; or none (default: the group's plan)")
-	fl.Lookup("wait").Usage += ", after a rollout has finished"
-	if withNow {
-		fl.BoolVar(&w.now, "now", false, "abort a running rollout, and change all data planes at once")
-		cmd.MarkFlagsMutuallyExclusive("rollout", "now")
-	}
-}
-
-// rolloutFlags repeats --rollout or --now for a suggested command, which must reach the same data planes.
-func (w *writeFlags) rolloutFlags() string {
-	switch {
-	case w.now:
-		return " --now"
-	case w.rollout != "":
-		return " --rollout " + shellQuote(w.rollout)
-	}
-	return ""
-}
-
-// comparesAgain reports whether to repeat a command after its nth attempt. A rollout's transitions are revisions,
-// and must not fail an emergency fix.
-func (w *writeFlags) comparesAgain(err error, n int) bool {
-	const attempts = 5
-	return w.now && w.expected == "" && n < attempts && errors.As(err, new(overtakenError))
-}
-
-// request returns a transaction without changes.
-func (w *writeFlags) request() *musterv1.CommitRequest {
-	return &musterv1.CommitRequest{DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}
-}
-
-// base returns the revision on which the transaction is based.
-func (w *writeFlags) base(seen uint64) (*uint64, error) {
-	if w.expected == "" {
-		return &seen, nil
-	}
-	n, err := parseRev(w.expected)
-	if err != nil {
-		return nil, err
-	}
-	return &n, nil
-}
-
 func (a *app) applyCommand() *cobra.Command {
-	var files []string
+	var files fileFlags
 	var w writeFlags
-	var part scope
+	var part scopeFlags
 	cmd := &cobra.Command{
 		Use:   "apply FILE|DIR|- ...",
 		Short: "Create and update what files declare; never deletes",
@@ -102,18 +34,19 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
   muster apply apisix.yaml --skip-invalid -o json | jq .skipped`,
 		Args: cobra.ArbitraryArgs,
 	}
-	a.filesFlag(cmd, &files)
+	files.add(cmd)
 	w.add(cmd)
 	w.addRollout(cmd, true)
 	part.add(cmd)
-	cmd.Flags().BoolVar(&a.skipInvalid, "skip-invalid", false, "apply the valid resources, close the invalid routes, and list the problems")
+	cmd.Flags().BoolVar(&files.skipInvalid, "skip-invalid", false, "apply the valid resources, close the invalid routes, and list the problems")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := part.parse(); err != nil {
 			return err
 		}
-		src, err := a.readForGroup(cmd.Context(), append(files, args...))
+		files.names = append(files.names, args...)
+		src, err := files.readForGroup(cmd.Context(), a)
 		if err != nil {
 			return err
 		}
@@ -125,45 +58,58 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 		if err := part.restrict(cmd.Context(), c, src, false); err != nil {
 			return err
 		}
-		if a.skipInvalid {
-			return c.applyValid(cmd.Context(), src, &w)
+		opts := applyOptions{request: w.request(), checkBase: func(seen uint64) error { return w.checkBase(cmd.Context(), c, seen) }}
+		if files.skipInvalid {
+			return c.applyValid(cmd.Context(), src, opts, &w)
 		}
-		d, resp, err := c.apply(cmd.Context(), src, &w)
+		done, err := src.apply(cmd.Context(), c, opts)
 		for n := 1; w.comparesAgain(err, n); n++ {
-			d, resp, err = c.apply(cmd.Context(), src, &w)
+			done, err = src.apply(cmd.Context(), c, opts)
 		}
 		if err != nil {
 			return err
 		}
-		if err := a.printChanges(c.group, resp, d.called, w.dryRun); err != nil {
+		if err := a.printChanges(c.group, done.response, done.called, w.dryRun); err != nil {
 			return err
 		}
-		return w.waitFor(cmd.Context(), c, resp)
+		return w.waitFor(cmd.Context(), c, done.response)
 	}
 	return cmd
 }
 
-// apply commits the new and changed objects of the files.
-func (c *client) apply(ctx context.Context, src *source, w *writeFlags) (*difference, *musterv1.CommitResponse, error) {
-	d, err := c.compare(ctx, src, false)
+// applyValid runs apply --skip-invalid. It prints what was done, what was closed and what was left out.
+func (c *client) applyValid(ctx context.Context, src *source, opts applyOptions, w *writeFlags) error {
+	done, err := src.applyValid(ctx, c, opts)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	expected, err := w.base(d.revision)
+	c.app.printProblems(c.app.env.Stderr, done.problems)
+	answer, err := messageJSON(done.response)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	if w.now {
-		if err := d.override(ctx, c, src, nil); err != nil {
-			return nil, nil, err
+	more, err := json.Marshal(struct {
+		Skipped []problemJSON `json:"skipped"`
+		Closed  []string      `json:"closed"`
+	}{problemsJSON(done.problems), each(done.closed, resource.Key.String)})
+	if err != nil {
+		return err
+	}
+	answer = slices.Concat(bytes.TrimSuffix(answer, []byte("}")), []byte(","), more[1:])
+	err = c.app.print(json.RawMessage(answer), func(t *table) {
+		changesTable(c.group, done.response, done.called, w.dryRun)(t)
+		if done.skipped > 0 {
+			t.text("%s skipped", plural(done.skipped, "resource"))
 		}
+		for _, key := range done.closed {
+			t.text("%s is closed", done.called.of(key))
+		}
+	})
+	if err != nil {
+		return err
 	}
-	resp, err := d.commit(ctx, c, src, expected, w.request())
-	return d, resp, err
-}
-
-func (a *app) filesFlag(cmd *cobra.Command, files *[]string) {
-	cmd.Flags().BoolVar(&a.useEnv, "env", false, "substitute environment variables for ${NAME}, ${{NAME}} and ${{NAME:=default}}")
-	cmd.Flags().StringSliceVarP(files, "file", "f", nil, "file, directory, or - for stdin; may be repeated")
-	_ = cmd.MarkFlagFilename("file", "yaml", "yml", "json")
+	if err := w.waitFor(ctx, c, done.response); err != nil || !done.noneValid {
+		return err
+	}
+	return usagef("no resource is valid")
 }

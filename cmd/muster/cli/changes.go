@@ -4,9 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -16,6 +13,7 @@ import (
 // sent; the server lists a digest for each object.
 type difference struct {
 	*plan.Plan
+	src      *source
 	revision uint64
 	// stored are the digests of the group at that revision.
 	stored []*musterv1.StoredResource
@@ -25,102 +23,77 @@ type difference struct {
 	warnings resource.Problems
 }
 
-// digests lists the names and digests of the group's objects at a revision (0: the current one).
-func (c *client) digests(ctx context.Context, revision uint64) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, plan.Digests(c.group, revision))
-}
-
-// fetch returns objects that exist at a revision, with masked secrets.
-func (c *client) fetch(ctx context.Context, revision uint64, keys []resource.Key) (map[resource.Key]*musterv1.StoredResource, error) {
-	const few = 16 // for more, listing their kinds takes fewer calls
-	if len(keys) > few {
-		var kinds []musterv1.Kind
-		for _, key := range keys {
-			if !slices.Contains(kinds, key.Kind) {
-				kinds = append(kinds, key.Kind)
-			}
-		}
-		stored, _, err := c.list(ctx, revision, false, kinds...)
-		return plan.ByKey(stored), err
-	}
-	found := map[resource.Key]*musterv1.StoredResource{}
-	for _, key := range keys {
-		resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision})
-		if err != nil {
-			return nil, err
-		}
-		found[key] = resp.GetResource()
-	}
-	return found, nil
-}
-
 // compare returns the difference between files and the group, optionally with deletions.
-func (c *client) compare(ctx context.Context, src *source, deletions bool) (*difference, error) {
-	stored, revision, err := c.digests(ctx, src.revision)
+func (s *source) compare(ctx context.Context, g group, deletions bool) (*difference, error) {
+	stored, revision, err := g.digests(ctx, s.revision)
 	if err != nil {
 		return nil, err
 	}
-	d := &difference{revision: revision, stored: stored, called: namesOf(src.resources)}
+	d := &difference{src: s, revision: revision, stored: stored, called: namesOf(s.resources)}
 	var deleted []*musterv1.Change
 	if deletions {
-		deleted = src.deletions(stored)
+		deleted = s.deletions(stored)
 		held := plan.ByKey(stored)
 		for _, sr := range stored {
 			d.called.learn(sr.GetResource())
 		}
 		settings, none := resource.SettingsKey(), &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{}}}
-		if _, declared := src.places[settings]; !declared && !src.foreign[settings] && held[settings] != nil && !plan.Holds(held[settings], none) {
+		if _, declared := s.places[settings]; !declared && !s.foreign[settings] && held[settings] != nil && !plan.Holds(held[settings], none) {
 			d.warnings = append(d.warnings, resource.Problem{
 				Object: settings, Code: resource.CodeConflict, Warning: true,
 				Message: "the files have no settings, so those of the group stay", Hint: "write `settings: {}` to reset them",
 			})
 		}
 	}
-	d.Plan = plan.New(src.resources, stored, deleted)
+	d.Plan = plan.New(s.resources, stored, deleted)
 	return d, nil
 }
 
-// override prepares the difference for --now. Objects in prune that the files lack stay deleted; nil means none.
-func (d *difference) override(ctx context.Context, c *client, src *source, prune *scope) error {
-	r, err := c.runningRollout(ctx)
+// override prepares the difference for a transaction that aborts the running rollout. Objects that the rollout
+// deletes stay deleted if they are in prune, which may be nil, and not in the files.
+func (d *difference) override(ctx context.Context, g group, prune *scope) error {
+	r, err := g.runningRollout(ctx)
 	if r == nil {
 		return err
 	}
 	foreign := map[resource.Key]bool{}
 	if prune != nil && prune.limits() {
-		deleted, err := c.stagedDeletions(ctx, r, d.stored)
+		deleted, err := g.stagedDeletions(ctx, r, d.stored)
 		if err != nil {
 			return err
 		}
-		hasKind := prune.kindFilter(src)
+		hasKind := prune.kindFilter(d.src)
 		for _, object := range deleted {
 			foreign[resource.KeyOf(object)] = !prune.owns(object) || !hasKind(object)
 			d.called.learn(object)
 		}
 	}
 	d.Override(r, d.stored, func(key resource.Key) bool {
-		_, declared := src.places[key]
+		_, declared := d.src.places[key]
 		return declared || prune == nil || foreign[key]
 	})
 	return nil
 }
 
-// commit sends the difference as one transaction, based on the compared revision.
-func (d *difference) commit(ctx context.Context, c *client, src *source, expected *uint64, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
-	if *expected != d.revision {
-		return nil, c.conflict(ctx, status.Error(codes.Aborted, ""), expected)
-	}
-	req.ExpectedRevision = expected
-	req.Changes = d.Changes()
-	overlaps, err := d.overlaps(ctx, c, src)
-	if err != nil {
+// commit sends the difference as one transaction, based on the compared revision. req has its options.
+func (d *difference) commit(ctx context.Context, g group, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
+	req.ExpectedRevision, req.Changes = &d.revision, d.Changes()
+	warned := *d.src
+	warned.warnings = slices.Concat(d.src.warnings, d.warnings)
+	if err := d.warnOfOverlaps(ctx, g, &warned); err != nil {
 		return nil, err
 	}
-	warned := *src
-	warned.warnings = slices.Concat(src.warnings, d.warnings, overlaps)
-	resp, err := c.commit(ctx, req, &warned)
+	resp, err := g.commit(ctx, req, &warned)
 	if err == nil {
 		d.Complete(resp, req.GetDryRun())
 	}
 	return resp, err
+}
+
+// deletions returns the deletions of stored resources that are missing in the files.
+func (s *source) deletions(stored []*musterv1.StoredResource) []*musterv1.Change {
+	return plan.Deletions(stored, func(key resource.Key) bool {
+		_, declared := s.places[key]
+		return declared || s.foreign[key]
+	})
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,25 +17,19 @@ import (
 	"github.com/musterhq/muster/server/auth"
 )
 
-// revisionOf returns the group's current revision.
-func (c *client) revisionOf(ctx context.Context) (uint64, error) {
-	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group, Stale: c.stale})
-	if err != nil {
-		return 0, c.noGroup(err)
-	}
-	return resp.GetGroup().GetRevision(), nil
-}
-
 // commit sends one transaction. Problems are reported with their places in src, which may be nil.
 func (c *client) commit(ctx context.Context, req *musterv1.CommitRequest, src *source) (*musterv1.CommitResponse, error) {
 	req.Group = c.group
+	if src != nil && src.uncompared != nil {
+		c.app.say("The routes are not compared with those of the group: %s", message(src.uncompared))
+	}
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {
 		aborted, _ = c.runningRollout(ctx) // only for the message
 	}
 	resp, err := c.api.Commit(ctx, req)
 	if err == nil {
-		c.warn(src, resp, req.GetChanges())
+		c.warn(cmp.Or(src, &source{}), resp, req.GetChanges())
 		if aborted != nil {
 			c.app.say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())
 		}
@@ -45,7 +40,7 @@ func (c *client) commit(ctx context.Context, req *musterv1.CommitRequest, src *s
 		return nil, &failure{err: errors.New(c.rolloutNamer(ctx)(r, status.Convert(err).Message())), code: exitConflict}
 	}
 	if src != nil {
-		err = src.explain(err, req.GetChanges())
+		err = explain(src, err, req.GetChanges())
 	}
 	return nil, c.conflict(ctx, err, req.ExpectedRevision)
 }
@@ -176,4 +171,14 @@ func orDash(s string) string {
 		return "-"
 	}
 	return s
+}
+
+// unchanged counts the unchanged objects of a transaction.
+func unchanged(changes []*musterv1.ResourceChange) (n int) {
+	for _, ch := range changes {
+		if ch.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
+			n++
+		}
+	}
+	return n
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func (a *app) convertCommand() *cobra.Command {
-	var files []string
+	var files fileFlags
 	var from, output, reportFile string
 	var strict bool
 	cmd := &cobra.Command{
@@ -33,7 +33,7 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
   muster convert kong.yaml | muster diff -f -`,
 		Args: cobra.ArbitraryArgs,
 	}
-	a.filesFlag(cmd, &files)
+	files.add(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "input format, instead of detecting it: "+strings.Join(convert.Formats(), ", "))
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	cmd.Flags().StringVar(&reportFile, "report", "", "file to write the outcome of each object to, as JSON")
@@ -42,12 +42,12 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	_ = cmd.MarkFlagFilename("output", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		texts, err := a.readTexts(append(files, args...))
+		texts, err := a.readTexts(append(files.names, args...))
 		if err != nil {
 			return err
 		}
 		options := convert.Options{From: from, Plugins: plugin.Set()}
-		if a.useEnv {
+		if files.useEnv {
 			options.Env = a.env.LookupEnv
 		}
 		converted, err := convert.Files(texts, options)
@@ -69,7 +69,7 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 			return err
 		}
 		if len(converted.Resources) == 0 {
-			return usagef("%s: nothing to convert", strings.Join(append(files, args...), ", "))
+			return usagef("%s: nothing to convert", strings.Join(append(files.names, args...), ", "))
 		}
 		if err := a.writeConverted(output, data, len(converted.Resources)); err != nil {
 			return err
@@ -103,12 +103,12 @@ func (a *app) readTexts(args []string) ([]convert.File, error) {
 	}
 	var texts []convert.File
 	for _, arg := range args {
-		names, err := a.expand(arg)
+		names, err := a.env.files().expand(arg)
 		if err != nil {
 			return nil, err
 		}
 		for _, name := range names {
-			data, err := a.readInput(name)
+			data, err := a.env.files().readInput(name)
 			if err != nil {
 				return nil, err
 			}
@@ -129,7 +129,7 @@ func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		problems, err := a.lintText(data)
+		problems, err := newReader(a.env).lint("converted", data)
 		if err != nil {
 			return nil, err
 		}
@@ -150,20 +150,4 @@ func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
 			return nil, &invalidError{problems: problems}
 		}
 	}
-}
-
-// lintText returns what lint finds in a file.
-func (a *app) lintText(data []byte) (resource.Problems, error) {
-	set := plugin.Set()
-	file, problems := resource.Decoder{Plugins: set}.File("converted", data)
-	if file == nil {
-		return problems, nil
-	}
-	src := &source{places: map[resource.Key]resource.Positions{}}
-	problems = append(problems, resource.Validator{Plugins: set, Now: a.env.Now()}.File(file)...)
-	problems = append(problems, src.add(file)...)
-	if refused, _ := problems.Warnings(); len(refused) > 0 {
-		return refused, nil
-	}
-	return src.trial()
 }

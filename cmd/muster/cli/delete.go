@@ -71,7 +71,7 @@ for confirmation.`,
 		// A dry run lists the cascaded deletions.
 		preview, err := c.commit(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true, Rollout: w.rollout, Now: w.now}, nil)
 		if err != nil {
-			return (&source{}).explain(err, changes)
+			return explain(&source{}, err, changes)
 		}
 		called := names{}.learnChanges(preview.GetChanges())
 		if w.dryRun {
@@ -94,7 +94,7 @@ for confirmation.`,
 		}
 		resp, err := c.commit(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
 		if err != nil {
-			return (&source{}).explain(err, changes)
+			return explain(&source{}, err, changes)
 		}
 		if err := a.printChanges(c.group, resp, called, false); err != nil {
 			return err

@@ -13,9 +13,9 @@ import (
 var revisionArg = regexp.MustCompile(`^r[0-9]+$`)
 
 func (a *app) diffCommand() *cobra.Command {
-	var files []string
+	var files fileFlags
 	var del bool
-	var part scope
+	var part scopeFlags
 	cmd := &cobra.Command{
 		Use:   "diff FILE|DIR|- ... | diff rN [rM]",
 		Short: "Show what apply would change, or what changed between revisions",
@@ -31,7 +31,7 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: a.completeDiff,
 	}
-	a.filesFlag(cmd, &files)
+	files.add(cmd)
 	cmd.Flags().BoolVar(&del, "delete", false, "include the deletions that sync would make")
 	part.add(cmd)
 	a.groupFlag(cmd)
@@ -39,9 +39,9 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		revisions := len(args) > 0 && revisionArg.MatchString(args[0])
 		switch {
-		case revisions && (len(files) > 0 || del):
+		case revisions && (len(files.names) > 0 || del):
 			return usagef("give either files or revisions")
-		case revisions && (part.limits() || part.takeOver):
+		case revisions && (len(part.selector)+len(part.kindNames) > 0 || part.takeOver):
 			return usagef("--selector, --kind and --take-over apply to files, not to revisions")
 		case revisions && len(args) > 2:
 			return usagef("unexpected argument %q", args[2])
@@ -51,7 +51,8 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 		if err := part.parse(); err != nil {
 			return err
 		}
-		return a.diffFiles(cmd, append(files, args...), &part, del)
+		files.names = append(files.names, args...)
+		return a.diffFiles(cmd, &files, &part, del)
 	}
 	return cmd
 }
@@ -94,8 +95,8 @@ func (a *app) diffRevisions(cmd *cobra.Command, args []string) error {
 	return different(err, resp.GetChanges())
 }
 
-func (a *app) diffFiles(cmd *cobra.Command, files []string, part *scope, del bool) error {
-	src, err := a.readForGroup(cmd.Context(), files)
+func (a *app) diffFiles(cmd *cobra.Command, files *fileFlags, part *scopeFlags, del bool) error {
+	src, err := files.readForGroup(cmd.Context(), a)
 	if err != nil {
 		return err
 	}
@@ -108,12 +109,12 @@ func (a *app) diffFiles(cmd *cobra.Command, files []string, part *scope, del boo
 	if err := part.restrict(ctx, c, src, del); err != nil {
 		return err
 	}
-	d, err := c.compare(ctx, src, del)
+	d, err := src.compare(ctx, c, del)
 	if err != nil {
 		return err
 	}
 	seen := d.revision
-	resp, err := d.commit(ctx, c, src, &seen, &musterv1.CommitRequest{DryRun: true})
+	resp, err := d.commit(ctx, c, &musterv1.CommitRequest{DryRun: true})
 	if err != nil {
 		return err
 	}
@@ -126,7 +127,7 @@ func (a *app) diffFiles(cmd *cobra.Command, files []string, part *scope, del boo
 		if del {
 			verb = "sync"
 		}
-		a.say("To make exactly this change:\n  muster %s %s -g %s --expected-revision %d", verb, src.flags(), shellQuote(c.group), seen)
+		a.say("To make exactly this change:\n  muster %s %s -g %s --expected-revision %d", verb, files.repeat(part), shellQuote(c.group), seen)
 	}
 	return err
 }

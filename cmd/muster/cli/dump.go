@@ -14,7 +14,7 @@ import (
 func (a *app) dumpCommand() *cobra.Command {
 	var revision string
 	var reveal, stale bool
-	var part scope
+	var part scopeFlags
 	cmd := &cobra.Command{
 		Use:   "dump [KIND [ID] | KIND/ID]",
 		Short: "Write a group as a file for apply and sync",

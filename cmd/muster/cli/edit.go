@@ -125,7 +125,7 @@ func (a *app) runEditor(ctx context.Context, file string) error {
 // applyEdited commits the edited object, unless somebody else has changed it since before.
 func (a *app) applyEdited(ctx context.Context, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
 	key := resource.KeyOf(before.GetResource())
-	src, err := a.readSource([]string{file})
+	src, err := newReader(a.env).read([]string{file})
 	if err != nil {
 		return nil, err
 	}

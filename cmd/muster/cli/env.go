@@ -62,3 +62,6 @@ func (e Env) path(name string) string {
 func (e Env) colour() bool {
 	return e.StdoutTTY && e.getenv("NO_COLOR") == "" && e.getenv("TERM") != "dumb"
 }
+
+// files returns the files that arguments can name.
+func (e Env) files() fileSystem { return fileSystem{stdin: e.Stdin, path: e.path} }

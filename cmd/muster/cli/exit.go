@@ -86,7 +86,7 @@ func classify(err error) (code int, try string) {
 	}
 	var inv *invalidError
 	if errors.As(err, &inv) {
-		return exitInvalid, ""
+		return exitInvalid, inv.try
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return exitTimeout, ""

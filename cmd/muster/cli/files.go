@@ -3,73 +3,77 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"strings"
+	"maps"
+	"slices"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
-	"github.com/musterhq/muster/server/compile/plugin"
 )
 
 // errFilesChanged means that what was read may be a mix of two versions.
 var errFilesChanged = errors.New("the files changed while they were read; run the command again")
 
-// source holds the objects that files declare, with their places.
+// source holds the objects that files declare, with their places. The zero value declares none.
 type source struct {
-	args      []string // as the user wrote them, for suggested commands
-	options   []string // further flags that say what is read
 	resources []*musterv1.Resource
-	places    map[resource.Key]resource.Positions
-	revision  uint64                // of the group that is compared; 0: the current one
-	foreign   map[resource.Key]bool // objects of the group that sync leaves alone
-	blank     []string              // arguments that declare nothing, not even empty lists
 	warnings  resource.Problems
-	texts     map[string][]byte // by the names of the files
+	// uncompared is why the warnings omit overlaps with the group's routes, or nil.
+	uncompared error
+
+	places   map[resource.Key]resource.Positions
+	revision uint64                // of the group that is compared; 0: the current one
+	foreign  map[resource.Key]bool // objects of the group that sync leaves alone
+	blank    []string              // arguments that declare nothing, not even empty lists
+	texts    map[string][]byte     // by the names of the files
+	compile  compiler
 	// stored lists the objects of the group. It is nil for a command that compares with none.
 	stored func() []*musterv1.StoredResource
-	// compilerWarnings are those of the last trial.
-	compilerWarnings resource.Problems
 	// skipped are the problems that --skip-invalid found so far.
 	skipped resource.Problems
 }
 
-// readSource decodes and validates files, directories or stdin ("-"). It reports all problems
-// of all files.
-func (a *app) readSource(args []string) (*source, error) { return a.read(args, nil) }
+// reader turns files into a [Source].
+type reader struct {
+	files     fileSystem
+	decoder   resource.Decoder
+	validator resource.Validator
+	compile   compiler
+	// skipInvalid makes Read accept invalid objects, which [Source.ApplyValid] closes or leaves out.
+	skipInvalid bool
+	// stored lists the digests of the group, and may be nil. An object that the group stores unchanged passes
+	// the checks, even if this version would refuse it.
+	stored func() []*musterv1.StoredResource
+}
 
-// read is readSource with a list of stored objects, which may be nil.
-func (a *app) read(args []string, stored func() []*musterv1.StoredResource) (*source, error) {
+// read decodes and validates files, directories or stdin. It returns all problems of all files in an
+// [invalidError], together with the source.
+func (r reader) read(args []string) (*source, error) {
 	if len(args) == 0 {
-		return nil, usagef("no file: -f FILE, -f DIR or -f -")
+		return nil, errors.New("no file: -f FILE, -f DIR or -f -")
 	}
-	s := &source{args: args, stored: stored, places: map[resource.Key]resource.Positions{}, texts: map[string][]byte{}}
-	plugins := plugin.Set()
-	decoder := resource.Decoder{Plugins: plugins, All: a.skipInvalid}
-	if a.useEnv {
-		decoder.Env = a.env.LookupEnv
-		s.options = []string{"--env"}
-	}
-	v := resource.Validator{Plugins: plugins, Now: a.env.Now(), Masked: true}
+	s := &source{stored: r.stored, compile: r.compile, places: map[resource.Key]resource.Positions{}, texts: map[string][]byte{}}
+	r.decoder.All, r.validator.Masked = r.skipInvalid, true
 	var problems, invalid resource.Problems
 	readWhole := true
-	state, err := a.stateOf(args)
+	state, err := r.files.stateOf(args)
 	if err != nil {
 		return nil, err
 	}
 	declared := map[string]bool{} // by resolved path: whether the file has a section
 	for _, arg := range args {
-		names, err := a.expand(arg)
+		names, err := r.files.expand(arg)
 		if err != nil {
 			return nil, err
 		}
 		declares := false
 		for _, name := range names {
-			path := a.realPath(name)
+			path := r.files.realPath(name)
 			if has, again := declared[path]; again {
 				declares = declares || has
 				continue
 			}
-			data, err := a.readInput(name)
+			data, err := r.files.readInput(name)
 			if err != nil {
 				return nil, err
 			}
@@ -78,12 +82,12 @@ func (a *app) read(args []string, stored func() []*musterv1.StoredResource) (*so
 			if name == "-" {
 				shown = "stdin"
 			}
-			file, ps := decoder.File(shown, data)
+			file, ps := r.decoder.File(shown, data)
 			readWhole = readWhole && len(ps) == 0
 			if file != nil {
 				// The server checks references: a file may refer to existing objects of the
 				// group.
-				invalid = append(invalid, v.File(file)...)
+				invalid = append(invalid, r.validator.File(file)...)
 				ps = append(ps, s.add(file)...)
 			}
 			problems = append(problems, ps...)
@@ -94,13 +98,13 @@ func (a *app) read(args []string, stored func() []*musterv1.StoredResource) (*so
 			s.blank = append(s.blank, arg)
 		}
 	}
-	if now, err := a.stateOf(args); err != nil || now != state {
+	if now, err := r.files.stateOf(args); err != nil || now != state {
 		return nil, errFilesChanged
 	}
 	invalid = s.tolerate(invalid)
 	unread, _ := problems.Warnings()
 	problems, s.warnings = inOrder(append(problems, invalid...)).Warnings()
-	if a.skipInvalid {
+	if r.skipInvalid {
 		s.skipped = problems
 		return s, s.checkUnread(unread)
 	}
@@ -129,33 +133,21 @@ func (s *source) add(file *resource.File) resource.Problems {
 	return problems
 }
 
-// at fills in the place of a problem in a file.
-func at(p resource.Problem, places resource.Positions, key resource.Key) resource.Problem {
-	p.Object = key
-	if p.Line > 0 {
-		return p
+// checkDeclared returns an error if an argument declares nothing. The program that should have written
+// the file has probably failed, and a sync would delete everything.
+func (s *source) checkDeclared() error {
+	if len(s.blank) > 0 {
+		return fmt.Errorf("%s declares nothing, and sync would delete everything; write `services: []` if that is what you want", s.blank[0])
 	}
-	if file, line, col, excerpt, ok := places.At(key, p.Path); ok {
-		p.File, p.Line, p.Column, p.Excerpt = file, line, col, excerpt
-	}
-	return p
+	return nil
 }
 
-// flags repeats the flags of the command line that say what is read, quoted for a shell.
-func (s *source) flags() string {
-	parts := make([]string, len(s.args))
-	for i, arg := range s.args {
-		parts[i] = "-f " + shellQuote(arg)
+// checkDeletions returns an error if a sync would delete objects while one of the files is empty.
+func (s *source) checkDeletions(d *difference) error {
+	for _, name := range slices.Sorted(maps.Keys(s.texts)) {
+		if noContent.Match(comparableText(s.texts[name])) {
+			return fmt.Errorf("%s is empty, and sync would delete %s; remove the file or write a comment in it if that is what you want", name, count(len(d.Deletions), "resource"))
+		}
 	}
-	return strings.Join(append(parts, s.options...), " ")
-}
-
-func shellQuote(s string) string {
-	safe := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:=@,+", r)
-	}
-	if s != "" && strings.IndexFunc(s, func(r rune) bool { return !safe(r) }) < 0 {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	return nil
 }

@@ -3,12 +3,10 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
-	"slices"
-	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
 
@@ -30,44 +28,31 @@ const (
 // errNotYet says that files may not be complete.
 var errNotYet = errors.New("not yet")
 
-// follow keeps the group equal to the files until ctx ends.
-func (s *syncing) follow(ctx context.Context) error {
-	if len(s.args) == 0 || slices.Contains(s.args, "-") {
-		return usagef("--watch needs at least one file or directory, and cannot watch stdin")
-	}
-	if s.write.expected != "" {
-		return usagef("--watch creates many revisions, so it cannot be combined with --expected-revision")
-	}
-	s.yes = s.yes || !s.env.StdinTTY
-	s.say("Watching %s.", strings.Join(s.args, ", "))
-	w := &watcher{app: s.app, args: s.args, group: s, repairs: !s.write.dryRun, texts: versions{}}
-	return w.run(ctx)
-}
-
-// currentRevision returns the group's current revision.
-func (s *syncing) currentRevision(ctx context.Context) (uint64, error) {
-	c, err := s.connect()
-	if err != nil {
-		return 0, err
-	}
-	defer c.close()
-	ctx, cancel := context.WithTimeout(ctx, pollEvery)
-	defer cancel()
-	return c.revisionOf(ctx)
-}
-
-// watchedGroup is what a watcher needs of the servers.
-type watchedGroup interface {
-	readForGroup(ctx context.Context, args []string) (*source, error)
+// syncer does the work that [watchFiles] schedules.
+type syncer interface {
+	// read reads the watched files.
+	read(context.Context) (*source, error)
 	currentRevision(context.Context) (uint64, error)
+	// sync makes the group match the files, and returns the revision at which it does.
 	sync(context.Context, *source, attempt) (revision uint64, err error)
+	// final reports whether an error ends the watch. After other errors the sync is retried.
+	final(error) bool
+	// failed is called with an error that is retried, unless the last attempt had the same one.
+	failed(context.Context, error)
+}
+
+// watchFiles syncs the files that args name whenever they change, and with repairs also when the group
+// changes. It returns nil when ctx ends, or a final error.
+func watchFiles(ctx context.Context, files fileSystem, args []string, s syncer, repairs bool) error {
+	w := &watcher{files: files, args: args, group: s, repairs: repairs, texts: versions{}}
+	return w.run(ctx)
 }
 
 // watcher decides when to sync: after the files or the group have changed, and after a failure.
 type watcher struct {
-	app     *app
+	files   fileSystem
 	args    []string
-	group   watchedGroup
+	group   syncer
 	repairs bool // whether a successful sync is repeated when the group changes
 
 	state string    // of the files
@@ -80,10 +65,9 @@ type watcher struct {
 	polled   time.Time
 	revision uint64        // the last one seen
 	backoff  time.Duration // 0 unless the last sync failed
-	reported string        // the last failure, which is not printed again
+	reported string        // the last failure, which is not reported again
 }
 
-// run returns nil when ctx ends, or an error that a retry cannot fix.
 func (w *watcher) run(ctx context.Context) error {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
@@ -109,7 +93,7 @@ func (w *watcher) run(ctx context.Context) error {
 
 // look reports whether the files have changed, and if so starts to wait for them to settle.
 func (w *watcher) look() bool {
-	state, err := w.app.stateOf(w.args)
+	state, err := w.files.stateOf(w.args)
 	if err != nil {
 		state = err.Error()
 	}
@@ -128,6 +112,8 @@ func (w *watcher) poll(ctx context.Context) {
 	if time.Since(w.polled) < pollEvery {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, pollEvery)
+	defer cancel()
 	revision, err := w.group.currentRevision(ctx)
 	w.polled = time.Now()
 	switch {
@@ -139,12 +125,12 @@ func (w *watcher) poll(ctx context.Context) {
 }
 
 func (w *watcher) sync(ctx context.Context) error {
-	src, err := w.group.readForGroup(ctx, w.args)
+	src, err := w.group.read(ctx)
 	if w.look() || errors.Is(err, errFilesChanged) {
 		return errFilesChanged
 	}
 	if src == nil {
-		return usagef("%v; nothing was changed", err)
+		return fmt.Errorf("%w; nothing was changed", err)
 	}
 	mayDelete := time.Since(w.since) >= settledToDelete
 	switch shortened, truncated := w.texts.check(src.texts); {
@@ -165,8 +151,6 @@ func (w *watcher) sync(ctx context.Context) error {
 
 // schedule sets the time of the next sync by the result of the last one, and returns a final error.
 func (w *watcher) schedule(ctx context.Context, err error) error {
-	code, _ := classify(err)
-	trimmed := status.Code(err) == codes.OutOfRange // other writers pushed the compared revision out of the history
 	switch {
 	case err == nil:
 		w.synced, w.backoff, w.reported, w.due = true, 0, "", time.Now().Add(compareEvery)
@@ -174,18 +158,28 @@ func (w *watcher) schedule(ctx context.Context, err error) error {
 		w.due = time.Now().Add(settled)
 	case errors.Is(err, errNotYet):
 		w.due = w.since.Add(settledToDelete)
-	case code == exitDenied || code == exitNotFound && !trimmed || errors.As(err, &declinedError{}):
+	case w.group.final(err):
 		return err
 	default:
-		text := message(err)
+		text := status.Convert(err).Message()
 		if invalid := (*invalidError)(nil); errors.As(err, &invalid) {
 			text = invalid.problems.Error()
 		}
 		if text != w.reported {
-			w.app.report(ctx, err)
+			w.group.failed(ctx, err)
 		}
 		w.reported, w.backoff = text, min(max(2*w.backoff, firstRetry), lastRetry)
 		w.due = time.Now().Add(w.backoff)
 	}
 	return nil
+}
+
+// attempt is how one sync is to be made.
+type attempt struct {
+	// mayDelete is unset while files may still be missing. A sync that would delete then returns [errNotYet].
+	mayDelete bool
+	// repair is set if the group matched these files before. No difference means no commit and no output.
+	repair bool
+	// files identifies the state of watched files.
+	files string
 }

@@ -104,33 +104,8 @@ func (c *client) noResource(err error, key resource.Key) error {
 func resourceTable(t *table, stored []*musterv1.StoredResource) {
 	t.header("RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
 	for _, sr := range stored {
-		t.row(resource.KeyOf(sr.GetResource()).String(), resourceName(sr.GetResource()), rev(sr.GetRevision()), orDash(sr.GetAuthor()), resourceSummary(sr.GetResource()))
+		t.row(resource.KeyOf(sr.GetResource()).String(), orDash(resourceName(sr.GetResource())), rev(sr.GetRevision()), orDash(sr.GetAuthor()), resourceSummary(sr.GetResource()))
 	}
-}
-
-// resourceName is what people call the resource, where that is not its id.
-func resourceName(r *musterv1.Resource) string {
-	switch {
-	case r.GetService() != nil:
-		return orDash(r.GetService().GetName())
-	case r.GetRoute() != nil:
-		return orDash(r.GetRoute().GetName())
-	case r.GetUpstream() != nil:
-		return orDash(r.GetUpstream().GetName())
-	case r.GetPluginConfig() != nil:
-		return orDash(r.GetPluginConfig().GetName())
-	case r.GetListener() != nil:
-		return orDash(r.GetListener().GetName())
-	case r.GetConsumerGroup() != nil:
-		return orDash(r.GetConsumerGroup().GetName())
-	case r.GetStreamRoute() != nil:
-		return orDash(r.GetStreamRoute().GetName())
-	case r.GetCredential() != nil:
-		return orDash(r.GetCredential().GetName())
-	case r.GetXdsResource() != nil:
-		return orDash(r.GetXdsResource().GetName())
-	}
-	return "-"
 }
 
 // resourceSummary returns the fields by which users recognise a resource.

@@ -13,27 +13,34 @@ import (
 // maxFile bounds one input file.
 const maxFile = 64 << 20
 
+// fileSystem finds and reads the files that arguments name. The argument "-" is stdin.
+type fileSystem struct {
+	stdin io.Reader
+	// path resolves a file name that the user gave.
+	path func(name string) string
+}
+
 // expand returns the argument, or for a directory its YAML and JSON files, sorted by path. It follows
 // symbolic links and lists each file once. Whatever could hide a file is an error, because sync would
 // delete that file's objects.
-func (a *app) expand(arg string) ([]string, error) {
+func (f fileSystem) expand(arg string) ([]string, error) {
 	if arg == "-" {
 		return []string{"-"}, nil
 	}
-	info, err := os.Stat(a.env.path(arg))
+	info, err := os.Stat(f.path(arg))
 	if err != nil {
 		return nil, fmt.Errorf("read files: %w", err)
 	}
 	if !info.IsDir() {
 		return []string{arg}, nil
 	}
-	root := a.realPath(arg)
-	w := &walk{app: a, root: root, seen: map[string]bool{root: true}}
+	root := f.realPath(arg)
+	w := &walk{fileSystem: f, root: root, seen: map[string]bool{root: true}}
 	if err := w.directory(arg, root); err != nil {
 		return nil, fmt.Errorf("read files: %w", err)
 	}
 	if len(w.names) == 0 {
-		return nil, usagef("%s has no .yaml, .yml or .json file", arg)
+		return nil, fmt.Errorf("%s has no .yaml, .yml or .json file", arg)
 	}
 	slices.Sort(w.names)
 	return w.names, nil
@@ -41,11 +48,11 @@ func (a *app) expand(arg string) ([]string, error) {
 
 // realPath returns the absolute path of a file without symbolic links, or the name if it has no
 // such path, like stdin or a pipe.
-func (a *app) realPath(name string) string {
+func (f fileSystem) realPath(name string) string {
 	if name == "-" {
 		return name
 	}
-	path, err := filepath.EvalSymlinks(a.env.path(name))
+	path, err := filepath.EvalSymlinks(f.path(name))
 	if err != nil {
 		return name
 	}
@@ -65,7 +72,7 @@ func (a *app) realPath(name string) string {
 
 // walk collects the files of a directory tree.
 type walk struct {
-	*app
+	fileSystem
 	root  string          // resolved
 	seen  map[string]bool // resolved files and directories
 	names []string
@@ -122,45 +129,46 @@ func isWithin(path, dir string) bool {
 	return err == nil && filepath.IsLocal(rel)
 }
 
-func (a *app) readInput(name string) ([]byte, error) {
-	var r io.Reader = a.env.Stdin
+// readInput returns the content of a file of at most 64 MiB.
+func (f fileSystem) readInput(name string) ([]byte, error) {
+	var r io.Reader = f.stdin
 	if name != "-" {
-		f, err := os.Open(a.env.path(name))
+		file, err := os.Open(f.path(name))
 		if err != nil {
 			return nil, fmt.Errorf("read files: %w", err)
 		}
-		defer f.Close()
-		r = f
+		defer file.Close()
+		r = file
 	}
 	data, err := io.ReadAll(io.LimitReader(r, maxFile+1))
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	if len(data) > maxFile {
-		return nil, usagef("%s is larger than %d MiB", name, maxFile>>20)
+		return nil, fmt.Errorf("%s is larger than %d MiB", name, maxFile>>20)
 	}
 	return data, nil
 }
 
 // stateOf describes the regular files of arguments. It changes when one is added, removed or written,
 // or when a link leads elsewhere.
-func (a *app) stateOf(args []string) (string, error) {
+func (f fileSystem) stateOf(args []string) (string, error) {
 	var b strings.Builder
 	for _, arg := range args {
 		if arg == "-" {
 			continue
 		}
-		names, err := a.expand(arg)
+		names, err := f.expand(arg)
 		if err != nil {
 			return "", err
 		}
 		for _, name := range names {
-			info, err := os.Stat(a.env.path(name))
+			info, err := os.Stat(f.path(name))
 			if err != nil {
 				return "", fmt.Errorf("read files: %w", err)
 			}
 			if info.Mode().IsRegular() {
-				fmt.Fprintln(&b, name, a.realPath(name), info.Size(), info.ModTime().UnixNano())
+				fmt.Fprintln(&b, name, f.realPath(name), info.Size(), info.ModTime().UnixNano())
 			}
 		}
 	}

@@ -2,13 +2,8 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"regexp"
 	"strings"
-	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -38,6 +33,7 @@ func (n names) of(key resource.Key) string {
 	return key.String()
 }
 
+// learn adds the name of an object whose id is generated.
 func (n names) learn(r *musterv1.Resource) {
 	if r.GetKind() == nil {
 		return
@@ -76,75 +72,40 @@ func (n names) in(warning string) string {
 	})
 }
 
-// remarked lists the objects that a data plane refuses or warns of.
-func remarked(dp *musterv1.DataPlane) []resource.Key {
-	var keys []resource.Key
-	for _, r := range dp.GetRefusals() {
-		if len(r.GetObjects()) > 0 {
-			keys = append(keys, resource.KeyFromProto(r.GetObjects()[0]))
-		}
+// resourceName returns the name field of an object, or "" if its kind has none.
+func resourceName(r *musterv1.Resource) string {
+	switch {
+	case r.GetService() != nil:
+		return r.GetService().GetName()
+	case r.GetRoute() != nil:
+		return r.GetRoute().GetName()
+	case r.GetUpstream() != nil:
+		return r.GetUpstream().GetName()
+	case r.GetPluginConfig() != nil:
+		return r.GetPluginConfig().GetName()
+	case r.GetListener() != nil:
+		return r.GetListener().GetName()
+	case r.GetConsumerGroup() != nil:
+		return r.GetConsumerGroup().GetName()
+	case r.GetStreamRoute() != nil:
+		return r.GetStreamRoute().GetName()
+	case r.GetCredential() != nil:
+		return r.GetCredential().GetName()
+	case r.GetXdsResource() != nil:
+		return r.GetXdsResource().GetName()
 	}
-	for _, text := range generatedKey.FindAllString(strings.Join(dp.GetWarnings(), " "), -1) {
-		if key, err := resource.ParseKey(text); err == nil {
+	return ""
+}
+
+// isGenerated reports whether an id was derived from a name.
+func isGenerated(id string) bool { return generated.MatchString(id) }
+
+// generatedKeys returns the keys with generated ids that a text mentions.
+func generatedKeys(text string) (keys []resource.Key) {
+	for _, match := range generatedKey.FindAllString(text, -1) {
+		if key, err := resource.ParseKey(match); err == nil {
 			keys = append(keys, key)
 		}
 	}
 	return keys
-}
-
-// refused learns the names of what data planes refuse or warn of. What cannot be asked for keeps
-// its key.
-func (c *client) refused(ctx context.Context, dps []*musterv1.DataPlane) names {
-	const most = 20
-	called := names{}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	for _, dp := range dps {
-		for _, key := range remarked(dp) {
-			if _, asked := called[key]; asked || len(called) == most || !generated.MatchString(key.ID[strings.LastIndexByte(key.ID, '/')+1:]) {
-				continue
-			}
-			called[key] = ""
-			if resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: cmp.Or(dp.GetGroup(), c.group), Key: key.Proto()}); err == nil {
-				called.learn(resp.GetResource().GetResource())
-			}
-		}
-	}
-	return called
-}
-
-// find returns an object by its id or its name.
-func (c *client) find(ctx context.Context, key resource.Key, revision uint64, reveal bool) (*musterv1.StoredResource, error) {
-	resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision, RevealSecrets: reveal, Stale: c.stale})
-	if status.Code(err) != codes.NotFound {
-		return resp.GetResource(), err
-	}
-	stored, _, lerr := c.list(ctx, revision, reveal, key.Kind)
-	if lerr != nil {
-		return nil, err
-	}
-	var found []*musterv1.StoredResource
-	var keys []string
-	for _, sr := range stored {
-		if own := resource.KeyOf(sr.GetResource()); namesOf([]*musterv1.Resource{sr.GetResource()}).of(own) == key.String() {
-			found, keys = append(found, sr), append(keys, own.String())
-		}
-	}
-	switch len(found) {
-	case 0:
-		return nil, err
-	case 1:
-		return found[0], nil
-	}
-	return nil, usagef("%s is ambiguous, %d objects have this name: %s", key, len(found), strings.Join(keys, ", "))
-}
-
-// unchanged counts the unchanged objects of a transaction.
-func unchanged(changes []*musterv1.ResourceChange) (n int) {
-	for _, ch := range changes {
-		if ch.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
-			n++
-		}
-	}
-	return n
 }

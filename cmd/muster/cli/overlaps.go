@@ -14,6 +14,11 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
+// ownOverlaps warns of routes in the files that match the same requests.
+func (s *source) ownOverlaps() resource.Problems {
+	return s.overlaps(s.resources, func(resource.Key) bool { return true })
+}
+
 // overlaps warns of the routes among objects that match the same requests, if one of the two routes or
 // of their services is written.
 func (s *source) overlaps(objects []*musterv1.Resource, written func(resource.Key) bool) resource.Problems {
@@ -40,8 +45,8 @@ func (s *source) overlaps(objects []*musterv1.Resource, written func(resource.Ke
 	return warnings
 }
 
-// overlaps warns of the overlaps that the written routes have in the group after the change.
-func (d *difference) overlaps(ctx context.Context, c *client, src *source) (resource.Problems, error) {
+// warnOfOverlaps adds to src the overlaps that the written routes have in the group after the change.
+func (d *difference) warnOfOverlaps(ctx context.Context, g group, src *source) error {
 	written, gone := map[resource.Key]bool{}, map[resource.Key]bool{}
 	for _, put := range d.Puts {
 		if key := plan.Key(put); affectsMatching(key) {
@@ -49,7 +54,7 @@ func (d *difference) overlaps(ctx context.Context, c *client, src *source) (reso
 		}
 	}
 	if len(written) == 0 {
-		return nil, nil
+		return nil
 	}
 	for _, del := range d.Deletions {
 		gone[plan.Key(del)] = true
@@ -63,11 +68,11 @@ func (d *difference) overlaps(ctx context.Context, c *client, src *source) (reso
 		return affectsMatching(key) && !gone[key]
 	}
 	if slices.ContainsFunc(d.stored, stays) {
-		stored, _, err := c.list(ctx, d.revision, false, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE)
+		stored, _, err := g.list(ctx, d.revision, false, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE)
 		if status.Code(err) == codes.FailedPrecondition { // a newer release wrote one of them
-			c.app.say("The routes are not compared with those of the group: %s", message(err))
+			src.uncompared = err
 		} else if err != nil {
-			return nil, err
+			return err
 		}
 		for _, sr := range stored {
 			if stays(sr) {
@@ -75,7 +80,8 @@ func (d *difference) overlaps(ctx context.Context, c *client, src *source) (reso
 			}
 		}
 	}
-	return src.overlaps(objects, func(key resource.Key) bool { return written[key] }), nil
+	src.warnings = append(src.warnings, src.overlaps(objects, func(key resource.Key) bool { return written[key] })...)
+	return nil
 }
 
 func affectsMatching(key resource.Key) bool {

@@ -20,10 +20,11 @@ import (
 // promotion is one use of the promote command.
 type promotion struct {
 	*app
-	from, to    string
-	only, files []string
-	yes         bool
-	write       writeFlags
+	from, to string
+	only     []string
+	files    fileFlags
+	yes      bool
+	write    writeFlags
 	// warnings follow the diff.
 	warnings []string
 }
@@ -51,7 +52,7 @@ credentials and certificates are never copied.`,
 	fl.StringVar(&p.to, "to", "", "the group to change")
 	fl.StringSliceVar(&p.only, "only", nil, "copy only KIND/NAME, a service with its routes; may be repeated")
 	fl.BoolVarP(&p.yes, "yes", "y", false, "do not ask for confirmation")
-	a.filesFlag(cmd, &p.files)
+	p.files.add(cmd)
 	p.write.add(cmd)
 	p.write.addRollout(cmd, false)
 	a.outputFlag(cmd)
@@ -143,7 +144,7 @@ func (p *promotion) command() string {
 	for _, only := range p.only {
 		line += " --only " + shellQuote(only)
 	}
-	for _, file := range p.files {
+	for _, file := range p.files.names {
 		line += " -f " + shellQuote(file)
 	}
 	return line + p.write.rolloutFlags()
@@ -172,8 +173,8 @@ func (p *promotion) named(ctx context.Context, c *client, revision uint64, sourc
 func (p *promotion) changes(keys []resource.Key, source, target promote.Objects) ([]*musterv1.Change, error) {
 	given := promote.Objects{}
 	var puts []*musterv1.Resource
-	if len(p.files) > 0 {
-		src, err := p.read(p.files, nil)
+	if len(p.files.names) > 0 {
+		src, err := p.files.reader(p.env).read(p.files.names)
 		if err != nil {
 			return nil, err
 		}

@@ -25,8 +25,6 @@ type app struct {
 	group          string
 	output         string
 	requestTimeout time.Duration
-	useEnv         bool // put environment variables into files
-	skipInvalid    bool // take what is right of files
 
 	logLevel slog.LevelVar // of a command that logs
 	jsonLog  *slog.Logger  // used by say and report if the log is JSON; else nil

@@ -4,86 +4,47 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
-	"github.com/spf13/cobra"
 )
 
 // scope is the part of a group that a command compares with files. Other objects belong to
 // other teams: the command neither changes nor deletes them.
 type scope struct {
-	selector, kindNames []string
-	takeOver            bool
-
 	labels map[string]string
 	kinds  []musterv1.Kind // none: all
+	// takeOver allows replacing objects that exist without the labels.
+	takeOver bool
+
 	// synced are the objects of the last sync of a watch.
 	synced map[resource.Key]bool
 }
 
-func (s *scope) add(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&s.selector, "selector", nil, "consider only objects with these labels, such as team=a; the files' objects get them")
-	cmd.Flags().StringSliceVar(&s.kindNames, "kind", nil, "consider only these kinds and what is nested in them, such as services,consumers")
-	cmd.Flags().BoolVar(&s.takeOver, "take-over", false, "replace objects of the files that exist without the labels of --selector")
-}
-
-func (s *scope) parse() error {
-	var err error
-	if s.labels, err = labelsOf(s.selector); err != nil {
-		return err
-	}
-	for _, pair := range s.selector {
-		if name, value, _ := strings.Cut(pair, "="); s.labels[name] != value {
-			return usagef("--selector has two values for %s, but an object has only one", name)
-		}
-	}
-	if s.takeOver && len(s.labels) == 0 {
-		return usagef("--take-over needs --selector")
-	}
-	for _, name := range s.kindNames {
-		kind, err := resource.ParseKind(name)
-		if err != nil {
-			return usagef("%v", err)
-		}
-		s.kinds = append(s.kinds, kind)
-	}
-	return nil
-}
-
 // limits reports whether the scope is less than the group.
-func (s *scope) limits() bool { return len(s.selector)+len(s.kindNames) > 0 }
+func (s *scope) limits() bool { return len(s.labels)+len(s.kinds) > 0 }
 
-// restrict limits the files to the scope, and src.deletions to the group's objects in it.
-func (s *scope) restrict(ctx context.Context, c *client, src *source, deletions bool) error {
+// restrict limits src to the scope and labels its objects. With deletions, it also keeps a comparison from
+// deleting objects outside the scope.
+func (s *scope) restrict(ctx context.Context, g group, src *source, deletions bool) error {
 	if !s.limits() {
 		return nil
-	}
-	for _, pair := range s.selector {
-		src.options = append(src.options, "--selector "+shellQuote(pair))
-	}
-	for _, name := range s.kindNames {
-		src.options = append(src.options, "--kind "+name)
-	}
-	if s.takeOver {
-		src.options = append(src.options, "--take-over")
 	}
 	hasKind := s.kindFilter(src)
 	all := len(src.resources)
 	src.resources = slices.DeleteFunc(src.resources, func(r *musterv1.Resource) bool { return !hasKind(r) })
 	if n := all - len(src.resources); n > 0 {
 		src.warnings = append(src.warnings, resource.Problem{
-			Code: resource.CodeConflict, Warning: true, Message: fmt.Sprintf("--kind ignores %s of the files", plural(n, "resource")),
+			Code: resource.CodeConflict, Warning: true, Message: fmt.Sprintf("--kind ignores %s of the files", count(n, "resource")),
 		})
 	}
-	stored, revision, err := c.list(ctx, 0, false)
+	stored, revision, err := g.list(ctx, 0, false)
 	if err != nil {
 		return err
 	}
 	src.revision = revision // somebody else's newer object would look like one to delete
-	if err := s.claim(ctx, c, src, plan.ByKey(stored)); err != nil {
+	if err := s.claim(ctx, g, src, plan.ByKey(stored)); err != nil {
 		return err
 	}
 	if !deletions {
@@ -111,7 +72,7 @@ func (s *scope) restrict(ctx context.Context, c *client, src *source, deletions 
 		}
 		for _, ref := range resource.References(r) {
 			if gone[ref.To] {
-				return usagef("%s is not in the files, but %s needs it, which --selector and --kind exclude", ref.To, key)
+				return fmt.Errorf("%s is not in the files, but %s needs it, which --selector and --kind exclude", ref.To, key)
 			}
 		}
 		if _, declared := src.places[key]; !declared && s.owns(r) && slices.Contains(s.kinds, parentKind(r)) {
@@ -124,21 +85,21 @@ func (s *scope) restrict(ctx context.Context, c *client, src *source, deletions 
 	return nil
 }
 
-// claim gives the objects of the files the labels of the scope. One that exists without them has another
-// owner, unless it equals the object in the files: then a plain apply of these files wrote it.
-func (s *scope) claim(ctx context.Context, c *client, src *source, held map[resource.Key]*musterv1.StoredResource) error {
+// claim gives the objects of the files the labels of the scope. A stored object without the labels has
+// another owner, unless it equals the object in the files: then a plain apply of these files wrote it.
+func (s *scope) claim(ctx context.Context, g group, src *source, held map[resource.Key]*musterv1.StoredResource) error {
 	var digests map[resource.Key]*musterv1.StoredResource
 	for _, r := range src.resources {
 		if key := resource.KeyOf(r); held[key] != nil && !s.mayReplace(held[key].GetResource()) {
 			if digests == nil {
-				stored, _, err := c.digests(ctx, src.revision)
+				stored, _, err := g.digests(ctx, src.revision)
 				if err != nil {
 					return err
 				}
 				digests = plan.ByKey(stored)
 			}
 			if !plan.Holds(digests[key], r) {
-				return usagef("%s exists without the labels of --selector: it has another owner; use a different id or name, or --take-over", key)
+				return fmt.Errorf("%s exists without the labels of --selector: it has another owner; use a different id or name, or --take-over", key)
 			}
 		}
 		if err := s.label(r); err != nil {
@@ -149,7 +110,7 @@ func (s *scope) claim(ctx context.Context, c *client, src *source, held map[reso
 }
 
 // mayReplace reports whether a stored object may be replaced whatever its content. A watch takes back
-// its objects that lost their labels, as in a plain apply, but not those that another owner has labelled.
+// its objects that lost their labels, as in a plain apply, but not objects that another owner has labelled.
 func (s *scope) mayReplace(stored *musterv1.Resource) bool {
 	if s.takeOver || s.owns(stored) {
 		return true
@@ -215,7 +176,7 @@ func (s *source) nestedKinds() map[musterv1.Kind]bool {
 	return nested
 }
 
-// membersOf returns the members of those values that are objects.
+// membersOf returns the members of the values that are objects.
 func membersOf(values []*resource.Value) []resource.Member {
 	var all []resource.Member
 	for _, v := range values {
@@ -239,10 +200,10 @@ func (s *scope) owns(r *musterv1.Resource) bool {
 func (s *scope) label(r *musterv1.Resource) error {
 	for name, want := range s.labels {
 		if value, has := labelsIn(r)[name]; has && value != want {
-			return usagef("%s has the label %s=%s, but --selector requires %s", resource.KeyOf(r), name, value, want)
+			return fmt.Errorf("%s has the label %s=%s, but --selector requires %s", resource.KeyOf(r), name, value, want)
 		}
 		if !setLabel(r, name, want) {
-			return usagef("%s has no labels: sync it without --selector", resource.KeyOf(r))
+			return fmt.Errorf("%s has no labels: sync it without --selector", resource.KeyOf(r))
 		}
 	}
 	return nil

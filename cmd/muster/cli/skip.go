@@ -1,9 +1,7 @@
 package cli
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -20,7 +18,7 @@ import (
 // skipping is one run of apply --skip-invalid.
 type skipping struct {
 	*source
-	client *client
+	group  group
 	called names
 	// held are the digests of the group at source.revision.
 	held map[resource.Key]*musterv1.StoredResource
@@ -35,71 +33,67 @@ type skipping struct {
 }
 
 // applyValid commits the valid objects of the files, and closes or leaves out the others.
-func (c *client) applyValid(ctx context.Context, src *source, w *writeFlags) error {
-	stored, revision, err := c.digests(ctx, src.revision)
+func (s *source) applyValid(ctx context.Context, g group, opts applyOptions) (*applyResult, error) {
+	stored, revision, err := g.digests(ctx, s.revision)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	src.revision = revision
-	s := &skipping{
-		source: src, client: c, called: namesOf(src.resources), held: plan.ByKey(stored),
+	s.revision = revision
+	run := &skipping{
+		source: s, group: g, called: namesOf(s.resources), held: plan.ByKey(stored),
 		done: map[resource.Key]closed.Action{}, copies: map[resource.Key]bool{}, moved: map[resource.Key]bool{},
 	}
-	if err := s.fetchServices(ctx); err != nil {
-		return err
+	if err := run.fetchServices(ctx); err != nil {
+		return nil, err
 	}
-	written := len(src.resources)
-	if _, err := s.skip(ctx, src.skipped); err != nil {
-		return err
+	written := len(s.resources)
+	if _, err := run.skip(ctx, s.skipped); err != nil {
+		return nil, err
 	}
 	for {
-		if len(s.resources) == 0 && len(s.skipped) > 0 {
-			return &invalidError{problems: inOrder(s.skipped)}
+		if len(run.resources) == 0 && len(run.skipped) > 0 {
+			return nil, &invalidError{problems: inOrder(run.skipped)}
 		}
-		if err := s.checkCopies(ctx); err != nil {
-			return err
+		if err := run.checkCopies(ctx); err != nil {
+			return nil, err
 		}
-		d, resp, err := s.try(ctx, w)
+		result, err := run.try(ctx, opts)
 		var invalid *invalidError
 		if errors.As(err, &invalid) {
-			s.skipped = append(s.skipped, invalid.problems...)
-			if progress, err := s.skip(ctx, invalid.problems); err != nil {
-				return err
+			run.skipped = append(run.skipped, invalid.problems...)
+			if progress, err := run.skip(ctx, invalid.problems); err != nil {
+				return nil, err
 			} else if !progress {
-				return &invalidError{problems: inOrder(s.skipped)}
+				return nil, &invalidError{problems: inOrder(run.skipped)}
 			}
 			continue
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if err := s.print(d, resp, w.dryRun); err != nil {
-			return err
-		}
-		if err := w.waitFor(ctx, c, resp); err != nil || len(s.done) == 0 || len(s.done) < written {
-			return err
-		}
-		return usagef("no resource is valid")
+		result.skipped, result.problems, result.closed = len(run.done), inOrder(run.skipped), run.closedKeys()
+		result.noneValid = len(run.done) > 0 && len(run.done) >= written
+		return result, nil
 	}
 }
 
 // try applies the objects. A local trial comes first: it finds more problems at once than the server,
 // and a refusal by the server leaves an audit record.
-func (s *skipping) try(ctx context.Context, w *writeFlags) (*difference, *musterv1.CommitResponse, error) {
-	trial := &source{places: s.places, stored: s.stored} // which changes the objects
+func (s *skipping) try(ctx context.Context, opts applyOptions) (*applyResult, error) {
+	trial := &source{places: s.places, stored: s.stored, compile: s.compile} // a trial modifies its objects
 	for _, r := range s.resources {
 		if !s.copies[resource.KeyOf(r)] {
 			trial.resources = append(trial.resources, proto.CloneOf(r))
 		}
 	}
-	problems, err := trial.trial()
+	problems, _, err := trial.trial()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if len(problems) > 0 {
-		return nil, nil, &invalidError{problems: problems}
+		return nil, &invalidError{problems: problems}
 	}
-	return s.client.apply(ctx, s.source, w)
+	return s.apply(ctx, s.group, opts)
 }
 
 // fetchServices reads the stored services from which routes of the files inherit hosts and paths.
@@ -112,7 +106,7 @@ func (s *skipping) fetchServices(ctx context.Context) error {
 		delete(needed, resource.KeyOf(r))
 	}
 	maps.DeleteFunc(needed, func(key resource.Key, _ bool) bool { return s.held[key] == nil })
-	stored, err := s.client.fetch(ctx, s.revision, slices.Collect(maps.Keys(needed)))
+	stored, err := s.group.fetch(ctx, s.revision, slices.Collect(maps.Keys(needed)))
 	if err != nil {
 		return err
 	}
@@ -126,8 +120,8 @@ func (s *skipping) fetchServices(ctx context.Context) error {
 	return nil
 }
 
-// skip closes or leaves out the objects that have problems, and those that depend on them. It reports
-// whether that changed anything.
+// skip closes or leaves out the objects that have problems, and their dependents. It reports whether
+// anything changed.
 func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, error) {
 	kept, done := closed.Objects(slices.Concat(s.resources, s.services), problems)
 	extra := map[resource.Key]bool{}
@@ -188,15 +182,14 @@ func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource
 	for i, r := range skipped {
 		keys[i] = resource.KeyOf(r)
 	}
-	stored, err := s.client.fetch(ctx, s.revision, keys)
+	stored, err := s.group.fetch(ctx, s.revision, keys)
 	if err != nil {
 		return err
 	}
-	resp, err := s.client.GetGroup(ctx, &musterv1.GetGroupRequest{Group: s.client.group})
+	has, err := s.group.groupLevel(ctx)
 	if err != nil {
 		return err
 	}
-	has := level.OrOldest(resp.GetGroup().GetLevel())
 	for i, key := range keys {
 		r := closed.Shared(stored[key].GetResource())
 		if r == nil { // a stream service, which the files make one for HTTP
@@ -211,41 +204,6 @@ func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource
 	return nil
 }
 
-// print prints what was done, what was closed and what was left out.
-func (s *skipping) print(d *difference, resp *musterv1.CommitResponse, dryRun bool) error {
-	a, skipped := s.client.app, inOrder(s.skipped)
-	a.printProblems(a.env.Stderr, skipped)
-	var keys []resource.Key
-	for _, r := range s.resources {
-		key := resource.KeyOf(r)
-		// A closed route has a new ID if its own is invalid, or if it takes two to cover its hosts.
-		if _, declared := s.places[key]; !declared || s.done[key].Closed || s.copies[key] {
-			keys = append(keys, key)
-		}
-	}
-	answer, err := messageJSON(resp)
-	if err != nil {
-		return err
-	}
-	more, err := json.Marshal(struct {
-		Skipped []problemJSON `json:"skipped"`
-		Closed  []string      `json:"closed"`
-	}{problemsJSON(skipped), each(keys, resource.Key.String)})
-	if err != nil {
-		return err
-	}
-	answer = slices.Concat(bytes.TrimSuffix(answer, []byte("}")), []byte(","), more[1:])
-	return a.print(json.RawMessage(answer), func(t *table) {
-		changesTable(s.client.group, resp, d.called, dryRun)(t)
-		if len(s.done) > 0 {
-			t.text("%s skipped", plural(len(s.done), "resource"))
-		}
-		for _, key := range keys {
-			t.text("%s is closed", d.called.of(key))
-		}
-	})
-}
-
 func (s *skipping) partial() closed.Partial {
 	return closed.Partial{Resources: s.resources, Places: s.places, Held: s.held}
 }
@@ -255,7 +213,7 @@ func (s *skipping) checkCopies(ctx context.Context) error {
 	if len(s.copies) == 0 {
 		return nil
 	}
-	stored, _, err := s.client.list(ctx, s.revision, false, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER)
+	stored, _, err := s.group.list(ctx, s.revision, false, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER)
 	if err != nil {
 		return err
 	}
@@ -266,7 +224,7 @@ func (s *skipping) checkCopies(ctx context.Context) error {
 func (s *source) checkUnread(problems resource.Problems) error {
 	p, why := closed.Partial{Resources: s.resources, Places: s.places}.Unread(problems)
 	if why == closed.Unidentified {
-		return &usageError{err: &invalidError{problems: inOrder(s.skipped)}, try: "fix " + p.File + " first: " + why}
+		return &invalidError{problems: inOrder(s.skipped), try: "fix " + p.File + " first: " + why}
 	}
 	return s.refuse(p.Object, why)
 }
@@ -281,4 +239,16 @@ func (s *source) refuse(key resource.Key, why string) error {
 		Code: resource.CodeInvalid, Message: why + ": nothing is applied without it", Hint: "fix it, or remove it from the files",
 	}, s.places[key], key))
 	return &invalidError{problems: inOrder(s.skipped)}
+}
+
+// closedKeys returns the keys of the closed objects among the resources.
+func (s *skipping) closedKeys() (keys []resource.Key) {
+	for _, r := range s.resources {
+		key := resource.KeyOf(r)
+		// A closed route has a new ID if its own is invalid, or if it takes two to cover its hosts.
+		if _, declared := s.places[key]; !declared || s.done[key].Closed || s.copies[key] {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }

@@ -4,60 +4,27 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
-	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/plan"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/musterhq/muster/internal/plan"
 )
-
-// listPage is how many resources one request of a listing asks for.
-const listPage = 1000
-
-// list returns the group's resources of some kinds (none: all) at one revision
-// (0: the current one), page by page.
-func (c *client) list(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
-}
-
-func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) ([]*musterv1.StoredResource, uint64, error) {
-	resp, err := c.api.List(ctx, req)
-	if err != nil {
-		if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
-			err = c.orOlderServer(ctx, err, level.Oldest, "the kind "+resource.KindName(req.GetKinds()[i]))
-		}
-		return nil, 0, c.noRevision(err)
-	}
-	return resp.GetResources(), resp.GetRevision(), nil
-}
-
-// deletions returns the deletions of stored resources that are missing in the files.
-func (s *source) deletions(stored []*musterv1.StoredResource) []*musterv1.Change {
-	return plan.Deletions(stored, func(key resource.Key) bool {
-		_, declared := s.places[key]
-		return declared || s.foreign[key]
-	})
-}
 
 // syncing is one use of the sync command.
 type syncing struct {
 	*app
-	args  []string
+	input fileFlags
 	yes   bool
 	watch bool
 	write writeFlags
-	scope scope
+	scope scopeFlags
 	// files is the state of the files at the last transaction, and reverted whether its rollout is known to have failed.
 	files    string
 	reverted bool
 }
 
 func (a *app) syncCommand() *cobra.Command {
-	var files []string
 	s := &syncing{app: a}
 	cmd := &cobra.Command{
 		Use:   "sync FILE|DIR|- ...",
@@ -85,7 +52,7 @@ deleting only at startup, and only on a terminal.`,
   muster sync /etc/muster/config -g edge --watch`,
 		Args: cobra.ArbitraryArgs,
 	}
-	a.filesFlag(cmd, &files)
+	s.input.add(cmd)
 	s.scope.add(cmd)
 	for _, name := range []string{"file", "selector", "kind"} {
 		flag := cmd.Flags().Lookup(name)
@@ -102,11 +69,11 @@ deleting only at startup, and only on a terminal.`,
 		if err := s.scope.parse(); err != nil {
 			return err
 		}
-		s.args = append(files, args...)
+		s.input.names = append(s.input.names, args...)
 		if s.watch {
 			return s.follow(cmd.Context())
 		}
-		src, err := a.readForGroup(cmd.Context(), s.args)
+		src, err := s.read(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -129,21 +96,10 @@ func (v notEmpty) Set(text string) error {
 	return v.Value.Set(text)
 }
 
-// attempt is how one sync is to be made.
-type attempt struct {
-	// mayDelete is unset while files may still be missing. A deletion is errNotYet then.
-	mayDelete bool
-	// repair is set if the group matched these files before. No difference means no commit and no output.
-	repair bool
-	// files identifies the state of watched files.
-	files string
-}
-
 // sync makes the group match what was read, and returns the revision at which it does.
 func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, error) {
-	if len(src.blank) > 0 {
-		// The program that should have written it has probably failed.
-		return 0, usagef("%s declares nothing, and sync would delete everything; write `services: []` if that is what you want", src.blank[0])
+	if err := src.checkDeclared(); err != nil {
+		return 0, err
 	}
 	c, err := s.connect()
 	if err != nil {
@@ -153,12 +109,11 @@ func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, e
 	if err := s.scope.restrict(ctx, c, src, true); err != nil {
 		return 0, err
 	}
-	d, err := c.compare(ctx, src, true)
+	d, err := src.compare(ctx, c, true)
 	if err != nil {
 		return 0, err
 	}
-	expected, err := s.write.base(d.revision)
-	if err != nil {
+	if _, err := s.write.base(d.revision); err != nil { // before any question
 		return 0, err
 	}
 	if how.repair && len(d.Puts)+len(d.Deletions) == 0 {
@@ -168,7 +123,7 @@ func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, e
 		return d.revision, err
 	}
 	if s.write.now {
-		if err := d.override(ctx, c, src, &s.scope); err != nil {
+		if err := d.override(ctx, c, &s.scope.scope); err != nil {
 			return 0, err
 		}
 	}
@@ -181,7 +136,10 @@ func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, e
 		}
 	}
 	s.write.wholeGroup = !s.scope.limits()
-	resp, err := d.commit(ctx, c, src, expected, s.write.request())
+	if err := s.write.checkBase(ctx, c, d.revision); err != nil {
+		return 0, err
+	}
+	resp, err := d.commit(ctx, c, s.write.request())
 	if err != nil {
 		return 0, err
 	}
@@ -228,13 +186,8 @@ func (e declinedError) Unwrap() error { return e.error }
 
 // allowDeletions lists the deletions and asks for confirmation.
 func (s *syncing) allowDeletions(group string, src *source, d *difference) error {
-	for _, name := range slices.Sorted(maps.Keys(src.texts)) {
-		if noContent.Match(comparableText(src.texts[name])) {
-			return usagef("%s is empty, and sync would delete %s; remove the file or write a comment in it if that is what you want", name, plural(len(d.Deletions), "resource"))
-		}
-	}
-	if s.write.dryRun {
-		return nil
+	if err := src.checkDeletions(d); err != nil || s.write.dryRun {
+		return err
 	}
 	s.say("%s in group %s missing in the files:", plural(len(d.Deletions), "resource"), group)
 	for i, del := range d.Deletions {
@@ -245,7 +198,7 @@ func (s *syncing) allowDeletions(group string, src *source, d *difference) error
 		s.say("  %s", d.called.of(plan.Key(del)))
 	}
 	action := fmt.Sprintf("delete %s from group %s", plural(len(d.Deletions), "resource"), group)
-	if err := s.confirm(s.yes, action, group, "muster sync "+src.flags()+" -g "+shellQuote(group)+s.write.rolloutFlags()); err != nil {
+	if err := s.confirm(s.yes, action, group, "muster sync "+s.input.repeat(&s.scope)+" -g "+shellQuote(group)+s.write.rolloutFlags()); err != nil {
 		return declinedError{err}
 	}
 	return nil

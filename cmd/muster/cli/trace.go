@@ -21,7 +21,7 @@ import (
 )
 
 func (a *app) traceCommand() *cobra.Command {
-	var files []string
+	var files fileFlags
 	req := &musterv1.TraceRequestRequest{}
 	cmd := &cobra.Command{
 		Use:   "trace URL",
@@ -45,7 +45,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 	fl.StringVar(&req.ClientAddress, "client-address", "", "IP address that the connection comes from (default 192.0.2.1)")
 	fl.StringVar(&req.Listener, "listener", "", "id of the listener (default: the one with the URL's port, else http or https)")
 	fl.BoolVar(&req.Stable, "stable", false, "during a rollout, answer for the data planes outside its cohort")
-	a.filesFlag(cmd, &files)
+	files.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("stable", "file")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
@@ -57,9 +57,9 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 			return usagef("%v", err)
 		}
 		var src *source
-		if len(files) > 0 {
+		if len(files.names) > 0 {
 			var err error
-			if src, err = a.readForGroup(cmd.Context(), files); err != nil {
+			if src, err = files.readForGroup(cmd.Context(), a); err != nil {
 				return err
 			}
 		}
@@ -84,7 +84,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, src *source) (*musterv1.TraceRequestResponse, error) {
 	req.Group = c.group
 	if src != nil {
-		d, err := c.compare(ctx, src, false)
+		d, err := src.compare(ctx, c, false)
 		if err != nil {
 			return nil, err
 		}
@@ -97,7 +97,7 @@ func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, s
 	}
 	resp, err := musterv1.NewInspectServiceClient(c.servers).TraceRequest(ctx, req)
 	if err != nil && src != nil {
-		err = src.explain(err, req.GetChanges())
+		err = explain(src, err, req.GetChanges())
 	}
 	return resp, c.inspectError(ctx, err, "muster trace")
 }
@@ -112,7 +112,7 @@ func (c *client) inspectError(ctx context.Context, err error, command string) er
 
 // idOrName returns what users call an object: its id, unless that was generated from its name.
 func idOrName(id, name string) string {
-	if name != "" && generated.MatchString(id) {
+	if name != "" && isGenerated(id) {
 		return name
 	}
 	return id

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -27,9 +28,9 @@ func (v versions) check(texts map[string][]byte) (shortened bool, err error) {
 		wholeLines := bytes.HasSuffix(text, []byte("\n")) || bytes.HasPrefix(rest, []byte("\n")) && !bytes.HasSuffix(before, []byte("\n"))
 		switch {
 		case isBlank(text) || lost && !wholeLines:
-			return false, usagef("%s is empty or truncated; nothing was changed", name)
+			return false, fmt.Errorf("%s is empty or truncated; nothing was changed", name)
 		case hasEndMarker(before) && !hasEndMarker(text):
-			return false, usagef("%s is truncated: it no longer ends with %s; nothing was changed (restart the command if you removed the line)", name, endMarker)
+			return false, fmt.Errorf("%s is truncated: it no longer ends with %s; nothing was changed (restart the command if you removed the line)", name, endMarker)
 		}
 		shortened = shortened || lost
 	}

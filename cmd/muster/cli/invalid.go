@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/musterhq/muster/internal/plan"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// invalidError is invalid input, found by this program or the server.
+type invalidError struct {
+	problems resource.Problems
+	// try suggests what to do, and may be empty.
+	try string
+}
+
+func (e *invalidError) Error() string {
+	return count(len(e.problems), "problem") + "; nothing was changed"
+}
+
+// inOrder sorts problems by their places; problems without a place come last.
+func inOrder(ps resource.Problems) resource.Problems {
+	slices.SortStableFunc(ps, func(a, b resource.Problem) int {
+		return cmp.Or(cmp.Compare(unplaced(a), unplaced(b)), cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
+	})
+	return ps
+}
+
+func unplaced(p resource.Problem) int {
+	if p.Line > 0 {
+		return 0
+	}
+	return 1
+}
+
+// at fills in the place of a problem in a file.
+func at(p resource.Problem, places resource.Positions, key resource.Key) resource.Problem {
+	p.Object = key
+	if p.Line > 0 {
+		return p
+	}
+	if file, line, col, excerpt, ok := places.At(key, p.Path); ok {
+		p.File, p.Line, p.Column, p.Excerpt = file, line, col, excerpt
+	}
+	return p
+}
+
+// locate finds the place in the files of a problem with a field of a transaction.
+func (s *source) locate(p resource.Problem, changes []*musterv1.Change) resource.Problem {
+	key, path := plan.Locate(p.Path, changes)
+	if key == (resource.Key{}) {
+		return p
+	}
+	p.Path = path
+	return at(p, s.places[key], key)
+}
+
+// mergeWarnings returns the warnings about the files and the server's warnings about a transaction, with
+// their places. It also sets all of them in resp.
+func (s *source) mergeWarnings(resp *musterv1.CommitResponse, changes []*musterv1.Change) resource.Problems {
+	warnings := slices.Clone(s.warnings)
+	for _, w := range resp.GetWarnings() {
+		p := s.locate(resource.Problem{Path: w.GetField(), Message: w.GetMessage(), Hint: w.GetHint(), Warning: true}, changes)
+		if !slices.ContainsFunc(s.warnings, func(q resource.Problem) bool { return q.Object == p.Object && q.Path == p.Path }) {
+			warnings = append(warnings, p)
+		}
+	}
+	resp.Warnings = nil
+	for _, w := range warnings {
+		field := w.Path
+		if w.Object != (resource.Key{}) {
+			field = w.Object.String() + ": " + field
+		}
+		resp.Warnings = append(resp.Warnings, &musterv1.Warning{Field: field, Message: w.Message, Hint: w.Hint})
+	}
+	return warnings
+}
+
+// count returns "1 route" or "2 routes".
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

@@ -1,0 +1,136 @@
+package cli
+
+import (
+	"bytes"
+
+	"github.com/musterhq/muster/internal/plan"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// compiler commits objects to an empty group and compiles it, like a server. It may modify the objects.
+type compiler func(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error)
+
+// trial compiles the objects that need nothing outside the files. It modifies the objects: the group
+// sets their times.
+func (s *source) trial() (problems, warnings resource.Problems, err error) {
+	whole := make(map[resource.Key]*musterv1.Resource, len(s.resources))
+	keys := make([]resource.Key, len(s.resources))
+	for i, r := range s.resources {
+		keys[i] = resource.KeyOf(r)
+		whole[keys[i]] = r
+	}
+	keepWhole(whole)
+	problems = resource.Mismatches(func(k resource.Key) (*musterv1.Resource, bool) { return whole[k], whole[k] != nil }, keys)
+	for _, p := range problems {
+		delete(whole, p.Object)
+	}
+	keepWhole(whole)
+
+	var objects []*musterv1.Resource
+	for _, key := range keys {
+		if r := whole[key]; r != nil {
+			objects = append(objects, r)
+		}
+	}
+	refused, warnings, err := s.compile(objects)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, w := range warnings {
+		warnings[i] = at(w, s.places[w.Object], w.Object)
+	}
+	problems = append(problems, refused...)
+	var placed resource.Problems
+	for _, p := range problems {
+		// The secret behind a mask may be valid.
+		if r := whole[p.Object]; r != nil && len(resource.WithoutMasked(r, resource.Problems{p})) == 0 {
+			continue
+		}
+		placed = append(placed, at(p, s.places[p.Object], p.Object))
+	}
+	placed, _ = s.tolerate(placed).Warnings()
+	return inOrder(placed), warnings, nil
+}
+
+// keepWhole drops the objects that refer to missing ones.
+func keepWhole(objects map[resource.Key]*musterv1.Resource) {
+	for before := 0; before != len(objects); {
+		before = len(objects)
+		for key, r := range objects {
+			for _, ref := range resource.References(r) {
+				if objects[ref.To] == nil {
+					delete(objects, key)
+				}
+			}
+		}
+	}
+}
+
+// further returns the additional problems that a trial finds, so that all are reported together. If
+// a file was read only in part, problems of relations between objects are left out: they may be
+// wrong.
+func (s *source) further(known resource.Problems, readWhole bool) (more resource.Problems) {
+	// The compiler expects valid objects. If an invalid one makes it panic, the known
+	// problems are still listed.
+	defer func() {
+		if recover() != nil {
+			more = nil
+		}
+	}()
+	found, _, err := s.trial()
+	if err != nil {
+		return nil
+	}
+	type spot struct {
+		file         string
+		line, column int
+	}
+	listed := map[spot]bool{}
+	for _, p := range known {
+		listed[spot{p.File, p.Line, p.Column}] = true
+	}
+	for _, p := range found {
+		certain := readWhole || p.Code == resource.CodeUnsupported || p.Code == resource.CodeInvalid
+		if certain && !listed[spot{p.File, p.Line, p.Column}] {
+			more = append(more, p)
+		}
+	}
+	return more
+}
+
+// tolerate turns the problems of objects that the group stores unchanged into warnings. It asks the
+// server only if an object is refused.
+func (s *source) tolerate(problems resource.Problems) resource.Problems {
+	if refused, _ := problems.Warnings(); len(refused) == 0 || s.stored == nil {
+		return problems
+	}
+	stored := plan.ByKey(s.stored())
+	unchanged := map[resource.Key]bool{}
+	for _, r := range s.resources {
+		key := resource.KeyOf(r)
+		// An older server lists masked objects instead of digests.
+		sr := stored[key]
+		unchanged[key] = sr != nil && (plan.Holds(sr, r) || sr.GetDigest() == nil && bytes.Equal(resource.Digest(r), resource.Digest(sr.GetResource())))
+	}
+	for i, p := range problems {
+		problems[i].Warning = p.Warning || unchanged[p.Object]
+	}
+	return problems
+}
+
+// lint returns the problems of one text, or if it has none, the problems of a trial.
+func (r reader) lint(name string, data []byte) (resource.Problems, error) {
+	file, problems := r.decoder.File(name, data)
+	if file == nil {
+		return problems, nil
+	}
+	s := &source{compile: r.compile, places: map[resource.Key]resource.Positions{}}
+	problems = append(problems, r.validator.File(file)...)
+	problems = append(problems, s.add(file)...)
+	if refused, _ := problems.Warnings(); len(refused) > 0 {
+		return refused, nil
+	}
+	problems, _, err := s.trial()
+	return problems, err
+}
