@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -55,60 +56,60 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 			return err
 		}
 		defer c.close()
-		if err := part.restrict(cmd.Context(), c, src, false); err != nil {
+		if err := part.Restrict(cmd.Context(), c, src, false); err != nil {
 			return err
 		}
-		opts := applyOptions{request: w.request(), checkBase: func(seen uint64) error { return w.checkBase(cmd.Context(), c, seen) }}
+		opts := apply.Options{Request: w.request(), CheckBase: func(seen uint64) error { return w.checkBase(cmd.Context(), c, seen) }}
 		if files.skipInvalid {
 			return c.applyValid(cmd.Context(), src, opts, &w)
 		}
-		done, err := src.apply(cmd.Context(), c, opts)
+		done, err := src.Apply(cmd.Context(), c, opts)
 		for n := 1; w.comparesAgain(err, n); n++ {
-			done, err = src.apply(cmd.Context(), c, opts)
+			done, err = src.Apply(cmd.Context(), c, opts)
 		}
 		if err != nil {
 			return err
 		}
-		if err := a.printChanges(c.group, done.response, done.called, w.dryRun); err != nil {
+		if err := a.printChanges(c.group, done.Response, done.Names, w.dryRun); err != nil {
 			return err
 		}
-		return w.waitFor(cmd.Context(), c, done.response)
+		return w.waitFor(cmd.Context(), c, done.Response)
 	}
 	return cmd
 }
 
-// applyValid runs apply --skip-invalid. It prints what was done, what was closed and what was left out.
-func (c *client) applyValid(ctx context.Context, src *source, opts applyOptions, w *writeFlags) error {
-	done, err := src.applyValid(ctx, c, opts)
+// ApplyValid runs apply --skip-invalid. It prints what was done, what was closed and what was left out.
+func (c *client) applyValid(ctx context.Context, src *apply.Source, opts apply.Options, w *writeFlags) error {
+	done, err := src.ApplyValid(ctx, c, opts)
 	if err != nil {
 		return err
 	}
-	c.app.printProblems(c.app.env.Stderr, done.problems)
-	answer, err := messageJSON(done.response)
+	c.app.printProblems(c.app.env.Stderr, done.Problems)
+	answer, err := messageJSON(done.Response)
 	if err != nil {
 		return err
 	}
 	more, err := json.Marshal(struct {
 		Skipped []problemJSON `json:"skipped"`
 		Closed  []string      `json:"closed"`
-	}{problemsJSON(done.problems), each(done.closed, resource.Key.String)})
+	}{problemsJSON(done.Problems), each(done.Closed, resource.Key.String)})
 	if err != nil {
 		return err
 	}
 	answer = slices.Concat(bytes.TrimSuffix(answer, []byte("}")), []byte(","), more[1:])
 	err = c.app.print(json.RawMessage(answer), func(t *table) {
-		changesTable(c.group, done.response, done.called, w.dryRun)(t)
-		if done.skipped > 0 {
-			t.text("%s skipped", plural(done.skipped, "resource"))
+		changesTable(c.group, done.Response, done.Names, w.dryRun)(t)
+		if done.Skipped > 0 {
+			t.text("%s skipped", plural(done.Skipped, "resource"))
 		}
-		for _, key := range done.closed {
-			t.text("%s is closed", done.called.of(key))
+		for _, key := range done.Closed {
+			t.text("%s is closed", done.Names.Of(key))
 		}
 	})
 	if err != nil {
 		return err
 	}
-	if err := w.waitFor(ctx, c, done.response); err != nil || !done.noneValid {
+	if err := w.waitFor(ctx, c, done.Response); err != nil || !done.NoneValid {
 		return err
 	}
 	return usagef("no resource is valid")

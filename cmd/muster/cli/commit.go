@@ -11,32 +11,33 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
 	"github.com/musterhq/muster/server/auth"
 )
 
-// commit sends one transaction. Problems are reported with their places in src, which may be nil.
-func (c *client) commit(ctx context.Context, req *musterv1.CommitRequest, src *source) (*musterv1.CommitResponse, error) {
+// Transact sends one transaction. Problems are reported with their places in src, which may be nil.
+func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src *apply.Source) (*musterv1.CommitResponse, error) {
 	req.Group = c.group
-	if src != nil && src.uncompared != nil {
-		c.app.say("The routes are not compared with those of the group: %s", message(src.uncompared))
+	if src != nil && src.Uncompared != nil {
+		c.app.say("The routes are not compared with those of the group: %s", message(src.Uncompared))
 	}
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {
-		aborted, _ = c.runningRollout(ctx) // only for the message
+		aborted, _ = c.RunningRollout(ctx) // only for the message
 	}
 	resp, err := c.api.Commit(ctx, req)
 	if err == nil {
-		c.warn(cmp.Or(src, &source{}), resp, req.GetChanges())
+		c.warn(cmp.Or(src, &apply.Source{}), resp, req.GetChanges())
 		if aborted != nil {
 			c.app.say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())
 		}
 		return resp, nil
 	}
 	if info, _ := detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonRollout {
-		r, _ := c.runningRollout(ctx) // only for the names
+		r, _ := c.RunningRollout(ctx) // only for the names
 		return nil, &failure{err: errors.New(c.rolloutNamer(ctx)(r, status.Convert(err).Message())), code: exitConflict}
 	}
 	if src != nil {
@@ -126,15 +127,15 @@ func summary(changes []*musterv1.ResourceChange) string {
 
 // printChanges prints `route/foo created` for each change, the number of unchanged objects and the
 // group's revision.
-func (a *app) printChanges(group string, resp *musterv1.CommitResponse, called names, dryRun bool) error {
+func (a *app) printChanges(group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) error {
 	return a.print(resp, changesTable(group, resp, called, dryRun))
 }
 
-func changesTable(group string, resp *musterv1.CommitResponse, called names, dryRun bool) func(*table) {
+func changesTable(group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) func(*table) {
 	return func(t *table) {
 		for _, ch := range resp.GetChanges() {
 			if ch.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
-				t.text("%s %s", called.of(resource.KeyFromProto(ch.GetKey())), t.paint(changeColour(ch.GetResult()), strings.ToLower(short(ch.GetResult()))))
+				t.text("%s %s", called.Of(resource.KeyFromProto(ch.GetKey())), t.paint(changeColour(ch.GetResult()), strings.ToLower(short(ch.GetResult()))))
 			}
 		}
 		if n := unchanged(resp.GetChanges()); n > 0 {

@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
-	"github.com/spf13/cobra"
 )
 
 func (a *app) convertCommand() *cobra.Command {
@@ -56,14 +58,14 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 		}
 		unread := []string{resource.CodeSyntax, resource.CodeTooLarge, resource.CodeReference}
 		if slices.ContainsFunc(converted.Problems, func(p resource.Problem) bool { return slices.Contains(unread, p.Code) }) {
-			a.printProblems(a.env.Stderr, inOrder(converted.Problems))
+			a.printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
 			return usagef("a file cannot be read; nothing was written")
 		}
 		data, err := a.lintConverted(converted)
 		if err != nil {
 			return err
 		}
-		a.printProblems(a.env.Stderr, inOrder(converted.Problems))
+		a.printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
 		report := reportOf(converted)
 		if err := a.writeReport(reportFile, report); err != nil {
 			return err
@@ -103,12 +105,12 @@ func (a *app) readTexts(args []string) ([]convert.File, error) {
 	}
 	var texts []convert.File
 	for _, arg := range args {
-		names, err := a.env.files().expand(arg)
+		names, err := a.env.files().Expand(arg)
 		if err != nil {
 			return nil, err
 		}
 		for _, name := range names {
-			data, err := a.env.files().readInput(name)
+			data, err := a.env.files().ReadFile(name)
 			if err != nil {
 				return nil, err
 			}
@@ -129,7 +131,7 @@ func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		problems, err := newReader(a.env).lint("converted", data)
+		problems, err := newReader(a.env).Lint("converted", data)
 		if err != nil {
 			return nil, err
 		}
@@ -147,7 +149,7 @@ func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
 			return append([]byte("# Written by muster convert.\n"), data...), nil
 		}
 		if !converted.Close(problems) {
-			return nil, &invalidError{problems: problems}
+			return nil, &apply.InvalidError{Problems: problems}
 		}
 	}
 }

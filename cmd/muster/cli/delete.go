@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
-	"github.com/spf13/cobra"
 )
 
 func (a *app) deleteCommand() *cobra.Command {
@@ -69,18 +70,18 @@ for confirmation.`,
 			return err
 		}
 		// A dry run lists the cascaded deletions.
-		preview, err := c.commit(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true, Rollout: w.rollout, Now: w.now}, nil)
+		preview, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true, Rollout: w.rollout, Now: w.now}, nil)
 		if err != nil {
-			return explain(&source{}, err, changes)
+			return explain(&apply.Source{}, err, changes)
 		}
-		called := names{}.learnChanges(preview.GetChanges())
+		called := apply.Names{}.LearnChanges(preview.GetChanges())
 		if w.dryRun {
 			return a.printChanges(c.group, preview, called, true)
 		}
 		gone := 0
 		for _, ch := range preview.GetChanges() {
 			if ch.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_DELETED {
-				a.say("  %s", called.of(resource.KeyFromProto(ch.GetKey())))
+				a.say("  %s", called.Of(resource.KeyFromProto(ch.GetKey())))
 				gone++
 			}
 		}
@@ -92,9 +93,9 @@ for confirmation.`,
 		if err := a.confirm(yes, action, c.group, try+" -g "+shellQuote(c.group)+w.rolloutFlags()); err != nil {
 			return err
 		}
-		resp, err := c.commit(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
+		resp, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
 		if err != nil {
-			return explain(&source{}, err, changes)
+			return explain(&apply.Source{}, err, changes)
 		}
 		if err := a.printChanges(c.group, resp, called, false); err != nil {
 			return err
@@ -107,7 +108,7 @@ for confirmation.`,
 // findStable finds an object that the running rollout deletes, and that the other data planes still serve. If
 // there is none, it returns notFound.
 func (c *client) findStable(ctx context.Context, key resource.Key, notFound error) (*musterv1.StoredResource, error) {
-	r, _ := c.runningRollout(ctx)
+	r, _ := c.RunningRollout(ctx)
 	if r.GetId() <= 1 {
 		return nil, notFound
 	}

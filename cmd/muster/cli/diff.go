@@ -5,9 +5,11 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
-	"github.com/spf13/cobra"
 )
 
 var revisionArg = regexp.MustCompile(`^r[0-9]+$`)
@@ -41,7 +43,7 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 		switch {
 		case revisions && (len(files.names) > 0 || del):
 			return usagef("give either files or revisions")
-		case revisions && (len(part.selector)+len(part.kindNames) > 0 || part.takeOver):
+		case revisions && (len(part.selector)+len(part.kindNames) > 0 || part.TakeOver):
 			return usagef("--selector, --kind and --take-over apply to files, not to revisions")
 		case revisions && len(args) > 2:
 			return usagef("unexpected argument %q", args[2])
@@ -106,15 +108,15 @@ func (a *app) diffFiles(cmd *cobra.Command, files *fileFlags, part *scopeFlags, 
 	}
 	defer c.close()
 	ctx := cmd.Context()
-	if err := part.restrict(ctx, c, src, del); err != nil {
+	if err := part.Restrict(ctx, c, src, del); err != nil {
 		return err
 	}
-	d, err := src.compare(ctx, c, del)
+	d, err := src.Compare(ctx, c, del)
 	if err != nil {
 		return err
 	}
-	seen := d.revision
-	resp, err := d.commit(ctx, c, &musterv1.CommitRequest{DryRun: true})
+	seen := d.Revision
+	resp, err := d.Commit(ctx, c, &musterv1.CommitRequest{DryRun: true})
 	if err != nil {
 		return err
 	}
@@ -147,7 +149,7 @@ func different(err error, changes []*musterv1.ResourceChange) error {
 
 // printDiff prints each changed object with its changed fields. The server masks secrets.
 func printDiff(t *table, changes []*musterv1.ResourceChange) {
-	called := names{}.learnChanges(changes)
+	called := apply.Names{}.LearnChanges(changes)
 	for _, ch := range changes {
 		sign, colour := "~", yellow
 		switch ch.GetResult() {
@@ -158,7 +160,7 @@ func printDiff(t *table, changes []*musterv1.ResourceChange) {
 		case musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED:
 			continue
 		}
-		t.text("%s", t.paint(colour, sign+" "+called.of(resource.KeyFromProto(ch.GetKey()))))
+		t.text("%s", t.paint(colour, sign+" "+called.Of(resource.KeyFromProto(ch.GetKey()))))
 		for _, f := range resource.DiffFields(ch.GetBefore(), ch.GetAfter()) {
 			switch {
 			case f.Before == f.After: // a secret: both are masked

@@ -11,11 +11,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
-	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 func (a *app) dpCommand() *cobra.Command {
@@ -433,7 +435,7 @@ func (a *app) typeTable(t *table, dp *musterv1.DataPlane) {
 }
 
 // remarks prints what data planes refused or do not support, once for all with the same remark.
-func (a *app) remarks(t *table, dps []*musterv1.DataPlane, called names) {
+func (a *app) remarks(t *table, dps []*musterv1.DataPlane, called apply.Names) {
 	var order []string
 	by := map[string][]string{} // ids
 	add := func(id, remark string) {
@@ -457,7 +459,7 @@ func (a *app) remarks(t *table, dps []*musterv1.DataPlane, called names) {
 			add(dp.GetId(), remark)
 		}
 		for _, w := range dp.GetWarnings() {
-			add(dp.GetId(), ": "+called.in(w))
+			add(dp.GetId(), ": "+called.In(w))
 		}
 	}
 	for _, remark := range order {
@@ -479,10 +481,10 @@ func several(ids []string) string {
 }
 
 // refusalLine describes a NACK: the object, then the xDS resource.
-func refusalLine(r *musterv1.Refusal, called names) string {
+func refusalLine(r *musterv1.Refusal, called apply.Names) string {
 	var b strings.Builder
 	if objects := r.GetObjects(); len(objects) > 0 {
-		b.WriteString(called.of(resource.KeyFromProto(objects[0])))
+		b.WriteString(called.Of(resource.KeyFromProto(objects[0])))
 		if r.GetField() != "" {
 			fmt.Fprintf(&b, " field %s", r.GetField())
 		}

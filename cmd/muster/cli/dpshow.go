@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
@@ -61,7 +62,7 @@ list what it refuses, its failing dependencies and the upstream nodes that are d
 	return cmd
 }
 
-func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, called names) {
+func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, called apply.Names) {
 	dp := resp.GetDataPlane()
 	t.row("ID:", dp.GetId())
 	t.row("Group:", dp.GetGroup())
@@ -112,7 +113,7 @@ func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, c
 		t.row(label, "none")
 	}
 	for _, n := range health.GetDown() {
-		t.row(label, fmt.Sprintf("%s of %s: %s, since %s", cmp.Or(n.GetAddress(), "all"), called.in(n.GetCluster()), downReason(n.GetReason()), a.ago(n.GetSince())))
+		t.row(label, fmt.Sprintf("%s of %s: %s, since %s", cmp.Or(n.GetAddress(), "all"), called.In(n.GetCluster()), downReason(n.GetReason()), a.ago(n.GetSince())))
 		label = ""
 	}
 	if health.GetOmitted() > 0 {

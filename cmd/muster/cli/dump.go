@@ -65,14 +65,14 @@ read it.`,
 		} else if kinds, bad := kindArgs(args); bad != nil {
 			return bad
 		} else {
-			stored, seen, err = c.list(cmd.Context(), at, reveal, kinds...)
+			stored, seen, err = c.List(cmd.Context(), at, reveal, kinds...)
 		}
 		if err != nil {
 			return err
 		}
 		var rs []*musterv1.Resource
 		for _, sr := range stored {
-			if part.owns(sr.GetResource()) {
+			if part.Owns(sr.GetResource()) {
 				rs = append(rs, sr.GetResource())
 			}
 		}
@@ -87,7 +87,7 @@ read it.`,
 		if stale {
 			note = "# Possibly stale: it was read without a quorum.\n"
 		}
-		if part.limits() {
+		if part.Limits() {
 			note += fmt.Sprintf("# Only objects with the labels %q.\n", strings.Join(part.selector, ","))
 		}
 		_, err = fmt.Fprintf(a.env.Stdout, "# Group %s at %s, written by muster dump.\n%s%s", c.group, rev(seen), note, data)

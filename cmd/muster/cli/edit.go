@@ -10,11 +10,13 @@ import (
 	"os/exec"
 	"os/signal"
 
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
-	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 )
 
 func (a *app) editCommand() *cobra.Command {
@@ -69,7 +71,7 @@ it is saved in a file.`,
 		} else if err := os.Remove(file); err != nil {
 			return fmt.Errorf("remove the edited file: %w", err)
 		}
-		if err := a.printChanges(c.group, resp, namesOf([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
+		if err := a.printChanges(c.group, resp, apply.NamesOf([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
 			return err
 		}
 		return w.waitFor(cmd.Context(), c, resp)
@@ -125,11 +127,11 @@ func (a *app) runEditor(ctx context.Context, file string) error {
 // applyEdited commits the edited object, unless somebody else has changed it since before.
 func (a *app) applyEdited(ctx context.Context, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
 	key := resource.KeyOf(before.GetResource())
-	src, err := newReader(a.env).read([]string{file})
+	src, err := newReader(a.env).Read([]string{file})
 	if err != nil {
 		return nil, err
 	}
-	if len(src.resources) != 1 || resource.KeyOf(src.resources[0]) != key {
+	if len(src.Resources) != 1 || resource.KeyOf(src.Resources[0]) != key {
 		return nil, usagef("the file must declare only %s, with the same id", key)
 	}
 	now, seen, err := c.listOne(ctx, key, 0, reveal)
@@ -144,6 +146,6 @@ func (a *app) applyEdited(ctx context.Context, c *client, file string, before *m
 	if err != nil {
 		return nil, err
 	}
-	put := &musterv1.Change{Action: &musterv1.Change_Put{Put: src.resources[0]}}
-	return c.commit(ctx, &musterv1.CommitRequest{Changes: []*musterv1.Change{put}, ExpectedRevision: expected, DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}, src)
+	put := &musterv1.Change{Action: &musterv1.Change_Put{Put: src.Resources[0]}}
+	return c.Transact(ctx, &musterv1.CommitRequest{Changes: []*musterv1.Change{put}, ExpectedRevision: expected, DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}, src)
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/mattn/go-isatty"
+
+	"github.com/musterhq/muster/internal/apply"
 )
 
 // Env is the environment of a command.
@@ -64,4 +66,4 @@ func (e Env) colour() bool {
 }
 
 // files returns the files that arguments can name.
-func (e Env) files() fileSystem { return fileSystem{stdin: e.Stdin, path: e.path} }
+func (e Env) files() apply.Files { return apply.Files{Stdin: e.Stdin, Path: e.path} }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/profile"
 	"github.com/musterhq/muster/server/admin"
@@ -52,9 +53,9 @@ func (a *app) report(ctx context.Context, err error) int {
 		a.jsonLog.Error(message(err), "try", try)
 		return code
 	}
-	var inv *invalidError
+	var inv *apply.InvalidError
 	if errors.As(err, &inv) {
-		a.printProblems(a.env.Stderr, inv.problems)
+		a.printProblems(a.env.Stderr, inv.Problems)
 		fmt.Fprintf(a.env.Stderr, "Error: %s\n", inv.Error())
 	} else {
 		fmt.Fprintf(a.env.Stderr, "Error: %s\n", shown(message(err)))
@@ -84,9 +85,9 @@ func classify(err error) (code int, try string) {
 	if errors.As(err, &u) {
 		return exitInvalid, u.try
 	}
-	var inv *invalidError
+	var inv *apply.InvalidError
 	if errors.As(err, &inv) {
-		return exitInvalid, inv.try
+		return exitInvalid, inv.Try
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return exitTimeout, ""

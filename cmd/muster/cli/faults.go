@@ -37,7 +37,7 @@ func faultSummary(r *musterv1.CompileReport) string {
 func (c *client) faultText(ctx context.Context, r *musterv1.CompileReport, limit int) string {
 	lines := faultLines(r, limit)
 	called := c.refused(ctx, []*musterv1.DataPlane{{Group: r.GetGroup(), Warnings: lines}})
-	return "The " + faultSummary(r) + ":\n  " + called.in(strings.Join(lines, "\n  "))
+	return "The " + faultSummary(r) + ":\n  " + called.In(strings.Join(lines, "\n  "))
 }
 
 // showFaults adds the reports to the output of dp status. It returns the paragraphs for the table.

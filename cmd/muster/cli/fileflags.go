@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -38,34 +39,34 @@ func (f *fileFlags) repeat(part *scopeFlags) string {
 	for _, name := range part.kindNames {
 		words = append(words, "--kind "+name)
 	}
-	if part.takeOver {
+	if part.TakeOver {
 		words = append(words, "--take-over")
 	}
 	return strings.Join(words, " ")
 }
 
 // newReader returns a reader with the plugins and the compiler of this program.
-func newReader(env Env) reader {
+func newReader(env Env) apply.Reader {
 	plugins := plugin.Set()
-	return reader{
-		files: env.files(), compile: compileAlone,
-		decoder: resource.Decoder{Plugins: plugins}, validator: resource.Validator{Plugins: plugins, Now: env.Now()},
+	return apply.Reader{
+		Files: env.files(), Compile: compileAlone,
+		Decoder: resource.Decoder{Plugins: plugins}, Validator: resource.Validator{Plugins: plugins, Now: env.Now()},
 	}
 }
 
-func (f *fileFlags) reader(env Env) reader {
+func (f *fileFlags) reader(env Env) apply.Reader {
 	r := newReader(env)
-	if r.skipInvalid = f.skipInvalid; f.useEnv {
-		r.decoder.Env = env.LookupEnv
+	if r.SkipInvalid = f.skipInvalid; f.useEnv {
+		r.Decoder.Env = env.LookupEnv
 	}
 	return r
 }
 
 // readForGroup reads files that are compared with the group, so that checks apply only to changed objects.
-func (f *fileFlags) readForGroup(ctx context.Context, a *app) (*source, error) {
+func (f *fileFlags) readForGroup(ctx context.Context, a *app) (*apply.Source, error) {
 	r := f.reader(a.env)
-	r.stored = sync.OnceValue(func() []*musterv1.StoredResource { return a.storedDigests(ctx) })
-	return r.read(f.names)
+	r.Stored = sync.OnceValue(func() []*musterv1.StoredResource { return a.storedDigests(ctx) })
+	return r.Read(f.names)
 }
 
 // reachTimeout bounds the wait for a server before problems in files are reported without it.
@@ -84,7 +85,7 @@ func (a *app) storedDigests(ctx context.Context) []*musterv1.StoredResource {
 	if _, err := c.revisionOf(reach); err != nil {
 		return nil
 	}
-	stored, _, err := c.digests(ctx, 0)
+	stored, _, err := c.Digests(ctx, 0)
 	if err != nil {
 		return nil
 	}

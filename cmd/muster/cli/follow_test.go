@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/apply"
 )
 
 // A folder is followed as Kubernetes mounts a ConfigMap: its files are links through
@@ -99,11 +101,11 @@ func TestSync_RepairWithoutDifferenceIsSilent(t *testing.T) {
 	output := newLines()
 	s := &syncing{app: &app{env: testEnv(dir, vars, output, output), requestTimeout: time.Minute}}
 	s.input.names = []string{"a.yaml"}
-	src, err := s.read(t.Context())
+	src, err := s.Read(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	revision, err := s.sync(t.Context(), src, attempt{mayDelete: true, repair: true})
+	revision, err := s.Sync(t.Context(), src, apply.Attempt{MayDelete: true, Repair: true})
 	if revision != 1 || err != nil || srv.sent != -1 || output.String() != "" {
 		t.Errorf("revision %d, error %v, %d changes sent, output %q", revision, err, srv.sent, output)
 	}
@@ -125,7 +127,7 @@ func TestSync_RepairAndOwners(t *testing.T) {
 	s := &syncing{
 		app:   &app{env: testEnv(dir, vars, output, output), requestTimeout: time.Minute},
 		input: fileFlags{names: []string{"team.yaml"}},
-		scope: scopeFlags{scope: scope{labels: map[string]string{"team": "a"}}},
+		scope: scopeFlags{Scope: apply.Scope{Labels: map[string]string{"team": "a"}}},
 	}
 	for _, c := range []struct {
 		command, want string
@@ -138,11 +140,11 @@ func TestSync_RepairAndOwners(t *testing.T) {
 		if code, _, said := run(t, dir, vars, strings.Fields(c.command)...); code != 0 {
 			t.Fatal(said)
 		}
-		src, err := s.read(t.Context())
+		src, err := s.Read(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = s.sync(t.Context(), src, attempt{mayDelete: true, repair: true})
+		_, err = s.Sync(t.Context(), src, apply.Attempt{MayDelete: true, Repair: true})
 		if _, dump, _ := run(t, dir, vars, "dump"); (err != nil) != c.refused || !strings.Contains(dump, c.want) {
 			t.Errorf("after %s: error %v, and the group is\n%s", c.command, err, dump)
 		}
@@ -168,7 +170,7 @@ func TestSync_FinalErrors(t *testing.T) {
 		"a denied key":                     {status.Error(codes.PermissionDenied, "no"), true},
 		"declined deletions":               {declinedError{usagef("not confirmed")}, true},
 	} {
-		if got := new(syncing).final(c.err); got != c.final {
+		if got := new(syncing).Final(c.err); got != c.final {
 			t.Errorf("%s: final is %t", name, got)
 		}
 	}

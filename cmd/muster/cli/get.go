@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -61,7 +62,7 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 		if err != nil {
 			return err
 		}
-		stored, _, err := c.list(cmd.Context(), at, reveal, kinds...)
+		stored, _, err := c.List(cmd.Context(), at, reveal, kinds...)
 		if err != nil {
 			return err
 		}
@@ -104,7 +105,7 @@ func (c *client) noResource(err error, key resource.Key) error {
 func resourceTable(t *table, stored []*musterv1.StoredResource) {
 	t.header("RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
 	for _, sr := range stored {
-		t.row(resource.KeyOf(sr.GetResource()).String(), orDash(resourceName(sr.GetResource())), rev(sr.GetRevision()), orDash(sr.GetAuthor()), resourceSummary(sr.GetResource()))
+		t.row(resource.KeyOf(sr.GetResource()).String(), orDash(apply.NameField(sr.GetResource())), rev(sr.GetRevision()), orDash(sr.GetAuthor()), resourceSummary(sr.GetResource()))
 	}
 }
 
@@ -282,7 +283,7 @@ func (a *app) completeResources(cmd *cobra.Command, args []string, toComplete st
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	return a.complete(func(c *client) ([]string, error) {
-		stored, _, err := c.list(cmd.Context(), 0, false, kind)
+		stored, _, err := c.List(cmd.Context(), 0, false, kind)
 		return each(stored, func(sr *musterv1.StoredResource) string {
 			id := resource.KeyOf(sr.GetResource()).ID
 			if withKind {

@@ -6,13 +6,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
-	"github.com/spf13/cobra"
 )
 
 func (a *app) lintCommand() *cobra.Command {
@@ -35,28 +37,28 @@ It warns when two routes match the same requests with the same conditions and pr
 	a.outputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		args = append(files.names, args...)
-		src, err := files.reader(a.env).read(args)
+		src, err := files.reader(a.env).Read(args)
 		var problems, warnings resource.Problems
-		var inv *invalidError
+		var inv *apply.InvalidError
 		switch {
 		case errors.As(err, &inv):
-			problems = inv.problems
+			problems = inv.Problems
 		case err == nil:
-			problems, warnings, err = src.trial()
+			problems, warnings, err = src.Trial()
 		}
 		if err != nil && inv == nil {
 			return err
 		}
-		warnings = inOrder(slices.Concat(src.warnings, warnings, src.ownOverlaps()))
+		warnings = apply.InOrder(slices.Concat(src.Warnings, warnings, src.Overlaps()))
 		a.printProblems(a.env.Stderr, warnings)
-		err = a.print(problemsJSON(inOrder(slices.Concat(problems, warnings))), func(t *table) {
+		err = a.print(problemsJSON(apply.InOrder(slices.Concat(problems, warnings))), func(t *table) {
 			if len(problems) > 0 {
 				var b strings.Builder
 				a.printProblems(&b, problems)
 				t.text("%s", strings.TrimSuffix(b.String(), "\n"))
 				return
 			}
-			t.text("%s: %s, no problems", strings.Join(args, ", "), plural(len(src.resources), "resource"))
+			t.text("%s: %s, no problems", strings.Join(args, ", "), plural(len(src.Resources), "resource"))
 		})
 		if err == nil && len(problems) > 0 {
 			return &failure{err: errors.New(plural(len(problems), "problem")), code: exitInvalid}

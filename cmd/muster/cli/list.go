@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -17,9 +18,9 @@ import (
 // listPage is how many resources one request of a listing asks for.
 const listPage = 1000
 
-// list returns the group's resources of some kinds (none: all) at one revision
+// List returns the group's resources of some kinds (none: all) at one revision
 // (0: the current one), page by page.
-func (c *client) list(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
+func (c *client) List(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
 	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
 }
 
@@ -34,13 +35,13 @@ func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) 
 	return resp.GetResources(), resp.GetRevision(), nil
 }
 
-// digests lists the names and digests of the group's objects at a revision (0: the current one).
-func (c *client) digests(ctx context.Context, revision uint64) ([]*musterv1.StoredResource, uint64, error) {
+// Digests lists the names and digests of the group's objects at a revision (0: the current one).
+func (c *client) Digests(ctx context.Context, revision uint64) ([]*musterv1.StoredResource, uint64, error) {
 	return c.pages(ctx, plan.Digests(c.group, revision))
 }
 
-// fetch returns objects that exist at a revision, with masked secrets.
-func (c *client) fetch(ctx context.Context, revision uint64, keys []resource.Key) (map[resource.Key]*musterv1.StoredResource, error) {
+// Fetch returns objects that exist at a revision, with masked secrets.
+func (c *client) Fetch(ctx context.Context, revision uint64, keys []resource.Key) (map[resource.Key]*musterv1.StoredResource, error) {
 	const few = 16 // for more, listing their kinds takes fewer calls
 	if len(keys) > few {
 		var kinds []musterv1.Kind
@@ -49,7 +50,7 @@ func (c *client) fetch(ctx context.Context, revision uint64, keys []resource.Key
 				kinds = append(kinds, key.Kind)
 			}
 		}
-		stored, _, err := c.list(ctx, revision, false, kinds...)
+		stored, _, err := c.List(ctx, revision, false, kinds...)
 		return plan.ByKey(stored), err
 	}
 	found := map[resource.Key]*musterv1.StoredResource{}
@@ -69,14 +70,14 @@ func (c *client) find(ctx context.Context, key resource.Key, revision uint64, re
 	if status.Code(err) != codes.NotFound {
 		return resp.GetResource(), err
 	}
-	stored, _, lerr := c.list(ctx, revision, reveal, key.Kind)
+	stored, _, lerr := c.List(ctx, revision, reveal, key.Kind)
 	if lerr != nil {
 		return nil, err
 	}
 	var found []*musterv1.StoredResource
 	var keys []string
 	for _, sr := range stored {
-		if own := resource.KeyOf(sr.GetResource()); namesOf([]*musterv1.Resource{sr.GetResource()}).of(own) == key.String() {
+		if own := resource.KeyOf(sr.GetResource()); apply.NamesOf([]*musterv1.Resource{sr.GetResource()}).Of(own) == key.String() {
 			found, keys = append(found, sr), append(keys, own.String())
 		}
 	}
@@ -98,8 +99,8 @@ func (c *client) revisionOf(ctx context.Context) (uint64, error) {
 	return resp.GetGroup().GetRevision(), nil
 }
 
-// groupLevel returns the group's feature level.
-func (c *client) groupLevel(ctx context.Context) (level.Level, error) {
+// Level returns the group's feature level.
+func (c *client) Level(ctx context.Context) (level.Level, error) {
 	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group})
 	return level.OrOldest(resp.GetGroup().GetLevel()), err
 }

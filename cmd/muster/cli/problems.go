@@ -10,13 +10,14 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	musterclient "github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
 // fieldProblems converts a server's field violations in a request from flags into problems. It
 // returns other errors unchanged.
-func fieldProblems(err error) error { return explain(&source{}, err, nil) }
+func fieldProblems(err error) error { return explain(&apply.Source{}, err, nil) }
 
 // problemJSON is a problem as `lint -o json` prints it.
 type problemJSON struct {
@@ -81,25 +82,25 @@ func (a *app) printProblems(w io.Writer, ps resource.Problems) {
 
 // explain converts a server's field violations in a transaction into problems in the files. It
 // returns other errors unchanged.
-func explain(src *source, err error, changes []*musterv1.Change) error {
+func explain(src *apply.Source, err error, changes []*musterv1.Change) error {
 	bad, ok := detail[*errdetails.BadRequest](err)
 	if !ok || errors.Is(err, musterclient.ErrUnsupported) {
 		return err
 	}
 	var problems resource.Problems
 	for _, v := range bad.GetFieldViolations() {
-		problems = append(problems, src.locate(resource.Problem{Path: v.GetField(), Code: v.GetReason(), Message: v.GetDescription(), Hint: v.GetLocalizedMessage().GetMessage()}, changes))
+		problems = append(problems, src.Locate(resource.Problem{Path: v.GetField(), Code: v.GetReason(), Message: v.GetDescription(), Hint: v.GetLocalizedMessage().GetMessage()}, changes))
 	}
 	if len(problems) == 0 {
 		return err
 	}
-	return &invalidError{problems: inOrder(problems)}
+	return &apply.InvalidError{Problems: apply.InOrder(problems)}
 }
 
 // warn prints the warnings of this program and of the server that the last transaction did not have.
-func (c *client) warn(src *source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
-	warnings := src.mergeWarnings(resp, changes)
+func (c *client) warn(src *apply.Source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
+	warnings := src.MergeWarnings(resp, changes)
 	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool { return slices.Contains(c.warned, p) })
-	c.app.printProblems(c.app.env.Stderr, inOrder(fresh))
+	c.app.printProblems(c.app.env.Stderr, apply.InOrder(fresh))
 	c.warned = warnings
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/promote"
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -68,7 +69,7 @@ credentials and certificates are never copied.`,
 // objects lists what a promotion reads of a group, with masked secrets.
 func (c *client) objects(ctx context.Context, group string) (promote.Objects, uint64, error) {
 	c.group = group
-	stored, revision, err := c.list(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
+	stored, revision, err := c.List(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
 	objects := promote.Objects{}
 	for key, sr := range plan.ByKey(stored) {
 		objects[key] = sr.GetResource()
@@ -108,7 +109,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	p.write.message = strings.TrimSuffix(fmt.Sprintf("promoted from %s %s: %s", p.from, rev(sourceRevision), p.write.message), ": ")
 	req := p.write.request()
 	req.Changes, req.ExpectedRevision, req.DryRun = changes, expected, true
-	preview, err := c.commit(ctx, req, nil)
+	preview, err := c.Transact(ctx, req, nil)
 	if err != nil {
 		return err
 	}
@@ -120,7 +121,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	for _, warning := range p.warnings {
 		p.say("warning: %s", warning)
 	}
-	called := names{}.learnChanges(preview.GetChanges())
+	called := apply.Names{}.LearnChanges(preview.GetChanges())
 	resp := preview
 	if !p.write.dryRun && different(nil, preview.GetChanges()) != nil {
 		action := fmt.Sprintf("promote %s %s to group %s (%s)", p.from, rev(sourceRevision), p.to, summary(preview.GetChanges()))
@@ -128,7 +129,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 			return err
 		}
 		req.DryRun = false
-		if resp, err = c.commit(ctx, req, nil); err != nil {
+		if resp, err = c.Transact(ctx, req, nil); err != nil {
 			return err
 		}
 	}
@@ -174,28 +175,28 @@ func (p *promotion) changes(keys []resource.Key, source, target promote.Objects)
 	given := promote.Objects{}
 	var puts []*musterv1.Resource
 	if len(p.files.names) > 0 {
-		src, err := p.files.reader(p.env).read(p.files.names)
+		src, err := p.files.reader(p.env).Read(p.files.names)
 		if err != nil {
 			return nil, err
 		}
-		for _, r := range src.resources {
+		for _, r := range src.Resources {
 			resource.Normalize(r)
 			switch key := resource.KeyOf(r); {
 			case key.Kind == musterv1.Kind_KIND_UPSTREAM:
 				puts, given[key] = append(puts, r), r
 			case source[key] == nil && target[key] == nil: // a dump of the target is a valid file
-				return nil, usagef("the files have %s, which group %s does not promote", namesOf(src.resources).of(key), p.from)
+				return nil, usagef("the files have %s, which group %s does not promote", apply.NamesOf(src.Resources).Of(key), p.from)
 			default:
 				given[key] = r
 			}
 		}
 	}
 	promoted, problems := promote.Promote(keys, source, target, given)
-	called := namesOf(append(slices.Collect(maps.Values(target)), promoted...))
+	called := apply.NamesOf(append(slices.Collect(maps.Values(target)), promoted...))
 	var refusals []string
 	try := ""
 	for _, problem := range problems {
-		line := called.of(problem.Object) + ": " + strings.TrimSpace(problem.Path+" "+problem.Message)
+		line := called.Of(problem.Object) + ": " + strings.TrimSpace(problem.Path+" "+problem.Message)
 		if problem.Warning {
 			p.warnings = append(p.warnings, line)
 			continue

@@ -3,8 +3,10 @@ package cli
 import (
 	"fmt"
 
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/internal/apply"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 func (a *app) rollbackCommand() *cobra.Command {
@@ -54,11 +56,11 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err != nil {
 			return c.conflict(ctx, c.noRevision(err), expected)
 		}
-		called := names{}.learnChanges(preview.GetChanges())
+		called := apply.Names{}.LearnChanges(preview.GetChanges())
 		if w.dryRun {
 			return a.printChanges(c.group, rolledBack(preview), called, true)
 		}
-		running, err := c.runningRollout(ctx)
+		running, err := c.RunningRollout(ctx)
 		if err != nil {
 			return err
 		}

@@ -43,8 +43,8 @@ func (c *client) getRollout(ctx context.Context, id uint64) (*musterv1.GetRollou
 	return resp, c.noGroup(err)
 }
 
-// runningRollout returns nil if the group has none, or the server does not know rollouts.
-func (c *client) runningRollout(ctx context.Context) (*musterv1.Rollout, error) {
+// RunningRollout returns nil if the group has none, or the server does not know rollouts.
+func (c *client) RunningRollout(ctx context.Context) (*musterv1.Rollout, error) {
 	resp, err := c.getRollout(ctx, 0)
 	if status.Code(err) == codes.Unimplemented || resp.GetRollout().GetEndedRevision() != 0 {
 		return nil, nil
@@ -80,12 +80,12 @@ func (c *client) rolloutOf(ctx context.Context, resp *musterv1.CommitResponse, w
 	return 0, nil
 }
 
-// stagedDeletions returns the objects that only the stable side of a rollout has, with masked secrets. The
+// StagedDeletions returns the objects that only the stable side of a rollout has, with masked secrets. The
 // candidate has the listed objects.
-func (c *client) stagedDeletions(ctx context.Context, r *musterv1.Rollout, candidate []*musterv1.StoredResource) ([]*musterv1.Resource, error) {
+func (c *client) StagedDeletions(ctx context.Context, r *musterv1.Rollout, candidate []*musterv1.StoredResource) ([]*musterv1.Resource, error) {
 	held := plan.ByKey(candidate)
 	keys := slices.DeleteFunc(each(r.GetStaged(), resource.KeyFromProto), func(key resource.Key) bool { return held[key] != nil })
-	before, err := c.fetch(ctx, r.GetId()-1, keys)
+	before, err := c.Fetch(ctx, r.GetId()-1, keys)
 	if status.Code(err) == codes.OutOfRange {
 		return nil, &failure{
 			err:  fmt.Errorf("the history no longer has the objects that rollout %d deletes; nothing was changed", r.GetId()),
@@ -100,7 +100,7 @@ func (c *client) stagedDeletions(ctx context.Context, r *musterv1.Rollout, candi
 func (c *client) sayRollout(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	if r, _ := c.runningRollout(ctx); r != nil {
+	if r, _ := c.RunningRollout(ctx); r != nil {
 		c.app.say("Rollout %d is %s, and its change goes only to %s; see muster rollout status.", r.GetId(), rolloutState(r), firstFew(r.GetCohort()))
 	}
 }
@@ -164,7 +164,7 @@ func (a *app) rolloutActionCommand(action musterv1.RolloutAction, help string) *
 		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
 			return err
 		}
-		r, err := c.runningRollout(cmd.Context())
+		r, err := c.RunningRollout(cmd.Context())
 		if err != nil {
 			return err
 		} else if r == nil {

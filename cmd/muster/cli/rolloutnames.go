@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -18,7 +19,7 @@ var generatedMention = regexp.MustCompile(`\b([a-z_]+)[/ ]"?([0-9a-f]{40})\b"?`)
 // 20 objects at most, and keeps the ids of the others.
 func (c *client) rolloutNamer(ctx context.Context) func(r *musterv1.Rollout, text string) string {
 	const most = 20
-	called := names{}
+	called := apply.Names{}
 	return func(r *musterv1.Rollout, text string) string {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
@@ -28,7 +29,7 @@ func (c *client) rolloutNamer(ctx context.Context) func(r *musterv1.Rollout, tex
 				called[key] = ""
 				for _, revision := range []uint64{r.GetId(), max(r.GetId(), 1) - 1} { // the candidate, then what it deleted
 					if resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision}); err == nil {
-						called.learn(resp.GetResource().GetResource())
+						called.Learn(resp.GetResource().GetResource())
 						break
 					}
 				}

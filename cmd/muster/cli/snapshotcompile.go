@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -58,15 +59,15 @@ func groupLines(g *state.Group, r *musterv1.CompileReport) []string {
 	default:
 		head += plural(int(r.GetTotal()), "object") + " cannot be compiled"
 	}
-	called := names{}
+	called := apply.Names{}
 	for _, f := range r.GetFaults() {
 		if e, found := g.View().Get(resource.KeyFromProto(f.GetObject())); found {
-			called.learn(e.Resource)
+			called.Learn(e.Resource)
 		}
 	}
 	lines := []string{head}
 	for _, line := range faultLines(r, math.MaxInt) {
-		lines = append(lines, "  "+called.in(line))
+		lines = append(lines, "  "+called.In(line))
 	}
 	return lines
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/plan"
 )
 
@@ -73,12 +74,12 @@ deleting only at startup, and only on a terminal.`,
 		if s.watch {
 			return s.follow(cmd.Context())
 		}
-		src, err := s.read(cmd.Context())
+		src, err := s.Read(cmd.Context())
 		if err != nil {
 			return err
 		}
 		for n := 1; ; n++ {
-			if _, err = s.sync(cmd.Context(), src, attempt{mayDelete: true}); !s.write.comparesAgain(err, n) {
+			if _, err = s.Sync(cmd.Context(), src, apply.Attempt{MayDelete: true}); !s.write.comparesAgain(err, n) {
 				return err
 			}
 		}
@@ -96,9 +97,9 @@ func (v notEmpty) Set(text string) error {
 	return v.Value.Set(text)
 }
 
-// sync makes the group match what was read, and returns the revision at which it does.
-func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, error) {
-	if err := src.checkDeclared(); err != nil {
+// Sync makes the group match what was read, and returns the revision at which it does.
+func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt) (uint64, error) {
+	if err := src.CheckDeclared(); err != nil {
 		return 0, err
 	}
 	c, err := s.connect()
@@ -106,55 +107,55 @@ func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, e
 		return 0, err
 	}
 	defer c.close()
-	if err := s.scope.restrict(ctx, c, src, true); err != nil {
+	if err := s.scope.Restrict(ctx, c, src, true); err != nil {
 		return 0, err
 	}
-	d, err := src.compare(ctx, c, true)
+	d, err := src.Compare(ctx, c, true)
 	if err != nil {
 		return 0, err
 	}
-	if _, err := s.write.base(d.revision); err != nil { // before any question
+	if _, err := s.write.base(d.Revision); err != nil { // before any question
 		return 0, err
 	}
-	if how.repair && len(d.Puts)+len(d.Deletions) == 0 {
-		return d.revision, nil
+	if how.Repair && len(d.Puts)+len(d.Deletions) == 0 {
+		return d.Revision, nil
 	}
-	if reverted, err := s.wasReverted(ctx, c, how.files); reverted || err != nil {
-		return d.revision, err
+	if reverted, err := s.wasReverted(ctx, c, how.Files); reverted || err != nil {
+		return d.Revision, err
 	}
 	if s.write.now {
-		if err := d.override(ctx, c, &s.scope.scope); err != nil {
+		if err := d.AbortRollout(ctx, c, &s.scope.Scope); err != nil {
 			return 0, err
 		}
 	}
 	switch {
-	case len(d.Deletions) > 0 && !how.mayDelete:
-		return 0, errNotYet
+	case len(d.Deletions) > 0 && !how.MayDelete:
+		return 0, apply.ErrNotYet
 	case len(d.Deletions) > 0:
 		if err := s.allowDeletions(c.group, src, d); err != nil {
 			return 0, err
 		}
 	}
-	s.write.wholeGroup = !s.scope.limits()
-	if err := s.write.checkBase(ctx, c, d.revision); err != nil {
+	s.write.wholeGroup = !s.scope.Limits()
+	if err := s.write.checkBase(ctx, c, d.Revision); err != nil {
 		return 0, err
 	}
-	resp, err := d.commit(ctx, c, s.write.request())
+	resp, err := d.Commit(ctx, c, s.write.request())
 	if err != nil {
 		return 0, err
 	}
-	if s.files != how.files {
-		s.files, s.write.staged, s.reverted = how.files, 0, false
+	if s.files != how.Files {
+		s.files, s.write.staged, s.reverted = how.Files, 0, false
 	}
 	s.yes = true // a watch asks only at startup
-	s.scope.remember(src.resources)
-	if how.repair {
-		if resp.GetRevision() == d.revision { // only the server could compare the secrets
-			return d.revision, nil
+	s.scope.Remember(src.Resources)
+	if how.Repair {
+		if resp.GetRevision() == d.Revision { // only the server could compare the secrets
+			return d.Revision, nil
 		}
-		s.say("Group %s differed from the files at %s.", c.group, rev(d.revision))
+		s.say("Group %s differed from the files at %s.", c.group, rev(d.Revision))
 	}
-	if err := s.printChanges(c.group, resp, d.called, s.write.dryRun); err != nil {
+	if err := s.printChanges(c.group, resp, d.Names, s.write.dryRun); err != nil {
 		return 0, err
 	}
 	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
@@ -185,8 +186,8 @@ type declinedError struct{ error }
 func (e declinedError) Unwrap() error { return e.error }
 
 // allowDeletions lists the deletions and asks for confirmation.
-func (s *syncing) allowDeletions(group string, src *source, d *difference) error {
-	if err := src.checkDeletions(d); err != nil || s.write.dryRun {
+func (s *syncing) allowDeletions(group string, src *apply.Source, d *apply.Difference) error {
+	if err := src.CheckDeletions(d); err != nil || s.write.dryRun {
 		return err
 	}
 	s.say("%s in group %s missing in the files:", plural(len(d.Deletions), "resource"), group)
@@ -195,7 +196,7 @@ func (s *syncing) allowDeletions(group string, src *source, d *difference) error
 			s.say("  ... and %d more", len(d.Deletions)-i)
 			break
 		}
-		s.say("  %s", d.called.of(plan.Key(del)))
+		s.say("  %s", d.Names.Of(plan.Key(del)))
 	}
 	action := fmt.Sprintf("delete %s from group %s", plural(len(d.Deletions), "resource"), group)
 	if err := s.confirm(s.yes, action, group, "muster sync "+s.input.repeat(&s.scope)+" -g "+shellQuote(group)+s.write.rolloutFlags()); err != nil {

@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/apply"
 )
 
 // follow keeps the group equal to the files until ctx ends.
@@ -20,11 +22,11 @@ func (s *syncing) follow(ctx context.Context) error {
 	}
 	s.yes = s.yes || !s.env.StdinTTY
 	s.say("Watching %s.", strings.Join(s.input.names, ", "))
-	return watchFiles(ctx, s.env.files(), s.input.names, s, !s.write.dryRun)
+	return apply.Watch(ctx, s.env.files(), s.input.names, s, !s.write.dryRun)
 }
 
-// currentRevision returns the group's current revision.
-func (s *syncing) currentRevision(ctx context.Context) (uint64, error) {
+// CurrentRevision returns the group's current revision.
+func (s *syncing) CurrentRevision(ctx context.Context) (uint64, error) {
 	c, err := s.connect()
 	if err != nil {
 		return 0, err
@@ -33,15 +35,17 @@ func (s *syncing) currentRevision(ctx context.Context) (uint64, error) {
 	return c.revisionOf(ctx)
 }
 
-// read reads the files.
-func (s *syncing) read(ctx context.Context) (*source, error) { return s.input.readForGroup(ctx, s.app) }
+// Read reads the files.
+func (s *syncing) Read(ctx context.Context) (*apply.Source, error) {
+	return s.input.readForGroup(ctx, s.app)
+}
 
-// final reports whether an error ends a watch, because a retry cannot fix it.
-func (*syncing) final(err error) bool {
+// Final reports whether an error ends a watch, because a retry cannot fix it.
+func (*syncing) Final(err error) bool {
 	code, _ := classify(err)
 	trimmed := status.Code(err) == codes.OutOfRange // other writers pushed the compared revision out of the history
 	return code == exitDenied || code == exitNotFound && !trimmed || errors.As(err, &declinedError{})
 }
 
-// failed prints an error after which the watch continues.
-func (s *syncing) failed(ctx context.Context, err error) { s.report(ctx, err) }
+// Failed prints an error after which the watch continues.
+func (s *syncing) Failed(ctx context.Context, err error) { s.report(ctx, err) }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -56,7 +57,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 		if _, err := routing.Parse(req); err != nil {
 			return usagef("%v", err)
 		}
-		var src *source
+		var src *apply.Source
 		if len(files.names) > 0 {
 			var err error
 			if src, err = files.readForGroup(cmd.Context(), a); err != nil {
@@ -81,10 +82,10 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 }
 
 // trace traces a request, with the changes that src would apply unless it is nil.
-func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, src *source) (*musterv1.TraceRequestResponse, error) {
+func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, src *apply.Source) (*musterv1.TraceRequestResponse, error) {
 	req.Group = c.group
 	if src != nil {
-		d, err := src.compare(ctx, c, false)
+		d, err := src.Compare(ctx, c, false)
 		if err != nil {
 			return nil, err
 		}
@@ -112,7 +113,7 @@ func (c *client) inspectError(ctx context.Context, err error, command string) er
 
 // idOrName returns what users call an object: its id, unless that was generated from its name.
 func idOrName(id, name string) string {
-	if name != "" && isGenerated(id) {
+	if name != "" && apply.IsGenerated(id) {
 		return name
 	}
 	return id

@@ -82,7 +82,7 @@ func (w *writeFlags) base(seen uint64) (*uint64, error) {
 	return &n, nil
 }
 
-// checkBase returns a conflict if --expected-revision is not the revision that was compared.
+// CheckBase returns a conflict if --expected-revision is not the revision that was compared.
 func (w *writeFlags) checkBase(ctx context.Context, c *client, compared uint64) error {
 	expected, err := w.base(compared)
 	if err != nil || *expected == compared {

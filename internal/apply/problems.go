@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"cmp"
@@ -10,19 +10,19 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// invalidError is invalid input, found by this program or the server.
-type invalidError struct {
-	problems resource.Problems
-	// try suggests what to do, and may be empty.
-	try string
+// InvalidError is invalid input, found by this program or the server.
+type InvalidError struct {
+	Problems resource.Problems
+	// Try suggests what to do, and may be empty.
+	Try string
 }
 
-func (e *invalidError) Error() string {
-	return count(len(e.problems), "problem") + "; nothing was changed"
+func (e *InvalidError) Error() string {
+	return count(len(e.Problems), "problem") + "; nothing was changed"
 }
 
-// inOrder sorts problems by their places; problems without a place come last.
-func inOrder(ps resource.Problems) resource.Problems {
+// InOrder sorts problems by their places; problems without a place come last.
+func InOrder(ps resource.Problems) resource.Problems {
 	slices.SortStableFunc(ps, func(a, b resource.Problem) int {
 		return cmp.Or(cmp.Compare(unplaced(a), unplaced(b)), cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 	})
@@ -48,8 +48,8 @@ func at(p resource.Problem, places resource.Positions, key resource.Key) resourc
 	return p
 }
 
-// locate finds the place in the files of a problem with a field of a transaction.
-func (s *source) locate(p resource.Problem, changes []*musterv1.Change) resource.Problem {
+// Locate finds the place in the files of a problem with a field of a transaction.
+func (s *Source) Locate(p resource.Problem, changes []*musterv1.Change) resource.Problem {
 	key, path := plan.Locate(p.Path, changes)
 	if key == (resource.Key{}) {
 		return p
@@ -58,13 +58,13 @@ func (s *source) locate(p resource.Problem, changes []*musterv1.Change) resource
 	return at(p, s.places[key], key)
 }
 
-// mergeWarnings returns the warnings about the files and the server's warnings about a transaction, with
+// MergeWarnings returns the warnings about the files and the server's warnings about a transaction, with
 // their places. It also sets all of them in resp.
-func (s *source) mergeWarnings(resp *musterv1.CommitResponse, changes []*musterv1.Change) resource.Problems {
-	warnings := slices.Clone(s.warnings)
+func (s *Source) MergeWarnings(resp *musterv1.CommitResponse, changes []*musterv1.Change) resource.Problems {
+	warnings := slices.Clone(s.Warnings)
 	for _, w := range resp.GetWarnings() {
-		p := s.locate(resource.Problem{Path: w.GetField(), Message: w.GetMessage(), Hint: w.GetHint(), Warning: true}, changes)
-		if !slices.ContainsFunc(s.warnings, func(q resource.Problem) bool { return q.Object == p.Object && q.Path == p.Path }) {
+		p := s.Locate(resource.Problem{Path: w.GetField(), Message: w.GetMessage(), Hint: w.GetHint(), Warning: true}, changes)
+		if !slices.ContainsFunc(s.Warnings, func(q resource.Problem) bool { return q.Object == p.Object && q.Path == p.Path }) {
 			warnings = append(warnings, p)
 		}
 	}

@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"context"
@@ -10,36 +10,36 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// scope is the part of a group that a command compares with files. Other objects belong to
+// Scope is the part of a group that a command compares with files. Other objects belong to
 // other teams: the command neither changes nor deletes them.
-type scope struct {
-	labels map[string]string
-	kinds  []musterv1.Kind // none: all
-	// takeOver allows replacing objects that exist without the labels.
-	takeOver bool
+type Scope struct {
+	Labels map[string]string
+	Kinds  []musterv1.Kind // none: all
+	// TakeOver allows replacing objects that exist without the labels.
+	TakeOver bool
 
 	// synced are the objects of the last sync of a watch.
 	synced map[resource.Key]bool
 }
 
-// limits reports whether the scope is less than the group.
-func (s *scope) limits() bool { return len(s.labels)+len(s.kinds) > 0 }
+// Limits reports whether the scope is less than the group.
+func (s *Scope) Limits() bool { return len(s.Labels)+len(s.Kinds) > 0 }
 
-// restrict limits src to the scope and labels its objects. With deletions, it also keeps a comparison from
+// Restrict limits src to the scope and labels its objects. With deletions, it also keeps a comparison from
 // deleting objects outside the scope.
-func (s *scope) restrict(ctx context.Context, g group, src *source, deletions bool) error {
-	if !s.limits() {
+func (s *Scope) Restrict(ctx context.Context, g Group, src *Source, deletions bool) error {
+	if !s.Limits() {
 		return nil
 	}
 	hasKind := s.kindFilter(src)
-	all := len(src.resources)
-	src.resources = slices.DeleteFunc(src.resources, func(r *musterv1.Resource) bool { return !hasKind(r) })
-	if n := all - len(src.resources); n > 0 {
-		src.warnings = append(src.warnings, resource.Problem{
+	all := len(src.Resources)
+	src.Resources = slices.DeleteFunc(src.Resources, func(r *musterv1.Resource) bool { return !hasKind(r) })
+	if n := all - len(src.Resources); n > 0 {
+		src.Warnings = append(src.Warnings, resource.Problem{
 			Code: resource.CodeConflict, Warning: true, Message: fmt.Sprintf("--kind ignores %s of the files", count(n, "resource")),
 		})
 	}
-	stored, revision, err := g.list(ctx, 0, false)
+	stored, revision, err := g.List(ctx, 0, false)
 	if err != nil {
 		return err
 	}
@@ -54,11 +54,11 @@ func (s *scope) restrict(ctx context.Context, g group, src *source, deletions bo
 	for _, sr := range stored {
 		r, key := sr.GetResource(), resource.KeyOf(sr.GetResource())
 		// --kind may ignore the new version of an object although it covers the stored one.
-		if _, declared := src.places[key]; declared || !s.owns(r) || !hasKind(r) {
+		if _, declared := src.places[key]; declared || !s.Owns(r) || !hasKind(r) {
 			src.foreign[key] = true
 		}
 	}
-	for _, r := range src.resources {
+	for _, r := range src.Resources {
 		delete(src.foreign, resource.KeyOf(r))
 	}
 	gone := map[resource.Key]bool{}
@@ -75,8 +75,8 @@ func (s *scope) restrict(ctx context.Context, g group, src *source, deletions bo
 				return fmt.Errorf("%s is not in the files, but %s needs it, which --selector and --kind exclude", ref.To, key)
 			}
 		}
-		if _, declared := src.places[key]; !declared && s.owns(r) && slices.Contains(s.kinds, parentKind(r)) {
-			src.warnings = append(src.warnings, resource.Problem{
+		if _, declared := src.places[key]; !declared && s.Owns(r) && slices.Contains(s.Kinds, parentKind(r)) {
+			src.Warnings = append(src.Warnings, resource.Problem{
 				Object: key, Code: resource.CodeConflict, Warning: true,
 				Message: "is not in the files, and stays", Hint: "add " + resource.KindPlural(key.Kind) + " to --kind to delete it",
 			})
@@ -87,12 +87,12 @@ func (s *scope) restrict(ctx context.Context, g group, src *source, deletions bo
 
 // claim gives the objects of the files the labels of the scope. A stored object without the labels has
 // another owner, unless it equals the object in the files: then a plain apply of these files wrote it.
-func (s *scope) claim(ctx context.Context, g group, src *source, held map[resource.Key]*musterv1.StoredResource) error {
+func (s *Scope) claim(ctx context.Context, g Group, src *Source, held map[resource.Key]*musterv1.StoredResource) error {
 	var digests map[resource.Key]*musterv1.StoredResource
-	for _, r := range src.resources {
+	for _, r := range src.Resources {
 		if key := resource.KeyOf(r); held[key] != nil && !s.mayReplace(held[key].GetResource()) {
 			if digests == nil {
-				stored, _, err := g.digests(ctx, src.revision)
+				stored, _, err := g.Digests(ctx, src.revision)
 				if err != nil {
 					return err
 				}
@@ -111,11 +111,11 @@ func (s *scope) claim(ctx context.Context, g group, src *source, held map[resour
 
 // mayReplace reports whether a stored object may be replaced whatever its content. A watch takes back
 // its objects that lost their labels, as in a plain apply, but not objects that another owner has labelled.
-func (s *scope) mayReplace(stored *musterv1.Resource) bool {
-	if s.takeOver || s.owns(stored) {
+func (s *Scope) mayReplace(stored *musterv1.Resource) bool {
+	if s.TakeOver || s.Owns(stored) {
 		return true
 	}
-	for name, want := range s.labels {
+	for name, want := range s.Labels {
 		if value, has := labelsIn(stored)[name]; has && value != want {
 			return false
 		}
@@ -123,8 +123,8 @@ func (s *scope) mayReplace(stored *musterv1.Resource) bool {
 	return s.synced[resource.KeyOf(stored)]
 }
 
-// remember records the objects that a sync has written or confirmed.
-func (s *scope) remember(resources []*musterv1.Resource) {
+// Remember records the objects that a sync has written or confirmed.
+func (s *Scope) Remember(resources []*musterv1.Resource) {
 	s.synced = make(map[resource.Key]bool, len(resources))
 	for _, r := range resources {
 		s.synced[resource.KeyOf(r)] = true
@@ -134,14 +134,14 @@ func (s *scope) remember(resources []*musterv1.Resource) {
 // kindFilter returns whether an object is of the scope's kinds. If the files nest routes in services or
 // credentials in consumers, these count as their parents' kind too, like in adc. Files that nest none
 // leave them to whoever syncs their own kind.
-func (s *scope) kindFilter(src *source) func(*musterv1.Resource) bool {
+func (s *Scope) kindFilter(src *Source) func(*musterv1.Resource) bool {
 	nested := map[musterv1.Kind]bool{}
-	if slices.Contains(s.kinds, musterv1.Kind_KIND_SERVICE) || slices.Contains(s.kinds, musterv1.Kind_KIND_CONSUMER) {
+	if slices.Contains(s.Kinds, musterv1.Kind_KIND_SERVICE) || slices.Contains(s.Kinds, musterv1.Kind_KIND_CONSUMER) {
 		nested = src.nestedKinds()
 	}
 	return func(r *musterv1.Resource) bool {
 		kind := resource.KeyOf(r).Kind
-		return len(s.kinds) == 0 || slices.Contains(s.kinds, kind) || nested[kind] && slices.Contains(s.kinds, parentKind(r))
+		return len(s.Kinds) == 0 || slices.Contains(s.Kinds, kind) || nested[kind] && slices.Contains(s.Kinds, parentKind(r))
 	}
 }
 
@@ -157,7 +157,7 @@ func parentKind(r *musterv1.Resource) musterv1.Kind {
 }
 
 // nestedKinds returns the kinds of which a service or consumer of the files has a list, even an empty one.
-func (s *source) nestedKinds() map[musterv1.Kind]bool {
+func (s *Source) nestedKinds() map[musterv1.Kind]bool {
 	nested := map[musterv1.Kind]bool{}
 	for name, text := range s.texts {
 		documents, _ := resource.Decoder{}.Documents(name, text) // its problems are known already
@@ -186,9 +186,9 @@ func membersOf(values []*resource.Value) []resource.Member {
 	return all
 }
 
-// owns reports whether an object has the labels of the scope.
-func (s *scope) owns(r *musterv1.Resource) bool {
-	for name, want := range s.labels {
+// Owns reports whether an object has the labels of the scope.
+func (s *Scope) Owns(r *musterv1.Resource) bool {
+	for name, want := range s.Labels {
 		if value, has := labelsIn(r)[name]; !has || value != want {
 			return false
 		}
@@ -197,8 +197,8 @@ func (s *scope) owns(r *musterv1.Resource) bool {
 }
 
 // label gives an object the labels of the scope.
-func (s *scope) label(r *musterv1.Resource) error {
-	for name, want := range s.labels {
+func (s *Scope) label(r *musterv1.Resource) error {
+	for name, want := range s.Labels {
 		if value, has := labelsIn(r)[name]; has && value != want {
 			return fmt.Errorf("%s has the label %s=%s, but --selector requires %s", resource.KeyOf(r), name, value, want)
 		}

@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"fmt"
@@ -13,21 +13,21 @@ import (
 // maxFile bounds one input file.
 const maxFile = 64 << 20
 
-// fileSystem finds and reads the files that arguments name. The argument "-" is stdin.
-type fileSystem struct {
-	stdin io.Reader
-	// path resolves a file name that the user gave.
-	path func(name string) string
+// Files finds and reads the files that arguments name. The argument "-" is stdin.
+type Files struct {
+	Stdin io.Reader
+	// Path resolves a file name that the user gave.
+	Path func(name string) string
 }
 
-// expand returns the argument, or for a directory its YAML and JSON files, sorted by path. It follows
+// Expand returns the argument, or for a directory its YAML and JSON files, sorted by path. It follows
 // symbolic links and lists each file once. Whatever could hide a file is an error, because sync would
 // delete that file's objects.
-func (f fileSystem) expand(arg string) ([]string, error) {
+func (f Files) Expand(arg string) ([]string, error) {
 	if arg == "-" {
 		return []string{"-"}, nil
 	}
-	info, err := os.Stat(f.path(arg))
+	info, err := os.Stat(f.Path(arg))
 	if err != nil {
 		return nil, fmt.Errorf("read files: %w", err)
 	}
@@ -35,7 +35,7 @@ func (f fileSystem) expand(arg string) ([]string, error) {
 		return []string{arg}, nil
 	}
 	root := f.realPath(arg)
-	w := &walk{fileSystem: f, root: root, seen: map[string]bool{root: true}}
+	w := &walk{Files: f, root: root, seen: map[string]bool{root: true}}
 	if err := w.directory(arg, root); err != nil {
 		return nil, fmt.Errorf("read files: %w", err)
 	}
@@ -48,11 +48,11 @@ func (f fileSystem) expand(arg string) ([]string, error) {
 
 // realPath returns the absolute path of a file without symbolic links, or the name if it has no
 // such path, like stdin or a pipe.
-func (f fileSystem) realPath(name string) string {
+func (f Files) realPath(name string) string {
 	if name == "-" {
 		return name
 	}
-	path, err := filepath.EvalSymlinks(f.path(name))
+	path, err := filepath.EvalSymlinks(f.Path(name))
 	if err != nil {
 		return name
 	}
@@ -72,7 +72,7 @@ func (f fileSystem) realPath(name string) string {
 
 // walk collects the files of a directory tree.
 type walk struct {
-	fileSystem
+	Files
 	root  string          // resolved
 	seen  map[string]bool // resolved files and directories
 	names []string
@@ -129,11 +129,11 @@ func isWithin(path, dir string) bool {
 	return err == nil && filepath.IsLocal(rel)
 }
 
-// readInput returns the content of a file of at most 64 MiB.
-func (f fileSystem) readInput(name string) ([]byte, error) {
-	var r io.Reader = f.stdin
+// ReadFile returns the content of a file of at most 64 MiB.
+func (f Files) ReadFile(name string) ([]byte, error) {
+	var r io.Reader = f.Stdin
 	if name != "-" {
-		file, err := os.Open(f.path(name))
+		file, err := os.Open(f.Path(name))
 		if err != nil {
 			return nil, fmt.Errorf("read files: %w", err)
 		}
@@ -152,18 +152,18 @@ func (f fileSystem) readInput(name string) ([]byte, error) {
 
 // stateOf describes the regular files of arguments. It changes when one is added, removed or written,
 // or when a link leads elsewhere.
-func (f fileSystem) stateOf(args []string) (string, error) {
+func (f Files) stateOf(args []string) (string, error) {
 	var b strings.Builder
 	for _, arg := range args {
 		if arg == "-" {
 			continue
 		}
-		names, err := f.expand(arg)
+		names, err := f.Expand(arg)
 		if err != nil {
 			return "", err
 		}
 		for _, name := range names {
-			info, err := os.Stat(f.path(name))
+			info, err := os.Stat(f.Path(name))
 			if err != nil {
 				return "", fmt.Errorf("read files: %w", err)
 			}

@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"context"
@@ -17,9 +17,9 @@ import (
 
 // skipping is one run of apply --skip-invalid.
 type skipping struct {
-	*source
-	group  group
-	called names
+	*Source
+	group  Group
+	called Names
 	// held are the digests of the group at source.revision.
 	held map[resource.Key]*musterv1.StoredResource
 	// services are the stored services of the files' routes, where the files do not have them.
@@ -32,81 +32,81 @@ type skipping struct {
 	moved map[resource.Key]bool
 }
 
-// applyValid commits the valid objects of the files, and closes or leaves out the others.
-func (s *source) applyValid(ctx context.Context, g group, opts applyOptions) (*applyResult, error) {
-	stored, revision, err := g.digests(ctx, s.revision)
+// ApplyValid commits the valid objects of the files, and closes or leaves out the others.
+func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result, error) {
+	stored, revision, err := g.Digests(ctx, s.revision)
 	if err != nil {
 		return nil, err
 	}
 	s.revision = revision
 	run := &skipping{
-		source: s, group: g, called: namesOf(s.resources), held: plan.ByKey(stored),
+		Source: s, group: g, called: NamesOf(s.Resources), held: plan.ByKey(stored),
 		done: map[resource.Key]closed.Action{}, copies: map[resource.Key]bool{}, moved: map[resource.Key]bool{},
 	}
 	if err := run.fetchServices(ctx); err != nil {
 		return nil, err
 	}
-	written := len(s.resources)
+	written := len(s.Resources)
 	if _, err := run.skip(ctx, s.skipped); err != nil {
 		return nil, err
 	}
 	for {
-		if len(run.resources) == 0 && len(run.skipped) > 0 {
-			return nil, &invalidError{problems: inOrder(run.skipped)}
+		if len(run.Resources) == 0 && len(run.skipped) > 0 {
+			return nil, &InvalidError{Problems: InOrder(run.skipped)}
 		}
 		if err := run.checkCopies(ctx); err != nil {
 			return nil, err
 		}
 		result, err := run.try(ctx, opts)
-		var invalid *invalidError
+		var invalid *InvalidError
 		if errors.As(err, &invalid) {
-			run.skipped = append(run.skipped, invalid.problems...)
-			if progress, err := run.skip(ctx, invalid.problems); err != nil {
+			run.skipped = append(run.skipped, invalid.Problems...)
+			if progress, err := run.skip(ctx, invalid.Problems); err != nil {
 				return nil, err
 			} else if !progress {
-				return nil, &invalidError{problems: inOrder(run.skipped)}
+				return nil, &InvalidError{Problems: InOrder(run.skipped)}
 			}
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		result.skipped, result.problems, result.closed = len(run.done), inOrder(run.skipped), run.closedKeys()
-		result.noneValid = len(run.done) > 0 && len(run.done) >= written
+		result.Skipped, result.Problems, result.Closed = len(run.done), InOrder(run.skipped), run.closedKeys()
+		result.NoneValid = len(run.done) > 0 && len(run.done) >= written
 		return result, nil
 	}
 }
 
 // try applies the objects. A local trial comes first: it finds more problems at once than the server,
 // and a refusal by the server leaves an audit record.
-func (s *skipping) try(ctx context.Context, opts applyOptions) (*applyResult, error) {
-	trial := &source{places: s.places, stored: s.stored, compile: s.compile} // a trial modifies its objects
-	for _, r := range s.resources {
+func (s *skipping) try(ctx context.Context, opts Options) (*Result, error) {
+	trial := &Source{places: s.places, stored: s.stored, compile: s.compile} // a trial modifies its objects
+	for _, r := range s.Resources {
 		if !s.copies[resource.KeyOf(r)] {
-			trial.resources = append(trial.resources, proto.CloneOf(r))
+			trial.Resources = append(trial.Resources, proto.CloneOf(r))
 		}
 	}
-	problems, _, err := trial.trial()
+	problems, _, err := trial.Trial()
 	if err != nil {
 		return nil, err
 	}
 	if len(problems) > 0 {
-		return nil, &invalidError{problems: problems}
+		return nil, &InvalidError{Problems: problems}
 	}
-	return s.apply(ctx, s.group, opts)
+	return s.Apply(ctx, s.group, opts)
 }
 
 // fetchServices reads the stored services from which routes of the files inherit hosts and paths.
 func (s *skipping) fetchServices(ctx context.Context) error {
 	needed := map[resource.Key]bool{}
-	for _, r := range s.resources {
+	for _, r := range s.Resources {
 		needed[closed.ServiceOf(r.GetRoute())] = true
 	}
-	for _, r := range s.resources {
+	for _, r := range s.Resources {
 		delete(needed, resource.KeyOf(r))
 	}
 	maps.DeleteFunc(needed, func(key resource.Key, _ bool) bool { return s.held[key] == nil })
-	stored, err := s.group.fetch(ctx, s.revision, slices.Collect(maps.Keys(needed)))
+	stored, err := s.group.Fetch(ctx, s.revision, slices.Collect(maps.Keys(needed)))
 	if err != nil {
 		return err
 	}
@@ -123,14 +123,14 @@ func (s *skipping) fetchServices(ctx context.Context) error {
 // skip closes or leaves out the objects that have problems, and their dependents. It reports whether
 // anything changed.
 func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, error) {
-	kept, done := closed.Objects(slices.Concat(s.resources, s.services), problems)
+	kept, done := closed.Objects(slices.Concat(s.Resources, s.services), problems)
 	extra := map[resource.Key]bool{}
 	for _, r := range s.services {
 		extra[resource.KeyOf(r)] = true
 		delete(done, resource.KeyOf(r))
 	}
 	var outdated []*musterv1.Resource
-	for _, r := range s.resources {
+	for _, r := range s.Resources {
 		key := resource.KeyOf(r)
 		action, affected := done[key]
 		if !affected {
@@ -149,8 +149,8 @@ func (s *skipping) skip(ctx context.Context, problems resource.Problems) (bool, 
 			outdated = append(outdated, r)
 		}
 	}
-	s.resources = slices.DeleteFunc(kept, func(r *musterv1.Resource) bool { return extra[resource.KeyOf(r)] })
-	s.warnings = slices.DeleteFunc(s.warnings, func(p resource.Problem) bool { _, affected := done[p.Object]; return affected })
+	s.Resources = slices.DeleteFunc(kept, func(r *musterv1.Resource) bool { return extra[resource.KeyOf(r)] })
+	s.Warnings = slices.DeleteFunc(s.Warnings, func(p resource.Problem) bool { _, affected := done[p.Object]; return affected })
 	return len(done) > 0, s.closeStored(ctx, outdated)
 }
 
@@ -168,7 +168,7 @@ func (s *skipping) noteDependency(r *musterv1.Resource, done map[resource.Key]cl
 		}
 	}
 	s.skipped = append(s.skipped, at(resource.Problem{
-		Path: needed.Path, Code: resource.CodeReference, Message: "needs " + s.called.of(needed.To) + ", which is skipped",
+		Path: needed.Path, Code: resource.CodeReference, Message: "needs " + s.called.Of(needed.To) + ", which is skipped",
 	}, s.places[key], key))
 }
 
@@ -182,11 +182,11 @@ func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource
 	for i, r := range skipped {
 		keys[i] = resource.KeyOf(r)
 	}
-	stored, err := s.group.fetch(ctx, s.revision, keys)
+	stored, err := s.group.Fetch(ctx, s.revision, keys)
 	if err != nil {
 		return err
 	}
-	has, err := s.group.groupLevel(ctx)
+	has, err := s.group.Level(ctx)
 	if err != nil {
 		return err
 	}
@@ -198,14 +198,14 @@ func (s *skipping) closeStored(ctx context.Context, skipped []*musterv1.Resource
 		if level.Of(r, has) > has {
 			return s.refuse(key, "its stored version cannot be closed in a group of level "+has.String())
 		}
-		s.resources, s.copies[key] = append(s.resources, r), true
+		s.Resources, s.copies[key] = append(s.Resources, r), true
 		s.moved[key] = s.moved[key] || closed.Moves(r.GetService(), skipped[i].GetService())
 	}
 	return nil
 }
 
 func (s *skipping) partial() closed.Partial {
-	return closed.Partial{Resources: s.resources, Places: s.places, Held: s.held}
+	return closed.Partial{Resources: s.Resources, Places: s.places, Held: s.held}
 }
 
 // checkCopies returns an error if a closed copy of a stored object would leave one of its users open.
@@ -213,7 +213,7 @@ func (s *skipping) checkCopies(ctx context.Context) error {
 	if len(s.copies) == 0 {
 		return nil
 	}
-	stored, _, err := s.group.list(ctx, s.revision, false, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER)
+	stored, _, err := s.group.List(ctx, s.revision, false, musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_PLUGIN_CONFIG, musterv1.Kind_KIND_CONSUMER)
 	if err != nil {
 		return err
 	}
@@ -221,29 +221,29 @@ func (s *skipping) checkCopies(ctx context.Context) error {
 }
 
 // checkUnread returns an error if a problem of decoding may hide a restriction.
-func (s *source) checkUnread(problems resource.Problems) error {
-	p, why := closed.Partial{Resources: s.resources, Places: s.places}.Unread(problems)
+func (s *Source) checkUnread(problems resource.Problems) error {
+	p, why := closed.Partial{Resources: s.Resources, Places: s.places}.Unread(problems)
 	if why == closed.Unidentified {
-		return &invalidError{problems: inOrder(s.skipped), try: "fix " + p.File + " first: " + why}
+		return &InvalidError{Problems: InOrder(s.skipped), Try: "fix " + p.File + " first: " + why}
 	}
 	return s.refuse(p.Object, why)
 }
 
 // refuse returns the error for an invalid object without which nothing can be applied, or nil if why
 // is empty.
-func (s *source) refuse(key resource.Key, why string) error {
+func (s *Source) refuse(key resource.Key, why string) error {
 	if why == "" {
 		return nil
 	}
 	s.skipped = append(s.skipped, at(resource.Problem{
 		Code: resource.CodeInvalid, Message: why + ": nothing is applied without it", Hint: "fix it, or remove it from the files",
 	}, s.places[key], key))
-	return &invalidError{problems: inOrder(s.skipped)}
+	return &InvalidError{Problems: InOrder(s.skipped)}
 }
 
 // closedKeys returns the keys of the closed objects among the resources.
 func (s *skipping) closedKeys() (keys []resource.Key) {
-	for _, r := range s.resources {
+	for _, r := range s.Resources {
 		key := resource.KeyOf(r)
 		// A closed route has a new ID if its own is invalid, or if it takes two to cover its hosts.
 		if _, declared := s.places[key]; !declared || s.done[key].Closed || s.copies[key] {

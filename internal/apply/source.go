@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"errors"
@@ -14,66 +14,66 @@ import (
 // errFilesChanged means that what was read may be a mix of two versions.
 var errFilesChanged = errors.New("the files changed while they were read; run the command again")
 
-// source holds the objects that files declare, with their places. The zero value declares none.
-type source struct {
-	resources []*musterv1.Resource
-	warnings  resource.Problems
-	// uncompared is why the warnings omit overlaps with the group's routes, or nil.
-	uncompared error
+// Source holds the objects that files declare, with their places. The zero value declares none.
+type Source struct {
+	Resources []*musterv1.Resource
+	Warnings  resource.Problems
+	// Uncompared is why the warnings omit overlaps with the group's routes, or nil.
+	Uncompared error
 
 	places   map[resource.Key]resource.Positions
 	revision uint64                // of the group that is compared; 0: the current one
 	foreign  map[resource.Key]bool // objects of the group that sync leaves alone
 	blank    []string              // arguments that declare nothing, not even empty lists
 	texts    map[string][]byte     // by the names of the files
-	compile  compiler
+	compile  Compiler
 	// stored lists the objects of the group. It is nil for a command that compares with none.
 	stored func() []*musterv1.StoredResource
 	// skipped are the problems that --skip-invalid found so far.
 	skipped resource.Problems
 }
 
-// reader turns files into a [Source].
-type reader struct {
-	files     fileSystem
-	decoder   resource.Decoder
-	validator resource.Validator
-	compile   compiler
-	// skipInvalid makes Read accept invalid objects, which [Source.ApplyValid] closes or leaves out.
-	skipInvalid bool
-	// stored lists the digests of the group, and may be nil. An object that the group stores unchanged passes
+// Reader turns files into a [Source].
+type Reader struct {
+	Files     Files
+	Decoder   resource.Decoder
+	Validator resource.Validator
+	Compile   Compiler
+	// SkipInvalid makes Read accept invalid objects, which [Source.ApplyValid] closes or leaves out.
+	SkipInvalid bool
+	// Stored lists the digests of the group, and may be nil. An object that the group stores unchanged passes
 	// the checks, even if this version would refuse it.
-	stored func() []*musterv1.StoredResource
+	Stored func() []*musterv1.StoredResource
 }
 
-// read decodes and validates files, directories or stdin. It returns all problems of all files in an
-// [invalidError], together with the source.
-func (r reader) read(args []string) (*source, error) {
+// Read decodes and validates files, directories or stdin. It returns all problems of all files in an
+// [InvalidError], together with the source.
+func (r Reader) Read(args []string) (*Source, error) {
 	if len(args) == 0 {
 		return nil, errors.New("no file: -f FILE, -f DIR or -f -")
 	}
-	s := &source{stored: r.stored, compile: r.compile, places: map[resource.Key]resource.Positions{}, texts: map[string][]byte{}}
-	r.decoder.All, r.validator.Masked = r.skipInvalid, true
+	s := &Source{stored: r.Stored, compile: r.Compile, places: map[resource.Key]resource.Positions{}, texts: map[string][]byte{}}
+	r.Decoder.All, r.Validator.Masked = r.SkipInvalid, true
 	var problems, invalid resource.Problems
 	readWhole := true
-	state, err := r.files.stateOf(args)
+	state, err := r.Files.stateOf(args)
 	if err != nil {
 		return nil, err
 	}
 	declared := map[string]bool{} // by resolved path: whether the file has a section
 	for _, arg := range args {
-		names, err := r.files.expand(arg)
+		names, err := r.Files.Expand(arg)
 		if err != nil {
 			return nil, err
 		}
 		declares := false
 		for _, name := range names {
-			path := r.files.realPath(name)
+			path := r.Files.realPath(name)
 			if has, again := declared[path]; again {
 				declares = declares || has
 				continue
 			}
-			data, err := r.files.readInput(name)
+			data, err := r.Files.ReadFile(name)
 			if err != nil {
 				return nil, err
 			}
@@ -82,12 +82,12 @@ func (r reader) read(args []string) (*source, error) {
 			if name == "-" {
 				shown = "stdin"
 			}
-			file, ps := r.decoder.File(shown, data)
+			file, ps := r.Decoder.File(shown, data)
 			readWhole = readWhole && len(ps) == 0
 			if file != nil {
 				// The server checks references: a file may refer to existing objects of the
 				// group.
-				invalid = append(invalid, r.validator.File(file)...)
+				invalid = append(invalid, r.Validator.File(file)...)
 				ps = append(ps, s.add(file)...)
 			}
 			problems = append(problems, ps...)
@@ -98,24 +98,24 @@ func (r reader) read(args []string) (*source, error) {
 			s.blank = append(s.blank, arg)
 		}
 	}
-	if now, err := r.files.stateOf(args); err != nil || now != state {
+	if now, err := r.Files.stateOf(args); err != nil || now != state {
 		return nil, errFilesChanged
 	}
 	invalid = s.tolerate(invalid)
 	unread, _ := problems.Warnings()
-	problems, s.warnings = inOrder(append(problems, invalid...)).Warnings()
-	if r.skipInvalid {
+	problems, s.Warnings = InOrder(append(problems, invalid...)).Warnings()
+	if r.SkipInvalid {
 		s.skipped = problems
 		return s, s.checkUnread(unread)
 	}
 	if len(problems) > 0 {
-		return s, &invalidError{problems: inOrder(append(problems, s.further(problems, readWhole)...))}
+		return s, &InvalidError{Problems: InOrder(append(problems, s.further(problems, readWhole)...))}
 	}
 	return s, nil
 }
 
 // add adds a file's objects; one that another file declares too is a problem.
-func (s *source) add(file *resource.File) resource.Problems {
+func (s *Source) add(file *resource.File) resource.Problems {
 	var problems resource.Problems
 	for _, r := range file.Resources {
 		key := resource.KeyOf(r)
@@ -128,22 +128,22 @@ func (s *source) add(file *resource.File) resource.Problems {
 			continue
 		}
 		s.places[key] = file.Positions
-		s.resources = append(s.resources, r)
+		s.Resources = append(s.Resources, r)
 	}
 	return problems
 }
 
-// checkDeclared returns an error if an argument declares nothing. The program that should have written
+// CheckDeclared returns an error if an argument declares nothing. The program that should have written
 // the file has probably failed, and a sync would delete everything.
-func (s *source) checkDeclared() error {
+func (s *Source) CheckDeclared() error {
 	if len(s.blank) > 0 {
 		return fmt.Errorf("%s declares nothing, and sync would delete everything; write `services: []` if that is what you want", s.blank[0])
 	}
 	return nil
 }
 
-// checkDeletions returns an error if a sync would delete objects while one of the files is empty.
-func (s *source) checkDeletions(d *difference) error {
+// CheckDeletions returns an error if a sync would delete objects while one of the files is empty.
+func (s *Source) CheckDeletions(d *Difference) error {
 	for _, name := range slices.Sorted(maps.Keys(s.texts)) {
 		if noContent.Match(comparableText(s.texts[name])) {
 			return fmt.Errorf("%s is empty, and sync would delete %s; remove the file or write a comment in it if that is what you want", name, count(len(d.Deletions), "resource"))

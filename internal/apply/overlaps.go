@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"context"
@@ -14,19 +14,19 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// ownOverlaps warns of routes in the files that match the same requests.
-func (s *source) ownOverlaps() resource.Problems {
-	return s.overlaps(s.resources, func(resource.Key) bool { return true })
+// Overlaps warns of routes in the files that match the same requests.
+func (s *Source) Overlaps() resource.Problems {
+	return s.overlapsAmong(s.Resources, func(resource.Key) bool { return true })
 }
 
-// overlaps warns of the routes among objects that match the same requests, if one of the two routes or
+// overlapsAmong warns of the routes among objects that match the same requests, if one of the two routes or
 // of their services is written.
-func (s *source) overlaps(objects []*musterv1.Resource, written func(resource.Key) bool) resource.Problems {
+func (s *Source) overlapsAmong(objects []*musterv1.Resource, written func(resource.Key) bool) resource.Problems {
 	pairs := overlap.Find(objects)
 	if len(pairs) == 0 {
 		return nil
 	}
-	called := namesOf(objects)
+	called := NamesOf(objects)
 	var warnings resource.Problems
 	for _, pair := range pairs {
 		this, other := pair.Second, pair.First
@@ -38,7 +38,7 @@ func (s *source) overlaps(objects []*musterv1.Resource, written func(resource.Ke
 		}
 		warnings = append(warnings, at(resource.Problem{
 			Path: fmt.Sprintf("uris[%d]", this.URI), Code: resource.CodeConflict, Warning: true,
-			Message: fmt.Sprintf(overlap.Message, called.of(this.Key), called.of(other.Key)),
+			Message: fmt.Sprintf(overlap.Message, called.Of(this.Key), called.Of(other.Key)),
 			Hint:    overlap.Hint,
 		}, s.places[this.Key], this.Key))
 	}
@@ -46,7 +46,7 @@ func (s *source) overlaps(objects []*musterv1.Resource, written func(resource.Ke
 }
 
 // warnOfOverlaps adds to src the overlaps that the written routes have in the group after the change.
-func (d *difference) warnOfOverlaps(ctx context.Context, g group, src *source) error {
+func (d *Difference) warnOfOverlaps(ctx context.Context, g Group, src *Source) error {
 	written, gone := map[resource.Key]bool{}, map[resource.Key]bool{}
 	for _, put := range d.Puts {
 		if key := plan.Key(put); affectsMatching(key) {
@@ -59,18 +59,18 @@ func (d *difference) warnOfOverlaps(ctx context.Context, g group, src *source) e
 	for _, del := range d.Deletions {
 		gone[plan.Key(del)] = true
 	}
-	for _, r := range src.resources {
+	for _, r := range src.Resources {
 		gone[resource.KeyOf(r)] = true
 	}
-	objects := slices.Clone(src.resources)
+	objects := slices.Clone(src.Resources)
 	stays := func(sr *musterv1.StoredResource) bool {
 		key := resource.KeyOf(sr.GetResource())
 		return affectsMatching(key) && !gone[key]
 	}
 	if slices.ContainsFunc(d.stored, stays) {
-		stored, _, err := g.list(ctx, d.revision, false, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE)
+		stored, _, err := g.List(ctx, d.Revision, false, musterv1.Kind_KIND_SERVICE, musterv1.Kind_KIND_ROUTE)
 		if status.Code(err) == codes.FailedPrecondition { // a newer release wrote one of them
-			src.uncompared = err
+			src.Uncompared = err
 		} else if err != nil {
 			return err
 		}
@@ -80,7 +80,7 @@ func (d *difference) warnOfOverlaps(ctx context.Context, g group, src *source) e
 			}
 		}
 	}
-	src.warnings = append(src.warnings, src.overlaps(objects, func(key resource.Key) bool { return written[key] })...)
+	src.Warnings = append(src.Warnings, src.overlapsAmong(objects, func(key resource.Key) bool { return written[key] })...)
 	return nil
 }
 

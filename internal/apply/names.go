@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"cmp"
@@ -13,28 +13,28 @@ import (
 // such an object by its name.
 var generated = regexp.MustCompile(`^[0-9a-f]{40}$`)
 
-// names maps keys to what users call the objects: `route/orders`, whatever the route's id is.
-type names map[resource.Key]string
+// Names maps keys to what users call the objects: `route/orders`, whatever the route's id is.
+type Names map[resource.Key]string
 
-// namesOf returns the names of resources.
-func namesOf(rs []*musterv1.Resource) names {
-	n := names{}
+// NamesOf returns the names of resources.
+func NamesOf(rs []*musterv1.Resource) Names {
+	n := Names{}
 	for _, r := range rs {
-		n.learn(r)
+		n.Learn(r)
 	}
 	return n
 }
 
-// of returns the object's name if it is known, else its key.
-func (n names) of(key resource.Key) string {
+// Of returns the object's name if it is known, else its key.
+func (n Names) Of(key resource.Key) string {
 	if name := n[key]; name != "" {
 		return name
 	}
 	return key.String()
 }
 
-// learn adds the name of an object whose id is generated.
-func (n names) learn(r *musterv1.Resource) {
+// Learn adds the name of an object whose id is generated.
+func (n Names) Learn(r *musterv1.Resource) {
 	if r.GetKind() == nil {
 		return
 	}
@@ -43,7 +43,7 @@ func (n names) learn(r *musterv1.Resource) {
 	if i := strings.LastIndexByte(id, '/'); i >= 0 {
 		parent, id = id[:i+1], id[i+1:]
 	}
-	name := resourceName(r)
+	name := NameField(r)
 	if ssl := r.GetSsl(); ssl != nil {
 		name = strings.Join(ssl.GetSnis(), ",")
 	}
@@ -52,11 +52,11 @@ func (n names) learn(r *musterv1.Resource) {
 	}
 }
 
-// learnChanges adds the names of changed objects, if the changes have bodies.
-func (n names) learnChanges(changes []*musterv1.ResourceChange) names {
+// LearnChanges adds the names of changed objects, if the changes have bodies.
+func (n Names) LearnChanges(changes []*musterv1.ResourceChange) Names {
 	for _, ch := range changes {
-		n.learn(ch.GetBefore())
-		n.learn(ch.GetAfter())
+		n.Learn(ch.GetBefore())
+		n.Learn(ch.GetAfter())
 	}
 	return n
 }
@@ -64,16 +64,16 @@ func (n names) learnChanges(changes []*musterv1.ResourceChange) names {
 // generatedKey finds the key of an object with a generated id in a warning.
 var generatedKey = regexp.MustCompile(`\b[a-z_]+/[0-9a-f]{40}\b`)
 
-// in returns a warning with names in place of keys.
-func (n names) in(warning string) string {
+// In returns a warning with names in place of keys.
+func (n Names) In(warning string) string {
 	return generatedKey.ReplaceAllStringFunc(warning, func(text string) string {
 		key, _ := resource.ParseKey(text)
 		return cmp.Or(n[key], text)
 	})
 }
 
-// resourceName returns the name field of an object, or "" if its kind has none.
-func resourceName(r *musterv1.Resource) string {
+// NameField returns the name field of an object, or "" if its kind has none.
+func NameField(r *musterv1.Resource) string {
 	switch {
 	case r.GetService() != nil:
 		return r.GetService().GetName()
@@ -97,11 +97,11 @@ func resourceName(r *musterv1.Resource) string {
 	return ""
 }
 
-// isGenerated reports whether an id was derived from a name.
-func isGenerated(id string) bool { return generated.MatchString(id) }
+// IsGenerated reports whether an id was derived from a name.
+func IsGenerated(id string) bool { return generated.MatchString(id) }
 
-// generatedKeys returns the keys with generated ids that a text mentions.
-func generatedKeys(text string) (keys []resource.Key) {
+// GeneratedKeys returns the keys with generated ids that a text mentions.
+func GeneratedKeys(text string) (keys []resource.Key) {
 	for _, match := range generatedKey.FindAllString(text, -1) {
 		if key, err := resource.ParseKey(match); err == nil {
 			keys = append(keys, key)

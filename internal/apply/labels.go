@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"

@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"bytes"
@@ -8,15 +8,15 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// compiler commits objects to an empty group and compiles it, like a server. It may modify the objects.
-type compiler func(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error)
+// Compiler commits objects to an empty group and compiles it, like a server. It may modify the objects.
+type Compiler func(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error)
 
-// trial compiles the objects that need nothing outside the files. It modifies the objects: the group
+// Trial compiles the objects that need nothing outside the files. It modifies the objects: the group
 // sets their times.
-func (s *source) trial() (problems, warnings resource.Problems, err error) {
-	whole := make(map[resource.Key]*musterv1.Resource, len(s.resources))
-	keys := make([]resource.Key, len(s.resources))
-	for i, r := range s.resources {
+func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
+	whole := make(map[resource.Key]*musterv1.Resource, len(s.Resources))
+	keys := make([]resource.Key, len(s.Resources))
+	for i, r := range s.Resources {
 		keys[i] = resource.KeyOf(r)
 		whole[keys[i]] = r
 	}
@@ -50,7 +50,7 @@ func (s *source) trial() (problems, warnings resource.Problems, err error) {
 		placed = append(placed, at(p, s.places[p.Object], p.Object))
 	}
 	placed, _ = s.tolerate(placed).Warnings()
-	return inOrder(placed), warnings, nil
+	return InOrder(placed), warnings, nil
 }
 
 // keepWhole drops the objects that refer to missing ones.
@@ -70,7 +70,7 @@ func keepWhole(objects map[resource.Key]*musterv1.Resource) {
 // further returns the additional problems that a trial finds, so that all are reported together. If
 // a file was read only in part, problems of relations between objects are left out: they may be
 // wrong.
-func (s *source) further(known resource.Problems, readWhole bool) (more resource.Problems) {
+func (s *Source) further(known resource.Problems, readWhole bool) (more resource.Problems) {
 	// The compiler expects valid objects. If an invalid one makes it panic, the known
 	// problems are still listed.
 	defer func() {
@@ -78,7 +78,7 @@ func (s *source) further(known resource.Problems, readWhole bool) (more resource
 			more = nil
 		}
 	}()
-	found, _, err := s.trial()
+	found, _, err := s.Trial()
 	if err != nil {
 		return nil
 	}
@@ -101,13 +101,13 @@ func (s *source) further(known resource.Problems, readWhole bool) (more resource
 
 // tolerate turns the problems of objects that the group stores unchanged into warnings. It asks the
 // server only if an object is refused.
-func (s *source) tolerate(problems resource.Problems) resource.Problems {
+func (s *Source) tolerate(problems resource.Problems) resource.Problems {
 	if refused, _ := problems.Warnings(); len(refused) == 0 || s.stored == nil {
 		return problems
 	}
 	stored := plan.ByKey(s.stored())
 	unchanged := map[resource.Key]bool{}
-	for _, r := range s.resources {
+	for _, r := range s.Resources {
 		key := resource.KeyOf(r)
 		// An older server lists masked objects instead of digests.
 		sr := stored[key]
@@ -119,18 +119,18 @@ func (s *source) tolerate(problems resource.Problems) resource.Problems {
 	return problems
 }
 
-// lint returns the problems of one text, or if it has none, the problems of a trial.
-func (r reader) lint(name string, data []byte) (resource.Problems, error) {
-	file, problems := r.decoder.File(name, data)
+// Lint returns the problems of one text, or if it has none, the problems of a trial.
+func (r Reader) Lint(name string, data []byte) (resource.Problems, error) {
+	file, problems := r.Decoder.File(name, data)
 	if file == nil {
 		return problems, nil
 	}
-	s := &source{compile: r.compile, places: map[resource.Key]resource.Positions{}}
-	problems = append(problems, r.validator.File(file)...)
+	s := &Source{compile: r.Compile, places: map[resource.Key]resource.Positions{}}
+	problems = append(problems, r.Validator.File(file)...)
 	problems = append(problems, s.add(file)...)
 	if refused, _ := problems.Warnings(); len(refused) > 0 {
 		return refused, nil
 	}
-	problems, _, err := s.trial()
+	problems, _, err := s.Trial()
 	return problems, err
 }

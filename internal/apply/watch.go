@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"context"
@@ -25,34 +25,34 @@ const (
 	firstRetry, lastRetry = time.Second, time.Minute
 )
 
-// errNotYet says that files may not be complete.
-var errNotYet = errors.New("not yet")
+// ErrNotYet says that files may not be complete.
+var ErrNotYet = errors.New("not yet")
 
-// syncer does the work that [watchFiles] schedules.
-type syncer interface {
-	// read reads the watched files.
-	read(context.Context) (*source, error)
-	currentRevision(context.Context) (uint64, error)
-	// sync makes the group match the files, and returns the revision at which it does.
-	sync(context.Context, *source, attempt) (revision uint64, err error)
-	// final reports whether an error ends the watch. After other errors the sync is retried.
-	final(error) bool
-	// failed is called with an error that is retried, unless the last attempt had the same one.
-	failed(context.Context, error)
+// Syncer does the work that [Watch] schedules.
+type Syncer interface {
+	// Read reads the watched files.
+	Read(context.Context) (*Source, error)
+	CurrentRevision(context.Context) (uint64, error)
+	// Sync makes the group match the files, and returns the revision at which it does.
+	Sync(context.Context, *Source, Attempt) (revision uint64, err error)
+	// Final reports whether an error ends the watch. After other errors the sync is retried.
+	Final(error) bool
+	// Failed is called with an error that is retried, unless the last attempt had the same one.
+	Failed(context.Context, error)
 }
 
-// watchFiles syncs the files that args name whenever they change, and with repairs also when the group
+// Watch syncs the files that args name whenever they change, and with repairs also when the group
 // changes. It returns nil when ctx ends, or a final error.
-func watchFiles(ctx context.Context, files fileSystem, args []string, s syncer, repairs bool) error {
+func Watch(ctx context.Context, files Files, args []string, s Syncer, repairs bool) error {
 	w := &watcher{files: files, args: args, group: s, repairs: repairs, texts: versions{}}
 	return w.run(ctx)
 }
 
 // watcher decides when to sync: after the files or the group have changed, and after a failure.
 type watcher struct {
-	files   fileSystem
+	files   Files
 	args    []string
-	group   syncer
+	group   Syncer
 	repairs bool // whether a successful sync is repeated when the group changes
 
 	state string    // of the files
@@ -114,7 +114,7 @@ func (w *watcher) poll(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, pollEvery)
 	defer cancel()
-	revision, err := w.group.currentRevision(ctx)
+	revision, err := w.group.CurrentRevision(ctx)
 	w.polled = time.Now()
 	switch {
 	case err == nil && revision != w.revision:
@@ -125,7 +125,7 @@ func (w *watcher) poll(ctx context.Context) {
 }
 
 func (w *watcher) sync(ctx context.Context) error {
-	src, err := w.group.read(ctx)
+	src, err := w.group.Read(ctx)
 	if w.look() || errors.Is(err, errFilesChanged) {
 		return errFilesChanged
 	}
@@ -139,10 +139,10 @@ func (w *watcher) sync(ctx context.Context) error {
 	case err != nil:
 		return err
 	case shortened && !mayDelete:
-		return errNotYet
+		return ErrNotYet
 	}
 	maps.Copy(w.texts, src.texts)
-	revision, err := w.group.sync(ctx, src, attempt{mayDelete: mayDelete, repair: w.synced && w.backoff == 0, files: w.state})
+	revision, err := w.group.Sync(ctx, src, Attempt{MayDelete: mayDelete, Repair: w.synced && w.backoff == 0, Files: w.state})
 	if err == nil {
 		w.revision, w.texts = revision, src.texts
 	}
@@ -156,17 +156,17 @@ func (w *watcher) schedule(ctx context.Context, err error) error {
 		w.synced, w.backoff, w.reported, w.due = true, 0, "", time.Now().Add(compareEvery)
 	case errors.Is(err, errFilesChanged):
 		w.due = time.Now().Add(settled)
-	case errors.Is(err, errNotYet):
+	case errors.Is(err, ErrNotYet):
 		w.due = w.since.Add(settledToDelete)
-	case w.group.final(err):
+	case w.group.Final(err):
 		return err
 	default:
 		text := status.Convert(err).Message()
-		if invalid := (*invalidError)(nil); errors.As(err, &invalid) {
-			text = invalid.problems.Error()
+		if invalid := (*InvalidError)(nil); errors.As(err, &invalid) {
+			text = invalid.Problems.Error()
 		}
 		if text != w.reported {
-			w.group.failed(ctx, err)
+			w.group.Failed(ctx, err)
 		}
 		w.reported, w.backoff = text, min(max(2*w.backoff, firstRetry), lastRetry)
 		w.due = time.Now().Add(w.backoff)
@@ -174,12 +174,12 @@ func (w *watcher) schedule(ctx context.Context, err error) error {
 	return nil
 }
 
-// attempt is how one sync is to be made.
-type attempt struct {
-	// mayDelete is unset while files may still be missing. A sync that would delete then returns [errNotYet].
-	mayDelete bool
-	// repair is set if the group matched these files before. No difference means no commit and no output.
-	repair bool
-	// files identifies the state of watched files.
-	files string
+// Attempt is how one sync is to be made.
+type Attempt struct {
+	// MayDelete is unset while files may still be missing. A sync that would delete then returns [ErrNotYet].
+	MayDelete bool
+	// Repair is set if the group matched these files before. No difference means no commit and no output.
+	Repair bool
+	// Files identifies the state of watched files.
+	Files string
 }

@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"cmp"
@@ -19,7 +19,7 @@ import (
 
 // fakeGroup records when a watcher syncs.
 type fakeGroup struct {
-	files fileSystem
+	files Files
 	start time.Time
 
 	mu       sync.Mutex
@@ -30,33 +30,33 @@ type fakeGroup struct {
 	reported []error
 }
 
-func (g *fakeGroup) currentRevision(context.Context) (uint64, error) {
+func (g *fakeGroup) CurrentRevision(context.Context) (uint64, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.revision, nil
 }
 
-func (g *fakeGroup) sync(_ context.Context, _ *source, how attempt) (uint64, error) {
+func (g *fakeGroup) Sync(_ context.Context, _ *Source, how Attempt) (uint64, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.deletes && !how.mayDelete {
-		return 0, errNotYet
+	if g.deletes && !how.MayDelete {
+		return 0, ErrNotYet
 	}
 	entry := time.Since(g.start).String()
-	if how.repair {
+	if how.Repair {
 		entry += " repair"
 	}
 	g.syncs = append(g.syncs, entry)
 	return g.revision, g.failure
 }
 
-func (g *fakeGroup) read(context.Context) (*source, error) {
-	return reader{files: g.files}.read([]string{"."})
+func (g *fakeGroup) Read(context.Context) (*Source, error) {
+	return Reader{Files: g.files}.Read([]string{"."})
 }
 
-func (*fakeGroup) final(err error) bool { return status.Code(err) == codes.PermissionDenied }
+func (*fakeGroup) Final(err error) bool { return status.Code(err) == codes.PermissionDenied }
 
-func (g *fakeGroup) failed(_ context.Context, err error) { g.reported = append(g.reported, err) }
+func (g *fakeGroup) Failed(_ context.Context, err error) { g.reported = append(g.reported, err) }
 
 func writeText(t *testing.T, dir, text string) {
 	t.Helper()
@@ -140,12 +140,12 @@ func TestWatcher_Timing(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				dir := t.TempDir()
 				writeText(t, dir, cmp.Or(c.text, first))
-				files := fileSystem{path: func(name string) string { return filepath.Join(dir, name) }}
+				files := Files{Path: func(name string) string { return filepath.Join(dir, name) }}
 				group := &fakeGroup{files: files, start: time.Now()}
 				ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 				defer cancel()
 				ended := make(chan error, 1)
-				go func() { ended <- watchFiles(ctx, files, []string{"."}, group, true) }()
+				go func() { ended <- Watch(ctx, files, []string{"."}, group, true) }()
 				for _, e := range c.events {
 					time.Sleep(time.Until(group.start.Add(time.Duration(e.second)*time.Second + lookEvery/2)))
 					if e.text != "" {

@@ -1,4 +1,4 @@
-package cli
+package apply
 
 import (
 	"context"
@@ -9,33 +9,33 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// difference holds the changes that make a group, at a revision, match the files. Only they are
+// Difference holds the changes that make a group, at a revision, match the files. Only they are
 // sent; the server lists a digest for each object.
-type difference struct {
+type Difference struct {
 	*plan.Plan
-	src      *source
-	revision uint64
+	src      *Source
+	Revision uint64
 	// stored are the digests of the group at that revision.
 	stored []*musterv1.StoredResource
-	// called has the names of all these objects.
-	called names
+	// Names has the names of all these objects.
+	Names Names
 	// warnings are about what stays in the group although the files lack it.
 	warnings resource.Problems
 }
 
-// compare returns the difference between files and the group, optionally with deletions.
-func (s *source) compare(ctx context.Context, g group, deletions bool) (*difference, error) {
-	stored, revision, err := g.digests(ctx, s.revision)
+// Compare returns the difference between files and the group, optionally with deletions.
+func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Difference, error) {
+	stored, revision, err := g.Digests(ctx, s.revision)
 	if err != nil {
 		return nil, err
 	}
-	d := &difference{src: s, revision: revision, stored: stored, called: namesOf(s.resources)}
+	d := &Difference{src: s, Revision: revision, stored: stored, Names: NamesOf(s.Resources)}
 	var deleted []*musterv1.Change
 	if deletions {
 		deleted = s.deletions(stored)
 		held := plan.ByKey(stored)
 		for _, sr := range stored {
-			d.called.learn(sr.GetResource())
+			d.Names.Learn(sr.GetResource())
 		}
 		settings, none := resource.SettingsKey(), &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{}}}
 		if _, declared := s.places[settings]; !declared && !s.foreign[settings] && held[settings] != nil && !plan.Holds(held[settings], none) {
@@ -45,27 +45,27 @@ func (s *source) compare(ctx context.Context, g group, deletions bool) (*differe
 			})
 		}
 	}
-	d.Plan = plan.New(s.resources, stored, deleted)
+	d.Plan = plan.New(s.Resources, stored, deleted)
 	return d, nil
 }
 
-// override prepares the difference for a transaction that aborts the running rollout. Objects that the rollout
+// AbortRollout prepares the difference for a transaction that aborts the running rollout. Objects that the rollout
 // deletes stay deleted if they are in prune, which may be nil, and not in the files.
-func (d *difference) override(ctx context.Context, g group, prune *scope) error {
-	r, err := g.runningRollout(ctx)
+func (d *Difference) AbortRollout(ctx context.Context, g Group, prune *Scope) error {
+	r, err := g.RunningRollout(ctx)
 	if r == nil {
 		return err
 	}
 	foreign := map[resource.Key]bool{}
-	if prune != nil && prune.limits() {
-		deleted, err := g.stagedDeletions(ctx, r, d.stored)
+	if prune != nil && prune.Limits() {
+		deleted, err := g.StagedDeletions(ctx, r, d.stored)
 		if err != nil {
 			return err
 		}
 		hasKind := prune.kindFilter(d.src)
 		for _, object := range deleted {
-			foreign[resource.KeyOf(object)] = !prune.owns(object) || !hasKind(object)
-			d.called.learn(object)
+			foreign[resource.KeyOf(object)] = !prune.Owns(object) || !hasKind(object)
+			d.Names.Learn(object)
 		}
 	}
 	d.Override(r, d.stored, func(key resource.Key) bool {
@@ -75,15 +75,15 @@ func (d *difference) override(ctx context.Context, g group, prune *scope) error 
 	return nil
 }
 
-// commit sends the difference as one transaction, based on the compared revision. req has its options.
-func (d *difference) commit(ctx context.Context, g group, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
-	req.ExpectedRevision, req.Changes = &d.revision, d.Changes()
+// Commit sends the difference as one transaction, based on the compared revision. req has its options.
+func (d *Difference) Commit(ctx context.Context, g Group, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
+	req.ExpectedRevision, req.Changes = &d.Revision, d.Changes()
 	warned := *d.src
-	warned.warnings = slices.Concat(d.src.warnings, d.warnings)
+	warned.Warnings = slices.Concat(d.src.Warnings, d.warnings)
 	if err := d.warnOfOverlaps(ctx, g, &warned); err != nil {
 		return nil, err
 	}
-	resp, err := g.commit(ctx, req, &warned)
+	resp, err := g.Transact(ctx, req, &warned)
 	if err == nil {
 		d.Complete(resp, req.GetDryRun())
 	}
@@ -91,7 +91,7 @@ func (d *difference) commit(ctx context.Context, g group, req *musterv1.CommitRe
 }
 
 // deletions returns the deletions of stored resources that are missing in the files.
-func (s *source) deletions(stored []*musterv1.StoredResource) []*musterv1.Change {
+func (s *Source) deletions(stored []*musterv1.StoredResource) []*musterv1.Change {
 	return plan.Deletions(stored, func(key resource.Key) bool {
 		_, declared := s.places[key]
 		return declared || s.foreign[key]
