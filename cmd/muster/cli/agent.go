@@ -8,14 +8,16 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/musterhq/muster/cmd/muster/supervisor"
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/agent"
 	"github.com/musterhq/muster/extension/builtin"
+	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
-	"github.com/spf13/cobra"
 )
 
 func (a *app) agentCommand() *cobra.Command {
@@ -59,7 +61,7 @@ those of "muster bootstrap envoy".`,
 		if len(cfg.Upstream) == 0 && !a.joins(f.joining(cfg.DataDir)) || cfg.DataDir == "" {
 			return &usageError{err: usagef("--servers and --data-dir are required; a join token can replace --servers"), try: "muster agent --help"}
 		}
-		if host, _, err := net.SplitHostPort(cfg.Addr); !strings.HasPrefix(cfg.Addr, "unix:") && (err != nil || !loopback(host)) {
+		if host, _, err := net.SplitHostPort(cfg.Addr); !strings.HasPrefix(cfg.Addr, "unix:") && (err != nil || !failover.Loopback(host)) {
 			return usagef("--addr %s is not a loopback host:port or unix:PATH: an agent serves only the local Envoy", cfg.Addr)
 		}
 		if err := e.complete(fl, cfg.OpsAddr); err != nil {
@@ -71,7 +73,7 @@ those of "muster bootstrap envoy".`,
 			return err
 		}
 		cfg.Upstream, cfg.Keeper = p.servers, p.keeper
-		cfg.Groups, cfg.ID, cfg.Version, cfg.Logger = []string{p.group}, p.nodeID, readBuildVersion().Version, p.log
+		cfg.Groups, cfg.ID, cfg.Version, cfg.Logger = []string{p.group}, p.nodeID, a.version, p.log
 		cfg.UpstreamTLS, cfg.UpstreamInsecure, cfg.Insecure = p.tls, p.insecure, true
 		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.env.path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store
 		cfg.Agent, cfg.RebalanceAfter = true, -1 // there is no other address to try

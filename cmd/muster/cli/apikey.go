@@ -256,7 +256,7 @@ manage API keys. Groups outside a key's scope are invisible to its holder.`,
 }
 
 func (a *app) createInCluster(ctx context.Context, key *musterv1.ApiKey, secret string) error {
-	c, err := a.connect()
+	c, err := connect(a)
 	if err != nil {
 		return err
 	}
@@ -332,7 +332,7 @@ files.`,
 					}
 				}
 				if i.UsedAt != nil {
-					used = a.ago(timestamppb.New(*i.UsedAt))
+					used = a.env.ago(timestamppb.New(*i.UsedAt))
 				}
 				if i.InFile {
 					kept = "file"
@@ -365,7 +365,7 @@ func (a *app) listKeys(cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, er
 		}
 		return infos, nil
 	}
-	c, err := a.connect()
+	c, err := connect(a)
 	if err != nil {
 		return nil, err
 	}

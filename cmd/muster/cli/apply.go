@@ -51,7 +51,7 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 		if err != nil {
 			return err
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func (c *client) applyValid(ctx context.Context, src *apply.Source, opts apply.O
 	if err != nil {
 		return err
 	}
-	c.app.printProblems(c.app.env.Stderr, done.Problems)
+	printProblems(c.app.env.Stderr, done.Problems)
 	answer, err := messageJSON(done.Response)
 	if err != nil {
 		return err

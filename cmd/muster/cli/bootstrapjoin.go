@@ -22,7 +22,7 @@ func (a *app) joinEnvoy(ctx context.Context, token, dir string, e *bootstrap.Env
 	if err != nil {
 		return err
 	}
-	if !a.joins(joining{token: token, dir: dir}) {
+	if j := (joining{token: token, dir: dir}); !a.joins(j) {
 		return usagef("the join token is missing: set --join-token or %s", joinTokenEnv)
 	}
 	log, err := a.newLogger("warn", "text")

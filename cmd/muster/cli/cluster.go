@@ -58,7 +58,7 @@ outdated list.`,
 		return a.print(messages(resp.GetPeers()), func(t *table) {
 			t.header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN")
 			for _, p := range resp.GetPeers() {
-				t.row(p.GetId(), p.GetAddress(), peerRole(p), peerVote(p), t.peerState(p),
+				t.row(p.GetId(), p.GetAddress(), peerRole(p), peerVote(p), peerState(t, p),
 					peerApplied(p), contact(p.GetLastContact()), orDash(p.GetVersion()), orDash(p.GetAdminAddress()))
 			}
 		})
@@ -94,7 +94,7 @@ func peerVote(p *musterv1.Peer) string {
 	return "no"
 }
 
-func (t *table) peerState(p *musterv1.Peer) string {
+func peerState(t *table, p *musterv1.Peer) string {
 	switch {
 	case !p.GetReachable():
 		return t.paint(red, "UNREACHABLE")
@@ -355,7 +355,7 @@ func (a *app) completePeers(cmd *cobra.Command, args []string, _ string) ([]stri
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return a.complete(func(c *client) ([]string, error) {
+	return a.complete(func(c *connection) ([]string, error) {
 		resp, err := c.cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
 		return each(resp.GetPeers(), (*musterv1.Peer).GetId), err
 	})

@@ -93,7 +93,7 @@ func (c *client) conflict(ctx context.Context, err error, expected *uint64) erro
 
 // revisionLine describes a revision on one line.
 func (a *app) revisionLine(r *musterv1.Revision) string {
-	line := fmt.Sprintf("%s by %s, %s: %s", rev(r.GetRevision()), orDash(r.GetAuthor()), a.ago(r.GetCommittedAt()), summary(r.GetChanges()))
+	line := fmt.Sprintf("%s by %s, %s: %s", rev(r.GetRevision()), orDash(r.GetAuthor()), a.env.ago(r.GetCommittedAt()), summary(r.GetChanges()))
 	if r.GetMessage() != "" {
 		line += fmt.Sprintf(" %q", r.GetMessage())
 	}
@@ -165,13 +165,6 @@ func changeColour(r musterv1.ChangeResult) string {
 		return red
 	}
 	return plain
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
 }
 
 // unchanged counts the unchanged objects of a transaction.

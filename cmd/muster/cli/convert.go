@@ -58,14 +58,14 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 		}
 		unread := []string{resource.CodeSyntax, resource.CodeTooLarge, resource.CodeReference}
 		if slices.ContainsFunc(converted.Problems, func(p resource.Problem) bool { return slices.Contains(unread, p.Code) }) {
-			a.printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
+			printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
 			return usagef("a file cannot be read; nothing was written")
 		}
 		data, err := a.lintConverted(converted)
 		if err != nil {
 			return err
 		}
-		a.printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
+		printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
 		report := reportOf(converted)
 		if err := a.writeReport(reportFile, report); err != nil {
 			return err

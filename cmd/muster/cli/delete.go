@@ -45,7 +45,7 @@ for confirmation.`,
 		if err != nil {
 			return err
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}

@@ -44,5 +44,5 @@ func (a *app) serverDependencyLines(failing []*musterv1.FailingDependency) []str
 }
 
 func (a *app) dependencyLine(d *musterv1.FailingDependency, who string) string {
-	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, a.ago(d.GetSince()), d.GetCause())
+	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, a.env.ago(d.GetSince()), d.GetCause())
 }

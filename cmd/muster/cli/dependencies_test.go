@@ -12,7 +12,7 @@ import (
 
 func TestDependencyLines_NameEachServiceOnce(t *testing.T) {
 	now := time.Unix(1000, 0)
-	a := &app{env: Env{Now: func() time.Time { return now }}}
+	a := &app{env: environment{Now: func() time.Time { return now }}}
 	redis := func(cause string, ago time.Duration) []*musterv1.FailingDependency {
 		return []*musterv1.FailingDependency{{Group: "shop", Kind: "redis", Address: "r:6379", Cause: cause, Since: timestamppb.New(now.Add(-ago))}}
 	}

@@ -24,7 +24,7 @@ func newName(name string) string {
 
 // withOldNames returns an environment that finds a variable under its old name, too, when
 // the new one is not set.
-func (e Env) withOldNames() Env {
+func (e environment) withOldNames() environment {
 	lookup := e.LookupEnv
 	e.LookupEnv = func(key string) (string, bool) {
 		v, ok := lookup(key)

@@ -59,12 +59,12 @@ console. A server that exits is restarted after two seconds: kill the leader and
 		if cfg.DataDir, err = filepath.Abs(a.env.path(cfg.DataDir)); err != nil {
 			return err
 		}
-		cfg.Version = readBuildVersion().Version
+		cfg.Version = a.version
 		cfg.Console, cfg.ServerLogLevel = a.env.Stderr, "info"
 		if cmd.Flags().Changed("log-level") {
 			cfg.ServerLogLevel = level
 		}
-		cfg.Ready = a.devBanner
+		cfg.Ready = func(i dev.Info) { a.devBanner(i) }
 		err = dev.Run(cmd.Context(), cfg)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return &failure{err: err, code: exitConflict, try: "muster dev --listen-offset " + strconv.Itoa(offset+100)}

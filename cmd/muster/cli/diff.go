@@ -81,7 +81,7 @@ func (a *app) diffRevisions(cmd *cobra.Command, args []string) error {
 			return usagef("the second revision must be at least r1; swap the two")
 		}
 	}
-	c, err := a.connect()
+	c, err := connect(a)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (a *app) diffFiles(cmd *cobra.Command, files *fileFlags, part *scopeFlags, 
 	if err != nil {
 		return err
 	}
-	c, err := a.connect()
+	c, err := connect(a)
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ everything, as when a server is unreachable, is a warning.`,
 		if err != nil {
 			return err
 		}
-		if err := a.print(resp, func(t *table) { t.diagnosis(resp) }); err != nil {
+		if err := a.print(resp, func(t *table) { diagnosisTable(t, resp) }); err != nil {
 			return err
 		}
 		failed := 0
@@ -51,7 +51,7 @@ everything, as when a server is unreachable, is a warning.`,
 	return cmd
 }
 
-func (t *table) diagnosis(d *musterv1.DiagnoseResponse) {
+func diagnosisTable(t *table, d *musterv1.DiagnoseResponse) {
 	t.header("RESULT", "CHECK", "FINDING")
 	all := d.GetFindings()
 	for i, f := range all {

@@ -83,7 +83,7 @@ and secret managers), and by the data planes that servers rejected, with the rea
 				return usagef("--state %q is not one of %s", name, strings.Join(stateNames, ", "))
 			}
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
@@ -261,7 +261,7 @@ func (a *app) sayTurnedAway(all []*musterv1.TurnedAway) {
 		if t.GetTimes() > 1 {
 			times = fmt.Sprintf("%d times", t.GetTimes())
 		}
-		a.say("%s at %s was rejected %s by %s, last %s: %s", who, t.GetAddress(), times, t.GetServer(), a.ago(t.GetLastAt()), t.GetReason())
+		a.say("%s at %s was rejected %s by %s, last %s: %s", who, t.GetAddress(), times, t.GetServer(), a.env.ago(t.GetLastAt()), t.GetReason())
 	}
 	if n := len(all) - most; n > 0 {
 		a.say("%d others were rejected.", n)
@@ -346,7 +346,7 @@ func (a *app) dataPlaneTable(t *table, dps []*musterv1.DataPlane, agents map[str
 		if dp.GetRevision() != dp.GetGroupRevision() {
 			revision += "/" + strconv.FormatUint(dp.GetGroupRevision(), 10)
 		}
-		seen := a.ago(dp.GetLastSeen())
+		seen := a.env.ago(dp.GetLastSeen())
 		if dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
 			seen = "now"
 		}
@@ -401,7 +401,7 @@ func (a *app) relayTable(t *table, relays []*musterv1.Relay, current uint64) {
 	for _, r := range relays {
 		state, colour, seen := "CONNECTED", green, "now"
 		if !r.GetConnected() {
-			state, colour, seen = withReason("OFFLINE", r.GetOfflineReason()), reasonColour(r.GetOfflineReason(), plain), a.ago(r.GetLastSeen())
+			state, colour, seen = withReason("OFFLINE", r.GetOfflineReason()), reasonColour(r.GetOfflineReason(), plain), a.env.ago(r.GetLastSeen())
 		} else if r.GetServedRevision() != current {
 			state, colour = "STALE", yellow
 		}
@@ -516,7 +516,7 @@ func stateColour(s musterv1.DataPlaneState) string {
 }
 
 func (a *app) completeDataPlanes(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(func(c *client) ([]string, error) {
+	return a.complete(func(c *connection) ([]string, error) {
 		resp, err := c.fleet.ListDataPlanes(cmd.Context(), &musterv1.ListDataPlanesRequest{Group: c.group})
 		return each(resp.GetDataPlanes(), (*musterv1.DataPlane).GetId), err
 	})

@@ -85,9 +85,9 @@ func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, c
 	}
 	t.row("Server:", dp.GetServer()+", "+cmp.Or(resp.GetServerVersion(), "version unknown"))
 	if dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
-		t.row("Last seen:", a.ago(dp.GetLastSeen()))
+		t.row("Last seen:", a.env.ago(dp.GetLastSeen()))
 	} else {
-		t.row("Connected:", a.ago(dp.GetConnectedAt()))
+		t.row("Connected:", a.env.ago(dp.GetConnectedAt()))
 	}
 	certificate := "none known"
 	if c := dp.GetCertificate(); c != nil {
@@ -113,7 +113,7 @@ func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, c
 		t.row(label, "none")
 	}
 	for _, n := range health.GetDown() {
-		t.row(label, fmt.Sprintf("%s of %s: %s, since %s", cmp.Or(n.GetAddress(), "all"), called.In(n.GetCluster()), downReason(n.GetReason()), a.ago(n.GetSince())))
+		t.row(label, fmt.Sprintf("%s of %s: %s, since %s", cmp.Or(n.GetAddress(), "all"), called.In(n.GetCluster()), downReason(n.GetReason()), a.env.ago(n.GetSince())))
 		label = ""
 	}
 	if health.GetOmitted() > 0 {

@@ -48,7 +48,7 @@ read it.`,
 				return err
 			}
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}

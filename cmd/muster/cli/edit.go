@@ -45,7 +45,7 @@ it is saved in a file.`,
 		} else if !one {
 			return usagef("the id is missing: write %s/ID", args[0])
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}

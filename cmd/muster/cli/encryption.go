@@ -21,8 +21,8 @@ const (
 )
 
 // passphrase reads a passphrase from a file or the environment; nil if there is none.
-func (a *app) passphrase(file, env string) (*atrest.Keys, error) {
-	phrase := a.env.getenv(env)
+func (a *app) passphrase(file, variable string) (*atrest.Keys, error) {
+	phrase := a.env.getenv(variable)
 	if file != "" {
 		text, err := os.ReadFile(a.env.path(file))
 		if err != nil {

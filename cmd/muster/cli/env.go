@@ -4,12 +4,11 @@ import (
 	"context"
 	"io"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/mattn/go-isatty"
 
-	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/failover"
 )
 
 // Env is the environment of a command.
@@ -47,23 +46,11 @@ func OSEnv() Env {
 	}
 }
 
-func (e Env) getenv(key string) string {
-	v, _ := e.LookupEnv(key)
-	return v
-}
-
-// path resolves a file name given by the user.
-func (e Env) path(name string) string {
-	if e.Dir == "" || filepath.IsAbs(name) {
-		return name
+// newApp returns an invocation in the environment.
+func (e Env) newApp() *app {
+	env := environment{
+		Stdin: e.Stdin, Stdout: e.Stdout, Stderr: e.Stderr, LookupEnv: e.LookupEnv, Dir: e.Dir, Now: e.Now,
+		StdinTTY: e.StdinTTY, StdoutTTY: e.StdoutTTY, StderrTTY: e.StderrTTY, passphraseWork: e.passphraseWork,
 	}
-	return filepath.Join(e.Dir, name)
+	return &app{env: env.withOldNames(), version: readBuildVersion().Version, requestTimeout: failover.DefaultTimeout}
 }
-
-// colour reports whether to colour what goes to stdout (https://no-color.org).
-func (e Env) colour() bool {
-	return e.StdoutTTY && e.getenv("NO_COLOR") == "" && e.getenv("TERM") != "dumb"
-}
-
-// files returns the files that arguments can name.
-func (e Env) files() apply.Files { return apply.Files{Stdin: e.Stdin, Path: e.path} }

@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/server/admin"
 )
 
+// The exit codes. They are stable, and docs/cli.md lists them.
 const (
 	exitOK          = 0
 	exitDifferent   = 1
@@ -55,7 +56,7 @@ func (a *app) report(ctx context.Context, err error) int {
 	}
 	var inv *apply.InvalidError
 	if errors.As(err, &inv) {
-		a.printProblems(a.env.Stderr, inv.Problems)
+		printProblems(a.env.Stderr, inv.Problems)
 		fmt.Fprintf(a.env.Stderr, "Error: %s\n", inv.Error())
 	} else {
 		fmt.Fprintf(a.env.Stderr, "Error: %s\n", shown(message(err)))
@@ -149,4 +150,53 @@ func detail[T any](err error) (T, bool) {
 		}
 	}
 	return zero, false
+}
+
+// usageError is a mistake in the command line.
+type usageError struct {
+	err error
+	try string
+}
+
+func (e *usageError) Error() string { return e.err.Error() }
+
+func (e *usageError) Unwrap() error { return e.err }
+
+// usagef returns a [usageError] without a suggestion.
+func usagef(format string, args ...any) error {
+	return &usageError{err: fmt.Errorf(format, args...)}
+}
+
+// errDifferent makes [App.Report] return exitDifferent without a message.
+var errDifferent = errors.New("different")
+
+// classifyCall returns the exit code and the suggestion for a call that the client gave up or did not make.
+func classifyCall(e *failover.Error) (code int, try string) {
+	const upgrade = "upgrade the servers first; see docs/upgrade.md"
+	switch e.Cause {
+	case failover.TooLarge:
+		return exitInvalid, "muster apply with a subset of the files at a time, then this command again: unchanged resources do not count"
+	case failover.MissingFeature:
+		return exitConflict, upgrade
+	case failover.MissingMethod:
+		return exitUnavailable, upgrade
+	case failover.TimedOut:
+		return exitTimeout, "muster cluster peers; or a longer --request-timeout"
+	case failover.NoMajority:
+		return exitUnavailable, "muster cluster peers, which shows which servers are reachable"
+	case failover.OutcomeUnknown:
+		return exitUnavailable, "muster history, which shows whether a change was committed; a large one may need a longer --request-timeout"
+	case failover.NotReady:
+		return exitUnavailable, "again in a moment; the servers are electing a leader or starting"
+	case failover.NoTLS:
+		return exitUnavailable, "http://" + e.Addresses[0].HostPort
+	case failover.NoPlaintext:
+		return exitUnavailable, "https://" + e.Addresses[0].HostPort
+	case failover.UnknownCA:
+		return exitUnavailable, "--ca-file FILE or MUSTER_CA_FILE, with the CA of the servers' certificates"
+	}
+	if e.Addresses.String() == profile.DefaultAddr {
+		return exitUnavailable, "muster dev, which starts a server here; or set MUSTER_ADDR"
+	}
+	return exitUnavailable, "check MUSTER_ADDR, --addr or the context"
 }

@@ -46,7 +46,7 @@ func (f *fileFlags) repeat(part *scopeFlags) string {
 }
 
 // newReader returns a reader with the plugins and the compiler of this program.
-func newReader(env Env) apply.Reader {
+func newReader(env environment) apply.Reader {
 	plugins := plugin.Set()
 	return apply.Reader{
 		Files: env.files(), Compile: compileAlone,
@@ -54,7 +54,7 @@ func newReader(env Env) apply.Reader {
 	}
 }
 
-func (f *fileFlags) reader(env Env) apply.Reader {
+func (f *fileFlags) reader(env environment) apply.Reader {
 	r := newReader(env)
 	if r.SkipInvalid = f.skipInvalid; f.useEnv {
 		r.Decoder.Env = env.LookupEnv
@@ -75,7 +75,7 @@ const reachTimeout = 3 * time.Second
 // storedDigests lists the objects of the group. It returns none if that fails, so that the problems
 // in the files are reported instead.
 func (a *app) storedDigests(ctx context.Context) []*musterv1.StoredResource {
-	c, err := a.connect()
+	c, err := connect(a)
 	if err != nil {
 		return nil
 	}

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -99,7 +98,7 @@ func TestSync_RepairWithoutDifferenceIsSilent(t *testing.T) {
 	srv.sent = -1
 
 	output := newLines()
-	s := &syncing{app: &app{env: testEnv(dir, vars, output, output), requestTimeout: time.Minute}}
+	s := &syncing{app: testEnv(dir, vars, output, output).newApp()}
 	s.input.names = []string{"a.yaml"}
 	src, err := s.Read(t.Context())
 	if err != nil {
@@ -125,7 +124,7 @@ func TestSync_RepairAndOwners(t *testing.T) {
 
 	output := newLines()
 	s := &syncing{
-		app:   &app{env: testEnv(dir, vars, output, output), requestTimeout: time.Minute},
+		app:   testEnv(dir, vars, output, output).newApp(),
 		input: fileFlags{names: []string{"team.yaml"}},
 		scope: scopeFlags{Scope: apply.Scope{Labels: map[string]string{"team": "a"}}},
 	}
@@ -165,7 +164,7 @@ func TestSync_FinalErrors(t *testing.T) {
 	}{
 		"no leader":                        {status.Error(codes.Unavailable, "no leader"), false},
 		"a missing object":                 {usagef("no such upstream"), false},
-		"a revision that left the history": {(&client{}).noRevision(status.Error(codes.OutOfRange, "trimmed")), false},
+		"a revision that left the history": {(&client{connection: &connection{}}).noRevision(status.Error(codes.OutOfRange, "trimmed")), false},
 		"a missing group":                  {status.Error(codes.NotFound, "no group"), true},
 		"a denied key":                     {status.Error(codes.PermissionDenied, "no"), true},
 		"declined deletions":               {declinedError{usagef("not confirmed")}, true},

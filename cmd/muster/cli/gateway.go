@@ -61,7 +61,7 @@ no server is reachable. It writes the access log to stdout.`,
 		if p.keeper != nil {
 			cfg.CurrentServers, cfg.DialOptions = p.keeper.Servers, []grpc.DialOption{p.keeper.DialOption()}
 		}
-		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, readBuildVersion().Version, p.log
+		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, a.version, p.log
 		cfg.AccessLog = a.env.Stdout
 		if len(labels) > 0 {
 			cfg.Metadata = map[string]any{wire.MetadataLabels: node.LabelMetadata(labels)}

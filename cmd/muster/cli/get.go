@@ -47,7 +47,7 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 				return err
 			}
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
@@ -282,8 +282,8 @@ func (a *app) completeResources(cmd *cobra.Command, args []string, toComplete st
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return a.complete(func(c *client) ([]string, error) {
-		stored, _, err := c.List(cmd.Context(), 0, false, kind)
+	return a.complete(func(c *connection) ([]string, error) {
+		stored, _, err := (&client{connection: c}).List(cmd.Context(), 0, false, kind)
 		return each(stored, func(sr *musterv1.StoredResource) string {
 			id := resource.KeyOf(sr.GetResource()).ID
 			if withKind {

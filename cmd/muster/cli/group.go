@@ -88,7 +88,7 @@ func (a *app) groupCreateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
@@ -169,8 +169,8 @@ func (a *app) groupGetCommand() *cobra.Command {
 			t.row("revision", rev(g.GetRevision()))
 			t.row("resources", strconv.FormatUint(g.GetResources(), 10))
 			t.row("history", fmt.Sprintf("%d revisions", g.GetHistoryLimit()))
-			t.row("created", a.ago(g.GetCreatedAt()))
-			t.row("updated", a.ago(lastChange(g)))
+			t.row("created", a.env.ago(g.GetCreatedAt()))
+			t.row("updated", a.env.ago(lastChange(g)))
 		})
 	})
 	return cmd
@@ -200,7 +200,7 @@ func (a *app) groupListCommand() *cobra.Command {
 			t.header("ID", "NAME", "TYPE", "REVISION", "RESOURCES", "DATA PLANES", "LABELS", "UPDATED")
 			for _, g := range resp.GetGroups() {
 				t.row(g.GetId(), g.GetName(), g.GetType(), rev(g.GetRevision()), strconv.FormatUint(g.GetResources(), 10),
-					strconv.FormatUint(uint64(g.GetDataPlanes()), 10), joinLabels(g.GetLabels()), a.ago(lastChange(g)))
+					strconv.FormatUint(uint64(g.GetDataPlanes()), 10), joinLabels(g.GetLabels()), a.env.ago(lastChange(g)))
 			}
 		})
 	})
@@ -248,7 +248,7 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		if len(mask) == 0 {
 			return &usageError{err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level, --min-data-planes, --rollout"), try: cmd.CommandPath() + " --help"}
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
@@ -349,16 +349,6 @@ func noGroup(err error) error {
 		return &failure{err: err, code: exitNotFound, try: "muster group list"}
 	}
 	return err
-}
-
-func (a *app) completeGroups(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	return a.complete(func(c *client) ([]string, error) {
-		resp, err := c.ListGroups(cmd.Context(), &musterv1.ListGroupsRequest{Stale: true})
-		return each(resp.GetGroups(), (*musterv1.Group).GetId), err
-	})
 }
 
 func joinLabels(labels map[string]string) string {

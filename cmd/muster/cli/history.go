@@ -3,13 +3,11 @@ package cli
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -41,7 +39,7 @@ func (a *app) historyCommand() *cobra.Command {
 				if r.GetRollout() != nil {
 					msg = fmt.Sprintf("(%s) %s", rolloutEvent(r.GetRollout()), named(r.GetRollout().GetRollout(), msg))
 				}
-				t.row(rev(r.GetRevision()), a.ago(r.GetCommittedAt()), orDash(r.GetAuthor()), summary(r.GetChanges()), msg)
+				t.row(rev(r.GetRevision()), a.env.ago(r.GetCommittedAt()), orDash(r.GetAuthor()), summary(r.GetChanges()), msg)
 			}
 			if n := len(resp.GetRevisions()); n > 0 && n != int(limit) && resp.GetRevisions()[n-1].GetRevision() > 1 {
 				a.say("Revisions before %s are no longer retained; see --history-limit of muster group update.", rev(resp.GetRevisions()[n-1].GetRevision()))
@@ -64,25 +62,13 @@ func missingBetween(revisions []*musterv1.Revision) int {
 
 // completeRevisions completes the latest revisions, with a summary of each.
 func (a *app) completeRevisions(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	revisions, directive := a.complete(func(c *client) ([]string, error) {
+	revisions, directive := a.complete(func(c *connection) ([]string, error) {
 		resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.group, Limit: 20, Stale: true})
 		return each(resp.GetRevisions(), func(r *musterv1.Revision) string {
 			return rev(r.GetRevision()) + "\t" + strings.TrimSpace(summary(r.GetChanges())+" "+r.GetMessage())
 		}), err
 	})
 	return revisions, directive | cobra.ShellCompDirectiveKeepOrder
-}
-
-// ago formats a time as its distance from now.
-func (a *app) ago(ts *timestamppb.Timestamp) string {
-	if ts == nil {
-		return "-"
-	}
-	d := a.env.Now().Sub(ts.AsTime())
-	if d < time.Second {
-		return "now"
-	}
-	return shortDuration(d) + " ago"
 }
 
 // noRevision adds a suggestion to an error about a revision that does not exist or is no longer

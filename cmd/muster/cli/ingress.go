@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"os"
@@ -34,7 +35,8 @@ type IngressConfig struct {
 	ProxyProtocol  *bool
 }
 
-func (a *app) ingressCommand() *cobra.Command {
+// ingressCommand returns the command that calls run, or executes muster-ingress if run is nil.
+func (a *app) ingressCommand(run func(context.Context, IngressConfig) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ingress",
 		Short: "Run the Kubernetes controller: sync a group from Gateways, routes and Ingresses",
@@ -54,10 +56,10 @@ or in PATH.`,
 		if err := f.Check(); err != nil {
 			return &usageError{err: err, try: cmd.CommandPath() + " --help"}
 		}
-		if a.env.Ingress == nil {
+		if run == nil {
 			return execIngress(cmd.Flags())
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
@@ -66,7 +68,7 @@ or in PATH.`,
 		if err != nil {
 			return err
 		}
-		return a.env.Ingress(cmd.Context(), IngressConfig{
+		return run(cmd.Context(), IngressConfig{
 			Admin: c.servers, Logger: logger, Group: c.group, Kubeconfig: f.Kubeconfig, Namespace: f.Namespace, Service: f.Service, Workloads: f.Workloads,
 			StatusAddr: f.StatusAddr, DefaultCertificate: f.DefaultCertificate, TrustedProxies: f.TrustedProxies, ProxyProtocol: f.ProxyProtocol,
 		})

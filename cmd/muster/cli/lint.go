@@ -50,11 +50,11 @@ It warns when two routes match the same requests with the same conditions and pr
 			return err
 		}
 		warnings = apply.InOrder(slices.Concat(src.Warnings, warnings, src.Overlaps()))
-		a.printProblems(a.env.Stderr, warnings)
+		printProblems(a.env.Stderr, warnings)
 		err = a.print(problemsJSON(apply.InOrder(slices.Concat(problems, warnings))), func(t *table) {
 			if len(problems) > 0 {
 				var b strings.Builder
-				a.printProblems(&b, problems)
+				printProblems(&b, problems)
 				t.text("%s", strings.TrimSuffix(b.String(), "\n"))
 				return
 			}

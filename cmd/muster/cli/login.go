@@ -2,8 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os/exec"
 	"runtime"
 	"time"
@@ -36,7 +34,7 @@ can read.`,
 	cmd.Flags().BoolVar(&device, "device", false, "show a code to enter on another device (default: if there is no browser)")
 	cmd.Flags().Uint16Var(&port, "port", 0, "redirect port on 127.0.0.1, for providers that require a fixed one")
 	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-		file, err := a.logins()
+		file, err := a.env.logins()
 		if err != nil {
 			return err
 		}
@@ -56,7 +54,7 @@ can read.`,
 		if device || !cmd.Flags().Changed("device") && port == 0 && a.browser() == "" && flow.HasDevice() {
 			session, err = flow.Device(ctx, func(page, code string) { a.say("Open %s and enter the code %s", shown(page), shown(code)) })
 		} else {
-			session, err = flow.Browser(ctx, port, a.openPage)
+			session, err = flow.Browser(ctx, port, func(page string) { a.openPage(page) })
 		}
 		if err != nil {
 			return loginFailure(what, err)
@@ -89,7 +87,7 @@ func (a *app) logoutCommand() *cobra.Command {
 		Example: "  muster logout",
 		Args:    noArgs,
 		RunE: a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-			file, err := a.logins()
+			file, err := a.env.logins()
 			if err != nil {
 				return err
 			}
@@ -110,36 +108,6 @@ func (a *app) logoutCommand() *cobra.Command {
 			return nil
 		}),
 	}
-}
-
-func (a *app) logins() (login.File, error) {
-	path, err := a.env.profile().LoginsFile()
-	return login.File(path), err
-}
-
-// secret returns the API key, or else the ID token of a sign-in. It is asked for each call, as a command
-// may run longer than a token lasts. The URLs have the scheme, so that a token for a server with TLS is
-// never sent without.
-func (c *client) secret(ctx context.Context) (string, error) {
-	file, err := c.app.logins()
-	if c.target.APIKey == "" && !c.target.anonymous && err == nil {
-		token, err := file.Token(ctx, c.target.Addresses.URLs(), c.app.env.Now())
-		if err != nil {
-			return "", loginFailure("refresh your login", err)
-		}
-		return token, nil
-	}
-	return c.target.APIKey, nil
-}
-
-func loginFailure(what string, err error) error {
-	f := &failure{err: fmt.Errorf("cannot %s: %w", what, err), code: exitUnavailable}
-	if login.Refused(err) {
-		f.code, f.try = exitDenied, "muster login"
-	} else if errors.Is(err, context.DeadlineExceeded) {
-		f.code = exitTimeout
-	}
-	return f
 }
 
 // browser returns the program that opens pages; empty if the user would not see them.

@@ -52,6 +52,7 @@ func messages[M proto.Message](ms []M) []proto.Message {
 	return out
 }
 
+// encode returns data as compact JSON; see [App.Print].
 func encode(data any) ([]byte, error) {
 	switch d := data.(type) {
 	case proto.Message:
@@ -133,6 +134,7 @@ type table struct {
 	blocks []string // finished blocks of aligned lines
 }
 
+// header adds the row of column names.
 func (t *table) header(cells ...string) { t.row(cells...) }
 
 // row adds a row. Tabs and line ends inside cells become spaces, other control characters �.
@@ -171,6 +173,7 @@ func (t *table) endBlock() {
 	t.lines = nil
 }
 
+// flush writes the table.
 func (t *table) flush(w io.Writer) error {
 	t.endBlock()
 	_, err := colours.WriteString(w, strings.Join(t.blocks, ""))
@@ -189,6 +192,7 @@ const (
 
 var colours = strings.NewReplacer(plain, "\x1b[39m", red, "\x1b[31m", green, "\x1b[32m", yellow, "\x1b[33m", reset, "\x1b[0m")
 
+// paint colours s, if the output is in colour.
 func (t *table) paint(colour, s string) string {
 	if !t.colour {
 		return s
@@ -222,6 +226,7 @@ func plural(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
+// shellQuote quotes a word for a POSIX shell, if it needs quotes.
 func shellQuote(s string) string {
 	safe := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:=@,+", r)
@@ -230,4 +235,42 @@ func shellQuote(s string) string {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// orDash returns s, or "-" if it is empty.
+func orDash(s string) string {
+	if s == "" {
+		return "-"
+	}
+	return s
+}
+
+// printProblems writes each problem as `routes.yaml:14:9: path: message (hint)`,
+// followed by the text it is about.
+func printProblems(w io.Writer, ps resource.Problems) {
+	for _, p := range ps {
+		var b strings.Builder
+		switch {
+		case p.Line > 0:
+			fmt.Fprintf(&b, "%s:%d:%d: ", p.File, p.Line, p.Column)
+		case p.File != "":
+			fmt.Fprintf(&b, "%s: ", p.File)
+		case p.Object != (resource.Key{}):
+			fmt.Fprintf(&b, "%s: ", p.Object)
+		}
+		if p.Warning {
+			b.WriteString("warning: ")
+		}
+		if p.Path != "" {
+			fmt.Fprintf(&b, "%s: ", p.Path)
+		}
+		b.WriteString(p.Message)
+		if p.Hint != "" {
+			fmt.Fprintf(&b, " (%s)", p.Hint)
+		}
+		fmt.Fprintln(w, b.String())
+		if excerpt := strings.Trim(p.Excerpt, "\n"); excerpt != "" {
+			fmt.Fprintln(w, excerpt)
+		}
+	}
 }

@@ -107,6 +107,6 @@ The settings of a group, such as the proxies in front of its gateways, are an [o
 		}
 	}
 	b.WriteString("\n## muster agent\n\nAn [agent](agent.md) is configured by flags. It reads no file of settings, and only the environment variables that are named here.\n")
-	writeFlagTable(&b, (&app{env: Env{LookupEnv: func(string) (string, bool) { return "", false }}}).agentCommand().LocalFlags())
+	writeFlagTable(&b, Env{LookupEnv: func(string) (string, bool) { return "", false }}.newApp().agentCommand().LocalFlags())
 	return b.String()
 }

@@ -2,10 +2,7 @@ package cli
 
 import (
 	"errors"
-	"fmt"
-	"io"
 	"slices"
-	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
@@ -50,36 +47,6 @@ func objectName(k resource.Key) string {
 	return k.String()
 }
 
-// printProblems writes each problem as `routes.yaml:14:9: path: message (hint)`,
-// followed by the text it is about.
-func (a *app) printProblems(w io.Writer, ps resource.Problems) {
-	for _, p := range ps {
-		var b strings.Builder
-		switch {
-		case p.Line > 0:
-			fmt.Fprintf(&b, "%s:%d:%d: ", p.File, p.Line, p.Column)
-		case p.File != "":
-			fmt.Fprintf(&b, "%s: ", p.File)
-		case p.Object != (resource.Key{}):
-			fmt.Fprintf(&b, "%s: ", p.Object)
-		}
-		if p.Warning {
-			b.WriteString("warning: ")
-		}
-		if p.Path != "" {
-			fmt.Fprintf(&b, "%s: ", p.Path)
-		}
-		b.WriteString(p.Message)
-		if p.Hint != "" {
-			fmt.Fprintf(&b, " (%s)", p.Hint)
-		}
-		fmt.Fprintln(w, b.String())
-		if excerpt := strings.Trim(p.Excerpt, "\n"); excerpt != "" {
-			fmt.Fprintln(w, excerpt)
-		}
-	}
-}
-
 // explain converts a server's field violations in a transaction into problems in the files. It
 // returns other errors unchanged.
 func explain(src *apply.Source, err error, changes []*musterv1.Change) error {
@@ -101,6 +68,6 @@ func explain(src *apply.Source, err error, changes []*musterv1.Change) error {
 func (c *client) warn(src *apply.Source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
 	warnings := src.MergeWarnings(resp, changes)
 	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool { return slices.Contains(c.warned, p) })
-	c.app.printProblems(c.app.env.Stderr, apply.InOrder(fresh))
+	printProblems(c.app.env.Stderr, apply.InOrder(fresh))
 	c.warned = warnings
 }

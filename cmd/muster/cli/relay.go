@@ -9,13 +9,15 @@ import (
 	"os"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/manifest"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
 	"github.com/musterhq/muster/server/auth"
-	"github.com/spf13/cobra"
 )
 
 // relaySettings lists the settings of `muster relay`.
@@ -91,7 +93,7 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 		Groups: v.list("groups"), Addr: v["xds_addr"], OpsAddr: v["ops_addr"], Profiles: v.bool("ops_profiles"), TrustDomain: v["trust_domain"],
 		TLS:      auth.TLSFiles{CertFile: a.file(v, "xds_tls_cert_file"), KeyFile: a.file(v, "xds_tls_key_file"), ClientCAFile: a.file(v, "xds_tls_client_ca_file")},
 		Insecure: v.bool("insecure"), DataDir: a.file(v, "data_dir"), GRPCClients: v.bool("grpc_clients"),
-		Version: readBuildVersion().Version, ShutdownGrace: v.duration("shutdown_grace"),
+		Version: a.version, ShutdownGrace: v.duration("shutdown_grace"),
 	}
 	cfg.Limits.ConnectionAge = v.duration("xds_connection_age")
 	if cfg.RebalanceAfter = v.duration("rebalance_after"); cfg.RebalanceAfter == 0 {
@@ -161,7 +163,7 @@ func (a *app) upstreamTLS(files bootstrap.TLS, prefix string, servers []string, 
 		return config, false, err
 	}
 	for _, s := range servers {
-		if host, _, _ := net.SplitHostPort(s); !loopback(host) && !insecure {
+		if host, _, _ := net.SplitHostPort(s); !failover.Loopback(host) && !insecure {
 			return nil, false, &usageError{
 				err: fmt.Errorf("the connection to %s would be in plaintext", s),
 				try: fmt.Sprintf("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file; or --insecure if you mean it", prefix),
@@ -169,22 +171,6 @@ func (a *app) upstreamTLS(files bootstrap.TLS, prefix string, servers []string, 
 		}
 	}
 	return nil, true, nil
-}
-
-// labelsOf reads key=value pairs.
-func labelsOf(pairs []string) (map[string]string, error) {
-	if len(pairs) == 0 {
-		return nil, nil
-	}
-	labels := make(map[string]string, len(pairs))
-	for _, p := range pairs {
-		k, v, ok := strings.Cut(p, "=")
-		if !ok || k == "" {
-			return nil, usagef("selector %q is not of the form key=value", p)
-		}
-		labels[k] = v
-	}
-	return labels, nil
 }
 
 // manifestKeys reads the public keys of a file; none when no file is named.
@@ -212,8 +198,8 @@ func (a *app) cacheKey(file string) ([]byte, error) { return a.keyOf(file, cache
 
 // keyOf reads a key from a file or the environment; nil if there is none. Errors name what it
 // encrypts.
-func (a *app) keyOf(file, env, what string) ([]byte, error) {
-	key := a.env.getenv(env)
+func (a *app) keyOf(file, variable, what string) ([]byte, error) {
+	key := a.env.getenv(variable)
 	if file != "" {
 		text, err := os.ReadFile(a.env.path(file))
 		if err != nil {

@@ -38,7 +38,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err != nil {
 			return err
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}

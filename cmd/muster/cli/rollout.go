@@ -230,7 +230,7 @@ func rolloutEvent(e *musterv1.RolloutEvent) string {
 func (c *client) fillRollout(ctx context.Context, t *table, resp *musterv1.GetRolloutResponse) {
 	r, p, named := resp.GetRollout(), resp.GetProgress(), c.rolloutNamer(ctx)
 	t.row("rollout", fmt.Sprintf("%d, %s", r.GetId(), rolloutState(r)))
-	t.row("started", strings.TrimSuffix(fmt.Sprintf("%s by %s: %s", c.app.ago(r.GetStartedAt()), orDash(r.GetAuthor()), r.GetMessage()), ": "))
+	t.row("started", strings.TrimSuffix(fmt.Sprintf("%s by %s: %s", c.app.env.ago(r.GetStartedAt()), orDash(r.GetAuthor()), r.GetMessage()), ": "))
 	t.row("plan", r.GetPlan().GetText())
 	t.row("step", fmt.Sprintf("%d of %d, %s", r.GetStep()+1, len(r.GetPlan().GetSteps()), describeStep(r)))
 	switch {

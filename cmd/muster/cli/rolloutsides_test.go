@@ -74,7 +74,7 @@ func TestRollout_ARepeatedCommandKnowsThatItsChangeIsStaged(t *testing.T) {
 	// The rollout ends between the repeated transaction and its wait.
 	s.muster("rollout", "abort")
 	output := newLines()
-	c, err := (&app{env: testEnv(s.dir, s.vars, output, output), requestTimeout: time.Minute}).connect()
+	c, err := connect(testEnv(s.dir, s.vars, output, output).newApp())
 	if err != nil {
 		t.Fatal(err)
 	}

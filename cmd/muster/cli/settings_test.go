@@ -50,7 +50,7 @@ func TestSettings_AllWorkInTheFile(t *testing.T) {
 }
 
 func TestSettings_AllReachTheServer(t *testing.T) {
-	a := &app{env: testEnv(t.TempDir(), nil, newLines(), newLines())}
+	a := testEnv(t.TempDir(), nil, newLines(), newLines()).newApp()
 	// Each number and duration is another, so that one in the wrong place shows.
 	values := settingValues{"server_id": "a", "data_dir": "data", "log_level": "info", "log_format": "text", "shutdown_grace": "17s"}
 	identity, err := age.GenerateX25519Identity()

@@ -72,7 +72,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 		if err != nil {
 			return err
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
@@ -281,7 +281,7 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 		if err != nil {
 			return err
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}

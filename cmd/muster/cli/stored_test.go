@@ -146,7 +146,7 @@ func TestShowFaults_AddsWarningsToJSON(t *testing.T) {
 		report.Faults = append(report.Faults, &musterv1.CompileFault{Object: &musterv1.ResourceKey{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}, Effect: "responds with 503", Reason: "why"})
 	}
 	dps := []*musterv1.DataPlane{{Group: "g"}, {Group: "other"}}
-	c := &client{app: &app{output: "json", env: Env{Stderr: &bytes.Buffer{}}}}
+	c := &client{connection: &connection{app: &app{output: "json", env: environment{Stderr: &bytes.Buffer{}}}}}
 	c.showFaults(t.Context(), []*musterv1.CompileReport{report}, dps)
 	if w := dps[0].GetWarnings(); len(w) != 11 || w[0] != "route/r responds with 503: why" || w[10] != "40 more cannot be compiled" || len(dps[1].GetWarnings()) > 0 {
 		t.Errorf("%v", dps)

@@ -102,7 +102,7 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 	if err := src.CheckDeclared(); err != nil {
 		return 0, err
 	}
-	c, err := s.connect()
+	c, err := connect(s.app)
 	if err != nil {
 		return 0, err
 	}

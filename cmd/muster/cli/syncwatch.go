@@ -27,7 +27,7 @@ func (s *syncing) follow(ctx context.Context) error {
 
 // CurrentRevision returns the group's current revision.
 func (s *syncing) CurrentRevision(ctx context.Context) (uint64, error) {
-	c, err := s.connect()
+	c, err := connect(s.app)
 	if err != nil {
 		return 0, err
 	}

@@ -64,7 +64,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 				return err
 			}
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}

@@ -51,7 +51,7 @@ func (a *app) upstreamStatusTable(t *table, resp *musterv1.GetUpstreamStatusResp
 		t.header("UPSTREAM", "NODE", "REASON", "SINCE", "DOWN FOR", "DATA PLANES")
 		for _, n := range resp.GetDown() {
 			t.row(upstreamName(n.GetCluster(), n.GetSource(), n.GetSourceName()), orDash(n.GetAddress()), strings.Join(each(n.GetReasons(), downReason), ", "),
-				a.ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
+				a.env.ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
 		}
 		if more := int(resp.GetDownTotal()) - len(resp.GetDown()); more > 0 {
 			t.text("and %d more", more)

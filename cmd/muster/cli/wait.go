@@ -52,7 +52,7 @@ missing ones are listed. Offline data planes are counted, but not waited for. At
 				return err
 			}
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}

@@ -31,7 +31,7 @@ func (a *app) clusterXDSAddresses(ctx context.Context, t target) ([]string, erro
 	servers, err := a.xdsAddresses(ctx, t, true, func(ep failover.Address, port *musterv1.XDSPort) error {
 		asked, _, _ := net.SplitHostPort(ep.HostPort)
 		for _, member := range port.GetClusterAddresses() {
-			if host, _, _ := net.SplitHostPort(member); !loopback(host) || loopback(asked) {
+			if host, _, _ := net.SplitHostPort(member); !failover.Loopback(host) || failover.Loopback(asked) {
 				members = append(members, member)
 			}
 		}
@@ -58,7 +58,7 @@ func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check 
 		var port *musterv1.XDSPort
 		for _, s := range c.servers.Servers() {
 			if port == nil && s.HostPort == ep.HostPort {
-				port = c.xdsPort(ctx, s)
+				port = xdsPort(ctx, s, a.requestTimeout)
 			}
 		}
 		if port == nil {
@@ -78,8 +78,8 @@ func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check 
 
 // xdsPort asks one server for its xDS port, once. It returns nil without an answer, or for an older
 // server.
-func (c *client) xdsPort(ctx context.Context, s *failover.Server) *musterv1.XDSPort {
-	ctx, cancel := context.WithTimeout(ctx, min(2*time.Second, c.app.requestTimeout))
+func xdsPort(ctx context.Context, s *failover.Server, timeout time.Duration) *musterv1.XDSPort {
+	ctx, cancel := context.WithTimeout(ctx, min(2*time.Second, timeout))
 	defer cancel()
 	info, _ := musterv1.NewAdminServiceClient(s).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
 	return info.GetXds()
