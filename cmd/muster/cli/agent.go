@@ -20,7 +20,7 @@ import (
 	"github.com/musterhq/muster/relay"
 )
 
-func (a *app) agentCommand() *cobra.Command {
+func agentCommand(a *app) *cobra.Command {
 	var cfg relay.Config
 	var f planeFlags
 	var e agentEnvoy
@@ -58,7 +58,7 @@ those of "muster bootstrap envoy".`,
 	fl.StringVar(&f.manifestFile, "manifest-key-file", "", "PEM file of public keys; each revision must be signed with one of them")
 	f.add(a, cmd, "envoy", "--data-dir")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(cfg.Upstream) == 0 && !a.joins(f.joining(cfg.DataDir)) || cfg.DataDir == "" {
+		if len(cfg.Upstream) == 0 && !f.joining(cfg.DataDir).joins(a.env) || cfg.DataDir == "" {
 			return &usageError{err: usagef("--servers and --data-dir are required; a join token can replace --servers"), try: "muster agent --help"}
 		}
 		if host, _, err := net.SplitHostPort(cfg.Addr); !strings.HasPrefix(cfg.Addr, "unix:") && (err != nil || !failover.Loopback(host)) {
@@ -68,7 +68,7 @@ those of "muster bootstrap envoy".`,
 			return err
 		}
 		e.args = args
-		p, err := a.planeSettings(cmd, &f, "envoy", cfg.Upstream, cfg.DataDir, false)
+		p, err := f.settings(a, cmd, "envoy", cfg.Upstream, cfg.DataDir, false)
 		if err != nil {
 			return err
 		}
@@ -78,13 +78,13 @@ those of "muster bootstrap envoy".`,
 		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.env.path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store
 		cfg.Agent, cfg.RebalanceAfter = true, -1 // there is no other address to try
 		defer ignoreHangups(cfg.Logger)()
-		return a.runAgent(cmd, cfg, p.keeper, e)
+		return runAgent(a, cmd, cfg, p.keeper, e)
 	}
 	return cmd
 }
 
 // runAgent runs the relay, the plugins and perhaps the Envoy.
-func (a *app) runAgent(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, e agentEnvoy) error {
+func runAgent(a *app, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, e agentEnvoy) error {
 	sockets, opsAddr := cfg.DataDir, cfg.OpsAddr
 	cfg.OpsAddr = "" // served by agentPorts
 	if e.path != "" {
@@ -127,7 +127,7 @@ func (a *app) runAgent(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper
 		e.AgentSocket = ""
 	}
 	if e.path != "" {
-		envoy = a.supervise(e, r, cfg, host)
+		envoy = e.supervise(a.env, r, cfg, host)
 	}
 	ports := agentPorts{log: cfg.Logger}
 	defer ports.close()

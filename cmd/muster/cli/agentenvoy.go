@@ -75,17 +75,17 @@ func socketDir(dataDir string) (dir string, remove func(), err error) {
 }
 
 // supervise returns the supervisor of an agent's Envoy.
-func (a *app) supervise(e agentEnvoy, r *relay.Relay, cfg relay.Config, host *extension.Host) *supervisor.Supervisor {
+func (e agentEnvoy) supervise(env environment, r *relay.Relay, cfg relay.Config, host *extension.Host) *supervisor.Supervisor {
 	e.Group, e.NodeID, e.Servers = cfg.Groups[0], cfg.ID, []string{cfg.Addr}
 	if strings.Contains(e.path, "/") {
-		e.path = a.env.path(e.path)
+		e.path = env.path(e.path)
 	}
 	var configured func() bool
 	if e.requireRevision {
 		configured = r.HasRevision
 	}
 	return supervisor.New(supervisor.Config{
-		Path: e.path, Args: e.args, Dir: filepath.Clean(cfg.DataDir), Output: a.env.Stdout, Logger: cfg.Logger,
+		Path: e.path, Args: e.args, Dir: filepath.Clean(cfg.DataDir), Output: env.Stdout, Logger: cfg.Logger,
 		Bootstrap:   func(start time.Time) ([]byte, error) { e.Started = start; return e.YAML() },
 		AdminSocket: e.AdminSocket, SetAdminSocket: func(path string) { e.AdminSocket = path },
 		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(), ReportDependency: host.ReportDependency,

@@ -73,7 +73,7 @@ type keyFileFlags struct {
 	config, dataDir, file string
 }
 
-func (a *app) apiKeyCommand() *cobra.Command {
+func apiKeyCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "api-key",
 		Short: "Create, list, rotate and revoke API keys",
@@ -86,7 +86,7 @@ func (a *app) apiKeyCommand() *cobra.Command {
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.apiKeyCreateCommand(), a.apiKeyListCommand(), a.apiKeyRotateCommand(), a.apiKeyRevokeCommand(), a.apiKeyImportCommand())
+	cmd.AddCommand(apiKeyCreateCommand(a), apiKeyListCommand(a), apiKeyRotateCommand(a), apiKeyRevokeCommand(a), apiKeyImportCommand(a))
 	return cmd
 }
 
@@ -100,7 +100,7 @@ func (f *keyFileFlags) add(cmd *cobra.Command) {
 
 // inFile reports whether a command is about a key file, not about the cluster: flags say so, else
 // the environment, else there is only the file.
-func (a *app) inFile(f keyFileFlags) bool {
+func (f keyFileFlags) inFile(a *app) bool {
 	if f != (keyFileFlags{}) {
 		return true
 	}
@@ -117,16 +117,16 @@ func (a *app) inFile(f keyFileFlags) bool {
 	return err == nil
 }
 
-// serverKeyFile finds the file as the server does.
-func (a *app) serverKeyFile(cmd *cobra.Command, f keyFileFlags) (string, error) {
-	if f == (keyFileFlags{}) && a.env.getenv("MUSTER_CONFIG") == "" &&
-		a.env.getenv("MUSTER_DATA_DIR") == "" && a.env.getenv("MUSTER_API_KEYS_FILE") == "" {
+// path finds the file as the server does.
+func (f keyFileFlags) path(env environment, cmd *cobra.Command) (string, error) {
+	if f == (keyFileFlags{}) && env.getenv("MUSTER_CONFIG") == "" &&
+		env.getenv("MUSTER_DATA_DIR") == "" && env.getenv("MUSTER_API_KEYS_FILE") == "" {
 		if _, err := os.Stat(systemConfig); err != nil {
 			return "", &usageError{err: errors.New("no server key file is specified"), try: cmd.CommandPath() + " --data-dir DIR, the directory that the server was started with"}
 		}
 		f.config = systemConfig
 	}
-	resolved, err := a.resolve(cmd, serverSettings(), f.config)
+	resolved, err := resolve(env, cmd, serverSettings(), f.config)
 	if err != nil {
 		return "", err
 	}
@@ -134,13 +134,13 @@ func (a *app) serverKeyFile(cmd *cobra.Command, f keyFileFlags) (string, error) 
 	if f.file == "" && f.dataDir != "" {
 		v["api_keys_file"] = "" // the directory that was named wins over another setting's file
 	}
-	if file := a.file(v, "api_keys_file"); file != "" {
+	if file := v.file(env, "api_keys_file"); file != "" {
 		return file, nil
 	}
 	if v["data_dir"] == "" {
 		return "", usagef("%s sets neither data_dir nor api_keys_file", f.config)
 	}
-	dir := a.env.path(v["data_dir"])
+	dir := env.path(v["data_dir"])
 	if _, err := os.Stat(dir); err != nil {
 		return "", &failure{err: fmt.Errorf("the server's data directory: %w", err), code: exitNotFound}
 	}
@@ -194,7 +194,7 @@ func (f *grantFlags) grant() (*musterv1.Grant, error) {
 	return g, nil
 }
 
-func (a *app) apiKeyCreateCommand() *cobra.Command {
+func apiKeyCreateCommand(a *app) *cobra.Command {
 	var where keyFileFlags
 	var may grantFlags
 	var expires string
@@ -233,10 +233,10 @@ manage API keys. Groups outside a key's scope are invisible to its holder.`,
 		}
 		secret := auth.GenerateKey()
 		kept := "the cluster"
-		if a.inFile(where) {
-			kept, err = a.createInFile(cmd, where, key, secret)
+		if where.inFile(a) {
+			kept, err = where.create(a.env, cmd, key, secret)
 		} else {
-			err = a.createInCluster(cmd.Context(), key, secret)
+			err = createInCluster(cmd.Context(), a, key, secret)
 		}
 		if err != nil {
 			return err
@@ -255,7 +255,7 @@ manage API keys. Groups outside a key's scope are invisible to its holder.`,
 	return cmd
 }
 
-func (a *app) createInCluster(ctx context.Context, key *musterv1.ApiKey, secret string) error {
+func createInCluster(ctx context.Context, a *app, key *musterv1.ApiKey, secret string) error {
 	c, err := connect(a)
 	if err != nil {
 		return err
@@ -270,8 +270,8 @@ func (a *app) createInCluster(ctx context.Context, key *musterv1.ApiKey, secret 
 	return noGroup(err)
 }
 
-func (a *app) createInFile(cmd *cobra.Command, where keyFileFlags, key *musterv1.ApiKey, secret string) (string, error) {
-	file, err := a.serverKeyFile(cmd, where)
+func (where keyFileFlags) create(env environment, cmd *cobra.Command, key *musterv1.ApiKey, secret string) (string, error) {
+	file, err := where.path(env, cmd)
 	if err != nil {
 		return "", err
 	}
@@ -303,7 +303,7 @@ func parseDays(flag, s string) (time.Duration, error) {
 	return 0, usagef("%s %q is not a duration such as 12h or 90d", flag, s)
 }
 
-func (a *app) apiKeyListCommand() *cobra.Command {
+func apiKeyListCommand(a *app) *cobra.Command {
 	var where keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "list",
@@ -317,7 +317,7 @@ files.`,
 	where.add(cmd)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		infos, err := a.listKeys(cmd, where)
+		infos, err := listKeys(a, cmd, where)
 		if err != nil {
 			return err
 		}
@@ -344,15 +344,15 @@ files.`,
 	return cmd
 }
 
-func (a *app) listKeys(cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, error) {
+func listKeys(a *app, cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, error) {
 	infos := []apiKeyInfo{}
 	fromFile := func(k *musterv1.ApiKey) {
 		info := infoOfKey(k)
 		info.InFile = true
 		infos = append(infos, info)
 	}
-	if a.inFile(where) {
-		file, err := a.serverKeyFile(cmd, where)
+	if where.inFile(a) {
+		file, err := where.path(a.env, cmd)
 		if err != nil {
 			return nil, err
 		}
@@ -383,7 +383,7 @@ func (a *app) listKeys(cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, er
 	return infos, nil
 }
 
-func (a *app) apiKeyRotateCommand() *cobra.Command {
+func apiKeyRotateCommand(a *app) *cobra.Command {
 	var overlap string
 	cmd := &cobra.Command{
 		Use:   "rotate NAME",
@@ -396,7 +396,7 @@ lifetime as the old one.`,
 	}
 	cmd.Flags().StringVar(&overlap, "overlap", "1d", "how long the old key remains valid; 0 ends it at once")
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		both, err := parseOverlap(overlap)
 		if err != nil {
 			return err
@@ -439,7 +439,7 @@ func noKey(err error) error {
 	return err
 }
 
-func (a *app) apiKeyRevokeCommand() *cobra.Command {
+func apiKeyRevokeCommand(a *app) *cobra.Command {
 	var where keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "revoke NAME",
@@ -451,10 +451,10 @@ including copies in their key files.`,
 	}
 	where.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if a.inFile(where) {
-			return a.revokeInFile(cmd, where, args[0])
+		if where.inFile(a) {
+			return where.revoke(a, cmd, args[0])
 		}
-		return a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+		return connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 			if _, err := c.access.RevokeApiKey(cmd.Context(), &musterv1.RevokeApiKeyRequest{Name: args[0]}); err != nil {
 				return noKey(err)
 			}
@@ -465,8 +465,8 @@ including copies in their key files.`,
 	return cmd
 }
 
-func (a *app) revokeInFile(cmd *cobra.Command, where keyFileFlags, name string) error {
-	file, err := a.serverKeyFile(cmd, where)
+func (where keyFileFlags) revoke(a *app, cmd *cobra.Command, name string) error {
+	file, err := where.path(a.env, cmd)
 	if err != nil {
 		return err
 	}
@@ -488,7 +488,7 @@ func (a *app) revokeInFile(cmd *cobra.Command, where keyFileFlags, name string) 
 	return nil
 }
 
-func (a *app) apiKeyImportCommand() *cobra.Command {
+func apiKeyImportCommand(a *app) *cobra.Command {
 	var where keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "import",
@@ -499,8 +499,8 @@ and track their last use, and they can be rotated and revoked. The file is not m
 		Args:    noArgs,
 	}
 	where.add(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-		file, err := a.serverKeyFile(cmd, where)
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
+		file, err := where.path(a.env, cmd)
 		if err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-func (a *app) applyCommand() *cobra.Command {
+func applyCommand(a *app) *cobra.Command {
 	var files fileFlags
 	var w writeFlags
 	var part scopeFlags
@@ -70,7 +70,7 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 		if err != nil {
 			return err
 		}
-		if err := a.printChanges(c.group, done.Response, done.Names, w.dryRun); err != nil {
+		if err := printChanges(a, c.group, done.Response, done.Names, w.dryRun); err != nil {
 			return err
 		}
 		return w.waitFor(cmd.Context(), c, done.Response)

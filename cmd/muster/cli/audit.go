@@ -17,7 +17,7 @@ import (
 // followEvery is how often --follow asks for new records.
 const followEvery = time.Second
 
-func (a *app) auditCommand() *cobra.Command {
+func auditCommand(a *app) *cobra.Command {
 	req := &musterv1.ListAuditRecordsRequest{}
 	var since string
 	var follow bool
@@ -47,7 +47,7 @@ aggregated over ten minutes.`,
 	_ = cmd.RegisterFlagCompletionFunc("group", a.completeGroups)
 	_ = cmd.RegisterFlagCompletionFunc("action", cobra.FixedCompletions(auth.Actions(), cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("result", cobra.FixedCompletions(auth.Results(), cobra.ShellCompDirectiveNoFileComp))
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		if follow && a.output == "yaml" {
 			return usagef("--follow prints a table or json, not yaml")
 		}
@@ -70,19 +70,19 @@ aggregated over ten minutes.`,
 			a.say("Only the newest %d are shown; see --limit.", req.GetLimit())
 		}
 		if follow {
-			return a.followRecords(cmd.Context(), c, req, resp)
+			return followRecords(cmd.Context(), a, c, req, resp)
 		}
 		entries := []audit.Entry{}
 		for _, r := range resp.GetRecords() {
 			entries = append(entries, audit.EntryOf(r))
 		}
-		return a.print(entries, func(t *table) { a.recordTable(t, true, resp.GetRecords()) })
+		return a.print(entries, func(t *table) { recordTable(t, true, resp.GetRecords()) })
 	})
 	return cmd
 }
 
 // recordTable adds a row for each record.
-func (a *app) recordTable(t *table, header bool, records []*musterv1.AuditRecord) {
+func recordTable(t *table, header bool, records []*musterv1.AuditRecord) {
 	if header {
 		t.header("WHEN", "AUTHOR", "FROM", "ACTION", "GROUP", "REVISION", "RESULT", "DETAIL")
 	}
@@ -101,12 +101,12 @@ func (a *app) recordTable(t *table, header bool, records []*musterv1.AuditRecord
 }
 
 // followRecords prints an answer and then what is added after it, until ctx ends.
-func (a *app) followRecords(ctx context.Context, c *client, req *musterv1.ListAuditRecordsRequest, resp *musterv1.ListAuditRecordsResponse) error {
+func followRecords(ctx context.Context, a *app, c *client, req *musterv1.ListAuditRecordsRequest, resp *musterv1.ListAuditRecordsResponse) error {
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
 	req.Limit = 0
 	for header := true; ; header = false {
-		if err := a.printRecords(header, resp.GetRecords()); err != nil {
+		if err := printRecords(a, header, resp.GetRecords()); err != nil {
 			return err
 		}
 		select {
@@ -124,10 +124,10 @@ func (a *app) followRecords(ctx context.Context, c *client, req *musterv1.ListAu
 	}
 }
 
-func (a *app) printRecords(header bool, records []*musterv1.AuditRecord) error {
+func printRecords(a *app, header bool, records []*musterv1.AuditRecord) error {
 	if a.output != "json" {
 		t := &table{}
-		a.recordTable(t, header, records)
+		recordTable(t, header, records)
 		return t.flush(a.env.Stdout)
 	}
 	out := json.NewEncoder(a.env.Stdout)

@@ -9,18 +9,18 @@ import (
 	"github.com/musterhq/muster/server/auth"
 )
 
-func (a *app) authCommand() *cobra.Command {
+func authCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "auth",
 		Short: "Check your permissions",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.canICommand())
+	cmd.AddCommand(canICommand(a))
 	return cmd
 }
 
-func (a *app) canICommand() *cobra.Command {
+func canICommand(a *app) *cobra.Command {
 	var why, allGroups bool
 	cmd := &cobra.Command{
 		Use:   "can-i VERB KIND",
@@ -38,7 +38,7 @@ cluster, server, snapshot, api-key, ca, connection.`,
 	a.groupFlag(cmd)
 	cmd.Flags().BoolVar(&allGroups, "all-groups", false, "check for all current and future groups")
 	cmd.Flags().BoolVar(&why, "why", false, "also show the deciding role or rule")
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		action, err := auth.ParseAction(args[0], args[1])
 		if err != nil {
 			return usagef("%s", err)

@@ -23,7 +23,7 @@ func backupSettings() []setting {
 	}
 }
 
-func (a *app) backupConfig(v settingValues) (server.Backups, error) {
+func backupConfig(a *app, v settingValues) (server.Backups, error) {
 	b := server.Backups{Interval: v.duration("backup_interval"), Keep: int(v.number("backup_keep"))}
 	where, recipient := v["backup_store"], v["backup_recipient"]
 	switch {
@@ -42,9 +42,9 @@ func (a *app) backupConfig(v settingValues) (server.Backups, error) {
 		b.Dir = a.env.path(where)
 		return b, nil
 	}
-	b.Bucket, err = a.bucket("backup store", storeFlags{
+	b.Bucket, err = storeFlags{
 		where: where, endpoint: v["backup_store_endpoint"], region: v["backup_store_region"],
 		caFile: v["backup_store_ca_file"], credentialsFile: v["backup_store_credentials_file"],
-	}, v.bool("insecure"))
+	}.bucket(a, "backup store", v.bool("insecure"))
 	return b, err
 }

@@ -12,18 +12,18 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) bootstrapCommand() *cobra.Command {
+func bootstrapCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
 		Short: "Print the bootstrap configuration of a data plane",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.bootstrapEnvoyCommand(), a.bootstrapGRPCCommand())
+	cmd.AddCommand(bootstrapEnvoyCommand(a), bootstrapGRPCCommand(a))
 	return cmd
 }
 
-func (a *app) bootstrapEnvoyCommand() *cobra.Command {
+func bootstrapEnvoyCommand(a *app) *cobra.Command {
 	var e bootstrap.Envoy
 	var token, dir string
 	var tls bootstrap.TLS
@@ -84,11 +84,11 @@ it.`,
 		}
 		// The variable alone may be meant for the agent beside this Envoy.
 		if fl.Changed("join-token") || dir != "" {
-			if err := a.joinEnvoy(cmd.Context(), token, dir, &e, &tls); err != nil {
+			if err := joinEnvoy(cmd.Context(), a, token, dir, &e, &tls); err != nil {
 				return err
 			}
 		}
-		if e.Servers, err = a.xdsServers(cmd.Context(), t, e.Servers, tls); err != nil {
+		if e.Servers, err = xdsServers(cmd.Context(), a, t, e.Servers, tls); err != nil {
 			return err
 		}
 		if tls != (bootstrap.TLS{}) {
@@ -102,7 +102,7 @@ it.`,
 		if err != nil {
 			return usagef("%s", err)
 		}
-		if err := a.writeFiles(tls.SDSDir, files); err != nil {
+		if err := writeFiles(a.env, tls.SDSDir, files); err != nil {
 			return err
 		}
 		if e.TLS != nil && len(files) == 0 {
@@ -115,11 +115,11 @@ it.`,
 }
 
 // writeFiles writes files into a directory, each atomically.
-func (a *app) writeFiles(dir string, files map[string][]byte) error {
+func writeFiles(env environment, dir string, files map[string][]byte) error {
 	if len(files) == 0 {
 		return nil
 	}
-	dir = a.env.path(dir)
+	dir = env.path(dir)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (a *app) writeFiles(dir string, files map[string][]byte) error {
 	return nil
 }
 
-func (a *app) bootstrapGRPCCommand() *cobra.Command {
+func bootstrapGRPCCommand(a *app) *cobra.Command {
 	var g bootstrap.GRPC
 	var tls bootstrap.TLS
 	cmd := &cobra.Command{
@@ -167,7 +167,7 @@ for all servers avoids both.`,
 		if g.NodeID, err = nodeID(g.NodeID, "grpc", 0); err != nil {
 			return err
 		}
-		if g.Servers, err = a.xdsServers(cmd.Context(), t, g.Servers, tls); err != nil {
+		if g.Servers, err = xdsServers(cmd.Context(), a, t, g.Servers, tls); err != nil {
 			return err
 		}
 		if tls != (bootstrap.TLS{}) {

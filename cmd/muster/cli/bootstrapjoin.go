@@ -14,7 +14,7 @@ import (
 
 // joinEnvoy gets an Envoy's certificate for a token, or renews the one in dir if that is due, and puts its
 // files, group and servers into the bootstrap.
-func (a *app) joinEnvoy(ctx context.Context, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
+func joinEnvoy(ctx context.Context, a *app, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
 	if tls.CAFile+tls.CertFile+tls.KeyFile != "" {
 		return usagef("a join token provides the certificate: omit --xds-ca-file, --xds-cert-file and --xds-key-file")
 	}
@@ -22,14 +22,14 @@ func (a *app) joinEnvoy(ctx context.Context, token, dir string, e *bootstrap.Env
 	if err != nil {
 		return err
 	}
-	if j := (joining{token: token, dir: dir}); !a.joins(j) {
+	if j := (joining{token: token, dir: dir}); !j.joins(a.env) {
 		return usagef("the join token is missing: set --join-token or %s", joinTokenEnv)
 	}
 	log, err := a.newLogger("warn", "text")
 	if err != nil {
 		return err
 	}
-	k, err := a.validKeeper(ctx, token, "", dir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: e.NodeID, Servers: e.Servers, Logger: log})
+	k, err := validKeeper(ctx, a.env, token, "", dir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: e.NodeID, Servers: e.Servers, Logger: log})
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) caCommand() *cobra.Command {
+func caCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ca",
 		Short: "Rotate the cluster's built-in CA",
@@ -25,7 +25,7 @@ that needs the old one, and end the trust in it with retire.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.caStatusCommand(), a.caBundleCommand(), a.caRotateCommand(), a.caRetireCommand())
+	cmd.AddCommand(caStatusCommand(a), caBundleCommand(a), caRotateCommand(a), caRetireCommand(a))
 	return cmd
 }
 
@@ -38,7 +38,7 @@ func (c *client) caStatus(ctx context.Context) (*musterv1.AuthorityStatus, error
 	return resp.GetStatus(), err
 }
 
-func (a *app) caStatusCommand() *cobra.Command {
+func caStatusCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
 		Short:   "List the trusted CAs, and what still needs an old one",
@@ -46,23 +46,23 @@ func (a *app) caStatusCommand() *cobra.Command {
 		Args:    noArgs,
 	}
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		now, err := c.caStatus(cmd.Context())
 		if err != nil {
 			return err
 		}
-		return a.printCAStatus(now)
+		return printCAStatus(a, now)
 	})
 	return cmd
 }
 
-func (a *app) caBundleCommand() *cobra.Command {
+func caBundleCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "bundle",
 		Short:   "Print the certificates of the trusted CAs, for --ca-file",
 		Example: "  muster ca bundle > ca.new && mv ca.new ca.pem",
 		Args:    noArgs,
-		RunE: a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+		RunE: connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 			now, err := c.caStatus(cmd.Context())
 			for _, ca := range now.GetAuthorities() {
 				if err := pem.Encode(a.env.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: ca.GetCertificate()}); err != nil {
@@ -74,7 +74,7 @@ func (a *app) caBundleCommand() *cobra.Command {
 	}
 }
 
-func (a *app) caRotateCommand() *cobra.Command {
+func caRotateCommand(a *app) *cobra.Command {
 	var certFile, keyFile string
 	cmd := &cobra.Command{
 		Use:   "rotate",
@@ -87,7 +87,7 @@ certificates, join tokens and copies of ca.pem keep working until the old CA is 
 	cmd.Flags().StringVar(&certFile, "new-cert-file", "", "PEM certificate of the new CA (default: the cluster generates one)")
 	cmd.Flags().StringVar(&keyFile, "new-key-file", "", "PEM key of the new CA")
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		req := &musterv1.RotateAuthorityRequest{}
 		if (certFile == "") != (keyFile == "") {
 			return usagef("--new-cert-file and --new-key-file must be set together")
@@ -106,12 +106,12 @@ certificates, join tokens and copies of ca.pem keep working until the old CA is 
 			return err
 		}
 		a.say("The new CA is trusted. Give CLI users the output of muster ca bundle, and run muster ca retire when muster ca status lists nothing that needs the old CA.")
-		return a.printCAStatus(resp.GetStatus())
+		return printCAStatus(a, resp.GetStatus())
 	})
 	return cmd
 }
 
-func (a *app) caRetireCommand() *cobra.Command {
+func caRetireCommand(a *app) *cobra.Command {
 	var force bool
 	var timeout time.Duration
 	cmd := &cobra.Command{
@@ -129,7 +129,7 @@ they take longer than --timeout, it exits with 7; run it again later.`,
 	cmd.Flags().BoolVar(&force, "force", false, "retire at once; sites that still need the old CA then need new join tokens")
 	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long to wait for the renewals after a pending CA has begun to sign")
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		ctx := cmd.Context()
 		if err := c.checkTrustsNewest(ctx); err != nil && !force {
 			return err
@@ -141,7 +141,7 @@ they take longer than --timeout, it exits with 7; run it again later.`,
 			}
 			if len(resp.GetStatus().GetAuthorities()) == 1 {
 				a.say("Only one CA is trusted.")
-				return a.printCAStatus(resp.GetStatus())
+				return printCAStatus(a, resp.GetStatus())
 			}
 			a.say("The new CA now signs. Waiting for the renewals.")
 			if err := c.awaitNoDependents(ctx, deadline); err != nil {
@@ -214,7 +214,7 @@ type caDependent struct {
 	Reason  string `json:"reason"`
 }
 
-func (a *app) printCAStatus(now *musterv1.AuthorityStatus) error {
+func printCAStatus(a *app, now *musterv1.AuthorityStatus) error {
 	info := caStatusInfo{Dependents: []caDependent{}}
 	if now.GetChangedAt() != nil {
 		info.ChangedAt = now.GetChangedAt().AsTime().Format(time.RFC3339)

@@ -12,18 +12,18 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) certificateCommand() *cobra.Command {
+func certificateCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certificate",
 		Short: "Revoke certificates, and readmit data planes and relays whose certificates have expired",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.certificateRevokeCommand(), a.certificateRevocationsCommand(), a.certificateReadmitCommand())
+	cmd.AddCommand(certificateRevokeCommand(a), certificateRevocationsCommand(a), certificateReadmitCommand(a))
 	return cmd
 }
 
-func (a *app) certificateRevokeCommand() *cobra.Command {
+func certificateRevokeCommand(a *app) *cobra.Command {
 	var all, yes bool
 	cmd := &cobra.Command{
 		Use:   "revoke (data-plane/ID | relay/ID | server/ID | --all)",
@@ -43,7 +43,7 @@ too.`,
 	cmd.Flags().BoolVar(&all, "all", false, "all data planes of the group, and its own relays")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --all")
 	a.groupFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		req, whose, err := namedHolder(cmd, args, all, c.group)
 		if err != nil {
 			return err
@@ -66,7 +66,7 @@ too.`,
 	return cmd
 }
 
-func (a *app) certificateReadmitCommand() *cobra.Command {
+func certificateReadmitCommand(a *app) *cobra.Command {
 	var all bool
 	var ttl time.Duration
 	cmd := &cobra.Command{
@@ -89,7 +89,7 @@ machines that were lost or decommissioned.`,
 	cmd.Flags().BoolP("yes", "y", false, "has no effect; accepted as for revoke")
 	_ = cmd.Flags().MarkHidden("yes") // the flag exists
 	a.groupFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		holder, whose, err := namedHolder(cmd, args, all, c.group)
 		if err != nil {
 			return err
@@ -160,7 +160,7 @@ type revocationInfo struct {
 	Since string `json:"admitted_since,omitempty"`
 }
 
-func (a *app) certificateRevocationsCommand() *cobra.Command {
+func certificateRevocationsCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revocations",
 		Short:   "List certificate revocations",
@@ -169,7 +169,7 @@ func (a *app) certificateRevocationsCommand() *cobra.Command {
 	}
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		resp, err := c.joinTokens.ListRevocations(cmd.Context(), &musterv1.ListRevocationsRequest{Group: a.group})
 		if err != nil {
 			return err

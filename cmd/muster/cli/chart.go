@@ -13,7 +13,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/chart"
 )
 
-func (a *app) chartCommand() *cobra.Command {
+func chartCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{Use: "chart", Short: "Helper commands for the Helm chart, whose image has no shell", Hidden: true, Args: noArgs}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "setup RELEASE",

@@ -22,7 +22,7 @@ func connect(a *app) (*client, error) {
 }
 
 // connected returns a RunE that calls run with a client.
-func (a *app) connected(run func(*cobra.Command, []string, *client) error) func(*cobra.Command, []string) error {
+func connected(a *app, run func(*cobra.Command, []string, *client) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		c, err := connect(a)
 		if err != nil {

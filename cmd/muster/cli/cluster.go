@@ -14,7 +14,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) clusterCommand() *cobra.Command {
+func clusterCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show and change the servers of the cluster",
@@ -24,11 +24,11 @@ the role admin.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.clusterPeersCommand(), a.clusterStatusCommand(), a.clusterJoinCommand(), a.clusterRemoveCommand(), a.clusterTransferCommand(), a.clusterRotateKeyCommand())
+	cmd.AddCommand(clusterPeersCommand(a), clusterStatusCommand(a), clusterJoinCommand(a), clusterRemoveCommand(a), clusterTransferCommand(a), clusterRotateKeyCommand(a))
 	return cmd
 }
 
-func (a *app) clusterPeersCommand() *cobra.Command {
+func clusterPeersCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "peers",
 		Aliases: []string{"list"},
@@ -41,7 +41,7 @@ outdated list.`,
 		Args:    noArgs,
 	}
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		c.preferLed(cmd.Context())
 		resp, err := c.cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
 		if err != nil {
@@ -54,7 +54,7 @@ outdated list.`,
 		case len(resp.GetPeers()) == 0:
 			a.say("This server is not in a cluster yet. Try: muster cluster join ADDRESS")
 		}
-		defer a.explainPeers(resp.GetPeers())
+		defer explainPeers(a, resp.GetPeers())
 		return a.print(messages(resp.GetPeers()), func(t *table) {
 			t.header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN")
 			for _, p := range resp.GetPeers() {
@@ -67,7 +67,7 @@ outdated list.`,
 }
 
 // explainPeers says why servers are not ready, or do not lead.
-func (a *app) explainPeers(peers []*musterv1.Peer) {
+func explainPeers(a *app, peers []*musterv1.Peer) {
 	for _, p := range peers {
 		switch {
 		case p.GetBehind() || p.GetDiverged():
@@ -125,7 +125,7 @@ func contact(d *durationpb.Duration) string {
 	return shortDuration(d.AsDuration())
 }
 
-func (a *app) clusterStatusCommand() *cobra.Command {
+func clusterStatusCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of a server and its cluster",
@@ -137,7 +137,7 @@ that has a leader responds; pass a single address to see the state of that serve
 		Args: noArgs,
 	}
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		c.preferLed(cmd.Context())
 		st, err := c.cluster.GetClusterStatus(cmd.Context(), &musterv1.GetClusterStatusRequest{})
 		if err != nil {
@@ -227,7 +227,7 @@ func byteSize(n uint64) string {
 	return fmt.Sprintf("%.1f %s", f, units[i])
 }
 
-func (a *app) clusterJoinCommand() *cobra.Command {
+func clusterJoinCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join ADDRESS...",
 		Short: "Add the server at --addr, whose data directory is new, to a cluster",
@@ -243,7 +243,7 @@ server --join ADDRESS" does the same when the server starts.`,
 			return nil
 		},
 	}
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		if len(c.target.Addresses) > 1 {
 			return &usageError{err: fmt.Errorf("%s: only one server can join at a time", c.target), try: "--addr with one address"}
 		}
@@ -257,7 +257,7 @@ server --join ADDRESS" does the same when the server starts.`,
 	return cmd
 }
 
-func (a *app) clusterRemoveCommand() *cobra.Command {
+func clusterRemoveCommand(a *app) *cobra.Command {
 	var force, yes bool
 	cmd := &cobra.Command{
 		Use:   "remove ID",
@@ -268,11 +268,11 @@ The server's process keeps running without serving, and can be stopped. To use t
 again, move its data directory away and let it join.`,
 		Example:           "  muster cluster remove c\n  muster cluster remove c --yes",
 		Args:              exactArgs("ID"),
-		ValidArgsFunction: a.completePeers,
+		ValidArgsFunction: completePeers(a),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "remove it even if the remaining voters would have no quorum")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		id := args[0]
 		try := "muster cluster remove " + shellQuote(id)
 		if force {
@@ -318,14 +318,14 @@ func noPeer(id string) error {
 	return &failure{err: fmt.Errorf("server %q is not a member of the cluster", id), code: exitNotFound, try: "muster cluster peers"}
 }
 
-func (a *app) clusterTransferCommand() *cobra.Command {
+func clusterTransferCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer-leader [ID]",
 		Short: "Transfer leadership to another server",
 		Long: `Transfer leadership to the server ID, or without ID to the most up-to-date one. Writes
 wait for the few milliseconds that this takes.`,
 		Example:           "  muster cluster transfer-leader\n  muster cluster transfer-leader b",
-		ValidArgsFunction: a.completePeers,
+		ValidArgsFunction: completePeers(a),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
 				return &usageError{err: fmt.Errorf("unexpected argument %q", args[1]), try: cmd.CommandPath() + " --help"}
@@ -334,7 +334,7 @@ wait for the few milliseconds that this takes.`,
 		},
 	}
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		req := &musterv1.TransferLeaderRequest{}
 		if len(args) == 1 {
 			req.Id = args[0]
@@ -351,12 +351,14 @@ wait for the few milliseconds that this takes.`,
 	return cmd
 }
 
-func (a *app) completePeers(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
+func completePeers(a *app) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return a.complete(func(c *connection) ([]string, error) {
+			resp, err := c.cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
+			return each(resp.GetPeers(), (*musterv1.Peer).GetId), err
+		})
 	}
-	return a.complete(func(c *connection) ([]string, error) {
-		resp, err := c.cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
-		return each(resp.GetPeers(), (*musterv1.Peer).GetId), err
-	})
 }

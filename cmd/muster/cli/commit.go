@@ -80,7 +80,7 @@ func (c *client) conflict(ctx context.Context, err error, expected *uint64) erro
 	if resp, lerr := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.group, Limit: 10}); lerr == nil {
 		for _, r := range resp.GetRevisions() {
 			if r.GetRevision() > *expected {
-				lines = append(lines, "  "+c.app.revisionLine(r))
+				lines = append(lines, "  "+revisionLine(c.app.env, r))
 			}
 		}
 	}
@@ -92,8 +92,8 @@ func (c *client) conflict(ctx context.Context, err error, expected *uint64) erro
 }
 
 // revisionLine describes a revision on one line.
-func (a *app) revisionLine(r *musterv1.Revision) string {
-	line := fmt.Sprintf("%s by %s, %s: %s", rev(r.GetRevision()), orDash(r.GetAuthor()), a.env.ago(r.GetCommittedAt()), summary(r.GetChanges()))
+func revisionLine(env environment, r *musterv1.Revision) string {
+	line := fmt.Sprintf("%s by %s, %s: %s", rev(r.GetRevision()), orDash(r.GetAuthor()), env.ago(r.GetCommittedAt()), summary(r.GetChanges()))
 	if r.GetMessage() != "" {
 		line += fmt.Sprintf(" %q", r.GetMessage())
 	}
@@ -127,7 +127,7 @@ func summary(changes []*musterv1.ResourceChange) string {
 
 // printChanges prints `route/foo created` for each change, the number of unchanged objects and the
 // group's revision.
-func (a *app) printChanges(group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) error {
+func printChanges(a *app, group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) error {
 	return a.print(resp, changesTable(group, resp, called, dryRun))
 }
 

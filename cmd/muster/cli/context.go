@@ -31,7 +31,7 @@ func infoOf(c *profile.Contexts, s profile.Context) contextInfo {
 	}
 }
 
-func (a *app) contextCommand() *cobra.Command {
+func contextCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "context",
 		Short: "Store servers, keys and groups under names",
@@ -41,11 +41,11 @@ over the environment, and the environment over the context.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.contextSetCommand(), a.contextUseCommand(), a.contextListCommand(), a.contextShowCommand(), a.contextDeleteCommand())
+	cmd.AddCommand(contextSetCommand(a), contextUseCommand(a), contextListCommand(a), contextShowCommand(a), contextDeleteCommand(a))
 	return cmd
 }
 
-func (a *app) contextSetCommand() *cobra.Command {
+func contextSetCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Create a context or change one",
@@ -109,13 +109,13 @@ func (a *app) contextSetCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) contextUseCommand() *cobra.Command {
+func contextUseCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:               "use NAME",
 		Short:             "Make a context the current one",
 		Example:           "  muster context use prod",
 		Args:              exactArgs("NAME"),
-		ValidArgsFunction: a.completeContexts,
+		ValidArgsFunction: completeContexts(a.env),
 		RunE: func(_ *cobra.Command, args []string) error {
 			c, err := a.env.profile().LoadContexts()
 			if err != nil {
@@ -134,7 +134,7 @@ func (a *app) contextUseCommand() *cobra.Command {
 	}
 }
 
-func (a *app) contextListCommand() *cobra.Command {
+func contextListCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the contexts",
@@ -161,13 +161,13 @@ func (a *app) contextListCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) contextShowCommand() *cobra.Command {
+func contextShowCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "show [NAME]",
 		Short:             "Show a context, without its key",
 		Example:           "  muster context show\n  muster context show prod -o json",
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: a.completeContexts,
+		ValidArgsFunction: completeContexts(a.env),
 	}
 	a.outputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -199,13 +199,13 @@ func (a *app) contextShowCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) contextDeleteCommand() *cobra.Command {
+func contextDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:               "delete NAME",
 		Short:             "Delete a context and its key",
 		Example:           "  muster context delete prod",
 		Args:              exactArgs("NAME"),
-		ValidArgsFunction: a.completeContexts,
+		ValidArgsFunction: completeContexts(a.env),
 		RunE: func(_ *cobra.Command, args []string) error {
 			c, err := a.env.profile().LoadContexts()
 			if err != nil {
@@ -227,12 +227,14 @@ func (a *app) contextDeleteCommand() *cobra.Command {
 	}
 }
 
-func (a *app) completeContexts(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-	c, err := a.env.profile().LoadContexts()
-	if err != nil {
-		return nil, cobra.ShellCompDirectiveError
+func completeContexts(env environment) cobra.CompletionFunc {
+	return func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+		c, err := env.profile().LoadContexts()
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveError
+		}
+		return c.Names(), cobra.ShellCompDirectiveNoFileComp
 	}
-	return c.Names(), cobra.ShellCompDirectiveNoFileComp
 }
 
 func mark(on bool, s string) string {

@@ -15,7 +15,7 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-func (a *app) convertCommand() *cobra.Command {
+func convertCommand(a *app) *cobra.Command {
 	var files fileFlags
 	var from, output, reportFile string
 	var strict bool
@@ -44,7 +44,7 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	_ = cmd.MarkFlagFilename("output", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		texts, err := a.readTexts(append(files.names, args...))
+		texts, err := readTexts(a.env, append(files.names, args...))
 		if err != nil {
 			return err
 		}
@@ -61,19 +61,19 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 			printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
 			return usagef("a file cannot be read; nothing was written")
 		}
-		data, err := a.lintConverted(converted)
+		data, err := lintConverted(a.env, converted)
 		if err != nil {
 			return err
 		}
 		printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
 		report := reportOf(converted)
-		if err := a.writeReport(reportFile, report); err != nil {
+		if err := writeReport(a.env, reportFile, report); err != nil {
 			return err
 		}
 		if len(converted.Resources) == 0 {
 			return usagef("%s: nothing to convert", strings.Join(append(files.names, args...), ", "))
 		}
-		if err := a.writeConverted(output, data, len(converted.Resources)); err != nil {
+		if err := writeConverted(a, output, data, len(converted.Resources)); err != nil {
 			return err
 		}
 		a.say("%s", report.Summary)
@@ -85,7 +85,7 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	return cmd
 }
 
-func (a *app) writeConverted(output string, data []byte, resources int) error {
+func writeConverted(a *app, output string, data []byte, resources int) error {
 	if output == "" || output == "-" {
 		_, err := a.env.Stdout.Write(data)
 		return err
@@ -99,18 +99,18 @@ func (a *app) writeConverted(output string, data []byte, resources int) error {
 }
 
 // readTexts reads files, directories or stdin.
-func (a *app) readTexts(args []string) ([]convert.File, error) {
+func readTexts(env environment, args []string) ([]convert.File, error) {
 	if len(args) == 0 {
 		return nil, usagef("no input: specify files or directories, or - for stdin")
 	}
 	var texts []convert.File
 	for _, arg := range args {
-		names, err := a.env.files().Expand(arg)
+		names, err := env.files().Expand(arg)
 		if err != nil {
 			return nil, err
 		}
 		for _, name := range names {
-			data, err := a.env.files().ReadFile(name)
+			data, err := env.files().ReadFile(name)
 			if err != nil {
 				return nil, err
 			}
@@ -125,13 +125,13 @@ func (a *app) readTexts(args []string) ([]convert.File, error) {
 
 // lintConverted returns the objects as a file that lint accepts. Routes that it would refuse are
 // closed, other objects left out.
-func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
+func lintConverted(env environment, converted *convert.Result) ([]byte, error) {
 	for {
 		data, err := resource.EncodeFile(converted.Resources)
 		if err != nil {
 			return nil, err
 		}
-		problems, err := newReader(a.env).Lint("converted", data)
+		problems, err := newReader(env).Lint("converted", data)
 		if err != nil {
 			return nil, err
 		}

@@ -66,13 +66,13 @@ func reportOf(converted *convert.Result) convertReport {
 }
 
 // writeReport does nothing without a file name.
-func (a *app) writeReport(name string, report convertReport) error {
+func writeReport(env environment, name string, report convertReport) error {
 	if name == "" {
 		return nil
 	}
 	data, err := json.MarshalIndent(report, "", "  ")
 	if err == nil {
-		err = os.WriteFile(a.env.path(name), append(data, '\n'), 0o600)
+		err = os.WriteFile(env.path(name), append(data, '\n'), 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("write the report: %w", err)

@@ -21,7 +21,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) debugCommand() *cobra.Command {
+func debugCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "debug",
 		Short: "Collect diagnostics for a maintainer",
@@ -42,7 +42,7 @@ goroutines need the role admin. FILE defaults to muster-debug-TIME.zip.`,
 		Example: "  muster debug bundle\n  muster debug bundle incident.zip",
 		Args:    cobra.MaximumNArgs(1),
 	}
-	bundle.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	bundle.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		name := "muster-debug-" + a.env.Now().UTC().Format("20060102T150405Z") + ".zip"
 		if len(args) > 0 {
 			name = args[0]

@@ -14,7 +14,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-func (a *app) deleteCommand() *cobra.Command {
+func deleteCommand(a *app) *cobra.Command {
 	var yes bool
 	var w writeFlags
 	cmd := &cobra.Command{
@@ -26,7 +26,7 @@ for confirmation.`,
 		Example: `  muster delete route orders
   muster delete route/orders service/shop -g edge --yes
   muster delete service/shop --dry-run`,
-		ValidArgsFunction: a.completeResources,
+		ValidArgsFunction: completeResources(a),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return &usageError{err: fmt.Errorf("KIND/ID is missing"), try: cmd.CommandPath() + " --help"}
@@ -76,7 +76,7 @@ for confirmation.`,
 		}
 		called := apply.Names{}.LearnChanges(preview.GetChanges())
 		if w.dryRun {
-			return a.printChanges(c.group, preview, called, true)
+			return printChanges(a, c.group, preview, called, true)
 		}
 		gone := 0
 		for _, ch := range preview.GetChanges() {
@@ -97,7 +97,7 @@ for confirmation.`,
 		if err != nil {
 			return explain(&apply.Source{}, err, changes)
 		}
-		if err := a.printChanges(c.group, resp, called, false); err != nil {
+		if err := printChanges(a, c.group, resp, called, false); err != nil {
 			return err
 		}
 		return w.waitFor(ctx, c, resp)

@@ -7,7 +7,7 @@ import (
 )
 
 // dependencyLines describes each failing dependency of data planes once, with its oldest failure.
-func (a *app) dependencyLines(dps []*musterv1.DataPlane) []string {
+func dependencyLines(env environment, dps []*musterv1.DataPlane) []string {
 	type failing struct {
 		oldest *musterv1.FailingDependency
 		ids    []string
@@ -30,19 +30,19 @@ func (a *app) dependencyLines(dps []*musterv1.DataPlane) []string {
 	}
 	var lines []string
 	for _, f := range order {
-		lines = append(lines, a.dependencyLine(f.oldest, several(f.ids)))
+		lines = append(lines, dependencyLine(env, f.oldest, several(f.ids)))
 	}
 	return lines
 }
 
-func (a *app) serverDependencyLines(failing []*musterv1.FailingDependency) []string {
+func serverDependencyLines(env environment, failing []*musterv1.FailingDependency) []string {
 	var lines []string
 	for _, d := range failing {
-		lines = append(lines, a.dependencyLine(d, "group "+d.GetGroup()))
+		lines = append(lines, dependencyLine(env, d, "group "+d.GetGroup()))
 	}
 	return lines
 }
 
-func (a *app) dependencyLine(d *musterv1.FailingDependency, who string) string {
-	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, a.env.ago(d.GetSince()), d.GetCause())
+func dependencyLine(env environment, d *musterv1.FailingDependency, who string) string {
+	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, env.ago(d.GetSince()), d.GetCause())
 }

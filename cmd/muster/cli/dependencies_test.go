@@ -16,9 +16,9 @@ func TestDependencyLines_NameEachServiceOnce(t *testing.T) {
 	redis := func(cause string, ago time.Duration) []*musterv1.FailingDependency {
 		return []*musterv1.FailingDependency{{Group: "shop", Kind: "redis", Address: "r:6379", Cause: cause, Since: timestamppb.New(now.Add(-ago))}}
 	}
-	got := slices.Concat(a.dependencyLines([]*musterv1.DataPlane{
+	got := slices.Concat(dependencyLines(a.env, []*musterv1.DataPlane{
 		{Id: "a", FailingDependencies: redis("timeout", time.Second)}, {Id: "b"}, {Id: "c", FailingDependencies: redis("refused", 30*time.Second)},
-	}), a.serverDependencyLines(redis("sealed", 0)))
+	}), serverDependencyLines(a.env, redis("sealed", 0)))
 	want := []string{"redis r:6379 is failing for a and c (since 30s ago): refused", "redis r:6379 is failing for group shop (since now): sealed"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

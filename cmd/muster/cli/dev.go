@@ -15,7 +15,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/dev"
 )
 
-func (a *app) devCommand() *cobra.Command {
+func devCommand(a *app) *cobra.Command {
 	var cfg dev.Config
 	var servers, relays, gateways, offset int
 	var level string
@@ -64,7 +64,7 @@ console. A server that exits is restarted after two seconds: kill the leader and
 		if cmd.Flags().Changed("log-level") {
 			cfg.ServerLogLevel = level
 		}
-		cfg.Ready = func(i dev.Info) { a.devBanner(i) }
+		cfg.Ready = func(i dev.Info) { devBanner(a, i) }
 		err = dev.Run(cmd.Context(), cfg)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return &failure{err: err, code: exitConflict, try: "muster dev --listen-offset " + strconv.Itoa(offset+100)}
@@ -92,7 +92,7 @@ func devDataDir(offset int) (string, error) {
 }
 
 // devBanner prints the addresses and commands to try.
-func (a *app) devBanner(i dev.Info) {
+func devBanner(a *app, i dev.Info) {
 	w := a.env.Stdout
 	fmt.Fprintf(w, "muster dev is running. Ctrl-C stops it.\n\n")
 	t := &table{}

@@ -14,7 +14,7 @@ import (
 
 var revisionArg = regexp.MustCompile(`^r[0-9]+$`)
 
-func (a *app) diffCommand() *cobra.Command {
+func diffCommand(a *app) *cobra.Command {
 	var files fileFlags
 	var del bool
 	var part scopeFlags
@@ -31,7 +31,7 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
   muster diff --delete team-a/ -g edge --selector team=a
   muster diff r41 r42 -g edge`,
 		Args:              cobra.ArbitraryArgs,
-		ValidArgsFunction: a.completeDiff,
+		ValidArgsFunction: completeDiff(a),
 	}
 	files.add(cmd)
 	cmd.Flags().BoolVar(&del, "delete", false, "include the deletions that sync would make")
@@ -48,26 +48,28 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 		case revisions && len(args) > 2:
 			return usagef("unexpected argument %q", args[2])
 		case revisions:
-			return a.diffRevisions(cmd, args)
+			return diffRevisions(a, cmd, args)
 		}
 		if err := part.parse(); err != nil {
 			return err
 		}
 		files.names = append(files.names, args...)
-		return a.diffFiles(cmd, &files, &part, del)
+		return diffFiles(a, cmd, &files, &part, del)
 	}
 	return cmd
 }
 
 // completeDiff completes revisions after a revision or an r, else files.
-func (a *app) completeDiff(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-	if typed == "r" || revisionArg.MatchString(typed) || len(args) == 1 && revisionArg.MatchString(args[0]) {
-		return a.completeRevisions(cmd, args, typed)
+func completeDiff(a *app) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+		if typed == "r" || revisionArg.MatchString(typed) || len(args) == 1 && revisionArg.MatchString(args[0]) {
+			return completeRevisions(a)(cmd, args, typed)
+		}
+		return nil, cobra.ShellCompDirectiveDefault
 	}
-	return nil, cobra.ShellCompDirectiveDefault
 }
 
-func (a *app) diffRevisions(cmd *cobra.Command, args []string) error {
+func diffRevisions(a *app, cmd *cobra.Command, args []string) error {
 	from, err := parseRev(args[0])
 	if err != nil {
 		return err
@@ -97,7 +99,7 @@ func (a *app) diffRevisions(cmd *cobra.Command, args []string) error {
 	return different(err, resp.GetChanges())
 }
 
-func (a *app) diffFiles(cmd *cobra.Command, files *fileFlags, part *scopeFlags, del bool) error {
+func diffFiles(a *app, cmd *cobra.Command, files *fileFlags, part *scopeFlags, del bool) error {
 	src, err := files.readForGroup(cmd.Context(), a)
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) doctorCommand() *cobra.Command {
+func doctorCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check the cluster and its data planes, and say what to do",
@@ -25,7 +25,7 @@ everything, as when a server is unreachable, is a warning.`,
 		Args:    noArgs,
 	}
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		c.preferLedFrom(cmd.Context(), level.Fourth)
 		if err := c.requireServer(cmd.Context(), level.Fourth, "muster doctor"); err != nil {
 			return err

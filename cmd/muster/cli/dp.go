@@ -20,14 +20,14 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-func (a *app) dpCommand() *cobra.Command {
+func dpCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dp",
 		Short: "Watch the data planes of a group",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.dpStatusCommand(), a.dpShowCommand(), a.dpForgetCommand())
+	cmd.AddCommand(dpStatusCommand(a), dpShowCommand(a), dpForgetCommand(a))
 	return cmd
 }
 
@@ -47,7 +47,7 @@ var stateNames = []string{"synced", "stale", "nacked", "offline", "lost", "stopp
 // watchInterval is how often --watch refreshes.
 const watchInterval = 2 * time.Second
 
-func (a *app) dpStatusCommand() *cobra.Command {
+func dpStatusCommand(a *app) *cobra.Command {
 	var s dpStatus
 	cmd := &cobra.Command{
 		Use:   "status [ID ...]",
@@ -63,7 +63,7 @@ and secret managers), and by the data planes that servers rejected, with the rea
   muster dp status envoy-1 --types
   muster dp status -o json`,
 		Args:              cobra.ArbitraryArgs,
-		ValidArgsFunction: a.completeDataPlanes,
+		ValidArgsFunction: completeDataPlanes(a),
 	}
 	fl := cmd.Flags()
 	fl.BoolVar(&s.types, "types", false, "show each xDS type")
@@ -133,21 +133,21 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 	}
 	called := c.refused(ctx, dps)
 	faults := c.showFaults(ctx, resp.GetCompileReports(), dps)
-	ofServers := a.serverDependencyLines(resp.GetFailingDependencies())
+	ofServers := serverDependencyLines(a.env, resp.GetFailingDependencies())
 	err = a.print(messages(dps), func(t *table) {
 		if len(dps) > 0 {
-			a.dataPlaneTable(t, dps, agents, s.all)
+			dataPlaneTable(a.env, t, dps, agents, s.all)
 		}
 		if len(s.ids) == 0 {
-			a.relayTable(t, relays, resp.GetGroupRevision())
+			relayTable(a.env, t, relays, resp.GetGroupRevision())
 		}
 		for _, dp := range dps {
 			if len(dp.GetTypes()) > 0 {
-				a.typeTable(t, dp)
+				typeTable(t, dp)
 			}
 		}
-		a.remarks(t, dps, called)
-		for _, paragraph := range slices.Concat(a.dependencyLines(dps), ofServers, faults) {
+		remarkLines(t, dps, called)
+		for _, paragraph := range slices.Concat(dependencyLines(a.env, dps), ofServers, faults) {
 			t.text("\n%s", paragraph)
 		}
 		ofServers = nil
@@ -161,7 +161,7 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 	if !s.all {
 		c.sayRollout(ctx)
 	}
-	a.sayTurnedAway(slices.DeleteFunc(resp.GetTurnedAway(), func(t *musterv1.TurnedAway) bool {
+	sayTurnedAway(a, slices.DeleteFunc(resp.GetTurnedAway(), func(t *musterv1.TurnedAway) bool {
 		return len(s.ids) > 0 && !slices.Contains(s.ids, t.GetId())
 	}))
 	for _, g := range resp.GetShortfalls() {
@@ -248,7 +248,7 @@ func summaryOf(dps []*musterv1.DataPlane) string {
 
 // sayTurnedAway lists the data planes that servers rejected, newest first, on stderr: the data on
 // stdout is the list of accepted ones.
-func (a *app) sayTurnedAway(all []*musterv1.TurnedAway) {
+func sayTurnedAway(a *app, all []*musterv1.TurnedAway) {
 	const most = 10
 	for _, t := range all[:min(len(all), most)] {
 		who := "A client"
@@ -268,7 +268,7 @@ func (a *app) sayTurnedAway(all []*musterv1.TurnedAway) {
 	}
 }
 
-func (a *app) dpForgetCommand() *cobra.Command {
+func dpForgetCommand(a *app) *cobra.Command {
 	var stopped, offline bool
 	cmd := &cobra.Command{
 		Use:   "forget {ID ... | --stopped | --offline}",
@@ -283,12 +283,12 @@ seven days, or when the certificate expires if that is later. One that reconnect
 			}
 			return cobra.MinimumNArgs(1)(cmd, args)
 		},
-		ValidArgsFunction: a.completeDataPlanes,
+		ValidArgsFunction: completeDataPlanes(a),
 	}
 	cmd.Flags().BoolVar(&stopped, "stopped", false, "remove all that stopped cleanly")
 	cmd.Flags().BoolVar(&offline, "offline", false, "remove all that are offline: stopped, lost or rejected")
 	a.groupFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		if stopped || offline {
 			if err := c.requireServer(cmd.Context(), level.Fourth, "dp forget without ids"); err != nil {
 				return err
@@ -311,11 +311,11 @@ seven days, or when the certificate expires if that is later. One that reconnect
 }
 
 // expiryOf returns how long a certificate is still valid.
-func (a *app) expiryOf(c *musterv1.ClientCertificate) string {
+func expiryOf(env environment, c *musterv1.ClientCertificate) string {
 	if c == nil {
 		return "-"
 	}
-	left := c.GetNotAfter().AsTime().Sub(a.env.Now())
+	left := c.GetNotAfter().AsTime().Sub(env.Now())
 	switch {
 	case left <= 0:
 		return "expired"
@@ -325,7 +325,7 @@ func (a *app) expiryOf(c *musterv1.ClientCertificate) string {
 	return shortDuration(left)
 }
 
-func (a *app) dataPlaneTable(t *table, dps []*musterv1.DataPlane, agents map[string]string, groups bool) {
+func dataPlaneTable(env environment, t *table, dps []*musterv1.DataPlane, agents map[string]string, groups bool) {
 	// These columns are only for groups with relays or agents, and with TLS.
 	via := slices.ContainsFunc(dps, func(dp *musterv1.DataPlane) bool { return dp.GetRelay() != "" })
 	certified := slices.ContainsFunc(dps, func(dp *musterv1.DataPlane) bool { return dp.GetCertificate() != nil })
@@ -346,7 +346,7 @@ func (a *app) dataPlaneTable(t *table, dps []*musterv1.DataPlane, agents map[str
 		if dp.GetRevision() != dp.GetGroupRevision() {
 			revision += "/" + strconv.FormatUint(dp.GetGroupRevision(), 10)
 		}
-		seen := a.env.ago(dp.GetLastSeen())
+		seen := env.ago(dp.GetLastSeen())
 		if dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
 			seen = "now"
 		}
@@ -357,7 +357,7 @@ func (a *app) dataPlaneTable(t *table, dps []*musterv1.DataPlane, agents map[str
 			row = append(row, orDash(wayOf(dp, agents[dp.GetId()])))
 		}
 		if certified {
-			row = append(row, a.expiryOf(dp.GetCertificate()))
+			row = append(row, expiryOf(env, dp.GetCertificate()))
 		}
 		if groups {
 			row = slices.Insert(row, 0, dp.GetGroup())
@@ -387,7 +387,7 @@ func wayOf(dp *musterv1.DataPlane, agentVersion string) string {
 }
 
 // relayTable shows the relays of the group, if any.
-func (a *app) relayTable(t *table, relays []*musterv1.Relay, current uint64) {
+func relayTable(env environment, t *table, relays []*musterv1.Relay, current uint64) {
 	if len(relays) == 0 {
 		return
 	}
@@ -401,7 +401,7 @@ func (a *app) relayTable(t *table, relays []*musterv1.Relay, current uint64) {
 	for _, r := range relays {
 		state, colour, seen := "CONNECTED", green, "now"
 		if !r.GetConnected() {
-			state, colour, seen = withReason("OFFLINE", r.GetOfflineReason()), reasonColour(r.GetOfflineReason(), plain), a.env.ago(r.GetLastSeen())
+			state, colour, seen = withReason("OFFLINE", r.GetOfflineReason()), reasonColour(r.GetOfflineReason(), plain), env.ago(r.GetLastSeen())
 		} else if r.GetServedRevision() != current {
 			state, colour = "STALE", yellow
 		}
@@ -416,13 +416,13 @@ func (a *app) relayTable(t *table, relays []*musterv1.Relay, current uint64) {
 		row := []string{r.GetId(), t.paint(colour, state), revision, lagOf(r.GetLag()), orDash(below),
 			strconv.FormatUint(uint64(r.GetDataPlanes()), 10), orDash(r.GetVersion()), orDash(r.GetAddress()), seen}
 		if certified {
-			row = append(row, a.expiryOf(r.GetCertificate()))
+			row = append(row, expiryOf(env, r.GetCertificate()))
 		}
 		t.row(row...)
 	}
 }
 
-func (a *app) typeTable(t *table, dp *musterv1.DataPlane) {
+func typeTable(t *table, dp *musterv1.DataPlane) {
 	t.text("\n%s by type:", dp.GetId())
 	t.header("  TYPE", t.paint(plain, "STATE"), "ACKED", "SENT", "SUBSCRIBED")
 	for _, ty := range dp.GetTypes() {
@@ -434,8 +434,8 @@ func (a *app) typeTable(t *table, dp *musterv1.DataPlane) {
 	}
 }
 
-// remarks prints what data planes refused or do not support, once for all with the same remark.
-func (a *app) remarks(t *table, dps []*musterv1.DataPlane, called apply.Names) {
+// remarkLines prints what data planes refused or do not support, once for all with the same remark.
+func remarkLines(t *table, dps []*musterv1.DataPlane, called apply.Names) {
 	var order []string
 	by := map[string][]string{} // ids
 	add := func(id, remark string) {
@@ -515,9 +515,11 @@ func stateColour(s musterv1.DataPlaneState) string {
 	return plain
 }
 
-func (a *app) completeDataPlanes(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(func(c *connection) ([]string, error) {
-		resp, err := c.fleet.ListDataPlanes(cmd.Context(), &musterv1.ListDataPlanesRequest{Group: c.group})
-		return each(resp.GetDataPlanes(), (*musterv1.DataPlane).GetId), err
-	})
+func completeDataPlanes(a *app) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+		return a.complete(func(c *connection) ([]string, error) {
+			resp, err := c.fleet.ListDataPlanes(cmd.Context(), &musterv1.ListDataPlanesRequest{Group: c.group})
+			return each(resp.GetDataPlanes(), (*musterv1.DataPlane).GetId), err
+		})
+	}
 }

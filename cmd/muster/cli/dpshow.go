@@ -17,7 +17,7 @@ import (
 	"github.com/musterhq/muster/server/admin"
 )
 
-func (a *app) dpShowCommand() *cobra.Command {
+func dpShowCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show ID",
 		Short: "Show one data plane: its machine, versions, certificate, and what it lacks of the configuration",
@@ -27,11 +27,11 @@ list what it refuses, its failing dependencies and the upstream nodes that are d
 		Example: `  muster dp show envoy-1 -g edge
   muster dp show envoy-1 -o json | jq .pending`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.completeDataPlanes,
+		ValidArgsFunction: completeDataPlanes(a),
 	}
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		ctx := cmd.Context()
 		resp, err := musterv1.NewInspectServiceClient(c.servers).GetDataPlane(ctx, &musterv1.GetDataPlaneRequest{Group: c.group, Id: args[0]})
 		if info, _ := detail[*errdetails.ErrorInfo](err); status.Code(err) == codes.NotFound && info.GetReason() != admin.ReasonGroupNotFound {
@@ -44,17 +44,17 @@ list what it refuses, its failing dependencies and the upstream nodes that are d
 			// The names of clusters mention objects as warnings do.
 			clusters := &musterv1.DataPlane{Warnings: each(dps[0].GetUpstreamHealth().GetDown(), (*musterv1.DownNode).GetCluster)}
 			called := c.refused(ctx, append(dps, clusters))
-			a.describeDataPlane(t, resp, called)
+			describeDataPlane(a.env, t, resp, called)
 			configurationTable(t, resp)
 			if len(dps[0].GetTypes()) > 0 {
-				a.typeTable(t, dps[0])
+				typeTable(t, dps[0])
 			}
-			a.remarks(t, dps, called)
+			remarkLines(t, dps, called)
 			if len(resp.GetRefused()) > 0 {
 				t.text("\nRefused changes:")
 				printDiff(t, resp.GetRefused())
 			}
-			for _, line := range a.dependencyLines(dps) {
+			for _, line := range dependencyLines(a.env, dps) {
 				t.text("\n%s", line)
 			}
 		})
@@ -62,7 +62,7 @@ list what it refuses, its failing dependencies and the upstream nodes that are d
 	return cmd
 }
 
-func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, called apply.Names) {
+func describeDataPlane(env environment, t *table, resp *musterv1.GetDataPlaneResponse, called apply.Names) {
 	dp := resp.GetDataPlane()
 	t.row("ID:", dp.GetId())
 	t.row("Group:", dp.GetGroup())
@@ -85,13 +85,13 @@ func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, c
 	}
 	t.row("Server:", dp.GetServer()+", "+cmp.Or(resp.GetServerVersion(), "version unknown"))
 	if dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
-		t.row("Last seen:", a.env.ago(dp.GetLastSeen()))
+		t.row("Last seen:", env.ago(dp.GetLastSeen()))
 	} else {
-		t.row("Connected:", a.env.ago(dp.GetConnectedAt()))
+		t.row("Connected:", env.ago(dp.GetConnectedAt()))
 	}
 	certificate := "none known"
 	if c := dp.GetCertificate(); c != nil {
-		certificate = fmt.Sprintf("valid until %s (%s)", c.GetNotAfter().AsTime().Format(time.RFC3339), a.expiryOf(c))
+		certificate = fmt.Sprintf("valid until %s (%s)", c.GetNotAfter().AsTime().Format(time.RFC3339), expiryOf(env, c))
 	}
 	t.row("Certificate:", certificate)
 	revision := fmt.Sprintf("%s acknowledged, %s expected", rev(dp.GetRevision()), rev(dp.GetGroupRevision()))
@@ -113,7 +113,7 @@ func (a *app) describeDataPlane(t *table, resp *musterv1.GetDataPlaneResponse, c
 		t.row(label, "none")
 	}
 	for _, n := range health.GetDown() {
-		t.row(label, fmt.Sprintf("%s of %s: %s, since %s", cmp.Or(n.GetAddress(), "all"), called.In(n.GetCluster()), downReason(n.GetReason()), a.env.ago(n.GetSince())))
+		t.row(label, fmt.Sprintf("%s of %s: %s, since %s", cmp.Or(n.GetAddress(), "all"), called.In(n.GetCluster()), downReason(n.GetReason()), env.ago(n.GetSince())))
 		label = ""
 	}
 	if health.GetOmitted() > 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) dumpCommand() *cobra.Command {
+func dumpCommand(a *app) *cobra.Command {
 	var revision string
 	var reveal, stale bool
 	var part scopeFlags
@@ -30,7 +30,7 @@ read it.`,
   muster dump -g edge --revision r41 | muster diff -g edge -f -
   (umask 077; muster dump -g edge --reveal-secrets > edge.yaml) && muster sync -g staging -f edge.yaml`,
 		Args:              cobra.MaximumNArgs(2),
-		ValidArgsFunction: a.completeResources,
+		ValidArgsFunction: completeResources(a),
 	}
 	cmd.Flags().StringVar(&revision, "revision", "", "read this revision instead of the current one")
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "write private keys and credentials in plaintext; needs a key with write access")

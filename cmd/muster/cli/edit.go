@@ -19,7 +19,7 @@ import (
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
 )
 
-func (a *app) editCommand() *cobra.Command {
+func editCommand(a *app) *cobra.Command {
 	var reveal bool
 	var w writeFlags
 	cmd := &cobra.Command{
@@ -31,7 +31,7 @@ it is saved in a file.`,
 		Example: `  muster edit route/orders
   EDITOR="code --wait" muster edit service shop -g edge --wait`,
 		Args:              cobra.RangeArgs(1, 2),
-		ValidArgsFunction: a.completeResources,
+		ValidArgsFunction: completeResources(a),
 	}
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; otherwise they are *** and stay unchanged")
 	w.add(cmd)
@@ -54,13 +54,13 @@ it is saved in a file.`,
 		if err != nil {
 			return c.noResource(err, key)
 		}
-		file, err := a.editFile(cmd.Context(), c.group, before.GetResource())
+		file, err := editFile(cmd.Context(), a, c.group, before.GetResource())
 		if file == "" {
 			return err
 		}
 		var resp *musterv1.CommitResponse
 		if err == nil {
-			resp, err = a.applyEdited(cmd.Context(), c, file, before, reveal, &w)
+			resp, err = applyEdited(cmd.Context(), a.env, c, file, before, reveal, &w)
 		}
 		if err != nil {
 			code, _ := classify(err)
@@ -71,7 +71,7 @@ it is saved in a file.`,
 		} else if err := os.Remove(file); err != nil {
 			return fmt.Errorf("remove the edited file: %w", err)
 		}
-		if err := a.printChanges(c.group, resp, apply.NamesOf([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
+		if err := printChanges(a, c.group, resp, apply.NamesOf([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
 			return err
 		}
 		return w.waitFor(cmd.Context(), c, resp)
@@ -81,7 +81,7 @@ it is saved in a file.`,
 
 // editFile opens the resource in the editor. It returns the file with the new text, or "" if the
 // text is unchanged.
-func (a *app) editFile(ctx context.Context, group string, r *musterv1.Resource) (string, error) {
+func editFile(ctx context.Context, a *app, group string, r *musterv1.Resource) (string, error) {
 	text, err := resource.Encoder{IDs: true}.File([]*musterv1.Resource{r})
 	if err != nil {
 		return "", err
@@ -93,7 +93,7 @@ func (a *app) editFile(ctx context.Context, group string, r *musterv1.Resource) 
 	}
 	_, err = f.Write(text)
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = a.runEditor(ctx, f.Name())
+		err = runEditor(ctx, a.env, f.Name())
 	}
 	edited, failed := os.ReadFile(f.Name())
 	if failed != nil || !bytes.Equal(edited, text) {
@@ -105,12 +105,12 @@ func (a *app) editFile(ctx context.Context, group string, r *musterv1.Resource) 
 	return "", errors.Join(err, os.Remove(f.Name()))
 }
 
-func (a *app) runEditor(ctx context.Context, file string) error {
-	editor := cmp.Or(a.env.getenv("VISUAL"), a.env.getenv("EDITOR"), "vi")
+func runEditor(ctx context.Context, env environment, file string) error {
+	editor := cmp.Or(env.getenv("VISUAL"), env.getenv("EDITOR"), "vi")
 	// A shell, as the variable may hold arguments and quotes.
 	cmd := exec.CommandContext(ctx, "sh", "-c", editor+` "$1"`, "sh", file)
-	cmd.Dir = a.env.Dir
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.env.Stdin, a.env.Stdout, a.env.Stderr
+	cmd.Dir = env.Dir
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = env.Stdin, env.Stdout, env.Stderr
 	err := cmd.Start()
 	if err == nil {
 		// Ctrl-C is for the editor, but reaches this process too.
@@ -125,9 +125,9 @@ func (a *app) runEditor(ctx context.Context, file string) error {
 }
 
 // applyEdited commits the edited object, unless somebody else has changed it since before.
-func (a *app) applyEdited(ctx context.Context, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
+func applyEdited(ctx context.Context, env environment, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
 	key := resource.KeyOf(before.GetResource())
-	src, err := newReader(a.env).Read([]string{file})
+	src, err := newReader(env).Read([]string{file})
 	if err != nil {
 		return nil, err
 	}

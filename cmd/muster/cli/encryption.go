@@ -20,11 +20,11 @@ const (
 	snapshotPassphraseEnv = "MUSTER_SNAPSHOT_PASSPHRASE"
 )
 
-// passphrase reads a passphrase from a file or the environment; nil if there is none.
-func (a *app) passphrase(file, variable string) (*atrest.Keys, error) {
-	phrase := a.env.getenv(variable)
+// readPassphrase reads a passphrase from a file or the environment; nil if there is none.
+func readPassphrase(env environment, file, variable string) (*atrest.Keys, error) {
+	phrase := env.getenv(variable)
 	if file != "" {
-		text, err := os.ReadFile(a.env.path(file))
+		text, err := os.ReadFile(env.path(file))
 		if err != nil {
 			return nil, usagef("read the passphrase: %s", err)
 		}
@@ -35,13 +35,13 @@ func (a *app) passphrase(file, variable string) (*atrest.Keys, error) {
 	if phrase == "" {
 		return nil, nil
 	}
-	return atrest.Passphrase(phrase, a.env.passphraseWork)
+	return atrest.Passphrase(phrase, env.passphraseWork)
 }
 
 // atRestWrapper returns what encrypts a server's key file; nil if nothing does.
-func (a *app) atRestWrapper(v settingValues) (atrest.Wrapper, error) {
-	c := atrest.Commands{WrapWith: v["at_rest_wrap_command"], UnwrapWith: v["at_rest_unwrap_command"], Dir: a.env.Dir}
-	phrase, err := a.passphrase(v["at_rest_passphrase_file"], atRestPassphraseEnv)
+func atRestWrapper(env environment, v settingValues) (atrest.Wrapper, error) {
+	c := atrest.Commands{WrapWith: v["at_rest_wrap_command"], UnwrapWith: v["at_rest_unwrap_command"], Dir: env.Dir}
+	phrase, err := readPassphrase(env, v["at_rest_passphrase_file"], atRestPassphraseEnv)
 	switch {
 	case err != nil:
 		return nil, err
@@ -59,7 +59,7 @@ func (a *app) atRestWrapper(v settingValues) (atrest.Wrapper, error) {
 
 // snapshotKeyFlags adds the flags for the key of a snapshot. The function returns the key; nil if none is
 // given.
-func (a *app) snapshotKeyFlags(cmd *cobra.Command, saves bool) func() (*atrest.Keys, error) {
+func snapshotKeyFlags(env environment, cmd *cobra.Command, saves bool) func() (*atrest.Keys, error) {
 	var recipient, identityFile, passphraseFile string
 	fl := cmd.Flags()
 	if saves {
@@ -84,9 +84,9 @@ func (a *app) snapshotKeyFlags(cmd *cobra.Command, saves bool) func() (*atrest.K
 		case recipient != "":
 			keys, err = atrest.PublicKey(recipient)
 		case identityFile != "":
-			keys, err = atrest.Load(a.env.path(identityFile))
+			keys, err = atrest.Load(env.path(identityFile))
 		default:
-			return a.passphrase(passphraseFile, snapshotPassphraseEnv)
+			return readPassphrase(env, passphraseFile, snapshotPassphraseEnv)
 		}
 		if err != nil {
 			return nil, usagef("%s: %s", given[0], err)
@@ -132,7 +132,7 @@ func decrypted(name string, file io.Reader, keys *atrest.Keys) (_ io.Reader, enc
 }
 
 // sayInClear warns of a snapshot that is not encrypted.
-func (a *app) sayInClear(encrypted bool) {
+func sayInClear(a *app, encrypted bool) {
 	if !encrypted {
 		a.say("The snapshot is not encrypted: it contains every secret in plaintext. Save it with --recipient or --passphrase-file to encrypt it.")
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-func (a *app) explainCommand() *cobra.Command {
+func explainCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain [KIND[.FIELD]...]",
 		Short: "Explain the fields of the objects in a file",

@@ -64,16 +64,16 @@ func storeFlagsOf(v settingValues) storeFlags {
 // storeKeyEnv holds the key of the fallback store if no file does.
 const storeKeyEnv = "MUSTER_FALLBACK_STORE_KEY"
 
-// fallbackStore returns the fallback store of the flags; nil if they name none.
-func (a *app) fallbackStore(h storeFlags, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
+// open returns the fallback store of the flags; nil if they name none.
+func (h storeFlags) open(a *app, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
 	if h.where == "" {
 		return nil, nil
 	}
-	at, err := a.bucket("fallback store", h, insecure)
+	at, err := h.bucket(a, "fallback store", insecure)
 	if err != nil {
 		return nil, err
 	}
-	key, err := a.keyOf(h.keyFile, storeKeyEnv, "the fallback store")
+	key, err := readKey(a.env, h.keyFile, storeKeyEnv, "the fallback store")
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (a *app) fallbackStore(h storeFlags, keys []ed25519.PublicKey, writes, inse
 }
 
 // bucket returns the bucket of a store; what names the store in errors.
-func (a *app) bucket(what string, h storeFlags, insecure bool) (*bucket.Bucket, error) {
+func (h storeFlags) bucket(a *app, what string, insecure bool) (*bucket.Bucket, error) {
 	name, prefix, err := bucket.Parse(h.where)
 	if err != nil {
 		return nil, usagef("%s: %s", what, err)
@@ -116,7 +116,7 @@ func (a *app) bucket(what string, h storeFlags, insecure bool) (*bucket.Bucket, 
 	return at, nil
 }
 
-func (a *app) fallbackStoreCommand() *cobra.Command {
+func fallbackStoreCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "fallback-store",
 		Aliases: []string{"second-home"},
@@ -129,20 +129,20 @@ AWS_SECRET_ACCESS_KEY or a file, the key in MUSTER_FALLBACK_STORE_KEY or a file.
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.fallbackStoreListCommand(), a.fallbackStoreDrillCommand())
+	cmd.AddCommand(fallbackStoreListCommand(a), fallbackStoreDrillCommand(a))
 	return cmd
 }
 
-// requiredStore is fallbackStore for commands that need one.
-func (a *app) requiredStore(h storeFlags, manifestFile string) (*dataplane.FallbackStore, error) {
+// openRequired is fallbackStore for commands that need one.
+func (h storeFlags) openRequired(a *app, manifestFile string) (*dataplane.FallbackStore, error) {
 	if h.where == "" {
 		return nil, usagef("--fallback-store s3://BUCKET/PREFIX is required")
 	}
-	keys, err := a.manifestKeys(manifestFile)
+	keys, err := readManifestKeys(a.env, manifestFile)
 	if err != nil {
 		return nil, err
 	}
-	return a.fallbackStore(h, keys, false, a.insecure)
+	return h.open(a, keys, false, a.insecure)
 }
 
 // keptSnapshot is a snapshot as it is printed.
@@ -163,7 +163,7 @@ func writerOf(relay bool) string {
 	return "gateway"
 }
 
-func (a *app) fallbackStoreListCommand() *cobra.Command {
+func fallbackStoreListCommand(a *app) *cobra.Command {
 	var h storeFlags
 	cmd := &cobra.Command{
 		Use:     "list",
@@ -179,7 +179,7 @@ func (a *app) fallbackStoreListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		store, err := a.requiredStore(h, "")
+		store, err := h.openRequired(a, "")
 		if err != nil {
 			return err
 		}
@@ -213,7 +213,7 @@ func bucketFailure(err error) error {
 	return &failure{err: err, code: exitUnavailable, try: "the endpoint, the bucket's name and the credentials"}
 }
 
-func (a *app) fallbackStoreDrillCommand() *cobra.Command {
+func fallbackStoreDrillCommand(a *app) *cobra.Command {
 	var h storeFlags
 	var manifestFile, as, level string
 	var timeout time.Duration
@@ -255,7 +255,7 @@ takes too long.`,
 		if log, err = a.newLogger(level, "text"); err != nil {
 			return err
 		}
-		store, err := a.requiredStore(h, manifestFile)
+		store, err := h.openRequired(a, manifestFile)
 		if err != nil {
 			return err
 		}
@@ -265,15 +265,15 @@ takes too long.`,
 		if err != nil {
 			return drillFailure(err, t.group)
 		}
-		return a.print(report, func(t *table) { a.fillDrill(t, report, len(manifestFile) > 0) })
+		return a.print(report, func(t *table) { fillDrill(a.env, t, report, len(manifestFile) > 0) })
 	}
 	return cmd
 }
 
-func (a *app) fillDrill(t *table, r *drill.Report, signed bool) {
+func fillDrill(env environment, t *table, r *drill.Report, signed bool) {
 	t.row("group", r.Group)
 	t.row("epoch, revision", fmt.Sprintf("%d, %d", r.Epoch, r.Revision))
-	t.row("object", fmt.Sprintf("%s, %s, written %s by a %s", r.Object, byteSize(uint64(r.Bytes)), ago(a.env.Now().Sub(r.Written)), writerOf(r.Relay)))
+	t.row("object", fmt.Sprintf("%s, %s, written %s by a %s", r.Object, byteSize(uint64(r.Bytes)), ago(env.Now().Sub(r.Written)), writerOf(r.Relay)))
 	checks := "checksums, group, version"
 	if r.Relay {
 		checks += ", manifest"

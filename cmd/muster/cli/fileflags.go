@@ -65,7 +65,7 @@ func (f *fileFlags) reader(env environment) apply.Reader {
 // readForGroup reads files that are compared with the group, so that checks apply only to changed objects.
 func (f *fileFlags) readForGroup(ctx context.Context, a *app) (*apply.Source, error) {
 	r := f.reader(a.env)
-	r.Stored = sync.OnceValue(func() []*musterv1.StoredResource { return a.storedDigests(ctx) })
+	r.Stored = sync.OnceValue(func() []*musterv1.StoredResource { return storedDigests(ctx, a) })
 	return r.Read(f.names)
 }
 
@@ -74,7 +74,7 @@ const reachTimeout = 3 * time.Second
 
 // storedDigests lists the objects of the group. It returns none if that fails, so that the problems
 // in the files are reported instead.
-func (a *app) storedDigests(ctx context.Context) []*musterv1.StoredResource {
+func storedDigests(ctx context.Context, a *app) []*musterv1.StoredResource {
 	c, err := connect(a)
 	if err != nil {
 		return nil

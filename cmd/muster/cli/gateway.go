@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-func (a *app) gatewayCommand() *cobra.Command {
+func gatewayCommand(a *app) *cobra.Command {
 	var cfg gateway.Config
 	var f planeFlags
 	var labels map[string]string
@@ -47,10 +47,10 @@ no server is reachable. It writes the access log to stdout.`,
 		if err := checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout); err != nil {
 			return err
 		}
-		if !cmd.Flags().Changed("servers") && a.joins(f.joining(cfg.CacheDir)) {
+		if !cmd.Flags().Changed("servers") && f.joining(cfg.CacheDir).joins(a.env) {
 			cfg.Servers = nil // the token names them, or they are stored with the certificate
 		}
-		p, err := a.planeSettings(cmd, &f, "gateway", cfg.Servers, cfg.CacheDir, cfg.WriteFallbackStore)
+		p, err := f.settings(a, cmd, "gateway", cfg.Servers, cfg.CacheDir, cfg.WriteFallbackStore)
 		if err != nil {
 			return err
 		}
@@ -90,14 +90,14 @@ no server is reachable. It writes the access log to stdout.`,
 // dataPlaneTLSFor returns a function that reads a data plane's or relay's certificate. It is
 // called for each connection, so that renewed files are used. nil if no file is named. prefix
 // begins the names of the flags.
-func (a *app) dataPlaneTLSFor(f bootstrap.TLS, prefix string) (func() (*tls.Config, error), error) {
+func dataPlaneTLSFor(env environment, f bootstrap.TLS, prefix string) (func() (*tls.Config, error), error) {
 	if f == (bootstrap.TLS{}) {
 		return nil, nil
 	}
 	if f.CAFile == "" || f.CertFile == "" || f.KeyFile == "" {
 		return nil, usagef("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file must be set together", prefix)
 	}
-	caFile, certFile, keyFile := a.env.path(f.CAFile), a.env.path(f.CertFile), a.env.path(f.KeyFile)
+	caFile, certFile, keyFile := env.path(f.CAFile), env.path(f.CertFile), env.path(f.KeyFile)
 	read := func() (*tls.Config, error) {
 		pem, err := os.ReadFile(caFile)
 		if err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-func (a *app) getCommand() *cobra.Command {
+func getCommand(a *app) *cobra.Command {
 	var revision string
 	var reveal bool
 	cmd := &cobra.Command{
@@ -33,7 +33,7 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
   muster get service shop -o yaml
   muster get route/orders --revision r41`,
 		Args:              cobra.MaximumNArgs(2),
-		ValidArgsFunction: a.completeResources,
+		ValidArgsFunction: completeResources(a),
 	}
 	cmd.Flags().StringVar(&revision, "revision", "", "read this revision instead of the current one")
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; needs a key with write access")
@@ -56,7 +56,7 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 		if err != nil {
 			return err
 		} else if one {
-			return a.getOne(cmd.Context(), c, key, at, reveal)
+			return getOne(cmd.Context(), a, c, key, at, reveal)
 		}
 		kinds, err := kindArgs(args)
 		if err != nil {
@@ -78,7 +78,7 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 	return cmd
 }
 
-func (a *app) getOne(ctx context.Context, c *client, key resource.Key, revision uint64, reveal bool) error {
+func getOne(ctx context.Context, a *app, c *client, key resource.Key, revision uint64, reveal bool) error {
 	found, err := c.find(ctx, key, revision, reveal)
 	if err != nil {
 		return c.noResource(err, key)
@@ -265,31 +265,33 @@ func parseKind(s string) (musterv1.Kind, error) {
 }
 
 // completeResources completes kinds, then the ids of the kind.
-func (a *app) completeResources(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
-	if len(args) == 0 && !strings.Contains(toComplete, "/") {
-		kinds := make([]string, 0, len(resource.Kinds()))
-		for _, k := range resource.Kinds() {
-			kinds = append(kinds, resource.KindName(k))
-		}
-		return kinds, cobra.ShellCompDirectiveNoFileComp
-	}
-	name, withKind := toComplete, true
-	if len(args) > 0 {
-		name, withKind = args[0], false
-	}
-	name, _, _ = strings.Cut(name, "/")
-	kind, err := resource.ParseKind(name)
-	if err != nil {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	return a.complete(func(c *connection) ([]string, error) {
-		stored, _, err := (&client{connection: c}).List(cmd.Context(), 0, false, kind)
-		return each(stored, func(sr *musterv1.StoredResource) string {
-			id := resource.KeyOf(sr.GetResource()).ID
-			if withKind {
-				id = name + "/" + id
+func completeResources(a *app) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
+		if len(args) == 0 && !strings.Contains(toComplete, "/") {
+			kinds := make([]string, 0, len(resource.Kinds()))
+			for _, k := range resource.Kinds() {
+				kinds = append(kinds, resource.KindName(k))
 			}
-			return id
-		}), err
-	})
+			return kinds, cobra.ShellCompDirectiveNoFileComp
+		}
+		name, withKind := toComplete, true
+		if len(args) > 0 {
+			name, withKind = args[0], false
+		}
+		name, _, _ = strings.Cut(name, "/")
+		kind, err := resource.ParseKind(name)
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return a.complete(func(c *connection) ([]string, error) {
+			stored, _, err := (&client{connection: c}).List(cmd.Context(), 0, false, kind)
+			return each(stored, func(sr *musterv1.StoredResource) string {
+				id := resource.KeyOf(sr.GetResource()).ID
+				if withKind {
+					id = name + "/" + id
+				}
+				return id
+			}), err
+		})
+	}
 }

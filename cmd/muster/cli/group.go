@@ -20,7 +20,7 @@ import (
 	"github.com/musterhq/muster/server/admin"
 )
 
-func (a *app) groupCommand() *cobra.Command {
+func groupCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "group",
 		Aliases: []string{"groups"},
@@ -29,7 +29,7 @@ func (a *app) groupCommand() *cobra.Command {
 		Args:    noArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.groupCreateCommand(), a.groupGetCommand(), a.groupListCommand(), a.groupUpdateCommand(), a.groupQuotaCommand(), a.groupDeleteCommand())
+	cmd.AddCommand(groupCreateCommand(a), groupGetCommand(a), groupListCommand(a), groupUpdateCommand(a), groupQuotaCommand(a), groupDeleteCommand(a))
 	return cmd
 }
 
@@ -67,7 +67,7 @@ func parseLabels(pairs []string) (map[string]string, error) {
 	return labels, nil
 }
 
-func (a *app) groupCreateCommand() *cobra.Command {
+func groupCreateCommand(a *app) *cobra.Command {
 	var f groupFields
 	var typ, prefix string
 	cmd := &cobra.Command{
@@ -127,7 +127,7 @@ func (a *app) groupCreateCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) groupGetCommand() *cobra.Command {
+func groupGetCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "get GROUP",
 		Short:             "Show one group, by id or name",
@@ -136,7 +136,7 @@ func (a *app) groupGetCommand() *cobra.Command {
 		ValidArgsFunction: a.completeGroups,
 	}
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		resp, err := c.GetGroup(cmd.Context(), &musterv1.GetGroupRequest{Group: args[0]})
 		if err != nil {
 			return noGroup(err)
@@ -176,7 +176,7 @@ func (a *app) groupGetCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) groupListCommand() *cobra.Command {
+func groupListCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the groups",
@@ -184,7 +184,7 @@ func (a *app) groupListCommand() *cobra.Command {
 		Args:    noArgs,
 	}
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		resp, err := c.ListGroups(cmd.Context(), &musterv1.ListGroupsRequest{})
 		if err != nil {
 			return err
@@ -215,7 +215,7 @@ func lastChange(g *musterv1.Group) *timestamppb.Timestamp {
 	return g.GetUpdatedAt()
 }
 
-func (a *app) groupUpdateCommand() *cobra.Command {
+func groupUpdateCommand(a *app) *cobra.Command {
 	var f groupFields
 	cmd := &cobra.Command{
 		Use:   "update GROUP",
@@ -305,7 +305,7 @@ func (c *client) warnOfSelectors(ctx context.Context, group string) {
 	c.app.say("Served by %s. A relay whose --selector no longer matches the labels drops the group when it restarts.", strings.Join(ids, ", "))
 }
 
-func (a *app) groupDeleteCommand() *cobra.Command {
+func groupDeleteCommand(a *app) *cobra.Command {
 	var force, yes bool
 	cmd := &cobra.Command{
 		Use:   "delete GROUP",
@@ -317,7 +317,7 @@ func (a *app) groupDeleteCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "delete it even if it has resources or connected data planes")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		got, err := c.GetGroup(cmd.Context(), &musterv1.GetGroupRequest{Group: args[0]})
 		if err != nil {
 			return noGroup(err)

@@ -12,7 +12,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) historyCommand() *cobra.Command {
+func historyCommand(a *app) *cobra.Command {
 	var limit uint32
 	cmd := &cobra.Command{
 		Use:     "history",
@@ -23,7 +23,7 @@ func (a *app) historyCommand() *cobra.Command {
 	cmd.Flags().Uint32Var(&limit, "limit", 0, "maximum number of revisions (default: all that are retained)")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.group, Limit: limit})
 		if err != nil {
 			return c.noGroup(err)
@@ -61,14 +61,16 @@ func missingBetween(revisions []*musterv1.Revision) int {
 }
 
 // completeRevisions completes the latest revisions, with a summary of each.
-func (a *app) completeRevisions(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	revisions, directive := a.complete(func(c *connection) ([]string, error) {
-		resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.group, Limit: 20, Stale: true})
-		return each(resp.GetRevisions(), func(r *musterv1.Revision) string {
-			return rev(r.GetRevision()) + "\t" + strings.TrimSpace(summary(r.GetChanges())+" "+r.GetMessage())
-		}), err
-	})
-	return revisions, directive | cobra.ShellCompDirectiveKeepOrder
+func completeRevisions(a *app) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+		revisions, directive := a.complete(func(c *connection) ([]string, error) {
+			resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.group, Limit: 20, Stale: true})
+			return each(resp.GetRevisions(), func(r *musterv1.Revision) string {
+				return rev(r.GetRevision()) + "\t" + strings.TrimSpace(summary(r.GetChanges())+" "+r.GetMessage())
+			}), err
+		})
+		return revisions, directive | cobra.ShellCompDirectiveKeepOrder
+	}
 }
 
 // noRevision adds a suggestion to an error about a revision that does not exist or is no longer

@@ -36,7 +36,7 @@ type IngressConfig struct {
 }
 
 // ingressCommand returns the command that calls run, or executes muster-ingress if run is nil.
-func (a *app) ingressCommand(run func(context.Context, IngressConfig) error) *cobra.Command {
+func ingressCommand(a *app, run func(context.Context, IngressConfig) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ingress",
 		Short: "Run the Kubernetes controller: sync a group from Gateways, routes and Ingresses",

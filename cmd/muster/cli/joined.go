@@ -17,43 +17,45 @@ import (
 // joinTokenEnv holds the join token if no flag does.
 const joinTokenEnv = "MUSTER_JOIN_TOKEN"
 
-// joinToken returns a given token, else that of the environment.
-func (a *app) joinToken(given string) string { return cmp.Or(given, a.env.getenv(joinTokenEnv)) }
+// joinTokenOrEnv returns a given token, else that of the environment.
+func joinTokenOrEnv(env environment, given string) string {
+	return cmp.Or(given, env.getenv(joinTokenEnv))
+}
 
 // spiffeHelp describes the setting spiffe_socket.
 const spiffeHelp = "socket of a SPIRE agent's Workload API, which issues and renews the certificate"
 
 // hasJoined reports whether a process has stored a certificate from a join token below dir.
-func (a *app) hasJoined(dir string) bool {
-	return dir != "" && join.Joined(a.joinDir(dir))
+func hasJoined(env environment, dir string) bool {
+	return dir != "" && join.Joined(joinDir(env, dir))
 }
 
-func (a *app) joinDir(dir string) string { return filepath.Join(a.env.path(dir), "tls") }
+func joinDir(env environment, dir string) string { return filepath.Join(env.path(dir), "tls") }
 
 // keeperConfig adds to cfg where a process gets its certificate, and where below dir it stores it.
-func (a *app) keeperConfig(token, socket, dir string, cfg join.KeeperConfig) (join.KeeperConfig, error) {
-	cfg.Token, cfg.Dir = a.joinToken(token), a.joinDir(dir)
+func keeperConfig(env environment, token, socket, dir string, cfg join.KeeperConfig) (join.KeeperConfig, error) {
+	cfg.Token, cfg.Dir = joinTokenOrEnv(env, token), joinDir(env, dir)
 	switch {
 	case cfg.Token != "" && socket != "":
 		return cfg, usagef("both a join token and --spiffe-socket are set: use only one")
 	case dir == "":
 		return cfg, usagef("a join token or --spiffe-socket needs a directory to store the certificate in")
 	case socket != "":
-		path, err := filepath.Abs(a.env.path(strings.TrimPrefix(socket, "unix:")))
+		path, err := filepath.Abs(env.path(strings.TrimPrefix(socket, "unix:")))
 		if err == nil {
 			cfg.Source, err = spire.Source("unix://" + path)
 		}
 		if err != nil {
 			return cfg, usagef("--spiffe-socket: %s", err)
 		}
-		cfg.Dir = filepath.Join(a.env.path(dir), "spiffe") // a server takes what is in tls for its own authority's
+		cfg.Dir = filepath.Join(env.path(dir), "spiffe") // a server takes what is in tls for its own authority's
 	}
 	return cfg, nil
 }
 
 // validKeeper returns a keeper with a valid certificate, for a command that is of no use without one.
-func (a *app) validKeeper(ctx context.Context, token, socket, dir string, cfg join.KeeperConfig) (*join.Keeper, error) {
-	cfg, err := a.keeperConfig(token, socket, dir, cfg)
+func validKeeper(ctx context.Context, env environment, token, socket, dir string, cfg join.KeeperConfig) (*join.Keeper, error) {
+	cfg, err := keeperConfig(env, token, socket, dir, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -74,17 +76,17 @@ type joining struct {
 }
 
 // joins reports whether a process has a join token, or had one before.
-func (a *app) joins(j joining) bool {
-	return a.joinToken(j.token) != "" || j.socket == "" && !j.files && a.hasJoined(j.dir)
+func (j joining) joins(env environment) bool {
+	return joinTokenOrEnv(env, j.token) != "" || j.socket == "" && !j.files && hasJoined(env, j.dir)
 }
 
-// joined returns the keeper of a process that joins or has a workload API; else nil. An expired certificate
+// keeper returns the keeper of a process that joins or has a workload API; else nil. An expired certificate
 // does not delay the start. Without any, it waits for one unless the process can serve.
-func (a *app) joined(ctx context.Context, j joining, cfg join.KeeperConfig) (*join.Keeper, error) {
-	if !a.joins(j) && j.socket == "" {
+func (j joining) keeper(ctx context.Context, env environment, cfg join.KeeperConfig) (*join.Keeper, error) {
+	if !j.joins(env) && j.socket == "" {
 		return nil, nil
 	}
-	cfg, err := a.keeperConfig(j.token, j.socket, j.dir, cfg)
+	cfg, err := keeperConfig(env, j.token, j.socket, j.dir, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -118,11 +120,11 @@ func upstreamOf(k *join.Keeper) []string {
 
 // serverSVID gives the ports of a server that have no files the certificate of a workload API. The keeper
 // is nil without a socket.
-func (a *app) serverSVID(ctx context.Context, socket string, cfg *server.Config) (*join.Keeper, error) {
+func serverSVID(ctx context.Context, env environment, socket string, cfg *server.Config) (*join.Keeper, error) {
 	if socket == "" {
 		return nil, nil
 	}
-	k, err := a.validKeeper(ctx, cfg.JoinToken, socket, cfg.DataDir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: cfg.ServerID, Logger: cfg.Logger})
+	k, err := validKeeper(ctx, env, cfg.JoinToken, socket, cfg.DataDir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_SERVER, ID: cfg.ServerID, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
 	}

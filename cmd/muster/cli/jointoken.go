@@ -40,7 +40,7 @@ func joinTokenOf(t *musterv1.JoinToken) joinTokenInfo {
 	}
 }
 
-func (a *app) joinTokenCommand() *cobra.Command {
+func joinTokenCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join-token",
 		Short: "Manage join tokens, which data planes, relays and servers exchange for certificates",
@@ -50,11 +50,11 @@ without certificate files; a cluster with certificate files uses an external CA.
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.joinTokenCreateCommand(), a.joinTokenListCommand(), a.joinTokenRevokeCommand())
+	cmd.AddCommand(joinTokenCreateCommand(a), joinTokenListCommand(a), joinTokenRevokeCommand(a))
 	return cmd
 }
 
-func (a *app) joinTokenCreateCommand() *cobra.Command {
+func joinTokenCreateCommand(a *app) *cobra.Command {
 	var role string
 	var ttl time.Duration
 	var uses uint32
@@ -78,7 +78,7 @@ including certificates and keys; a server token gives access to all groups.`,
 	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"data-plane", "relay", "server"}, cobra.ShellCompDirectiveNoFileComp))
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		req := &musterv1.CreateJoinTokenRequest{Role: joinRoles[role], Ttl: durationpb.New(ttl)}
 		if req.Role == musterv1.JoinRole_JOIN_ROLE_UNSPECIFIED {
 			return usagef("--for %q is not one of data-plane, relay, server", role)
@@ -95,7 +95,7 @@ including certificates and keys; a server token gives access to all groups.`,
 			return err
 		}
 		if req.Servers = servers; len(servers) == 0 {
-			if req.Servers, err = a.clusterXDSAddresses(cmd.Context(), t); err != nil {
+			if req.Servers, err = clusterXDSAddresses(cmd.Context(), a, t); err != nil {
 				return err
 			}
 		}
@@ -121,7 +121,7 @@ func forWhom(i joinTokenInfo) string {
 	return "a " + i.For + " of group " + i.Group
 }
 
-func (a *app) joinTokenListCommand() *cobra.Command {
+func joinTokenListCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the valid join tokens",
@@ -130,7 +130,7 @@ func (a *app) joinTokenListCommand() *cobra.Command {
 	}
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		req := &musterv1.ListJoinTokensRequest{}
 		if cmd.Flags().Changed("group") {
 			req.Group = c.group
@@ -157,14 +157,14 @@ func (a *app) joinTokenListCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) joinTokenRevokeCommand() *cobra.Command {
+func joinTokenRevokeCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revoke ID",
 		Short:   "Revoke a join token; certificates already issued remain valid",
 		Example: "  muster join-token revoke 6f0c21aa",
 		Args:    exactArgs("ID"),
 	}
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		id, err := hex.DecodeString(args[0])
 		if err != nil || len(id) < 4 {
 			return &usageError{err: usagef("%q is not the id of a join token", args[0]), try: "muster join-token list"}

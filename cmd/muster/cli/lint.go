@@ -17,7 +17,7 @@ import (
 	"github.com/musterhq/muster/server/compile"
 )
 
-func (a *app) lintCommand() *cobra.Command {
+func lintCommand(a *app) *cobra.Command {
 	var files fileFlags
 	cmd := &cobra.Command{
 		Use:   "lint FILE|DIR|- ...",

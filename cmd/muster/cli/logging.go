@@ -11,8 +11,8 @@ import (
 )
 
 // resolveToRun is resolve for a command that logs.
-func (a *app) resolveToRun(cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
-	values, err := a.resolve(cmd, settings, file)
+func resolveToRun(a *app, cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
+	values, err := resolve(a.env, cmd, settings, file)
 	if strings.EqualFold(valuesOf(values)["log_format"], "json") {
 		a.useJSONLog()
 	}
@@ -21,9 +21,9 @@ func (a *app) resolveToRun(cmd *cobra.Command, settings []setting, file string) 
 
 // reloadOnHangup reads the settings again at each SIGHUP, until stop is called. It applies the log
 // level and logs which other changes need a restart.
-func (a *app) reloadOnHangup(cmd *cobra.Command, log *slog.Logger, settings []setting, file string, started []resolved) (stop func()) {
+func reloadOnHangup(a *app, cmd *cobra.Command, log *slog.Logger, settings []setting, file string, started []resolved) (stop func()) {
 	return onHangup(func() {
-		now, err := a.resolve(cmd, settings, file)
+		now, err := resolve(a.env, cmd, settings, file)
 		if err == nil {
 			err = a.logLevel.UnmarshalText([]byte(valuesOf(now)["log_level"]))
 		}

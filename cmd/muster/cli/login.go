@@ -16,7 +16,7 @@ import (
 // loginTimeout is how long a person has to sign in.
 const loginTimeout = 10 * time.Minute
 
-func (a *app) loginCommand() *cobra.Command {
+func loginCommand(a *app) *cobra.Command {
 	var device bool
 	var port uint16
 	cmd := &cobra.Command{
@@ -33,7 +33,7 @@ can read.`,
 	}
 	cmd.Flags().BoolVar(&device, "device", false, "show a code to enter on another device (default: if there is no browser)")
 	cmd.Flags().Uint16Var(&port, "port", 0, "redirect port on 127.0.0.1, for providers that require a fixed one")
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		file, err := a.env.logins()
 		if err != nil {
 			return err
@@ -51,10 +51,10 @@ can read.`,
 			return loginFailure(what, err)
 		}
 		var session *login.Session
-		if device || !cmd.Flags().Changed("device") && port == 0 && a.browser() == "" && flow.HasDevice() {
+		if device || !cmd.Flags().Changed("device") && port == 0 && browser(a.env) == "" && flow.HasDevice() {
 			session, err = flow.Device(ctx, func(page, code string) { a.say("Open %s and enter the code %s", shown(page), shown(code)) })
 		} else {
-			session, err = flow.Browser(ctx, port, func(page string) { a.openPage(page) })
+			session, err = flow.Browser(ctx, port, func(page string) { openPage(a, page) })
 		}
 		if err != nil {
 			return loginFailure(what, err)
@@ -80,13 +80,13 @@ can read.`,
 	return cmd
 }
 
-func (a *app) logoutCommand() *cobra.Command {
+func logoutCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "logout",
 		Short:   "Remove your login from this machine and revoke it at the provider",
 		Example: "  muster logout",
 		Args:    noArgs,
-		RunE: a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+		RunE: connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 			file, err := a.env.logins()
 			if err != nil {
 				return err
@@ -111,21 +111,21 @@ func (a *app) logoutCommand() *cobra.Command {
 }
 
 // browser returns the program that opens pages; empty if the user would not see them.
-func (a *app) browser() string {
+func browser(env environment) string {
 	switch {
-	case a.env.getenv("BROWSER") != "":
-		return a.env.getenv("BROWSER")
-	case a.env.getenv("SSH_CONNECTION") != "":
+	case env.getenv("BROWSER") != "":
+		return env.getenv("BROWSER")
+	case env.getenv("SSH_CONNECTION") != "":
 		return ""
 	case runtime.GOOS == "darwin":
 		return "open"
 	}
-	return mark(a.env.getenv("DISPLAY")+a.env.getenv("WAYLAND_DISPLAY") != "", "xdg-open")
+	return mark(env.getenv("DISPLAY")+env.getenv("WAYLAND_DISPLAY") != "", "xdg-open")
 }
 
-func (a *app) openPage(page string) {
+func openPage(a *app, page string) {
 	a.say("Sign in with a browser on this machine:\n  %s", shown(page))
-	if program := a.browser(); program != "" {
+	if program := browser(a.env); program != "" {
 		if open := exec.Command(program, page); open.Start() == nil {
 			_ = open.Process.Release() // the browser outlives this command
 		}

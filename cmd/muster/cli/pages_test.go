@@ -107,6 +107,6 @@ The settings of a group, such as the proxies in front of its gateways, are an [o
 		}
 	}
 	b.WriteString("\n## muster agent\n\nAn [agent](agent.md) is configured by flags. It reads no file of settings, and only the environment variables that are named here.\n")
-	writeFlagTable(&b, Env{LookupEnv: func(string) (string, bool) { return "", false }}.newApp().agentCommand().LocalFlags())
+	writeFlagTable(&b, agentCommand(Env{LookupEnv: func(string) (string, bool) { return "", false }}.newApp()).LocalFlags())
 	return b.String()
 }

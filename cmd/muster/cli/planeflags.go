@@ -51,9 +51,9 @@ func (f *planeFlags) add(a *app, cmd *cobra.Command, kind, dirFlag string) {
 	a.groupFlag(cmd)
 }
 
-// planeSettings reads the flags. servers are the given xDS addresses, dir is where the certificate of
+// settings reads the flags. servers are the given xDS addresses, dir is where the certificate of
 // a join token is kept.
-func (a *app) planeSettings(cmd *cobra.Command, f *planeFlags, kind string, servers []string, dir string, writesStore bool) (p planeSettings, err error) {
+func (f *planeFlags) settings(a *app, cmd *cobra.Command, kind string, servers []string, dir string, writesStore bool) (p planeSettings, err error) {
 	if p.log, err = a.newLogger(f.logLevel, f.logFormat); err != nil {
 		return p, err
 	}
@@ -65,28 +65,28 @@ func (a *app) planeSettings(cmd *cobra.Command, f *planeFlags, kind string, serv
 	if p.nodeID, err = nodeID(f.nodeID, kind, 0); err != nil {
 		return p, err
 	}
-	if p.cacheKey, err = a.cacheKey(f.cacheKeyFile); err != nil {
+	if p.cacheKey, err = readCacheKey(a.env, f.cacheKeyFile); err != nil {
 		return p, err
 	}
-	if p.manifestKeys, err = a.manifestKeys(f.manifestFile); err != nil {
+	if p.manifestKeys, err = readManifestKeys(a.env, f.manifestFile); err != nil {
 		return p, err
 	}
-	if p.store, err = a.fallbackStore(f.store, p.manifestKeys, writesStore, a.insecure); err != nil {
+	if p.store, err = f.store.open(a, p.manifestKeys, writesStore, a.insecure); err != nil {
 		return p, err
 	}
-	j, offline := f.joining(dir), a.offlineGroup(cmd, kind, dir, p.store != nil)
+	j, offline := f.joining(dir), offlineGroup(a, cmd, kind, dir, p.store != nil)
 	j.canServe = offline != ""
-	if !j.canServe && p.store != nil && a.joins(j) && !a.hasJoined(dir) {
+	if !j.canServe && p.store != nil && j.joins(a.env) && !hasJoined(a.env, dir) {
 		p.log.Info("the fallback store is not read before the first certificate is issued; set --group to read it earlier")
 	}
-	p.keeper, err = a.joined(cmd.Context(), j, join.KeeperConfig{
+	p.keeper, err = j.keeper(cmd.Context(), a.env, join.KeeperConfig{
 		Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: p.nodeID, Servers: servers, Logger: p.log,
 	})
 	if err != nil {
 		return p, err
 	}
 	if p.keeper == nil {
-		p.tls, p.insecure, err = a.upstreamTLS(f.tls, "xds", servers, a.insecure)
+		p.tls, p.insecure, err = upstreamTLS(a.env, f.tls, "xds", servers, a.insecure)
 		return p, err
 	}
 	p.tls, p.servers, p.group = p.keeper.TLS, upstreamOf(p.keeper), offline
@@ -106,7 +106,7 @@ func (f *planeFlags) joining(dir string) joining {
 
 // offlineGroup returns the group that a data plane can serve from its disk or a fallback store while it has
 // no certificate, which names the group; empty if there is none.
-func (a *app) offlineGroup(cmd *cobra.Command, kind, dir string, hasStore bool) string {
+func offlineGroup(a *app, cmd *cobra.Command, kind, dir string, hasStore bool) string {
 	cached := relay.LastCachedGroup(a.env.path(dir))
 	if kind == "gateway" {
 		cached = dataplane.LastCachedGroup(a.env.path(dir))

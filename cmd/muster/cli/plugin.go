@@ -10,9 +10,9 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-func (a *app) pluginCommand() *cobra.Command {
+func pluginCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{Use: "plugin", Short: "Show the plugins and their fields", Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(a.pluginListCommand(), a.pluginShowCommand())
+	cmd.AddCommand(pluginListCommand(a), pluginShowCommand(a))
 	return cmd
 }
 
@@ -34,7 +34,7 @@ func (r pluginReference) summary() string {
 	return strings.TrimSuffix(first, ".")
 }
 
-func (a *app) pluginListCommand() *cobra.Command {
+func pluginListCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the plugins",
@@ -57,7 +57,7 @@ func (a *app) pluginListCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) pluginShowCommand() *cobra.Command {
+func pluginShowCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show NAME",
 		Short: "Show what a plugin does, its fields and an example",

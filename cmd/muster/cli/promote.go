@@ -30,7 +30,7 @@ type promotion struct {
 	warnings []string
 }
 
-func (a *app) promoteCommand() *cobra.Command {
+func promoteCommand(a *app) *cobra.Command {
 	p := &promotion{app: a}
 	cmd := &cobra.Command{
 		Use:   "promote --from GROUP --to GROUP",
@@ -57,7 +57,7 @@ credentials and certificates are never copied.`,
 	p.write.add(cmd)
 	p.write.addRollout(cmd, false)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		if p.from == "" || p.to == "" || p.from == p.to {
 			return usagef("--from and --to must name two groups")
 		}
@@ -133,7 +133,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 			return err
 		}
 	}
-	if err := p.printChanges(p.to, resp, called, p.write.dryRun); err != nil {
+	if err := printChanges(p.app, p.to, resp, called, p.write.dryRun); err != nil {
 		return err
 	}
 	return p.write.waitFor(ctx, c, resp)

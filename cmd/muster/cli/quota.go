@@ -11,7 +11,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) groupQuotaCommand() *cobra.Command {
+func groupQuotaCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quota GROUP",
 		Short: "Show or set a group's quota",
@@ -28,7 +28,7 @@ given are unchanged.`,
 	compiled := cmd.Flags().String("compiled-bytes", "", "maximum compiled size of the group, such as 1GiB")
 	denyRaw := cmd.Flags().Bool("deny-xds-resources", false, "reject new and changed xds_resources; =false allows them again")
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		set := &musterv1.Quota{}
 		if cmd.Flags().Changed("objects") {
 			set.Objects = objects

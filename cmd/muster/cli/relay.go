@@ -53,7 +53,7 @@ func relaySettings() []setting {
 	}, storeSettings()...)
 }
 
-func (a *app) relayCommand() *cobra.Command {
+func relayCommand(a *app) *cobra.Command {
 	var file string
 	settings := relaySettings()
 	cmd := &cobra.Command{
@@ -73,26 +73,26 @@ over the environment, and the environment over the file.`,
 	}
 	settingFlags(cmd, settings, &file)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		values, err := a.resolveToRun(cmd, settings, file)
+		values, err := resolveToRun(a, cmd, settings, file)
 		if err != nil {
 			return err
 		}
-		cfg, keeper, err := a.relayConfig(cmd.Context(), valuesOf(values))
+		cfg, keeper, err := relayConfig(cmd.Context(), a, valuesOf(values))
 		if err != nil {
 			return err
 		}
-		defer a.reloadOnHangup(cmd, cfg.Logger, settings, file, values)()
-		return a.runRelay(cmd, cfg, keeper)
+		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
+		return runRelay(a, cmd, cfg, keeper)
 	}
 	return cmd
 }
 
-func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Config, keeper *join.Keeper, err error) {
+func relayConfig(ctx context.Context, a *app, v settingValues) (cfg relay.Config, keeper *join.Keeper, err error) {
 	cfg = relay.Config{
 		ID: v["relay_id"], Upstream: v.list("upstream"), NoCompression: !v.bool("compression"),
 		Groups: v.list("groups"), Addr: v["xds_addr"], OpsAddr: v["ops_addr"], Profiles: v.bool("ops_profiles"), TrustDomain: v["trust_domain"],
-		TLS:      auth.TLSFiles{CertFile: a.file(v, "xds_tls_cert_file"), KeyFile: a.file(v, "xds_tls_key_file"), ClientCAFile: a.file(v, "xds_tls_client_ca_file")},
-		Insecure: v.bool("insecure"), DataDir: a.file(v, "data_dir"), GRPCClients: v.bool("grpc_clients"),
+		TLS:      auth.TLSFiles{CertFile: v.file(a.env, "xds_tls_cert_file"), KeyFile: v.file(a.env, "xds_tls_key_file"), ClientCAFile: v.file(a.env, "xds_tls_client_ca_file")},
+		Insecure: v.bool("insecure"), DataDir: v.file(a.env, "data_dir"), GRPCClients: v.bool("grpc_clients"),
 		Version: a.version, ShutdownGrace: v.duration("shutdown_grace"),
 	}
 	cfg.Limits.ConnectionAge = v.duration("xds_connection_age")
@@ -101,7 +101,7 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 	}
 	files := bootstrap.TLS{CAFile: v["upstream_ca_file"], CertFile: v["upstream_cert_file"], KeyFile: v["upstream_key_file"]}
 	j := joining{token: v["join_token"], socket: v["spiffe_socket"], dir: cfg.DataDir, files: files != bootstrap.TLS{}}
-	if len(cfg.Upstream) == 0 && !a.joins(j) || cfg.DataDir == "" {
+	if len(cfg.Upstream) == 0 && !j.joins(a.env) || cfg.DataDir == "" {
 		return cfg, nil, &usageError{err: fmt.Errorf("upstream and data_dir are required"), try: "muster relay --help"}
 	}
 	if cfg.ID, err = nodeID(cfg.ID, "relay", 0); err != nil {
@@ -113,7 +113,7 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 	if cfg.Labels, err = labelsOf(v.list("selector")); err != nil {
 		return cfg, nil, err
 	}
-	keeper, err = a.joined(ctx, j, join.KeeperConfig{
+	keeper, err = j.keeper(ctx, a.env, join.KeeperConfig{
 		Role: musterv1.JoinRole_JOIN_ROLE_RELAY, ID: cfg.ID, Servers: cfg.Upstream, Logger: cfg.Logger,
 	})
 	if err != nil {
@@ -124,22 +124,22 @@ func (a *app) relayConfig(ctx context.Context, v settingValues) (cfg relay.Confi
 		cfg.Upstream, cfg.UpstreamTLS, cfg.TrustDomain = upstreamOf(keeper), keeper.TLS, keeper.Identity().TrustDomain()
 		cfg.TLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
 		cfg.Keeper, cfg.ForwardJoins = keeper, j.socket == ""
-	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = a.upstreamTLS(files, "upstream", cfg.Upstream, cfg.Insecure); err != nil {
+	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = upstreamTLS(a.env, files, "upstream", cfg.Upstream, cfg.Insecure); err != nil {
 		return cfg, nil, err
 	}
-	if cfg.ManifestKeys, err = a.manifestKeys(v["manifest_key_file"]); err != nil {
+	if cfg.ManifestKeys, err = readManifestKeys(a.env, v["manifest_key_file"]); err != nil {
 		return cfg, nil, err
 	}
-	if cfg.CacheKey, err = a.cacheKey(v["cache_key_file"]); err != nil {
+	if cfg.CacheKey, err = readCacheKey(a.env, v["cache_key_file"]); err != nil {
 		return cfg, nil, err
 	}
-	cfg.FallbackStore, err = a.fallbackStore(storeFlagsOf(v), cfg.ManifestKeys, true, cfg.Insecure || a.insecure)
+	cfg.FallbackStore, err = storeFlagsOf(v).open(a, cfg.ManifestKeys, true, cfg.Insecure || a.insecure)
 	cfg.WriteFallbackStore = cfg.FallbackStore != nil
 	return cfg, keeper, err
 }
 
 // runRelay runs a relay until the command is interrupted. keeper may be nil.
-func (a *app) runRelay(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper) error {
+func runRelay(a *app, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper) error {
 	r, err := relay.New(cfg)
 	if err != nil {
 		try := cmd.CommandPath() + " --help"
@@ -157,8 +157,8 @@ func (a *app) runRelay(cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper
 
 // upstreamTLS reads the certificate for a connection upstream. Without one the connection is in
 // plaintext, which needs a loopback address or insecure.
-func (a *app) upstreamTLS(files bootstrap.TLS, prefix string, servers []string, insecure bool) (func() (*tls.Config, error), bool, error) {
-	config, err := a.dataPlaneTLSFor(files, prefix)
+func upstreamTLS(env environment, files bootstrap.TLS, prefix string, servers []string, insecure bool) (func() (*tls.Config, error), bool, error) {
+	config, err := dataPlaneTLSFor(env, files, prefix)
 	if err != nil || config != nil {
 		return config, false, err
 	}
@@ -173,12 +173,12 @@ func (a *app) upstreamTLS(files bootstrap.TLS, prefix string, servers []string, 
 	return nil, true, nil
 }
 
-// manifestKeys reads the public keys of a file; none when no file is named.
-func (a *app) manifestKeys(file string) ([]ed25519.PublicKey, error) {
+// readManifestKeys reads the public keys of a file; none when no file is named.
+func readManifestKeys(env environment, file string) ([]ed25519.PublicKey, error) {
 	if file == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(a.env.path(file))
+	text, err := os.ReadFile(env.path(file))
 	if err != nil {
 		return nil, fmt.Errorf("read the manifest keys: %w", err)
 	}
@@ -192,16 +192,18 @@ func (a *app) manifestKeys(file string) ([]ed25519.PublicKey, error) {
 // cacheKeyEnv holds the key of the cache on disk if no file does.
 const cacheKeyEnv = "MUSTER_CACHE_KEY"
 
-// cacheKey reads the key that encrypts the cache on disk, from a file or the environment; nil if
+// readCacheKey reads the key that encrypts the cache on disk, from a file or the environment; nil if
 // there is none.
-func (a *app) cacheKey(file string) ([]byte, error) { return a.keyOf(file, cacheKeyEnv, "the cache") }
+func readCacheKey(env environment, file string) ([]byte, error) {
+	return readKey(env, file, cacheKeyEnv, "the cache")
+}
 
-// keyOf reads a key from a file or the environment; nil if there is none. Errors name what it
+// readKey reads a key from a file or the environment; nil if there is none. Errors name what it
 // encrypts.
-func (a *app) keyOf(file, variable, what string) ([]byte, error) {
-	key := a.env.getenv(variable)
+func readKey(env environment, file, variable, what string) ([]byte, error) {
+	key := env.getenv(variable)
 	if file != "" {
-		text, err := os.ReadFile(a.env.path(file))
+		text, err := os.ReadFile(env.path(file))
 		if err != nil {
 			return nil, fmt.Errorf("read the key of %s: %w", what, err)
 		}

@@ -9,7 +9,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) rollbackCommand() *cobra.Command {
+func rollbackCommand(a *app) *cobra.Command {
 	var to string
 	var yes bool
 	var w writeFlags
@@ -24,7 +24,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		Args: noArgs,
 	}
 	cmd.Flags().StringVar(&to, "to", "", "the revision to restore")
-	_ = cmd.RegisterFlagCompletionFunc("to", a.completeRevisions)
+	_ = cmd.RegisterFlagCompletionFunc("to", completeRevisions(a))
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
 	a.groupFlag(cmd)
@@ -58,7 +58,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		}
 		called := apply.Names{}.LearnChanges(preview.GetChanges())
 		if w.dryRun {
-			return a.printChanges(c.group, rolledBack(preview), called, true)
+			return printChanges(a, c.group, rolledBack(preview), called, true)
 		}
 		running, err := c.RunningRollout(ctx)
 		if err != nil {
@@ -67,7 +67,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		// The preview compares with the candidate, which most data planes may not have.
 		if running == nil && different(nil, preview.GetChanges()) == nil {
 			a.say("Group %s already has the content of %s.", c.group, rev(n))
-			return a.printChanges(c.group, rolledBack(preview), called, false)
+			return printChanges(a, c.group, rolledBack(preview), called, false)
 		}
 		if !yes {
 			t := &table{colour: a.env.colour()}
@@ -88,7 +88,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err != nil {
 			return c.conflict(ctx, c.noRevision(err), expected)
 		}
-		if err := a.printChanges(c.group, rolledBack(resp), called, false); err != nil {
+		if err := printChanges(a, c.group, rolledBack(resp), called, false); err != nil {
 			return err
 		}
 		return w.waitFor(ctx, c, rolledBack(resp))

@@ -20,7 +20,7 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-func (a *app) rolloutCommand() *cobra.Command {
+func rolloutCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollout",
 		Short: "Watch and steer a change that is rolled out in steps",
@@ -30,11 +30,11 @@ apply, sync, edit, delete or promote.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.rolloutStatusCommand(),
-		a.rolloutActionCommand(musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE, "Stop the rollout from advancing; it can still revert itself"),
-		a.rolloutActionCommand(musterv1.RolloutAction_ROLLOUT_ACTION_RESUME, "Continue a paused rollout; its step holds again from the start"),
-		a.rolloutActionCommand(musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE, "Let the current step pass, once its cohort has acknowledged and no gate fails"),
-		a.rolloutActionCommand(musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, "Put the staged objects back on all data planes"))
+	cmd.AddCommand(rolloutStatusCommand(a),
+		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE, "Stop the rollout from advancing; it can still revert itself"),
+		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_RESUME, "Continue a paused rollout; its step holds again from the start"),
+		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE, "Let the current step pass, once its cohort has acknowledged and no gate fails"),
+		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, "Put the staged objects back on all data planes"))
 	return cmd
 }
 
@@ -105,7 +105,7 @@ func (c *client) sayRollout(ctx context.Context) {
 	}
 }
 
-func (a *app) rolloutStatusCommand() *cobra.Command {
+func rolloutStatusCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status [ID]",
 		Short: "Show the group's rollout, or how the last one ended",
@@ -118,7 +118,7 @@ ends, and exits with 8 if it was reverted or aborted.`,
 	watch := cmd.Flags().BoolP("watch", "w", false, "follow the rollout until it ends")
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) (err error) {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) (err error) {
 		var id uint64
 		if len(args) > 0 {
 			if id, err = parseRev(args[0]); err != nil || id == 0 {
@@ -150,7 +150,7 @@ ends, and exits with 8 if it was reverted or aborted.`,
 	return cmd
 }
 
-func (a *app) rolloutActionCommand(action musterv1.RolloutAction, help string) *cobra.Command {
+func rolloutActionCommand(a *app, action musterv1.RolloutAction, help string) *cobra.Command {
 	name := strings.ToLower(strings.TrimPrefix(action.String(), "ROLLOUT_ACTION_"))
 	cmd := &cobra.Command{Use: name, Short: help, Example: "  muster rollout " + name + " -g edge -m REASON", Args: noArgs}
 	message := cmd.Flags().StringP("message", "m", "", "reason for the history")
@@ -160,7 +160,7 @@ func (a *app) rolloutActionCommand(action musterv1.RolloutAction, help string) *
 	}
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ import (
 // code. It returns when everything that the command started has ended.
 func Run(ctx context.Context, args []string, env Env) int {
 	a := env.newApp()
-	root := a.rootCommand(env.Ingress)
+	root := rootCommand(a, env.Ingress)
 	root.SetArgs(args)
 	root.SetIn(env.Stdin)
 	root.SetOut(env.Stdout)
@@ -25,7 +25,7 @@ func Run(ctx context.Context, args []string, env Env) int {
 	return a.report(ctx, err)
 }
 
-func (a *app) rootCommand(ingress func(context.Context, IngressConfig) error) *cobra.Command {
+func rootCommand(a *app, ingress func(context.Context, IngressConfig) error) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "muster",
 		Short: "A control plane for fleets of API gateways",
@@ -52,7 +52,7 @@ Start here:  muster dev`,
 	pf := root.PersistentFlags()
 	a.AddFlags(pf)
 	pf.BoolVar(&a.insecure, "insecure", false, "allow plaintext to an address that is not loopback")
-	_ = root.RegisterFlagCompletionFunc("context", a.completeContexts)
+	_ = root.RegisterFlagCompletionFunc("context", completeContexts(a.env))
 	pf.DurationVar(&a.requestTimeout, "request-timeout", failover.DefaultTimeout, "time limit for one request, including retries")
 
 	root.AddGroup(
@@ -68,12 +68,12 @@ Start here:  muster dev`,
 			root.AddCommand(c)
 		}
 	}
-	add("run", a.devCommand(), a.serverCommand(), a.relayCommand(), a.agentCommand(), a.gatewayCommand(), a.ingressCommand(ingress), a.configCommand())
-	add("config", a.groupCommand(), a.applyCommand(), a.syncCommand(), a.diffCommand(), a.getCommand(), a.dumpCommand(), a.editCommand(), a.deleteCommand(), a.historyCommand(), a.rollbackCommand(), a.rolloutCommand(), a.promoteCommand())
-	add("fleet", a.dpCommand(), a.traceCommand(), a.upstreamCommand(), a.waitCommand(), a.bootstrapCommand())
-	add("cluster", a.doctorCommand(), a.debugCommand(), a.clusterCommand(), a.snapshotCommand(), a.fallbackStoreCommand(), a.apiKeyCommand(), a.authCommand(), a.joinTokenCommand(), a.certificateCommand(), a.caCommand(), a.auditCommand())
-	add("local", a.lintCommand(), a.convertCommand(), a.explainCommand(), a.pluginCommand(), a.contextCommand(), a.loginCommand(), a.logoutCommand(), a.versionCommand())
-	root.AddCommand(a.chartCommand())
+	add("run", devCommand(a), serverCommand(a), relayCommand(a), agentCommand(a), gatewayCommand(a), ingressCommand(a, ingress), configCommand(a))
+	add("config", groupCommand(a), applyCommand(a), syncCommand(a), diffCommand(a), getCommand(a), dumpCommand(a), editCommand(a), deleteCommand(a), historyCommand(a), rollbackCommand(a), rolloutCommand(a), promoteCommand(a))
+	add("fleet", dpCommand(a), traceCommand(a), upstreamCommand(a), waitCommand(a), bootstrapCommand(a))
+	add("cluster", doctorCommand(a), debugCommand(a), clusterCommand(a), snapshotCommand(a), fallbackStoreCommand(a), apiKeyCommand(a), authCommand(a), joinTokenCommand(a), certificateCommand(a), caCommand(a), auditCommand(a))
+	add("local", lintCommand(a), convertCommand(a), explainCommand(a), pluginCommand(a), contextCommand(a), loginCommand(a), logoutCommand(a), versionCommand(a))
+	root.AddCommand(chartCommand(a))
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(newName(name))
 	})

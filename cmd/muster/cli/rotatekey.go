@@ -9,7 +9,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) clusterRotateKeyCommand() *cobra.Command {
+func clusterRotateKeyCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rotate-at-rest-key [ID...]",
 		Short: "Encrypt the servers' data directories with new keys",
@@ -21,10 +21,10 @@ at_rest_key_file, add the new key above the old one first, and remove the old on
 command or "muster cluster status" says that it can be removed.`,
 		Example:           "  muster cluster rotate-at-rest-key\n  muster cluster rotate-at-rest-key b",
 		Args:              cobra.ArbitraryArgs,
-		ValidArgsFunction: a.completePeers,
+		ValidArgsFunction: completePeers(a),
 	}
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, args []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		c.preferLed(cmd.Context())
 		resp, err := c.cluster.RotateAtRestKey(cmd.Context(), &musterv1.RotateAtRestKeyRequest{Ids: args})
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) serverCommand() *cobra.Command {
+func serverCommand(a *app) *cobra.Command {
 	var file string
 	settings := serverSettings()
 	cmd := &cobra.Command{
@@ -24,24 +24,24 @@ config print" lists all settings.`,
 	}
 	settingFlags(cmd, settings, &file)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		values, err := a.resolveToRun(cmd, settings, file)
+		values, err := resolveToRun(a, cmd, settings, file)
 		if err != nil {
 			return err
 		}
-		cfg, firstKey, err := a.serverConfig(valuesOf(values))
+		cfg, firstKey, err := serverConfig(a, valuesOf(values))
 		if err != nil {
 			return err
 		}
-		keeper, err := a.serverSVID(cmd.Context(), valuesOf(values)["spiffe_socket"], &cfg)
+		keeper, err := serverSVID(cmd.Context(), a.env, valuesOf(values)["spiffe_socket"], &cfg)
 		if err != nil {
 			return err
 		}
-		defer a.reloadOnHangup(cmd, cfg.Logger, settings, file, values)()
+		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
 		srv, err := server.New(cfg)
 		if err != nil {
 			return &failure{err: err, code: exitInvalid, try: "muster config print --resolved"}
 		}
-		if err := a.keepFirstKey(cfg.KeysFile, firstKey); err != nil {
+		if err := keepFirstKey(a, cfg.KeysFile, firstKey); err != nil {
 			return errors.Join(err, srv.Close())
 		}
 		if _, authorities := join.Files(filepath.Join(cfg.DataDir, "tls")); firstKey != "" && !cfg.Insecure && !cfg.AdminTLS.Enabled() {

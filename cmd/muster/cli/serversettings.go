@@ -133,7 +133,7 @@ func exactDuration(d time.Duration) string {
 
 // serverConfig turns resolved settings into a configuration. A new server gets a
 // first API key, which is returned and must be kept by keepFirstKey.
-func (a *app) serverConfig(v settingValues) (cfg server.Config, firstKey string, err error) {
+func serverConfig(a *app, v settingValues) (cfg server.Config, firstKey string, err error) {
 	if v["data_dir"] == "" || v["server_id"] == "" {
 		return server.Config{}, "", &usageError{err: fmt.Errorf("data_dir and server_id are required"), try: "muster config print"}
 	}
@@ -142,29 +142,29 @@ func (a *app) serverConfig(v settingValues) (cfg server.Config, firstKey string,
 		return server.Config{}, "", err
 	}
 	dir := a.env.path(v["data_dir"])
-	keys, keysFile, firstKey, err := a.apiKeys(a.file(v, "api_keys_file"), dir, v["join_token"] != "", v.bool("bootstrap"))
+	keys, keysFile, firstKey, err := readAPIKeys(v.file(a.env, "api_keys_file"), dir, v["join_token"] != "", v.bool("bootstrap"))
 	if err != nil {
 		return server.Config{}, "", err
 	}
-	manifestKey, err := a.manifestKey(a.file(v, "manifest_key_file"))
+	manifestKey, err := readManifestKey(v.file(a.env, "manifest_key_file"))
 	if err != nil {
 		return server.Config{}, "", err
 	}
-	wrapper, err := a.atRestWrapper(v)
+	wrapper, err := atRestWrapper(a.env, v)
 	if err != nil {
 		return server.Config{}, "", err
 	}
-	backups, err := a.backupConfig(v)
+	backups, err := backupConfig(a, v)
 	if err != nil {
 		return server.Config{}, "", err
 	}
 	return server.Config{
 		Backups:       backups,
 		ManifestKey:   manifestKey,
-		AtRestKeyFile: a.file(v, "at_rest_key_file"),
+		AtRestKeyFile: v.file(a.env, "at_rest_key_file"),
 		AtRestWrapper: wrapper,
-		SecretsFile:   a.file(v, "secrets_file"),
-		AuditFile:     a.file(v, "audit_file"),
+		SecretsFile:   v.file(a.env, "secrets_file"),
+		AuditFile:     v.file(a.env, "audit_file"),
 		ServerID:      v["server_id"],
 		DataDir:       dir,
 		Version:       a.version,
@@ -178,10 +178,10 @@ func (a *app) serverConfig(v settingValues) (cfg server.Config, firstKey string,
 		Bootstrap:     v.bool("bootstrap"),
 		Keys:          keys,
 		KeysFile:      keysFile,
-		OIDCFile:      a.file(v, "oidc_file"),
-		AdminTLS:      auth.TLSFiles{CertFile: a.file(v, "admin_tls_cert_file"), KeyFile: a.file(v, "admin_tls_key_file"), ClientCAFile: a.file(v, "admin_tls_client_ca_file")},
-		XDSTLS:        auth.TLSFiles{CertFile: a.file(v, "xds_tls_cert_file"), KeyFile: a.file(v, "xds_tls_key_file"), ClientCAFile: a.file(v, "xds_tls_client_ca_file")},
-		RaftTLS:       raftstore.TLSFiles{CertFile: a.file(v, "raft_tls_cert_file"), KeyFile: a.file(v, "raft_tls_key_file"), CAFile: a.file(v, "raft_tls_ca_file")},
+		OIDCFile:      v.file(a.env, "oidc_file"),
+		AdminTLS:      auth.TLSFiles{CertFile: v.file(a.env, "admin_tls_cert_file"), KeyFile: v.file(a.env, "admin_tls_key_file"), ClientCAFile: v.file(a.env, "admin_tls_client_ca_file")},
+		XDSTLS:        auth.TLSFiles{CertFile: v.file(a.env, "xds_tls_cert_file"), KeyFile: v.file(a.env, "xds_tls_key_file"), ClientCAFile: v.file(a.env, "xds_tls_client_ca_file")},
+		RaftTLS:       raftstore.TLSFiles{CertFile: v.file(a.env, "raft_tls_cert_file"), KeyFile: v.file(a.env, "raft_tls_key_file"), CAFile: v.file(a.env, "raft_tls_ca_file")},
 		TrustDomain:   v["trust_domain"],
 		Insecure:      v.bool("insecure"),
 		XDSAdvertise:  v["xds_advertise"],
@@ -227,21 +227,21 @@ func (a *app) serverConfig(v settingValues) (cfg server.Config, firstKey string,
 			TTL:     v.duration("xds_ttl"),
 			Ack:     v.duration("xds_ack"),
 		},
-		AuthorityCertFile:   a.file(v, "authority_cert_file"),
-		AuthorityKeyFile:    a.file(v, "authority_key_file"),
+		AuthorityCertFile:   v.file(a.env, "authority_cert_file"),
+		AuthorityKeyFile:    v.file(a.env, "authority_key_file"),
 		CertificateLifetime: v.duration("certificate_lifetime"),
 		ShutdownGrace:       v.duration("shutdown_grace"),
 		Logger:              logger,
 
 		AuditOTLP:            v["audit_otlp_url"],
-		AuditOTLPHeadersFile: a.file(v, "audit_otlp_headers_file"),
+		AuditOTLPHeadersFile: v.file(a.env, "audit_otlp_headers_file"),
 	}, firstKey, nil
 }
 
-// apiKeys reads the file of API keys. It creates a missing one only in the data directory: a file
+// readAPIKeys reads the file of API keys. It creates a missing one only in the data directory: a file
 // that is named should have the same keys as on the other servers. A server that joins with a token, or
 // has done so, needs none: the cluster has keys.
-func (a *app) apiKeys(named, dir string, joins, founds bool) (keys *auth.Keys, file, first string, err error) {
+func readAPIKeys(named, dir string, joins, founds bool) (keys *auth.Keys, file, first string, err error) {
 	if named != "" {
 		list, err := auth.ReadKeys(named)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -264,7 +264,7 @@ func (a *app) apiKeys(named, dir string, joins, founds bool) (keys *auth.Keys, f
 
 // keepFirstKey writes and prints the first key, once the start can no longer fail: the key is
 // printed only once.
-func (a *app) keepFirstKey(file, secret string) error {
+func keepFirstKey(a *app, file, secret string) error {
 	if secret == "" {
 		return nil
 	}
@@ -275,8 +275,8 @@ func (a *app) keepFirstKey(file, secret string) error {
 	return nil
 }
 
-// manifestKey reads the key that signs revisions; nil when no file is named.
-func (a *app) manifestKey(file string) (ed25519.PrivateKey, error) {
+// readManifestKey reads the key that signs revisions; nil when no file is named.
+func readManifestKey(file string) (ed25519.PrivateKey, error) {
 	if file == "" {
 		return nil, nil
 	}
@@ -292,9 +292,9 @@ func (a *app) manifestKey(file string) (ed25519.PrivateKey, error) {
 }
 
 // file is where the file lies that a setting names; empty stays empty.
-func (a *app) file(v settingValues, key string) string {
+func (v settingValues) file(env environment, key string) string {
 	if v[key] == "" {
 		return ""
 	}
-	return a.env.path(v[key])
+	return env.path(v[key])
 }

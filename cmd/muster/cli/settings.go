@@ -182,18 +182,18 @@ func usageBySection(cmd *cobra.Command, settings []setting) error {
 }
 
 // resolve merges file, environment and flags. It returns the values even with an error.
-func (a *app) resolve(cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
+func resolve(env environment, cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
 	if file == "" {
-		file = a.env.getenv("MUSTER_CONFIG")
+		file = env.getenv("MUSTER_CONFIG")
 	}
-	fromFile, err := a.readSettings(file, settings, cmd.CommandPath()+" --help")
+	fromFile, err := readSettings(env, file, settings, cmd.CommandPath()+" --help")
 	out := make([]resolved, 0, len(settings))
 	for _, s := range settings {
 		r := resolved{Key: s.key, Value: s.fallback, Source: "default"}
 		if v, ok := fromFile[s.key]; ok {
 			r.Value, r.Source = v, file
 		}
-		if v, ok := a.env.LookupEnv(s.env()); ok {
+		if v, ok := env.LookupEnv(s.env()); ok {
 			r.Value, r.Source = v, s.env()
 		}
 		if f := cmd.Flags().Lookup(s.flag()); f != nil && f.Changed {
@@ -208,11 +208,11 @@ func (a *app) resolve(cmd *cobra.Command, settings []setting, file string) ([]re
 }
 
 // readSettings reads a file strictly: an unknown key is an error with its place.
-func (a *app) readSettings(file string, settings []setting, help string) (map[string]string, error) {
+func readSettings(env environment, file string, settings []setting, help string) (map[string]string, error) {
 	if file == "" {
 		return nil, nil
 	}
-	f, err := os.Open(a.env.path(file))
+	f, err := os.Open(env.path(file))
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
@@ -238,18 +238,18 @@ func (a *app) readSettings(file string, settings []setting, help string) (map[st
 	return values, err
 }
 
-func (a *app) configCommand() *cobra.Command {
+func configCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
 		Short: "Show the configuration of a server",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.configPrintCommand())
+	cmd.AddCommand(configPrintCommand(a))
 	return cmd
 }
 
-func (a *app) configPrintCommand() *cobra.Command {
+func configPrintCommand(a *app) *cobra.Command {
 	var file string
 	var merged bool
 	settings := serverSettings()
@@ -278,7 +278,7 @@ not shown.`,
 			}
 			return nil
 		}
-		values, err := a.resolve(cmd, settings, file)
+		values, err := resolve(a.env, cmd, settings, file)
 		if err != nil {
 			return err
 		}

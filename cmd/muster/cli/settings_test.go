@@ -71,7 +71,7 @@ func TestSettings_AllReachTheServer(t *testing.T) {
 			values[s.key] = "/is/" + s.key
 		}
 	}
-	cfg, _, err := a.serverConfig(values)
+	cfg, _, err := serverConfig(a, values)
 	if err != nil {
 		t.Fatal(err)
 	}

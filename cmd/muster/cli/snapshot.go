@@ -26,7 +26,7 @@ import (
 // snapshotChunk is the size of the chunks of a snapshot, in bytes.
 const snapshotChunk = 256 << 10
 
-func (a *app) snapshotCommand() *cobra.Command {
+func snapshotCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
 		Short: "Back up and restore the whole cluster",
@@ -37,11 +37,11 @@ and key files.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotInspectCommand(), a.snapshotRestoreCommand())
+	cmd.AddCommand(snapshotSaveCommand(a), snapshotInspectCommand(a), snapshotRestoreCommand(a))
 	return cmd
 }
 
-func (a *app) snapshotSaveCommand() *cobra.Command {
+func snapshotSaveCommand(a *app) *cobra.Command {
 	var overwrite, stale bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
@@ -61,7 +61,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
 	cmd.Flags().BoolVar(&stale, "stale", false, "save what the responding server has, without a quorum")
-	givenKeys := a.snapshotKeyFlags(cmd, true)
+	givenKeys := snapshotKeyFlags(a.env, cmd, true)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
@@ -93,7 +93,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 				return err
 			}
 			a.say("Saved %s.", describeSnapshot(info))
-			a.sayInClear(keys != nil)
+			sayInClear(a, keys != nil)
 			return nil
 		}
 		path := a.env.path(name)
@@ -106,7 +106,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 		if err != nil {
 			return err
 		}
-		a.sayInClear(keys != nil)
+		sayInClear(a, keys != nil)
 		return a.print(info, func(t *table) {
 			t.text("saved %s to %s", describeSnapshot(info), name)
 		})
@@ -178,7 +178,7 @@ func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) error {
 	return nil
 }
 
-func (a *app) snapshotInspectCommand() *cobra.Command {
+func snapshotInspectCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
 		Short: "Check a snapshot file and list its contents",
@@ -189,13 +189,13 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 	}
 	compile := cmd.Flags().Bool("compile", false, "compile every group with this version, list the objects that it would not serve, and exit with 7 if there are any")
 	a.outputFlag(cmd)
-	givenKeys := a.snapshotKeyFlags(cmd, false)
+	givenKeys := snapshotKeyFlags(a.env, cmd, false)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		keys, err := givenKeys()
 		if err != nil {
 			return err
 		}
-		file, err := a.openSnapshot(args[0])
+		file, err := openSnapshot(a.env, args[0])
 		if err != nil {
 			return err
 		}
@@ -205,13 +205,13 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 			return err
 		}
 		if *compile {
-			return a.compileSnapshot(args[0], plain)
+			return compileSnapshot(a, args[0], plain)
 		}
 		kept, groups, err := raftstore.InspectGroups(plain)
 		if err != nil {
 			return &failure{err: fmt.Errorf("%s: %w", args[0], err), code: exitInvalid}
 		}
-		a.sayInClear(encrypted)
+		sayInClear(a, encrypted)
 		info := snapshotInfo(kept)
 		info.Contents = groups
 		return a.print(info, func(t *table) {
@@ -234,7 +234,7 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 	return cmd
 }
 
-func (a *app) snapshotRestoreCommand() *cobra.Command {
+func snapshotRestoreCommand(a *app) *cobra.Command {
 	var yes bool
 	var minEpoch uint64
 	cmd := &cobra.Command{
@@ -254,7 +254,7 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().Uint64Var(&minEpoch, "min-epoch", 0, "raise the epoch to at least this, for data planes that are ahead")
-	givenKeys := a.snapshotKeyFlags(cmd, false)
+	givenKeys := snapshotKeyFlags(a.env, cmd, false)
 	a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
@@ -265,7 +265,7 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 		if err != nil {
 			return err
 		}
-		file, err := a.openSnapshot(name)
+		file, err := openSnapshot(a.env, name)
 		if err != nil {
 			return err
 		}
@@ -355,11 +355,11 @@ func (c *client) restore(ctx context.Context, r io.Reader, minEpoch uint64) (*mu
 	return resp.GetInfo(), nil
 }
 
-func (a *app) openSnapshot(name string) (io.ReadCloser, error) {
+func openSnapshot(env environment, name string) (io.ReadCloser, error) {
 	if name == "-" {
-		return io.NopCloser(a.env.Stdin), nil
+		return io.NopCloser(env.Stdin), nil
 	}
-	file, err := os.Open(a.env.path(name))
+	file, err := os.Open(env.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &failure{err: fmt.Errorf("read snapshot: %w", err), code: exitNotFound}
 	}

@@ -16,7 +16,7 @@ import (
 
 // compileSnapshot compiles every group of a decrypted snapshot and prints a report on each. It fails
 // if a server of this version would not serve an object as it is stored.
-func (a *app) compileSnapshot(name string, plain io.Reader) error {
+func compileSnapshot(a *app, name string, plain io.Reader) error {
 	st, err := raftstore.ReadSnapshot(plain)
 	if err != nil {
 		return &failure{err: fmt.Errorf("%s: %w", name, err), code: exitInvalid}

@@ -25,7 +25,7 @@ type syncing struct {
 	reverted bool
 }
 
-func (a *app) syncCommand() *cobra.Command {
+func syncCommand(a *app) *cobra.Command {
 	s := &syncing{app: a}
 	cmd := &cobra.Command{
 		Use:   "sync FILE|DIR|- ...",
@@ -155,7 +155,7 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 		}
 		s.say("Group %s differed from the files at %s.", c.group, rev(d.Revision))
 	}
-	if err := s.printChanges(c.group, resp, d.Names, s.write.dryRun); err != nil {
+	if err := printChanges(s.app, c.group, resp, d.Names, s.write.dryRun); err != nil {
 		return 0, err
 	}
 	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)

@@ -21,7 +21,7 @@ import (
 	"github.com/musterhq/muster/server/admin"
 )
 
-func (a *app) traceCommand() *cobra.Command {
+func traceCommand(a *app) *cobra.Command {
 	var files fileFlags
 	req := &musterv1.TraceRequestRequest{}
 	cmd := &cobra.Command{

@@ -9,18 +9,18 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func (a *app) upstreamCommand() *cobra.Command {
+func upstreamCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upstream",
 		Short: "Watch the upstream nodes of a group",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.upstreamStatusCommand())
+	cmd.AddCommand(upstreamStatusCommand(a))
 	return cmd
 }
 
-func (a *app) upstreamStatusCommand() *cobra.Command {
+func upstreamStatusCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show which upstream nodes are down, and for which data planes",
@@ -34,24 +34,24 @@ of an upstream without health checks.`,
 	}
 	a.groupFlag(cmd)
 	a.outputFlag(cmd)
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		resp, err := musterv1.NewInspectServiceClient(c.servers).GetUpstreamStatus(cmd.Context(), &musterv1.GetUpstreamStatusRequest{Group: c.group})
 		if err != nil {
 			return c.inspectError(cmd.Context(), err, "muster upstream status")
 		}
-		return a.print(resp, func(t *table) { a.upstreamStatusTable(t, resp) })
+		return a.print(resp, func(t *table) { upstreamStatusTable(a.env, t, resp) })
 	})
 	return cmd
 }
 
-func (a *app) upstreamStatusTable(t *table, resp *musterv1.GetUpstreamStatusResponse) {
+func upstreamStatusTable(env environment, t *table, resp *musterv1.GetUpstreamStatusResponse) {
 	connected := resp.GetReporting() + resp.GetUnknown()
 	switch {
 	case len(resp.GetDown()) > 0:
 		t.header("UPSTREAM", "NODE", "REASON", "SINCE", "DOWN FOR", "DATA PLANES")
 		for _, n := range resp.GetDown() {
 			t.row(upstreamName(n.GetCluster(), n.GetSource(), n.GetSourceName()), orDash(n.GetAddress()), strings.Join(each(n.GetReasons(), downReason), ", "),
-				a.env.ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
+				env.ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
 		}
 		if more := int(resp.GetDownTotal()) - len(resp.GetDown()); more > 0 {
 			t.text("and %d more", more)

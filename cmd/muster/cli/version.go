@@ -50,7 +50,7 @@ func (v buildVersion) String() string {
 	return fmt.Sprintf("muster %s (%s, %s)", v.Version, v.Go, v.Platform)
 }
 
-func (a *app) versionCommand() *cobra.Command {
+func versionCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "version",
 		Short:   "Print the version of this program",

@@ -19,7 +19,7 @@ import (
 // defaultWait is the default time limit of a wait.
 const defaultWait = 30 * time.Second
 
-func (a *app) waitCommand() *cobra.Command {
+func waitCommand(a *app) *cobra.Command {
 	var condition, revision string
 	var minimum uint32
 	var timeout time.Duration

@@ -18,17 +18,17 @@ const xdsPortDistance = 7943 - 7443
 
 // xdsServers returns the given servers, else the xDS ports of the target's servers. It warns if
 // a data plane could not connect to them.
-func (a *app) xdsServers(ctx context.Context, t target, given []string, tls bootstrap.TLS) ([]string, error) {
+func xdsServers(ctx context.Context, a *app, t target, given []string, tls bootstrap.TLS) ([]string, error) {
 	if len(given) > 0 {
 		return given, nil
 	}
-	return a.xdsAddresses(ctx, t, tls != (bootstrap.TLS{}), func(_ failover.Address, port *musterv1.XDSPort) error { return a.checkXDSTLS(port, tls) })
+	return xdsAddresses(ctx, a, t, tls != (bootstrap.TLS{}), func(_ failover.Address, port *musterv1.XDSPort) error { return checkXDSTLS(a, port, tls) })
 }
 
 // clusterXDSAddresses returns the xDS ports of the target's servers, then those of the cluster's other members.
-func (a *app) clusterXDSAddresses(ctx context.Context, t target) ([]string, error) {
+func clusterXDSAddresses(ctx context.Context, a *app, t target) ([]string, error) {
 	var members []string
-	servers, err := a.xdsAddresses(ctx, t, true, func(ep failover.Address, port *musterv1.XDSPort) error {
+	servers, err := xdsAddresses(ctx, a, t, true, func(ep failover.Address, port *musterv1.XDSPort) error {
 		asked, _, _ := net.SplitHostPort(ep.HostPort)
 		for _, member := range port.GetClusterAddresses() {
 			if host, _, _ := net.SplitHostPort(member); !failover.Loopback(host) || failover.Loopback(asked) {
@@ -47,7 +47,7 @@ func (a *app) clusterXDSAddresses(ctx context.Context, t target) ([]string, erro
 
 // xdsAddresses returns the xDS ports of the target's servers. check may refuse one; encrypted says
 // what to assume of a server that does not answer.
-func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
+func xdsAddresses(ctx context.Context, a *app, t target, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
 	c, err := a.dial(ctx, t)
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func guessedXDSPort(ep failover.Address) (*musterv1.XDSPort, error) {
 	return &musterv1.XDSPort{Address: net.JoinHostPort(host, strconv.Itoa(n+xdsPortDistance)), Tls: ep.TLS}, nil
 }
 
-func (a *app) checkXDSTLS(port *musterv1.XDSPort, tls bootstrap.TLS) error {
+func checkXDSTLS(a *app, port *musterv1.XDSPort, tls bootstrap.TLS) error {
 	switch given := tls != (bootstrap.TLS{}); {
 	case port.GetTls() && !given:
 		what := "--xds-ca-file FILE"
