@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/supervisor"
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/agent"
@@ -20,7 +21,7 @@ import (
 	"github.com/musterhq/muster/relay"
 )
 
-func agentCommand(a *app) *cobra.Command {
+func agentCommand(a *cmdline.App) *cobra.Command {
 	var cfg relay.Config
 	var f planeFlags
 	var e agentEnvoy
@@ -46,7 +47,7 @@ those of "muster bootstrap envoy".`,
 			if e.path != "" && cmd.ArgsLenAtDash() == 0 {
 				return nil
 			}
-			return noArgs(cmd, args)
+			return cmdline.NoArgs(cmd, args)
 		},
 	}
 	fl := cmd.Flags()
@@ -58,11 +59,11 @@ those of "muster bootstrap envoy".`,
 	fl.StringVar(&f.manifestFile, "manifest-key-file", "", "PEM file of public keys; each revision must be signed with one of them")
 	f.add(a, cmd, "envoy", "--data-dir")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(cfg.Upstream) == 0 && !f.joining(cfg.DataDir).joins(a.env) || cfg.DataDir == "" {
-			return &usageError{err: usagef("--servers and --data-dir are required; a join token can replace --servers"), try: "muster agent --help"}
+		if len(cfg.Upstream) == 0 && !f.joining(cfg.DataDir).joins(a.Env) || cfg.DataDir == "" {
+			return &cmdline.UsageError{Err: cmdline.Usagef("--servers and --data-dir are required; a join token can replace --servers"), Try: "muster agent --help"}
 		}
 		if host, _, err := net.SplitHostPort(cfg.Addr); !strings.HasPrefix(cfg.Addr, "unix:") && (err != nil || !failover.Loopback(host)) {
-			return usagef("--addr %s is not a loopback host:port or unix:PATH: an agent serves only the local Envoy", cfg.Addr)
+			return cmdline.Usagef("--addr %s is not a loopback host:port or unix:PATH: an agent serves only the local Envoy", cfg.Addr)
 		}
 		if err := e.complete(fl, cfg.OpsAddr); err != nil {
 			return err
@@ -73,9 +74,9 @@ those of "muster bootstrap envoy".`,
 			return err
 		}
 		cfg.Upstream, cfg.Keeper = p.servers, p.keeper
-		cfg.Groups, cfg.ID, cfg.Version, cfg.Logger = []string{p.group}, p.nodeID, a.version, p.log
+		cfg.Groups, cfg.ID, cfg.Version, cfg.Logger = []string{p.group}, p.nodeID, a.Version, p.log
 		cfg.UpstreamTLS, cfg.UpstreamInsecure, cfg.Insecure = p.tls, p.insecure, true
-		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.env.path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store
+		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.Env.Path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store
 		cfg.Agent, cfg.RebalanceAfter = true, -1 // there is no other address to try
 		defer ignoreHangups(cfg.Logger)()
 		return runAgent(a, cmd, cfg, p.keeper, e)
@@ -84,7 +85,7 @@ those of "muster bootstrap envoy".`,
 }
 
 // runAgent runs the relay, the plugins and perhaps the Envoy.
-func runAgent(a *app, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, e agentEnvoy) error {
+func runAgent(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper, e agentEnvoy) error {
 	sockets, opsAddr := cfg.DataDir, cfg.OpsAddr
 	cfg.OpsAddr = "" // served by agentPorts
 	if e.path != "" {
@@ -108,7 +109,7 @@ func runAgent(a *app, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper,
 	cfg.FailingDependencies = func() []*musterv1.FailingDependency { return append(overloadOf(envoy), host.FailingDependencies()...) }
 	r, err := relay.New(cfg)
 	if err != nil {
-		return &failure{err: err, code: exitInvalid, try: cmd.CommandPath() + " --help"}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: cmd.CommandPath() + " --help"}
 	}
 	host = builtin.New(extension.Env{Group: cfg.Groups[0], NodeID: cfg.ID, Logger: cfg.Logger, Metrics: r.Metrics(), Control: r.Conn})
 	plugins := agent.Start(host)
@@ -116,34 +117,34 @@ func runAgent(a *app, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper,
 	given := e.AgentSocket != ""
 	e.AgentSocket = cmp.Or(e.AgentSocket, filepath.Join(sockets, "agent.sock"))
 	if given {
-		e.AgentSocket = a.env.path(e.AgentSocket)
+		e.AgentSocket = a.Env.Path(e.AgentSocket)
 	}
 	if err := plugins.Listen(e.AgentSocket); err != nil {
 		if given {
-			return &failure{err: errors.Join(err, r.Close()), code: exitInvalid, try: "another --socket"}
+			return &cmdline.Failure{Err: errors.Join(err, r.Close()), Code: cmdline.ExitInvalid, Try: "another --socket"}
 		}
 		// The data directory may be read-only, or its path too long for a socket.
 		cfg.Logger.Error("the agent cannot run plugins; choose another path with --socket", "error", err)
 		e.AgentSocket = ""
 	}
 	if e.path != "" {
-		envoy = e.supervise(a.env, r, cfg, host)
+		envoy = e.supervise(a.Env, r, cfg, host)
 	}
 	ports := agentPorts{log: cfg.Logger}
 	defer ports.close()
 	if err := ports.open(r, opsAddr, envoy, e.AdminPort); err != nil {
-		return &failure{err: errors.Join(err, r.Close()), code: exitInvalid, try: "another port"}
+		return &cmdline.Failure{Err: errors.Join(err, r.Close()), Code: cmdline.ExitInvalid, Try: "another port"}
 	}
 	run := func(ctx context.Context) error { return renewing(ctx, keeper, r.Run) }
 	if envoy != nil {
-		a.say("Agent %s runs %s. Ctrl-C stops both.", cfg.ID, e.path)
+		a.Say("Agent %s runs %s. Ctrl-C stops both.", cfg.ID, e.path)
 		err = runWithEnvoy(cmd.Context(), run, envoy.Run)
 	} else {
-		a.say("Agent %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
+		a.Say("Agent %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
 		err = run(cmd.Context())
 	}
 	if err != nil {
-		return &failure{err: err, code: exitUnavailable}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 	}
 	return nil
 }

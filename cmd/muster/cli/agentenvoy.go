@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/sockets"
 	"github.com/musterhq/muster/cmd/muster/supervisor"
 	"github.com/musterhq/muster/extension"
@@ -50,14 +51,14 @@ func (e *agentEnvoy) complete(fl *pflag.FlagSet, opsAddr string) error {
 		return err
 	}
 	if e.path == "" && len(e.Labels) > 0 {
-		return usagef("--label needs --envoy; for an Envoy that you run yourself, pass it to `muster bootstrap envoy`")
+		return cmdline.Usagef("--label needs --envoy; for an Envoy that you run yourself, pass it to `muster bootstrap envoy`")
 	}
 	return checkEnvoyFlags(e.Envoy)
 }
 
 func checkShutdownFlags(delay, drain time.Duration) error {
 	if delay < 0 || drain <= 0 {
-		return usagef("--shutdown-delay must not be negative, and --drain-time must be greater than 0")
+		return cmdline.Usagef("--shutdown-delay must not be negative, and --drain-time must be greater than 0")
 	}
 	return nil
 }
@@ -75,10 +76,10 @@ func socketDir(dataDir string) (dir string, remove func(), err error) {
 }
 
 // supervise returns the supervisor of an agent's Envoy.
-func (e agentEnvoy) supervise(env environment, r *relay.Relay, cfg relay.Config, host *extension.Host) *supervisor.Supervisor {
+func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config, host *extension.Host) *supervisor.Supervisor {
 	e.Group, e.NodeID, e.Servers = cfg.Groups[0], cfg.ID, []string{cfg.Addr}
 	if strings.Contains(e.path, "/") {
-		e.path = env.path(e.path)
+		e.path = env.Path(e.path)
 	}
 	var configured func() bool
 	if e.requireRevision {

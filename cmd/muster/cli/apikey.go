@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
@@ -73,7 +74,7 @@ type keyFileFlags struct {
 	config, dataDir, file string
 }
 
-func apiKeyCommand(a *app) *cobra.Command {
+func apiKeyCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "api-key",
 		Short: "Create, list, rotate and revoke API keys",
@@ -83,7 +84,7 @@ func apiKeyCommand(a *app) *cobra.Command {
 			"which you select with --data-dir, --config, --api-keys-file or the environment. If no server\n" +
 			"is configured, the default is that of " + systemConfig + ". Run the command as root or as the server's user.\n" +
 			"The server applies a change within seconds. Each server has its own key file.",
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(apiKeyCreateCommand(a), apiKeyListCommand(a), apiKeyRotateCommand(a), apiKeyRevokeCommand(a), apiKeyImportCommand(a))
@@ -100,17 +101,17 @@ func (f *keyFileFlags) add(cmd *cobra.Command) {
 
 // inFile reports whether a command is about a key file, not about the cluster: flags say so, else
 // the environment, else there is only the file.
-func (f keyFileFlags) inFile(a *app) bool {
+func (f keyFileFlags) inFile(a *cmdline.App) bool {
 	if f != (keyFileFlags{}) {
 		return true
 	}
 	if a.Addr != "" || a.APIKeyFile != "" || a.ContextName != "" {
 		return false
 	}
-	if a.env.getenv("MUSTER_CONFIG") != "" || a.env.getenv("MUSTER_DATA_DIR") != "" || a.env.getenv("MUSTER_API_KEYS_FILE") != "" {
+	if a.Env.Getenv("MUSTER_CONFIG") != "" || a.Env.Getenv("MUSTER_DATA_DIR") != "" || a.Env.Getenv("MUSTER_API_KEYS_FILE") != "" {
 		return true
 	}
-	if saved, err := a.env.profile().Selected(a.ContextName); err != nil || saved.Addr != "" || a.env.getenv("MUSTER_ADDR") != "" || a.env.getenv("MUSTER_API_KEY") != "" {
+	if saved, err := a.Env.Profile().Selected(a.ContextName); err != nil || saved.Addr != "" || a.Env.Getenv("MUSTER_ADDR") != "" || a.Env.Getenv("MUSTER_API_KEY") != "" {
 		return false
 	}
 	_, err := os.Stat(systemConfig)
@@ -118,11 +119,11 @@ func (f keyFileFlags) inFile(a *app) bool {
 }
 
 // path finds the file as the server does.
-func (f keyFileFlags) path(env environment, cmd *cobra.Command) (string, error) {
-	if f == (keyFileFlags{}) && env.getenv("MUSTER_CONFIG") == "" &&
-		env.getenv("MUSTER_DATA_DIR") == "" && env.getenv("MUSTER_API_KEYS_FILE") == "" {
+func (f keyFileFlags) path(env cmdline.Env, cmd *cobra.Command) (string, error) {
+	if f == (keyFileFlags{}) && env.Getenv("MUSTER_CONFIG") == "" &&
+		env.Getenv("MUSTER_DATA_DIR") == "" && env.Getenv("MUSTER_API_KEYS_FILE") == "" {
 		if _, err := os.Stat(systemConfig); err != nil {
-			return "", &usageError{err: errors.New("no server key file is specified"), try: cmd.CommandPath() + " --data-dir DIR, the directory that the server was started with"}
+			return "", &cmdline.UsageError{Err: errors.New("no server key file is specified"), Try: cmd.CommandPath() + " --data-dir DIR, the directory that the server was started with"}
 		}
 		f.config = systemConfig
 	}
@@ -138,11 +139,11 @@ func (f keyFileFlags) path(env environment, cmd *cobra.Command) (string, error) 
 		return file, nil
 	}
 	if v["data_dir"] == "" {
-		return "", usagef("%s sets neither data_dir nor api_keys_file", f.config)
+		return "", cmdline.Usagef("%s sets neither data_dir nor api_keys_file", f.config)
 	}
-	dir := env.path(v["data_dir"])
+	dir := env.Path(v["data_dir"])
 	if _, err := os.Stat(dir); err != nil {
-		return "", &failure{err: fmt.Errorf("the server's data directory: %w", err), code: exitNotFound}
+		return "", &cmdline.Failure{Err: fmt.Errorf("the server's data directory: %w", err), Code: cmdline.ExitNotFound}
 	}
 	return filepath.Join(dir, "api-keys.json"), nil
 }
@@ -154,7 +155,7 @@ type grantFlags struct {
 	allGroups             bool
 }
 
-func (f *grantFlags) add(a *app, cmd *cobra.Command) {
+func (f *grantFlags) add(a *cmdline.App, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.role, "role", "", strings.Join(auth.RoleNames(), ", ")+" (required)")
 	cmd.Flags().StringSliceVarP(&f.groups, "group", "g", nil, "group to which the role applies; may be repeated")
 	cmd.Flags().StringSliceVar(&f.labels, "selector", nil, "apply the role to groups with these labels, such as team=a")
@@ -162,14 +163,14 @@ func (f *grantFlags) add(a *app, cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.rules, "allow", nil, "additional permissions in those groups, as VERB:KIND, such as write:route")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.RoleNames(), cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("group", func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-		return a.completeGroups(cmd, nil, typed)
+		return a.CompleteGroups(cmd, nil, typed)
 	})
 }
 
 func (f *grantFlags) grant() (*musterv1.Grant, error) {
 	role, err := auth.ParseRole(f.role)
 	if err != nil {
-		return nil, usagef("--role %q is not one of %s", f.role, strings.Join(auth.RoleNames(), ", "))
+		return nil, cmdline.Usagef("--role %q is not one of %s", f.role, strings.Join(auth.RoleNames(), ", "))
 	}
 	g := &musterv1.Grant{Role: musterv1.Role(role), Groups: f.groups, AllGroups: f.allGroups}
 	if g.Labels, err = parseLabels(f.labels); err != nil {
@@ -182,19 +183,19 @@ func (f *grantFlags) grant() (*musterv1.Grant, error) {
 		}
 	}
 	if chosen != 1 {
-		return nil, usagef("one of --group, --selector and --all-groups is required: the context's group is not used for keys")
+		return nil, cmdline.Usagef("one of --group, --selector and --all-groups is required: the context's group is not used for keys")
 	}
 	for _, text := range f.rules {
 		rule, err := auth.ParseRule(text)
 		if err != nil {
-			return nil, usagef("--allow: %s", err)
+			return nil, cmdline.Usagef("--allow: %s", err)
 		}
 		g.Rules = append(g.Rules, rule)
 	}
 	return g, nil
 }
 
-func apiKeyCreateCommand(a *app) *cobra.Command {
+func apiKeyCreateCommand(a *cmdline.App) *cobra.Command {
 	var where keyFileFlags
 	var may grantFlags
 	var expires string
@@ -209,16 +210,16 @@ manage API keys. Groups outside a key's scope are invisible to its holder.`,
 		Example: `  muster api-key create shop-ci --role editor --group shop --expires 90d
   muster api-key create router --role viewer --group shop --allow write:route,delete:route
   muster api-key create ann --role admin --all-groups --data-dir /var/lib/muster`,
-		Args: exactArgs("NAME"),
+		Args: cmdline.ExactArgs("NAME"),
 	}
 	where.add(cmd)
 	may.add(a, cmd)
 	cmd.Flags().StringVar(&expires, "expires", "", "how long the key is valid, such as 12h or 90d (default: until it is revoked)")
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		key := &musterv1.ApiKey{Name: args[0]}
 		if err := auth.CheckKeyName(key.GetName()); err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
 		var err error
 		if key.Grant, err = may.grant(); err != nil {
@@ -229,12 +230,12 @@ manage API keys. Groups outside a key's scope are invisible to its holder.`,
 			if err != nil {
 				return err
 			}
-			key.ExpiresAt = timestamppb.New(a.env.Now().Add(life))
+			key.ExpiresAt = timestamppb.New(a.Env.Now().Add(life))
 		}
 		secret := auth.GenerateKey()
 		kept := "the cluster"
 		if where.inFile(a) {
-			kept, err = where.create(a.env, cmd, key, secret)
+			kept, err = where.create(a.Env, cmd, key, secret)
 		} else {
 			err = createInCluster(cmd.Context(), a, key, secret)
 		}
@@ -243,34 +244,34 @@ manage API keys. Groups outside a key's scope are invisible to its holder.`,
 		}
 		info := infoOfKey(key)
 		info.Key = secret
-		return a.print(info, func(t *table) {
-			t.text("%s", secret)
+		return a.Print(info, func(t *cmdline.Table) {
+			t.Text("%s", secret)
 			of := "groups " + info.groups()
 			if info.AllGroups {
 				of = "all groups"
 			}
-			a.say("Key %q, %s of %s, is stored as a hash in %s.", key.GetName(), info.Role, of, kept)
+			a.Say("Key %q, %s of %s, is stored as a hash in %s.", key.GetName(), info.Role, of, kept)
 		})
 	}
 	return cmd
 }
 
-func createInCluster(ctx context.Context, a *app, key *musterv1.ApiKey, secret string) error {
+func createInCluster(ctx context.Context, a *cmdline.App, key *musterv1.ApiKey, secret string) error {
 	c, err := connect(a)
 	if err != nil {
 		return err
 	}
-	defer c.close()
+	defer c.Close()
 	hash := sha256.Sum256([]byte(secret))
 	key.Sha256 = hash[:]
-	_, err = c.access.CreateApiKey(ctx, &musterv1.CreateApiKeyRequest{Key: key})
+	_, err = c.Access.CreateApiKey(ctx, &musterv1.CreateApiKeyRequest{Key: key})
 	if status.Code(err) == codes.AlreadyExists {
-		return &failure{err: err, code: exitConflict, try: "another name; or muster api-key rotate " + shellQuote(key.GetName())}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "another name; or muster api-key rotate " + cmdline.ShellQuote(key.GetName())}
 	}
 	return noGroup(err)
 }
 
-func (where keyFileFlags) create(env environment, cmd *cobra.Command, key *musterv1.ApiKey, secret string) (string, error) {
+func (where keyFileFlags) create(env cmdline.Env, cmd *cobra.Command, key *musterv1.ApiKey, secret string) (string, error) {
 	file, err := where.path(env, cmd)
 	if err != nil {
 		return "", err
@@ -284,8 +285,8 @@ func (where keyFileFlags) create(env environment, cmd *cobra.Command, key *muste
 	}
 	return file, auth.EditKeys(file, func(keys []auth.Key) ([]auth.Key, error) {
 		if slices.ContainsFunc(keys, func(k auth.Key) bool { return k.Name == added.Name }) {
-			return nil, &failure{err: fmt.Errorf("a key %q already exists", added.Name), code: exitConflict,
-				try: "another name; or muster api-key revoke " + shellQuote(added.Name)}
+			return nil, &cmdline.Failure{Err: fmt.Errorf("a key %q already exists", added.Name), Code: cmdline.ExitConflict,
+				Try: "another name; or muster api-key revoke " + cmdline.ShellQuote(added.Name)}
 		}
 		return append(keys, added), nil
 	})
@@ -300,10 +301,10 @@ func parseDays(flag, s string) (time.Duration, error) {
 	} else if d, err := time.ParseDuration(s); err == nil && d > 0 {
 		return d, nil
 	}
-	return 0, usagef("%s %q is not a duration such as 12h or 90d", flag, s)
+	return 0, cmdline.Usagef("%s %q is not a duration such as 12h or 90d", flag, s)
 }
 
-func apiKeyListCommand(a *app) *cobra.Command {
+func apiKeyListCommand(a *cmdline.App) *cobra.Command {
 	var where keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "list",
@@ -312,39 +313,39 @@ func apiKeyListCommand(a *app) *cobra.Command {
 responding server. The last use is accurate to the hour, and is not tracked for keys in
 files.`,
 		Example: "  muster api-key list\n  muster api-key list --data-dir /var/lib/muster",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
 	where.add(cmd)
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		infos, err := listKeys(a, cmd, where)
 		if err != nil {
 			return err
 		}
-		return a.print(infos, func(t *table) {
-			t.header("NAME", "ROLE", "GROUPS", "EXPIRES", "LAST USED", "KEPT IN")
+		return a.Print(infos, func(t *cmdline.Table) {
+			t.Header("NAME", "ROLE", "GROUPS", "EXPIRES", "LAST USED", "KEPT IN")
 			for _, i := range infos {
 				expires, used, kept := "never", "-", "cluster"
 				if i.ExpiresAt != nil {
-					expires = "in " + shortDuration(i.ExpiresAt.Sub(a.env.Now()))
-					if !i.ExpiresAt.After(a.env.Now()) {
+					expires = "in " + cmdline.ShortDuration(i.ExpiresAt.Sub(a.Env.Now()))
+					if !i.ExpiresAt.After(a.Env.Now()) {
 						expires = "expired"
 					}
 				}
 				if i.UsedAt != nil {
-					used = a.env.ago(timestamppb.New(*i.UsedAt))
+					used = a.Env.Ago(timestamppb.New(*i.UsedAt))
 				}
 				if i.InFile {
 					kept = "file"
 				}
-				t.row(i.Name, i.roles(), i.groups(), expires, used, kept)
+				t.Row(i.Name, i.roles(), i.groups(), expires, used, kept)
 			}
 		})
 	}
 	return cmd
 }
 
-func listKeys(a *app, cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, error) {
+func listKeys(a *cmdline.App, cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, error) {
 	infos := []apiKeyInfo{}
 	fromFile := func(k *musterv1.ApiKey) {
 		info := infoOfKey(k)
@@ -352,7 +353,7 @@ func listKeys(a *app, cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, err
 		infos = append(infos, info)
 	}
 	if where.inFile(a) {
-		file, err := where.path(a.env, cmd)
+		file, err := where.path(a.Env, cmd)
 		if err != nil {
 			return nil, err
 		}
@@ -369,8 +370,8 @@ func listKeys(a *app, cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, err
 	if err != nil {
 		return nil, err
 	}
-	defer c.close()
-	resp, err := c.access.ListApiKeys(cmd.Context(), &musterv1.ListApiKeysRequest{})
+	defer c.Close()
+	resp, err := c.Access.ListApiKeys(cmd.Context(), &musterv1.ListApiKeysRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -383,7 +384,7 @@ func listKeys(a *app, cmd *cobra.Command, where keyFileFlags) ([]apiKeyInfo, err
 	return infos, nil
 }
 
-func apiKeyRotateCommand(a *app) *cobra.Command {
+func apiKeyRotateCommand(a *cmdline.App) *cobra.Command {
 	var overlap string
 	cmd := &cobra.Command{
 		Use:   "rotate NAME",
@@ -392,10 +393,10 @@ func apiKeyRotateCommand(a *app) *cobra.Command {
 remains valid for an overlap period, so that its users can switch. The new key has the same
 lifetime as the old one.`,
 		Example: "  muster api-key rotate shop-ci --overlap 2d",
-		Args:    exactArgs("NAME"),
+		Args:    cmdline.ExactArgs("NAME"),
 	}
 	cmd.Flags().StringVar(&overlap, "overlap", "1d", "how long the old key remains valid; 0 ends it at once")
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		both, err := parseOverlap(overlap)
 		if err != nil {
@@ -403,7 +404,7 @@ lifetime as the old one.`,
 		}
 		secret := auth.GenerateKey()
 		hash := sha256.Sum256([]byte(secret))
-		resp, err := c.access.RotateApiKey(cmd.Context(), &musterv1.RotateApiKeyRequest{
+		resp, err := c.Access.RotateApiKey(cmd.Context(), &musterv1.RotateApiKeyRequest{
 			Name: args[0], Sha256: hash[:], Overlap: durationpb.New(both),
 		})
 		if err != nil {
@@ -411,13 +412,13 @@ lifetime as the old one.`,
 		}
 		info := infoOfKey(resp.GetKey())
 		info.Key = secret
-		return a.print(info, func(t *table) {
-			t.text("%s", secret)
+		return a.Print(info, func(t *cmdline.Table) {
+			t.Text("%s", secret)
 			if both == 0 {
-				a.say("The old key %q is no longer valid.", args[0])
+				a.Say("The old key %q is no longer valid.", args[0])
 				return
 			}
-			a.say("The old key %q remains valid for another %s.", args[0], shortDuration(both))
+			a.Say("The old key %q remains valid for another %s.", args[0], cmdline.ShortDuration(both))
 		})
 	})
 	return cmd
@@ -434,12 +435,12 @@ func parseOverlap(s string) (time.Duration, error) {
 // noKey adds a suggestion to "not found".
 func noKey(err error) error {
 	if status.Code(err) == codes.NotFound {
-		return &failure{err: err, code: exitNotFound, try: "muster api-key list; muster api-key import adds keys from files to the cluster"}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitNotFound, Try: "muster api-key list; muster api-key import adds keys from files to the cluster"}
 	}
 	return err
 }
 
-func apiKeyRevokeCommand(a *app) *cobra.Command {
+func apiKeyRevokeCommand(a *cmdline.App) *cobra.Command {
 	var where keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "revoke NAME",
@@ -447,7 +448,7 @@ func apiKeyRevokeCommand(a *app) *cobra.Command {
 		Long: `Revoke an API key and its predecessors. All servers of the cluster refuse it from then on,
 including copies in their key files.`,
 		Example: "  muster api-key revoke shop-ci",
-		Args:    exactArgs("NAME"),
+		Args:    cmdline.ExactArgs("NAME"),
 	}
 	where.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -455,18 +456,18 @@ including copies in their key files.`,
 			return where.revoke(a, cmd, args[0])
 		}
 		return connected(a, func(cmd *cobra.Command, args []string, c *client) error {
-			if _, err := c.access.RevokeApiKey(cmd.Context(), &musterv1.RevokeApiKeyRequest{Name: args[0]}); err != nil {
+			if _, err := c.Access.RevokeApiKey(cmd.Context(), &musterv1.RevokeApiKeyRequest{Name: args[0]}); err != nil {
 				return noKey(err)
 			}
-			a.say("Key %q is revoked.", args[0])
+			a.Say("Key %q is revoked.", args[0])
 			return nil
 		})(cmd, args)
 	}
 	return cmd
 }
 
-func (where keyFileFlags) revoke(a *app, cmd *cobra.Command, name string) error {
-	file, err := where.path(a.env, cmd)
+func (where keyFileFlags) revoke(a *cmdline.App, cmd *cobra.Command, name string) error {
+	file, err := where.path(a.Env, cmd)
 	if err != nil {
 		return err
 	}
@@ -474,21 +475,21 @@ func (where keyFileFlags) revoke(a *app, cmd *cobra.Command, name string) error 
 		left := slices.DeleteFunc(slices.Clone(keys), func(k auth.Key) bool { return k.Name == name })
 		switch {
 		case len(left) == len(keys):
-			return nil, &failure{err: fmt.Errorf("%s has no key %q", file, name), code: exitNotFound, try: "muster api-key list"}
+			return nil, &cmdline.Failure{Err: fmt.Errorf("%s has no key %q", file, name), Code: cmdline.ExitNotFound, Try: "muster api-key list"}
 		case len(left) == 0:
-			return nil, &failure{err: fmt.Errorf("%q is the only key, and a server must have one", name), code: exitConflict,
-				try: "muster api-key create NAME --role admin --all-groups, then revoke this one"}
+			return nil, &cmdline.Failure{Err: fmt.Errorf("%q is the only key, and a server must have one", name), Code: cmdline.ExitConflict,
+				Try: "muster api-key create NAME --role admin --all-groups, then revoke this one"}
 		}
 		return left, nil
 	})
 	if err != nil {
 		return err
 	}
-	a.say("Key %q is removed from %s; running servers that use this file refuse the key within seconds.", name, file)
+	a.Say("Key %q is removed from %s; running servers that use this file refuse the key within seconds.", name, file)
 	return nil
 }
 
-func apiKeyImportCommand(a *app) *cobra.Command {
+func apiKeyImportCommand(a *cmdline.App) *cobra.Command {
 	var where keyFileFlags
 	cmd := &cobra.Command{
 		Use:   "import",
@@ -496,11 +497,11 @@ func apiKeyImportCommand(a *app) *cobra.Command {
 		Long: `Import the API keys of a server's key file into the cluster. All servers then accept them
 and track their last use, and they can be rotated and revoked. The file is not modified.`,
 		Example: "  muster api-key import --data-dir /var/lib/muster",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
 	where.add(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		file, err := where.path(a.env, cmd)
+		file, err := where.path(a.Env, cmd)
 		if err != nil {
 			return err
 		}
@@ -511,12 +512,12 @@ and track their last use, and they can be rotated and revoked. The file is not m
 		for _, k := range keys {
 			key := k.Proto()
 			key.Sha256 = k.Hash[:]
-			_, err := c.access.CreateApiKey(cmd.Context(), &musterv1.CreateApiKeyRequest{Key: key})
+			_, err := c.Access.CreateApiKey(cmd.Context(), &musterv1.CreateApiKeyRequest{Key: key})
 			switch {
 			case err == nil:
-				a.say("Key %q is imported.", k.Name)
+				a.Say("Key %q is imported.", k.Name)
 			case status.Code(err) == codes.AlreadyExists:
-				a.say("Key %q is skipped: the cluster already has it, has revoked it, or has another key with this name.", k.Name)
+				a.Say("Key %q is skipped: the cluster already has it, has revoked it, or has another key with this name.", k.Name)
 			default:
 				return err
 			}

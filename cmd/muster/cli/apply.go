@@ -8,11 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/resource"
 )
 
-func applyCommand(a *app) *cobra.Command {
+func applyCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var w writeFlags
 	var part scopeFlags
@@ -40,8 +41,8 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 	w.addRollout(cmd, true)
 	part.add(cmd)
 	cmd.Flags().BoolVar(&files.skipInvalid, "skip-invalid", false, "apply the valid resources, close the invalid routes, and list the problems")
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := part.parse(); err != nil {
 			return err
@@ -55,7 +56,7 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		if err := part.Restrict(cmd.Context(), c, src, false); err != nil {
 			return err
 		}
@@ -70,7 +71,7 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 		if err != nil {
 			return err
 		}
-		if err := printChanges(a, c.group, done.Response, done.Names, w.dryRun); err != nil {
+		if err := printChanges(a, c.Group, done.Response, done.Names, w.dryRun); err != nil {
 			return err
 		}
 		return w.waitFor(cmd.Context(), c, done.Response)
@@ -84,8 +85,8 @@ func (c *client) applyValid(ctx context.Context, src *apply.Source, opts apply.O
 	if err != nil {
 		return err
 	}
-	printProblems(c.app.env.Stderr, done.Problems)
-	answer, err := messageJSON(done.Response)
+	cmdline.PrintProblems(c.App.Env.Stderr, done.Problems)
+	answer, err := cmdline.MessageJSON(done.Response)
 	if err != nil {
 		return err
 	}
@@ -97,13 +98,13 @@ func (c *client) applyValid(ctx context.Context, src *apply.Source, opts apply.O
 		return err
 	}
 	answer = slices.Concat(bytes.TrimSuffix(answer, []byte("}")), []byte(","), more[1:])
-	err = c.app.print(json.RawMessage(answer), func(t *table) {
-		changesTable(c.group, done.Response, done.Names, w.dryRun)(t)
+	err = c.App.Print(json.RawMessage(answer), func(t *cmdline.Table) {
+		changesTable(c.Group, done.Response, done.Names, w.dryRun)(t)
 		if done.Skipped > 0 {
-			t.text("%s skipped", plural(done.Skipped, "resource"))
+			t.Text("%s skipped", cmdline.Plural(done.Skipped, "resource"))
 		}
 		for _, key := range done.Closed {
-			t.text("%s is closed", done.Names.Of(key))
+			t.Text("%s is closed", done.Names.Of(key))
 		}
 	})
 	if err != nil {
@@ -112,5 +113,5 @@ func (c *client) applyValid(ctx context.Context, src *apply.Source, opts apply.O
 	if err := w.waitFor(ctx, c, done.Response); err != nil || !done.NoneValid {
 		return err
 	}
-	return usagef("no resource is valid")
+	return cmdline.Usagef("no resource is valid")
 }

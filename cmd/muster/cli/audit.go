@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/audit"
 	"github.com/musterhq/muster/server/auth"
@@ -17,7 +18,7 @@ import (
 // followEvery is how often --follow asks for new records.
 const followEvery = time.Second
 
-func auditCommand(a *app) *cobra.Command {
+func auditCommand(a *cmdline.App) *cobra.Command {
 	req := &musterv1.ListAuditRecordsRequest{}
 	var since string
 	var follow bool
@@ -33,7 +34,7 @@ aggregated over ten minutes.`,
 		Example: `  muster audit -g shop --since 7d
   muster audit --action delete-group,commit --author ann -o json
   muster audit --result refused --follow`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	f := cmd.Flags()
 	f.StringSliceVarP(&req.Groups, "group", "g", nil, "only these groups, by id or name (default: all)")
@@ -43,31 +44,31 @@ aggregated over ten minutes.`,
 	f.StringVar(&since, "since", "", "start time: a duration such as 12h or 7d, or a time such as 2026-01-31T08:00:00Z")
 	f.Uint32Var(&req.Limit, "limit", 100, "number of most recent records to show; 0 shows all")
 	f.BoolVarP(&follow, "follow", "f", false, "stream new records until interrupted; with -o json, one per line")
-	a.outputFlag(cmd)
-	_ = cmd.RegisterFlagCompletionFunc("group", a.completeGroups)
+	a.OutputFlag(cmd)
+	_ = cmd.RegisterFlagCompletionFunc("group", a.CompleteGroups)
 	_ = cmd.RegisterFlagCompletionFunc("action", cobra.FixedCompletions(auth.Actions(), cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("result", cobra.FixedCompletions(auth.Results(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		if follow && a.output == "yaml" {
-			return usagef("--follow prints a table or json, not yaml")
+		if follow && a.Output == "yaml" {
+			return cmdline.Usagef("--follow prints a table or json, not yaml")
 		}
 		if since != "" {
 			from, err := time.Parse(time.RFC3339, since)
 			if err != nil {
 				ago, err := parseDays("--since", since)
 				if err != nil {
-					return usagef("--since %q is neither a duration such as 12h or 7d nor a time such as 2026-01-31T08:00:00Z", since)
+					return cmdline.Usagef("--since %q is neither a duration such as 12h or 7d nor a time such as 2026-01-31T08:00:00Z", since)
 				}
-				from = a.env.Now().Add(-ago)
+				from = a.Env.Now().Add(-ago)
 			}
 			req.Since = timestamppb.New(from)
 		}
-		resp, err := c.access.ListAuditRecords(cmd.Context(), req)
+		resp, err := c.Access.ListAuditRecords(cmd.Context(), req)
 		if err != nil {
 			return err
 		}
 		if resp.GetMore() {
-			a.say("Only the newest %d are shown; see --limit.", req.GetLimit())
+			a.Say("Only the newest %d are shown; see --limit.", req.GetLimit())
 		}
 		if follow {
 			return followRecords(cmd.Context(), a, c, req, resp)
@@ -76,15 +77,15 @@ aggregated over ten minutes.`,
 		for _, r := range resp.GetRecords() {
 			entries = append(entries, audit.EntryOf(r))
 		}
-		return a.print(entries, func(t *table) { recordTable(t, true, resp.GetRecords()) })
+		return a.Print(entries, func(t *cmdline.Table) { recordTable(t, true, resp.GetRecords()) })
 	})
 	return cmd
 }
 
 // recordTable adds a row for each record.
-func recordTable(t *table, header bool, records []*musterv1.AuditRecord) {
+func recordTable(t *cmdline.Table, header bool, records []*musterv1.AuditRecord) {
 	if header {
-		t.header("WHEN", "AUTHOR", "FROM", "ACTION", "GROUP", "REVISION", "RESULT", "DETAIL")
+		t.Header("WHEN", "AUTHOR", "FROM", "ACTION", "GROUP", "REVISION", "RESULT", "DETAIL")
 	}
 	for _, r := range records {
 		revision := "-"
@@ -95,13 +96,13 @@ func recordTable(t *table, header bool, records []*musterv1.AuditRecord) {
 		if r.GetTimes() > 1 {
 			detail = fmt.Sprintf("%d times: %s", r.GetTimes(), detail)
 		}
-		t.row(r.GetAt().AsTime().Format(time.DateTime+"Z"), orDash(r.GetAuthor()), orDash(r.GetAddress()), r.GetAction(), orDash(r.GetGroup()),
+		t.Row(r.GetAt().AsTime().Format(time.DateTime+"Z"), cmdline.OrDash(r.GetAuthor()), cmdline.OrDash(r.GetAddress()), r.GetAction(), cmdline.OrDash(r.GetGroup()),
 			revision, r.GetResult(), detail)
 	}
 }
 
 // followRecords prints an answer and then what is added after it, until ctx ends.
-func followRecords(ctx context.Context, a *app, c *client, req *musterv1.ListAuditRecordsRequest, resp *musterv1.ListAuditRecordsResponse) error {
+func followRecords(ctx context.Context, a *cmdline.App, c *client, req *musterv1.ListAuditRecordsRequest, resp *musterv1.ListAuditRecordsResponse) error {
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
 	req.Limit = 0
@@ -116,7 +117,7 @@ func followRecords(ctx context.Context, a *app, c *client, req *musterv1.ListAud
 		}
 		var err error
 		req.After = resp.GetPosition()
-		if resp, err = c.access.ListAuditRecords(ctx, req); ctx.Err() != nil {
+		if resp, err = c.Access.ListAuditRecords(ctx, req); ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
@@ -124,13 +125,13 @@ func followRecords(ctx context.Context, a *app, c *client, req *musterv1.ListAud
 	}
 }
 
-func printRecords(a *app, header bool, records []*musterv1.AuditRecord) error {
-	if a.output != "json" {
-		t := &table{}
+func printRecords(a *cmdline.App, header bool, records []*musterv1.AuditRecord) error {
+	if a.Output != "json" {
+		t := &cmdline.Table{}
 		recordTable(t, header, records)
-		return t.flush(a.env.Stdout)
+		return t.Flush(a.Env.Stdout)
 	}
-	out := json.NewEncoder(a.env.Stdout)
+	out := json.NewEncoder(a.Env.Stdout)
 	for _, r := range records {
 		if err := out.Encode(audit.EntryOf(r)); err != nil {
 			return err

@@ -5,22 +5,23 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
 
-func authCommand(a *app) *cobra.Command {
+func authCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "auth",
 		Short: "Check your permissions",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(canICommand(a))
 	return cmd
 }
 
-func canICommand(a *app) *cobra.Command {
+func canICommand(a *cmdline.App) *cobra.Command {
 	var why, allGroups bool
 	cmd := &cobra.Command{
 		Use:   "can-i VERB KIND",
@@ -33,21 +34,21 @@ of a group's objects, * for all of them, group, data-plane, join-token, quota, a
 cluster, server, snapshot, api-key, ca, connection.`,
 		Example: `  muster auth can-i write routes -g shop
   muster auth can-i write groups --all-groups --why   # create them`,
-		Args: exactArgs("VERB", "KIND"),
+		Args: cmdline.ExactArgs("VERB", "KIND"),
 	}
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.Flags().BoolVar(&allGroups, "all-groups", false, "check for all current and future groups")
 	cmd.Flags().BoolVar(&why, "why", false, "also show the deciding role or rule")
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		action, err := auth.ParseAction(args[0], args[1])
 		if err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
-		req := &musterv1.CanIRequest{Verb: action.Verb, Kind: action.Kind, Group: c.group}
+		req := &musterv1.CanIRequest{Verb: action.Verb, Kind: action.Kind, Group: c.Group}
 		if allGroups || action.OfCluster() {
 			req.Group = ""
 		}
-		resp, err := c.access.CanI(cmd.Context(), req)
+		resp, err := c.Access.CanI(cmd.Context(), req)
 		if err != nil {
 			return noGroup(err)
 		}
@@ -58,9 +59,9 @@ cluster, server, snapshot, api-key, ca, connection.`,
 		if why {
 			answer += ": " + resp.GetWhy()
 		}
-		fmt.Fprintln(a.env.Stdout, shown(answer))
+		fmt.Fprintln(a.Env.Stdout, cmdline.Shown(answer))
 		if !resp.GetAllowed() {
-			return errDifferent
+			return cmdline.ErrDifferent
 		}
 		return nil
 	})

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane/bucket"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/server"
@@ -23,23 +24,23 @@ func backupSettings() []setting {
 	}
 }
 
-func backupConfig(a *app, v settingValues) (server.Backups, error) {
+func backupConfig(a *cmdline.App, v settingValues) (server.Backups, error) {
 	b := server.Backups{Interval: v.duration("backup_interval"), Keep: int(v.number("backup_keep"))}
 	where, recipient := v["backup_store"], v["backup_recipient"]
 	switch {
 	case where == "" && recipient == "":
 		return server.Backups{}, nil
 	case where == "" || recipient == "":
-		return b, &usageError{err: errors.New("backup_store and backup_recipient must be set together"), try: "age-keygen -o backup.key, which prints the public key; see docs/backup.md"}
+		return b, &cmdline.UsageError{Err: errors.New("backup_store and backup_recipient must be set together"), Try: "age-keygen -o backup.key, which prints the public key; see docs/backup.md"}
 	case b.Keep == 0 || b.Interval == 0:
-		return b, usagef("backup_keep and backup_interval must not be 0")
+		return b, cmdline.Usagef("backup_keep and backup_interval must not be 0")
 	}
 	var err error
 	if b.Keys, err = atrest.PublicKey(recipient); err != nil {
-		return b, usagef("backup_recipient: %s", err)
+		return b, cmdline.Usagef("backup_recipient: %s", err)
 	}
 	if !strings.Contains(where, "://") {
-		b.Dir = a.env.path(where)
+		b.Dir = a.Env.Path(where)
 		return b, nil
 	}
 	b.Bucket, err = storeFlags{

@@ -6,24 +6,26 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/spf13/cobra"
+
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/server/auth"
-	"github.com/spf13/cobra"
 )
 
-func bootstrapCommand(a *app) *cobra.Command {
+func bootstrapCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
 		Short: "Print the bootstrap configuration of a data plane",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(bootstrapEnvoyCommand(a), bootstrapGRPCCommand(a))
 	return cmd
 }
 
-func bootstrapEnvoyCommand(a *app) *cobra.Command {
+func bootstrapEnvoyCommand(a *cmdline.App) *cobra.Command {
 	var e bootstrap.Envoy
 	var token, dir string
 	var tls bootstrap.TLS
@@ -55,7 +57,7 @@ it.`,
   muster bootstrap envoy -g edge --xds-address a.example.com:7943,b.example.com:7943 \
       --xds-ca-file /tls/ca.pem --xds-cert-file /tls/dp.pem --xds-key-file /tls/dp.key \
       --sds-dir /etc/envoy/muster > /etc/envoy/envoy.yaml`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&e.NodeID, "node-id", "", "the data plane's id (default envoy-HOSTNAME, with the port when --http-port is given)")
@@ -66,18 +68,18 @@ it.`,
 	fl.StringVar(&token, "join-token", "", "join token, exchanged for a certificate (with --data-dir also env "+joinTokenEnv+")")
 	fl.StringVar(&dir, "data-dir", "", "directory for the certificate of --join-token (default muster-NODE_ID)")
 	serverFlags(cmd, &e.Servers, &tls)
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
-		e.Group = t.group
+		e.Group = t.Group
 		if err := checkEnvoyFlags(e); err != nil {
 			return err
 		}
 		if e.AdminSocket != "" && fl.Changed("admin-port") {
-			return usagef("both --admin-socket and --admin-port are set: use only one")
+			return cmdline.Usagef("both --admin-socket and --admin-port are set: use only one")
 		}
 		if e.NodeID, err = nodeID(e.NodeID, "envoy", e.HTTPPort); err != nil {
 			return err
@@ -96,30 +98,30 @@ it.`,
 		}
 		out, err := e.YAML()
 		if err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
 		files, err := e.SDSFiles()
 		if err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
-		if err := writeFiles(a.env, tls.SDSDir, files); err != nil {
+		if err := writeFiles(a.Env, tls.SDSDir, files); err != nil {
 			return err
 		}
 		if e.TLS != nil && len(files) == 0 {
-			a.say("Envoy reads this certificate only when it starts; with --sds-dir it reloads renewed ones.")
+			a.Say("Envoy reads this certificate only when it starts; with --sds-dir it reloads renewed ones.")
 		}
-		_, err = a.env.Stdout.Write(out)
+		_, err = a.Env.Stdout.Write(out)
 		return err
 	}
 	return cmd
 }
 
 // writeFiles writes files into a directory, each atomically.
-func writeFiles(env environment, dir string, files map[string][]byte) error {
+func writeFiles(env cmdline.Env, dir string, files map[string][]byte) error {
 	if len(files) == 0 {
 		return nil
 	}
-	dir = env.path(dir)
+	dir = env.Path(dir)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -131,7 +133,7 @@ func writeFiles(env environment, dir string, files map[string][]byte) error {
 	return nil
 }
 
-func bootstrapGRPCCommand(a *app) *cobra.Command {
+func bootstrapGRPCCommand(a *cmdline.App) *cobra.Command {
 	var g bootstrap.GRPC
 	var tls bootstrap.TLS
 	cmd := &cobra.Command{
@@ -148,7 +150,7 @@ for all servers avoids both.`,
   muster bootstrap grpc -g edge --node-id checkout-1 --zone eu-1a
   muster bootstrap grpc -g edge --xds-address muster.example.com:7943 \
       --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&g.NodeID, "node-id", "", "the process's id (default grpc-HOSTNAME)")
@@ -157,13 +159,13 @@ for all servers avoids both.`,
 	fl.StringVar(&g.Zone, "zone", "", "zone of the process")
 	fl.StringVar(&g.SubZone, "sub-zone", "", "sub-zone of the process")
 	serverFlags(cmd, &g.Servers, &tls)
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
-		g.Group = t.group
+		g.Group = t.Group
 		if g.NodeID, err = nodeID(g.NodeID, "grpc", 0); err != nil {
 			return err
 		}
@@ -175,9 +177,9 @@ for all servers avoids both.`,
 		}
 		out, err := g.JSON()
 		if err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
-		_, err = a.env.Stdout.Write(out)
+		_, err = a.Env.Stdout.Write(out)
 		return err
 	}
 	return cmd
@@ -197,7 +199,7 @@ func serverFlags(cmd *cobra.Command, servers *[]string, tls *bootstrap.TLS) {
 func nodeID(given, kind string, port int) (string, error) {
 	if given != "" {
 		if err := auth.CheckNodeID(given); err != nil {
-			return "", usagef("id %q: an id %s", given, err)
+			return "", cmdline.Usagef("id %q: an id %s", given, err)
 		}
 		return given, nil
 	}

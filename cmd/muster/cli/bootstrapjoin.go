@@ -8,41 +8,42 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // joinEnvoy gets an Envoy's certificate for a token, or renews the one in dir if that is due, and puts its
 // files, group and servers into the bootstrap.
-func joinEnvoy(ctx context.Context, a *app, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
+func joinEnvoy(ctx context.Context, a *cmdline.App, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
 	if tls.CAFile+tls.CertFile+tls.KeyFile != "" {
-		return usagef("a join token provides the certificate: omit --xds-ca-file, --xds-cert-file and --xds-key-file")
+		return cmdline.Usagef("a join token provides the certificate: omit --xds-ca-file, --xds-cert-file and --xds-key-file")
 	}
-	dir, err := filepath.Abs(a.env.path(cmp.Or(dir, "muster-"+url.PathEscape(e.NodeID)))) // Envoy may start elsewhere
+	dir, err := filepath.Abs(a.Env.Path(cmp.Or(dir, "muster-"+url.PathEscape(e.NodeID)))) // Envoy may start elsewhere
 	if err != nil {
 		return err
 	}
-	if j := (joining{token: token, dir: dir}); !j.joins(a.env) {
-		return usagef("the join token is missing: set --join-token or %s", joinTokenEnv)
+	if j := (joining{token: token, dir: dir}); !j.joins(a.Env) {
+		return cmdline.Usagef("the join token is missing: set --join-token or %s", joinTokenEnv)
 	}
-	log, err := a.newLogger("warn", "text")
+	log, err := a.NewLogger("warn", "text")
 	if err != nil {
 		return err
 	}
-	k, err := validKeeper(ctx, a.env, token, "", dir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: e.NodeID, Servers: e.Servers, Logger: log})
+	k, err := validKeeper(ctx, a.Env, token, "", dir, join.KeeperConfig{Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: e.NodeID, Servers: e.Servers, Logger: log})
 	if err != nil {
 		return err
 	}
-	if e.Group = k.Identity().Subject().Group; a.group != "" && a.group != e.Group {
-		return usagef("the certificate in %s is for group %s, not for %s", dir, e.Group, a.group)
+	if e.Group = k.Identity().Subject().Group; a.Group != "" && a.Group != e.Group {
+		return cmdline.Usagef("the certificate in %s is for group %s, not for %s", dir, e.Group, a.Group)
 	}
 	if err := k.Update(ctx); err != nil { // no failure: the Envoy needs its bootstrap all the same
-		a.say("The certificate could not be renewed: %s", err)
+		a.Say("The certificate could not be renewed: %s", err)
 	}
 	identity, authorities := k.Files()
 	e.Servers = k.Servers()
 	*tls = bootstrap.TLS{CAFile: authorities, CertFile: identity, KeyFile: identity, SDSDir: cmp.Or(tls.SDSDir, dir), ServerID: k.Identity().Upstreams()}
-	a.say("The certificate in %s expires on %s. Envoy does not renew it: run this command daily, or use muster agent --envoy.",
+	a.Say("The certificate in %s expires on %s. Envoy does not renew it: run this command daily, or use muster agent --envoy.",
 		dir, k.Identity().Expires().Format(time.RFC3339))
 	return nil
 }

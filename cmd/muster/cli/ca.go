@@ -11,18 +11,19 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/rotation"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func caCommand(a *app) *cobra.Command {
+func caCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ca",
 		Short: "Rotate the cluster's built-in CA",
 		Long: `Rotate the cluster's built-in CA: add a new one with rotate, wait until status lists nothing
 that needs the old one, and end the trust in it with retire.`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(caStatusCommand(a), caBundleCommand(a), caRotateCommand(a), caRetireCommand(a))
@@ -30,7 +31,7 @@ that needs the old one, and end the trust in it with retire.`,
 }
 
 func (c *client) authority() musterv1.AuthorityServiceClient {
-	return musterv1.NewAuthorityServiceClient(c.servers)
+	return musterv1.NewAuthorityServiceClient(c.Servers)
 }
 
 func (c *client) caStatus(ctx context.Context) (*musterv1.AuthorityStatus, error) {
@@ -38,14 +39,14 @@ func (c *client) caStatus(ctx context.Context) (*musterv1.AuthorityStatus, error
 	return resp.GetStatus(), err
 }
 
-func caStatusCommand(a *app) *cobra.Command {
+func caStatusCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
 		Short:   "List the trusted CAs, and what still needs an old one",
 		Example: "  muster ca status\n  muster ca status -o json",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		now, err := c.caStatus(cmd.Context())
 		if err != nil {
@@ -56,16 +57,16 @@ func caStatusCommand(a *app) *cobra.Command {
 	return cmd
 }
 
-func caBundleCommand(a *app) *cobra.Command {
+func caBundleCommand(a *cmdline.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "bundle",
 		Short:   "Print the certificates of the trusted CAs, for --ca-file",
 		Example: "  muster ca bundle > ca.new && mv ca.new ca.pem",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 		RunE: connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 			now, err := c.caStatus(cmd.Context())
 			for _, ca := range now.GetAuthorities() {
-				if err := pem.Encode(a.env.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: ca.GetCertificate()}); err != nil {
+				if err := pem.Encode(a.Env.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: ca.GetCertificate()}); err != nil {
 					return err
 				}
 			}
@@ -74,7 +75,7 @@ func caBundleCommand(a *app) *cobra.Command {
 	}
 }
 
-func caRotateCommand(a *app) *cobra.Command {
+func caRotateCommand(a *cmdline.App) *cobra.Command {
 	var certFile, keyFile string
 	cmd := &cobra.Command{
 		Use:   "rotate",
@@ -82,36 +83,36 @@ func caRotateCommand(a *app) *cobra.Command {
 		Long: `Add a new CA. Servers, relays and data planes renew their certificates by themselves. Existing
 certificates, join tokens and copies of ca.pem keep working until the old CA is retired.`,
 		Example: "  muster ca rotate\n  muster ca rotate --new-cert-file ca.crt --new-key-file ca.key",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
 	cmd.Flags().StringVar(&certFile, "new-cert-file", "", "PEM certificate of the new CA (default: the cluster generates one)")
 	cmd.Flags().StringVar(&keyFile, "new-key-file", "", "PEM key of the new CA")
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		req := &musterv1.RotateAuthorityRequest{}
 		if (certFile == "") != (keyFile == "") {
-			return usagef("--new-cert-file and --new-key-file must be set together")
+			return cmdline.Usagef("--new-cert-file and --new-key-file must be set together")
 		}
 		if certFile != "" {
-			given, err := join.ReadAuthority(a.env.path(certFile), a.env.path(keyFile), time.Now())
+			given, err := join.ReadAuthority(a.Env.Path(certFile), a.Env.Path(keyFile), time.Now())
 			if err == nil {
 				req.Authority, err = given.Kept()
 			}
 			if err != nil {
-				return &failure{err: err, code: exitInvalid}
+				return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid}
 			}
 		}
 		resp, err := c.authority().RotateAuthority(cmd.Context(), req)
 		if err != nil {
 			return err
 		}
-		a.say("The new CA is trusted. Give CLI users the output of muster ca bundle, and run muster ca retire when muster ca status lists nothing that needs the old CA.")
+		a.Say("The new CA is trusted. Give CLI users the output of muster ca bundle, and run muster ca retire when muster ca status lists nothing that needs the old CA.")
 		return printCAStatus(a, resp.GetStatus())
 	})
 	return cmd
 }
 
-func caRetireCommand(a *app) *cobra.Command {
+func caRetireCommand(a *cmdline.App) *cobra.Command {
 	var force bool
 	var timeout time.Duration
 	cmd := &cobra.Command{
@@ -124,11 +125,11 @@ that needs the old CA. It cannot see copies of ca.pem: replace them first, this 
 If the new CA is pending, the command makes it the signing CA and waits for the renewals. If
 they take longer than --timeout, it exits with 7; run it again later.`,
 		Example: "  muster ca retire\n  muster ca retire --force",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "retire at once; sites that still need the old CA then need new join tokens")
 	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long to wait for the renewals after a pending CA has begun to sign")
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		ctx := cmd.Context()
 		if err := c.checkTrustsNewest(ctx); err != nil && !force {
@@ -140,10 +141,10 @@ they take longer than --timeout, it exits with 7; run it again later.`,
 				return err
 			}
 			if len(resp.GetStatus().GetAuthorities()) == 1 {
-				a.say("Only one CA is trusted.")
+				a.Say("Only one CA is trusted.")
 				return printCAStatus(a, resp.GetStatus())
 			}
-			a.say("The new CA now signs. Waiting for the renewals.")
+			a.Say("The new CA now signs. Waiting for the renewals.")
 			if err := c.awaitNoDependents(ctx, deadline); err != nil {
 				return err
 			}
@@ -162,7 +163,7 @@ func (c *client) awaitNoDependents(ctx context.Context, deadline time.Time) erro
 			return err
 		}
 		if time.Now().After(deadline) {
-			return &failure{err: fmt.Errorf("the old CA is still needed (%d in all) and stays trusted", len(now.GetDependents())), code: exitTimeout, try: "muster ca status; then muster ca retire"}
+			return &cmdline.Failure{Err: fmt.Errorf("the old CA is still needed (%d in all) and stays trusted", len(now.GetDependents())), Code: cmdline.ExitTimeout, Try: "muster ca status; then muster ca retire"}
 		}
 		select {
 		case <-ctx.Done():
@@ -186,9 +187,9 @@ func (c *client) checkTrustsNewest(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("parse the new CA: %w", err)
 	}
-	if _, err := cert.Verify(x509.VerifyOptions{Roots: c.roots}); err != nil {
-		return &failure{err: errors.New("the CA file of this command does not contain the new CA, so it could not connect after the retirement"),
-			code: exitConflict, try: "muster ca bundle > ca.new, and replace the CA file with it"}
+	if _, err := cert.Verify(x509.VerifyOptions{Roots: c.Roots}); err != nil {
+		return &cmdline.Failure{Err: errors.New("the CA file of this command does not contain the new CA, so it could not connect after the retirement"),
+			Code: cmdline.ExitConflict, Try: "muster ca bundle > ca.new, and replace the CA file with it"}
 	}
 	return nil
 }
@@ -214,7 +215,7 @@ type caDependent struct {
 	Reason  string `json:"reason"`
 }
 
-func printCAStatus(a *app, now *musterv1.AuthorityStatus) error {
+func printCAStatus(a *cmdline.App, now *musterv1.AuthorityStatus) error {
 	info := caStatusInfo{Dependents: []caDependent{}}
 	if now.GetChangedAt() != nil {
 		info.ChangedAt = now.GetChangedAt().AsTime().Format(time.RFC3339)
@@ -229,26 +230,26 @@ func printCAStatus(a *app, now *musterv1.AuthorityStatus) error {
 	for _, d := range now.GetDependents() {
 		info.Dependents = append(info.Dependents, caDependent{d.GetKind(), d.GetGroup(), d.GetId(), d.GetOffline(), d.GetReason()})
 	}
-	return a.print(info, func(t *table) {
-		t.header("CA", "STATE", "EXPIRES")
+	return a.Print(info, func(t *cmdline.Table) {
+		t.Header("CA", "STATE", "EXPIRES")
 		for _, ca := range info.Authorities {
-			t.row(ca.Fingerprint[:16], ca.State, ca.ExpiresAt)
+			t.Row(ca.Fingerprint[:16], ca.State, ca.ExpiresAt)
 		}
 		if len(info.Authorities) == 1 {
 			return
 		}
-		t.text("")
+		t.Text("")
 		if len(info.Dependents) == 0 {
-			t.text("Nothing needs the old CA: run muster ca retire.")
+			t.Text("Nothing needs the old CA: run muster ca retire.")
 			return
 		}
-		t.header("NEEDS THE OLD CA", "GROUP", "OFFLINE", "REASON")
+		t.Header("NEEDS THE OLD CA", "GROUP", "OFFLINE", "REASON")
 		for _, d := range info.Dependents {
 			offline := "-"
 			if d.Offline {
 				offline = "yes"
 			}
-			t.row(d.Kind+"/"+d.ID, orDash(d.Group), offline, d.Reason)
+			t.Row(d.Kind+"/"+d.ID, cmdline.OrDash(d.Group), offline, d.Reason)
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -78,12 +79,12 @@ func TestCA_RotatesWithoutLockingAnythingOut(t *testing.T) {
 			m.must(os.CopyFS(filepath.Join(m.dir, "stolen"), os.DirFS(filepath.Join(m.dir, "away"))))
 
 			m.says(0, "The new CA is trusted", "ca", "rotate")
-			m.says(exitConflict, "in progress", "ca", "rotate")
+			m.says(cmdline.ExitConflict, "in progress", "ca", "rotate")
 			current := m.token("data-plane")
 			info := m.awaitDependents("away", "join-token")
-			m.says(exitConflict, "does not contain the new CA", "ca", "retire")
+			m.says(cmdline.ExitConflict, "does not contain the new CA", "ca", "retire")
 			m.write("ca.pem", m.says(0, "", "ca", "bundle"))
-			m.says(exitConflict, "still needed by data-plane/away", "ca", "retire")
+			m.says(cmdline.ExitConflict, "still needed by data-plane/away", "ca", "retire")
 
 			_, stop = m.gateway("away", relay, "--join-token", old)
 			m.gateway("late", relay, "--join-token", old)

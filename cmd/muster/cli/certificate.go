@@ -8,22 +8,23 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func certificateCommand(a *app) *cobra.Command {
+func certificateCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certificate",
 		Short: "Revoke certificates, and readmit data planes and relays whose certificates have expired",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(certificateRevokeCommand(a), certificateRevocationsCommand(a), certificateReadmitCommand(a))
 	return cmd
 }
 
-func certificateRevokeCommand(a *app) *cobra.Command {
+func certificateRevokeCommand(a *cmdline.App) *cobra.Command {
 	var all, yes bool
 	cmd := &cobra.Command{
 		Use:   "revoke (data-plane/ID | relay/ID | server/ID | --all)",
@@ -42,31 +43,31 @@ too.`,
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "all data planes of the group, and its own relays")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --all")
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
-		req, whose, err := namedHolder(cmd, args, all, c.group)
+		req, whose, err := namedHolder(cmd, args, all, c.Group)
 		if err != nil {
 			return err
 		}
 		if all {
-			if err := a.confirm(yes, "revoke all certificates of group "+c.group, c.group, "muster certificate revoke --all -g "+shellQuote(c.group)); err != nil {
+			if err := a.Confirm(yes, "revoke all certificates of group "+c.Group, c.Group, "muster certificate revoke --all -g "+cmdline.ShellQuote(c.Group)); err != nil {
 				return err
 			}
 		}
 		unknown := c.unknownHolder(cmd.Context(), req)
-		if _, err := c.joinTokens.RevokeCertificates(cmd.Context(), req); err != nil {
+		if _, err := c.JoinTokens.RevokeCertificates(cmd.Context(), req); err != nil {
 			return err
 		}
-		a.say("The certificates of %s are revoked.", whose)
+		a.Say("The certificates of %s are revoked.", whose)
 		if unknown {
-			a.say("The servers do not know %s: check the id with muster dp status.", whose)
+			a.Say("The servers do not know %s: check the id with muster dp status.", whose)
 		}
 		return nil
 	})
 	return cmd
 }
 
-func certificateReadmitCommand(a *app) *cobra.Command {
+func certificateReadmitCommand(a *cmdline.App) *cobra.Command {
 	var all bool
 	var ttl time.Duration
 	cmd := &cobra.Command{
@@ -88,25 +89,25 @@ machines that were lost or decommissioned.`,
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the readmission lasts, at most 720h; 0 ends an earlier one with the same arguments")
 	cmd.Flags().BoolP("yes", "y", false, "has no effect; accepted as for revoke")
 	_ = cmd.Flags().MarkHidden("yes") // the flag exists
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
-		holder, whose, err := namedHolder(cmd, args, all, c.group)
+		holder, whose, err := namedHolder(cmd, args, all, c.Group)
 		if err != nil {
 			return err
 		}
-		resp, err := c.joinTokens.ReadmitCertificates(cmd.Context(), &musterv1.ReadmitCertificatesRequest{
+		resp, err := c.JoinTokens.ReadmitCertificates(cmd.Context(), &musterv1.ReadmitCertificatesRequest{
 			Role: holder.GetRole(), Group: holder.GetGroup(), Id: holder.GetId(), All: all, Ttl: durationpb.New(ttl),
 		})
 		if err != nil {
 			return err
 		}
 		if ttl == 0 {
-			a.say("The readmission of %s has ended.", whose)
+			a.Say("The readmission of %s has ended.", whose)
 			return nil
 		}
-		a.say("The expired certificates of %s can be renewed until %s.", whose, resp.GetReadmission().GetUntil().AsTime().Format(time.RFC3339))
+		a.Say("The expired certificates of %s can be renewed until %s.", whose, resp.GetReadmission().GetUntil().AsTime().Format(time.RFC3339))
 		if r := resp.GetRevocation(); r != nil {
-			a.say("Those that were revoked on %s stay revoked: their holder needs a new join token.", r.GetAt().AsTime().Format(time.RFC3339))
+			a.Say("Those that were revoked on %s stay revoked: their holder needs a new join token.", r.GetAt().AsTime().Format(time.RFC3339))
 		}
 		return nil
 	})
@@ -117,9 +118,9 @@ machines that were lost or decommissioned.`,
 func holderArgs(all *bool) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if *all {
-			return noArgs(cmd, args)
+			return cmdline.NoArgs(cmd, args)
 		}
-		return exactArgs("KIND/ID")(cmd, args)
+		return cmdline.ExactArgs("KIND/ID")(cmd, args)
 	}
 }
 
@@ -129,7 +130,7 @@ func namedHolder(cmd *cobra.Command, args []string, all bool, group string) (req
 	if !all {
 		role, id, _ := strings.Cut(args[0], "/")
 		if req.Role, req.Id = joinRoles[role], id; req.Role == musterv1.JoinRole_JOIN_ROLE_UNSPECIFIED || id == "" {
-			return nil, "", usagef("%q is not one of data-plane/ID, relay/ID, server/ID", args[0])
+			return nil, "", cmdline.Usagef("%q is not one of data-plane/ID, relay/ID, server/ID", args[0])
 		}
 	}
 	whose = join.Subject{Role: req.Role, ID: req.Id}.Name()
@@ -146,7 +147,7 @@ func (c *client) unknownHolder(ctx context.Context, req *musterv1.RevokeCertific
 	if req.GetRole() != musterv1.JoinRole_JOIN_ROLE_DATA_PLANE {
 		return false
 	}
-	seen, err := c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: req.GetGroup(), Ids: []string{req.GetId()}})
+	seen, err := c.Fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: req.GetGroup(), Ids: []string{req.GetId()}})
 	return err == nil && len(seen.GetDataPlanes()) == 0
 }
 
@@ -160,17 +161,17 @@ type revocationInfo struct {
 	Since string `json:"admitted_since,omitempty"`
 }
 
-func certificateRevocationsCommand(a *app) *cobra.Command {
+func certificateRevocationsCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revocations",
 		Short:   "List certificate revocations",
 		Example: "  muster certificate revocations\n  muster certificate revocations -g edge",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		resp, err := c.joinTokens.ListRevocations(cmd.Context(), &musterv1.ListRevocationsRequest{Group: a.group})
+		resp, err := c.JoinTokens.ListRevocations(cmd.Context(), &musterv1.ListRevocationsRequest{Group: a.Group})
 		if err != nil {
 			return err
 		}
@@ -181,13 +182,13 @@ func certificateRevocationsCommand(a *app) *cobra.Command {
 				infos[i].Since = r.GetSince().AsTime().Format(time.RFC3339)
 			}
 		}
-		return a.print(infos, func(t *table) {
-			t.header("HOLDER", "GROUP", "REVOKED", "BY")
+		return a.Print(infos, func(t *cmdline.Table) {
+			t.Header("HOLDER", "GROUP", "REVOKED", "BY")
 			for _, i := range infos {
 				if i.Since != "" {
 					i.Holder += " admitted since " + i.Since
 				}
-				t.row(i.Holder, orDash(i.Group), i.RevokedAt, i.RevokedBy)
+				t.Row(i.Holder, cmdline.OrDash(i.Group), i.RevokedAt, i.RevokedBy)
 			}
 		})
 	})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -93,13 +94,13 @@ func TestCertificateRevoke_ShutsOutAtServersAndRelays(t *testing.T) {
 	stopNear()
 	m.says(0, "", "snapshot", "restore", "before.snap", "--yes")
 	m.says(0, "data-plane/near", "certificate", "revocations")
-	m.says(exitUnavailable, "after the join token was created", gatewayArgs("near", m.xds, "--join-token", planes, "--cache-dir", "empty")...)
+	m.says(cmdline.ExitUnavailable, "after the join token was created", gatewayArgs("near", m.xds, "--join-token", planes, "--cache-dir", "empty")...)
 	near, _ = m.gateway("near", m.xds, "--join-token", m.token("data-plane"))
 	m.change(2)
 
 	m.says(0, "", "certificate", "revoke", "relay/lower")
 	lowerSaid.await(t, "relay/lower was revoked")
-	m.says(exitInvalid, "without confirmation", "certificate", "revoke", "--all")
+	m.says(cmdline.ExitInvalid, "without confirmation", "certificate", "revoke", "--all")
 	m.says(0, "", "certificate", "revoke", "--all", "--yes")
 	near.await(t, "was revoked")
 
@@ -129,7 +130,7 @@ func TestCertificate_IsOfOneTenant(t *testing.T) {
 	said.await(t, "that was deleted")
 
 	m.vars["MUSTER_API_KEY"] = strings.TrimSpace(m.says(0, "mst-", "api-key", "create", "tenant", "--role", "admin", "--group", "default"))
-	m.says(exitDenied, "", "certificate", "revoke", "relay/shared")
+	m.says(cmdline.ExitDenied, "", "certificate", "revoke", "relay/shared")
 	m.says(0, "", "certificate", "revoke", "relay/own", "-g", "default")
 	if list := m.says(0, "relay/own", "certificate", "revocations"); strings.Count(list, "\n") != 2 {
 		t.Errorf("the tenant sees those of others:\n%s", list)
@@ -172,7 +173,7 @@ func TestSnapshotRestore_ShutsOutALaterGroupWithTheSameID(t *testing.T) {
 				stop()
 			}
 			m.vars["MUSTER_API_KEY"] = key
-			m.says(exitDenied, "", "group", "get", "default")
+			m.says(cmdline.ExitDenied, "", "group", "get", "default")
 		})
 	}
 }
@@ -186,7 +187,7 @@ func TestCertificateRevoke_KeepsARemovedServerOut(t *testing.T) {
 	_, joined, stop := background(t, m.dir, nil, b...)
 	joined.await(t, "ready=true")
 	m.soon(`"voters": 2`, "cluster", "status", "-o", "json")
-	m.says(exitConflict, "remove it first", "certificate", "revoke", "server/b")
+	m.says(cmdline.ExitConflict, "remove it first", "certificate", "revoke", "server/b")
 	m.says(0, "", "cluster", "remove", "b", "--yes")
 	stop()
 	m.says(0, "", "certificate", "revoke", "server/b")

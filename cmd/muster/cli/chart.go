@@ -11,24 +11,25 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/chart"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
-func chartCommand(a *app) *cobra.Command {
-	cmd := &cobra.Command{Use: "chart", Short: "Helper commands for the Helm chart, whose image has no shell", Hidden: true, Args: noArgs}
+func chartCommand(a *cmdline.App) *cobra.Command {
+	cmd := &cobra.Command{Use: "chart", Short: "Helper commands for the Helm chart, whose image has no shell", Hidden: true, Args: cmdline.NoArgs}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "setup RELEASE",
 		Short: "Fill the Secrets and create the groups of a release, given as JSON",
-		Args:  exactArgs("RELEASE"),
+		Args:  cmdline.ExactArgs("RELEASE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var release chart.Release
 			if err := json.Unmarshal([]byte(args[0]), &release); err != nil {
-				return usagef("RELEASE: %s", err)
+				return cmdline.Usagef("RELEASE: %s", err)
 			}
-			secrets, err := chart.InCluster(net.JoinHostPort(a.env.getenv("KUBERNETES_SERVICE_HOST"), a.env.getenv("KUBERNETES_SERVICE_PORT")))
+			secrets, err := chart.InCluster(net.JoinHostPort(a.Env.Getenv("KUBERNETES_SERVICE_HOST"), a.Env.Getenv("KUBERNETES_SERVICE_PORT")))
 			if err != nil {
 				return err
 			}
-			logger, err := a.newLogger("info", "json")
+			logger, err := a.NewLogger("info", "json")
 			if err != nil {
 				return err
 			}
@@ -39,9 +40,9 @@ func chartCommand(a *app) *cobra.Command {
 		Short: "Copy files, readable only by the current user",
 		Args:  cobra.MinimumNArgs(2),
 		RunE: func(_ *cobra.Command, args []string) (err error) {
-			files, dir := args[:len(args)-1], a.env.path(args[len(args)-1])
+			files, dir := args[:len(args)-1], a.Env.Path(args[len(args)-1])
 			for _, file := range files {
-				err = errors.Join(err, copyInto(dir, a.env.path(file)))
+				err = errors.Join(err, copyInto(dir, a.Env.Path(file)))
 			}
 			return err
 		},

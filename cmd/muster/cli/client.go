@@ -3,12 +3,13 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/resource"
 )
 
 // client is a connection with the operations that the admin commands share.
 type client struct {
-	*connection
+	*cmdline.Conn
 	// stale makes reads return what the responding server has, without a quorum.
 	stale bool
 	// warned are the warnings of the last transaction, which may have been the preview of the next.
@@ -16,19 +17,19 @@ type client struct {
 }
 
 // connect returns a client of the selected servers. The caller closes it.
-func connect(a *app) (*client, error) {
-	conn, err := a.connect()
-	return &client{connection: conn}, err
+func connect(a *cmdline.App) (*client, error) {
+	conn, err := a.Connect()
+	return &client{Conn: conn}, err
 }
 
 // connected returns a RunE that calls run with a client.
-func connected(a *app, run func(*cobra.Command, []string, *client) error) func(*cobra.Command, []string) error {
+func connected(a *cmdline.App, run func(*cobra.Command, []string, *client) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		c, err := connect(a)
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		return run(cmd, args, c)
 	}
 }

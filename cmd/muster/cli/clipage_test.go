@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 // cliPage is the reference of every command that help shows.
@@ -29,16 +31,16 @@ func cliPage() string {
 		code    int
 		meaning string
 	}{
-		{exitOK, "Success"},
-		{exitDifferent, "A difference was found, or a check's answer is no"},
-		{exitInvalid, "Invalid usage or input"},
-		{exitNotFound, "Not found"},
-		{exitConflict, "Conflict: another change came first, the object exists, a quota is exceeded, a feature level is too low, or `--force` is required"},
-		{exitDenied, "Not authenticated, or permission denied"},
-		{exitUnavailable, "The server is unavailable, has no leader or failed"},
-		{exitTimeout, "Timeout, data planes rejected the revision, or a stored object cannot be compiled"},
-		{exitReverted, "A rollout was reverted or aborted"},
-		{exitInterrupted, "Interrupted"},
+		{cmdline.ExitOK, "Success"},
+		{cmdline.ExitDifferent, "A difference was found, or a check's answer is no"},
+		{cmdline.ExitInvalid, "Invalid usage or input"},
+		{cmdline.ExitNotFound, "Not found"},
+		{cmdline.ExitConflict, "Conflict: another change came first, the object exists, a quota is exceeded, a feature level is too low, or `--force` is required"},
+		{cmdline.ExitDenied, "Not authenticated, or permission denied"},
+		{cmdline.ExitUnavailable, "The server is unavailable, has no leader or failed"},
+		{cmdline.ExitTimeout, "Timeout, data planes rejected the revision, or a stored object cannot be compiled"},
+		{cmdline.ExitReverted, "A rollout was reverted or aborted"},
+		{cmdline.ExitInterrupted, "Interrupted"},
 	} {
 		fmt.Fprintf(&b, "| %d | %s |\n", e.code, e.meaning)
 	}

@@ -11,24 +11,25 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func clusterCommand(a *app) *cobra.Command {
+func clusterCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show and change the servers of the cluster",
 		Long: `Show and change the servers of the cluster. Any server accepts these commands and
 forwards them to the leader where necessary. All except peers and status need a key with
 the role admin.`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(clusterPeersCommand(a), clusterStatusCommand(a), clusterJoinCommand(a), clusterRemoveCommand(a), clusterTransferCommand(a), clusterRotateKeyCommand(a))
 	return cmd
 }
 
-func clusterPeersCommand(a *app) *cobra.Command {
+func clusterPeersCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "peers",
 		Aliases: []string{"list"},
@@ -38,28 +39,28 @@ state; a server that does not respond within a second is unreachable. If --addr 
 several servers, the first one that has a leader responds, because the others may have an
 outdated list.`,
 		Example: "  muster cluster peers\n  muster cluster peers -o json",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		c.preferLed(cmd.Context())
-		resp, err := c.cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
+		resp, err := c.Cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
 		if err != nil {
 			return err
 		}
 		switch {
 		case resp.GetJoining() != "":
-			a.say("This server is not in a cluster yet. It keeps trying to join these servers:\n  %s",
+			a.Say("This server is not in a cluster yet. It keeps trying to join these servers:\n  %s",
 				strings.ReplaceAll(resp.GetJoining(), "; ", "\n  "))
 		case len(resp.GetPeers()) == 0:
-			a.say("This server is not in a cluster yet. Try: muster cluster join ADDRESS")
+			a.Say("This server is not in a cluster yet. Try: muster cluster join ADDRESS")
 		}
 		defer explainPeers(a, resp.GetPeers())
-		return a.print(messages(resp.GetPeers()), func(t *table) {
-			t.header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN")
+		return a.Print(cmdline.Messages(resp.GetPeers()), func(t *cmdline.Table) {
+			t.Header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN")
 			for _, p := range resp.GetPeers() {
-				t.row(p.GetId(), p.GetAddress(), peerRole(p), peerVote(p), peerState(t, p),
-					peerApplied(p), contact(p.GetLastContact()), orDash(p.GetVersion()), orDash(p.GetAdminAddress()))
+				t.Row(p.GetId(), p.GetAddress(), peerRole(p), peerVote(p), peerState(t, p),
+					peerApplied(p), contact(p.GetLastContact()), cmdline.OrDash(p.GetVersion()), cmdline.OrDash(p.GetAdminAddress()))
 			}
 		})
 	})
@@ -67,15 +68,15 @@ outdated list.`,
 }
 
 // explainPeers says why servers are not ready, or do not lead.
-func explainPeers(a *app, peers []*musterv1.Peer) {
+func explainPeers(a *cmdline.App, peers []*musterv1.Peer) {
 	for _, p := range peers {
 		switch {
 		case p.GetBehind() || p.GetDiverged():
-			a.say("%s: %s", p.GetId(), p.GetNotReadyReason())
+			a.Say("%s: %s", p.GetId(), p.GetNotReadyReason())
 		case p.GetDiskFull() && p.GetLeader():
-			a.say("%s: its disk is low, so writes are refused until it has room or another server can take over as leader", p.GetId())
+			a.Say("%s: its disk is low, so writes are refused until it has room or another server can take over as leader", p.GetId())
 		case p.GetDiskFull():
-			a.say("%s: its disk is low, so it leaves leadership to servers that have room", p.GetId())
+			a.Say("%s: its disk is low, so it leaves leadership to servers that have room", p.GetId())
 		}
 	}
 }
@@ -84,7 +85,7 @@ func peerRole(p *musterv1.Peer) string {
 	if p.GetLeader() {
 		return "leader"
 	}
-	return orDash(p.GetRole())
+	return cmdline.OrDash(p.GetRole())
 }
 
 func peerVote(p *musterv1.Peer) string {
@@ -94,20 +95,20 @@ func peerVote(p *musterv1.Peer) string {
 	return "no"
 }
 
-func peerState(t *table, p *musterv1.Peer) string {
+func peerState(t *cmdline.Table, p *musterv1.Peer) string {
 	switch {
 	case !p.GetReachable():
-		return t.paint(red, "UNREACHABLE")
+		return t.Paint(cmdline.Red, "UNREACHABLE")
 	case p.GetDiverged():
-		return t.paint(red, "DIVERGED")
+		return t.Paint(cmdline.Red, "DIVERGED")
 	case p.GetBehind():
-		return t.paint(red, "BEHIND")
+		return t.Paint(cmdline.Red, "BEHIND")
 	case !p.GetReady():
-		return t.paint(yellow, "CATCHING UP")
+		return t.Paint(cmdline.Yellow, "CATCHING UP")
 	case p.GetDiskFull():
-		return t.paint(yellow, "LOW DISK")
+		return t.Paint(cmdline.Yellow, "LOW DISK")
 	}
-	return t.paint(green, "READY")
+	return t.Paint(cmdline.Green, "READY")
 }
 
 func peerApplied(p *musterv1.Peer) string {
@@ -122,10 +123,10 @@ func contact(d *durationpb.Duration) string {
 	if d == nil {
 		return "-"
 	}
-	return shortDuration(d.AsDuration())
+	return cmdline.ShortDuration(d.AsDuration())
 }
 
-func clusterStatusCommand(a *app) *cobra.Command {
+func clusterStatusCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of a server and its cluster",
@@ -134,21 +135,21 @@ that has a leader responds; pass a single address to see the state of that serve
 		Example: `  muster cluster status
   muster cluster status --addr https://b.example.com:7443
   muster cluster status -o json`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		c.preferLed(cmd.Context())
-		st, err := c.cluster.GetClusterStatus(cmd.Context(), &musterv1.GetClusterStatusRequest{})
+		st, err := c.Cluster.GetClusterStatus(cmd.Context(), &musterv1.GetClusterStatusRequest{})
 		if err != nil {
 			return err
 		}
-		peers, err := c.cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
+		peers, err := c.Cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
 		if err != nil {
 			return err
 		}
-		return a.print(st, func(t *table) {
-			t.row("server", fmt.Sprintf("%s (%s, %s)", st.GetServerId(), st.GetRole(), st.GetVersion()))
+		return a.Print(st, func(t *cmdline.Table) {
+			t.Row("server", fmt.Sprintf("%s (%s, %s)", st.GetServerId(), st.GetRole(), st.GetVersion()))
 			leader := "none"
 			if st.GetLeaderId() != "" {
 				leader = fmt.Sprintf("%s at %s, last contact %s ago", st.GetLeaderId(), st.GetLeaderAddress(), contact(st.GetLastContact()))
@@ -156,7 +157,7 @@ that has a leader responds; pass a single address to see the state of that serve
 					leader = "this server"
 				}
 			}
-			t.row("leader", leader)
+			t.Row("leader", leader)
 			ready := "yes"
 			switch {
 			case !st.GetReady():
@@ -164,10 +165,10 @@ that has a leader responds; pass a single address to see the state of that serve
 			case st.GetLeaderId() == "":
 				ready = "yes, with the configuration from before it lost the leader"
 			}
-			t.row("ready", ready)
-			t.row("cluster", quorum(peers.GetPeers()))
-			t.row("epoch", strconv.FormatUint(st.GetEpoch(), 10))
-			t.row("log", fmt.Sprintf("term %d, committed %d, applied %d, snapshot at %d", st.GetTerm(), st.GetCommitIndex(), st.GetAppliedIndex(), st.GetSnapshotIndex()))
+			t.Row("ready", ready)
+			t.Row("cluster", quorum(peers.GetPeers()))
+			t.Row("epoch", strconv.FormatUint(st.GetEpoch(), 10))
+			t.Row("log", fmt.Sprintf("term %d, committed %d, applied %d, snapshot at %d", st.GetTerm(), st.GetCommitIndex(), st.GetAppliedIndex(), st.GetSnapshotIndex()))
 			disk := fmt.Sprintf("log %s, %s free", byteSize(st.GetLogBytes()), byteSize(st.GetFreeBytes()))
 			switch {
 			case st.GetDiskFull() && st.GetLeaderId() != st.GetServerId():
@@ -175,11 +176,11 @@ that has a leader responds; pass a single address to see the state of that serve
 			case st.GetDiskFull():
 				disk += "; FULL: writes are refused"
 			}
-			t.row("disk", disk)
+			t.Row("disk", disk)
 			if key := st.GetAtRestKey(); key != nil {
-				t.row("at-rest key", describeKey(key))
+				t.Row("at-rest key", describeKey(key))
 			}
-			t.row("serves", fmt.Sprintf("%s, %s connected here", plural(int(st.GetGroups()), "group"), plural(int(st.GetDataPlanes()), "data plane")))
+			t.Row("serves", fmt.Sprintf("%s, %s connected here", cmdline.Plural(int(st.GetGroups()), "group"), cmdline.Plural(int(st.GetDataPlanes()), "data plane")))
 		})
 	})
 	return cmd
@@ -201,7 +202,7 @@ func quorum(peers []*musterv1.Peer) string {
 	if voters == 0 {
 		return "none yet"
 	}
-	s := plural(voters, "voter")
+	s := cmdline.Plural(voters, "voter")
 	if answering < voters {
 		s += fmt.Sprintf(", %d reachable", answering)
 	}
@@ -227,7 +228,7 @@ func byteSize(n uint64) string {
 	return fmt.Sprintf("%.1f %s", f, units[i])
 }
 
-func clusterJoinCommand(a *app) *cobra.Command {
+func clusterJoinCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join ADDRESS...",
 		Short: "Add the server at --addr, whose data directory is new, to a cluster",
@@ -238,26 +239,26 @@ server --join ADDRESS" does the same when the server starts.`,
 		Example: "  muster cluster join a.example.com:7100 --addr https://d.example.com:7443",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return &usageError{err: errors.New("ADDRESS is missing"), try: cmd.CommandPath() + " --help"}
+				return &cmdline.UsageError{Err: errors.New("ADDRESS is missing"), Try: cmd.CommandPath() + " --help"}
 			}
 			return nil
 		},
 	}
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
-		if len(c.target.Addresses) > 1 {
-			return &usageError{err: fmt.Errorf("%s: only one server can join at a time", c.target), try: "--addr with one address"}
+		if len(c.Target.Addresses) > 1 {
+			return &cmdline.UsageError{Err: fmt.Errorf("%s: only one server can join at a time", c.Target), Try: "--addr with one address"}
 		}
-		if _, err := c.cluster.JoinCluster(cmd.Context(), &musterv1.JoinClusterRequest{Addresses: args}); err != nil {
+		if _, err := c.Cluster.JoinCluster(cmd.Context(), &musterv1.JoinClusterRequest{Addresses: args}); err != nil {
 			return err
 		}
-		fmt.Fprintln(a.env.Stdout, "joined; it becomes a voter once it has kept up for a while")
-		a.say("See: muster cluster peers")
+		fmt.Fprintln(a.Env.Stdout, "joined; it becomes a voter once it has kept up for a while")
+		a.Say("See: muster cluster peers")
 		return nil
 	})
 	return cmd
 }
 
-func clusterRemoveCommand(a *app) *cobra.Command {
+func clusterRemoveCommand(a *cmdline.App) *cobra.Command {
 	var force, yes bool
 	cmd := &cobra.Command{
 		Use:   "remove ID",
@@ -267,19 +268,19 @@ reachable majority (quorum); --force removes it anyway. A leader transfers leade
 The server's process keeps running without serving, and can be stopped. To use the server
 again, move its data directory away and let it join.`,
 		Example:           "  muster cluster remove c\n  muster cluster remove c --yes",
-		Args:              exactArgs("ID"),
+		Args:              cmdline.ExactArgs("ID"),
 		ValidArgsFunction: completePeers(a),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "remove it even if the remaining voters would have no quorum")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		id := args[0]
-		try := "muster cluster remove " + shellQuote(id)
+		try := "muster cluster remove " + cmdline.ShellQuote(id)
 		if force {
 			try += " --force"
 		}
 		c.preferLed(cmd.Context())
-		resp, err := c.cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
+		resp, err := c.Cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
 		if err != nil {
 			return err
 		}
@@ -294,31 +295,31 @@ again, move its data directory away and let it join.`,
 		if !found {
 			return noPeer(id)
 		}
-		if err := a.confirm(yes, fmt.Sprintf("remove server %s; %s remain", id, plural(left, "voter")), id, try); err != nil {
+		if err := a.Confirm(yes, fmt.Sprintf("remove server %s; %s remain", id, cmdline.Plural(left, "voter")), id, try); err != nil {
 			return err
 		}
-		_, err = c.cluster.RemovePeer(cmd.Context(), &musterv1.RemovePeerRequest{Id: id, Force: force})
+		_, err = c.Cluster.RemovePeer(cmd.Context(), &musterv1.RemovePeerRequest{Id: id, Force: force})
 		switch status.Code(err) {
 		case codes.OK, codes.NotFound: // an earlier attempt has removed it
 		case codes.FailedPrecondition:
 			if !force {
 				try += " --force"
 			}
-			return &failure{err: err, code: exitConflict, try: try}
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: try}
 		default:
 			return err
 		}
-		fmt.Fprintf(a.env.Stdout, "server/%s removed\n", id)
+		fmt.Fprintf(a.Env.Stdout, "server/%s removed\n", id)
 		return nil
 	})
 	return cmd
 }
 
 func noPeer(id string) error {
-	return &failure{err: fmt.Errorf("server %q is not a member of the cluster", id), code: exitNotFound, try: "muster cluster peers"}
+	return &cmdline.Failure{Err: fmt.Errorf("server %q is not a member of the cluster", id), Code: cmdline.ExitNotFound, Try: "muster cluster peers"}
 }
 
-func clusterTransferCommand(a *app) *cobra.Command {
+func clusterTransferCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer-leader [ID]",
 		Short: "Transfer leadership to another server",
@@ -328,36 +329,36 @@ wait for the few milliseconds that this takes.`,
 		ValidArgsFunction: completePeers(a),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return &usageError{err: fmt.Errorf("unexpected argument %q", args[1]), try: cmd.CommandPath() + " --help"}
+				return &cmdline.UsageError{Err: fmt.Errorf("unexpected argument %q", args[1]), Try: cmd.CommandPath() + " --help"}
 			}
 			return nil
 		},
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		req := &musterv1.TransferLeaderRequest{}
 		if len(args) == 1 {
 			req.Id = args[0]
 		}
-		resp, err := c.cluster.TransferLeader(cmd.Context(), req)
+		resp, err := c.Cluster.TransferLeader(cmd.Context(), req)
 		if status.Code(err) == codes.NotFound {
 			return noPeer(req.GetId())
 		}
 		if err != nil {
 			return err
 		}
-		return a.print(resp, func(t *table) { t.text("server/%s is the leader", resp.GetLeaderId()) })
+		return a.Print(resp, func(t *cmdline.Table) { t.Text("server/%s is the leader", resp.GetLeaderId()) })
 	})
 	return cmd
 }
 
-func completePeers(a *app) cobra.CompletionFunc {
+func completePeers(a *cmdline.App) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return a.complete(func(c *connection) ([]string, error) {
-			resp, err := c.cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
+		return a.Complete(func(c *cmdline.Conn) ([]string, error) {
+			resp, err := c.Cluster.ListPeers(cmd.Context(), &musterv1.ListPeersRequest{})
 			return each(resp.GetPeers(), (*musterv1.Peer).GetId), err
 		})
 	}

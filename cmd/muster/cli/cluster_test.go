@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -199,15 +200,15 @@ func TestCluster_JoinTransferRemove(t *testing.T) {
 	c.eventually(next+" leads", func() bool {
 		return c.muster("cluster", "transfer-leader", next) == "server/"+next+" is the leader\n" && c.leader() == next
 	})
-	if said := c.fails(exitNotFound, "cluster", "transfer-leader", "nobody"); !strings.Contains(said, "nobody") {
+	if said := c.fails(cmdline.ExitNotFound, "cluster", "transfer-leader", "nobody"); !strings.Contains(said, "nobody") {
 		t.Errorf("transfer to nobody: %s", said)
 	}
 	c.muster("cluster", "transfer-leader")
 
-	if said := c.fails(exitInvalid, "cluster", "remove", "c"); !strings.Contains(said, "without confirmation") || !strings.Contains(said, "2 voters remain") {
+	if said := c.fails(cmdline.ExitInvalid, "cluster", "remove", "c"); !strings.Contains(said, "without confirmation") || !strings.Contains(said, "2 voters remain") {
 		t.Errorf("remove without --yes: %s", said)
 	}
-	if said := c.fails(exitNotFound, "cluster", "remove", "nobody", "--yes"); !strings.Contains(said, "muster cluster peers") {
+	if said := c.fails(cmdline.ExitNotFound, "cluster", "remove", "nobody", "--yes"); !strings.Contains(said, "muster cluster peers") {
 		t.Errorf("remove nobody: %s", said)
 	}
 	// With b away, only a would be left of a and b.
@@ -217,7 +218,7 @@ func TestCluster_JoinTransferRemove(t *testing.T) {
 	if said := c.members["b"].said.String(); strings.Contains(said, "level=ERROR") {
 		t.Errorf("a clean stop logs errors:\n%s", said)
 	}
-	if said := c.fails(exitConflict, "cluster", "remove", "c", "--yes"); !strings.Contains(said, "only 1 of 2 voters") || !strings.Contains(said, "--force") {
+	if said := c.fails(cmdline.ExitConflict, "cluster", "remove", "c", "--yes"); !strings.Contains(said, "only 1 of 2 voters") || !strings.Contains(said, "--force") {
 		t.Errorf("remove that costs the quorum: %s", said)
 	}
 	if out := c.muster("cluster", "remove", "b", "--yes"); out != "server/b removed\n" {
@@ -227,7 +228,7 @@ func TestCluster_JoinTransferRemove(t *testing.T) {
 
 	// A server that was started without being told of a cluster joins by hand.
 	c.start("d")
-	if said := c.fails(exitInvalid, "cluster", "join", "127.0.0.1:1"); !strings.Contains(said, "only one server can join") {
+	if said := c.fails(cmdline.ExitInvalid, "cluster", "join", "127.0.0.1:1"); !strings.Contains(said, "only one server can join") {
 		t.Errorf("join with several addresses: %s", said)
 	}
 	c.muster("cluster", "join", c.peers("a")[0].Address, "--addr", c.members["d"].admin)
@@ -248,7 +249,7 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the backup is %v, %v", info, err)
 	}
-	if said := c.fails(exitConflict, "snapshot", "save", "a.snap"); !strings.Contains(said, "--overwrite") {
+	if said := c.fails(cmdline.ExitConflict, "snapshot", "save", "a.snap"); !strings.Contains(said, "--overwrite") {
 		t.Errorf("save over a file: %s", said)
 	}
 	c.muster("snapshot", "save", "a.snap", "--overwrite")
@@ -266,7 +267,7 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 		t.Errorf("inspect: %s", out)
 	}
 	// A save that fails leaves nothing behind.
-	c.fails(exitInvalid, "snapshot", "save", "nowhere/a.snap")
+	c.fails(cmdline.ExitInvalid, "snapshot", "save", "nowhere/a.snap")
 	c.muster("apply", "-f", "two.yaml")
 
 	for name, data := range map[string][]byte{
@@ -277,14 +278,14 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 		"long.snap":  append(bytes.Clone(good), 0),
 	} {
 		c.write(name, string(data))
-		c.fails(exitInvalid, "snapshot", "inspect", name)
-		c.fails(exitInvalid, "snapshot", "restore", name, "--yes")
+		c.fails(cmdline.ExitInvalid, "snapshot", "inspect", name)
+		c.fails(cmdline.ExitInvalid, "snapshot", "restore", name, "--yes")
 	}
 	if got := c.epoch(); got != 1 {
 		t.Fatalf("a refused restore made epoch %d", got)
 	}
 	c.muster("get", "consumer/late")
-	if said := c.fails(exitInvalid, "snapshot", "restore", "a.snap"); !strings.Contains(said, "without confirmation") || !strings.Contains(said, "epoch 1") {
+	if said := c.fails(cmdline.ExitInvalid, "snapshot", "restore", "a.snap"); !strings.Contains(said, "without confirmation") || !strings.Contains(said, "epoch 1") {
 		t.Errorf("restore without --yes: %s", said)
 	}
 
@@ -292,7 +293,7 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 		t.Errorf("restore: %s", out)
 	}
 	c.muster("get", "consumer/kept")
-	c.fails(exitNotFound, "get", "consumer/late")
+	c.fails(cmdline.ExitNotFound, "get", "consumer/late")
 	if got := c.epoch(); got != 2 {
 		t.Errorf("epoch %d after a restore", got)
 	}
@@ -385,7 +386,7 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 		return strings.Contains(c.muster("cluster", "status"), "3 voters, 1 reachable; NO QUORUM")
 	})
 	for _, args := range [][]string{{"apply", "-f", "one.yaml"}, {"group", "list"}, {"snapshot", "save", "a.snap"}} {
-		said := c.fails(exitUnavailable, append(args, "--request-timeout", "1h")...) // it must not wait for that
+		said := c.fails(cmdline.ExitUnavailable, append(args, "--request-timeout", "1h")...) // it must not wait for that
 		if !strings.Contains(said, "there is no leader: 1 of 3 voters is reachable") || !strings.Contains(said, "muster cluster peers") {
 			t.Errorf("%s:\n%s", args, said)
 		}
@@ -397,7 +398,7 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 		}
 	}
 	// Without waiting, the command says what is missing.
-	if said := c.fails(exitTimeout, "snapshot", "save", "a.snap", "--request-timeout", "1ns"); !strings.Contains(said, "no response within 1ns") {
+	if said := c.fails(cmdline.ExitTimeout, "snapshot", "save", "a.snap", "--request-timeout", "1ns"); !strings.Contains(said, "no response within 1ns") {
 		t.Errorf("a short time:\n%s", said)
 	}
 }

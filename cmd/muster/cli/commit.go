@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -20,25 +21,25 @@ import (
 
 // Transact sends one transaction. Problems are reported with their places in src, which may be nil.
 func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src *apply.Source) (*musterv1.CommitResponse, error) {
-	req.Group = c.group
+	req.Group = c.Group
 	if src != nil && src.Uncompared != nil {
-		c.app.say("The routes are not compared with those of the group: %s", message(src.Uncompared))
+		c.App.Say("The routes are not compared with those of the group: %s", cmdline.Message(src.Uncompared))
 	}
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {
 		aborted, _ = c.RunningRollout(ctx) // only for the message
 	}
-	resp, err := c.api.Commit(ctx, req)
+	resp, err := c.API.Commit(ctx, req)
 	if err == nil {
 		c.warn(cmp.Or(src, &apply.Source{}), resp, req.GetChanges())
 		if aborted != nil {
-			c.app.say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())
+			c.App.Say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())
 		}
 		return resp, nil
 	}
-	if info, _ := detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonRollout {
+	if info, _ := cmdline.Detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonRollout {
 		r, _ := c.RunningRollout(ctx) // only for the names
-		return nil, &failure{err: errors.New(c.rolloutNamer(ctx)(r, status.Convert(err).Message())), code: exitConflict}
+		return nil, &cmdline.Failure{Err: errors.New(c.rolloutNamer(ctx)(r, status.Convert(err).Message())), Code: cmdline.ExitConflict}
 	}
 	if src != nil {
 		err = explain(src, err, req.GetChanges())
@@ -51,20 +52,20 @@ func (c *client) noGroup(err error) error {
 	if status.Code(err) != codes.NotFound {
 		return err
 	}
-	group := shellQuote(c.group)
+	group := cmdline.ShellQuote(c.Group)
 	try := "muster get -g " + group
-	if info, ok := detail[*errdetails.ErrorInfo](err); ok && info.GetReason() == admin.ReasonGroupNotFound {
+	if info, ok := cmdline.Detail[*errdetails.ErrorInfo](err); ok && info.GetReason() == admin.ReasonGroupNotFound {
 		try = "muster group list; or muster group create " + group
 		if !c.mayCreateGroups(context.Background()) { // --request-timeout bounds the call
 			try = "muster group list, and select one of your groups with -g"
 		}
 	}
-	return &failure{err: err, code: exitNotFound, try: try}
+	return &cmdline.Failure{Err: err, Code: cmdline.ExitNotFound, Try: try}
 }
 
 // mayCreateGroups returns false if the server says that the caller cannot create groups.
 func (c *client) mayCreateGroups(ctx context.Context) bool {
-	resp, err := c.access.CanI(ctx, &musterv1.CanIRequest{Verb: auth.Write, Kind: auth.KindGroup})
+	resp, err := c.Access.CanI(ctx, &musterv1.CanIRequest{Verb: auth.Write, Kind: auth.KindGroup})
 	return err != nil || resp.GetAllowed()
 }
 
@@ -76,24 +77,24 @@ func (c *client) conflict(ctx context.Context, err error, expected *uint64) erro
 	if status.Code(err) != codes.Aborted || expected == nil {
 		return err
 	}
-	lines := []string{fmt.Sprintf("group %s is no longer at %s; nothing was changed", c.group, rev(*expected))}
-	if resp, lerr := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.group, Limit: 10}); lerr == nil {
+	lines := []string{fmt.Sprintf("group %s is no longer at %s; nothing was changed", c.Group, rev(*expected))}
+	if resp, lerr := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.Group, Limit: 10}); lerr == nil {
 		for _, r := range resp.GetRevisions() {
 			if r.GetRevision() > *expected {
-				lines = append(lines, "  "+revisionLine(c.app.env, r))
+				lines = append(lines, "  "+revisionLine(c.App.Env, r))
 			}
 		}
 	}
-	return &failure{
-		err:  overtakenError{errors.New(strings.Join(lines, "\n"))},
-		code: exitConflict,
-		try:  "muster diff " + rev(*expected) + " -g " + shellQuote(c.group) + " to see what changed, then retry",
+	return &cmdline.Failure{
+		Err:  overtakenError{errors.New(strings.Join(lines, "\n"))},
+		Code: cmdline.ExitConflict,
+		Try:  "muster diff " + rev(*expected) + " -g " + cmdline.ShellQuote(c.Group) + " to see what changed, then retry",
 	}
 }
 
 // revisionLine describes a revision on one line.
-func revisionLine(env environment, r *musterv1.Revision) string {
-	line := fmt.Sprintf("%s by %s, %s: %s", rev(r.GetRevision()), orDash(r.GetAuthor()), env.ago(r.GetCommittedAt()), summary(r.GetChanges()))
+func revisionLine(env cmdline.Env, r *musterv1.Revision) string {
+	line := fmt.Sprintf("%s by %s, %s: %s", rev(r.GetRevision()), cmdline.OrDash(r.GetAuthor()), env.Ago(r.GetCommittedAt()), summary(r.GetChanges()))
 	if r.GetMessage() != "" {
 		line += fmt.Sprintf(" %q", r.GetMessage())
 	}
@@ -116,7 +117,7 @@ func summary(changes []*musterv1.ResourceChange) string {
 		musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED,
 	} {
 		if n := counts[r]; n > 0 {
-			parts = append(parts, fmt.Sprintf("%d %s", n, strings.ToLower(short(r))))
+			parts = append(parts, fmt.Sprintf("%d %s", n, strings.ToLower(cmdline.EnumName(r))))
 		}
 	}
 	if len(parts) == 0 {
@@ -127,30 +128,30 @@ func summary(changes []*musterv1.ResourceChange) string {
 
 // printChanges prints `route/foo created` for each change, the number of unchanged objects and the
 // group's revision.
-func printChanges(a *app, group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) error {
-	return a.print(resp, changesTable(group, resp, called, dryRun))
+func printChanges(a *cmdline.App, group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) error {
+	return a.Print(resp, changesTable(group, resp, called, dryRun))
 }
 
-func changesTable(group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) func(*table) {
-	return func(t *table) {
+func changesTable(group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) func(*cmdline.Table) {
+	return func(t *cmdline.Table) {
 		for _, ch := range resp.GetChanges() {
 			if ch.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
-				t.text("%s %s", called.Of(resource.KeyFromProto(ch.GetKey())), t.paint(changeColour(ch.GetResult()), strings.ToLower(short(ch.GetResult()))))
+				t.Text("%s %s", called.Of(resource.KeyFromProto(ch.GetKey())), t.Paint(changeColour(ch.GetResult()), strings.ToLower(cmdline.EnumName(ch.GetResult()))))
 			}
 		}
 		if n := unchanged(resp.GetChanges()); n > 0 {
-			t.text("%s unchanged", plural(n, "resource"))
+			t.Text("%s unchanged", cmdline.Plural(n, "resource"))
 		}
 		if dryRun {
-			t.text("group %s stays at %s (dry run)", group, rev(resp.GetRevision()))
+			t.Text("group %s stays at %s (dry run)", group, rev(resp.GetRevision()))
 			if resp.GetRollout() != 0 {
-				t.text("the change would start a rollout")
+				t.Text("the change would start a rollout")
 			}
 			return
 		}
-		t.text("group %s → %s", group, rev(resp.GetRevision()))
+		t.Text("group %s → %s", group, rev(resp.GetRevision()))
 		if id := resp.GetRollout(); id != 0 {
-			t.text("rollout %d started; follow it with: muster rollout status --watch -g %s", id, shellQuote(group))
+			t.Text("rollout %d started; follow it with: muster rollout status --watch -g %s", id, cmdline.ShellQuote(group))
 		}
 	}
 }
@@ -158,13 +159,13 @@ func changesTable(group string, resp *musterv1.CommitResponse, called apply.Name
 func changeColour(r musterv1.ChangeResult) string {
 	switch r {
 	case musterv1.ChangeResult_CHANGE_RESULT_CREATED:
-		return green
+		return cmdline.Green
 	case musterv1.ChangeResult_CHANGE_RESULT_UPDATED:
-		return yellow
+		return cmdline.Yellow
 	case musterv1.ChangeResult_CHANGE_RESULT_DELETED:
-		return red
+		return cmdline.Red
 	}
-	return plain
+	return cmdline.Plain
 }
 
 // unchanged counts the unchanged objects of a transaction.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 func TestUnavailable_NamesTheCause(t *testing.T) {
@@ -31,7 +33,7 @@ func TestUnavailable_NamesTheCause(t *testing.T) {
 			var stderr bytes.Buffer
 			env := Env{Stdin: strings.NewReader(""), Stdout: &stderr, Stderr: &stderr, Now: time.Now,
 				LookupEnv: func(string) (string, bool) { return "", false }}
-			if code := Run(t.Context(), []string{"group", "list", "--addr", test.addr}, env); code != exitUnavailable {
+			if code := Run(t.Context(), []string{"group", "list", "--addr", test.addr}, env); code != cmdline.ExitUnavailable {
 				t.Errorf("exit code %d", code)
 			}
 			if !strings.Contains(stderr.String(), test.want) {

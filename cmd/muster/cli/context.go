@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/profile"
 )
@@ -31,39 +32,39 @@ func infoOf(c *profile.Contexts, s profile.Context) contextInfo {
 	}
 }
 
-func contextCommand(a *app) *cobra.Command {
+func contextCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "context",
 		Short: "Store servers, keys and groups under names",
 		Long: `A context is a name for an admin address, an API key and a group. Contexts are stored in
 $XDG_CONFIG_HOME/muster/contexts.yaml, which only its owner can read. Flags take precedence
 over the environment, and the environment over the context.`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(contextSetCommand(a), contextUseCommand(a), contextListCommand(a), contextShowCommand(a), contextDeleteCommand(a))
 	return cmd
 }
 
-func contextSetCommand(a *app) *cobra.Command {
+func contextSetCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Create a context or change one",
 		Example: `  muster context set prod --addr https://a:7443,https://b:7443 --group prod --api-key-file key.txt
   pass show muster | muster context set prod --api-key-file -
   muster context set prod --group edge`,
-		Args: exactArgs("NAME"),
+		Args: cmdline.ExactArgs("NAME"),
 	}
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := a.env.profile().LoadContexts()
+		c, err := a.Env.Profile().LoadContexts()
 		if err != nil {
 			return err
 		}
 		s := c.Find(args[0])
 		if s == nil {
 			if a.Addr == "" {
-				return usagef("a new context needs --addr")
+				return cmdline.Usagef("a new context needs --addr")
 			}
 			c.Contexts = append(c.Contexts, profile.Context{Name: args[0]})
 			s = &c.Contexts[len(c.Contexts)-1]
@@ -74,22 +75,22 @@ func contextSetCommand(a *app) *cobra.Command {
 			}
 			s.Addr = a.Addr
 		}
-		if a.group != "" {
-			s.Group = a.group
+		if a.Group != "" {
+			s.Group = a.Group
 		}
 		if (a.CertFile == "") != (a.KeyFile == "") {
-			return usagef("--cert-file and --key-file must be set together")
+			return cmdline.Usagef("--cert-file and --key-file must be set together")
 		}
 		for _, file := range []struct{ given, kept *string }{{&a.CAFile, &s.CAFile}, {&a.CertFile, &s.CertFile}, {&a.KeyFile, &s.KeyFile}} {
 			if *file.given == "" {
 				continue
 			}
-			if *file.kept, err = filepath.Abs(a.env.path(*file.given)); err != nil {
+			if *file.kept, err = filepath.Abs(a.Env.Path(*file.given)); err != nil {
 				return err
 			}
 		}
 		if a.APIKeyFile != "" {
-			if s.APIKey, err = a.env.profile().ReadKey(a.APIKeyFile); err != nil {
+			if s.APIKey, err = a.Env.Profile().ReadKey(a.APIKeyFile); err != nil {
 				return err
 			}
 			s.APIKeyFile = ""
@@ -97,27 +98,27 @@ func contextSetCommand(a *app) *cobra.Command {
 		if c.Current == "" {
 			c.Current = args[0]
 		}
-		if err := a.env.profile().SaveContexts(c); err != nil {
+		if err := a.Env.Profile().SaveContexts(c); err != nil {
 			return err
 		}
-		a.say("Context %q saved.", args[0])
+		a.Say("Context %q saved.", args[0])
 		if c.Current != args[0] {
-			a.say("Try: muster context use %s", args[0])
+			a.Say("Try: muster context use %s", args[0])
 		}
 		return nil
 	}
 	return cmd
 }
 
-func contextUseCommand(a *app) *cobra.Command {
+func contextUseCommand(a *cmdline.App) *cobra.Command {
 	return &cobra.Command{
 		Use:               "use NAME",
 		Short:             "Make a context the current one",
 		Example:           "  muster context use prod",
-		Args:              exactArgs("NAME"),
-		ValidArgsFunction: completeContexts(a.env),
+		Args:              cmdline.ExactArgs("NAME"),
+		ValidArgsFunction: completeContexts(a.Env),
 		RunE: func(_ *cobra.Command, args []string) error {
-			c, err := a.env.profile().LoadContexts()
+			c, err := a.Env.Profile().LoadContexts()
 			if err != nil {
 				return err
 			}
@@ -125,25 +126,25 @@ func contextUseCommand(a *app) *cobra.Command {
 				return c.Missing(args[0])
 			}
 			c.Current = args[0]
-			if err := a.env.profile().SaveContexts(c); err != nil {
+			if err := a.Env.Profile().SaveContexts(c); err != nil {
 				return err
 			}
-			a.say("Now using context %q.", args[0])
+			a.Say("Now using context %q.", args[0])
 			return nil
 		},
 	}
 }
 
-func contextListCommand(a *app) *cobra.Command {
+func contextListCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the contexts",
 		Example: "  muster context list\n  muster context list -o json",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
-		c, err := a.env.profile().LoadContexts()
+		c, err := a.Env.Profile().LoadContexts()
 		if err != nil {
 			return err
 		}
@@ -151,27 +152,27 @@ func contextListCommand(a *app) *cobra.Command {
 		for i, s := range c.Contexts {
 			infos[i] = infoOf(c, s)
 		}
-		return a.print(infos, func(t *table) {
-			t.header("CURRENT", "NAME", "ADDR", "GROUP", "KEY")
+		return a.Print(infos, func(t *cmdline.Table) {
+			t.Header("CURRENT", "NAME", "ADDR", "GROUP", "KEY")
 			for _, i := range infos {
-				t.row(mark(i.Current, "*"), i.Name, i.Addr, i.Group, mark(i.HasKey, "yes"))
+				t.Row(mark(i.Current, "*"), i.Name, i.Addr, i.Group, mark(i.HasKey, "yes"))
 			}
 		})
 	}
 	return cmd
 }
 
-func contextShowCommand(a *app) *cobra.Command {
+func contextShowCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "show [NAME]",
 		Short:             "Show a context, without its key",
 		Example:           "  muster context show\n  muster context show prod -o json",
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: completeContexts(a.env),
+		ValidArgsFunction: completeContexts(a.Env),
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		c, err := a.env.profile().LoadContexts()
+		c, err := a.Env.Profile().LoadContexts()
 		if err != nil {
 			return err
 		}
@@ -180,34 +181,34 @@ func contextShowCommand(a *app) *cobra.Command {
 			name = args[0]
 		}
 		if name == "" {
-			return &failure{err: errors.New("there is no current context"), code: exitNotFound, try: "muster context set NAME --addr HOST:PORT"}
+			return &cmdline.Failure{Err: errors.New("there is no current context"), Code: cmdline.ExitNotFound, Try: "muster context set NAME --addr HOST:PORT"}
 		}
 		s := c.Find(name)
 		if s == nil {
 			return c.Missing(name)
 		}
 		i := infoOf(c, *s)
-		return a.print(i, func(t *table) {
+		return a.Print(i, func(t *cmdline.Table) {
 			for _, row := range [][2]string{
 				{"name", i.Name}, {"addr", i.Addr}, {"group", i.Group}, {"api key", mark(i.HasKey, "yes")},
 				{"ca file", i.CAFile}, {"cert file", i.CertFile}, {"key file", i.KeyFile},
 			} {
-				t.row(row[0], orDash(row[1]))
+				t.Row(row[0], cmdline.OrDash(row[1]))
 			}
 		})
 	}
 	return cmd
 }
 
-func contextDeleteCommand(a *app) *cobra.Command {
+func contextDeleteCommand(a *cmdline.App) *cobra.Command {
 	return &cobra.Command{
 		Use:               "delete NAME",
 		Short:             "Delete a context and its key",
 		Example:           "  muster context delete prod",
-		Args:              exactArgs("NAME"),
-		ValidArgsFunction: completeContexts(a.env),
+		Args:              cmdline.ExactArgs("NAME"),
+		ValidArgsFunction: completeContexts(a.Env),
 		RunE: func(_ *cobra.Command, args []string) error {
-			c, err := a.env.profile().LoadContexts()
+			c, err := a.Env.Profile().LoadContexts()
 			if err != nil {
 				return err
 			}
@@ -218,18 +219,18 @@ func contextDeleteCommand(a *app) *cobra.Command {
 			if c.Current == args[0] {
 				c.Current = ""
 			}
-			if err := a.env.profile().SaveContexts(c); err != nil {
+			if err := a.Env.Profile().SaveContexts(c); err != nil {
 				return err
 			}
-			a.say("Context %q deleted.", args[0])
+			a.Say("Context %q deleted.", args[0])
 			return nil
 		},
 	}
 }
 
-func completeContexts(env environment) cobra.CompletionFunc {
+func completeContexts(env cmdline.Env) cobra.CompletionFunc {
 	return func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		c, err := env.profile().LoadContexts()
+		c, err := env.Profile().LoadContexts()
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveError
 		}

@@ -9,13 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/convert"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-func convertCommand(a *app) *cobra.Command {
+func convertCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var from, output, reportFile string
 	var strict bool
@@ -44,73 +45,73 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	_ = cmd.MarkFlagFilename("output", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		texts, err := readTexts(a.env, append(files.names, args...))
+		texts, err := readTexts(a.Env, append(files.names, args...))
 		if err != nil {
 			return err
 		}
 		options := convert.Options{From: from, Plugins: plugin.Set()}
 		if files.useEnv {
-			options.Env = a.env.LookupEnv
+			options.Env = a.Env.LookupEnv
 		}
 		converted, err := convert.Files(texts, options)
 		if err != nil {
-			return usagef("%v", err)
+			return cmdline.Usagef("%v", err)
 		}
 		unread := []string{resource.CodeSyntax, resource.CodeTooLarge, resource.CodeReference}
 		if slices.ContainsFunc(converted.Problems, func(p resource.Problem) bool { return slices.Contains(unread, p.Code) }) {
-			printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
-			return usagef("a file cannot be read; nothing was written")
+			cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems))
+			return cmdline.Usagef("a file cannot be read; nothing was written")
 		}
-		data, err := lintConverted(a.env, converted)
+		data, err := lintConverted(a.Env, converted)
 		if err != nil {
 			return err
 		}
-		printProblems(a.env.Stderr, apply.InOrder(converted.Problems))
+		cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems))
 		report := reportOf(converted)
-		if err := writeReport(a.env, reportFile, report); err != nil {
+		if err := writeReport(a.Env, reportFile, report); err != nil {
 			return err
 		}
 		if len(converted.Resources) == 0 {
-			return usagef("%s: nothing to convert", strings.Join(append(files.names, args...), ", "))
+			return cmdline.Usagef("%s: nothing to convert", strings.Join(append(files.names, args...), ", "))
 		}
 		if err := writeConverted(a, output, data, len(converted.Resources)); err != nil {
 			return err
 		}
-		a.say("%s", report.Summary)
+		a.Say("%s", report.Summary)
 		if strict && !report.Summary.exact() {
-			return &failure{err: errors.New("--strict: the conversion is not exact"), code: exitInvalid}
+			return &cmdline.Failure{Err: errors.New("--strict: the conversion is not exact"), Code: cmdline.ExitInvalid}
 		}
 		return nil
 	}
 	return cmd
 }
 
-func writeConverted(a *app, output string, data []byte, resources int) error {
+func writeConverted(a *cmdline.App, output string, data []byte, resources int) error {
 	if output == "" || output == "-" {
-		_, err := a.env.Stdout.Write(data)
+		_, err := a.Env.Stdout.Write(data)
 		return err
 	}
 	// Certificates' keys and credentials are in it.
-	if err := os.WriteFile(a.env.path(output), data, 0o600); err != nil {
+	if err := os.WriteFile(a.Env.Path(output), data, 0o600); err != nil {
 		return fmt.Errorf("write the file: %w", err)
 	}
-	a.say("%s: %s", output, plural(resources, "resource"))
+	a.Say("%s: %s", output, cmdline.Plural(resources, "resource"))
 	return nil
 }
 
 // readTexts reads files, directories or stdin.
-func readTexts(env environment, args []string) ([]convert.File, error) {
+func readTexts(env cmdline.Env, args []string) ([]convert.File, error) {
 	if len(args) == 0 {
-		return nil, usagef("no input: specify files or directories, or - for stdin")
+		return nil, cmdline.Usagef("no input: specify files or directories, or - for stdin")
 	}
 	var texts []convert.File
 	for _, arg := range args {
-		names, err := env.files().Expand(arg)
+		names, err := env.Files().Expand(arg)
 		if err != nil {
 			return nil, err
 		}
 		for _, name := range names {
-			data, err := env.files().ReadFile(name)
+			data, err := env.Files().ReadFile(name)
 			if err != nil {
 				return nil, err
 			}
@@ -125,7 +126,7 @@ func readTexts(env environment, args []string) ([]convert.File, error) {
 
 // lintConverted returns the objects as a file that lint accepts. Routes that it would refuse are
 // closed, other objects left out.
-func lintConverted(env environment, converted *convert.Result) ([]byte, error) {
+func lintConverted(env cmdline.Env, converted *convert.Result) ([]byte, error) {
 	for {
 		data, err := resource.EncodeFile(converted.Resources)
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/convert"
 	"github.com/musterhq/muster/resource"
 )
@@ -37,7 +38,7 @@ type convertedObject struct {
 func (s convertSummary) exact() bool { return s.Changed+s.Closed+s.Notes == 0 }
 
 func (s convertSummary) String() string {
-	return fmt.Sprintf("%s: %d exact, %d changed, %d closed; %s", plural(s.Exact+s.Changed+s.Closed, "object"), s.Exact, s.Changed, s.Closed, plural(s.Notes, "note"))
+	return fmt.Sprintf("%s: %d exact, %d changed, %d closed; %s", cmdline.Plural(s.Exact+s.Changed+s.Closed, "object"), s.Exact, s.Changed, s.Closed, cmdline.Plural(s.Notes, "note"))
 }
 
 func reportOf(converted *convert.Result) convertReport {
@@ -66,13 +67,13 @@ func reportOf(converted *convert.Result) convertReport {
 }
 
 // writeReport does nothing without a file name.
-func writeReport(env environment, name string, report convertReport) error {
+func writeReport(env cmdline.Env, name string, report convertReport) error {
 	if name == "" {
 		return nil
 	}
 	data, err := json.MarshalIndent(report, "", "  ")
 	if err == nil {
-		err = os.WriteFile(env.path(name), append(data, '\n'), 0o600)
+		err = os.WriteFile(env.Path(name), append(data, '\n'), 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("write the report: %w", err)

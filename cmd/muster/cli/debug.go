@@ -16,16 +16,17 @@ import (
 	"google.golang.org/protobuf/reflect/protorange"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func debugCommand(a *app) *cobra.Command {
+func debugCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "debug",
 		Short: "Collect diagnostics for a maintainer",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	bundle := &cobra.Command{
@@ -43,25 +44,25 @@ goroutines need the role admin. FILE defaults to muster-debug-TIME.zip.`,
 		Args:    cobra.MaximumNArgs(1),
 	}
 	bundle.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
-		name := "muster-debug-" + a.env.Now().UTC().Format("20060102T150405Z") + ".zip"
+		name := "muster-debug-" + a.Env.Now().UTC().Format("20060102T150405Z") + ".zip"
 		if len(args) > 0 {
 			name = args[0]
 		}
-		if _, err := os.Lstat(a.env.path(name)); err == nil {
-			return &failure{err: fmt.Errorf("%s exists", name), code: exitConflict, try: "another name"}
+		if _, err := os.Lstat(a.Env.Path(name)); err == nil {
+			return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "another name"}
 		}
 		c.preferLedFrom(cmd.Context(), level.Fourth)
 		b, err := c.collectBundle(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if err := atomicfile.WriteFunc(a.env.path(name), 0o600, b.write); err != nil {
+		if err := atomicfile.WriteFunc(a.Env.Path(name), 0o600, b.write); err != nil {
 			return fmt.Errorf("write the bundle: %w", err)
 		}
 		for _, line := range b.missing {
-			a.say("Missing: %s", line)
+			a.Say("Missing: %s", line)
 		}
-		a.say("Wrote %s. It has no secrets, but it names groups, objects, authors and addresses.", name)
+		a.Say("Wrote %s. It has no secrets, but it names groups, objects, authors and addresses.", name)
 		return nil
 	})
 	cmd.AddCommand(bundle)
@@ -81,19 +82,19 @@ type bundleFile struct {
 
 // collectBundle fails only if no server responds or the key is refused.
 func (c *client) collectBundle(ctx context.Context) (*debugBundle, error) {
-	peers, err := c.cluster.ListPeers(ctx, &musterv1.ListPeersRequest{})
+	peers, err := c.Cluster.ListPeers(ctx, &musterv1.ListPeersRequest{})
 	if err != nil {
 		return nil, err
 	}
-	b, doctor := &debugBundle{}, musterv1.NewDoctorServiceClient(c.servers)
+	b, doctor := &debugBundle{}, musterv1.NewDoctorServiceClient(c.Servers)
 	version, err := json.MarshalIndent(readBuildVersion(), "", "  ")
 	b.add("client.json", version, err)
 	b.json("peers.json")(peers, nil)
-	b.json("cluster.json")(c.cluster.GetClusterStatus(ctx, &musterv1.GetClusterStatusRequest{}))
+	b.json("cluster.json")(c.Cluster.GetClusterStatus(ctx, &musterv1.GetClusterStatusRequest{}))
 	b.json("doctor.json")(doctor.Diagnose(ctx, &musterv1.DiagnoseRequest{}))
 	b.json("groups.json")(masked(c.ListGroups(ctx, &musterv1.ListGroupsRequest{Stale: true})))
 	// Only with facets does the list have the relays.
-	b.json("data-planes.json")(masked(c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true, Types: true, Facets: true})))
+	b.json("data-planes.json")(masked(c.Fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{AllGroups: true, Types: true, Facets: true})))
 	for _, p := range peers.GetPeers() {
 		var info *musterv1.GetDebugInfoResponse
 		if err = errors.New("the server is unreachable"); p.GetReachable() {
@@ -141,7 +142,7 @@ func masked(m proto.Message, err error) (proto.Message, error) {
 
 func (b *debugBundle) add(name string, content []byte, err error) {
 	if err != nil {
-		b.missing = append(b.missing, name+": "+message(err))
+		b.missing = append(b.missing, name+": "+cmdline.Message(err))
 		return
 	}
 	b.files = append(b.files, bundleFile{name, content})
@@ -155,7 +156,7 @@ func (b *debugBundle) json(name string) func(proto.Message, error) {
 			return
 		}
 		var indented bytes.Buffer
-		raw, err := messageJSON(m)
+		raw, err := cmdline.MessageJSON(m)
 		err = errors.Join(err, json.Indent(&indented, raw, "", "  "))
 		b.add(name, indented.Bytes(), err)
 	}

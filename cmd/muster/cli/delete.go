@@ -9,12 +9,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-func deleteCommand(a *app) *cobra.Command {
+func deleteCommand(a *cmdline.App) *cobra.Command {
 	var yes bool
 	var w writeFlags
 	cmd := &cobra.Command{
@@ -29,7 +30,7 @@ for confirmation.`,
 		ValidArgsFunction: completeResources(a),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return &usageError{err: fmt.Errorf("KIND/ID is missing"), try: cmd.CommandPath() + " --help"}
+				return &cmdline.UsageError{Err: fmt.Errorf("KIND/ID is missing"), Try: cmd.CommandPath() + " --help"}
 			}
 			return nil
 		},
@@ -37,8 +38,8 @@ for confirmation.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
 	w.addRollout(cmd, true)
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
 		keys, err := deleteArgs(args)
@@ -49,7 +50,7 @@ for confirmation.`,
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		changes := make([]*musterv1.Change, len(keys))
 		for i, key := range keys {
 			found, err := c.find(ctx, key, 0, false)
@@ -76,28 +77,28 @@ for confirmation.`,
 		}
 		called := apply.Names{}.LearnChanges(preview.GetChanges())
 		if w.dryRun {
-			return printChanges(a, c.group, preview, called, true)
+			return printChanges(a, c.Group, preview, called, true)
 		}
 		gone := 0
 		for _, ch := range preview.GetChanges() {
 			if ch.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_DELETED {
-				a.say("  %s", called.Of(resource.KeyFromProto(ch.GetKey())))
+				a.Say("  %s", called.Of(resource.KeyFromProto(ch.GetKey())))
 				gone++
 			}
 		}
 		try := "muster delete"
 		for _, arg := range args {
-			try += " " + shellQuote(arg)
+			try += " " + cmdline.ShellQuote(arg)
 		}
-		action := fmt.Sprintf("delete %s from group %s", plural(gone, "resource"), c.group)
-		if err := a.confirm(yes, action, c.group, try+" -g "+shellQuote(c.group)+w.rolloutFlags()); err != nil {
+		action := fmt.Sprintf("delete %s from group %s", cmdline.Plural(gone, "resource"), c.Group)
+		if err := a.Confirm(yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+w.rolloutFlags()); err != nil {
 			return err
 		}
 		resp, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
 		if err != nil {
 			return explain(&apply.Source{}, err, changes)
 		}
-		if err := printChanges(a, c.group, resp, called, false); err != nil {
+		if err := printChanges(a, c.Group, resp, called, false); err != nil {
 			return err
 		}
 		return w.waitFor(ctx, c, resp)

@@ -3,11 +3,12 @@ package cli
 import (
 	"fmt"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // dependencyLines describes each failing dependency of data planes once, with its oldest failure.
-func dependencyLines(env environment, dps []*musterv1.DataPlane) []string {
+func dependencyLines(env cmdline.Env, dps []*musterv1.DataPlane) []string {
 	type failing struct {
 		oldest *musterv1.FailingDependency
 		ids    []string
@@ -35,7 +36,7 @@ func dependencyLines(env environment, dps []*musterv1.DataPlane) []string {
 	return lines
 }
 
-func serverDependencyLines(env environment, failing []*musterv1.FailingDependency) []string {
+func serverDependencyLines(env cmdline.Env, failing []*musterv1.FailingDependency) []string {
 	var lines []string
 	for _, d := range failing {
 		lines = append(lines, dependencyLine(env, d, "group "+d.GetGroup()))
@@ -43,6 +44,6 @@ func serverDependencyLines(env environment, failing []*musterv1.FailingDependenc
 	return lines
 }
 
-func dependencyLine(env environment, d *musterv1.FailingDependency, who string) string {
-	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, env.ago(d.GetSince()), d.GetCause())
+func dependencyLine(env cmdline.Env, d *musterv1.FailingDependency, who string) string {
+	return fmt.Sprintf("%s %s is failing for %s (since %s): %s", d.GetKind(), d.GetAddress(), who, env.Ago(d.GetSince()), d.GetCause())
 }

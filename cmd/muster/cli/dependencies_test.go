@@ -7,18 +7,19 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 func TestDependencyLines_NameEachServiceOnce(t *testing.T) {
 	now := time.Unix(1000, 0)
-	a := &app{env: environment{Now: func() time.Time { return now }}}
+	a := &cmdline.App{Env: cmdline.Env{Now: func() time.Time { return now }}}
 	redis := func(cause string, ago time.Duration) []*musterv1.FailingDependency {
 		return []*musterv1.FailingDependency{{Group: "shop", Kind: "redis", Address: "r:6379", Cause: cause, Since: timestamppb.New(now.Add(-ago))}}
 	}
-	got := slices.Concat(dependencyLines(a.env, []*musterv1.DataPlane{
+	got := slices.Concat(dependencyLines(a.Env, []*musterv1.DataPlane{
 		{Id: "a", FailingDependencies: redis("timeout", time.Second)}, {Id: "b"}, {Id: "c", FailingDependencies: redis("refused", 30*time.Second)},
-	}), serverDependencyLines(a.env, redis("sealed", 0)))
+	}), serverDependencyLines(a.Env, redis("sealed", 0)))
 	want := []string{"redis r:6379 is failing for a and c (since 30s ago): refused", "redis r:6379 is failing for group shop (since now): sealed"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -13,9 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/dev"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
-func devCommand(a *app) *cobra.Command {
+func devCommand(a *cmdline.App) *cobra.Command {
 	var cfg dev.Config
 	var servers, relays, gateways, offset int
 	var level string
@@ -32,7 +33,7 @@ console. A server that exits is restarted after two seconds: kill the leader and
   muster dev --servers 3
   muster dev --relays 2 --gateways 4
   muster dev --gateways 0 --listen-offset 100 --data-dir /tmp/second`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&cfg.DataDir, "data-dir", "", "directory for all data (default: muster/dev in the user's cache directory)")
@@ -45,34 +46,34 @@ console. A server that exits is restarted after two seconds: kill the leader and
 	_ = cmd.MarkFlagDirname("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var err error
-		if cfg.Logger, err = a.newLogger(level, "text"); err != nil {
+		if cfg.Logger, err = a.NewLogger(level, "text"); err != nil {
 			return err
 		}
 		if err := cfg.Addresses(offset, servers, relays, gateways); err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
 		if cfg.DataDir == "" {
 			if cfg.DataDir, err = devDataDir(offset); err != nil {
 				return err
 			}
 		}
-		if cfg.DataDir, err = filepath.Abs(a.env.path(cfg.DataDir)); err != nil {
+		if cfg.DataDir, err = filepath.Abs(a.Env.Path(cfg.DataDir)); err != nil {
 			return err
 		}
-		cfg.Version = a.version
-		cfg.Console, cfg.ServerLogLevel = a.env.Stderr, "info"
+		cfg.Version = a.Version
+		cfg.Console, cfg.ServerLogLevel = a.Env.Stderr, "info"
 		if cmd.Flags().Changed("log-level") {
 			cfg.ServerLogLevel = level
 		}
 		cfg.Ready = func(i dev.Info) { devBanner(a, i) }
 		err = dev.Run(cmd.Context(), cfg)
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return &failure{err: err, code: exitConflict, try: "muster dev --listen-offset " + strconv.Itoa(offset+100)}
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dev --listen-offset " + strconv.Itoa(offset+100)}
 		}
 		if err != nil {
-			return &failure{err: err, code: exitUnavailable}
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 		}
-		a.say("Stopped.")
+		a.Say("Stopped.")
 		return nil
 	}
 	return cmd
@@ -82,7 +83,7 @@ console. A server that exits is restarted after two seconds: kill the leader and
 func devDataDir(offset int) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		return "", &usageError{err: fmt.Errorf("no cache directory for this user: %w", err), try: "muster dev --data-dir DIR"}
+		return "", &cmdline.UsageError{Err: fmt.Errorf("no cache directory for this user: %w", err), Try: "muster dev --data-dir DIR"}
 	}
 	name := "dev"
 	if offset > 0 {
@@ -92,34 +93,34 @@ func devDataDir(offset int) (string, error) {
 }
 
 // devBanner prints the addresses and commands to try.
-func devBanner(a *app, i dev.Info) {
-	w := a.env.Stdout
+func devBanner(a *cmdline.App, i dev.Info) {
+	w := a.Env.Stdout
 	fmt.Fprintf(w, "muster dev is running. Ctrl-C stops it.\n\n")
-	t := &table{}
-	t.row("  admin API", strings.Join(i.AdminAddrs, "   "))
-	t.row("  xDS", strings.Join(i.XDSAddrs, "   "))
+	t := &cmdline.Table{}
+	t.Row("  admin API", strings.Join(i.AdminAddrs, "   "))
+	t.Row("  xDS", strings.Join(i.XDSAddrs, "   "))
 	for n, addr := range i.Relays {
-		t.row("  relay-"+strconv.Itoa(n+1), addr)
+		t.Row("  relay-"+strconv.Itoa(n+1), addr)
 	}
 	for _, g := range i.Gateways {
-		t.row("  "+g.ID, "http://"+g.HTTP+"   https://"+g.HTTPS+"   http://"+g.Status+"/status")
-		t.row("", "access log "+g.AccessLog)
+		t.Row("  "+g.ID, "http://"+g.HTTP+"   https://"+g.HTTPS+"   http://"+g.Status+"/status")
+		t.Row("", "access log "+g.AccessLog)
 	}
-	t.row("  echo upstream", "http://"+i.EchoAddr)
-	t.row("  data", i.DataDir)
-	t.row("  API key", i.APIKey)
+	t.Row("  echo upstream", "http://"+i.EchoAddr)
+	t.Row("  data", i.DataDir)
+	t.Row("  API key", i.APIKey)
 	if i.APIKeyFile != "" {
-		t.row("", "stored in "+i.APIKeyFile)
+		t.Row("", "stored in "+i.APIKeyFile)
 	}
-	_ = t.flush(w)
+	_ = t.Flush(w)
 	if i.GroupIsNew {
 		fmt.Fprintf(w, "\nGroup %q is new; it has one service, the echo upstream.\n", i.Group)
 	}
 	if i.Behind {
-		a.say("Not every gateway has caught up yet; see: muster dp status")
+		a.Say("Not every gateway has caught up yet; see: muster dp status")
 	}
 	if i.EchoService != "" && i.EchoService != i.EchoAddr {
-		a.say("The echo service still points to %s, as in an earlier run: see muster edit service/echo", i.EchoService)
+		a.Say("The echo service still points to %s, as in an earlier run: see muster edit service/echo", i.EchoService)
 	}
 	fmt.Fprintf(w, "\nConsole (the link signs you in once; later, use the API key):\n\n  %s\n", i.ConsoleURL)
 	if len(i.Gateways) > 0 && (i.GroupIsNew || i.EchoService != "") {
@@ -128,7 +129,7 @@ func devBanner(a *app, i dev.Info) {
 	self := selfCommand()
 	key := i.APIKey
 	if i.APIKeyFile != "" {
-		key = `"$(cat ` + shellQuote(i.APIKeyFile) + `)"`
+		key = `"$(cat ` + cmdline.ShellQuote(i.APIKeyFile) + `)"`
 	}
 	fmt.Fprintf(w, "\nIn another terminal:\n\n  export MUSTER_ADDR=%s MUSTER_API_KEY=%s\n", strings.Join(i.AdminAddrs, ","), key)
 	envoy := fmt.Sprintf("bootstrap envoy --http-port %d --https-port %d > envoy.yaml", i.FreeHTTPPort, i.FreeHTTPSPort)
@@ -152,7 +153,7 @@ func selfCommand() string {
 		return "go run ./cmd/muster"
 	}
 	if len(os.Args) > 0 && strings.ContainsRune(os.Args[0], filepath.Separator) {
-		return shellQuote(os.Args[0])
+		return cmdline.ShellQuote(os.Args[0])
 	}
 	return "muster"
 }

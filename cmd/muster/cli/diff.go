@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -14,7 +15,7 @@ import (
 
 var revisionArg = regexp.MustCompile(`^r[0-9]+$`)
 
-func diffCommand(a *app) *cobra.Command {
+func diffCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var del bool
 	var part scopeFlags
@@ -36,17 +37,17 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 	files.add(cmd)
 	cmd.Flags().BoolVar(&del, "delete", false, "include the deletions that sync would make")
 	part.add(cmd)
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		revisions := len(args) > 0 && revisionArg.MatchString(args[0])
 		switch {
 		case revisions && (len(files.names) > 0 || del):
-			return usagef("give either files or revisions")
+			return cmdline.Usagef("give either files or revisions")
 		case revisions && (len(part.selector)+len(part.kindNames) > 0 || part.TakeOver):
-			return usagef("--selector, --kind and --take-over apply to files, not to revisions")
+			return cmdline.Usagef("--selector, --kind and --take-over apply to files, not to revisions")
 		case revisions && len(args) > 2:
-			return usagef("unexpected argument %q", args[2])
+			return cmdline.Usagef("unexpected argument %q", args[2])
 		case revisions:
 			return diffRevisions(a, cmd, args)
 		}
@@ -60,7 +61,7 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 }
 
 // completeDiff completes revisions after a revision or an r, else files.
-func completeDiff(a *app) cobra.CompletionFunc {
+func completeDiff(a *cmdline.App) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		if typed == "r" || revisionArg.MatchString(typed) || len(args) == 1 && revisionArg.MatchString(args[0]) {
 			return completeRevisions(a)(cmd, args, typed)
@@ -69,7 +70,7 @@ func completeDiff(a *app) cobra.CompletionFunc {
 	}
 }
 
-func diffRevisions(a *app, cmd *cobra.Command, args []string) error {
+func diffRevisions(a *cmdline.App, cmd *cobra.Command, args []string) error {
 	from, err := parseRev(args[0])
 	if err != nil {
 		return err
@@ -80,26 +81,26 @@ func diffRevisions(a *app, cmd *cobra.Command, args []string) error {
 			return err
 		}
 		if to == 0 {
-			return usagef("the second revision must be at least r1; swap the two")
+			return cmdline.Usagef("the second revision must be at least r1; swap the two")
 		}
 	}
 	c, err := connect(a)
 	if err != nil {
 		return err
 	}
-	defer c.close()
-	resp, err := c.DiffRevisions(cmd.Context(), &musterv1.DiffRevisionsRequest{Group: c.group, From: from, To: to})
+	defer c.Close()
+	resp, err := c.DiffRevisions(cmd.Context(), &musterv1.DiffRevisionsRequest{Group: c.Group, From: from, To: to})
 	if err != nil {
 		return c.noRevision(err)
 	}
-	err = a.print(resp, func(t *table) {
+	err = a.Print(resp, func(t *cmdline.Table) {
 		printDiff(t, resp.GetChanges())
-		t.text("%s from %s to %s in group %s", summary(resp.GetChanges()), rev(resp.GetFrom()), rev(resp.GetTo()), c.group)
+		t.Text("%s from %s to %s in group %s", summary(resp.GetChanges()), rev(resp.GetFrom()), rev(resp.GetTo()), c.Group)
 	})
 	return different(err, resp.GetChanges())
 }
 
-func diffFiles(a *app, cmd *cobra.Command, files *fileFlags, part *scopeFlags, del bool) error {
+func diffFiles(a *cmdline.App, cmd *cobra.Command, files *fileFlags, part *scopeFlags, del bool) error {
 	src, err := files.readForGroup(cmd.Context(), a)
 	if err != nil {
 		return err
@@ -108,7 +109,7 @@ func diffFiles(a *app, cmd *cobra.Command, files *fileFlags, part *scopeFlags, d
 	if err != nil {
 		return err
 	}
-	defer c.close()
+	defer c.Close()
 	ctx := cmd.Context()
 	if err := part.Restrict(ctx, c, src, del); err != nil {
 		return err
@@ -122,57 +123,57 @@ func diffFiles(a *app, cmd *cobra.Command, files *fileFlags, part *scopeFlags, d
 	if err != nil {
 		return err
 	}
-	err = a.print(resp, func(t *table) {
+	err = a.Print(resp, func(t *cmdline.Table) {
 		printDiff(t, resp.GetChanges())
-		t.text("%s in group %s at %s", summary(resp.GetChanges()), c.group, rev(seen))
+		t.Text("%s in group %s at %s", summary(resp.GetChanges()), c.Group, rev(seen))
 	})
-	if err = different(err, resp.GetChanges()); err == errDifferent {
+	if err = different(err, resp.GetChanges()); err == cmdline.ErrDifferent {
 		verb := "apply"
 		if del {
 			verb = "sync"
 		}
-		a.say("To make exactly this change:\n  muster %s %s -g %s --expected-revision %d", verb, files.repeat(part), shellQuote(c.group), seen)
+		a.Say("To make exactly this change:\n  muster %s %s -g %s --expected-revision %d", verb, files.repeat(part), cmdline.ShellQuote(c.Group), seen)
 	}
 	return err
 }
 
-// different returns errDifferent if anything would change.
+// different returns ErrDifferent if anything would change.
 func different(err error, changes []*musterv1.ResourceChange) error {
 	if err != nil {
 		return err
 	}
 	for _, ch := range changes {
 		if ch.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
-			return errDifferent
+			return cmdline.ErrDifferent
 		}
 	}
 	return nil
 }
 
 // printDiff prints each changed object with its changed fields. The server masks secrets.
-func printDiff(t *table, changes []*musterv1.ResourceChange) {
+func printDiff(t *cmdline.Table, changes []*musterv1.ResourceChange) {
 	called := apply.Names{}.LearnChanges(changes)
 	for _, ch := range changes {
-		sign, colour := "~", yellow
+		sign, colour := "~", cmdline.Yellow
 		switch ch.GetResult() {
 		case musterv1.ChangeResult_CHANGE_RESULT_CREATED:
-			sign, colour = "+", green
+			sign, colour = "+", cmdline.Green
 		case musterv1.ChangeResult_CHANGE_RESULT_DELETED:
-			sign, colour = "-", red
+			sign, colour = "-", cmdline.Red
 		case musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED:
 			continue
 		}
-		t.text("%s", t.paint(colour, sign+" "+called.Of(resource.KeyFromProto(ch.GetKey()))))
+		t.Text("%s", t.Paint(colour, sign+" "+called.Of(resource.KeyFromProto(ch.GetKey()))))
 		for _, f := range resource.DiffFields(ch.GetBefore(), ch.GetAfter()) {
 			switch {
 			case f.Before == f.After: // a secret: both are masked
-				t.text("%s", t.paint(yellow, fmt.Sprintf("    ~ %s: changed (secret)", f.Path)))
+				t.Text("%s", t.Paint(cmdline.Yellow, fmt.Sprintf("    ~ %s: changed (secret)", f.Path)))
 			case f.Before == "":
-				t.text("%s", t.paint(green, fmt.Sprintf("    + %s: %s", f.Path, oneLine(f.After))))
+				t.Text("%s", t.Paint(cmdline.Green, fmt.Sprintf("    + %s: %s", f.Path, oneLine(f.After))))
 			case f.After == "":
-				t.text("%s", t.paint(red, fmt.Sprintf("    - %s: %s", f.Path, oneLine(f.Before))))
+				t.Text("%s", t.Paint(cmdline.Red, fmt.Sprintf("    - %s: %s", f.Path, oneLine(f.Before))))
 			default:
-				t.text("%s", t.paint(yellow, fmt.Sprintf("    ~ %s: %s → %s", f.Path, oneLine(f.Before), oneLine(f.After))))
+				t.Text("%s", t.Paint(cmdline.Yellow, fmt.Sprintf("    ~ %s: %s → %s", f.Path, oneLine(f.Before), oneLine(f.After))))
 			}
 		}
 	}

@@ -7,11 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func doctorCommand(a *app) *cobra.Command {
+func doctorCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check the cluster and its data planes, and say what to do",
@@ -22,19 +23,19 @@ costliest groups. It works without a quorum. A key for some groups gets the chec
 The exit code is 7 if a check fails. Warnings do not change it. A check that could not see
 everything, as when a server is unreachable, is a warning.`,
 		Example: "  muster doctor\n  muster doctor -o json",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		c.preferLedFrom(cmd.Context(), level.Fourth)
 		if err := c.requireServer(cmd.Context(), level.Fourth, "muster doctor"); err != nil {
 			return err
 		}
-		resp, err := musterv1.NewDoctorServiceClient(c.servers).Diagnose(cmd.Context(), &musterv1.DiagnoseRequest{})
+		resp, err := musterv1.NewDoctorServiceClient(c.Servers).Diagnose(cmd.Context(), &musterv1.DiagnoseRequest{})
 		if err != nil {
 			return err
 		}
-		if err := a.print(resp, func(t *table) { diagnosisTable(t, resp) }); err != nil {
+		if err := a.Print(resp, func(t *cmdline.Table) { diagnosisTable(t, resp) }); err != nil {
 			return err
 		}
 		failed := 0
@@ -44,43 +45,43 @@ everything, as when a server is unreachable, is a warning.`,
 			}
 		}
 		if failed > 0 {
-			return &failure{err: fmt.Errorf("found %s", plural(failed, "failure")), code: exitTimeout}
+			return &cmdline.Failure{Err: fmt.Errorf("found %s", cmdline.Plural(failed, "failure")), Code: cmdline.ExitTimeout}
 		}
 		return nil
 	})
 	return cmd
 }
 
-func diagnosisTable(t *table, d *musterv1.DiagnoseResponse) {
-	t.header("RESULT", "CHECK", "FINDING")
+func diagnosisTable(t *cmdline.Table, d *musterv1.DiagnoseResponse) {
+	t.Header("RESULT", "CHECK", "FINDING")
 	all := d.GetFindings()
 	for i, f := range all {
-		result, text := t.paint(red, "FAIL"), f.GetMessage()
+		result, text := t.Paint(cmdline.Red, "FAIL"), f.GetMessage()
 		if f.GetSeverity() == musterv1.Severity_SEVERITY_OK {
-			result = t.paint(green, "OK")
+			result = t.Paint(cmdline.Green, "OK")
 		} else if f.GetSeverity() == musterv1.Severity_SEVERITY_WARNING {
-			result = t.paint(yellow, "WARN")
+			result = t.Paint(cmdline.Yellow, "WARN")
 		}
 		if f.GetGroup() != "" {
 			text = "group " + f.GetGroup() + ": " + text
 		}
-		t.row(result, f.GetCheck(), text)
+		t.Row(result, f.GetCheck(), text)
 		if f.GetAction() != "" && (i+1 == len(all) || all[i+1].GetAction() != f.GetAction()) { // once for consecutive findings
-			t.row(t.paint(plain, ""), "", "-> "+f.GetAction())
+			t.Row(t.Paint(cmdline.Plain, ""), "", "-> "+f.GetAction())
 		}
 	}
 	if len(d.GetExpirations()) > 0 {
-		t.text("")
-		t.header("EXPIRES", "KIND", "GROUP", "NAME")
+		t.Text("")
+		t.Header("EXPIRES", "KIND", "GROUP", "NAME")
 	}
 	for _, e := range d.GetExpirations() {
-		t.row(e.GetExpiresAt().AsTime().Format(time.RFC3339), e.GetKind(), orDash(e.GetGroup()), e.GetName())
+		t.Row(e.GetExpiresAt().AsTime().Format(time.RFC3339), e.GetKind(), cmdline.OrDash(e.GetGroup()), e.GetName())
 	}
 	if len(d.GetCosts()) > 0 {
-		t.text("")
-		t.header("COSTLIEST GROUPS", "COMPILE TIME", "COMPILED SIZE", "DATA PLANES")
+		t.Text("")
+		t.Header("COSTLIEST GROUPS", "COMPILE TIME", "COMPILED SIZE", "DATA PLANES")
 	}
 	for _, c := range d.GetCosts() {
-		t.row(c.GetGroup(), c.GetCompileTime().AsDuration().Round(time.Millisecond).String(), byteSize(c.GetCompiledBytes()), strconv.Itoa(int(c.GetDataPlanes())))
+		t.Row(c.GetGroup(), c.GetCompileTime().AsDuration().Round(time.Millisecond).String(), byteSize(c.GetCompiledBytes()), strconv.Itoa(int(c.GetDataPlanes())))
 	}
 }

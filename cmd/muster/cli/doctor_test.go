@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -74,25 +75,25 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 			return got == code
 		})
 	}
-	finds(exitOK, `OK +quorum +\w leads, 3 of 3`, `OK +servers`, `OK +clocks`, `WARN +backups`, `\nshop +\d`)
+	finds(cmdline.ExitOK, `OK +quorum +\w leads, 3 of 3`, `OK +servers`, `OK +clocks`, `WARN +backups`, `\nshop +\d`)
 	c.muster("snapshot", "save", "manual.snap")
-	finds(exitOK, `OK +backups +muster snapshot save last ran`)
+	finds(cmdline.ExitOK, `OK +backups +muster snapshot save last ran`)
 
 	c.muster("group", "update", "private", "--min-data-planes", "1")
-	finds(exitTimeout, `FAIL +data-planes +group private: 0 data planes connected, but the group requires 1\n +-> Start more`)
+	finds(cmdline.ExitTimeout, `FAIL +data-planes +group private: 0 data planes connected, but the group requires 1\n +-> Start more`)
 	c.write("tenant.key", c.muster("api-key", "create", "tenant", "--role", "editor", "--group", "shop", "--expires", "10d"))
 	var out string
 	c.eventually("the server knows the tenant's key", func() bool {
 		var code int
 		code, out, _ = run(t, c.dir, c.vars, "doctor", "-o", "json", "--api-key-file", "tenant.key")
-		return code == exitOK
+		return code == cmdline.ExitOK
 	})
 	if !strings.Contains(out, `"shop"`) || regexp.MustCompile(`private|disks|api_key`).MatchString(out) {
 		t.Errorf("a tenant gets\n%s", out)
 	}
 
 	c.muster("debug", "bundle", "healthy.zip")
-	c.fails(exitConflict, "debug", "bundle", "healthy.zip")
+	c.fails(cmdline.ExitConflict, "debug", "bundle", "healthy.zip")
 	files := bundleText(t, filepath.Join(c.dir, "healthy.zip"))
 	for name, want := range map[string]string{
 		"doctor.json": "requires 1", "groups.json": "shop", "server-b-metrics.txt.gz": "muster_store_term", "server-c-goroutines.txt.gz": "goroutine profile",
@@ -110,7 +111,7 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 	c.members["b"].stop()
 	c.members["c"].stop()
 	c.vars["MUSTER_ADDR"] = c.members["a"].admin
-	finds(exitTimeout, `FAIL +quorum`, `FAIL +servers +server b is unreachable`)
+	finds(cmdline.ExitTimeout, `FAIL +quorum`, `FAIL +servers +server b is unreachable`)
 	c.muster("debug", "bundle", "broken.zip")
 	files = bundleText(t, filepath.Join(c.dir, "broken.zip"))
 	if !strings.Contains(files["missing.txt"], "server-b-metrics.txt.gz: the server is unreachable") || files["server-a-metrics.txt.gz"] == "" || !strings.Contains(files["doctor.json"], "no quorum") {
@@ -120,7 +121,7 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 	c.members["a"].stop()
 	c.start("a")
 	c.vars["MUSTER_ADDR"] = c.members["a"].admin
-	finds(exitTimeout, `FAIL +data-planes +data planes, objects, secrets and versions were not checked`, `WARN +expiry +not checked`)
+	finds(cmdline.ExitTimeout, `FAIL +data-planes +data planes, objects, secrets and versions were not checked`, `WARN +expiry +not checked`)
 }
 
 func TestDebugBundle_MasksTextThatMayQuoteASecret(t *testing.T) {
@@ -180,7 +181,7 @@ func TestDoctor_AsksAServerThatIsNewEnough(t *testing.T) {
 		t.Cleanup(func() { server.Stop(); serving.Wait() })
 		addrs = append(addrs, listener.Addr().String())
 	}
-	if code, _, said := run(t, t.TempDir(), map[string]string{"MUSTER_ADDR": strings.Join(addrs, ","), "MUSTER_API_KEY": "key"}, "doctor"); code != exitOK {
+	if code, _, said := run(t, t.TempDir(), map[string]string{"MUSTER_ADDR": strings.Join(addrs, ","), "MUSTER_API_KEY": "key"}, "doctor"); code != cmdline.ExitOK {
 		t.Errorf("exit code %d: %s", code, said)
 	}
 }
@@ -199,7 +200,7 @@ func TestBackups_AScheduledOneInABucketRestores(t *testing.T) {
 	c := &testCluster{t: t, dir: t.TempDir(), vars: map[string]string{}, members: map[string]member{}}
 	c.write("aws", "[default]\naws_access_key_id = id\naws_secret_access_key = secret\n")
 	c.write("backup.key", identity.String())
-	if said := c.fails(exitInvalid, "server", "--server-id", "x", "--data-dir", "x", "--insecure", "--backup-store", "backups"); !strings.Contains(said, "backup_recipient") {
+	if said := c.fails(cmdline.ExitInvalid, "server", "--server-id", "x", "--data-dir", "x", "--insecure", "--backup-store", "backups"); !strings.Contains(said, "backup_recipient") {
 		t.Errorf("backups without a key: %s", said)
 	}
 	c.start("a", "--bootstrap", "--backup-store", "s3://edge-config/prod", "--backup-store-endpoint", s3.URL, "--backup-store-credentials-file", "aws",

@@ -14,17 +14,18 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-func dpCommand(a *app) *cobra.Command {
+func dpCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dp",
 		Short: "Watch the data planes of a group",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(dpStatusCommand(a), dpShowCommand(a), dpForgetCommand(a))
@@ -47,7 +48,7 @@ var stateNames = []string{"synced", "stale", "nacked", "offline", "lost", "stopp
 // watchInterval is how often --watch refreshes.
 const watchInterval = 2 * time.Second
 
-func dpStatusCommand(a *app) *cobra.Command {
+func dpStatusCommand(a *cmdline.App) *cobra.Command {
 	var s dpStatus
 	cmd := &cobra.Command{
 		Use:   "status [ID ...]",
@@ -72,24 +73,24 @@ and secret managers), and by the data planes that servers rejected, with the rea
 	fl.BoolVar(&s.exitCode, "exit-code", false, "exit with 7 if a listed data plane refuses something, an object cannot be compiled, or a group has fewer data planes than its minimum")
 	fl.BoolVarP(&s.watch, "watch", "w", false, "refresh every 2 seconds until interrupted")
 	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(stateNames, cobra.ShellCompDirectiveNoFileComp))
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("all-groups", "group")
 	cmd.MarkFlagsMutuallyExclusive("watch", "exit-code")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s.ids = args
 		for i, name := range s.states {
 			if s.states[i] = strings.ToLower(name); !slices.Contains(stateNames, s.states[i]) {
-				return usagef("--state %q is not one of %s", name, strings.Join(stateNames, ", "))
+				return cmdline.Usagef("--state %q is not one of %s", name, strings.Join(stateNames, ", "))
 			}
 		}
 		c, err := connect(a)
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		if s.watch {
-			return a.watch(cmd.Context(), watchInterval, func() error { return c.showDataPlanes(cmd.Context(), s) })
+			return a.Watch(cmd.Context(), watchInterval, func() error { return c.showDataPlanes(cmd.Context(), s) })
 		}
 		return c.showDataPlanes(cmd.Context(), s)
 	}
@@ -97,13 +98,13 @@ and secret managers), and by the data planes that servers rejected, with the rea
 }
 
 func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
-	a := c.app
-	req := &musterv1.ListDataPlanesRequest{Group: c.group, Types: s.types, Ids: s.ids, AllGroups: s.all}
-	where, flag := "group "+c.group, "-g "+shellQuote(c.group)
+	a := c.App
+	req := &musterv1.ListDataPlanesRequest{Group: c.Group, Types: s.types, Ids: s.ids, AllGroups: s.all}
+	where, flag := "group "+c.Group, "-g "+cmdline.ShellQuote(c.Group)
 	if s.all {
 		req.Group, where, flag = "", "any group", "-A"
 	}
-	resp, err := c.fleet.ListDataPlanes(ctx, req)
+	resp, err := c.Fleet.ListDataPlanes(ctx, req)
 	if s.all {
 		err = c.orOlderServer(ctx, err, level.Oldest, "--all-groups")
 	}
@@ -111,35 +112,35 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 		return c.noGroup(err)
 	}
 	if why := resp.GetWithheld(); why != "" {
-		a.say("Data planes are not receiving the newest revision of group %s: %s", c.group, why)
+		a.Say("Data planes are not receiving the newest revision of group %s: %s", c.Group, why)
 	}
 	dps := resp.GetDataPlanes()
 	if len(s.ids) > 0 && len(dps) == 0 {
-		return &failure{err: fmt.Errorf("%s has no data plane %s", where, strings.Join(s.ids, ", ")), code: exitNotFound, try: "muster dp status " + flag}
+		return &cmdline.Failure{Err: fmt.Errorf("%s has no data plane %s", where, strings.Join(s.ids, ", ")), Code: cmdline.ExitNotFound, Try: "muster dp status " + flag}
 	}
 	switch {
 	case len(dps) == 0 && len(resp.GetRelays()) > 0 && !slices.ContainsFunc(resp.GetRelays(), func(r *musterv1.Relay) bool { return !r.GetAgent() }):
-		a.say("No Envoy has connected to an agent of group %s yet.", c.group)
+		a.Say("No Envoy has connected to an agent of group %s yet.", c.Group)
 	case len(dps) == 0 && s.all:
-		a.say("No data plane has connected yet.")
+		a.Say("No data plane has connected yet.")
 	case len(dps) == 0:
-		a.say("No data plane has connected to group %s yet.\nTry: muster bootstrap envoy -g %s > envoy.yaml && envoy -c envoy.yaml", c.group, shellQuote(c.group))
+		a.Say("No data plane has connected to group %s yet.\nTry: muster bootstrap envoy -g %s > envoy.yaml && envoy -c envoy.yaml", c.Group, cmdline.ShellQuote(c.Group))
 	}
 	summary, relays, agents := summaryOf(dps), withoutListedAgents(resp.GetRelays(), dps), agentVersions(resp.GetRelays())
 	if len(s.states) > 0 {
 		dps = slices.DeleteFunc(dps, func(dp *musterv1.DataPlane) bool {
-			return !slices.Contains(s.states, strings.ToLower(short(dp.GetState()))) && !slices.Contains(s.states, reasonName(dp.GetOfflineReason()))
+			return !slices.Contains(s.states, strings.ToLower(cmdline.EnumName(dp.GetState()))) && !slices.Contains(s.states, reasonName(dp.GetOfflineReason()))
 		})
 	}
 	called := c.refused(ctx, dps)
 	faults := c.showFaults(ctx, resp.GetCompileReports(), dps)
-	ofServers := serverDependencyLines(a.env, resp.GetFailingDependencies())
-	err = a.print(messages(dps), func(t *table) {
+	ofServers := serverDependencyLines(a.Env, resp.GetFailingDependencies())
+	err = a.Print(cmdline.Messages(dps), func(t *cmdline.Table) {
 		if len(dps) > 0 {
-			dataPlaneTable(a.env, t, dps, agents, s.all)
+			dataPlaneTable(a.Env, t, dps, agents, s.all)
 		}
 		if len(s.ids) == 0 {
-			relayTable(a.env, t, relays, resp.GetGroupRevision())
+			relayTable(a.Env, t, relays, resp.GetGroupRevision())
 		}
 		for _, dp := range dps {
 			if len(dp.GetTypes()) > 0 {
@@ -147,16 +148,16 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 			}
 		}
 		remarkLines(t, dps, called)
-		for _, paragraph := range slices.Concat(dependencyLines(a.env, dps), ofServers, faults) {
-			t.text("\n%s", paragraph)
+		for _, paragraph := range slices.Concat(dependencyLines(a.Env, dps), ofServers, faults) {
+			t.Text("\n%s", paragraph)
 		}
 		ofServers = nil
 		if len(s.ids) == 0 && summary != "" {
-			t.text("\n%s", summary)
+			t.Text("\n%s", summary)
 		}
 	})
 	for _, line := range append(ofServers, resp.GetUpgrades()...) { // JSON and YAML have only the data planes
-		a.say("%s", line)
+		a.Say("%s", line)
 	}
 	if !s.all {
 		c.sayRollout(ctx)
@@ -165,16 +166,16 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 		return len(s.ids) > 0 && !slices.Contains(s.ids, t.GetId())
 	}))
 	for _, g := range resp.GetShortfalls() {
-		a.say("Group %s requires %s, and has %d connected.", g.GetGroup(), plural(int(g.GetMinDataPlanes()), "data plane"), g.GetConnected())
+		a.Say("Group %s requires %s, and has %d connected.", g.GetGroup(), cmdline.Plural(int(g.GetMinDataPlanes()), "data plane"), g.GetConnected())
 	}
 	if n := slices.IndexFunc(dps, func(dp *musterv1.DataPlane) bool { return len(dp.GetRefusals()) > 0 }); err == nil && s.exitCode && n >= 0 {
-		return &failure{err: fmt.Errorf("data plane %s refuses something", dps[n].GetId()), code: exitTimeout}
+		return &cmdline.Failure{Err: fmt.Errorf("data plane %s refuses something", dps[n].GetId()), Code: cmdline.ExitTimeout}
 	}
 	if reports := resp.GetCompileReports(); err == nil && s.exitCode && len(reports) > 0 {
-		return &failure{err: errors.New(faultSummary(reports[0])), code: exitTimeout}
+		return &cmdline.Failure{Err: errors.New(faultSummary(reports[0])), Code: cmdline.ExitTimeout}
 	}
 	if shortfalls := resp.GetShortfalls(); err == nil && s.exitCode && len(s.ids) == 0 && len(shortfalls) > 0 {
-		return &failure{err: fmt.Errorf("group %s has too few connected data planes", shortfalls[0].GetGroup()), code: exitTimeout}
+		return &cmdline.Failure{Err: fmt.Errorf("group %s has too few connected data planes", shortfalls[0].GetGroup()), Code: cmdline.ExitTimeout}
 	}
 	return err
 }
@@ -199,9 +200,9 @@ func withReason(state string, r musterv1.OfflineReason) string {
 func reasonColour(r musterv1.OfflineReason, otherwise string) string {
 	switch r {
 	case musterv1.OfflineReason_OFFLINE_REASON_LOST:
-		return yellow
+		return cmdline.Yellow
 	case musterv1.OfflineReason_OFFLINE_REASON_REJECTED:
-		return red
+		return cmdline.Red
 	}
 	return otherwise
 }
@@ -241,34 +242,34 @@ func summaryOf(dps []*musterv1.DataPlane) string {
 	}
 	var parts []string
 	for _, s := range slices.SortedFunc(maps.Keys(count), func(a, b standing) int { return cmp.Or(cmp.Compare(a.state, b.state), cmp.Compare(a.reason, b.reason)) }) {
-		parts = append(parts, fmt.Sprintf("%d %s", count[s], withReason(short(s.state), s.reason)))
+		parts = append(parts, fmt.Sprintf("%d %s", count[s], withReason(cmdline.EnumName(s.state), s.reason)))
 	}
-	return plural(len(dps), "data plane") + ": " + strings.Join(parts, ", ")
+	return cmdline.Plural(len(dps), "data plane") + ": " + strings.Join(parts, ", ")
 }
 
 // sayTurnedAway lists the data planes that servers rejected, newest first, on stderr: the data on
 // stdout is the list of accepted ones.
-func sayTurnedAway(a *app, all []*musterv1.TurnedAway) {
+func sayTurnedAway(a *cmdline.App, all []*musterv1.TurnedAway) {
 	const most = 10
 	for _, t := range all[:min(len(all), most)] {
 		who := "A client"
 		if t.GetRelay() {
 			who = "Relay " + t.GetId()
 		} else if t.GetId() != "" {
-			who = fmt.Sprintf("Data plane %s of group %s", t.GetId(), orDash(t.GetGroup()))
+			who = fmt.Sprintf("Data plane %s of group %s", t.GetId(), cmdline.OrDash(t.GetGroup()))
 		}
 		times := "once"
 		if t.GetTimes() > 1 {
 			times = fmt.Sprintf("%d times", t.GetTimes())
 		}
-		a.say("%s at %s was rejected %s by %s, last %s: %s", who, t.GetAddress(), times, t.GetServer(), a.env.ago(t.GetLastAt()), t.GetReason())
+		a.Say("%s at %s was rejected %s by %s, last %s: %s", who, t.GetAddress(), times, t.GetServer(), a.Env.Ago(t.GetLastAt()), t.GetReason())
 	}
 	if n := len(all) - most; n > 0 {
-		a.say("%d others were rejected.", n)
+		a.Say("%d others were rejected.", n)
 	}
 }
 
-func dpForgetCommand(a *app) *cobra.Command {
+func dpForgetCommand(a *cmdline.App) *cobra.Command {
 	var stopped, offline bool
 	cmd := &cobra.Command{
 		Use:   "forget {ID ... | --stopped | --offline}",
@@ -279,7 +280,7 @@ seven days, or when the certificate expires if that is later. One that reconnect
   muster dp forget --stopped -g edge`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if stopped || offline {
-				return noArgs(cmd, args)
+				return cmdline.NoArgs(cmd, args)
 			}
 			return cobra.MinimumNArgs(1)(cmd, args)
 		},
@@ -287,23 +288,23 @@ seven days, or when the certificate expires if that is later. One that reconnect
 	}
 	cmd.Flags().BoolVar(&stopped, "stopped", false, "remove all that stopped cleanly")
 	cmd.Flags().BoolVar(&offline, "offline", false, "remove all that are offline: stopped, lost or rejected")
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		if stopped || offline {
 			if err := c.requireServer(cmd.Context(), level.Fourth, "dp forget without ids"); err != nil {
 				return err
 			}
-			resp, err := c.fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.group, AllStopped: stopped, AllOffline: offline})
+			resp, err := c.Fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.Group, AllStopped: stopped, AllOffline: offline})
 			if err != nil {
 				return c.noGroup(err)
 			}
-			a.say("Removed %d from group %s.", resp.GetRemoved(), c.group)
+			a.Say("Removed %d from group %s.", resp.GetRemoved(), c.Group)
 		}
 		for _, id := range args {
-			if _, err := c.fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.group, Id: id}); err != nil {
+			if _, err := c.Fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.Group, Id: id}); err != nil {
 				return err
 			}
-			a.say("Removed %s.", id)
+			a.Say("Removed %s.", id)
 		}
 		return nil
 	})
@@ -311,7 +312,7 @@ seven days, or when the certificate expires if that is later. One that reconnect
 }
 
 // expiryOf returns how long a certificate is still valid.
-func expiryOf(env environment, c *musterv1.ClientCertificate) string {
+func expiryOf(env cmdline.Env, c *musterv1.ClientCertificate) string {
 	if c == nil {
 		return "-"
 	}
@@ -320,16 +321,16 @@ func expiryOf(env environment, c *musterv1.ClientCertificate) string {
 	case left <= 0:
 		return "expired"
 	case c.GetPresentedAt() != nil:
-		return ">=" + shortDuration(left) // it may have been renewed since the handshake
+		return ">=" + cmdline.ShortDuration(left) // it may have been renewed since the handshake
 	}
-	return shortDuration(left)
+	return cmdline.ShortDuration(left)
 }
 
-func dataPlaneTable(env environment, t *table, dps []*musterv1.DataPlane, agents map[string]string, groups bool) {
+func dataPlaneTable(env cmdline.Env, t *cmdline.Table, dps []*musterv1.DataPlane, agents map[string]string, groups bool) {
 	// These columns are only for groups with relays or agents, and with TLS.
 	via := slices.ContainsFunc(dps, func(dp *musterv1.DataPlane) bool { return dp.GetRelay() != "" })
 	certified := slices.ContainsFunc(dps, func(dp *musterv1.DataPlane) bool { return dp.GetCertificate() != nil })
-	header := []string{"ID", t.paint(plain, "STATE"), "REVISION", "LAG", "AGENT", "PROTOCOL", "ADDRESS", "LAST SEEN"}
+	header := []string{"ID", t.Paint(cmdline.Plain, "STATE"), "REVISION", "LAG", "AGENT", "PROTOCOL", "ADDRESS", "LAST SEEN"}
 	if via {
 		header = append(header, "RELAY")
 	}
@@ -339,22 +340,22 @@ func dataPlaneTable(env environment, t *table, dps []*musterv1.DataPlane, agents
 	if groups {
 		header = slices.Insert(header, 0, "GROUP")
 	}
-	t.header(header...)
+	t.Header(header...)
 	for _, dp := range dps {
 		lag := lagOf(dp.GetLag())
 		revision := rev(dp.GetRevision())
 		if dp.GetRevision() != dp.GetGroupRevision() {
 			revision += "/" + strconv.FormatUint(dp.GetGroupRevision(), 10)
 		}
-		seen := env.ago(dp.GetLastSeen())
+		seen := env.Ago(dp.GetLastSeen())
 		if dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
 			seen = "now"
 		}
-		state := t.paint(reasonColour(dp.GetOfflineReason(), stateColour(dp.GetState())), withReason(short(dp.GetState()), dp.GetOfflineReason()))
+		state := t.Paint(reasonColour(dp.GetOfflineReason(), stateColour(dp.GetState())), withReason(cmdline.EnumName(dp.GetState()), dp.GetOfflineReason()))
 		row := []string{dp.GetId(), state, revision, lag,
-			orDash(dp.GetUserAgent()), orDash(dp.GetProtocol()), orDash(dp.GetAddress()), seen}
+			cmdline.OrDash(dp.GetUserAgent()), cmdline.OrDash(dp.GetProtocol()), cmdline.OrDash(dp.GetAddress()), seen}
 		if via {
-			row = append(row, orDash(wayOf(dp, agents[dp.GetId()])))
+			row = append(row, cmdline.OrDash(wayOf(dp, agents[dp.GetId()])))
 		}
 		if certified {
 			row = append(row, expiryOf(env, dp.GetCertificate()))
@@ -362,7 +363,7 @@ func dataPlaneTable(env environment, t *table, dps []*musterv1.DataPlane, agents
 		if groups {
 			row = slices.Insert(row, 0, dp.GetGroup())
 		}
-		t.row(row...)
+		t.Row(row...)
 	}
 }
 
@@ -370,7 +371,7 @@ func lagOf(d *durationpb.Duration) string {
 	if d == nil || d.AsDuration() <= 0 {
 		return "-"
 	}
-	return shortDuration(d.AsDuration())
+	return cmdline.ShortDuration(d.AsDuration())
 }
 
 // wayOf lists the relays between the server and the data plane, and its agent with its version, if
@@ -387,23 +388,23 @@ func wayOf(dp *musterv1.DataPlane, agentVersion string) string {
 }
 
 // relayTable shows the relays of the group, if any.
-func relayTable(env environment, t *table, relays []*musterv1.Relay, current uint64) {
+func relayTable(env cmdline.Env, t *cmdline.Table, relays []*musterv1.Relay, current uint64) {
 	if len(relays) == 0 {
 		return
 	}
-	t.text("")
+	t.Text("")
 	certified := slices.ContainsFunc(relays, func(r *musterv1.Relay) bool { return r.GetCertificate() != nil })
-	header := []string{"RELAY", t.paint(plain, "STATE"), "REVISION", "LAG", "BELOW", "DATA PLANES", "VERSION", "ADDRESS", "LAST SEEN"}
+	header := []string{"RELAY", t.Paint(cmdline.Plain, "STATE"), "REVISION", "LAG", "BELOW", "DATA PLANES", "VERSION", "ADDRESS", "LAST SEEN"}
 	if certified {
 		header = append(header, "CERTIFICATE")
 	}
-	t.header(header...)
+	t.Header(header...)
 	for _, r := range relays {
-		state, colour, seen := "CONNECTED", green, "now"
+		state, colour, seen := "CONNECTED", cmdline.Green, "now"
 		if !r.GetConnected() {
-			state, colour, seen = withReason("OFFLINE", r.GetOfflineReason()), reasonColour(r.GetOfflineReason(), plain), env.ago(r.GetLastSeen())
+			state, colour, seen = withReason("OFFLINE", r.GetOfflineReason()), reasonColour(r.GetOfflineReason(), cmdline.Plain), env.Ago(r.GetLastSeen())
 		} else if r.GetServedRevision() != current {
-			state, colour = "STALE", yellow
+			state, colour = "STALE", cmdline.Yellow
 		}
 		revision := rev(r.GetServedRevision())
 		if r.GetServedRevision() != current {
@@ -413,29 +414,29 @@ func relayTable(env environment, t *table, relays []*musterv1.Relay, current uin
 		if below == "" {
 			below = r.GetServer()
 		}
-		row := []string{r.GetId(), t.paint(colour, state), revision, lagOf(r.GetLag()), orDash(below),
-			strconv.FormatUint(uint64(r.GetDataPlanes()), 10), orDash(r.GetVersion()), orDash(r.GetAddress()), seen}
+		row := []string{r.GetId(), t.Paint(colour, state), revision, lagOf(r.GetLag()), cmdline.OrDash(below),
+			strconv.FormatUint(uint64(r.GetDataPlanes()), 10), cmdline.OrDash(r.GetVersion()), cmdline.OrDash(r.GetAddress()), seen}
 		if certified {
 			row = append(row, expiryOf(env, r.GetCertificate()))
 		}
-		t.row(row...)
+		t.Row(row...)
 	}
 }
 
-func typeTable(t *table, dp *musterv1.DataPlane) {
-	t.text("\n%s by type:", dp.GetId())
-	t.header("  TYPE", t.paint(plain, "STATE"), "ACKED", "SENT", "SUBSCRIBED")
+func typeTable(t *cmdline.Table, dp *musterv1.DataPlane) {
+	t.Text("\n%s by type:", dp.GetId())
+	t.Header("  TYPE", t.Paint(cmdline.Plain, "STATE"), "ACKED", "SENT", "SUBSCRIBED")
 	for _, ty := range dp.GetTypes() {
 		subs := strconv.FormatUint(uint64(ty.GetSubscriptions()), 10)
 		if ty.GetWildcard() {
 			subs = "all"
 		}
-		t.row("  "+shortType(ty.GetTypeUrl()), t.paint(stateColour(ty.GetState()), short(ty.GetState())), rev(ty.GetAckedRevision()), rev(ty.GetSentRevision()), subs)
+		t.Row("  "+shortType(ty.GetTypeUrl()), t.Paint(stateColour(ty.GetState()), cmdline.EnumName(ty.GetState())), rev(ty.GetAckedRevision()), rev(ty.GetSentRevision()), subs)
 	}
 }
 
 // remarkLines prints what data planes refused or do not support, once for all with the same remark.
-func remarkLines(t *table, dps []*musterv1.DataPlane, called apply.Names) {
+func remarkLines(t *cmdline.Table, dps []*musterv1.DataPlane, called apply.Names) {
 	var order []string
 	by := map[string][]string{} // ids
 	add := func(id, remark string) {
@@ -463,7 +464,7 @@ func remarkLines(t *table, dps []*musterv1.DataPlane, called apply.Names) {
 		}
 	}
 	for _, remark := range order {
-		t.text("\n%s%s", several(by[remark]), remark)
+		t.Text("\n%s%s", several(by[remark]), remark)
 	}
 }
 
@@ -506,19 +507,19 @@ func shortType(url string) string { return url[strings.LastIndexAny(url, "./")+1
 func stateColour(s musterv1.DataPlaneState) string {
 	switch s {
 	case musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED:
-		return green
+		return cmdline.Green
 	case musterv1.DataPlaneState_DATA_PLANE_STATE_STALE:
-		return yellow
+		return cmdline.Yellow
 	case musterv1.DataPlaneState_DATA_PLANE_STATE_NACKED:
-		return red
+		return cmdline.Red
 	}
-	return plain
+	return cmdline.Plain
 }
 
-func completeDataPlanes(a *app) cobra.CompletionFunc {
+func completeDataPlanes(a *cmdline.App) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return a.complete(func(c *connection) ([]string, error) {
-			resp, err := c.fleet.ListDataPlanes(cmd.Context(), &musterv1.ListDataPlanesRequest{Group: c.group})
+		return a.Complete(func(c *cmdline.Conn) ([]string, error) {
+			resp, err := c.Fleet.ListDataPlanes(cmd.Context(), &musterv1.ListDataPlanesRequest{Group: c.Group})
 			return each(resp.GetDataPlanes(), (*musterv1.DataPlane).GetId), err
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -12,9 +13,9 @@ func TestConfigurationTable_ExplainsWhatTheDiffLacks(t *testing.T) {
 		"too old for the group, which has level 4": {DataPlane: &musterv1.DataPlane{Level: 2, GroupLevel: 4}},
 		"previous secrets of route/r.":             {PendingSecrets: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}}},
 	} {
-		out := &table{}
-		if configurationTable(out, resp); !strings.Contains(strings.Join(out.blocks, ""), want) {
-			t.Errorf("want %q in %q", want, out.blocks)
+		out := &cmdline.Table{}
+		if configurationTable(out, resp); !strings.Contains(strings.Join(out.Blocks, ""), want) {
+			t.Errorf("want %q in %q", want, out.Blocks)
 		}
 	}
 }

@@ -5,13 +5,15 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
-	"github.com/spf13/cobra"
 )
 
-func dumpCommand(a *app) *cobra.Command {
+func dumpCommand(a *cmdline.App) *cobra.Command {
 	var revision string
 	var reveal, stale bool
 	var part scopeFlags
@@ -36,7 +38,7 @@ read it.`,
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "write private keys and credentials in plaintext; needs a key with write access")
 	cmd.Flags().BoolVar(&stale, "stale", false, "write what the responding server has applied, without a quorum")
 	cmd.Flags().StringSliceVar(&part.selector, "selector", nil, "write only objects with these labels, such as team=a")
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
 		err := part.parse()
@@ -52,7 +54,7 @@ read it.`,
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		c.stale = stale
 		key, one, err := keyArgs(args)
 		if err != nil {
@@ -77,7 +79,7 @@ read it.`,
 			}
 		}
 		if one && len(rs) == 0 {
-			return &failure{err: fmt.Errorf("%s does not have the labels of --selector", key), code: exitNotFound}
+			return &cmdline.Failure{Err: fmt.Errorf("%s does not have the labels of --selector", key), Code: cmdline.ExitNotFound}
 		}
 		data, err := resource.EncodeFile(rs)
 		if err != nil {
@@ -90,7 +92,7 @@ read it.`,
 		if part.Limits() {
 			note += fmt.Sprintf("# Only objects with the labels %q.\n", strings.Join(part.selector, ","))
 		}
-		_, err = fmt.Fprintf(a.env.Stdout, "# Group %s at %s, written by muster dump.\n%s%s", c.group, rev(seen), note, data)
+		_, err = fmt.Fprintf(a.Env.Stdout, "# Group %s at %s, written by muster dump.\n%s%s", c.Group, rev(seen), note, data)
 		return err
 	}
 	return cmd

@@ -13,13 +13,14 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
 )
 
-func editCommand(a *app) *cobra.Command {
+func editCommand(a *cmdline.App) *cobra.Command {
 	var reveal bool
 	var w writeFlags
 	cmd := &cobra.Command{
@@ -36,42 +37,42 @@ it is saved in a file.`,
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; otherwise they are *** and stay unchanged")
 	w.add(cmd)
 	w.addRollout(cmd, true)
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		key, one, err := keyArgs(args)
 		if err != nil {
 			return err
 		} else if !one {
-			return usagef("the id is missing: write %s/ID", args[0])
+			return cmdline.Usagef("the id is missing: write %s/ID", args[0])
 		}
 		c, err := connect(a)
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		before, err := c.find(cmd.Context(), key, 0, reveal)
 		if err != nil {
 			return c.noResource(err, key)
 		}
-		file, err := editFile(cmd.Context(), a, c.group, before.GetResource())
+		file, err := editFile(cmd.Context(), a, c.Group, before.GetResource())
 		if file == "" {
 			return err
 		}
 		var resp *musterv1.CommitResponse
 		if err == nil {
-			resp, err = applyEdited(cmd.Context(), a.env, c, file, before, reveal, &w)
+			resp, err = applyEdited(cmd.Context(), a.Env, c, file, before, reveal, &w)
 		}
 		if err != nil {
-			code, _ := classify(err)
-			return &failure{err: err, code: code, try: fmt.Sprintf("muster diff -f %s -g %s, then muster apply: your edit is saved in that file", shellQuote(file), shellQuote(c.group))}
+			code, _ := cmdline.Classify(err)
+			return &cmdline.Failure{Err: err, Code: code, Try: fmt.Sprintf("muster diff -f %s -g %s, then muster apply: your edit is saved in that file", cmdline.ShellQuote(file), cmdline.ShellQuote(c.Group))}
 		}
 		if w.dryRun {
-			a.say("Your edit is saved in %s.", file)
+			a.Say("Your edit is saved in %s.", file)
 		} else if err := os.Remove(file); err != nil {
 			return fmt.Errorf("remove the edited file: %w", err)
 		}
-		if err := printChanges(a, c.group, resp, apply.NamesOf([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
+		if err := printChanges(a, c.Group, resp, apply.NamesOf([]*musterv1.Resource{before.GetResource()}), w.dryRun); err != nil {
 			return err
 		}
 		return w.waitFor(cmd.Context(), c, resp)
@@ -81,32 +82,32 @@ it is saved in a file.`,
 
 // editFile opens the resource in the editor. It returns the file with the new text, or "" if the
 // text is unchanged.
-func editFile(ctx context.Context, a *app, group string, r *musterv1.Resource) (string, error) {
+func editFile(ctx context.Context, a *cmdline.App, group string, r *musterv1.Resource) (string, error) {
 	text, err := resource.Encoder{IDs: true}.File([]*musterv1.Resource{r})
 	if err != nil {
 		return "", err
 	}
 	text = fmt.Appendf(nil, "# %s of group %s. Muster applies this file when you save it and quit.\n%s", resource.KeyOf(r), group, text)
-	f, err := os.CreateTemp(a.env.getenv("TMPDIR"), "muster-*.yaml")
+	f, err := os.CreateTemp(a.Env.Getenv("TMPDIR"), "muster-*.yaml")
 	if err != nil {
 		return "", fmt.Errorf("create a file to edit: %w", err)
 	}
 	_, err = f.Write(text)
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = runEditor(ctx, a.env, f.Name())
+		err = runEditor(ctx, a.Env, f.Name())
 	}
 	edited, failed := os.ReadFile(f.Name())
 	if failed != nil || !bytes.Equal(edited, text) {
 		return f.Name(), errors.Join(err, failed)
 	}
 	if err == nil {
-		a.say("Nothing was changed.")
+		a.Say("Nothing was changed.")
 	}
 	return "", errors.Join(err, os.Remove(f.Name()))
 }
 
-func runEditor(ctx context.Context, env environment, file string) error {
-	editor := cmp.Or(env.getenv("VISUAL"), env.getenv("EDITOR"), "vi")
+func runEditor(ctx context.Context, env cmdline.Env, file string) error {
+	editor := cmp.Or(env.Getenv("VISUAL"), env.Getenv("EDITOR"), "vi")
 	// A shell, as the variable may hold arguments and quotes.
 	cmd := exec.CommandContext(ctx, "sh", "-c", editor+` "$1"`, "sh", file)
 	cmd.Dir = env.Dir
@@ -125,14 +126,14 @@ func runEditor(ctx context.Context, env environment, file string) error {
 }
 
 // applyEdited commits the edited object, unless somebody else has changed it since before.
-func applyEdited(ctx context.Context, env environment, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
+func applyEdited(ctx context.Context, env cmdline.Env, c *client, file string, before *musterv1.StoredResource, reveal bool, w *writeFlags) (*musterv1.CommitResponse, error) {
 	key := resource.KeyOf(before.GetResource())
 	src, err := newReader(env).Read([]string{file})
 	if err != nil {
 		return nil, err
 	}
 	if len(src.Resources) != 1 || resource.KeyOf(src.Resources[0]) != key {
-		return nil, usagef("the file must declare only %s, with the same id", key)
+		return nil, cmdline.Usagef("the file must declare only %s, with the same id", key)
 	}
 	now, seen, err := c.listOne(ctx, key, 0, reveal)
 	if err != nil {
@@ -140,7 +141,7 @@ func applyEdited(ctx context.Context, env environment, c *client, file string, b
 	}
 	// Revisions alone do not tell: a restore reuses their numbers.
 	if at := now[0]; !proto.Equal(at, before) {
-		return nil, &failure{code: exitConflict, err: fmt.Errorf("%s was changed by %s at %s while you edited it; nothing was overwritten", key, orDash(at.GetAuthor()), rev(at.GetRevision()))}
+		return nil, &cmdline.Failure{Code: cmdline.ExitConflict, Err: fmt.Errorf("%s was changed by %s at %s while you edited it; nothing was overwritten", key, cmdline.OrDash(at.GetAuthor()), rev(at.GetRevision()))}
 	}
 	expected, err := w.base(seen)
 	if err != nil {

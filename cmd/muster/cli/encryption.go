@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
@@ -21,34 +22,34 @@ const (
 )
 
 // readPassphrase reads a passphrase from a file or the environment; nil if there is none.
-func readPassphrase(env environment, file, variable string) (*atrest.Keys, error) {
-	phrase := env.getenv(variable)
+func readPassphrase(env cmdline.Env, file, variable string) (*atrest.Keys, error) {
+	phrase := env.Getenv(variable)
 	if file != "" {
-		text, err := os.ReadFile(env.path(file))
+		text, err := os.ReadFile(env.Path(file))
 		if err != nil {
-			return nil, usagef("read the passphrase: %s", err)
+			return nil, cmdline.Usagef("read the passphrase: %s", err)
 		}
 		if phrase = strings.TrimRight(string(text), "\r\n"); phrase == "" {
-			return nil, usagef("%s contains no passphrase", file)
+			return nil, cmdline.Usagef("%s contains no passphrase", file)
 		}
 	}
 	if phrase == "" {
 		return nil, nil
 	}
-	return atrest.Passphrase(phrase, env.passphraseWork)
+	return atrest.Passphrase(phrase, env.PassphraseWork)
 }
 
 // atRestWrapper returns what encrypts a server's key file; nil if nothing does.
-func atRestWrapper(env environment, v settingValues) (atrest.Wrapper, error) {
+func atRestWrapper(env cmdline.Env, v settingValues) (atrest.Wrapper, error) {
 	c := atrest.Commands{WrapWith: v["at_rest_wrap_command"], UnwrapWith: v["at_rest_unwrap_command"], Dir: env.Dir}
 	phrase, err := readPassphrase(env, v["at_rest_passphrase_file"], atRestPassphraseEnv)
 	switch {
 	case err != nil:
 		return nil, err
 	case (c.WrapWith == "") != (c.UnwrapWith == ""):
-		return nil, usagef("at_rest_wrap_command and at_rest_unwrap_command must be set together")
+		return nil, cmdline.Usagef("at_rest_wrap_command and at_rest_unwrap_command must be set together")
 	case c.WrapWith != "" && phrase != nil:
-		return nil, usagef("both a passphrase and at_rest_wrap_command are set: use only one")
+		return nil, cmdline.Usagef("both a passphrase and at_rest_wrap_command are set: use only one")
 	case c.WrapWith != "":
 		return c, nil
 	case phrase != nil:
@@ -59,7 +60,7 @@ func atRestWrapper(env environment, v settingValues) (atrest.Wrapper, error) {
 
 // snapshotKeyFlags adds the flags for the key of a snapshot. The function returns the key; nil if none is
 // given.
-func snapshotKeyFlags(env environment, cmd *cobra.Command, saves bool) func() (*atrest.Keys, error) {
+func snapshotKeyFlags(env cmdline.Env, cmd *cobra.Command, saves bool) func() (*atrest.Keys, error) {
 	var recipient, identityFile, passphraseFile string
 	fl := cmd.Flags()
 	if saves {
@@ -74,22 +75,22 @@ func snapshotKeyFlags(env environment, cmd *cobra.Command, saves bool) func() (*
 				continue
 			}
 			if fl.Lookup(name).Value.String() == "" { // an unset variable must not make a backup in clear
-				return nil, usagef("--%s is empty", name)
+				return nil, cmdline.Usagef("--%s is empty", name)
 			}
 			given = append(given, "--"+name)
 		}
 		switch {
 		case len(given) > 1:
-			return nil, usagef("%s are mutually exclusive", strings.Join(given, " and "))
+			return nil, cmdline.Usagef("%s are mutually exclusive", strings.Join(given, " and "))
 		case recipient != "":
 			keys, err = atrest.PublicKey(recipient)
 		case identityFile != "":
-			keys, err = atrest.Load(env.path(identityFile))
+			keys, err = atrest.Load(env.Path(identityFile))
 		default:
 			return readPassphrase(env, passphraseFile, snapshotPassphraseEnv)
 		}
 		if err != nil {
-			return nil, usagef("%s: %s", given[0], err)
+			return nil, cmdline.Usagef("%s: %s", given[0], err)
 		}
 		return keys, nil
 	}
@@ -119,21 +120,21 @@ func decrypted(name string, file io.Reader, keys *atrest.Keys) (_ io.Reader, enc
 		return r, false, nil
 	}
 	if keys == nil {
-		return nil, true, &usageError{err: fmt.Errorf("%s is encrypted", name), try: "--identity-file FILE or --passphrase-file FILE"}
+		return nil, true, &cmdline.UsageError{Err: fmt.Errorf("%s is encrypted", name), Try: "--identity-file FILE or --passphrase-file FILE"}
 	}
 	plain, err := keys.Decrypt(r)
 	if errors.Is(err, atrest.ErrKey) {
-		return nil, true, usagef("%s is encrypted with another key or passphrase", name)
+		return nil, true, cmdline.Usagef("%s is encrypted with another key or passphrase", name)
 	}
 	if err != nil {
-		return nil, true, usagef("%s is corrupt: %s", name, err)
+		return nil, true, cmdline.Usagef("%s is corrupt: %s", name, err)
 	}
 	return plain, true, nil
 }
 
 // sayInClear warns of a snapshot that is not encrypted.
-func sayInClear(a *app, encrypted bool) {
+func sayInClear(a *cmdline.App, encrypted bool) {
 	if !encrypted {
-		a.say("The snapshot is not encrypted: it contains every secret in plaintext. Save it with --recipient or --passphrase-file to encrypt it.")
+		a.Say("The snapshot is not encrypted: it contains every secret in plaintext. Save it with --recipient or --passphrase-file to encrypt it.")
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/raftstore"
 )
 
@@ -106,8 +107,8 @@ func TestServer_EncryptsByDefault(t *testing.T) {
 	}
 	key := m.read("a/at-rest.key")
 	m.must(os.Rename(filepath.Join(m.dir, "a/at-rest.key"), filepath.Join(m.dir, "moved.key")))
-	m.says(exitInvalid, "it is encrypted, and there is no", serverArgs()...)
-	m.says(exitInvalid, "typo.key", serverArgs("--at-rest-key-file", "typo.key")...)
+	m.says(cmdline.ExitInvalid, "it is encrypted, and there is no", serverArgs()...)
+	m.says(cmdline.ExitInvalid, "typo.key", serverArgs("--at-rest-key-file", "typo.key")...)
 
 	moved := []string{"--at-rest-key-file", "moved.key"}
 	for _, c := range []struct{ wrap, unwrap, want string }{
@@ -116,7 +117,7 @@ func TestServer_EncryptsByDefault(t *testing.T) {
 		{"base64", "cat", "differs from the original"},
 		{"cat missing", "cat", "exit status 1: cat: missing"},
 	} {
-		m.says(exitInvalid, c.want, serverArgs(slices.Concat(moved, wrapFlags(c.wrap, c.unwrap))...)...)
+		m.says(cmdline.ExitInvalid, c.want, serverArgs(slices.Concat(moved, wrapFlags(c.wrap, c.unwrap))...)...)
 		if m.read("moved.key") != key {
 			t.Fatalf("%+v changed the key file", c)
 		}
@@ -129,7 +130,7 @@ func TestServer_EncryptsByDefault(t *testing.T) {
 	if m.holds(".", "AGE-SECRET-KEY") {
 		t.Error("the key is on disk in clear")
 	}
-	m.says(exitInvalid, "give its passphrase or commands", serverArgs(moved...)...)
+	m.says(cmdline.ExitInvalid, "give its passphrase or commands", serverArgs(moved...)...)
 }
 
 func TestServer_LeavesPlaintextUntilAsked(t *testing.T) {
@@ -150,7 +151,7 @@ func TestServer_LeavesPlaintextUntilAsked(t *testing.T) {
 	m.says(0, annsSecret, "dump", "--reveal-secrets")
 	stop()
 	m.vars[atRestPassphraseEnv] = "wrong horse"
-	m.says(exitInvalid, "unwrap it", serverArgs()...)
+	m.says(cmdline.ExitInvalid, "unwrap it", serverArgs()...)
 }
 
 func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
@@ -162,8 +163,8 @@ func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 	m.storeSecret()
 	m.says(0, "is not encrypted", "snapshot", "save", "clear.snap")
 	m.says(0, "is not encrypted", "snapshot", "inspect", "clear.snap")
-	m.says(exitInvalid, "--recipient is empty", "snapshot", "save", "x", "--recipient", "")
-	m.says(exitInvalid, "not an age public key", "snapshot", "save", "x", "--recipient", key.String())
+	m.says(cmdline.ExitInvalid, "--recipient is empty", "snapshot", "save", "x", "--recipient", "")
+	m.says(cmdline.ExitInvalid, "not an age public key", "snapshot", "save", "x", "--recipient", key.String())
 	m.says(0, "saved", "snapshot", "save", "key.snap", "--recipient", key.Recipient().String())
 	m.vars[snapshotPassphraseEnv] = "correct horse"
 	piped, saved := m.says(0, "", "snapshot", "save", "-"), m.read("key.snap")
@@ -177,9 +178,9 @@ func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 	for name, text := range map[string]string{"key": key.String(), "phrase": "correct horse\n", "key.snap": saved, "cut.snap": saved[:len(saved)-1], "phrase.snap": piped} {
 		m.write(name, text)
 	}
-	m.says(exitInvalid, "key.snap is encrypted", "snapshot", "restore", "key.snap", "--yes")
-	m.says(exitInvalid, "another key or passphrase", "snapshot", "restore", "phrase.snap", "--yes", "--identity-file", "key")
-	m.says(exitInvalid, "cut.snap", "snapshot", "restore", "cut.snap", "--yes", "--identity-file", "key")
+	m.says(cmdline.ExitInvalid, "key.snap is encrypted", "snapshot", "restore", "key.snap", "--yes")
+	m.says(cmdline.ExitInvalid, "another key or passphrase", "snapshot", "restore", "phrase.snap", "--yes", "--identity-file", "key")
+	m.says(cmdline.ExitInvalid, "cut.snap", "snapshot", "restore", "cut.snap", "--yes", "--identity-file", "key")
 	m.says(0, "default", "snapshot", "inspect", "phrase.snap", "--passphrase-file", "phrase")
 	m.says(0, "restored 1 group", "snapshot", "restore", "key.snap", "--yes", "--identity-file", "key")
 	m.says(0, annsSecret, "dump", "--reveal-secrets")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
 )
 
@@ -28,7 +29,7 @@ type Env struct {
 	// Whether each stream is a terminal, for questions, colour and progress.
 	StdinTTY, StdoutTTY, StderrTTY bool
 
-	// passphraseWork is lower in tests: with the race detector each use of a passphrase takes seconds.
+	// PassphraseWork is lower in tests: with the race detector each use of a passphrase takes seconds.
 	passphraseWork int
 }
 
@@ -47,10 +48,10 @@ func OSEnv() Env {
 }
 
 // newApp returns an invocation in the environment.
-func (e Env) newApp() *app {
-	env := environment{
+func (e Env) newApp() *cmdline.App {
+	env := cmdline.Env{
 		Stdin: e.Stdin, Stdout: e.Stdout, Stderr: e.Stderr, LookupEnv: e.LookupEnv, Dir: e.Dir, Now: e.Now,
-		StdinTTY: e.StdinTTY, StdoutTTY: e.StdoutTTY, StderrTTY: e.StderrTTY, passphraseWork: e.passphraseWork,
+		StdinTTY: e.StdinTTY, StdoutTTY: e.StdoutTTY, StderrTTY: e.StderrTTY, PassphraseWork: e.passphraseWork,
 	}
-	return &app{env: env.withOldNames(), version: readBuildVersion().Version, requestTimeout: failover.DefaultTimeout}
+	return &cmdline.App{Env: env.WithOldNames(), Version: readBuildVersion().Version, RequestTimeout: failover.DefaultTimeout}
 }

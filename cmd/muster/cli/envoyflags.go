@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 // envoyFlags adds the flags that `bootstrap envoy` and `agent` share. adminHelp describes --admin-port.
@@ -29,14 +30,14 @@ func envoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 func checkEnvoyFlags(e bootstrap.Envoy) error {
 	for _, p := range []int{e.HTTPPort, e.HTTPSPort, e.AdminPort} {
 		if p < 0 || p > 65535 {
-			return usagef("port %d is not between 0 and 65535", p)
+			return cmdline.Usagef("port %d is not between 0 and 65535", p)
 		}
 	}
 	if e.LogDir != "" && (!path.IsAbs(e.LogDir) || path.Clean(e.LogDir) != e.LogDir) {
-		return usagef("--log-dir %q must be an absolute path without .. or a trailing slash", e.LogDir)
+		return cmdline.Usagef("--log-dir %q must be an absolute path without .. or a trailing slash", e.LogDir)
 	}
 	if e.MaxConnections < 1 || e.MaxHeapMB < 0 {
-		return usagef("--max-connections must be greater than 0, and --max-heap must not be negative")
+		return cmdline.Usagef("--max-connections must be greater than 0, and --max-heap must not be negative")
 	}
 	return nil
 }

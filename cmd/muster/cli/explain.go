@@ -7,10 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/resource"
 )
 
-func explainCommand(a *app) *cobra.Command {
+func explainCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain [KIND[.FIELD]...]",
 		Short: "Explain the fields of the objects in a file",
@@ -29,18 +30,18 @@ server is needed.`,
 			return readObjects().complete(typed), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 		},
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		objects := readObjects()
 		if len(args) == 0 {
-			return a.print(objects.list, func(t *table) {
-				t.header("OBJECT", "IN A FILE", "MEANING")
+			return a.Print(objects.list, func(t *cmdline.Table) {
+				t.Header("OBJECT", "IN A FILE", "MEANING")
 				for _, o := range objects.list {
 					section := "-"
 					if kind, err := resource.ParseKind(o.Path); err == nil {
 						section = resource.KindPlural(kind)
 					}
-					t.row(o.Path, section, o.summary())
+					t.Row(o.Path, section, o.summary())
 				}
 			})
 		}
@@ -48,30 +49,30 @@ server is needed.`,
 		if err != nil {
 			return err
 		}
-		return a.print(found, func(t *table) { found.table(t) })
+		return a.Print(found, func(t *cmdline.Table) { found.table(t) })
 	}
 	return cmd
 }
 
 // table writes the object or field for a terminal.
-func (e *explained) table(t *table) {
-	t.text("%s: %s\n\n%s\n", e.Path, e.Type, plainText(e.Text))
+func (e *explained) table(t *cmdline.Table) {
+	t.Text("%s: %s\n\n%s\n", e.Path, e.Type, plainText(e.Text))
 	for _, line := range [][2]string{{"Default", e.Default}, {"Values", e.Values}, {"Also written", strings.Join(e.Also, ", ")}} {
 		if line[1] != "" {
-			t.row(line[0]+":", plainText(line[1]))
+			t.Row(line[0]+":", plainText(line[1]))
 		}
 	}
 	if strings.Contains(e.Example, "\n") {
-		t.text("%s\n", e.Example)
+		t.Text("%s\n", e.Example)
 	} else if e.Example != "" {
-		t.row("Example:", e.Path[strings.LastIndexByte(e.Path, '.')+1:]+": "+e.Example)
+		t.Row("Example:", e.Path[strings.LastIndexByte(e.Path, '.')+1:]+": "+e.Example)
 	}
 	if len(e.Fields) == 0 {
 		return
 	}
-	t.header("FIELD", "TYPE", "DEFAULT", "MEANING")
+	t.Header("FIELD", "TYPE", "DEFAULT", "MEANING")
 	for _, f := range e.Fields {
-		t.row(f.name(), f.Type, orDash(plainText(f.Default)), f.summary())
+		t.Row(f.name(), f.Type, cmdline.OrDash(plainText(f.Default)), f.summary())
 	}
 }
 
@@ -98,11 +99,11 @@ func (o *objects) find(path string) (*explained, error) {
 		i := slices.IndexFunc(fields, func(f *explained) bool { return f.name() == segment || slices.Contains(f.Also, segment) })
 		switch {
 		case found.name() == "plugins":
-			return nil, &usageError{err: fmt.Errorf("%s contains plugin configuration", at), try: "muster plugin show " + segment}
+			return nil, &cmdline.UsageError{Err: fmt.Errorf("%s contains plugin configuration", at), Try: "muster plugin show " + segment}
 		case len(fields) == 0 && strings.HasPrefix(found.Type, "map of"):
-			return nil, &usageError{err: fmt.Errorf("%s has user-defined keys", at), try: "muster explain " + at}
+			return nil, &cmdline.UsageError{Err: fmt.Errorf("%s has user-defined keys", at), Try: "muster explain " + at}
 		case len(fields) == 0:
-			return nil, &usageError{err: fmt.Errorf("%s has no fields", at), try: "muster explain " + at}
+			return nil, &cmdline.UsageError{Err: fmt.Errorf("%s has no fields", at), Try: "muster explain " + at}
 		case i < 0:
 			return nil, unexplained("field", segment, fields, "muster explain "+at)
 		}
@@ -127,7 +128,7 @@ func unexplained(what, name string, known []*explained, try string) error {
 	if near := names.SuggestionsFor(name); len(near) > 0 {
 		err = fmt.Errorf("%w (did you mean %q?)", err, near[0])
 	}
-	return &usageError{err: err, try: try}
+	return &cmdline.UsageError{Err: err, Try: try}
 }
 
 // complete returns the paths that go on where the typed one ends.

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/musterhq/muster/cmd/muster/drill"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/dataplane/bucket"
 )
@@ -65,7 +66,7 @@ func storeFlagsOf(v settingValues) storeFlags {
 const storeKeyEnv = "MUSTER_FALLBACK_STORE_KEY"
 
 // open returns the fallback store of the flags; nil if they name none.
-func (h storeFlags) open(a *app, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
+func (h storeFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
 	if h.where == "" {
 		return nil, nil
 	}
@@ -73,50 +74,50 @@ func (h storeFlags) open(a *app, keys []ed25519.PublicKey, writes, insecure bool
 	if err != nil {
 		return nil, err
 	}
-	key, err := readKey(a.env, h.keyFile, storeKeyEnv, "the fallback store")
+	key, err := readKey(a.Env, h.keyFile, storeKeyEnv, "the fallback store")
 	if err != nil {
 		return nil, err
 	}
 	if writes && len(key) == 0 {
-		a.say("Warning: the fallback store is not encrypted; anyone with access to the bucket can read the private keys in it. Set fallback-store-key-file.")
+		a.Say("Warning: the fallback store is not encrypted; anyone with access to the bucket can read the private keys in it. Set fallback-store-key-file.")
 	}
 	return dataplane.NewFallbackStore(dataplane.FallbackStoreConfig{Store: at, Key: key, ManifestKeys: keys})
 }
 
 // bucket returns the bucket of a store; what names the store in errors.
-func (h storeFlags) bucket(a *app, what string, insecure bool) (*bucket.Bucket, error) {
+func (h storeFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.Bucket, error) {
 	name, prefix, err := bucket.Parse(h.where)
 	if err != nil {
-		return nil, usagef("%s: %s", what, err)
+		return nil, cmdline.Usagef("%s: %s", what, err)
 	}
 	cfg := bucket.Config{
 		Name: name, Prefix: prefix, Endpoint: h.endpoint, Region: h.region, Insecure: insecure,
-		AccessKeyID: a.env.getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: a.env.getenv("AWS_SECRET_ACCESS_KEY"), SessionToken: a.env.getenv("AWS_SESSION_TOKEN"),
+		AccessKeyID: a.Env.Getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: a.Env.Getenv("AWS_SECRET_ACCESS_KEY"), SessionToken: a.Env.Getenv("AWS_SESSION_TOKEN"),
 	}
 	if h.credentialsFile != "" {
-		cfg.CredentialsFile = a.env.path(h.credentialsFile)
+		cfg.CredentialsFile = a.Env.Path(h.credentialsFile)
 	}
 	if h.caFile != "" {
-		pem, err := os.ReadFile(a.env.path(h.caFile))
+		pem, err := os.ReadFile(a.Env.Path(h.caFile))
 		if err != nil {
 			return nil, fmt.Errorf("read --%s-ca-file: %w", strings.ReplaceAll(what, " ", "-"), err)
 		}
 		if cfg.RootCAs = x509.NewCertPool(); !cfg.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, usagef("%s contains no PEM certificate", h.caFile)
+			return nil, cmdline.Usagef("%s contains no PEM certificate", h.caFile)
 		}
 	}
 	at, err := bucket.New(cfg)
 	if err != nil {
-		try := a.command + " --help"
+		try := a.Command + " --help"
 		if strings.HasPrefix(h.endpoint, "http:") && !insecure {
 			try = "an https endpoint; or --insecure, for one on this machine"
 		}
-		return nil, &usageError{err: fmt.Errorf("%s: %w", what, err), try: try}
+		return nil, &cmdline.UsageError{Err: fmt.Errorf("%s: %w", what, err), Try: try}
 	}
 	return at, nil
 }
 
-func fallbackStoreCommand(a *app) *cobra.Command {
+func fallbackStoreCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "fallback-store",
 		Aliases: []string{"second-home"},
@@ -126,7 +127,7 @@ revisions of their groups to an S3-compatible bucket. Relays, agents and gateway
 them when they have neither a server nor a configuration on disk. These commands need
 no server, only the bucket: credentials in AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY or a file, the key in MUSTER_FALLBACK_STORE_KEY or a file.`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(fallbackStoreListCommand(a), fallbackStoreDrillCommand(a))
@@ -134,15 +135,15 @@ AWS_SECRET_ACCESS_KEY or a file, the key in MUSTER_FALLBACK_STORE_KEY or a file.
 }
 
 // openRequired is fallbackStore for commands that need one.
-func (h storeFlags) openRequired(a *app, manifestFile string) (*dataplane.FallbackStore, error) {
+func (h storeFlags) openRequired(a *cmdline.App, manifestFile string) (*dataplane.FallbackStore, error) {
 	if h.where == "" {
-		return nil, usagef("--fallback-store s3://BUCKET/PREFIX is required")
+		return nil, cmdline.Usagef("--fallback-store s3://BUCKET/PREFIX is required")
 	}
-	keys, err := readManifestKeys(a.env, manifestFile)
+	keys, err := readManifestKeys(a.Env, manifestFile)
 	if err != nil {
 		return nil, err
 	}
-	return h.open(a, keys, false, a.insecure)
+	return h.open(a, keys, false, a.Insecure)
 }
 
 // keptSnapshot is a snapshot as it is printed.
@@ -163,19 +164,19 @@ func writerOf(relay bool) string {
 	return "gateway"
 }
 
-func fallbackStoreListCommand(a *app) *cobra.Command {
+func fallbackStoreListCommand(a *cmdline.App) *cobra.Command {
 	var h storeFlags
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List a group's snapshots in the fallback store, newest first",
 		Example: "  muster fallback-store list -g edge --fallback-store s3://edge-config/prod",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
 	h.register(cmd.Flags())
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
@@ -183,23 +184,23 @@ func fallbackStoreListCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), a.requestTimeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.RequestTimeout)
 		defer cancel()
-		kept, err := store.Snapshots(ctx, t.group)
+		kept, err := store.Snapshots(ctx, t.Group)
 		if err != nil {
 			return bucketFailure(err)
 		}
 		if len(kept) == 0 {
-			return nothingInStore(t.group)
+			return nothingInStore(t.Group)
 		}
 		out := make([]keptSnapshot, len(kept))
 		for i, k := range kept {
 			out[i] = keptSnapshot{k.Name, k.Group, k.Epoch, k.Revision, writerOf(k.Relay), k.Size, k.Modified.UTC()}
 		}
-		return a.print(out, func(t *table) {
-			t.header("GROUP", "EPOCH", "REVISION", "WRITER", "SIZE", "WRITTEN")
+		return a.Print(out, func(t *cmdline.Table) {
+			t.Header("GROUP", "EPOCH", "REVISION", "WRITER", "SIZE", "WRITTEN")
 			for _, k := range out {
-				t.row(k.Group, fmt.Sprint(k.Epoch), fmt.Sprint(k.Revision), k.Writer, byteSize(uint64(k.Bytes)), ago(a.env.Now().Sub(k.Written)))
+				t.Row(k.Group, fmt.Sprint(k.Epoch), fmt.Sprint(k.Revision), k.Writer, byteSize(uint64(k.Bytes)), ago(a.Env.Now().Sub(k.Written)))
 			}
 		})
 	}
@@ -210,10 +211,10 @@ func fallbackStoreListCommand(a *app) *cobra.Command {
 func ago(d time.Duration) string { return max(d, 0).Round(time.Second).String() + " ago" }
 
 func bucketFailure(err error) error {
-	return &failure{err: err, code: exitUnavailable, try: "the endpoint, the bucket's name and the credentials"}
+	return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable, Try: "the endpoint, the bucket's name and the credentials"}
 }
 
-func fallbackStoreDrillCommand(a *app) *cobra.Command {
+func fallbackStoreDrillCommand(a *cmdline.App) *cobra.Command {
 	var h storeFlags
 	var manifestFile, as, level string
 	var timeout time.Duration
@@ -232,7 +233,7 @@ takes too long.`,
 		Example: `  muster fallback-store drill -g edge --fallback-store s3://edge-config/prod
   muster fallback-store drill -g edge --fallback-store s3://edge-config/prod --manifest-key-file manifest.pub \
       --min-epoch 3 -o json`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	h.register(fl)
@@ -241,18 +242,18 @@ takes too long.`,
 	fl.Uint64Var(&atLeast, "min-epoch", 0, "refuse a snapshot with a lower epoch; muster cluster status shows the current one")
 	fl.DurationVar(&timeout, "timeout", 30*time.Second, "timeout for each start")
 	fl.StringVar(&level, "log-level", "error", "debug, info, warn or error")
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
 		if as != "" && as != "gateway" && as != "agent" {
-			return usagef("--as %q is not one of gateway, agent", as)
+			return cmdline.Usagef("--as %q is not one of gateway, agent", as)
 		}
 		var log *slog.Logger
-		if log, err = a.newLogger(level, "text"); err != nil {
+		if log, err = a.NewLogger(level, "text"); err != nil {
 			return err
 		}
 		store, err := h.openRequired(a, manifestFile)
@@ -260,20 +261,20 @@ takes too long.`,
 			return err
 		}
 		report, err := drill.Run(cmd.Context(), drill.Config{
-			Store: store, Group: t.group, As: drill.As(as), MinEpoch: atLeast, Timeout: timeout, Logger: log,
+			Store: store, Group: t.Group, As: drill.As(as), MinEpoch: atLeast, Timeout: timeout, Logger: log,
 		})
 		if err != nil {
-			return drillFailure(err, t.group)
+			return drillFailure(err, t.Group)
 		}
-		return a.print(report, func(t *table) { fillDrill(a.env, t, report, len(manifestFile) > 0) })
+		return a.Print(report, func(t *cmdline.Table) { fillDrill(a.Env, t, report, len(manifestFile) > 0) })
 	}
 	return cmd
 }
 
-func fillDrill(env environment, t *table, r *drill.Report, signed bool) {
-	t.row("group", r.Group)
-	t.row("epoch, revision", fmt.Sprintf("%d, %d", r.Epoch, r.Revision))
-	t.row("object", fmt.Sprintf("%s, %s, written %s by a %s", r.Object, byteSize(uint64(r.Bytes)), ago(env.Now().Sub(r.Written)), writerOf(r.Relay)))
+func fillDrill(env cmdline.Env, t *cmdline.Table, r *drill.Report, signed bool) {
+	t.Row("group", r.Group)
+	t.Row("epoch, revision", fmt.Sprintf("%d, %d", r.Epoch, r.Revision))
+	t.Row("object", fmt.Sprintf("%s, %s, written %s by a %s", r.Object, byteSize(uint64(r.Bytes)), ago(env.Now().Sub(r.Written)), writerOf(r.Relay)))
 	checks := "checksums, group, version"
 	if r.Relay {
 		checks += ", manifest"
@@ -281,24 +282,24 @@ func fillDrill(env environment, t *table, r *drill.Report, signed bool) {
 	if signed {
 		checks += ", signature"
 	}
-	t.row("checked", checks)
-	t.row("resources", fmt.Sprint(r.Resources))
+	t.Row("checked", checks)
+	t.Row("resources", fmt.Sprint(r.Resources))
 	if s := r.Gateway; s != nil {
 		what := "no listener"
 		if len(s.Listeners) > 0 {
 			what = strings.Join(s.Listeners, " and ")
 		}
-		t.row("gateway", fmt.Sprintf("serves %s after %.2f s", what, s.Seconds))
+		t.Row("gateway", fmt.Sprintf("serves %s after %.2f s", what, s.Seconds))
 	}
 	if s := r.Agent; s != nil {
-		t.row("agent", fmt.Sprintf("serves %s after %.2f s", plural(s.Resources, "resource"), s.Seconds))
+		t.Row("agent", fmt.Sprintf("serves %s after %.2f s", cmdline.Plural(s.Resources, "resource"), s.Seconds))
 	}
 }
 
 func nothingInStore(group string) error {
-	return &failure{
-		err: fmt.Errorf("the fallback store has no snapshot of the group %q", group), code: exitNotFound,
-		try: "muster fallback-store list; is a relay or a backup gateway writing there?",
+	return &cmdline.Failure{
+		Err: fmt.Errorf("the fallback store has no snapshot of the group %q", group), Code: cmdline.ExitNotFound,
+		Try: "muster fallback-store list; is a relay or a backup gateway writing there?",
 	}
 }
 
@@ -307,9 +308,9 @@ func drillFailure(err error, group string) error {
 	case errors.Is(err, drill.ErrNothing):
 		return nothingInStore(group)
 	case errors.Is(err, drill.ErrTimeout):
-		return &failure{err: err, code: exitTimeout, try: "muster fallback-store drill --log-level info"}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitTimeout, Try: "muster fallback-store drill --log-level info"}
 	case errors.Is(err, drill.ErrRefused), errors.Is(err, drill.ErrServes):
-		return &failure{err: err, code: exitInvalid, try: "muster fallback-store drill --log-level info"}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: "muster fallback-store drill --log-level info"}
 	}
 	return bucketFailure(err)
 }

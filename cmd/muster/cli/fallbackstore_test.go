@@ -21,6 +21,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane/bucket"
 )
 
@@ -148,7 +149,7 @@ func TestFallbackStore_StartsASite(t *testing.T) {
 	if code, _, stderr := run(t, dir, vars, "apply", "-f", "group.yaml"); code != 0 {
 		t.Fatalf("apply: %d\n%s", code, stderr)
 	}
-	if code, _, stderr := run(t, dir, vars, with("fallback-store", "drill")...); code != exitNotFound || !strings.Contains(stderr, `no snapshot of the group "default"`) {
+	if code, _, stderr := run(t, dir, vars, with("fallback-store", "drill")...); code != cmdline.ExitNotFound || !strings.Contains(stderr, `no snapshot of the group "default"`) {
 		t.Errorf("a drill before anything is there: %d\n%s", code, stderr)
 	}
 	writing := func(revision string) string {
@@ -210,7 +211,7 @@ func TestFallbackStore_StartsASite(t *testing.T) {
 	}
 	writing("2")
 	stopServer()
-	if code, _, stderr := run(t, dir, vars, with("fallback-store", "drill")...); code != exitInvalid || !strings.Contains(stderr, `it is not serving: it refuses Cluster "broken"`) {
+	if code, _, stderr := run(t, dir, vars, with("fallback-store", "drill")...); code != cmdline.ExitInvalid || !strings.Contains(stderr, `it is not serving: it refuses Cluster "broken"`) {
 		t.Errorf("a drill of what the gateway refuses: %d\n%s", code, stderr)
 	}
 	if code, _, stderr := run(t, dir, vars, with("fallback-store", "drill", "--as", "agent")...); code != 0 {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -30,7 +31,7 @@ func faultLines(r *musterv1.CompileReport, limit int) []string {
 }
 
 func faultSummary(r *musterv1.CompileReport) string {
-	return fmt.Sprintf("group %s has %s that cannot be compiled", r.GetGroup(), plural(int(r.GetTotal()), "object"))
+	return fmt.Sprintf("group %s has %s that cannot be compiled", r.GetGroup(), cmdline.Plural(int(r.GetTotal()), "object"))
 }
 
 // faultText returns a report as a paragraph, with names in place of generated ids.
@@ -47,11 +48,11 @@ func (c *client) showFaults(ctx context.Context, reports []*musterv1.CompileRepo
 	var paragraphs []string
 	for _, r := range reports {
 		text := c.faultText(ctx, r, len(r.GetFaults()))
-		if c.app.output == "table" || c.app.output == "" {
+		if c.App.Output == "table" || c.App.Output == "" {
 			paragraphs = append(paragraphs, text)
 			continue
 		}
-		c.app.say("%s", text)
+		c.App.Say("%s", text)
 		lines := faultLines(r, fewFaults)
 		for _, dp := range dps {
 			if dp.GetGroup() == r.GetGroup() {
@@ -69,24 +70,24 @@ func (c *client) checkServed(ctx context.Context, revision uint64, changes []*mu
 		return err
 	}
 	// No data plane has an empty id, so the response lists none.
-	resp, failed := c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: c.group, Ids: []string{""}})
+	resp, failed := c.Fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: c.Group, Ids: []string{""}})
 	if failed != nil || len(resp.GetCompileReports()) == 0 || resp.GetCompileReports()[0].GetRevision() < revision {
 		return err
 	}
 	r := resp.GetCompileReports()[0]
-	c.app.say("%s", c.faultText(ctx, r, fewFaults))
+	c.App.Say("%s", c.faultText(ctx, r, fewFaults))
 	affected := slices.ContainsFunc(r.GetFaults(), func(f *musterv1.CompileFault) bool {
 		return slices.ContainsFunc(changes, func(ch *musterv1.ResourceChange) bool {
 			return ch.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED && resource.KeyFromProto(ch.GetKey()) == resource.KeyFromProto(f.GetObject())
 		})
 	})
 	if err == nil && (affected || r.GetWithheld() != "" && r.GetRevision() == revision) {
-		return &failure{err: fmt.Errorf("%s is stored but not fully served", rev(revision)), code: exitTimeout, try: "muster dp status -g " + shellQuote(c.group)}
+		return &cmdline.Failure{Err: fmt.Errorf("%s is stored but not fully served", rev(revision)), Code: cmdline.ExitTimeout, Try: "muster dp status -g " + cmdline.ShellQuote(c.Group)}
 	}
 	return err
 }
 
 func isTimeout(err error) bool {
-	var f *failure
-	return errors.As(err, &f) && f.code == exitTimeout
+	var f *cmdline.Failure
+	return errors.As(err, &f) && f.Code == cmdline.ExitTimeout
 }

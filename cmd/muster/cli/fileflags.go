@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -29,12 +30,12 @@ func (f *fileFlags) add(cmd *cobra.Command) {
 
 // repeat returns the flags that make a suggested command read the same objects, quoted for a shell.
 func (f *fileFlags) repeat(part *scopeFlags) string {
-	words := each(f.names, func(name string) string { return "-f " + shellQuote(name) })
+	words := each(f.names, func(name string) string { return "-f " + cmdline.ShellQuote(name) })
 	if f.useEnv {
 		words = append(words, "--env")
 	}
 	for _, pair := range part.selector {
-		words = append(words, "--selector "+shellQuote(pair))
+		words = append(words, "--selector "+cmdline.ShellQuote(pair))
 	}
 	for _, name := range part.kindNames {
 		words = append(words, "--kind "+name)
@@ -46,15 +47,15 @@ func (f *fileFlags) repeat(part *scopeFlags) string {
 }
 
 // newReader returns a reader with the plugins and the compiler of this program.
-func newReader(env environment) apply.Reader {
+func newReader(env cmdline.Env) apply.Reader {
 	plugins := plugin.Set()
 	return apply.Reader{
-		Files: env.files(), Compile: compileAlone,
+		Files: env.Files(), Compile: compileAlone,
 		Decoder: resource.Decoder{Plugins: plugins}, Validator: resource.Validator{Plugins: plugins, Now: env.Now()},
 	}
 }
 
-func (f *fileFlags) reader(env environment) apply.Reader {
+func (f *fileFlags) reader(env cmdline.Env) apply.Reader {
 	r := newReader(env)
 	if r.SkipInvalid = f.skipInvalid; f.useEnv {
 		r.Decoder.Env = env.LookupEnv
@@ -63,8 +64,8 @@ func (f *fileFlags) reader(env environment) apply.Reader {
 }
 
 // readForGroup reads files that are compared with the group, so that checks apply only to changed objects.
-func (f *fileFlags) readForGroup(ctx context.Context, a *app) (*apply.Source, error) {
-	r := f.reader(a.env)
+func (f *fileFlags) readForGroup(ctx context.Context, a *cmdline.App) (*apply.Source, error) {
+	r := f.reader(a.Env)
 	r.Stored = sync.OnceValue(func() []*musterv1.StoredResource { return storedDigests(ctx, a) })
 	return r.Read(f.names)
 }
@@ -74,12 +75,12 @@ const reachTimeout = 3 * time.Second
 
 // storedDigests lists the objects of the group. It returns none if that fails, so that the problems
 // in the files are reported instead.
-func storedDigests(ctx context.Context, a *app) []*musterv1.StoredResource {
+func storedDigests(ctx context.Context, a *cmdline.App) []*musterv1.StoredResource {
 	c, err := connect(a)
 	if err != nil {
 		return nil
 	}
-	defer c.close()
+	defer c.Close()
 	reach, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	if _, err := c.revisionOf(reach); err != nil {

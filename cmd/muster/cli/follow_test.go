@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 )
 
@@ -98,7 +99,7 @@ func TestSync_RepairWithoutDifferenceIsSilent(t *testing.T) {
 	srv.sent = -1
 
 	output := newLines()
-	s := &syncing{app: testEnv(dir, vars, output, output).newApp()}
+	s := &syncing{App: testEnv(dir, vars, output, output).newApp()}
 	s.input.names = []string{"a.yaml"}
 	src, err := s.Read(t.Context())
 	if err != nil {
@@ -124,7 +125,7 @@ func TestSync_RepairAndOwners(t *testing.T) {
 
 	output := newLines()
 	s := &syncing{
-		app:   testEnv(dir, vars, output, output).newApp(),
+		App:   testEnv(dir, vars, output, output).newApp(),
 		input: fileFlags{names: []string{"team.yaml"}},
 		scope: scopeFlags{Scope: apply.Scope{Labels: map[string]string{"team": "a"}}},
 	}
@@ -163,11 +164,11 @@ func TestSync_FinalErrors(t *testing.T) {
 		final bool
 	}{
 		"no leader":                        {status.Error(codes.Unavailable, "no leader"), false},
-		"a missing object":                 {usagef("no such upstream"), false},
-		"a revision that left the history": {(&client{connection: &connection{}}).noRevision(status.Error(codes.OutOfRange, "trimmed")), false},
+		"a missing object":                 {cmdline.Usagef("no such upstream"), false},
+		"a revision that left the history": {(&client{Conn: &cmdline.Conn{}}).noRevision(status.Error(codes.OutOfRange, "trimmed")), false},
 		"a missing group":                  {status.Error(codes.NotFound, "no group"), true},
 		"a denied key":                     {status.Error(codes.PermissionDenied, "no"), true},
-		"declined deletions":               {declinedError{usagef("not confirmed")}, true},
+		"declined deletions":               {declinedError{cmdline.Usagef("not confirmed")}, true},
 	} {
 		if got := new(syncing).Final(c.err); got != c.final {
 			t.Errorf("%s: final is %t", name, got)

@@ -7,15 +7,17 @@ import (
 	"os"
 	"time"
 
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/wire"
-	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 )
 
-func gatewayCommand(a *app) *cobra.Command {
+func gatewayCommand(a *cmdline.App) *cobra.Command {
 	var cfg gateway.Config
 	var f planeFlags
 	var labels map[string]string
@@ -28,7 +30,7 @@ no server is reachable. It writes the access log to stdout.`,
 		Example: `  muster gateway -g default --servers 127.0.0.1:7943
   muster gateway -g edge --servers a:7943,b:7943 --cache-dir /var/lib/muster-gateway \
       --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringSliceVar(&cfg.Servers, "servers", []string{"127.0.0.1:7943"}, "host:port of the servers' xDS ports, separated by commas")
@@ -47,7 +49,7 @@ no server is reachable. It writes the access log to stdout.`,
 		if err := checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout); err != nil {
 			return err
 		}
-		if !cmd.Flags().Changed("servers") && f.joining(cfg.CacheDir).joins(a.env) {
+		if !cmd.Flags().Changed("servers") && f.joining(cfg.CacheDir).joins(a.Env) {
 			cfg.Servers = nil // the token names them, or they are stored with the certificate
 		}
 		p, err := f.settings(a, cmd, "gateway", cfg.Servers, cfg.CacheDir, cfg.WriteFallbackStore)
@@ -55,32 +57,32 @@ no server is reachable. It writes the access log to stdout.`,
 			return err
 		}
 		if cfg.WriteFallbackStore && p.store == nil {
-			return usagef("--fallback-store-write needs --fallback-store")
+			return cmdline.Usagef("--fallback-store-write needs --fallback-store")
 		}
 		cfg.Servers = p.servers
 		if p.keeper != nil {
 			cfg.CurrentServers, cfg.DialOptions = p.keeper.Servers, []grpc.DialOption{p.keeper.DialOption()}
 		}
-		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, a.version, p.log
-		cfg.AccessLog = a.env.Stdout
+		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, a.Version, p.log
+		cfg.AccessLog = a.Env.Stdout
 		if len(labels) > 0 {
 			cfg.Metadata = map[string]any{wire.MetadataLabels: node.LabelMetadata(labels)}
 		}
 		cfg.RenewTLS, cfg.Insecure, cfg.CacheKey, cfg.FallbackStore = p.tls, p.insecure, p.cacheKey, p.store
 		if cfg.CacheDir != "" {
-			cfg.CacheDir = a.env.path(cfg.CacheDir)
+			cfg.CacheDir = a.Env.Path(cfg.CacheDir)
 		}
 		if cfg.LogDir != "" {
-			cfg.LogDir = a.env.path(cfg.LogDir)
+			cfg.LogDir = a.Env.Path(cfg.LogDir)
 		}
 		defer ignoreHangups(cfg.Logger)()
 		g, err := gateway.New(cfg)
 		if err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
-		a.say("Gateway %s of group %s. Ctrl-C stops it.", cfg.NodeID, cfg.Group)
+		a.Say("Gateway %s of group %s. Ctrl-C stops it.", cfg.NodeID, cfg.Group)
 		if err := renewing(cmd.Context(), p.keeper, g.Run); err != nil && cmd.Context().Err() == nil {
-			return &failure{err: err, code: exitUnavailable}
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 		}
 		return nil
 	}
@@ -90,14 +92,14 @@ no server is reachable. It writes the access log to stdout.`,
 // dataPlaneTLSFor returns a function that reads a data plane's or relay's certificate. It is
 // called for each connection, so that renewed files are used. nil if no file is named. prefix
 // begins the names of the flags.
-func dataPlaneTLSFor(env environment, f bootstrap.TLS, prefix string) (func() (*tls.Config, error), error) {
+func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS, prefix string) (func() (*tls.Config, error), error) {
 	if f == (bootstrap.TLS{}) {
 		return nil, nil
 	}
 	if f.CAFile == "" || f.CertFile == "" || f.KeyFile == "" {
-		return nil, usagef("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file must be set together", prefix)
+		return nil, cmdline.Usagef("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file must be set together", prefix)
 	}
-	caFile, certFile, keyFile := env.path(f.CAFile), env.path(f.CertFile), env.path(f.KeyFile)
+	caFile, certFile, keyFile := env.Path(f.CAFile), env.Path(f.CertFile), env.Path(f.KeyFile)
 	read := func() (*tls.Config, error) {
 		pem, err := os.ReadFile(caFile)
 		if err != nil {
@@ -105,7 +107,7 @@ func dataPlaneTLSFor(env environment, f bootstrap.TLS, prefix string) (func() (*
 		}
 		roots := x509.NewCertPool()
 		if !roots.AppendCertsFromPEM(pem) {
-			return nil, usagef("%s contains no PEM certificate", f.CAFile)
+			return nil, cmdline.Usagef("%s contains no PEM certificate", f.CAFile)
 		}
 		cert, err := tls.LoadX509KeyPair(certFile, keyFile)
 		if err != nil {

@@ -15,12 +15,13 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-func getCommand(a *app) *cobra.Command {
+func getCommand(a *cmdline.App) *cobra.Command {
 	var revision string
 	var reveal bool
 	cmd := &cobra.Command{
@@ -37,8 +38,8 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 	}
 	cmd.Flags().StringVar(&revision, "revision", "", "read this revision instead of the current one")
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; needs a key with write access")
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
 		var err error
@@ -51,7 +52,7 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		key, one, err := keyArgs(args)
 		if err != nil {
 			return err
@@ -71,19 +72,19 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 			if len(kinds) == 1 {
 				what = "no " + resource.KindPlural(kinds[0])
 			}
-			a.say("Group %s has %s.", c.group, what)
+			a.Say("Group %s has %s.", c.Group, what)
 		}
-		return a.print(messages(stored), func(t *table) { resourceTable(t, stored) })
+		return a.Print(cmdline.Messages(stored), func(t *cmdline.Table) { resourceTable(t, stored) })
 	}
 	return cmd
 }
 
-func getOne(ctx context.Context, a *app, c *client, key resource.Key, revision uint64, reveal bool) error {
+func getOne(ctx context.Context, a *cmdline.App, c *client, key resource.Key, revision uint64, reveal bool) error {
 	found, err := c.find(ctx, key, revision, reveal)
 	if err != nil {
 		return c.noResource(err, key)
 	}
-	return a.print(found, func(t *table) {
+	return a.Print(found, func(t *cmdline.Table) {
 		resourceTable(t, []*musterv1.StoredResource{found})
 	})
 }
@@ -93,19 +94,19 @@ func (c *client) noResource(err error, key resource.Key) error {
 	if status.Code(err) != codes.NotFound {
 		return c.noRevision(err)
 	}
-	if info, ok := detail[*errdetails.ErrorInfo](err); ok && info.GetMetadata()["key"] == "" {
+	if info, ok := cmdline.Detail[*errdetails.ErrorInfo](err); ok && info.GetMetadata()["key"] == "" {
 		return c.noGroup(err)
 	}
-	return &failure{
-		err: err, code: exitNotFound,
-		try: fmt.Sprintf("muster get %s -g %s", resource.KindPlural(key.Kind), shellQuote(c.group)),
+	return &cmdline.Failure{
+		Err: err, Code: cmdline.ExitNotFound,
+		Try: fmt.Sprintf("muster get %s -g %s", resource.KindPlural(key.Kind), cmdline.ShellQuote(c.Group)),
 	}
 }
 
-func resourceTable(t *table, stored []*musterv1.StoredResource) {
-	t.header("RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
+func resourceTable(t *cmdline.Table, stored []*musterv1.StoredResource) {
+	t.Header("RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
 	for _, sr := range stored {
-		t.row(resource.KeyOf(sr.GetResource()).String(), orDash(apply.NameField(sr.GetResource())), rev(sr.GetRevision()), orDash(sr.GetAuthor()), resourceSummary(sr.GetResource()))
+		t.Row(resource.KeyOf(sr.GetResource()).String(), cmdline.OrDash(apply.NameField(sr.GetResource())), rev(sr.GetRevision()), cmdline.OrDash(sr.GetAuthor()), resourceSummary(sr.GetResource()))
 	}
 }
 
@@ -251,7 +252,7 @@ func kindArgs(args []string) ([]musterv1.Kind, error) {
 func parseKey(s string) (resource.Key, error) {
 	key, err := resource.ParseKey(s)
 	if err != nil {
-		return key, usagef("%s", strings.TrimPrefix(err.Error(), "resource: "))
+		return key, cmdline.Usagef("%s", strings.TrimPrefix(err.Error(), "resource: "))
 	}
 	return key, nil
 }
@@ -259,13 +260,13 @@ func parseKey(s string) (resource.Key, error) {
 func parseKind(s string) (musterv1.Kind, error) {
 	kind, err := resource.ParseKind(s)
 	if err != nil {
-		return kind, usagef("%s", strings.TrimPrefix(err.Error(), "resource: "))
+		return kind, cmdline.Usagef("%s", strings.TrimPrefix(err.Error(), "resource: "))
 	}
 	return kind, nil
 }
 
 // completeResources completes kinds, then the ids of the kind.
-func completeResources(a *app) cobra.CompletionFunc {
+func completeResources(a *cmdline.App) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 && !strings.Contains(toComplete, "/") {
 			kinds := make([]string, 0, len(resource.Kinds()))
@@ -283,8 +284,8 @@ func completeResources(a *app) cobra.CompletionFunc {
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return a.complete(func(c *connection) ([]string, error) {
-			stored, _, err := (&client{connection: c}).List(cmd.Context(), 0, false, kind)
+		return a.Complete(func(c *cmdline.Conn) ([]string, error) {
+			stored, _, err := (&client{Conn: c}).List(cmd.Context(), 0, false, kind)
 			return each(stored, func(sr *musterv1.StoredResource) string {
 				id := resource.KeyOf(sr.GetResource()).ID
 				if withKind {

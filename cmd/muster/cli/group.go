@@ -15,18 +15,19 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/admin"
 )
 
-func groupCommand(a *app) *cobra.Command {
+func groupCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "group",
 		Aliases: []string{"groups"},
 		Short:   "Create, read, change and delete gateway groups",
 		Long:    "A group is a set of data planes that share one configuration.",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(groupCreateCommand(a), groupGetCommand(a), groupListCommand(a), groupUpdateCommand(a), groupQuotaCommand(a), groupDeleteCommand(a))
@@ -60,14 +61,14 @@ func parseLabels(pairs []string) (map[string]string, error) {
 	for _, p := range pairs {
 		k, v, ok := strings.Cut(p, "=")
 		if !ok || k == "" {
-			return nil, usagef("label %q is not of the form key=value", p)
+			return nil, cmdline.Usagef("label %q is not of the form key=value", p)
 		}
 		labels[k] = v
 	}
 	return labels, nil
 }
 
-func groupCreateCommand(a *app) *cobra.Command {
+func groupCreateCommand(a *cmdline.App) *cobra.Command {
 	var f groupFields
 	var typ, prefix string
 	cmd := &cobra.Command{
@@ -76,13 +77,13 @@ func groupCreateCommand(a *app) *cobra.Command {
 		Example: `  muster group create edge
   muster group create edge --name "Edge gateways" --label env=prod
   muster group create ingress --type api7_ingress_controller`,
-		Args: exactArgs("ID"),
+		Args: cmdline.ExactArgs("ID"),
 	}
 	f.add(cmd)
 	cmd.Flags().StringVar(&typ, "type", "", "api7_gateway (default) or api7_ingress_controller")
 	cmd.Flags().StringVar(&prefix, "control-plane-key-prefix", "", "path of the group in the store; unique, cannot change (default /gateway_groups/ID)")
 	_ = cmd.RegisterFlagCompletionFunc("type", cobra.FixedCompletions([]string{"api7_gateway", "api7_ingress_controller"}, cobra.ShellCompDirectiveNoFileComp))
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		labels, err := parseLabels(f.labels)
 		if err != nil {
@@ -92,7 +93,7 @@ func groupCreateCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		if f.level != 0 { // an older server would store the field without acting on it
 			if err := c.requireServer(cmd.Context(), level.Third, "--level"); err != nil {
 				return err
@@ -116,74 +117,74 @@ func groupCreateCommand(a *app) *cobra.Command {
 		})
 		if err != nil {
 			if status.Code(err) == codes.AlreadyExists {
-				return &failure{err: err, code: exitConflict, try: "muster group get " + shellQuote(args[0])}
+				return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster group get " + cmdline.ShellQuote(args[0])}
 			}
 			return fieldProblems(err)
 		}
-		return a.print(resp.GetGroup(), func(t *table) {
-			t.text("group/%s created", resp.GetGroup().GetId())
+		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
+			t.Text("group/%s created", resp.GetGroup().GetId())
 		})
 	}
 	return cmd
 }
 
-func groupGetCommand(a *app) *cobra.Command {
+func groupGetCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "get GROUP",
 		Short:             "Show one group, by id or name",
 		Example:           "  muster group get edge\n  muster group get edge -o json",
-		Args:              exactArgs("GROUP"),
-		ValidArgsFunction: a.completeGroups,
+		Args:              cmdline.ExactArgs("GROUP"),
+		ValidArgsFunction: a.CompleteGroups,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		resp, err := c.GetGroup(cmd.Context(), &musterv1.GetGroupRequest{Group: args[0]})
 		if err != nil {
 			return noGroup(err)
 		}
 		g := resp.GetGroup()
-		return a.print(g, func(t *table) {
-			t.row("id", g.GetId())
-			t.row("name", g.GetName())
+		return a.Print(g, func(t *cmdline.Table) {
+			t.Row("id", g.GetId())
+			t.Row("name", g.GetName())
 			if g.GetDescription() != "" {
-				t.row("description", g.GetDescription())
+				t.Row("description", g.GetDescription())
 			}
-			t.row("type", g.GetType())
+			t.Row("type", g.GetType())
 			if len(g.GetLabels()) > 0 {
-				t.row("labels", joinLabels(g.GetLabels()))
+				t.Row("labels", joinLabels(g.GetLabels()))
 			}
-			t.row("prefix", g.GetControlPlaneKeyPrefix())
+			t.Row("prefix", g.GetControlPlaneKeyPrefix())
 			if g.GetImageTag() != "" {
-				t.row("image tag", g.GetImageTag())
+				t.Row("image tag", g.GetImageTag())
 			}
 			if g.GetManagedBy() != "" {
-				t.row("managed by", g.GetManagedBy())
+				t.Row("managed by", g.GetManagedBy())
 			}
 			if n := g.GetMinDataPlanes(); n > 0 {
-				t.row("requires", plural(int(n), "data plane"))
+				t.Row("requires", cmdline.Plural(int(n), "data plane"))
 			}
 			if g.GetRollout() != "" {
-				t.row("rollout plan", g.GetRollout())
+				t.Row("rollout plan", g.GetRollout())
 			}
-			t.row("level", level.OrOldest(g.GetLevel()).String())
-			t.row("revision", rev(g.GetRevision()))
-			t.row("resources", strconv.FormatUint(g.GetResources(), 10))
-			t.row("history", fmt.Sprintf("%d revisions", g.GetHistoryLimit()))
-			t.row("created", a.env.ago(g.GetCreatedAt()))
-			t.row("updated", a.env.ago(lastChange(g)))
+			t.Row("level", level.OrOldest(g.GetLevel()).String())
+			t.Row("revision", rev(g.GetRevision()))
+			t.Row("resources", strconv.FormatUint(g.GetResources(), 10))
+			t.Row("history", fmt.Sprintf("%d revisions", g.GetHistoryLimit()))
+			t.Row("created", a.Env.Ago(g.GetCreatedAt()))
+			t.Row("updated", a.Env.Ago(lastChange(g)))
 		})
 	})
 	return cmd
 }
 
-func groupListCommand(a *app) *cobra.Command {
+func groupListCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the groups",
 		Example: "  muster group list\n  muster group list -o json",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		resp, err := c.ListGroups(cmd.Context(), &musterv1.ListGroupsRequest{})
 		if err != nil {
@@ -192,15 +193,15 @@ func groupListCommand(a *app) *cobra.Command {
 		switch {
 		case len(resp.GetGroups()) > 0:
 		case c.mayCreateGroups(cmd.Context()):
-			a.say("There is no group yet.\nTry: muster group create default")
+			a.Say("There is no group yet.\nTry: muster group create default")
 		default:
-			a.say("There is no group that you have access to.")
+			a.Say("There is no group that you have access to.")
 		}
-		return a.print(messages(resp.GetGroups()), func(t *table) {
-			t.header("ID", "NAME", "TYPE", "REVISION", "RESOURCES", "DATA PLANES", "LABELS", "UPDATED")
+		return a.Print(cmdline.Messages(resp.GetGroups()), func(t *cmdline.Table) {
+			t.Header("ID", "NAME", "TYPE", "REVISION", "RESOURCES", "DATA PLANES", "LABELS", "UPDATED")
 			for _, g := range resp.GetGroups() {
-				t.row(g.GetId(), g.GetName(), g.GetType(), rev(g.GetRevision()), strconv.FormatUint(g.GetResources(), 10),
-					strconv.FormatUint(uint64(g.GetDataPlanes()), 10), joinLabels(g.GetLabels()), a.env.ago(lastChange(g)))
+				t.Row(g.GetId(), g.GetName(), g.GetType(), rev(g.GetRevision()), strconv.FormatUint(g.GetResources(), 10),
+					strconv.FormatUint(uint64(g.GetDataPlanes()), 10), joinLabels(g.GetLabels()), a.Env.Ago(lastChange(g)))
 			}
 		})
 	})
@@ -215,7 +216,7 @@ func lastChange(g *musterv1.Group) *timestamppb.Timestamp {
 	return g.GetUpdatedAt()
 }
 
-func groupUpdateCommand(a *app) *cobra.Command {
+func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 	var f groupFields
 	cmd := &cobra.Command{
 		Use:   "update GROUP",
@@ -224,13 +225,13 @@ func groupUpdateCommand(a *app) *cobra.Command {
   muster group update edge --image-tag 1.40.0 --label env=prod
   muster group update edge --min-data-planes 3
   muster group update edge --level 4`,
-		Args:              exactArgs("GROUP"),
-		ValidArgsFunction: a.completeGroups,
+		Args:              cmdline.ExactArgs("GROUP"),
+		ValidArgsFunction: a.CompleteGroups,
 	}
 	f.add(cmd)
 	force := cmd.Flags().Bool("force", false, "raise the level even if the group has older gateways, agents or relays")
 	managedBy := cmd.Flags().String("managed-by", "", `manual pauses the group's Kubernetes controller and allows manual changes; "" lets a controller claim the group`)
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		labels, err := parseLabels(f.labels)
 		if err != nil {
@@ -246,13 +247,13 @@ func groupUpdateCommand(a *app) *cobra.Command {
 			}
 		}
 		if len(mask) == 0 {
-			return &usageError{err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level, --min-data-planes, --rollout"), try: cmd.CommandPath() + " --help"}
+			return &cmdline.UsageError{Err: errors.New("nothing to change: set at least one of --name, --description, --label, --image-tag, --history-limit, --level, --min-data-planes, --rollout"), Try: cmd.CommandPath() + " --help"}
 		}
 		c, err := connect(a)
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		// The group may be named by its name; updates go by id.
 		got, err := c.GetGroup(cmd.Context(), &musterv1.GetGroupRequest{Group: args[0]})
 		if err != nil {
@@ -266,8 +267,8 @@ func groupUpdateCommand(a *app) *cobra.Command {
 			UpdateMask: mask,
 			Force:      *force,
 		})
-		if info, _ := detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonDataPlanesOlder {
-			return &failure{err: err, code: exitConflict, try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
+		if info, _ := cmdline.Detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonDataPlanesOlder {
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
 		}
 		if cmd.Flags().Changed("level") {
 			err = c.orOlderServer(cmd.Context(), err, level.Third, "--level")
@@ -287,8 +288,8 @@ func groupUpdateCommand(a *app) *cobra.Command {
 		if !maps.Equal(got.GetGroup().GetLabels(), resp.GetGroup().GetLabels()) {
 			c.warnOfSelectors(cmd.Context(), resp.GetGroup().GetId())
 		}
-		return a.print(resp.GetGroup(), func(t *table) {
-			t.text("group/%s updated", resp.GetGroup().GetId())
+		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
+			t.Text("group/%s updated", resp.GetGroup().GetId())
 		})
 	}
 	return cmd
@@ -296,24 +297,24 @@ func groupUpdateCommand(a *app) *cobra.Command {
 
 // warnOfSelectors names the relays that changed labels may affect: only a relay knows its selector.
 func (c *client) warnOfSelectors(ctx context.Context, group string) {
-	resp, err := c.fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: group})
+	resp, err := c.Fleet.ListDataPlanes(ctx, &musterv1.ListDataPlanesRequest{Group: group})
 	relays := slices.DeleteFunc(resp.GetRelays(), (*musterv1.Relay).GetAgent)
 	if err != nil || len(relays) == 0 {
 		return
 	}
 	ids := each(relays, (*musterv1.Relay).GetId)
-	c.app.say("Served by %s. A relay whose --selector no longer matches the labels drops the group when it restarts.", strings.Join(ids, ", "))
+	c.App.Say("Served by %s. A relay whose --selector no longer matches the labels drops the group when it restarts.", strings.Join(ids, ", "))
 }
 
-func groupDeleteCommand(a *app) *cobra.Command {
+func groupDeleteCommand(a *cmdline.App) *cobra.Command {
 	var force, yes bool
 	cmd := &cobra.Command{
 		Use:   "delete GROUP",
 		Short: "Delete a group; one with resources or connected data planes needs --force",
 		Example: `  muster group delete edge
   muster group delete edge --force --yes`,
-		Args:              exactArgs("GROUP"),
-		ValidArgsFunction: a.completeGroups,
+		Args:              cmdline.ExactArgs("GROUP"),
+		ValidArgsFunction: a.CompleteGroups,
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "delete it even if it has resources or connected data planes")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
@@ -323,21 +324,21 @@ func groupDeleteCommand(a *app) *cobra.Command {
 			return noGroup(err)
 		}
 		id := got.GetGroup().GetId()
-		action := fmt.Sprintf("delete group %s with %s", id, plural(int(got.GetGroup().GetResources()), "resource"))
-		try := "muster group delete " + shellQuote(id)
+		action := fmt.Sprintf("delete group %s with %s", id, cmdline.Plural(int(got.GetGroup().GetResources()), "resource"))
+		try := "muster group delete " + cmdline.ShellQuote(id)
 		if force {
 			try += " --force"
 		}
-		if err := a.confirm(yes, action, id, try); err != nil {
+		if err := a.Confirm(yes, action, id, try); err != nil {
 			return err
 		}
 		if _, err := c.DeleteGroup(cmd.Context(), &musterv1.DeleteGroupRequest{Group: id, Force: force}); err != nil {
 			if status.Code(err) == codes.FailedPrecondition {
-				return &failure{err: err, code: exitConflict, try: try + " --force"}
+				return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: try + " --force"}
 			}
 			return noGroup(err)
 		}
-		fmt.Fprintf(a.env.Stdout, "group/%s deleted\n", id)
+		fmt.Fprintf(a.Env.Stdout, "group/%s deleted\n", id)
 		return nil
 	})
 	return cmd
@@ -346,7 +347,7 @@ func groupDeleteCommand(a *app) *cobra.Command {
 // noGroup adds a suggestion to "not found".
 func noGroup(err error) error {
 	if status.Code(err) == codes.NotFound {
-		return &failure{err: err, code: exitNotFound, try: "muster group list"}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitNotFound, Try: "muster group list"}
 	}
 	return err
 }
@@ -366,7 +367,7 @@ func rev(n uint64) string { return "r" + strconv.FormatUint(n, 10) }
 func parseRev(s string) (uint64, error) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(s, "r"), 10, 64)
 	if err != nil {
-		return 0, usagef("%q is not a revision; write it as r42", s)
+		return 0, cmdline.Usagef("%q is not a revision; write it as r42", s)
 	}
 	return n, nil
 }

@@ -9,28 +9,29 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func historyCommand(a *app) *cobra.Command {
+func historyCommand(a *cmdline.App) *cobra.Command {
 	var limit uint32
 	cmd := &cobra.Command{
 		Use:     "history",
 		Short:   "List a group's revisions, newest first",
 		Example: "  muster history -g edge\n  muster history --limit 5 -o json",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
 	cmd.Flags().Uint32Var(&limit, "limit", 0, "maximum number of revisions (default: all that are retained)")
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.group, Limit: limit})
+		resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.Group, Limit: limit})
 		if err != nil {
 			return c.noGroup(err)
 		}
-		return a.print(messages(resp.GetRevisions()), func(t *table) {
+		return a.Print(cmdline.Messages(resp.GetRevisions()), func(t *cmdline.Table) {
 			named := c.rolloutNamer(cmd.Context())
-			t.header("REVISION", "WHEN", "AUTHOR", "CHANGES", "MESSAGE")
+			t.Header("REVISION", "WHEN", "AUTHOR", "CHANGES", "MESSAGE")
 			for _, r := range resp.GetRevisions() {
 				msg := r.GetMessage()
 				if r.GetRollbackTo() != 0 {
@@ -39,13 +40,13 @@ func historyCommand(a *app) *cobra.Command {
 				if r.GetRollout() != nil {
 					msg = fmt.Sprintf("(%s) %s", rolloutEvent(r.GetRollout()), named(r.GetRollout().GetRollout(), msg))
 				}
-				t.row(rev(r.GetRevision()), a.env.ago(r.GetCommittedAt()), orDash(r.GetAuthor()), summary(r.GetChanges()), msg)
+				t.Row(rev(r.GetRevision()), a.Env.Ago(r.GetCommittedAt()), cmdline.OrDash(r.GetAuthor()), summary(r.GetChanges()), msg)
 			}
 			if n := len(resp.GetRevisions()); n > 0 && n != int(limit) && resp.GetRevisions()[n-1].GetRevision() > 1 {
-				a.say("Revisions before %s are no longer retained; see --history-limit of muster group update.", rev(resp.GetRevisions()[n-1].GetRevision()))
+				a.Say("Revisions before %s are no longer retained; see --history-limit of muster group update.", rev(resp.GetRevisions()[n-1].GetRevision()))
 			}
 			if n := missingBetween(resp.GetRevisions()); n > 0 {
-				a.say("%s in between no longer retained: a full history drops bursts and endpoint changes first.", plural(n, "revision"))
+				a.Say("%s in between no longer retained: a full history drops bursts and endpoint changes first.", cmdline.Plural(n, "revision"))
 			}
 		})
 	})
@@ -61,10 +62,10 @@ func missingBetween(revisions []*musterv1.Revision) int {
 }
 
 // completeRevisions completes the latest revisions, with a summary of each.
-func completeRevisions(a *app) cobra.CompletionFunc {
+func completeRevisions(a *cmdline.App) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		revisions, directive := a.complete(func(c *connection) ([]string, error) {
-			resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.group, Limit: 20, Stale: true})
+		revisions, directive := a.Complete(func(c *cmdline.Conn) ([]string, error) {
+			resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.Group, Limit: 20, Stale: true})
 			return each(resp.GetRevisions(), func(r *musterv1.Revision) string {
 				return rev(r.GetRevision()) + "\t" + strings.TrimSpace(summary(r.GetChanges())+" "+r.GetMessage())
 			}), err
@@ -83,7 +84,7 @@ func (c *client) noRevision(err error) error {
 	case codes.OutOfRange:
 		missing = true
 	case codes.InvalidArgument:
-		bad, _ := detail[*errdetails.BadRequest](err)
+		bad, _ := cmdline.Detail[*errdetails.BadRequest](err)
 		for _, v := range bad.GetFieldViolations() {
 			switch v.GetField() {
 			case "revision", "from", "to", "to_revision", "rollback_to":
@@ -94,5 +95,5 @@ func (c *client) noRevision(err error) error {
 	if !missing {
 		return err
 	}
-	return &failure{err: err, code: exitNotFound, try: "muster history -g " + shellQuote(c.group)}
+	return &cmdline.Failure{Err: err, Code: cmdline.ExitNotFound, Try: "muster history -g " + cmdline.ShellQuote(c.Group)}
 }

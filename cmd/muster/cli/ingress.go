@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/profile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -36,7 +37,7 @@ type IngressConfig struct {
 }
 
 // ingressCommand returns the command that calls run, or executes muster-ingress if run is nil.
-func ingressCommand(a *app, run func(context.Context, IngressConfig) error) *cobra.Command {
+func ingressCommand(a *cmdline.App, run func(context.Context, IngressConfig) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ingress",
 		Short: "Run the Kubernetes controller: sync a group from Gateways, routes and Ingresses",
@@ -48,13 +49,13 @@ With several replicas, only the elected leader writes.
 The controller is the program muster-ingress, which must be in the same directory as muster
 or in PATH.`,
 		Example: "  muster ingress -g edge --namespace muster --service envoy --workload deployment/envoy",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
 	f := profile.AddIngressFlags(cmd.Flags())
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := f.Check(); err != nil {
-			return &usageError{err: err, try: cmd.CommandPath() + " --help"}
+			return &cmdline.UsageError{Err: err, Try: cmd.CommandPath() + " --help"}
 		}
 		if run == nil {
 			return execIngress(cmd.Flags())
@@ -63,13 +64,13 @@ or in PATH.`,
 		if err != nil {
 			return err
 		}
-		defer c.close()
-		logger, err := a.newLogger(f.LogLevel, f.LogFormat)
+		defer c.Close()
+		logger, err := a.NewLogger(f.LogLevel, f.LogFormat)
 		if err != nil {
 			return err
 		}
 		return run(cmd.Context(), IngressConfig{
-			Admin: c.servers, Logger: logger, Group: c.group, Kubeconfig: f.Kubeconfig, Namespace: f.Namespace, Service: f.Service, Workloads: f.Workloads,
+			Admin: c.Servers, Logger: logger, Group: c.Group, Kubeconfig: f.Kubeconfig, Namespace: f.Namespace, Service: f.Service, Workloads: f.Workloads,
 			StatusAddr: f.StatusAddr, DefaultCertificate: f.DefaultCertificate, TrustedProxies: f.TrustedProxies, ProxyProtocol: f.ProxyProtocol,
 		})
 	}
@@ -83,7 +84,7 @@ func execIngress(flags *pflag.FlagSet) error {
 	path, err := exec.LookPath(filepath.Join(filepath.Dir(self), name))
 	if err != nil {
 		if path, err = exec.LookPath(name); err != nil {
-			return &failure{err: fmt.Errorf("%s is neither in muster's directory nor in PATH", name), code: exitUnavailable, try: "a release of muster, which has both; or make build"}
+			return &cmdline.Failure{Err: fmt.Errorf("%s is neither in muster's directory nor in PATH", name), Code: cmdline.ExitUnavailable, Try: "a release of muster, which has both; or make build"}
 		}
 	}
 	args := []string{name}

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/join/spire"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -18,50 +19,50 @@ import (
 const joinTokenEnv = "MUSTER_JOIN_TOKEN"
 
 // joinTokenOrEnv returns a given token, else that of the environment.
-func joinTokenOrEnv(env environment, given string) string {
-	return cmp.Or(given, env.getenv(joinTokenEnv))
+func joinTokenOrEnv(env cmdline.Env, given string) string {
+	return cmp.Or(given, env.Getenv(joinTokenEnv))
 }
 
 // spiffeHelp describes the setting spiffe_socket.
 const spiffeHelp = "socket of a SPIRE agent's Workload API, which issues and renews the certificate"
 
 // hasJoined reports whether a process has stored a certificate from a join token below dir.
-func hasJoined(env environment, dir string) bool {
+func hasJoined(env cmdline.Env, dir string) bool {
 	return dir != "" && join.Joined(joinDir(env, dir))
 }
 
-func joinDir(env environment, dir string) string { return filepath.Join(env.path(dir), "tls") }
+func joinDir(env cmdline.Env, dir string) string { return filepath.Join(env.Path(dir), "tls") }
 
 // keeperConfig adds to cfg where a process gets its certificate, and where below dir it stores it.
-func keeperConfig(env environment, token, socket, dir string, cfg join.KeeperConfig) (join.KeeperConfig, error) {
+func keeperConfig(env cmdline.Env, token, socket, dir string, cfg join.KeeperConfig) (join.KeeperConfig, error) {
 	cfg.Token, cfg.Dir = joinTokenOrEnv(env, token), joinDir(env, dir)
 	switch {
 	case cfg.Token != "" && socket != "":
-		return cfg, usagef("both a join token and --spiffe-socket are set: use only one")
+		return cfg, cmdline.Usagef("both a join token and --spiffe-socket are set: use only one")
 	case dir == "":
-		return cfg, usagef("a join token or --spiffe-socket needs a directory to store the certificate in")
+		return cfg, cmdline.Usagef("a join token or --spiffe-socket needs a directory to store the certificate in")
 	case socket != "":
-		path, err := filepath.Abs(env.path(strings.TrimPrefix(socket, "unix:")))
+		path, err := filepath.Abs(env.Path(strings.TrimPrefix(socket, "unix:")))
 		if err == nil {
 			cfg.Source, err = spire.Source("unix://" + path)
 		}
 		if err != nil {
-			return cfg, usagef("--spiffe-socket: %s", err)
+			return cfg, cmdline.Usagef("--spiffe-socket: %s", err)
 		}
-		cfg.Dir = filepath.Join(env.path(dir), "spiffe") // a server takes what is in tls for its own authority's
+		cfg.Dir = filepath.Join(env.Path(dir), "spiffe") // a server takes what is in tls for its own authority's
 	}
 	return cfg, nil
 }
 
 // validKeeper returns a keeper with a valid certificate, for a command that is of no use without one.
-func validKeeper(ctx context.Context, env environment, token, socket, dir string, cfg join.KeeperConfig) (*join.Keeper, error) {
+func validKeeper(ctx context.Context, env cmdline.Env, token, socket, dir string, cfg join.KeeperConfig) (*join.Keeper, error) {
 	cfg, err := keeperConfig(env, token, socket, dir, cfg)
 	if err != nil {
 		return nil, err
 	}
 	k, err := join.NewKeeper(ctx, cfg)
 	if err != nil {
-		return nil, &failure{err: err, code: exitUnavailable}
+		return nil, &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 	}
 	return k, nil
 }
@@ -76,13 +77,13 @@ type joining struct {
 }
 
 // joins reports whether a process has a join token, or had one before.
-func (j joining) joins(env environment) bool {
+func (j joining) joins(env cmdline.Env) bool {
 	return joinTokenOrEnv(env, j.token) != "" || j.socket == "" && !j.files && hasJoined(env, j.dir)
 }
 
 // keeper returns the keeper of a process that joins or has a workload API; else nil. An expired certificate
 // does not delay the start. Without any, it waits for one unless the process can serve.
-func (j joining) keeper(ctx context.Context, env environment, cfg join.KeeperConfig) (*join.Keeper, error) {
+func (j joining) keeper(ctx context.Context, env cmdline.Env, cfg join.KeeperConfig) (*join.Keeper, error) {
 	if !j.joins(env) && j.socket == "" {
 		return nil, nil
 	}
@@ -104,7 +105,7 @@ func (j joining) keeper(ctx context.Context, env environment, cfg join.KeeperCon
 		err = k.Await(ctx)
 	}
 	if err != nil {
-		return nil, &failure{err: err, code: exitUnavailable}
+		return nil, &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 	}
 	return k, nil
 }
@@ -120,7 +121,7 @@ func upstreamOf(k *join.Keeper) []string {
 
 // serverSVID gives the ports of a server that have no files the certificate of a workload API. The keeper
 // is nil without a socket.
-func serverSVID(ctx context.Context, env environment, socket string, cfg *server.Config) (*join.Keeper, error) {
+func serverSVID(ctx context.Context, env cmdline.Env, socket string, cfg *server.Config) (*join.Keeper, error) {
 	if socket == "" {
 		return nil, nil
 	}

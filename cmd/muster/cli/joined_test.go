@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/relay"
 )
@@ -131,11 +132,11 @@ func TestCertificateReadmit_BringsBackASiteBehindARelay(t *testing.T) {
 	}
 	m.soon("readmitted", "audit", "-g", "default", "--action", "sign-certificate")
 	m.says(0, "has ended", "certificate", "readmit", "--all", "--ttl", "0")
-	m.says(exitInvalid, "renews its own", "certificate", "readmit", "server/a")
-	m.says(exitInvalid, "30 days", "certificate", "readmit", "--all", "--ttl", "721h")
+	m.says(cmdline.ExitInvalid, "renews its own", "certificate", "readmit", "server/a")
+	m.says(cmdline.ExitInvalid, "30 days", "certificate", "readmit", "--all", "--ttl", "721h")
 
 	m.vars["MUSTER_API_KEY"] = regexp.MustCompile(`mst-\S+`).FindString(m.says(0, "mst-", "api-key", "create", "tenant", "--role", "admin", "--group", "default"))
-	m.says(exitDenied, "", "certificate", "readmit", "relay/north")
+	m.says(cmdline.ExitDenied, "", "certificate", "readmit", "relay/north")
 	m.says(0, "", "certificate", "readmit", "data-plane/kept")
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -40,21 +41,21 @@ func joinTokenOf(t *musterv1.JoinToken) joinTokenInfo {
 	}
 }
 
-func joinTokenCommand(a *app) *cobra.Command {
+func joinTokenCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join-token",
 		Short: "Manage join tokens, which data planes, relays and servers exchange for certificates",
 		Long: `Manage join tokens. A data plane, relay or server exchanges a join token for a certificate
 from the cluster's built-in CA, and renews it automatically. This requires servers that run
 without certificate files; a cluster with certificate files uses an external CA.`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(joinTokenCreateCommand(a), joinTokenListCommand(a), joinTokenRevokeCommand(a))
 	return cmd
 }
 
-func joinTokenCreateCommand(a *app) *cobra.Command {
+func joinTokenCreateCommand(a *cmdline.App) *cobra.Command {
 	var role string
 	var ttl time.Duration
 	var uses uint32
@@ -68,7 +69,7 @@ including certificates and keys; a server token gives access to all groups.`,
 		Example: `  muster join-token create --for data-plane -g edge
   muster agent --join-token "$(muster join-token create --for data-plane -g edge)" --data-dir /var/lib/muster-agent
   muster join-token create --for server --uses 2 --ttl 10m`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&role, "for", "", "data-plane, relay or server (required)")
@@ -76,21 +77,21 @@ including certificates and keys; a server token gives access to all groups.`,
 	fl.Uint32Var(&uses, "uses", 0, "how many processes may join with it; 0 is unlimited")
 	fl.StringSliceVar(&servers, "xds-address", nil, "host:port of the xDS ports of servers, relays or load balancers, separated by commas (default: those of --addr and of all servers)")
 	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"data-plane", "relay", "server"}, cobra.ShellCompDirectiveNoFileComp))
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		req := &musterv1.CreateJoinTokenRequest{Role: joinRoles[role], Ttl: durationpb.New(ttl)}
 		if req.Role == musterv1.JoinRole_JOIN_ROLE_UNSPECIFIED {
-			return usagef("--for %q is not one of data-plane, relay, server", role)
+			return cmdline.Usagef("--for %q is not one of data-plane, relay, server", role)
 		}
 		if uses > 0 {
 			req.Uses = proto.Uint32(uses)
 		}
 		// A relay may follow all groups, so its group must be named.
 		if req.Role == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE || cmd.Flags().Changed("group") {
-			req.Group = c.group
+			req.Group = c.Group
 		}
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
@@ -99,15 +100,15 @@ including certificates and keys; a server token gives access to all groups.`,
 				return err
 			}
 		}
-		resp, err := c.joinTokens.CreateJoinToken(cmd.Context(), req)
+		resp, err := c.JoinTokens.CreateJoinToken(cmd.Context(), req)
 		if err != nil {
 			return err
 		}
 		info := joinTokenOf(resp.GetKept())
 		info.Token = resp.GetToken()
-		return a.print(info, func(t *table) {
-			t.text("%s", info.Token)
-			a.say("Join token %s for %s is valid until %s, at %s.", info.ID, forWhom(info), info.ExpiresAt, strings.Join(req.GetServers(), ", "))
+		return a.Print(info, func(t *cmdline.Table) {
+			t.Text("%s", info.Token)
+			a.Say("Join token %s for %s is valid until %s, at %s.", info.ID, forWhom(info), info.ExpiresAt, strings.Join(req.GetServers(), ", "))
 		})
 	})
 	return cmd
@@ -121,21 +122,21 @@ func forWhom(i joinTokenInfo) string {
 	return "a " + i.For + " of group " + i.Group
 }
 
-func joinTokenListCommand(a *app) *cobra.Command {
+func joinTokenListCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the valid join tokens",
 		Example: "  muster join-token list\n  muster join-token list -g edge",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		req := &musterv1.ListJoinTokensRequest{}
 		if cmd.Flags().Changed("group") {
-			req.Group = c.group
+			req.Group = c.Group
 		}
-		resp, err := c.joinTokens.ListJoinTokens(cmd.Context(), req)
+		resp, err := c.JoinTokens.ListJoinTokens(cmd.Context(), req)
 		if err != nil {
 			return err
 		}
@@ -143,36 +144,36 @@ func joinTokenListCommand(a *app) *cobra.Command {
 		for i, t := range resp.GetTokens() {
 			infos[i] = joinTokenOf(t)
 		}
-		return a.print(infos, func(t *table) {
-			t.header("ID", "FOR", "GROUP", "EXPIRES", "USES LEFT", "CREATED BY")
+		return a.Print(infos, func(t *cmdline.Table) {
+			t.Header("ID", "FOR", "GROUP", "EXPIRES", "USES LEFT", "CREATED BY")
 			for _, i := range infos {
 				uses := "any"
 				if i.Uses != nil {
 					uses = strconv.FormatUint(uint64(*i.Uses), 10)
 				}
-				t.row(i.ID, i.For, orDash(i.Group), i.ExpiresAt, uses, i.CreatedBy)
+				t.Row(i.ID, i.For, cmdline.OrDash(i.Group), i.ExpiresAt, uses, i.CreatedBy)
 			}
 		})
 	})
 	return cmd
 }
 
-func joinTokenRevokeCommand(a *app) *cobra.Command {
+func joinTokenRevokeCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revoke ID",
 		Short:   "Revoke a join token; certificates already issued remain valid",
 		Example: "  muster join-token revoke 6f0c21aa",
-		Args:    exactArgs("ID"),
+		Args:    cmdline.ExactArgs("ID"),
 	}
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		id, err := hex.DecodeString(args[0])
 		if err != nil || len(id) < 4 {
-			return &usageError{err: usagef("%q is not the id of a join token", args[0]), try: "muster join-token list"}
+			return &cmdline.UsageError{Err: cmdline.Usagef("%q is not the id of a join token", args[0]), Try: "muster join-token list"}
 		}
-		if _, err := c.joinTokens.RevokeJoinToken(cmd.Context(), &musterv1.RevokeJoinTokenRequest{Sha256: id}); err != nil {
+		if _, err := c.JoinTokens.RevokeJoinToken(cmd.Context(), &musterv1.RevokeJoinTokenRequest{Sha256: id}); err != nil {
 			return err
 		}
-		a.say("Join token %s is revoked.", args[0])
+		a.Say("Join token %s is revoked.", args[0])
 		return nil
 	})
 	return cmd

@@ -12,7 +12,7 @@ import (
 
 // requireServer refuses what needs a level that the server lacks.
 func (c *client) requireServer(ctx context.Context, need level.Level, what string) error {
-	return failover.Require(ctx, c.servers, need, what)
+	return failover.Require(ctx, c.Servers, need, what)
 }
 
 // orOlderServer replaces a server's complaint about a request if the cause is its level.

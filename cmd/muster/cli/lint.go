@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
@@ -17,7 +18,7 @@ import (
 	"github.com/musterhq/muster/server/compile"
 )
 
-func lintCommand(a *app) *cobra.Command {
+func lintCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	cmd := &cobra.Command{
 		Use:   "lint FILE|DIR|- ...",
@@ -34,10 +35,10 @@ It warns when two routes match the same requests with the same conditions and pr
 		Args: cobra.ArbitraryArgs,
 	}
 	files.add(cmd)
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		args = append(files.names, args...)
-		src, err := files.reader(a.env).Read(args)
+		src, err := files.reader(a.Env).Read(args)
 		var problems, warnings resource.Problems
 		var inv *apply.InvalidError
 		switch {
@@ -50,18 +51,18 @@ It warns when two routes match the same requests with the same conditions and pr
 			return err
 		}
 		warnings = apply.InOrder(slices.Concat(src.Warnings, warnings, src.Overlaps()))
-		printProblems(a.env.Stderr, warnings)
-		err = a.print(problemsJSON(apply.InOrder(slices.Concat(problems, warnings))), func(t *table) {
+		cmdline.PrintProblems(a.Env.Stderr, warnings)
+		err = a.Print(problemsJSON(apply.InOrder(slices.Concat(problems, warnings))), func(t *cmdline.Table) {
 			if len(problems) > 0 {
 				var b strings.Builder
-				printProblems(&b, problems)
-				t.text("%s", strings.TrimSuffix(b.String(), "\n"))
+				cmdline.PrintProblems(&b, problems)
+				t.Text("%s", strings.TrimSuffix(b.String(), "\n"))
 				return
 			}
-			t.text("%s: %s, no problems", strings.Join(args, ", "), plural(len(src.Resources), "resource"))
+			t.Text("%s: %s, no problems", strings.Join(args, ", "), cmdline.Plural(len(src.Resources), "resource"))
 		})
 		if err == nil && len(problems) > 0 {
-			return &failure{err: errors.New(plural(len(problems), "problem")), code: exitInvalid}
+			return &cmdline.Failure{Err: errors.New(cmdline.Plural(len(problems), "problem")), Code: cmdline.ExitInvalid}
 		}
 		return err
 	}

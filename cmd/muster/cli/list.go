@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
@@ -21,11 +22,11 @@ const listPage = 1000
 // List returns the group's resources of some kinds (none: all) at one revision
 // (0: the current one), page by page.
 func (c *client) List(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
+	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
 }
 
 func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) ([]*musterv1.StoredResource, uint64, error) {
-	resp, err := c.api.List(ctx, req)
+	resp, err := c.API.List(ctx, req)
 	if err != nil {
 		if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
 			err = c.orOlderServer(ctx, err, level.Oldest, "the kind "+resource.KindName(req.GetKinds()[i]))
@@ -37,7 +38,7 @@ func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) 
 
 // Digests lists the names and digests of the group's objects at a revision (0: the current one).
 func (c *client) Digests(ctx context.Context, revision uint64) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, plan.Digests(c.group, revision))
+	return c.pages(ctx, plan.Digests(c.Group, revision))
 }
 
 // Fetch returns objects that exist at a revision, with masked secrets.
@@ -55,7 +56,7 @@ func (c *client) Fetch(ctx context.Context, revision uint64, keys []resource.Key
 	}
 	found := map[resource.Key]*musterv1.StoredResource{}
 	for _, key := range keys {
-		resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision})
+		resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.Group, Key: key.Proto(), Revision: revision})
 		if err != nil {
 			return nil, err
 		}
@@ -66,7 +67,7 @@ func (c *client) Fetch(ctx context.Context, revision uint64, keys []resource.Key
 
 // find returns an object by its id or its name.
 func (c *client) find(ctx context.Context, key resource.Key, revision uint64, reveal bool) (*musterv1.StoredResource, error) {
-	resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision, RevealSecrets: reveal, Stale: c.stale})
+	resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.Group, Key: key.Proto(), Revision: revision, RevealSecrets: reveal, Stale: c.stale})
 	if status.Code(err) != codes.NotFound {
 		return resp.GetResource(), err
 	}
@@ -87,12 +88,12 @@ func (c *client) find(ctx context.Context, key resource.Key, revision uint64, re
 	case 1:
 		return found[0], nil
 	}
-	return nil, usagef("%s is ambiguous, %d objects have this name: %s", key, len(found), strings.Join(keys, ", "))
+	return nil, cmdline.Usagef("%s is ambiguous, %d objects have this name: %s", key, len(found), strings.Join(keys, ", "))
 }
 
 // revisionOf returns the group's current revision.
 func (c *client) revisionOf(ctx context.Context) (uint64, error) {
-	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group, Stale: c.stale})
+	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.Group, Stale: c.stale})
 	if err != nil {
 		return 0, c.noGroup(err)
 	}
@@ -101,6 +102,6 @@ func (c *client) revisionOf(ctx context.Context) (uint64, error) {
 
 // Level returns the group's feature level.
 func (c *client) Level(ctx context.Context) (level.Level, error) {
-	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group})
+	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.Group})
 	return level.OrOldest(resp.GetGroup().GetLevel()), err
 }

@@ -8,24 +8,26 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 // resolveToRun is resolve for a command that logs.
-func resolveToRun(a *app, cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
-	values, err := resolve(a.env, cmd, settings, file)
+func resolveToRun(a *cmdline.App, cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
+	values, err := resolve(a.Env, cmd, settings, file)
 	if strings.EqualFold(valuesOf(values)["log_format"], "json") {
-		a.useJSONLog()
+		a.UseJSONLog()
 	}
 	return values, err
 }
 
 // reloadOnHangup reads the settings again at each SIGHUP, until stop is called. It applies the log
 // level and logs which other changes need a restart.
-func reloadOnHangup(a *app, cmd *cobra.Command, log *slog.Logger, settings []setting, file string, started []resolved) (stop func()) {
+func reloadOnHangup(a *cmdline.App, cmd *cobra.Command, log *slog.Logger, settings []setting, file string, started []resolved) (stop func()) {
 	return onHangup(func() {
-		now, err := resolve(a.env, cmd, settings, file)
+		now, err := resolve(a.Env, cmd, settings, file)
 		if err == nil {
-			err = a.logLevel.UnmarshalText([]byte(valuesOf(now)["log_level"]))
+			err = a.LogLevel.UnmarshalText([]byte(valuesOf(now)["log_level"]))
 		}
 		if err != nil {
 			log.Error("cannot reload the settings; the old ones remain in effect", "error", err)
@@ -37,7 +39,7 @@ func reloadOnHangup(a *app, cmd *cobra.Command, log *slog.Logger, settings []set
 				waiting = append(waiting, s.Key)
 			}
 		}
-		log.Info("settings reloaded", "log_level", a.logLevel.Level())
+		log.Info("settings reloaded", "log_level", a.LogLevel.Level())
 		if len(waiting) > 0 {
 			log.Warn("changed settings need a restart", "settings", waiting)
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 // What reads logs in JSON reads nothing else, and SIGHUP, which `systemctl reload` sends, ends
@@ -52,7 +54,7 @@ func TestServer_FailedStartLeavesNoFiles(t *testing.T) {
 	} {
 		args = append([]string{"server", "--server-id", "a", "--data-dir", "wrong", "--log-format", "json", "--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0"}, args...)
 		code, _, said := run(t, dir, nil, args...)
-		if _, err := os.Stat(filepath.Join(dir, "wrong")); code != exitInvalid || !json.Valid([]byte(said)) || !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(dir, "wrong")); code != cmdline.ExitInvalid || !json.Valid([]byte(said)) || !os.IsNotExist(err) {
 			t.Errorf("%v: %d, %v\n%s", args, code, err, said)
 		}
 	}

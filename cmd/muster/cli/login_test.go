@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 // startProvider runs test/oidc/provider.mjs and returns its URL.
@@ -95,21 +97,21 @@ roles:
 		}
 		said.await(t, want)
 	}
-	expect(admin, "group create shop", exitOK, "")
-	expect(admin, "group create pay", exitOK, "")
+	expect(admin, "group create shop", cmdline.ExitOK, "")
+	expect(admin, "group create pay", cmdline.ExitOK, "")
 
 	inBrowser("eve+guests", "oidc:eve@example.org has no role")
-	expect(person, "group list", exitDenied, "muster login")
+	expect(person, "group list", cmdline.ExitDenied, "muster login")
 
 	inBrowser("ann+staff+shop", `Signed in as oidc:ann@example.org: viewer of all groups; editor of shop\.`)
-	expect(person, "group update shop --description ours", exitOK, "updated")
-	expect(person, "group update pay --description ours", exitDenied, "has role viewer")
-	expect(person, "group list --addr "+strings.Replace(addr, "127.0.0.1", "localhost", 1), exitDenied, "no API key")
+	expect(person, "group update shop --description ours", cmdline.ExitOK, "updated")
+	expect(person, "group update pay --description ours", cmdline.ExitDenied, "has role viewer")
+	expect(person, "group list --addr "+strings.Replace(addr, "127.0.0.1", "localhost", 1), cmdline.ExitDenied, "no API key")
 
 	// Each of these renews the token. The provider would end the session at a refresh token used twice.
 	var commands sync.WaitGroup
 	for range 4 {
-		commands.Go(func() { expect(person, "group list", exitOK, "pay") })
+		commands.Go(func() { expect(person, "group list", cmdline.ExitOK, "pay") })
 	}
 	commands.Wait()
 	tomorrow := func() (int, string) {
@@ -118,7 +120,7 @@ roles:
 		env.Now = func() time.Time { return time.Now().Add(24 * time.Hour) }
 		return Run(t.Context(), []string{"group", "list"}, env), said.String()
 	}
-	if code, said := tomorrow(); code != exitOK {
+	if code, said := tomorrow(); code != cmdline.ExitOK {
 		t.Errorf("with an expired ID token: %s", said)
 	}
 
@@ -128,12 +130,12 @@ roles:
 		t.Fatal(info, err)
 	}
 	copied, err := os.ReadFile(file)
-	expect(person, "logout", exitOK, "Signed out")
-	expect(person, "group list", exitDenied, "no API key")
+	expect(person, "logout", cmdline.ExitOK, "Signed out")
+	expect(person, "group list", cmdline.ExitDenied, "no API key")
 	if err := errors.Join(err, os.WriteFile(file, copied, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if code, said := tomorrow(); code != exitDenied || !strings.Contains(said, "invalid_grant") {
+	if code, said := tomorrow(); code != cmdline.ExitDenied || !strings.Contains(said, "invalid_grant") {
 		t.Errorf("with a revoked refresh token: exit code %d, %s", code, said)
 	}
 
@@ -142,7 +144,7 @@ roles:
 	device := said.await(t, `Open (\S+) and enter the code (\S+)\n`)
 	browse(t, device[1], map[string]string{"user_code": device[2], "login": "bob+shop", "password": "x"})
 	said.await(t, "Signed in as oidc:bob@example.org: editor of shop")
-	expect(person, "group get pay", exitNotFound, "not found")
+	expect(person, "group get pay", cmdline.ExitNotFound, "not found")
 
 	records, _, _ := background(t, dir, admin, "audit", "--follow")
 	for _, want := range []string{`eve@.* sign-in .* refused`, `ann@.* sign-in .* ok +as viewer of all`, `ann@.* update-group +shop`, `bob@.* sign-in .* ok`} {

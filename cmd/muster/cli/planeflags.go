@@ -5,12 +5,14 @@ import (
 	"crypto/tls"
 	"log/slog"
 
+	"github.com/spf13/cobra"
+
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
-	"github.com/spf13/cobra"
 )
 
 // planeFlags are the flags that agent and gateway share.
@@ -36,7 +38,7 @@ type planeSettings struct {
 }
 
 // add adds the flags. kind begins the default node id; dirFlag names the cache's directory.
-func (f *planeFlags) add(a *app, cmd *cobra.Command, kind, dirFlag string) {
+func (f *planeFlags) add(a *cmdline.App, cmd *cobra.Command, kind, dirFlag string) {
 	fl := cmd.Flags()
 	fl.StringVar(&f.nodeID, "node-id", "", "the data plane's id (default "+kind+"-HOSTNAME)")
 	fl.StringVar(&f.tls.CAFile, "xds-ca-file", "", "PEM CAs to trust for the servers")
@@ -48,53 +50,53 @@ func (f *planeFlags) add(a *app, cmd *cobra.Command, kind, dirFlag string) {
 	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
 	f.store.register(fl)
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 }
 
 // settings reads the flags. servers are the given xDS addresses, dir is where the certificate of
 // a join token is kept.
-func (f *planeFlags) settings(a *app, cmd *cobra.Command, kind string, servers []string, dir string, writesStore bool) (p planeSettings, err error) {
-	if p.log, err = a.newLogger(f.logLevel, f.logFormat); err != nil {
+func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, servers []string, dir string, writesStore bool) (p planeSettings, err error) {
+	if p.log, err = a.NewLogger(f.logLevel, f.logFormat); err != nil {
 		return p, err
 	}
-	t, err := a.target()
+	t, err := a.Target()
 	if err != nil {
 		return p, err
 	}
-	p.group, p.servers = t.group, servers
+	p.group, p.servers = t.Group, servers
 	if p.nodeID, err = nodeID(f.nodeID, kind, 0); err != nil {
 		return p, err
 	}
-	if p.cacheKey, err = readCacheKey(a.env, f.cacheKeyFile); err != nil {
+	if p.cacheKey, err = readCacheKey(a.Env, f.cacheKeyFile); err != nil {
 		return p, err
 	}
-	if p.manifestKeys, err = readManifestKeys(a.env, f.manifestFile); err != nil {
+	if p.manifestKeys, err = readManifestKeys(a.Env, f.manifestFile); err != nil {
 		return p, err
 	}
-	if p.store, err = f.store.open(a, p.manifestKeys, writesStore, a.insecure); err != nil {
+	if p.store, err = f.store.open(a, p.manifestKeys, writesStore, a.Insecure); err != nil {
 		return p, err
 	}
 	j, offline := f.joining(dir), offlineGroup(a, cmd, kind, dir, p.store != nil)
 	j.canServe = offline != ""
-	if !j.canServe && p.store != nil && j.joins(a.env) && !hasJoined(a.env, dir) {
+	if !j.canServe && p.store != nil && j.joins(a.Env) && !hasJoined(a.Env, dir) {
 		p.log.Info("the fallback store is not read before the first certificate is issued; set --group to read it earlier")
 	}
-	p.keeper, err = j.keeper(cmd.Context(), a.env, join.KeeperConfig{
+	p.keeper, err = j.keeper(cmd.Context(), a.Env, join.KeeperConfig{
 		Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: p.nodeID, Servers: servers, Logger: p.log,
 	})
 	if err != nil {
 		return p, err
 	}
 	if p.keeper == nil {
-		p.tls, p.insecure, err = upstreamTLS(a.env, f.tls, "xds", servers, a.insecure)
+		p.tls, p.insecure, err = upstreamTLS(a.Env, f.tls, "xds", servers, a.Insecure)
 		return p, err
 	}
 	p.tls, p.servers, p.group = p.keeper.TLS, upstreamOf(p.keeper), offline
 	if id := p.keeper.Identity(); id != nil {
 		p.group = id.Subject().Group
 	}
-	if cmd.Flags().Changed("group") && t.group != p.group {
-		return p, usagef("the certificate in %s is for group %s, not for %s", dir, p.group, t.group)
+	if cmd.Flags().Changed("group") && t.Group != p.group {
+		return p, cmdline.Usagef("the certificate in %s is for group %s, not for %s", dir, p.group, t.Group)
 	}
 	p.keeper.RequireGroup(p.group)
 	return p, nil
@@ -106,16 +108,16 @@ func (f *planeFlags) joining(dir string) joining {
 
 // offlineGroup returns the group that a data plane can serve from its disk or a fallback store while it has
 // no certificate, which names the group; empty if there is none.
-func offlineGroup(a *app, cmd *cobra.Command, kind, dir string, hasStore bool) string {
-	cached := relay.LastCachedGroup(a.env.path(dir))
+func offlineGroup(a *cmdline.App, cmd *cobra.Command, kind, dir string, hasStore bool) string {
+	cached := relay.LastCachedGroup(a.Env.Path(dir))
 	if kind == "gateway" {
-		cached = dataplane.LastCachedGroup(a.env.path(dir))
+		cached = dataplane.LastCachedGroup(a.Env.Path(dir))
 	}
 	switch {
-	case cached != "" && (cached == a.group || !cmd.Flags().Changed("group")):
+	case cached != "" && (cached == a.Group || !cmd.Flags().Changed("group")):
 		return cached
 	case hasStore:
-		return a.group
+		return a.Group
 	}
 	return ""
 }

@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-func pluginCommand(a *app) *cobra.Command {
-	cmd := &cobra.Command{Use: "plugin", Short: "Show the plugins and their fields", Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+func pluginCommand(a *cmdline.App) *cobra.Command {
+	cmd := &cobra.Command{Use: "plugin", Short: "Show the plugins and their fields", Args: cmdline.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(pluginListCommand(a), pluginShowCommand(a))
 	return cmd
 }
@@ -34,37 +35,37 @@ func (r pluginReference) summary() string {
 	return strings.TrimSuffix(first, ".")
 }
 
-func pluginListCommand(a *app) *cobra.Command {
+func pluginListCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the plugins",
 		Long:  "List the plugins that this program supports. No server is needed.",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		var all []pluginReference
 		for _, p := range plugin.All() {
 			all = append(all, referenceOf(&p))
 		}
-		return a.print(all, func(t *table) {
-			t.header("PLUGIN", "WHAT IT DOES")
+		return a.Print(all, func(t *cmdline.Table) {
+			t.Header("PLUGIN", "WHAT IT DOES")
 			for _, r := range all {
-				t.row(r.Name, r.summary())
+				t.Row(r.Name, r.summary())
 			}
 		})
 	}
 	return cmd
 }
 
-func pluginShowCommand(a *app) *cobra.Command {
+func pluginShowCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show NAME",
 		Short: "Show what a plugin does, its fields and an example",
 		Long: `Show what a plugin does, its fields, which API7 fields are unsupported and why, and an
 example. No server is needed.`,
 		Example: "  muster plugin show cors",
-		Args:    exactArgs("NAME"),
+		Args:    cmdline.ExactArgs("NAME"),
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
@@ -72,45 +73,45 @@ example. No server is needed.`,
 			return plugin.Set().Names(), cobra.ShellCompDirectiveNoFileComp
 		},
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		for _, p := range plugin.All() {
 			if p.Name == args[0] {
 				r := referenceOf(&p)
-				return a.print(r, r.table)
+				return a.Print(r, r.table)
 			}
 		}
-		return &usageError{err: fmt.Errorf("%w", plugin.Set().Check(args[0], resource.WhereRoute, nil)), try: "muster plugin list"}
+		return &cmdline.UsageError{Err: fmt.Errorf("%w", plugin.Set().Check(args[0], resource.WhereRoute, nil)), Try: "muster plugin list"}
 	}
 	return cmd
 }
 
 // table writes the reference for a terminal.
-func (r pluginReference) table(t *table) {
-	t.text("%s\n\n%s", r.Name, r.Text)
+func (r pluginReference) table(t *cmdline.Table) {
+	t.Text("%s\n\n%s", r.Name, r.Text)
 	for _, s := range r.Places {
-		t.text("\nOn %s:", s.Places())
-		t.header("FIELD", "TYPE", "DEFAULT", "MEANING")
+		t.Text("\nOn %s:", s.Places())
+		t.Header("FIELD", "TYPE", "DEFAULT", "MEANING")
 		for _, f := range s.Fields {
 			if f.Type != "" {
-				t.row(f.Name, f.Type, defaultOf(f), meaningOf(f))
+				t.Row(f.Name, f.Type, defaultOf(f), meaningOf(f))
 			}
 		}
 		for i, f := range refusals(s.Fields) {
 			if i == 0 {
-				t.text("\nRefused:")
+				t.Text("\nRefused:")
 			}
-			t.text("  %s: %s", f.Name, f.Refused)
+			t.Text("  %s: %s", f.Name, f.Refused)
 		}
 	}
-	t.text("\nExample:\n\n%s", r.Example)
+	t.Text("\nExample:\n\n%s", r.Example)
 }
 
 func defaultOf(f plugin.Field) string {
 	if f.Required {
 		return "required"
 	}
-	return orDash(f.Default)
+	return cmdline.OrDash(f.Default)
 }
 
 // meaningOf is a field's text, with the values that it takes.

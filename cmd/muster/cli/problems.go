@@ -7,6 +7,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	musterclient "github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -50,7 +51,7 @@ func objectName(k resource.Key) string {
 // explain converts a server's field violations in a transaction into problems in the files. It
 // returns other errors unchanged.
 func explain(src *apply.Source, err error, changes []*musterv1.Change) error {
-	bad, ok := detail[*errdetails.BadRequest](err)
+	bad, ok := cmdline.Detail[*errdetails.BadRequest](err)
 	if !ok || errors.Is(err, musterclient.ErrUnsupported) {
 		return err
 	}
@@ -68,6 +69,6 @@ func explain(src *apply.Source, err error, changes []*musterv1.Change) error {
 func (c *client) warn(src *apply.Source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
 	warnings := src.MergeWarnings(resp, changes)
 	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool { return slices.Contains(c.warned, p) })
-	printProblems(c.app.env.Stderr, apply.InOrder(fresh))
+	cmdline.PrintProblems(c.App.Env.Stderr, apply.InOrder(fresh))
 	c.warned = warnings
 }

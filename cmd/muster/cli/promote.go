@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/promote"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/plan"
@@ -20,7 +21,7 @@ import (
 
 // promotion is one use of the promote command.
 type promotion struct {
-	*app
+	*cmdline.App
 	from, to string
 	only     []string
 	files    fileFlags
@@ -30,8 +31,8 @@ type promotion struct {
 	warnings []string
 }
 
-func promoteCommand(a *app) *cobra.Command {
-	p := &promotion{app: a}
+func promoteCommand(a *cmdline.App) *cobra.Command {
+	p := &promotion{App: a}
 	cmd := &cobra.Command{
 		Use:   "promote --from GROUP --to GROUP",
 		Short: "Copy services, routes, plugin configs and global rules to another group",
@@ -46,7 +47,7 @@ credentials and certificates are never copied.`,
 		Example: `  muster promote --from staging --to production
   muster promote --from staging --to production --only service/shop --rollout 5%:2m,100%
   muster promote --from staging --to production -f production-nodes.yaml --yes`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&p.from, "from", "", "the group to copy from")
@@ -56,10 +57,10 @@ credentials and certificates are never copied.`,
 	p.files.add(cmd)
 	p.write.add(cmd)
 	p.write.addRollout(cmd, false)
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		if p.from == "" || p.to == "" || p.from == p.to {
-			return usagef("--from and --to must name two groups")
+			return cmdline.Usagef("--from and --to must name two groups")
 		}
 		return p.run(cmd.Context(), c)
 	})
@@ -68,7 +69,7 @@ credentials and certificates are never copied.`,
 
 // objects lists what a promotion reads of a group, with masked secrets.
 func (c *client) objects(ctx context.Context, group string) (promote.Objects, uint64, error) {
-	c.group = group
+	c.Group = group
 	stored, revision, err := c.List(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
 	objects := promote.Objects{}
 	for key, sr := range plan.ByKey(stored) {
@@ -88,7 +89,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	}
 	// One that has ended since the listing may have been reverted.
 	if r := newest.GetRollout(); r != nil && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > sourceRevision) {
-		return &failure{err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), code: exitConflict, try: "muster rollout status --watch -g " + shellQuote(p.from)}
+		return &cmdline.Failure{Err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
 	}
 	named, err := p.named(ctx, c, sourceRevision, source)
 	if err != nil {
@@ -113,19 +114,19 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	if err != nil {
 		return err
 	}
-	t := &table{colour: p.env.colour()}
+	t := &cmdline.Table{Colour: p.Env.Colour()}
 	printDiff(t, preview.GetChanges())
-	if err := t.flush(p.env.Stderr); err != nil {
+	if err := t.Flush(p.Env.Stderr); err != nil {
 		return err
 	}
 	for _, warning := range p.warnings {
-		p.say("warning: %s", warning)
+		p.Say("warning: %s", warning)
 	}
 	called := apply.Names{}.LearnChanges(preview.GetChanges())
 	resp := preview
 	if !p.write.dryRun && different(nil, preview.GetChanges()) != nil {
 		action := fmt.Sprintf("promote %s %s to group %s (%s)", p.from, rev(sourceRevision), p.to, summary(preview.GetChanges()))
-		if err := p.confirm(p.yes, action, p.to, p.command()); err != nil {
+		if err := p.Confirm(p.yes, action, p.to, p.command()); err != nil {
 			return err
 		}
 		req.DryRun = false
@@ -133,7 +134,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 			return err
 		}
 	}
-	if err := printChanges(p.app, p.to, resp, called, p.write.dryRun); err != nil {
+	if err := printChanges(p.App, p.to, resp, called, p.write.dryRun); err != nil {
 		return err
 	}
 	return p.write.waitFor(ctx, c, resp)
@@ -141,12 +142,12 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 
 // command returns a command line that makes the same change.
 func (p *promotion) command() string {
-	line := "muster promote --from " + shellQuote(p.from) + " --to " + shellQuote(p.to)
+	line := "muster promote --from " + cmdline.ShellQuote(p.from) + " --to " + cmdline.ShellQuote(p.to)
 	for _, only := range p.only {
-		line += " --only " + shellQuote(only)
+		line += " --only " + cmdline.ShellQuote(only)
 	}
 	for _, file := range p.files.names {
-		line += " -f " + shellQuote(file)
+		line += " -f " + cmdline.ShellQuote(file)
 	}
 	return line + p.write.rolloutFlags()
 }
@@ -156,14 +157,14 @@ func (p *promotion) named(ctx context.Context, c *client, revision uint64, sourc
 	for _, text := range p.only {
 		key, err := resource.ParseKey(text)
 		if err != nil {
-			return nil, usagef("--only: %s", err)
+			return nil, cmdline.Usagef("--only: %s", err)
 		}
 		found, err := c.find(ctx, key, revision, false)
 		if err != nil {
 			return nil, c.noResource(err, key)
 		}
 		if key = resource.KeyOf(found.GetResource()); len(promote.Select(source, []resource.Key{key})) == 0 {
-			return nil, usagef("--only %s: only services, routes, plugin configs and global rules are promoted", text)
+			return nil, cmdline.Usagef("--only %s: only services, routes, plugin configs and global rules are promoted", text)
 		}
 		keys = append(keys, key)
 	}
@@ -175,7 +176,7 @@ func (p *promotion) changes(keys []resource.Key, source, target promote.Objects)
 	given := promote.Objects{}
 	var puts []*musterv1.Resource
 	if len(p.files.names) > 0 {
-		src, err := p.files.reader(p.env).Read(p.files.names)
+		src, err := p.files.reader(p.Env).Read(p.files.names)
 		if err != nil {
 			return nil, err
 		}
@@ -185,7 +186,7 @@ func (p *promotion) changes(keys []resource.Key, source, target promote.Objects)
 			case key.Kind == musterv1.Kind_KIND_UPSTREAM:
 				puts, given[key] = append(puts, r), r
 			case source[key] == nil && target[key] == nil: // a dump of the target is a valid file
-				return nil, usagef("the files have %s, which group %s does not promote", apply.NamesOf(src.Resources).Of(key), p.from)
+				return nil, cmdline.Usagef("the files have %s, which group %s does not promote", apply.NamesOf(src.Resources).Of(key), p.from)
 			default:
 				given[key] = r
 			}
@@ -207,7 +208,7 @@ func (p *promotion) changes(keys []resource.Key, source, target promote.Objects)
 	}
 	if len(refusals) > 0 {
 		err := fmt.Errorf("cannot promote to group %s; nothing was changed\n  %s", p.to, strings.Join(refusals, "\n  "))
-		return nil, &failure{err: err, code: exitInvalid, try: try}
+		return nil, &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: try}
 	}
 	var changes []*musterv1.Change
 	for _, r := range append(puts, promoted...) {

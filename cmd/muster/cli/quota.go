@@ -8,10 +8,11 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func groupQuotaCommand(a *app) *cobra.Command {
+func groupQuotaCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quota GROUP",
 		Short: "Show or set a group's quota",
@@ -19,15 +20,15 @@ func groupQuotaCommand(a *app) *cobra.Command {
 0 is unlimited, except that it restores the default of --compiled-bytes. Limits that are not
 given are unchanged.`,
 		Example:           "  muster group quota shop\n  muster group quota shop --objects 5000 --bytes 10MiB --changes-per-minute 60",
-		Args:              exactArgs("GROUP"),
-		ValidArgsFunction: a.completeGroups,
+		Args:              cmdline.ExactArgs("GROUP"),
+		ValidArgsFunction: a.CompleteGroups,
 	}
 	objects := cmd.Flags().Uint64("objects", 0, "maximum number of objects in the group")
 	size := cmd.Flags().String("bytes", "", "maximum total size of the objects, such as 10MiB")
 	changes := cmd.Flags().Uint32("changes-per-minute", 0, "maximum number of revisions per minute")
 	compiled := cmd.Flags().String("compiled-bytes", "", "maximum compiled size of the group, such as 1GiB")
 	denyRaw := cmd.Flags().Bool("deny-xds-resources", false, "reject new and changed xds_resources; =false allows them again")
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		set := &musterv1.Quota{}
 		if cmd.Flags().Changed("objects") {
@@ -46,41 +47,41 @@ given are unchanged.`,
 			if cmd.Flags().Changed(f.name) {
 				n, err := humanize.ParseBytes(f.text)
 				if err != nil {
-					return usagef("--%s %q is not a size such as 10MiB", f.name, f.text)
+					return cmdline.Usagef("--%s %q is not a size such as 10MiB", f.name, f.text)
 				}
 				*f.field = &n
 			}
 		}
 		if set.CompiledBytes != nil || set.DenyXdsResources != nil {
 			// An older server would store the fields without acting on them.
-			resp, err := c.access.GetQuota(cmd.Context(), &musterv1.GetQuotaRequest{Group: args[0]})
+			resp, err := c.Access.GetQuota(cmd.Context(), &musterv1.GetQuotaRequest{Group: args[0]})
 			if err != nil {
 				return noGroup(err)
 			}
 			if resp.UsedXdsResources == nil {
-				return &failure{err: errors.New("the server is too old for --compiled-bytes and --deny-xds-resources"), code: exitConflict, try: "again after upgrading all servers"}
+				return &cmdline.Failure{Err: errors.New("the server is too old for --compiled-bytes and --deny-xds-resources"), Code: cmdline.ExitConflict, Try: "again after upgrading all servers"}
 			}
 		}
 		if proto.Size(set) > 0 {
-			if _, err := c.access.SetQuota(cmd.Context(), &musterv1.SetQuotaRequest{Group: args[0], Quota: set}); err != nil {
+			if _, err := c.Access.SetQuota(cmd.Context(), &musterv1.SetQuotaRequest{Group: args[0], Quota: set}); err != nil {
 				return noGroup(err)
 			}
 		}
-		resp, err := c.access.GetQuota(cmd.Context(), &musterv1.GetQuotaRequest{Group: args[0]})
+		resp, err := c.Access.GetQuota(cmd.Context(), &musterv1.GetQuotaRequest{Group: args[0]})
 		if err != nil {
 			return noGroup(err)
 		}
-		return a.print(resp, func(t *table) {
+		return a.Print(resp, func(t *cmdline.Table) {
 			q := resp.GetQuota()
-			t.header("QUOTA", "LIMIT", "USED")
-			t.row("objects", orDash(mark(q.GetObjects() > 0, fmt.Sprint(q.GetObjects()))), fmt.Sprint(resp.GetUsedObjects()))
-			t.row("bytes", orDash(mark(q.GetBytes() > 0, byteSize(q.GetBytes()))), byteSize(resp.GetUsedBytes()))
-			t.row("changes per minute", orDash(mark(q.GetChangesPerMinute() > 0, fmt.Sprint(q.GetChangesPerMinute()))), "-")
+			t.Header("QUOTA", "LIMIT", "USED")
+			t.Row("objects", cmdline.OrDash(mark(q.GetObjects() > 0, fmt.Sprint(q.GetObjects()))), fmt.Sprint(resp.GetUsedObjects()))
+			t.Row("bytes", cmdline.OrDash(mark(q.GetBytes() > 0, byteSize(q.GetBytes()))), byteSize(resp.GetUsedBytes()))
+			t.Row("changes per minute", cmdline.OrDash(mark(q.GetChangesPerMinute() > 0, fmt.Sprint(q.GetChangesPerMinute()))), "-")
 			if resp.MaxCompiledBytes != nil {
-				t.row("compiled bytes", byteSize(resp.GetMaxCompiledBytes())+mark(q.GetCompiledBytes() == 0, " (default)"), byteSize(resp.GetUsedCompiledBytes()))
+				t.Row("compiled bytes", byteSize(resp.GetMaxCompiledBytes())+mark(q.GetCompiledBytes() == 0, " (default)"), byteSize(resp.GetUsedCompiledBytes()))
 			}
 			if resp.UsedXdsResources != nil {
-				t.row("xds_resources", orDash(mark(q.GetDenyXdsResources(), "denied")), fmt.Sprint(resp.GetUsedXdsResources()))
+				t.Row("xds_resources", cmdline.OrDash(mark(q.GetDenyXdsResources(), "denied")), fmt.Sprint(resp.GetUsedXdsResources()))
 			}
 		})
 	})

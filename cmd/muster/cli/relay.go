@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/manifest"
@@ -53,7 +54,7 @@ func relaySettings() []setting {
 	}, storeSettings()...)
 }
 
-func relayCommand(a *app) *cobra.Command {
+func relayCommand(a *cmdline.App) *cobra.Command {
 	var file string
 	settings := relaySettings()
 	cmd := &cobra.Command{
@@ -69,7 +70,7 @@ over the environment, and the environment over the file.`,
       --xds-addr 0.0.0.0:7943 --xds-tls-cert-file relay.pem --xds-tls-key-file relay.key \
       --xds-tls-client-ca-file ca.pem --trust-domain example.com
   muster relay --upstream 127.0.0.1:7943 --selector env=prod --xds-addr 127.0.0.1:7960 --data-dir ./relay --insecure`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	settingFlags(cmd, settings, &file)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -87,13 +88,13 @@ over the environment, and the environment over the file.`,
 	return cmd
 }
 
-func relayConfig(ctx context.Context, a *app, v settingValues) (cfg relay.Config, keeper *join.Keeper, err error) {
+func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg relay.Config, keeper *join.Keeper, err error) {
 	cfg = relay.Config{
 		ID: v["relay_id"], Upstream: v.list("upstream"), NoCompression: !v.bool("compression"),
 		Groups: v.list("groups"), Addr: v["xds_addr"], OpsAddr: v["ops_addr"], Profiles: v.bool("ops_profiles"), TrustDomain: v["trust_domain"],
-		TLS:      auth.TLSFiles{CertFile: v.file(a.env, "xds_tls_cert_file"), KeyFile: v.file(a.env, "xds_tls_key_file"), ClientCAFile: v.file(a.env, "xds_tls_client_ca_file")},
-		Insecure: v.bool("insecure"), DataDir: v.file(a.env, "data_dir"), GRPCClients: v.bool("grpc_clients"),
-		Version: a.version, ShutdownGrace: v.duration("shutdown_grace"),
+		TLS:      auth.TLSFiles{CertFile: v.file(a.Env, "xds_tls_cert_file"), KeyFile: v.file(a.Env, "xds_tls_key_file"), ClientCAFile: v.file(a.Env, "xds_tls_client_ca_file")},
+		Insecure: v.bool("insecure"), DataDir: v.file(a.Env, "data_dir"), GRPCClients: v.bool("grpc_clients"),
+		Version: a.Version, ShutdownGrace: v.duration("shutdown_grace"),
 	}
 	cfg.Limits.ConnectionAge = v.duration("xds_connection_age")
 	if cfg.RebalanceAfter = v.duration("rebalance_after"); cfg.RebalanceAfter == 0 {
@@ -101,19 +102,19 @@ func relayConfig(ctx context.Context, a *app, v settingValues) (cfg relay.Config
 	}
 	files := bootstrap.TLS{CAFile: v["upstream_ca_file"], CertFile: v["upstream_cert_file"], KeyFile: v["upstream_key_file"]}
 	j := joining{token: v["join_token"], socket: v["spiffe_socket"], dir: cfg.DataDir, files: files != bootstrap.TLS{}}
-	if len(cfg.Upstream) == 0 && !j.joins(a.env) || cfg.DataDir == "" {
-		return cfg, nil, &usageError{err: fmt.Errorf("upstream and data_dir are required"), try: "muster relay --help"}
+	if len(cfg.Upstream) == 0 && !j.joins(a.Env) || cfg.DataDir == "" {
+		return cfg, nil, &cmdline.UsageError{Err: fmt.Errorf("upstream and data_dir are required"), Try: "muster relay --help"}
 	}
 	if cfg.ID, err = nodeID(cfg.ID, "relay", 0); err != nil {
 		return cfg, nil, err
 	}
-	if cfg.Logger, err = a.newLogger(v["log_level"], v["log_format"]); err != nil {
+	if cfg.Logger, err = a.NewLogger(v["log_level"], v["log_format"]); err != nil {
 		return cfg, nil, err
 	}
-	if cfg.Labels, err = labelsOf(v.list("selector")); err != nil {
+	if cfg.Labels, err = cmdline.ParseSelector(v.list("selector")); err != nil {
 		return cfg, nil, err
 	}
-	keeper, err = j.keeper(ctx, a.env, join.KeeperConfig{
+	keeper, err = j.keeper(ctx, a.Env, join.KeeperConfig{
 		Role: musterv1.JoinRole_JOIN_ROLE_RELAY, ID: cfg.ID, Servers: cfg.Upstream, Logger: cfg.Logger,
 	})
 	if err != nil {
@@ -124,49 +125,49 @@ func relayConfig(ctx context.Context, a *app, v settingValues) (cfg relay.Config
 		cfg.Upstream, cfg.UpstreamTLS, cfg.TrustDomain = upstreamOf(keeper), keeper.TLS, keeper.Identity().TrustDomain()
 		cfg.TLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
 		cfg.Keeper, cfg.ForwardJoins = keeper, j.socket == ""
-	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = upstreamTLS(a.env, files, "upstream", cfg.Upstream, cfg.Insecure); err != nil {
+	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = upstreamTLS(a.Env, files, "upstream", cfg.Upstream, cfg.Insecure); err != nil {
 		return cfg, nil, err
 	}
-	if cfg.ManifestKeys, err = readManifestKeys(a.env, v["manifest_key_file"]); err != nil {
+	if cfg.ManifestKeys, err = readManifestKeys(a.Env, v["manifest_key_file"]); err != nil {
 		return cfg, nil, err
 	}
-	if cfg.CacheKey, err = readCacheKey(a.env, v["cache_key_file"]); err != nil {
+	if cfg.CacheKey, err = readCacheKey(a.Env, v["cache_key_file"]); err != nil {
 		return cfg, nil, err
 	}
-	cfg.FallbackStore, err = storeFlagsOf(v).open(a, cfg.ManifestKeys, true, cfg.Insecure || a.insecure)
+	cfg.FallbackStore, err = storeFlagsOf(v).open(a, cfg.ManifestKeys, true, cfg.Insecure || a.Insecure)
 	cfg.WriteFallbackStore = cfg.FallbackStore != nil
 	return cfg, keeper, err
 }
 
 // runRelay runs a relay until the command is interrupted. keeper may be nil.
-func runRelay(a *app, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper) error {
+func runRelay(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper) error {
 	r, err := relay.New(cfg)
 	if err != nil {
 		try := cmd.CommandPath() + " --help"
 		if !cfg.Insecure && !cfg.TLS.Enabled() {
 			try = "--xds-tls-cert-file, --xds-tls-key-file and --xds-tls-client-ca-file; or --insecure, for plaintext on loopback"
 		}
-		return &failure{err: err, code: exitInvalid, try: try}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: try}
 	}
-	a.say("Relay %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
+	a.Say("Relay %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
 	if err := renewing(cmd.Context(), keeper, r.Run); err != nil {
-		return &failure{err: err, code: exitUnavailable}
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 	}
 	return nil
 }
 
 // upstreamTLS reads the certificate for a connection upstream. Without one the connection is in
 // plaintext, which needs a loopback address or insecure.
-func upstreamTLS(env environment, files bootstrap.TLS, prefix string, servers []string, insecure bool) (func() (*tls.Config, error), bool, error) {
+func upstreamTLS(env cmdline.Env, files bootstrap.TLS, prefix string, servers []string, insecure bool) (func() (*tls.Config, error), bool, error) {
 	config, err := dataPlaneTLSFor(env, files, prefix)
 	if err != nil || config != nil {
 		return config, false, err
 	}
 	for _, s := range servers {
 		if host, _, _ := net.SplitHostPort(s); !failover.Loopback(host) && !insecure {
-			return nil, false, &usageError{
-				err: fmt.Errorf("the connection to %s would be in plaintext", s),
-				try: fmt.Sprintf("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file; or --insecure if you mean it", prefix),
+			return nil, false, &cmdline.UsageError{
+				Err: fmt.Errorf("the connection to %s would be in plaintext", s),
+				Try: fmt.Sprintf("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file; or --insecure if you mean it", prefix),
 			}
 		}
 	}
@@ -174,17 +175,17 @@ func upstreamTLS(env environment, files bootstrap.TLS, prefix string, servers []
 }
 
 // readManifestKeys reads the public keys of a file; none when no file is named.
-func readManifestKeys(env environment, file string) ([]ed25519.PublicKey, error) {
+func readManifestKeys(env cmdline.Env, file string) ([]ed25519.PublicKey, error) {
 	if file == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(env.path(file))
+	text, err := os.ReadFile(env.Path(file))
 	if err != nil {
 		return nil, fmt.Errorf("read the manifest keys: %w", err)
 	}
 	keys, err := manifest.ParsePublicKeys(text)
 	if err != nil {
-		return nil, usagef("%s: %s", file, err)
+		return nil, cmdline.Usagef("%s: %s", file, err)
 	}
 	return keys, nil
 }
@@ -194,26 +195,26 @@ const cacheKeyEnv = "MUSTER_CACHE_KEY"
 
 // readCacheKey reads the key that encrypts the cache on disk, from a file or the environment; nil if
 // there is none.
-func readCacheKey(env environment, file string) ([]byte, error) {
+func readCacheKey(env cmdline.Env, file string) ([]byte, error) {
 	return readKey(env, file, cacheKeyEnv, "the cache")
 }
 
 // readKey reads a key from a file or the environment; nil if there is none. Errors name what it
 // encrypts.
-func readKey(env environment, file, variable, what string) ([]byte, error) {
-	key := env.getenv(variable)
+func readKey(env cmdline.Env, file, variable, what string) ([]byte, error) {
+	key := env.Getenv(variable)
 	if file != "" {
-		text, err := os.ReadFile(env.path(file))
+		text, err := os.ReadFile(env.Path(file))
 		if err != nil {
 			return nil, fmt.Errorf("read the key of %s: %w", what, err)
 		}
 		key = strings.TrimSpace(string(text))
 		if key == "" {
-			return nil, usagef("%s is empty", file)
+			return nil, cmdline.Usagef("%s is empty", file)
 		}
 	}
 	if key != "" && len(key) < 16 {
-		return nil, usagef("the key of %s is shorter than 16 bytes", what)
+		return nil, cmdline.Usagef("the key of %s is shorter than 16 bytes", what)
 	}
 	return []byte(key), nil
 }

@@ -35,7 +35,7 @@ func (c *client) refused(ctx context.Context, dps []*musterv1.DataPlane) apply.N
 				continue
 			}
 			called[key] = ""
-			if resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: cmp.Or(dp.GetGroup(), c.group), Key: key.Proto()}); err == nil {
+			if resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: cmp.Or(dp.GetGroup(), c.Group), Key: key.Proto()}); err == nil {
 				called.Learn(resp.GetResource().GetResource())
 			}
 		}

@@ -5,11 +5,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func rollbackCommand(a *app) *cobra.Command {
+func rollbackCommand(a *cmdline.App) *cobra.Command {
 	var to string
 	var yes bool
 	var w writeFlags
@@ -21,18 +22,18 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		Example: `  muster rollback --to r41 -g edge
   muster rollback --to r41 --dry-run
   muster rollback --to r41 --yes -m "r42 broke checkout" --wait`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	cmd.Flags().StringVar(&to, "to", "", "the revision to restore")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeRevisions(a))
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	w.add(cmd)
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
 		if to == "" {
-			return &usageError{err: fmt.Errorf("--to is missing"), try: "muster history, then muster rollback --to rN"}
+			return &cmdline.UsageError{Err: fmt.Errorf("--to is missing"), Try: "muster history, then muster rollback --to rN"}
 		}
 		n, err := parseRev(to)
 		if err != nil {
@@ -42,7 +43,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		seen, err := c.revisionOf(ctx)
 		if err != nil {
 			return err
@@ -51,14 +52,14 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err != nil {
 			return err
 		}
-		req := &musterv1.RollbackRequest{Group: c.group, ToRevision: n, ExpectedRevision: expected, DryRun: true, Message: w.message}
+		req := &musterv1.RollbackRequest{Group: c.Group, ToRevision: n, ExpectedRevision: expected, DryRun: true, Message: w.message}
 		preview, err := c.Rollback(ctx, req)
 		if err != nil {
 			return c.conflict(ctx, c.noRevision(err), expected)
 		}
 		called := apply.Names{}.LearnChanges(preview.GetChanges())
 		if w.dryRun {
-			return printChanges(a, c.group, rolledBack(preview), called, true)
+			return printChanges(a, c.Group, rolledBack(preview), called, true)
 		}
 		running, err := c.RunningRollout(ctx)
 		if err != nil {
@@ -66,21 +67,21 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		}
 		// The preview compares with the candidate, which most data planes may not have.
 		if running == nil && different(nil, preview.GetChanges()) == nil {
-			a.say("Group %s already has the content of %s.", c.group, rev(n))
-			return printChanges(a, c.group, rolledBack(preview), called, false)
+			a.Say("Group %s already has the content of %s.", c.Group, rev(n))
+			return printChanges(a, c.Group, rolledBack(preview), called, false)
 		}
 		if !yes {
-			t := &table{colour: a.env.colour()}
+			t := &cmdline.Table{Colour: a.Env.Colour()}
 			printDiff(t, preview.GetChanges())
-			if err := t.flush(a.env.Stderr); err != nil {
+			if err := t.Flush(a.Env.Stderr); err != nil {
 				return err
 			}
 		}
-		action := fmt.Sprintf("roll group %s back to %s (%s)", c.group, rev(n), summary(preview.GetChanges()))
+		action := fmt.Sprintf("roll group %s back to %s (%s)", c.Group, rev(n), summary(preview.GetChanges()))
 		if running != nil {
 			action = fmt.Sprintf("abort rollout %d and %s", running.GetId(), action)
 		}
-		if err := a.confirm(yes, action, c.group, fmt.Sprintf("muster rollback --to %s -g %s", rev(n), shellQuote(c.group))); err != nil {
+		if err := a.Confirm(yes, action, c.Group, fmt.Sprintf("muster rollback --to %s -g %s", rev(n), cmdline.ShellQuote(c.Group))); err != nil {
 			return err
 		}
 		req.DryRun = false
@@ -88,7 +89,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 		if err != nil {
 			return c.conflict(ctx, c.noRevision(err), expected)
 		}
-		if err := printChanges(a, c.group, rolledBack(resp), called, false); err != nil {
+		if err := printChanges(a, c.Group, rolledBack(resp), called, false); err != nil {
 			return err
 		}
 		return w.waitFor(ctx, c, rolledBack(resp))

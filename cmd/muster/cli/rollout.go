@@ -14,20 +14,21 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-func rolloutCommand(a *app) *cobra.Command {
+func rolloutCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollout",
 		Short: "Watch and steer a change that is rolled out in steps",
 		Long: `A rollout gives a change to a few data planes first, compares their traffic with that of the
 others, and reverts the change if they refuse it, fail or disappear. Start one with --rollout of
 apply, sync, edit, delete or promote.`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(rolloutStatusCommand(a),
@@ -39,7 +40,7 @@ apply, sync, edit, delete or promote.`,
 }
 
 func (c *client) getRollout(ctx context.Context, id uint64) (*musterv1.GetRolloutResponse, error) {
-	resp, err := musterv1.NewRolloutServiceClient(c.servers).GetRollout(ctx, &musterv1.GetRolloutRequest{Group: c.group, Id: id})
+	resp, err := musterv1.NewRolloutServiceClient(c.Servers).GetRollout(ctx, &musterv1.GetRolloutRequest{Group: c.Group, Id: id})
 	return resp, c.noGroup(err)
 }
 
@@ -68,7 +69,7 @@ func (c *client) rolloutOf(ctx context.Context, resp *musterv1.CommitResponse, w
 		return 0, err
 	}
 	if ended != 0 && !wholeGroup { // it has just ended, and no longer lists what it staged
-		start, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.group, From: r.GetId() - 1, To: r.GetId()})
+		start, err := c.DiffRevisions(ctx, &musterv1.DiffRevisionsRequest{Group: c.Group, From: r.GetId() - 1, To: r.GetId()})
 		if err != nil {
 			return 0, err
 		}
@@ -87,9 +88,9 @@ func (c *client) StagedDeletions(ctx context.Context, r *musterv1.Rollout, candi
 	keys := slices.DeleteFunc(each(r.GetStaged(), resource.KeyFromProto), func(key resource.Key) bool { return held[key] != nil })
 	before, err := c.Fetch(ctx, r.GetId()-1, keys)
 	if status.Code(err) == codes.OutOfRange {
-		return nil, &failure{
-			err:  fmt.Errorf("the history no longer has the objects that rollout %d deletes; nothing was changed", r.GetId()),
-			code: exitConflict, try: "muster rollout abort -g " + shellQuote(c.group) + ", then repeat the command",
+		return nil, &cmdline.Failure{
+			Err:  fmt.Errorf("the history no longer has the objects that rollout %d deletes; nothing was changed", r.GetId()),
+			Code: cmdline.ExitConflict, Try: "muster rollout abort -g " + cmdline.ShellQuote(c.Group) + ", then repeat the command",
 		}
 	}
 	return each(keys, func(key resource.Key) *musterv1.Resource { return before[key].GetResource() }), err
@@ -101,11 +102,11 @@ func (c *client) sayRollout(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	if r, _ := c.RunningRollout(ctx); r != nil {
-		c.app.say("Rollout %d is %s, and its change goes only to %s; see muster rollout status.", r.GetId(), rolloutState(r), firstFew(r.GetCohort()))
+		c.App.Say("Rollout %d is %s, and its change goes only to %s; see muster rollout status.", r.GetId(), rolloutState(r), firstFew(r.GetCohort()))
 	}
 }
 
-func rolloutStatusCommand(a *app) *cobra.Command {
+func rolloutStatusCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status [ID]",
 		Short: "Show the group's rollout, or how the last one ended",
@@ -116,13 +117,13 @@ ends, and exits with 8 if it was reverted or aborted.`,
 		Args:    cobra.MaximumNArgs(1),
 	}
 	watch := cmd.Flags().BoolP("watch", "w", false, "follow the rollout until it ends")
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) (err error) {
 		var id uint64
 		if len(args) > 0 {
 			if id, err = parseRev(args[0]); err != nil || id == 0 {
-				return usagef("%q is not the id of a rollout; muster history lists them", args[0])
+				return cmdline.Usagef("%q is not the id of a rollout; muster history lists them", args[0])
 			}
 		}
 		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
@@ -133,16 +134,16 @@ ends, and exits with 8 if it was reverted or aborted.`,
 		case err != nil:
 			return err
 		case resp.GetRollout() == nil && id != 0:
-			return &failure{err: fmt.Errorf("the history of group %s has no rollout %d", c.group, id), code: exitNotFound, try: "muster history -g " + shellQuote(c.group)}
+			return &cmdline.Failure{Err: fmt.Errorf("the history of group %s has no rollout %d", c.Group, id), Code: cmdline.ExitNotFound, Try: "muster history -g " + cmdline.ShellQuote(c.Group)}
 		case resp.GetRollout() == nil:
-			return &failure{err: fmt.Errorf("the history of group %s has no rollout", c.group), code: exitNotFound, try: "muster apply FILE --rollout 5%:2m,100%"}
+			return &cmdline.Failure{Err: fmt.Errorf("the history of group %s has no rollout", c.Group), Code: cmdline.ExitNotFound, Try: "muster apply FILE --rollout 5%:2m,100%"}
 		}
 		if *watch {
 			if resp, err = c.followRollout(cmd.Context(), resp.GetRollout().GetId()); err != nil {
 				return err
 			}
 		}
-		if err := a.print(resp, func(t *table) { c.fillRollout(cmd.Context(), t, resp) }); err != nil || !*watch {
+		if err := a.Print(resp, func(t *cmdline.Table) { c.fillRollout(cmd.Context(), t, resp) }); err != nil || !*watch {
 			return err
 		}
 		return c.outcome(cmd.Context(), resp.GetRollout())
@@ -150,16 +151,16 @@ ends, and exits with 8 if it was reverted or aborted.`,
 	return cmd
 }
 
-func rolloutActionCommand(a *app, action musterv1.RolloutAction, help string) *cobra.Command {
+func rolloutActionCommand(a *cmdline.App, action musterv1.RolloutAction, help string) *cobra.Command {
 	name := strings.ToLower(strings.TrimPrefix(action.String(), "ROLLOUT_ACTION_"))
-	cmd := &cobra.Command{Use: name, Short: help, Example: "  muster rollout " + name + " -g edge -m REASON", Args: noArgs}
+	cmd := &cobra.Command{Use: name, Short: help, Example: "  muster rollout " + name + " -g edge -m REASON", Args: cmdline.NoArgs}
 	message := cmd.Flags().StringP("message", "m", "", "reason for the history")
 	var step uint32
 	if action == musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE {
 		cmd.Flags().Uint32Var(&step, "step", 0, "fail unless the rollout is at this step, counted from 1")
 	}
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
 		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
 			return err
@@ -168,21 +169,21 @@ func rolloutActionCommand(a *app, action musterv1.RolloutAction, help string) *c
 		if err != nil {
 			return err
 		} else if r == nil {
-			return &failure{err: fmt.Errorf("group %s has no running rollout", c.group), code: exitConflict, try: "muster rollout status -g " + shellQuote(c.group)}
+			return &cmdline.Failure{Err: fmt.Errorf("group %s has no running rollout", c.Group), Code: cmdline.ExitConflict, Try: "muster rollout status -g " + cmdline.ShellQuote(c.Group)}
 		}
-		req := &musterv1.ChangeRolloutRequest{Group: c.group, Id: r.GetId(), Action: action, Message: *message}
+		req := &musterv1.ChangeRolloutRequest{Group: c.Group, Id: r.GetId(), Action: action, Message: *message}
 		subject := fmt.Sprint("rollout ", r.GetId())
 		if action == musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE { // never the next step, if the rollout advances meanwhile
 			index := cmp.Or(step, r.GetStep()+1) - 1
 			req.Step, subject = &index, fmt.Sprintf("step %d of %s", index+1, subject)
 		}
-		resp, err := musterv1.NewRolloutServiceClient(c.servers).ChangeRollout(cmd.Context(), req)
+		resp, err := musterv1.NewRolloutServiceClient(c.Servers).ChangeRollout(cmd.Context(), req)
 		if err != nil {
 			return c.noGroup(err)
 		}
-		return a.print(resp, func(t *table) {
-			t.text("%s %sed", subject, strings.TrimSuffix(name, "e"))
-			t.text("group %s → %s", c.group, rev(resp.GetRevision()))
+		return a.Print(resp, func(t *cmdline.Table) {
+			t.Text("%s %sed", subject, strings.TrimSuffix(name, "e"))
+			t.Text("group %s → %s", c.Group, rev(resp.GetRevision()))
 		})
 	})
 	return cmd
@@ -191,12 +192,12 @@ func rolloutActionCommand(a *app, action musterv1.RolloutAction, help string) *c
 // followRollout prints the progress of a rollout until it ends, in whichever way.
 func (c *client) followRollout(ctx context.Context, id uint64) (*musterv1.GetRolloutResponse, error) {
 	said := ""
-	last, err := c.api.WaitRollout(ctx, c.group, id, func(resp *musterv1.GetRolloutResponse) {
+	last, err := c.API.WaitRollout(ctx, c.Group, id, func(resp *musterv1.GetRolloutResponse) {
 		r, status := resp.GetRollout(), resp.GetProgress().GetStatus()
 		// Counts and times change with every poll; the words before them say what the step waits for.
-		line := fmt.Sprintf("Step %d of %d, %s: ", r.GetStep()+1, len(r.GetPlan().GetSteps()), plural(int(resp.GetProgress().GetCohort()), "data plane"))
+		line := fmt.Sprintf("Step %d of %d, %s: ", r.GetStep()+1, len(r.GetPlan().GetSteps()), cmdline.Plural(int(resp.GetProgress().GetCohort()), "data plane"))
 		if key := line + status[:strings.IndexAny(status+"0", "0123456789")]; status != "" && key != said {
-			c.app.say("%s%s", line, status)
+			c.App.Say("%s%s", line, status)
 			said = key
 		}
 	})
@@ -211,9 +212,9 @@ func (c *client) outcome(ctx context.Context, r *musterv1.Rollout) error {
 	if r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_FINISHED {
 		return nil
 	}
-	return &failure{
-		err:  fmt.Errorf("rollout %d was %s in %s: %s", r.GetId(), rolloutState(r), rev(r.GetEndedRevision()), orDash(c.rolloutNamer(ctx)(r, r.GetReason()))),
-		code: exitReverted, try: fmt.Sprintf("muster rollout status %d -g %s", r.GetId(), shellQuote(c.group)),
+	return &cmdline.Failure{
+		Err:  fmt.Errorf("rollout %d was %s in %s: %s", r.GetId(), rolloutState(r), rev(r.GetEndedRevision()), cmdline.OrDash(c.rolloutNamer(ctx)(r, r.GetReason()))),
+		Code: cmdline.ExitReverted, Try: fmt.Sprintf("muster rollout status %d -g %s", r.GetId(), cmdline.ShellQuote(c.Group)),
 	}
 }
 
@@ -227,39 +228,39 @@ func rolloutEvent(e *musterv1.RolloutEvent) string {
 	return fmt.Sprintf("rollout %d, step %d: %s", e.GetRollout().GetId(), e.GetRollout().GetStep()+1, action)
 }
 
-func (c *client) fillRollout(ctx context.Context, t *table, resp *musterv1.GetRolloutResponse) {
+func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *musterv1.GetRolloutResponse) {
 	r, p, named := resp.GetRollout(), resp.GetProgress(), c.rolloutNamer(ctx)
-	t.row("rollout", fmt.Sprintf("%d, %s", r.GetId(), rolloutState(r)))
-	t.row("started", strings.TrimSuffix(fmt.Sprintf("%s by %s: %s", c.app.env.ago(r.GetStartedAt()), orDash(r.GetAuthor()), r.GetMessage()), ": "))
-	t.row("plan", r.GetPlan().GetText())
-	t.row("step", fmt.Sprintf("%d of %d, %s", r.GetStep()+1, len(r.GetPlan().GetSteps()), describeStep(r)))
+	t.Row("rollout", fmt.Sprintf("%d, %s", r.GetId(), rolloutState(r)))
+	t.Row("started", strings.TrimSuffix(fmt.Sprintf("%s by %s: %s", c.App.Env.Ago(r.GetStartedAt()), cmdline.OrDash(r.GetAuthor()), r.GetMessage()), ": "))
+	t.Row("plan", r.GetPlan().GetText())
+	t.Row("step", fmt.Sprintf("%d of %d, %s", r.GetStep()+1, len(r.GetPlan().GetSteps()), describeStep(r)))
 	switch {
 	case r.GetEndedRevision() != 0:
-		t.row("ended", rev(r.GetEndedRevision())+": "+orDash(named(r, r.GetReason())))
+		t.Row("ended", rev(r.GetEndedRevision())+": "+cmdline.OrDash(named(r, r.GetReason())))
 	case p == nil:
-		t.row("status", "unknown: no leader has looked at this step yet")
-		t.row("cohort", firstFew(r.GetCohort()))
+		t.Row("status", "unknown: no leader has looked at this step yet")
+		t.Row("cohort", firstFew(r.GetCohort()))
 	default:
-		t.row("status", p.GetStatus())
-		t.row("cohort", fmt.Sprintf("%d of %d have acknowledged: %s", p.GetAcked(), p.GetCohort(), firstFew(r.GetCohort())))
-		rest := plural(int(p.GetRest()), "data plane")
+		t.Row("status", p.GetStatus())
+		t.Row("cohort", fmt.Sprintf("%d of %d have acknowledged: %s", p.GetAcked(), p.GetCohort(), firstFew(r.GetCohort())))
+		rest := cmdline.Plural(int(p.GetRest()), "data plane")
 		if n := p.GetIneligible(); n > 0 {
 			rest += fmt.Sprintf(", of which %d cannot take part", n)
 		}
-		t.row("rest", rest)
+		t.Row("rest", rest)
 	}
 	if staged := r.GetStaged(); len(staged) > 0 {
-		t.row("staged", named(r, firstFew(each(staged, func(k *musterv1.ResourceKey) string { return resource.KeyFromProto(k).String() }))))
+		t.Row("staged", named(r, firstFew(each(staged, func(k *musterv1.ResourceKey) string { return resource.KeyFromProto(k).String() }))))
 	}
 	if len(p.GetOffline()) > 0 {
-		t.row("offline", firstFew(p.GetOffline())+"; they keep what they have until they reconnect")
+		t.Row("offline", firstFew(p.GetOffline())+"; they keep what they have until they reconnect")
 	}
 	if len(p.GetGates()) > 0 {
-		t.text("")
-		t.header("GATE", "RESULT", "ROUTE", "COHORT", "REST")
+		t.Text("")
+		t.Header("GATE", "RESULT", "ROUTE", "COHORT", "REST")
 	}
 	for _, g := range p.GetGates() {
-		t.row(g.GetName(), g.GetResult(), orDash(g.GetRoute()), shareOf(g.GetCohortShare(), g.GetCohortRequests()), shareOf(g.GetRestShare(), g.GetRestRequests()))
+		t.Row(g.GetName(), g.GetResult(), cmdline.OrDash(g.GetRoute()), shareOf(g.GetCohortShare(), g.GetCohortRequests()), shareOf(g.GetRestShare(), g.GetRestRequests()))
 	}
 }
 

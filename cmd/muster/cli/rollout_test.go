@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -74,13 +75,13 @@ func TestRollout_StepsSurviveAFailoverAndDelayNothingUrgent(t *testing.T) {
 	s := startStaged(t, 3)
 	s.write("ann.yaml", withACredential)
 	s.muster("apply", "ann.yaml")
-	if said := s.fails(exitConflict, "apply", "b.yaml", "--rollout", "site=9:1m"); !strings.Contains(said, "no connected data plane with site=9") {
+	if said := s.fails(cmdline.ExitConflict, "apply", "b.yaml", "--rollout", "site=9:1m"); !strings.Contains(said, "no connected data plane with site=9") {
 		t.Errorf("a selector that matches nobody: %s", said)
 	}
 	s.muster("apply", "b.yaml", "--rollout", "site=1:approve,site=3:approve,100%")
 	s.serves("abaa")
 	s.shows("rollout status", "waiting for approval", "1 of 1 have acknowledged: gw-1", "too little traffic")
-	if said := s.fails(exitConflict, "apply", "c.yaml"); !strings.Contains(said, "is staged in rollout") {
+	if said := s.fails(cmdline.ExitConflict, "apply", "c.yaml"); !strings.Contains(said, "is staged in rollout") {
 		t.Errorf("a write to a staged object: %s", said)
 	}
 	s.muster("delete", "consumer/ann", "--yes")
@@ -90,10 +91,10 @@ func TestRollout_StepsSurviveAFailoverAndDelayNothingUrgent(t *testing.T) {
 	s.serves("abab")
 	s.muster("rollout", "abort", "-m", "not today")
 	s.serves("aaaa")
-	if said := s.fails(exitReverted, "rollout", "status", "--watch"); !strings.Contains(said, "not today") {
+	if said := s.fails(cmdline.ExitReverted, "rollout", "status", "--watch"); !strings.Contains(said, "not today") {
 		t.Errorf("the outcome: %s", said)
 	}
-	s.fails(exitNotFound, "get", "consumer/ann")
+	s.fails(cmdline.ExitNotFound, "get", "consumer/ann")
 	s.shows("history", "step 2: abort) not today", "step 2: advance) step 1 was approved")
 	s.shows("audit", "advance: step 1 was approved", "abort: not today")
 
@@ -137,7 +138,7 @@ func TestRollout_AWebhookDecides(t *testing.T) {
 	t.Cleanup(hook.Close)
 	s := startStaged(t, 1, "--rollout-webhook-hosts", hook.URL)
 	const plan = "site=2:0s;quiet=proceed,webhook="
-	if said := s.fails(exitInvalid, "apply", "b.yaml", "--rollout", plan+"http://127.0.0.1:1"); !strings.Contains(said, "rollout_webhook_hosts") {
+	if said := s.fails(cmdline.ExitInvalid, "apply", "b.yaml", "--rollout", plan+"http://127.0.0.1:1"); !strings.Contains(said, "rollout_webhook_hosts") {
 		t.Errorf("a host that is not allowed: %s", said)
 	}
 	code.Store(http.StatusNoContent)

@@ -3,6 +3,8 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 func TestRollout_CommandsSayWhatTheyDo(t *testing.T) {
@@ -22,7 +24,7 @@ func TestRollout_CommandsSayWhatTheyDo(t *testing.T) {
 			return strings.Contains(out+said, want)
 		})
 	}
-	says(exitConflict, "rollout pause", "no running rollout")
+	says(cmdline.ExitConflict, "rollout pause", "no running rollout")
 	s.muster("group", "update", "default", "--rollout", "site=0:approve,site=1:approve")
 	says(0, "apply b.yaml --dry-run", "would start a rollout")
 	says(0, "apply b.yaml", "rollout 2 started")
@@ -31,11 +33,11 @@ func TestRollout_CommandsSayWhatTheyDo(t *testing.T) {
 	says(0, "dp show gw-1", "site=1")
 	mentions("wait", "goes only to gw-0")
 	mentions("doctor", "no rollout is overdue")
-	s.fails(exitConflict, "apply", "c.yaml")
+	s.fails(cmdline.ExitConflict, "apply", "c.yaml")
 	mentions("apply c.yaml", "route/shop is staged in rollout 2")
-	says(exitConflict, "rollout approve --step 2", "is at step 1")
+	says(cmdline.ExitConflict, "rollout approve --step 2", "is at step 1")
 	s.muster("group", "create", "production")
-	says(exitConflict, "promote --from default --to production --yes", "is in rollout 2, which may still be reverted")
+	says(cmdline.ExitConflict, "promote --from default --to production --yes", "is in rollout 2, which may still be reverted")
 
 	// A repeated command changes nothing, but waits for the rollout of the first. An unrelated one does not.
 	s.write("ann.yaml", withACredential)
@@ -50,12 +52,12 @@ func TestRollout_CommandsSayWhatTheyDo(t *testing.T) {
 	// The files equal the candidate, so --now must keep both its change and its deletion.
 	s.write("extra.yaml", "routes: [{name: extra, uris: [/extra], plugins: {mocking: {response_example: x}}}]\n")
 	s.muster("apply", "extra.yaml", "--rollout", "none")
-	says(exitInvalid, "sync c.yaml --rollout site=3:1h", "site=3:1h")
-	says(exitInvalid, "delete route/extra --now", "--now --yes")
+	says(cmdline.ExitInvalid, "sync c.yaml --rollout site=3:1h", "site=3:1h")
+	says(cmdline.ExitInvalid, "delete route/extra --now", "--now --yes")
 	says(0, "sync c.yaml --yes", "started")
 	says(0, "sync c.yaml --yes --now --wait", "has ended")
 	s.serves("cccc")
-	s.fails(exitNotFound, "get", "route/extra")
+	s.fails(cmdline.ExitNotFound, "get", "route/extra")
 
 	// A transition between the comparison and the commit, here during the confirmation, does not fail --now.
 	s.muster("apply", "extra.yaml", "--rollout", "none")

@@ -28,7 +28,7 @@ func (c *client) rolloutNamer(ctx context.Context) func(r *musterv1.Rollout, tex
 			if _, asked := called[key]; err == nil && !asked && len(called) < most {
 				called[key] = ""
 				for _, revision := range []uint64{r.GetId(), max(r.GetId(), 1) - 1} { // the candidate, then what it deleted
-					if resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.group, Key: key.Proto(), Revision: revision}); err == nil {
+					if resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.Group, Key: key.Proto(), Revision: revision}); err == nil {
 						called.Learn(resp.GetResource().GetResource())
 						break
 					}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -40,9 +41,9 @@ func TestRollout_NowDeletesWhatOnlyTheStableSideHas(t *testing.T) {
 	for _, command := range []string{"delete route/ours --now", "sync none.yaml --selector team=a --now"} {
 		s.muster("apply", "teams.yaml", "--now")
 		s.says(0, "delete route/ours route/theirs --yes"+oneCanary, "started")
-		s.says(exitInvalid, command, "delete 1 resource")
+		s.says(cmdline.ExitInvalid, command, "delete 1 resource")
 		s.says(0, command+" --yes", "route/ours deleted")
-		s.says(exitNotFound, "get route/ours", "")
+		s.says(cmdline.ExitNotFound, "get route/ours", "")
 		s.says(0, "get route/theirs", "")
 	}
 }
@@ -55,9 +56,9 @@ func TestRollout_StatusAndAuditTellOfEarlierOnes(t *testing.T) {
 	s.muster("apply", "b.yaml", "--now", "-m", "cannot wait")
 	s.says(0, "apply c.yaml"+oneCanary, "rollout 4 started")
 	s.says(0, "rollout status 2", "r3: cannot wait")
-	s.says(exitReverted, "rollout status 2 --watch", "muster rollout status 2 -g default")
-	s.says(exitNotFound, "rollout status 3", "has no rollout 3")
-	s.says(exitInvalid, "rollout status 0", "is not the id of a rollout")
+	s.says(cmdline.ExitReverted, "rollout status 2 --watch", "muster rollout status 2 -g default")
+	s.says(cmdline.ExitNotFound, "rollout status 3", "has no rollout 3")
+	s.says(cmdline.ExitInvalid, "rollout status 0", "is not the id of a rollout")
 	s.muster("rollback", "--to", "r1", "--yes")
 	if !t.Failed() {
 		s.shows("audit", "started rollout 2 with the plan site=0:approve", "aborted rollout 2: cannot wait; updated route/", "aborted rollout 4")
@@ -78,7 +79,7 @@ func TestRollout_ARepeatedCommandKnowsThatItsChangeIsStaged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.close()
+	defer c.Close()
 	repeated := &musterv1.CommitResponse{Revision: 2, Changes: []*musterv1.ResourceChange{
 		{Key: resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: "b"}.Proto(), Result: musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED},
 	}}

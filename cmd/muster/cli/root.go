@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
 )
 
@@ -20,12 +21,12 @@ func Run(ctx context.Context, args []string, env Env) int {
 	root.SetErr(env.Stderr)
 	err := root.ExecuteContext(ctx)
 	if err == nil {
-		return exitOK
+		return cmdline.ExitOK
 	}
-	return a.report(ctx, err)
+	return a.Report(ctx, err)
 }
 
-func rootCommand(a *app, ingress func(context.Context, IngressConfig) error) *cobra.Command {
+func rootCommand(a *cmdline.App, ingress func(context.Context, IngressConfig) error) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "muster",
 		Short: "A control plane for fleets of API gateways",
@@ -35,25 +36,25 @@ xDS and pushes each change to every data plane of the group.
 Start here:  muster dev`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		Args:          noArgs,
+		Args:          cmdline.NoArgs,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 
-		PersistentPreRun: func(cmd *cobra.Command, _ []string) { a.command = cmd.CommandPath() },
+		PersistentPreRun: func(cmd *cobra.Command, _ []string) { a.Command = cmd.CommandPath() },
 		Version:          readBuildVersion().String(),
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		// In `muster aply -f x` the flag is unknown only because the command is.
 		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
-			return noArgs(cmd, words)
+			return cmdline.NoArgs(cmd, words)
 		}
-		return &usageError{err: err, try: cmd.CommandPath() + " --help"}
+		return &cmdline.UsageError{Err: err, Try: cmd.CommandPath() + " --help"}
 	})
 	pf := root.PersistentFlags()
 	a.AddFlags(pf)
-	pf.BoolVar(&a.insecure, "insecure", false, "allow plaintext to an address that is not loopback")
-	_ = root.RegisterFlagCompletionFunc("context", completeContexts(a.env))
-	pf.DurationVar(&a.requestTimeout, "request-timeout", failover.DefaultTimeout, "time limit for one request, including retries")
+	pf.BoolVar(&a.Insecure, "insecure", false, "allow plaintext to an address that is not loopback")
+	_ = root.RegisterFlagCompletionFunc("context", completeContexts(a.Env))
+	pf.DurationVar(&a.RequestTimeout, "request-timeout", failover.DefaultTimeout, "time limit for one request, including retries")
 
 	root.AddGroup(
 		&cobra.Group{ID: "run", Title: "Run:"},
@@ -75,7 +76,7 @@ Start here:  muster dev`,
 	add("local", lintCommand(a), convertCommand(a), explainCommand(a), pluginCommand(a), contextCommand(a), loginCommand(a), logoutCommand(a), versionCommand(a))
 	root.AddCommand(chartCommand(a))
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		return pflag.NormalizedName(newName(name))
+		return pflag.NormalizedName(cmdline.NewName(name))
 	})
 	root.SetHelpCommandGroupID("local")
 	root.SetCompletionCommandGroupID("local")

@@ -6,10 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func clusterRotateKeyCommand(a *app) *cobra.Command {
+func clusterRotateKeyCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rotate-at-rest-key [ID...]",
 		Short: "Encrypt the servers' data directories with new keys",
@@ -23,10 +24,10 @@ command or "muster cluster status" says that it can be removed.`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: completePeers(a),
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		c.preferLed(cmd.Context())
-		resp, err := c.cluster.RotateAtRestKey(cmd.Context(), &musterv1.RotateAtRestKeyRequest{Ids: args})
+		resp, err := c.Cluster.RotateAtRestKey(cmd.Context(), &musterv1.RotateAtRestKeyRequest{Ids: args})
 		if err != nil {
 			return err
 		}
@@ -36,21 +37,21 @@ command or "muster cluster status" says that it can be removed.`,
 				failed = append(failed, one.GetId())
 			}
 		}
-		err = a.print(resp, func(t *table) {
+		err = a.Print(resp, func(t *cmdline.Table) {
 			for _, one := range resp.GetServers() {
 				switch {
 				case one.GetError() != "":
-					t.text("server/%s failed: %s", one.GetId(), one.GetError())
+					t.Text("server/%s failed: %s", one.GetId(), one.GetError())
 				case !rotated(one):
-					t.text("server/%s has no new key: add one above the old one in its at_rest_key_file", one.GetId())
+					t.Text("server/%s has no new key: add one above the old one in its at_rest_key_file", one.GetId())
 				default:
-					t.text("server/%s uses the key %s", one.GetId(), describeKey(one.GetKey()))
+					t.Text("server/%s uses the key %s", one.GetId(), describeKey(one.GetKey()))
 				}
 			}
 		})
 		if err == nil && len(failed) > 0 {
 			ids := strings.Join(failed, " ")
-			return &failure{err: fmt.Errorf("the key was not rotated on: %s", ids), code: exitConflict, try: cmd.CommandPath() + " " + ids}
+			return &cmdline.Failure{Err: fmt.Errorf("the key was not rotated on: %s", ids), Code: cmdline.ExitConflict, Try: cmd.CommandPath() + " " + ids}
 		}
 		return err
 	})
@@ -64,7 +65,7 @@ func rotated(r *musterv1.AtRestKeyRotation) bool {
 
 func describeKey(k *musterv1.AtRestKeyStatus) string {
 	text := fmt.Sprintf("%.62s", k.GetPublicKey()) // a post-quantum key has about 2,000 characters
-	switch old := plural(int(k.GetOldKeys()), "old key"); {
+	switch old := cmdline.Plural(int(k.GetOldKeys()), "old key"); {
 	case k.GetOldKeysNeeded():
 		text += fmt.Sprintf("; %s still needed: run muster cluster rotate-at-rest-key", old)
 	case k.GetOldKeys() > 0:

@@ -3,6 +3,8 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 func TestCluster_RotateAtRestKey(t *testing.T) {
@@ -17,9 +19,9 @@ func TestCluster_RotateAtRestKey(t *testing.T) {
 	if key, _, _ = strings.Cut(key, "\n"); key == "" || !strings.Contains(out, key) {
 		t.Errorf("the status has the key %q after\n%s", key, out)
 	}
-	c.fails(exitNotFound, "cluster", "rotate-at-rest-key", "z")
+	c.fails(cmdline.ExitNotFound, "cluster", "rotate-at-rest-key", "z")
 	c.members["c"].stop()
-	if said := c.fails(exitConflict, "cluster", "rotate-at-rest-key"); !strings.Contains(said, "not rotated on: c") {
+	if said := c.fails(cmdline.ExitConflict, "cluster", "rotate-at-rest-key"); !strings.Contains(said, "not rotated on: c") {
 		t.Errorf("with a stopped server:\n%s", said)
 	}
 }

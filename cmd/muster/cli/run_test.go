@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -181,7 +182,7 @@ func TestDev_BannerHasWorkingCommands(t *testing.T) {
 		t.Errorf("dp status: %d\n%s%s", code, out, said)
 	}
 	// The same ports once more: it says which number to try.
-	if code, _, said := run(t, dir, nil, "dev", "--data-dir", "other", "--listen-offset", strconv.Itoa(offset)); code != exitConflict || !strings.Contains(said, "Try: muster dev --listen-offset") {
+	if code, _, said := run(t, dir, nil, "dev", "--data-dir", "other", "--listen-offset", strconv.Itoa(offset)); code != cmdline.ExitConflict || !strings.Contains(said, "Try: muster dev --listen-offset") {
 		t.Errorf("a second dev on the same ports: %d\n%s", code, said)
 	}
 	if code := stop(); code != 0 {
@@ -283,7 +284,7 @@ func editDuringAChange(t *testing.T, restore bool, revision string) {
 	if err := os.WriteFile(filepath.Join(dir, "close"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-edited; got.code != exitConflict || !strings.Contains(got.said, "consumer/a was changed by alice at "+revision+" while you edited it") {
+	if got := <-edited; got.code != cmdline.ExitConflict || !strings.Contains(got.said, "consumer/a was changed by alice at "+revision+" while you edited it") {
 		t.Errorf("edit: %d\n%s", got.code, got.said)
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/resource"
 )
@@ -23,21 +24,21 @@ func (s *scopeFlags) add(cmd *cobra.Command) {
 
 func (s *scopeFlags) parse() error {
 	var err error
-	if s.Labels, err = labelsOf(s.selector); err != nil {
+	if s.Labels, err = cmdline.ParseSelector(s.selector); err != nil {
 		return err
 	}
 	for _, pair := range s.selector {
 		if name, value, _ := strings.Cut(pair, "="); s.Labels[name] != value {
-			return usagef("--selector has two values for %s, but an object has only one", name)
+			return cmdline.Usagef("--selector has two values for %s, but an object has only one", name)
 		}
 	}
 	if s.TakeOver && len(s.Labels) == 0 {
-		return usagef("--take-over needs --selector")
+		return cmdline.Usagef("--take-over needs --selector")
 	}
 	for _, name := range s.kindNames {
 		kind, err := resource.ParseKind(name)
 		if err != nil {
-			return usagef("%v", err)
+			return cmdline.Usagef("%v", err)
 		}
 		s.Kinds = append(s.Kinds, kind)
 	}

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"path/filepath"
 
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/server"
-	"github.com/spf13/cobra"
 )
 
-func serverCommand(a *app) *cobra.Command {
+func serverCommand(a *cmdline.App) *cobra.Command {
 	var file string
 	settings := serverSettings()
 	cmd := &cobra.Command{
@@ -20,7 +22,7 @@ a flag takes precedence over the environment, and the environment over the file.
 config print" lists all settings.`,
 		Example: `  muster server --config /etc/muster/server.yaml
   muster server --server-id a --data-dir ./a --bootstrap --insecure`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	settingFlags(cmd, settings, &file)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -32,24 +34,24 @@ config print" lists all settings.`,
 		if err != nil {
 			return err
 		}
-		keeper, err := serverSVID(cmd.Context(), a.env, valuesOf(values)["spiffe_socket"], &cfg)
+		keeper, err := serverSVID(cmd.Context(), a.Env, valuesOf(values)["spiffe_socket"], &cfg)
 		if err != nil {
 			return err
 		}
 		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
 		srv, err := server.New(cfg)
 		if err != nil {
-			return &failure{err: err, code: exitInvalid, try: "muster config print --resolved"}
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: "muster config print --resolved"}
 		}
 		if err := keepFirstKey(a, cfg.KeysFile, firstKey); err != nil {
 			return errors.Join(err, srv.Close())
 		}
 		if _, authorities := join.Files(filepath.Join(cfg.DataDir, "tls")); firstKey != "" && !cfg.Insecure && !cfg.AdminTLS.Enabled() {
-			a.say("Certificates are signed by the cluster's built-in CA: trust it with --ca-file %s", authorities)
+			a.Say("Certificates are signed by the cluster's built-in CA: trust it with --ca-file %s", authorities)
 		}
-		a.say("Server %s: admin on %s, xDS on %s. Ctrl-C stops it.", cfg.ServerID, srv.AdminAddr(), srv.XDSAddr())
+		a.Say("Server %s: admin on %s, xDS on %s. Ctrl-C stops it.", cfg.ServerID, srv.AdminAddr(), srv.XDSAddr())
 		if err := renewing(cmd.Context(), keeper, srv.Run); err != nil {
-			return &failure{err: err, code: exitUnavailable}
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 		}
 		return nil
 	}

@@ -14,7 +14,7 @@ func (c *client) preferLed(ctx context.Context) { c.preferLedFrom(ctx, level.Fir
 
 // preferLedFrom is preferLed among the servers that have at least a level.
 func (c *client) preferLedFrom(ctx context.Context, need level.Level) {
-	servers := c.servers.Servers()
+	servers := c.Servers.Servers()
 	if len(servers) == 1 {
 		return
 	}
@@ -35,18 +35,18 @@ func (c *client) preferLedFrom(ctx context.Context, need level.Level) {
 		}
 	}
 	if best != nil {
-		c.servers.Select(best)
+		c.Servers.Select(best)
 	}
 }
 
 func (c *client) hasLevel(ctx context.Context, s *failover.Server, need level.Level) bool {
-	ctx, cancel := context.WithTimeout(ctx, min(failover.ResponseTimeout, c.app.requestTimeout))
+	ctx, cancel := context.WithTimeout(ctx, min(failover.ResponseTimeout, c.App.RequestTimeout))
 	defer cancel()
 	return failover.Require(ctx, s, need, "") == nil
 }
 
 func (c *client) statusAt(ctx context.Context, s *failover.Server) (*musterv1.GetClusterStatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, min(failover.ResponseTimeout, c.app.requestTimeout))
+	ctx, cancel := context.WithTimeout(ctx, min(failover.ResponseTimeout, c.App.RequestTimeout))
 	defer cancel()
 	return musterv1.NewClusterServiceClient(s).GetClusterStatus(ctx, &musterv1.GetClusterStatusRequest{})
 }

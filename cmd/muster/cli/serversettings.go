@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/manifest"
 	"github.com/musterhq/muster/raftstore"
@@ -133,24 +134,24 @@ func exactDuration(d time.Duration) string {
 
 // serverConfig turns resolved settings into a configuration. A new server gets a
 // first API key, which is returned and must be kept by keepFirstKey.
-func serverConfig(a *app, v settingValues) (cfg server.Config, firstKey string, err error) {
+func serverConfig(a *cmdline.App, v settingValues) (cfg server.Config, firstKey string, err error) {
 	if v["data_dir"] == "" || v["server_id"] == "" {
-		return server.Config{}, "", &usageError{err: fmt.Errorf("data_dir and server_id are required"), try: "muster config print"}
+		return server.Config{}, "", &cmdline.UsageError{Err: fmt.Errorf("data_dir and server_id are required"), Try: "muster config print"}
 	}
-	logger, err := a.newLogger(v["log_level"], v["log_format"])
+	logger, err := a.NewLogger(v["log_level"], v["log_format"])
 	if err != nil {
 		return server.Config{}, "", err
 	}
-	dir := a.env.path(v["data_dir"])
-	keys, keysFile, firstKey, err := readAPIKeys(v.file(a.env, "api_keys_file"), dir, v["join_token"] != "", v.bool("bootstrap"))
+	dir := a.Env.Path(v["data_dir"])
+	keys, keysFile, firstKey, err := readAPIKeys(v.file(a.Env, "api_keys_file"), dir, v["join_token"] != "", v.bool("bootstrap"))
 	if err != nil {
 		return server.Config{}, "", err
 	}
-	manifestKey, err := readManifestKey(v.file(a.env, "manifest_key_file"))
+	manifestKey, err := readManifestKey(v.file(a.Env, "manifest_key_file"))
 	if err != nil {
 		return server.Config{}, "", err
 	}
-	wrapper, err := atRestWrapper(a.env, v)
+	wrapper, err := atRestWrapper(a.Env, v)
 	if err != nil {
 		return server.Config{}, "", err
 	}
@@ -161,13 +162,13 @@ func serverConfig(a *app, v settingValues) (cfg server.Config, firstKey string, 
 	return server.Config{
 		Backups:       backups,
 		ManifestKey:   manifestKey,
-		AtRestKeyFile: v.file(a.env, "at_rest_key_file"),
+		AtRestKeyFile: v.file(a.Env, "at_rest_key_file"),
 		AtRestWrapper: wrapper,
-		SecretsFile:   v.file(a.env, "secrets_file"),
-		AuditFile:     v.file(a.env, "audit_file"),
+		SecretsFile:   v.file(a.Env, "secrets_file"),
+		AuditFile:     v.file(a.Env, "audit_file"),
 		ServerID:      v["server_id"],
 		DataDir:       dir,
-		Version:       a.version,
+		Version:       a.Version,
 		AdminAddr:     v["admin_addr"],
 		XDSAddr:       v["xds_addr"],
 		RaftAddr:      v["raft_addr"],
@@ -178,10 +179,10 @@ func serverConfig(a *app, v settingValues) (cfg server.Config, firstKey string, 
 		Bootstrap:     v.bool("bootstrap"),
 		Keys:          keys,
 		KeysFile:      keysFile,
-		OIDCFile:      v.file(a.env, "oidc_file"),
-		AdminTLS:      auth.TLSFiles{CertFile: v.file(a.env, "admin_tls_cert_file"), KeyFile: v.file(a.env, "admin_tls_key_file"), ClientCAFile: v.file(a.env, "admin_tls_client_ca_file")},
-		XDSTLS:        auth.TLSFiles{CertFile: v.file(a.env, "xds_tls_cert_file"), KeyFile: v.file(a.env, "xds_tls_key_file"), ClientCAFile: v.file(a.env, "xds_tls_client_ca_file")},
-		RaftTLS:       raftstore.TLSFiles{CertFile: v.file(a.env, "raft_tls_cert_file"), KeyFile: v.file(a.env, "raft_tls_key_file"), CAFile: v.file(a.env, "raft_tls_ca_file")},
+		OIDCFile:      v.file(a.Env, "oidc_file"),
+		AdminTLS:      auth.TLSFiles{CertFile: v.file(a.Env, "admin_tls_cert_file"), KeyFile: v.file(a.Env, "admin_tls_key_file"), ClientCAFile: v.file(a.Env, "admin_tls_client_ca_file")},
+		XDSTLS:        auth.TLSFiles{CertFile: v.file(a.Env, "xds_tls_cert_file"), KeyFile: v.file(a.Env, "xds_tls_key_file"), ClientCAFile: v.file(a.Env, "xds_tls_client_ca_file")},
+		RaftTLS:       raftstore.TLSFiles{CertFile: v.file(a.Env, "raft_tls_cert_file"), KeyFile: v.file(a.Env, "raft_tls_key_file"), CAFile: v.file(a.Env, "raft_tls_ca_file")},
 		TrustDomain:   v["trust_domain"],
 		Insecure:      v.bool("insecure"),
 		XDSAdvertise:  v["xds_advertise"],
@@ -227,14 +228,14 @@ func serverConfig(a *app, v settingValues) (cfg server.Config, firstKey string, 
 			TTL:     v.duration("xds_ttl"),
 			Ack:     v.duration("xds_ack"),
 		},
-		AuthorityCertFile:   v.file(a.env, "authority_cert_file"),
-		AuthorityKeyFile:    v.file(a.env, "authority_key_file"),
+		AuthorityCertFile:   v.file(a.Env, "authority_cert_file"),
+		AuthorityKeyFile:    v.file(a.Env, "authority_key_file"),
 		CertificateLifetime: v.duration("certificate_lifetime"),
 		ShutdownGrace:       v.duration("shutdown_grace"),
 		Logger:              logger,
 
 		AuditOTLP:            v["audit_otlp_url"],
-		AuditOTLPHeadersFile: v.file(a.env, "audit_otlp_headers_file"),
+		AuditOTLPHeadersFile: v.file(a.Env, "audit_otlp_headers_file"),
 	}, firstKey, nil
 }
 
@@ -245,8 +246,8 @@ func readAPIKeys(named, dir string, joins, founds bool) (keys *auth.Keys, file, 
 	if named != "" {
 		list, err := auth.ReadKeys(named)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, "", "", &usageError{err: fmt.Errorf("api_keys_file: %s does not exist", named),
-				try: "the file of another server; or no api_keys_file, which creates one in data_dir"}
+			return nil, "", "", &cmdline.UsageError{Err: fmt.Errorf("api_keys_file: %s does not exist", named),
+				Try: "the file of another server; or no api_keys_file, which creates one in data_dir"}
 		}
 		return auth.NewKeys(list...), named, "", err
 	}
@@ -264,14 +265,14 @@ func readAPIKeys(named, dir string, joins, founds bool) (keys *auth.Keys, file, 
 
 // keepFirstKey writes and prints the first key, once the start can no longer fail: the key is
 // printed only once.
-func keepFirstKey(a *app, file, secret string) error {
+func keepFirstKey(a *cmdline.App, file, secret string) error {
 	if secret == "" {
 		return nil
 	}
 	if err := auth.WriteKeys(file, []auth.Key{auth.NewKey("admin", auth.RoleAdmin, secret)}); err != nil {
 		return err
 	}
-	a.say("The first API key, shown once and stored only as a hash in %s:\n  %s", file, secret)
+	a.Say("The first API key, shown once and stored only as a hash in %s:\n  %s", file, secret)
 	return nil
 }
 
@@ -286,15 +287,15 @@ func readManifestKey(file string) (ed25519.PrivateKey, error) {
 	}
 	key, err := manifest.ParsePrivateKey(text)
 	if err != nil {
-		return nil, usagef("%s: %s", file, err)
+		return nil, cmdline.Usagef("%s: %s", file, err)
 	}
 	return key, nil
 }
 
 // file is where the file lies that a setting names; empty stays empty.
-func (v settingValues) file(env environment, key string) string {
+func (v settingValues) file(env cmdline.Env, key string) string {
 	if v[key] == "" {
 		return ""
 	}
-	return env.path(v[key])
+	return env.Path(v[key])
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -182,9 +183,9 @@ func usageBySection(cmd *cobra.Command, settings []setting) error {
 }
 
 // resolve merges file, environment and flags. It returns the values even with an error.
-func resolve(env environment, cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
+func resolve(env cmdline.Env, cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
 	if file == "" {
-		file = env.getenv("MUSTER_CONFIG")
+		file = env.Getenv("MUSTER_CONFIG")
 	}
 	fromFile, err := readSettings(env, file, settings, cmd.CommandPath()+" --help")
 	out := make([]resolved, 0, len(settings))
@@ -200,7 +201,7 @@ func resolve(env environment, cmd *cobra.Command, settings []setting, file strin
 			r.Value, r.Source = f.Value.String(), "--"+s.flag()
 		}
 		if wrong := s.check(r.Value); wrong != nil && err == nil {
-			err = usagef("%s (from %s)", wrong, r.Source)
+			err = cmdline.Usagef("%s (from %s)", wrong, r.Source)
 		}
 		out = append(out, r)
 	}
@@ -208,11 +209,11 @@ func resolve(env environment, cmd *cobra.Command, settings []setting, file strin
 }
 
 // readSettings reads a file strictly: an unknown key is an error with its place.
-func readSettings(env environment, file string, settings []setting, help string) (map[string]string, error) {
+func readSettings(env cmdline.Env, file string, settings []setting, help string) (map[string]string, error) {
 	if file == "" {
 		return nil, nil
 	}
-	f, err := os.Open(env.path(file))
+	f, err := os.Open(env.Path(file))
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
@@ -223,13 +224,13 @@ func readSettings(env environment, file string, settings []setting, help string)
 	}
 	read, problems := resource.DecodeSettings(file, data)
 	if len(problems) > 0 {
-		return nil, usagef("%s", problems)
+		return nil, cmdline.Usagef("%s", problems)
 	}
 	values := make(map[string]string, len(read))
 	for _, given := range read {
-		key := newName(given.Key)
+		key := cmdline.NewName(given.Key)
 		if err == nil && !slices.ContainsFunc(settings, func(s setting) bool { return s.key == key }) {
-			err = &usageError{err: fmt.Errorf("%s:%d: unknown setting %q", file, given.Line, given.Key), try: help}
+			err = &cmdline.UsageError{Err: fmt.Errorf("%s:%d: unknown setting %q", file, given.Line, given.Key), Try: help}
 		}
 		if _, set := values[key]; !set || key == given.Key {
 			values[key] = given.Value
@@ -238,18 +239,18 @@ func readSettings(env environment, file string, settings []setting, help string)
 	return values, err
 }
 
-func configCommand(a *app) *cobra.Command {
+func configCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
 		Short: "Show the configuration of a server",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(configPrintCommand(a))
 	return cmd
 }
 
-func configPrintCommand(a *app) *cobra.Command {
+func configPrintCommand(a *cmdline.App) *cobra.Command {
 	var file string
 	var merged bool
 	settings := serverSettings()
@@ -263,22 +264,22 @@ not shown.`,
 		Example: `  muster config print > muster.yaml
   muster config print --resolved --config muster.yaml
   muster config print --resolved -o json`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	settingFlags(cmd, settings, &file)
 	cmd.Flags().BoolVar(&merged, "resolved", false, "print the values in effect and their sources")
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !merged {
 			for _, s := range settings {
 				if s.section != "" {
-					fmt.Fprintf(a.env.Stdout, "## %s\n\n", s.section)
+					fmt.Fprintf(a.Env.Stdout, "## %s\n\n", s.section)
 				}
-				fmt.Fprintf(a.env.Stdout, "# %s\n# env %s, flag --%s\n#%s: %s\n\n", s.help, s.env(), s.flag(), s.key, yamlScalar(s.fallback))
+				fmt.Fprintf(a.Env.Stdout, "# %s\n# env %s, flag --%s\n#%s: %s\n\n", s.help, s.env(), s.flag(), s.key, yamlScalar(s.fallback))
 			}
 			return nil
 		}
-		values, err := resolve(a.env, cmd, settings, file)
+		values, err := resolve(a.Env, cmd, settings, file)
 		if err != nil {
 			return err
 		}
@@ -287,10 +288,10 @@ not shown.`,
 				values[i].Value = "***"
 			}
 		}
-		return a.print(values, func(t *table) {
-			t.header("SETTING", "VALUE", "FROM")
+		return a.Print(values, func(t *cmdline.Table) {
+			t.Header("SETTING", "VALUE", "FROM")
 			for _, v := range values {
-				t.row(v.Key, orDash(v.Value), v.Source)
+				t.Row(v.Key, cmdline.OrDash(v.Value), v.Source)
 			}
 		})
 	}

@@ -13,6 +13,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/level"
@@ -20,13 +23,12 @@ import (
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/atrest"
 	"github.com/musterhq/muster/raftstore/state"
-	"github.com/spf13/cobra"
 )
 
 // snapshotChunk is the size of the chunks of a snapshot, in bytes.
 const snapshotChunk = 256 << 10
 
-func snapshotCommand(a *app) *cobra.Command {
+func snapshotCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
 		Short: "Back up and restore the whole cluster",
@@ -34,14 +36,14 @@ func snapshotCommand(a *app) *cobra.Command {
 history, private keys and credentials, the hashes of API keys, and the key of the cluster's
 CA: encrypt it when you save it. It does not include the servers' own settings, certificates
 and key files.`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(snapshotSaveCommand(a), snapshotInspectCommand(a), snapshotRestoreCommand(a))
 	return cmd
 }
 
-func snapshotSaveCommand(a *app) *cobra.Command {
+func snapshotSaveCommand(a *cmdline.App) *cobra.Command {
 	var overwrite, stale bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
@@ -57,16 +59,16 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 		Example: `  muster snapshot save muster.snap
   muster snapshot save /backup/muster-$(date +%F).snap --recipient age1...
   muster snapshot save - --passphrase-file phrase.txt > muster.snap`,
-		Args: exactArgs("FILE"),
+		Args: cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
 	cmd.Flags().BoolVar(&stale, "stale", false, "save what the responding server has, without a quorum")
-	givenKeys := snapshotKeyFlags(a.env, cmd, true)
-	a.outputFlag(cmd)
+	givenKeys := snapshotKeyFlags(a.Env, cmd, true)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
-		if name == "-" && a.env.StdoutTTY {
-			return &usageError{err: errors.New("will not write a snapshot to a terminal"), try: "muster snapshot save FILE"}
+		if name == "-" && a.Env.StdoutTTY {
+			return &cmdline.UsageError{Err: errors.New("will not write a snapshot to a terminal"), Try: "muster snapshot save FILE"}
 		}
 		keys, err := givenKeys()
 		if err != nil {
@@ -76,30 +78,30 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		c.stale = stale
 		if name == "-" {
 			var info *musterv1.SnapshotInfo
-			out := &countingWriter{w: a.env.Stdout}
+			out := &countingWriter{w: a.Env.Stdout}
 			err := c.saveFrom(cmd.Context(), func(s *snapshotStream) (err error) {
 				info, _, err = s.encryptTo(out, keys)
 				if out.n > 0 && (failover.Retriable(err) || errors.Is(err, failover.ErrSilent)) {
 					// Written output cannot be taken back, so there is no retry.
-					err = &failure{err: fmt.Errorf("the snapshot was truncated after %d bytes: %s", out.n, message(err)), code: exitUnavailable}
+					err = &cmdline.Failure{Err: fmt.Errorf("the snapshot was truncated after %d bytes: %s", out.n, cmdline.Message(err)), Code: cmdline.ExitUnavailable}
 				}
 				return err
 			})
 			if err != nil {
 				return err
 			}
-			a.say("Saved %s.", describeSnapshot(info))
+			a.Say("Saved %s.", describeSnapshot(info))
 			sayInClear(a, keys != nil)
 			return nil
 		}
-		path := a.env.path(name)
+		path := a.Env.Path(name)
 		if !overwrite {
 			if _, err := os.Lstat(path); err == nil {
-				return &failure{err: fmt.Errorf("%s exists", name), code: exitConflict, try: "muster snapshot save " + shellQuote(name) + " --overwrite"}
+				return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "muster snapshot save " + cmdline.ShellQuote(name) + " --overwrite"}
 			}
 		}
 		info, err := c.saveFile(cmd.Context(), path, keys)
@@ -107,8 +109,8 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 			return err
 		}
 		sayInClear(a, keys != nil)
-		return a.print(info, func(t *table) {
-			t.text("saved %s to %s", describeSnapshot(info), name)
+		return a.Print(info, func(t *cmdline.Table) {
+			t.Text("saved %s to %s", describeSnapshot(info), name)
 		})
 	}
 	return cmd
@@ -167,7 +169,7 @@ func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) error {
 	sum := sha256.New()
 	plain = io.TeeReader(plain, sum)
 	if _, err := raftstore.InspectSnapshot(plain); err != nil && !errors.Is(err, state.ErrNewer) {
-		return &failure{err: fmt.Errorf("the written file: %w", err), code: exitInvalid}
+		return &cmdline.Failure{Err: fmt.Errorf("the written file: %w", err), Code: cmdline.ExitInvalid}
 	}
 	if _, err := io.Copy(io.Discard, plain); err != nil {
 		return fmt.Errorf("read the written file: %w", err)
@@ -178,24 +180,24 @@ func verifySaved(file io.Reader, keys *atrest.Keys, received []byte) error {
 	return nil
 }
 
-func snapshotInspectCommand(a *app) *cobra.Command {
+func snapshotInspectCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
 		Short: "Check a snapshot file and list its contents",
 		Long: `Check a whole snapshot file, or stdin with -, and list its groups with their revisions and
 last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 		Example: "  muster snapshot inspect muster.snap\n  muster snapshot inspect muster.snap --identity-file backup.key",
-		Args:    exactArgs("FILE"),
+		Args:    cmdline.ExactArgs("FILE"),
 	}
 	compile := cmd.Flags().Bool("compile", false, "compile every group with this version, list the objects that it would not serve, and exit with 7 if there are any")
-	a.outputFlag(cmd)
-	givenKeys := snapshotKeyFlags(a.env, cmd, false)
+	a.OutputFlag(cmd)
+	givenKeys := snapshotKeyFlags(a.Env, cmd, false)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		keys, err := givenKeys()
 		if err != nil {
 			return err
 		}
-		file, err := openSnapshot(a.env, args[0])
+		file, err := openSnapshot(a.Env, args[0])
 		if err != nil {
 			return err
 		}
@@ -209,32 +211,32 @@ last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
 		}
 		kept, groups, err := raftstore.InspectGroups(plain)
 		if err != nil {
-			return &failure{err: fmt.Errorf("%s: %w", args[0], err), code: exitInvalid}
+			return &cmdline.Failure{Err: fmt.Errorf("%s: %w", args[0], err), Code: cmdline.ExitInvalid}
 		}
 		sayInClear(a, encrypted)
 		info := snapshotInfo(kept)
 		info.Contents = groups
-		return a.print(info, func(t *table) {
-			t.row("epoch", strconv.FormatUint(info.GetEpoch(), 10))
-			t.row("log index", fmt.Sprintf("%d (term %d)", info.GetIndex(), info.GetTerm()))
-			t.row("groups", strconv.FormatUint(info.GetGroups(), 10))
-			t.row("resources", strconv.FormatUint(info.GetResources(), 10))
-			t.row("size", byteSize(info.GetBytes()))
-			t.row("checksum", hex.EncodeToString(info.GetChecksum()))
+		return a.Print(info, func(t *cmdline.Table) {
+			t.Row("epoch", strconv.FormatUint(info.GetEpoch(), 10))
+			t.Row("log index", fmt.Sprintf("%d (term %d)", info.GetIndex(), info.GetTerm()))
+			t.Row("groups", strconv.FormatUint(info.GetGroups(), 10))
+			t.Row("resources", strconv.FormatUint(info.GetResources(), 10))
+			t.Row("size", byteSize(info.GetBytes()))
+			t.Row("checksum", hex.EncodeToString(info.GetChecksum()))
 			if info.GetStale() {
-				t.row("stale", "possibly: it was saved without a quorum")
+				t.Row("stale", "possibly: it was saved without a quorum")
 			}
-			t.text("")
-			t.header("ID", "NAME", "REVISION", "RESOURCES", "LAST CHANGE")
+			t.Text("")
+			t.Header("ID", "NAME", "REVISION", "RESOURCES", "LAST CHANGE")
 			for _, g := range info.GetContents() {
-				t.row(g.GetId(), g.GetName(), rev(g.GetRevision()), strconv.FormatUint(g.GetResources(), 10), g.GetUpdatedAt().AsTime().Format(time.RFC3339))
+				t.Row(g.GetId(), g.GetName(), rev(g.GetRevision()), strconv.FormatUint(g.GetResources(), 10), g.GetUpdatedAt().AsTime().Format(time.RFC3339))
 			}
 		})
 	}
 	return cmd
 }
 
-func snapshotRestoreCommand(a *app) *cobra.Command {
+func snapshotRestoreCommand(a *cmdline.App) *cobra.Command {
 	var yes bool
 	var minEpoch uint64
 	cmd := &cobra.Command{
@@ -250,22 +252,22 @@ The original cluster keeps its current CA, API keys, join tokens and revocations
 adds those of the snapshot to its own, and cannot know what was revoked after the snapshot.`,
 		Example: `  muster snapshot restore muster.snap
   muster snapshot restore - --yes --passphrase-file phrase.txt < muster.snap`,
-		Args: exactArgs("FILE"),
+		Args: cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().Uint64Var(&minEpoch, "min-epoch", 0, "raise the epoch to at least this, for data planes that are ahead")
-	givenKeys := snapshotKeyFlags(a.env, cmd, false)
-	a.outputFlag(cmd)
+	givenKeys := snapshotKeyFlags(a.Env, cmd, false)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
 		if name == "-" && !yes {
-			return &usageError{err: errors.New("cannot both read the snapshot and ask on stdin"), try: "muster snapshot restore - --yes"}
+			return &cmdline.UsageError{Err: errors.New("cannot both read the snapshot and ask on stdin"), Try: "muster snapshot restore - --yes"}
 		}
 		keys, err := givenKeys()
 		if err != nil {
 			return err
 		}
-		file, err := openSnapshot(a.env, name)
+		file, err := openSnapshot(a.Env, name)
 		if err != nil {
 			return err
 		}
@@ -285,10 +287,10 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		// The stream below is not repeated, so it must start at a server that can serve it.
 		c.preferLed(cmd.Context())
-		now, err := c.cluster.GetClusterStatus(cmd.Context(), &musterv1.GetClusterStatusRequest{})
+		now, err := c.Cluster.GetClusterStatus(cmd.Context(), &musterv1.GetClusterStatusRequest{})
 		if err != nil {
 			return err
 		}
@@ -297,8 +299,8 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 				return err
 			}
 		}
-		action := fmt.Sprintf("replace the whole state of the cluster at %s (epoch %d, %s) with %s", c.target, now.GetEpoch(), plural(int(now.GetGroups()), "group"), describeSnapshot(snapshotInfo(kept)))
-		if err := a.confirm(yes, action, "restore", "muster snapshot restore "+shellQuote(name)); err != nil {
+		action := fmt.Sprintf("replace the whole state of the cluster at %s (epoch %d, %s) with %s", c.Target, now.GetEpoch(), cmdline.Plural(int(now.GetGroups()), "group"), describeSnapshot(snapshotInfo(kept)))
+		if err := a.Confirm(yes, action, "restore", "muster snapshot restore "+cmdline.ShellQuote(name)); err != nil {
 			return err
 		}
 		if _, err := file.(io.Seeker).Seek(0, io.SeekStart); err != nil {
@@ -312,8 +314,8 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 		if err != nil {
 			return err
 		}
-		return a.print(info, func(t *table) {
-			t.text("restored %s, %s; the epoch is now %d", plural(int(info.GetGroups()), "group"), plural(int(info.GetResources()), "resource"), info.GetEpoch())
+		return a.Print(info, func(t *cmdline.Table) {
+			t.Text("restored %s, %s; the epoch is now %d", cmdline.Plural(int(info.GetGroups()), "group"), cmdline.Plural(int(info.GetResources()), "resource"), info.GetEpoch())
 		})
 	}
 	return cmd
@@ -322,9 +324,9 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 // restore streams a snapshot to the server, without retries: a second restore would undo writes
 // after the first.
 func (c *client) restore(ctx context.Context, r io.Reader, minEpoch uint64) (*musterv1.SnapshotInfo, error) {
-	stream, err := c.cluster.RestoreSnapshot(ctx)
+	stream, err := c.Cluster.RestoreSnapshot(ctx)
 	if err != nil {
-		return nil, c.servers.Unavailable(err)
+		return nil, c.Servers.Unavailable(err)
 	}
 	chunk := make([]byte, snapshotChunk)
 	for {
@@ -343,25 +345,25 @@ func (c *client) restore(ctx context.Context, r io.Reader, minEpoch uint64) (*mu
 	}
 	resp, err := stream.CloseAndRecv()
 	if failover.Retriable(err) && !failover.Responded(err) {
-		return nil, &failure{err: fmt.Errorf("%s: the connection was lost, and it is unknown whether the snapshot was restored: %s", c.target, message(err)),
-			code: exitUnavailable, try: "muster cluster status; a restore raises the epoch"}
+		return nil, &cmdline.Failure{Err: fmt.Errorf("%s: the connection was lost, and it is unknown whether the snapshot was restored: %s", c.Target, cmdline.Message(err)),
+			Code: cmdline.ExitUnavailable, Try: "muster cluster status; a restore raises the epoch"}
 	}
 	if err != nil {
 		return nil, err
 	}
 	for _, warning := range resp.GetWarnings() {
-		c.app.say("%s", warning)
+		c.App.Say("%s", warning)
 	}
 	return resp.GetInfo(), nil
 }
 
-func openSnapshot(env environment, name string) (io.ReadCloser, error) {
+func openSnapshot(env cmdline.Env, name string) (io.ReadCloser, error) {
 	if name == "-" {
 		return io.NopCloser(env.Stdin), nil
 	}
-	file, err := os.Open(env.path(name))
+	file, err := os.Open(env.Path(name))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &failure{err: fmt.Errorf("read snapshot: %w", err), code: exitNotFound}
+		return nil, &cmdline.Failure{Err: fmt.Errorf("read snapshot: %w", err), Code: cmdline.ExitNotFound}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
@@ -392,7 +394,7 @@ func inspect(name string, r io.Reader, keys *atrest.Keys) (raftstore.SnapshotInf
 	}
 	info, err := raftstore.InspectSnapshot(r)
 	if err != nil {
-		return info, &failure{err: fmt.Errorf("%s: %w", name, err), code: exitInvalid}
+		return info, &cmdline.Failure{Err: fmt.Errorf("%s: %w", name, err), Code: cmdline.ExitInvalid}
 	}
 	return info, nil
 }
@@ -405,7 +407,7 @@ func snapshotInfo(i raftstore.SnapshotInfo) *musterv1.SnapshotInfo {
 }
 
 func describeSnapshot(i *musterv1.SnapshotInfo) string {
-	text := fmt.Sprintf("%s, %s of epoch %d (%s)", plural(int(i.GetGroups()), "group"), plural(int(i.GetResources()), "resource"), i.GetEpoch(), byteSize(i.GetBytes()))
+	text := fmt.Sprintf("%s, %s of epoch %d (%s)", cmdline.Plural(int(i.GetGroups()), "group"), cmdline.Plural(int(i.GetResources()), "resource"), i.GetEpoch(), byteSize(i.GetBytes()))
 	if i.GetStale() {
 		text += ", possibly stale"
 	}

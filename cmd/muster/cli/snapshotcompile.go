@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
@@ -16,10 +17,10 @@ import (
 
 // compileSnapshot compiles every group of a decrypted snapshot and prints a report on each. It fails
 // if a server of this version would not serve an object as it is stored.
-func compileSnapshot(a *app, name string, plain io.Reader) error {
+func compileSnapshot(a *cmdline.App, name string, plain io.Reader) error {
 	st, err := raftstore.ReadSnapshot(plain)
 	if err != nil {
-		return &failure{err: fmt.Errorf("%s: %w", name, err), code: exitInvalid}
+		return &cmdline.Failure{Err: fmt.Errorf("%s: %w", name, err), Code: cmdline.ExitInvalid}
 	}
 	var reports []*musterv1.CompileReport
 	var lines []string
@@ -30,9 +31,9 @@ func compileSnapshot(a *app, name string, plain io.Reader) error {
 		reports, total = append(reports, r), total+int(r.GetTotal())
 		lines = append(lines, groupLines(g, r)...)
 	}
-	err = a.print(messages(reports), func(t *table) { t.text("%s", strings.Join(lines, "\n")) })
+	err = a.Print(cmdline.Messages(reports), func(t *cmdline.Table) { t.Text("%s", strings.Join(lines, "\n")) })
 	if err == nil && total > 0 {
-		return &failure{err: fmt.Errorf("this version cannot compile %s in %s", plural(total, "object"), name), code: exitTimeout}
+		return &cmdline.Failure{Err: fmt.Errorf("this version cannot compile %s in %s", cmdline.Plural(total, "object"), name), Code: cmdline.ExitTimeout}
 	}
 	return err
 }
@@ -53,11 +54,11 @@ func groupLines(g *state.Group, r *musterv1.CompileReport) []string {
 	head := fmt.Sprintf("group %s at %s: ", g.ID(), rev(g.Revision()))
 	switch {
 	case r.GetTotal() == 0:
-		return []string{head + plural(g.View().Len(), "resource") + ", no problem"}
+		return []string{head + cmdline.Plural(g.View().Len(), "resource") + ", no problem"}
 	case r.GetWithheld() != "":
 		head += "would not be published"
 	default:
-		head += plural(int(r.GetTotal()), "object") + " cannot be compiled"
+		head += cmdline.Plural(int(r.GetTotal()), "object") + " cannot be compiled"
 	}
 	called := apply.Names{}
 	for _, f := range r.GetFaults() {

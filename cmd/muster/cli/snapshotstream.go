@@ -26,17 +26,17 @@ type snapshotStream struct {
 // begin in time or breaks off.
 func (c *client) saveFrom(ctx context.Context, read func(*snapshotStream) error) error {
 	began, wait := time.Now(), failover.ResponseTimeout
-	return c.servers.Retry(ctx, func() error {
-		limit := c.app.requestTimeout - time.Since(began)
-		if len(c.servers.Servers()) > 1 {
+	return c.Servers.Retry(ctx, func() error {
+		limit := c.App.RequestTimeout - time.Since(began)
+		if len(c.Servers.Servers()) > 1 {
 			limit = min(limit, wait)
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		stream, err := c.beginSnapshot(ctx, cancel, limit)
 		if errors.Is(err, failover.ErrSilent) {
-			if time.Since(began) >= c.app.requestTimeout {
-				return c.servers.Timeout(c.app.requestTimeout)
+			if time.Since(began) >= c.App.RequestTimeout {
+				return c.Servers.Timeout(c.App.RequestTimeout)
 			}
 			wait *= 2
 		}
@@ -62,12 +62,12 @@ func (c *client) beginSnapshot(ctx context.Context, cancel context.CancelFunc, l
 	}
 	s := &snapshotStream{sum: sha256.New()}
 	err := within(limit, func() error {
-		stream, err := c.cluster.SaveSnapshot(ctx, &musterv1.SaveSnapshotRequest{Stale: c.stale})
+		stream, err := c.Cluster.SaveSnapshot(ctx, &musterv1.SaveSnapshotRequest{Stale: c.stale})
 		if err != nil {
 			return err
 		}
 		s.next = func() (resp *musterv1.SaveSnapshotResponse, err error) {
-			err = within(c.app.requestTimeout, func() error {
+			err = within(c.App.RequestTimeout, func() error {
 				resp, err = stream.Recv()
 				return err
 			})

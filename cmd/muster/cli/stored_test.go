@@ -13,6 +13,7 @@ import (
 	"filippo.io/age"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/resource"
@@ -76,7 +77,7 @@ consumers:
 	m.write("added.yaml", added)
 	for _, reveal := range []string{"--reveal-secrets=false", "--reveal-secrets"} {
 		m.write("dump.yaml", m.says(0, "", "dump", reveal))
-		m.says(exitInvalid, "", "lint", "dump.yaml")
+		m.says(cmdline.ExitInvalid, "", "lint", "dump.yaml")
 		m.says(0, "6 unchanged", "diff", "dump.yaml")
 		m.says(0, "6 resources unchanged", "apply", "dump.yaml", "--skip-invalid")
 		m.says(0, "route/new created", "sync", "dump.yaml", "added.yaml", "--wait")
@@ -92,7 +93,7 @@ consumers:
 			t.Fatalf("no %q in\n%s", from, dump)
 		}
 		m.write("changed.yaml", strings.Replace(dump, from, to, 1))
-		m.says(exitInvalid, "nothing was changed", "sync", "changed.yaml")
+		m.says(cmdline.ExitInvalid, "nothing was changed", "sync", "changed.yaml")
 	}
 }
 
@@ -111,8 +112,8 @@ consumers: [{username: ann, plugins: {key-auth: {key: "$env://ANN_KEY"}}}]`)
 			t.Fatal("dp status does not name the route")
 		}
 	}
-	m.says(exitTimeout, "consumer/ann is served without a plugin", "dp", "status", "--exit-code")
-	m.says(exitTimeout, closed, "dp", "status", "-A", "--exit-code", "-o", "json")
+	m.says(cmdline.ExitTimeout, "consumer/ann is served without a plugin", "dp", "status", "--exit-code")
+	m.says(cmdline.ExitTimeout, closed, "dp", "status", "-A", "--exit-code", "-o", "json")
 	m.says(0, closed, "wait", "--min-data-planes", "0", "--revision", "1")
 	m.write("dump.yaml", m.says(0, "", "dump"))
 	m.says(0, "4 resources unchanged", "sync", "dump.yaml", "--wait")
@@ -121,13 +122,13 @@ consumers: [{username: ann, plugins: {key-auth: {key: "$env://ANN_KEY"}}}]`)
 	m.must(err)
 	m.write("key", key.String())
 	m.says(0, "saved", "snapshot", "save", "key.snap", "--recipient", key.Recipient().String())
-	m.says(exitTimeout, closed, "snapshot", "inspect", "key.snap", "--compile", "--identity-file", "key")
+	m.says(cmdline.ExitTimeout, closed, "snapshot", "inspect", "key.snap", "--compile", "--identity-file", "key")
 	var reports []struct {
 		Group  string
 		Total  int
 		Faults []struct{ Effect string }
 	}
-	m.must(json.Unmarshal([]byte(m.says(exitTimeout, "", "snapshot", "inspect", "old.snap", "--compile", "-o", "json")), &reports))
+	m.must(json.Unmarshal([]byte(m.says(cmdline.ExitTimeout, "", "snapshot", "inspect", "old.snap", "--compile", "-o", "json")), &reports))
 	if len(reports) != 1 || reports[0].Group != "default" || reports[0].Total != 2 || reports[0].Faults[0].Effect != "responds with 503" {
 		t.Errorf("%+v", reports)
 	}
@@ -135,7 +136,7 @@ consumers: [{username: ann, plugins: {key-auth: {key: "$env://ANN_KEY"}}}]`)
 
 func TestStored_WithheldRevisionIsNamed(t *testing.T) {
 	m := restoreUnchecked(t, `global_rules: [{id: g, plugins: {new-auth: {}}}]`)
-	m.says(exitTimeout, "would not be published", "snapshot", "inspect", "old.snap", "--compile")
+	m.says(cmdline.ExitTimeout, "would not be published", "snapshot", "inspect", "old.snap", "--compile")
 	m.write("fixed.yaml", `global_rules: [{id: g, plugins: {key-auth: {}}}]`)
 	m.says(0, "global_rule/g updated", "apply", "fixed.yaml", "--wait")
 }
@@ -146,7 +147,7 @@ func TestShowFaults_AddsWarningsToJSON(t *testing.T) {
 		report.Faults = append(report.Faults, &musterv1.CompileFault{Object: &musterv1.ResourceKey{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}, Effect: "responds with 503", Reason: "why"})
 	}
 	dps := []*musterv1.DataPlane{{Group: "g"}, {Group: "other"}}
-	c := &client{connection: &connection{app: &app{output: "json", env: environment{Stderr: &bytes.Buffer{}}}}}
+	c := &client{Conn: &cmdline.Conn{App: &cmdline.App{Output: "json", Env: cmdline.Env{Stderr: &bytes.Buffer{}}}}}
 	c.showFaults(t.Context(), []*musterv1.CompileReport{report}, dps)
 	if w := dps[0].GetWarnings(); len(w) != 11 || w[0] != "route/r responds with 503: why" || w[10] != "40 more cannot be compiled" || len(dps[1].GetWarnings()) > 0 {
 		t.Errorf("%v", dps)

@@ -8,13 +8,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/plan"
 )
 
 // syncing is one use of the sync command.
 type syncing struct {
-	*app
+	*cmdline.App
 	input fileFlags
 	yes   bool
 	watch bool
@@ -25,8 +26,8 @@ type syncing struct {
 	reverted bool
 }
 
-func syncCommand(a *app) *cobra.Command {
-	s := &syncing{app: a}
+func syncCommand(a *cmdline.App) *cobra.Command {
+	s := &syncing{App: a}
 	cmd := &cobra.Command{
 		Use:   "sync FILE|DIR|- ...",
 		Short: "Make a group match the files exactly; deletes the rest",
@@ -64,8 +65,8 @@ deleting only at startup, and only on a terminal.`,
 	cmd.Flags().BoolVar(&s.watch, "watch", false, "watch the files until interrupted")
 	s.write.add(cmd)
 	s.write.addRollout(cmd, true)
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := s.scope.parse(); err != nil {
 			return err
@@ -102,11 +103,11 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 	if err := src.CheckDeclared(); err != nil {
 		return 0, err
 	}
-	c, err := connect(s.app)
+	c, err := connect(s.App)
 	if err != nil {
 		return 0, err
 	}
-	defer c.close()
+	defer c.Close()
 	if err := s.scope.Restrict(ctx, c, src, true); err != nil {
 		return 0, err
 	}
@@ -132,7 +133,7 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 	case len(d.Deletions) > 0 && !how.MayDelete:
 		return 0, apply.ErrNotYet
 	case len(d.Deletions) > 0:
-		if err := s.allowDeletions(c.group, src, d); err != nil {
+		if err := s.allowDeletions(c.Group, src, d); err != nil {
 			return 0, err
 		}
 	}
@@ -153,9 +154,9 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 		if resp.GetRevision() == d.Revision { // only the server could compare the secrets
 			return d.Revision, nil
 		}
-		s.say("Group %s differed from the files at %s.", c.group, rev(d.Revision))
+		s.Say("Group %s differed from the files at %s.", c.Group, rev(d.Revision))
 	}
-	if err := printChanges(s.app, c.group, resp, d.Names, s.write.dryRun); err != nil {
+	if err := printChanges(s.App, c.Group, resp, d.Names, s.write.dryRun); err != nil {
 		return 0, err
 	}
 	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
@@ -173,7 +174,7 @@ func (s *syncing) wasReverted(ctx context.Context, c *client, files string) (boo
 			return false, err
 		}
 		if r := resp.GetRollout(); r.GetEndedRevision() != 0 && c.outcome(ctx, r) != nil {
-			s.say("Not syncing again until the files change: %s.", c.outcome(ctx, r))
+			s.Say("Not syncing again until the files change: %s.", c.outcome(ctx, r))
 			s.reverted = true
 		}
 	}
@@ -190,16 +191,16 @@ func (s *syncing) allowDeletions(group string, src *apply.Source, d *apply.Diffe
 	if err := src.CheckDeletions(d); err != nil || s.write.dryRun {
 		return err
 	}
-	s.say("%s in group %s missing in the files:", plural(len(d.Deletions), "resource"), group)
+	s.Say("%s in group %s missing in the files:", cmdline.Plural(len(d.Deletions), "resource"), group)
 	for i, del := range d.Deletions {
 		if i == 20 {
-			s.say("  ... and %d more", len(d.Deletions)-i)
+			s.Say("  ... and %d more", len(d.Deletions)-i)
 			break
 		}
-		s.say("  %s", d.Names.Of(plan.Key(del)))
+		s.Say("  %s", d.Names.Of(plan.Key(del)))
 	}
-	action := fmt.Sprintf("delete %s from group %s", plural(len(d.Deletions), "resource"), group)
-	if err := s.confirm(s.yes, action, group, "muster sync "+s.input.repeat(&s.scope)+" -g "+shellQuote(group)+s.write.rolloutFlags()); err != nil {
+	action := fmt.Sprintf("delete %s from group %s", cmdline.Plural(len(d.Deletions), "resource"), group)
+	if err := s.Confirm(s.yes, action, group, "muster sync "+s.input.repeat(&s.scope)+" -g "+cmdline.ShellQuote(group)+s.write.rolloutFlags()); err != nil {
 		return declinedError{err}
 	}
 	return nil

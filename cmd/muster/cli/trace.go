@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
@@ -21,7 +22,7 @@ import (
 	"github.com/musterhq/muster/server/admin"
 )
 
-func traceCommand(a *app) *cobra.Command {
+func traceCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	req := &musterv1.TraceRequestRequest{}
 	cmd := &cobra.Command{
@@ -48,14 +49,14 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 	fl.BoolVar(&req.Stable, "stable", false, "during a rollout, answer for the data planes outside its cohort")
 	files.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("stable", "file")
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if req.Url = args[0]; !strings.Contains(req.Url, "://") && !strings.HasPrefix(req.Url, "/") {
 			req.Url = "http://" + req.Url // as curl does
 		}
 		if _, err := routing.Parse(req); err != nil {
-			return usagef("%v", err)
+			return cmdline.Usagef("%v", err)
 		}
 		var src *apply.Source
 		if len(files.names) > 0 {
@@ -68,7 +69,7 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		resp, err := c.trace(cmd.Context(), req, src)
 		if err != nil {
 			return err
@@ -76,27 +77,27 @@ During a rollout the answer is for its candidate, unless --stable is set.`,
 		if src != nil && len(req.GetChanges()) == 0 {
 			resp.Notes = append(resp.Notes, "The files change nothing.")
 		}
-		return a.print(resp, func(t *table) { traceTable(t, req, resp) })
+		return a.Print(resp, func(t *cmdline.Table) { traceTable(t, req, resp) })
 	}
 	return cmd
 }
 
 // trace traces a request, with the changes that src would apply unless it is nil.
 func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, src *apply.Source) (*musterv1.TraceRequestResponse, error) {
-	req.Group = c.group
+	req.Group = c.Group
 	if src != nil {
 		d, err := src.Compare(ctx, c, false)
 		if err != nil {
 			return nil, err
 		}
 		if req.Changes = d.Puts; proto.Size(req) > admin.MaxRequest {
-			return nil, &failure{
-				err:  fmt.Errorf("the changed resources exceed the %d MiB that a trace can have", admin.MaxRequest>>20),
-				code: exitInvalid, try: "muster trace with only the files that concern this request",
+			return nil, &cmdline.Failure{
+				Err:  fmt.Errorf("the changed resources exceed the %d MiB that a trace can have", admin.MaxRequest>>20),
+				Code: cmdline.ExitInvalid, Try: "muster trace with only the files that concern this request",
 			}
 		}
 	}
-	resp, err := musterv1.NewInspectServiceClient(c.servers).TraceRequest(ctx, req)
+	resp, err := musterv1.NewInspectServiceClient(c.Servers).TraceRequest(ctx, req)
 	if err != nil && src != nil {
 		err = explain(src, err, req.GetChanges())
 	}
@@ -131,53 +132,53 @@ func upstreamName(cluster string, source *musterv1.ResourceKey, name string) str
 	return strings.Replace(cluster, source.GetId(), idOrName(source.GetId(), name), 1)
 }
 
-func traceTable(t *table, req *musterv1.TraceRequestRequest, resp *musterv1.TraceRequestResponse) {
-	result, colour := "forwarded, unless a plugin rejects it", green
+func traceTable(t *cmdline.Table, req *musterv1.TraceRequestRequest, resp *musterv1.TraceRequestResponse) {
+	result, colour := "forwarded, unless a plugin rejects it", cmdline.Green
 	if resp.GetOutcome() != musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED {
-		result, colour = resp.GetReason(), yellow
+		result, colour = resp.GetReason(), cmdline.Yellow
 	}
 	if resp.GetStatus() != 0 {
 		result = fmt.Sprintf("%d, %s", resp.GetStatus(), result)
 	}
-	t.row("Result:", t.paint(colour, result))
+	t.Row("Result:", t.Paint(colour, result))
 	basis := rev(resp.GetRevision())
 	if n := len(req.GetChanges()); n > 0 {
-		basis += " with " + plural(n, "change") + ", not applied"
+		basis += " with " + cmdline.Plural(n, "change") + ", not applied"
 	}
-	t.row("Group:", req.GetGroup()+", "+basis)
+	t.Row("Group:", req.GetGroup()+", "+basis)
 	for _, row := range [][2]string{
 		{"Listener:", resp.GetListener()}, {"Certificate:", resp.GetSsl()}, {"Path:", resp.GetPath()},
 		{"Service:", idOrName(resp.GetRoute().GetServiceId(), resp.GetRoute().GetServiceName())},
 		{"Route:", idOrName(resp.GetRoute().GetId(), resp.GetRoute().GetName())}, {"URI:", resp.GetRoute().GetUri()},
 	} {
 		if row[1] != "" {
-			t.row(row[:]...)
+			t.Row(row[:]...)
 		}
 	}
 	pluginTable(t, resp.GetPlugins())
 	upstreamTable(t, resp.GetUpstreams())
 	for i, r := range resp.GetNearMisses() {
 		if i == 0 {
-			t.text("")
-			t.header("NEAREST ROUTE", "SERVICE", "FIELD", "WHY NOT")
+			t.Text("")
+			t.Header("NEAREST ROUTE", "SERVICE", "FIELD", "WHY NOT")
 		}
-		route, service := idOrName(r.GetId(), r.GetName()), orDash(idOrName(r.GetServiceId(), r.GetServiceName()))
+		route, service := idOrName(r.GetId(), r.GetName()), cmdline.OrDash(idOrName(r.GetServiceId(), r.GetServiceName()))
 		for _, m := range r.GetMismatches() {
-			t.row(route, service, m.GetField(), oneLine(m.GetReason()))
+			t.Row(route, service, m.GetField(), oneLine(m.GetReason()))
 			route, service = "", ""
 		}
 	}
 	for _, note := range resp.GetNotes() {
-		t.text("\n%s", note)
+		t.Text("\n%s", note)
 	}
 }
 
-func pluginTable(t *table, plugins []*musterv1.TracedPlugin) {
+func pluginTable(t *cmdline.Table, plugins []*musterv1.TracedPlugin) {
 	if len(plugins) == 0 {
 		return
 	}
-	t.text("")
-	t.header("ORDER", "PLUGIN", "SET ON", "CONFIGURATION")
+	t.Text("")
+	t.Header("ORDER", "PLUGIN", "SET ON", "CONFIGURATION")
 	runs := 0
 	for _, p := range plugins {
 		order, config := "-", "skipped: "+p.GetSkipped()
@@ -186,16 +187,16 @@ func pluginTable(t *table, plugins []*musterv1.TracedPlugin) {
 			text, _ := json.Marshal(p.GetConfig().AsMap()) // AsMap has only JSON values
 			order, config = strconv.Itoa(runs), oneLine(string(text))
 		}
-		t.row(order, p.GetName(), sourceName(p.GetSource(), p.GetSourceName()), config)
+		t.Row(order, p.GetName(), sourceName(p.GetSource(), p.GetSourceName()), config)
 	}
 }
 
-func upstreamTable(t *table, upstreams []*musterv1.TracedUpstream) {
+func upstreamTable(t *cmdline.Table, upstreams []*musterv1.TracedUpstream) {
 	const most = 20
 	for i, up := range upstreams {
 		if i == 0 {
-			t.text("")
-			t.header("UPSTREAM", "SHARE", "PATH", "NODE", "WEIGHT")
+			t.Text("")
+			t.Header("UPSTREAM", "SHARE", "PATH", "NODE", "WEIGHT")
 		}
 		cells := []string{upstreamName(up.GetCluster(), up.GetSource(), up.GetSourceName()), fmt.Sprintf("%g%%", up.GetPercent()), up.GetPath()}
 		nodes := up.GetNodes()
@@ -204,13 +205,13 @@ func upstreamTable(t *table, upstreams []*musterv1.TracedUpstream) {
 			if n.GetBackup() {
 				weight += " (backup)"
 			}
-			t.row(append(cells, n.GetAddress(), weight)...)
+			t.Row(append(cells, n.GetAddress(), weight)...)
 			cells = []string{"", "", ""}
 		}
 		if len(nodes) == 0 {
-			t.row(append(cells, "-", "-")...)
+			t.Row(append(cells, "-", "-")...)
 		} else if len(nodes) > most {
-			t.row(append(cells, fmt.Sprintf("and %d more", len(nodes)-most), "")...)
+			t.Row(append(cells, fmt.Sprintf("and %d more", len(nodes)-most), "")...)
 		}
 	}
 }

@@ -6,21 +6,22 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-func upstreamCommand(a *app) *cobra.Command {
+func upstreamCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upstream",
 		Short: "Watch the upstream nodes of a group",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(upstreamStatusCommand(a))
 	return cmd
 }
 
-func upstreamStatusCommand(a *app) *cobra.Command {
+func upstreamStatusCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show which upstream nodes are down, and for which data planes",
@@ -30,42 +31,42 @@ Envoy report this. Other data planes are counted as unknown. Nothing is known ab
 of an upstream without health checks.`,
 		Example: `  muster upstream status -g edge
   muster upstream status -o json | jq '.down[].address'`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		resp, err := musterv1.NewInspectServiceClient(c.servers).GetUpstreamStatus(cmd.Context(), &musterv1.GetUpstreamStatusRequest{Group: c.group})
+		resp, err := musterv1.NewInspectServiceClient(c.Servers).GetUpstreamStatus(cmd.Context(), &musterv1.GetUpstreamStatusRequest{Group: c.Group})
 		if err != nil {
 			return c.inspectError(cmd.Context(), err, "muster upstream status")
 		}
-		return a.print(resp, func(t *table) { upstreamStatusTable(a.env, t, resp) })
+		return a.Print(resp, func(t *cmdline.Table) { upstreamStatusTable(a.Env, t, resp) })
 	})
 	return cmd
 }
 
-func upstreamStatusTable(env environment, t *table, resp *musterv1.GetUpstreamStatusResponse) {
+func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUpstreamStatusResponse) {
 	connected := resp.GetReporting() + resp.GetUnknown()
 	switch {
 	case len(resp.GetDown()) > 0:
-		t.header("UPSTREAM", "NODE", "REASON", "SINCE", "DOWN FOR", "DATA PLANES")
+		t.Header("UPSTREAM", "NODE", "REASON", "SINCE", "DOWN FOR", "DATA PLANES")
 		for _, n := range resp.GetDown() {
-			t.row(upstreamName(n.GetCluster(), n.GetSource(), n.GetSourceName()), orDash(n.GetAddress()), strings.Join(each(n.GetReasons(), downReason), ", "),
-				env.ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
+			t.Row(upstreamName(n.GetCluster(), n.GetSource(), n.GetSourceName()), cmdline.OrDash(n.GetAddress()), strings.Join(each(n.GetReasons(), downReason), ", "),
+				env.Ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
 		}
 		if more := int(resp.GetDownTotal()) - len(resp.GetDown()); more > 0 {
-			t.text("and %d more", more)
+			t.Text("and %d more", more)
 		}
 	case resp.GetReporting() > 0:
-		t.text("No node is reported down.")
+		t.Text("No node is reported down.")
 	default:
-		t.text("The health of the nodes is unknown: no data plane reports it.")
+		t.Text("The health of the nodes is unknown: no data plane reports it.")
 	}
-	t.text("\nData planes: %d reporting, %d unknown, %d offline", resp.GetReporting(), resp.GetUnknown(), resp.GetOffline())
+	t.Text("\nData planes: %d reporting, %d unknown, %d offline", resp.GetReporting(), resp.GetUnknown(), resp.GetOffline())
 	if resp.GetUnknown() > 0 {
-		t.text("Unknown: %s (see Upstream nodes that are down in docs/troubleshooting.md)", someOf(resp.GetUnknownIds(), resp.GetUnknown()))
+		t.Text("Unknown: %s (see Upstream nodes that are down in docs/troubleshooting.md)", someOf(resp.GetUnknownIds(), resp.GetUnknown()))
 	}
-	t.text("Upstreams: %d with health checks, %d without (their nodes may be down unnoticed)", resp.GetCheckedUpstreams(), resp.GetUncheckedUpstreams())
+	t.Text("Upstreams: %d with health checks, %d without (their nodes may be down unnoticed)", resp.GetCheckedUpstreams(), resp.GetUncheckedUpstreams())
 }
 
 func downReason(r musterv1.DownReason) string {

@@ -7,6 +7,8 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
 // buildVersion is what `muster version` prints.
@@ -50,20 +52,20 @@ func (v buildVersion) String() string {
 	return fmt.Sprintf("muster %s (%s, %s)", v.Version, v.Go, v.Platform)
 }
 
-func versionCommand(a *app) *cobra.Command {
+func versionCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "version",
 		Short:   "Print the version of this program",
 		Example: "  muster version\n  muster version -o json",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
-	a.outputFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		v := readBuildVersion()
-		return a.print(v, func(t *table) {
-			t.text("%s", v)
+		return a.Print(v, func(t *cmdline.Table) {
+			t.Text("%s", v)
 			if v.Commit != "" {
-				t.text("commit %s", v.Commit)
+				t.Text("commit %s", v.Commit)
 			}
 		})
 	}

@@ -9,17 +9,19 @@ import (
 	"strings"
 	"time"
 
-	musterclient "github.com/musterhq/muster/client"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	musterclient "github.com/musterhq/muster/client"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // defaultWait is the default time limit of a wait.
 const defaultWait = 30 * time.Second
 
-func waitCommand(a *app) *cobra.Command {
+func waitCommand(a *cmdline.App) *cobra.Command {
 	var condition, revision string
 	var minimum uint32
 	var timeout time.Duration
@@ -32,15 +34,15 @@ missing ones are listed. Offline data planes are counted, but not waited for. At
 --min-data-planes must be connected, or the group's minimum if that is higher.`,
 		Example: `  muster wait --for acked=100% --revision 42 --timeout 30s
   muster wait -g edge --for acked=95% --min-data-planes 10`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&condition, "for", "acked=100%", "condition: acked=PERCENT%")
 	fl.StringVar(&revision, "revision", "", "revision to wait for (default: the current one)")
 	fl.Uint32Var(&minimum, "min-data-planes", 1, "data planes that must be connected")
 	fl.DurationVar(&timeout, "timeout", defaultWait, "how long to wait")
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		percent, err := parseCondition(condition)
 		if err != nil {
@@ -56,13 +58,13 @@ missing ones are listed. Offline data planes are counted, but not waited for. At
 		if err != nil {
 			return err
 		}
-		defer c.close()
-		req := &musterv1.WaitRequest{Group: c.group, Revision: n, AckedPercent: percent, MinDataPlanes: &minimum}
+		defer c.Close()
+		req := &musterv1.WaitRequest{Group: c.Group, Revision: n, AckedPercent: percent, MinDataPlanes: &minimum}
 		last, err := c.wait(cmd.Context(), req, timeout)
 		if last != nil {
-			err = errors.Join(err, a.print(last, func(t *table) {
+			err = errors.Join(err, a.Print(last, func(t *cmdline.Table) {
 				if last.GetDone() {
-					t.text("group %s: %d of %s acknowledged %s", c.group, last.GetAcked(), plural(int(last.GetConnected()), "data plane"), rev(last.GetRevision()))
+					t.Text("group %s: %d of %s acknowledged %s", c.Group, last.GetAcked(), cmdline.Plural(int(last.GetConnected()), "data plane"), rev(last.GetRevision()))
 				}
 			}))
 			c.sayRefusing(last)
@@ -80,11 +82,11 @@ missing ones are listed. Offline data planes are counted, but not waited for. At
 func parseCondition(s string) (uint32, error) {
 	kind, share, ok := strings.Cut(s, "=")
 	if !ok || kind != "acked" {
-		return 0, usagef("--for %q is not of the form acked=PERCENT%%", s)
+		return 0, cmdline.Usagef("--for %q is not of the form acked=PERCENT%%", s)
 	}
 	n, err := strconv.ParseUint(strings.TrimSuffix(share, "%"), 10, 32)
 	if err != nil || n < 1 || n > 100 {
-		return 0, usagef("--for %q: the percentage must be 1 to 100", s)
+		return 0, cmdline.Usagef("--for %q: the percentage must be 1 to 100", s)
 	}
 	return uint32(n), nil
 }
@@ -94,9 +96,9 @@ func parseCondition(s string) (uint32, error) {
 func (c *client) wait(ctx context.Context, req *musterv1.WaitRequest, timeout time.Duration) (*musterv1.WaitResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	last, err := c.api.Wait(ctx, req, func(resp *musterv1.WaitResponse) {
-		if c.app.env.StderrTTY {
-			c.app.say("%d of %d acknowledged %s", resp.GetAcked(), resp.GetConnected(), rev(resp.GetRevision()))
+	last, err := c.API.Wait(ctx, req, func(resp *musterv1.WaitResponse) {
+		if c.App.Env.StderrTTY {
+			c.App.Say("%d of %d acknowledged %s", resp.GetAcked(), resp.GetConnected(), rev(resp.GetRevision()))
 		}
 	})
 	if err == nil {
@@ -115,7 +117,7 @@ func (c *client) wait(ctx context.Context, req *musterv1.WaitRequest, timeout ti
 // is the elapsed time.
 func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitResponse, req *musterv1.WaitRequest, when string) error {
 	if last == nil {
-		return &failure{err: fmt.Errorf("%sthere was no response", when), code: exitTimeout}
+		return &cmdline.Failure{Err: fmt.Errorf("%sthere was no response", when), Code: cmdline.ExitTimeout}
 	}
 	lines := []string{fmt.Sprintf("%s%d of %d connected data planes have acknowledged %s", when, last.GetAcked(), last.GetConnected(), rev(last.GetRevision()))}
 	if least := minimumOf(req, last); last.GetConnected() < least {
@@ -126,12 +128,12 @@ func (c *client) notAcknowledged(ctx context.Context, last *musterv1.WaitRespons
 	}
 	called := c.refused(ctx, last.GetMissing())
 	for _, dp := range last.GetMissing() {
-		lines = append(lines, fmt.Sprintf("  %s %s at %s", dp.GetId(), short(dp.GetState()), rev(dp.GetRevision())))
+		lines = append(lines, fmt.Sprintf("  %s %s at %s", dp.GetId(), cmdline.EnumName(dp.GetState()), rev(dp.GetRevision())))
 		for _, r := range dp.GetRefusals() {
 			lines = append(lines, "    refused "+refusalLine(r, called))
 		}
 	}
-	return &failure{err: errors.New(strings.Join(lines, "\n")), code: exitTimeout, try: "muster dp status -g " + shellQuote(c.group)}
+	return &cmdline.Failure{Err: errors.New(strings.Join(lines, "\n")), Code: cmdline.ExitTimeout, Try: "muster dp status -g " + cmdline.ShellQuote(c.Group)}
 }
 
 // waitFor waits for the revision of a transaction if --wait is set.
@@ -144,7 +146,7 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 	w.staged = cmp.Or(id, w.staged)
 	if !w.wait {
 		if id != resp.GetRollout() {
-			c.app.say("Rollout %d is not finished: only its cohort has the staged objects, and it may still be reverted.", id)
+			c.App.Say("Rollout %d is not finished: only its cohort has the staged objects, and it may still be reverted.", id)
 		}
 		return nil
 	} else if err != nil {
@@ -160,20 +162,20 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 			return err
 		}
 		revision = ended.GetRollout().GetEndedRevision()
-		c.app.say("Rollout %d finished: %s.", id, ended.GetRollout().GetReason())
+		c.App.Say("Rollout %d finished: %s.", id, ended.GetRollout().GetReason())
 	}
 	none := uint32(0)
-	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.group, Revision: revision, AckedPercent: 100, MinDataPlanes: &none}, w.timeout)
+	last, err := c.wait(ctx, &musterv1.WaitRequest{Group: c.Group, Revision: revision, AckedPercent: 100, MinDataPlanes: &none}, w.timeout)
 	err = c.checkServed(ctx, resp.GetRevision(), resp.GetChanges(), err)
 	switch {
 	case err != nil:
 		return err
 	case last.GetConnected() == 0:
-		c.app.say("No data plane is connected to group %s, so there is nothing to wait for.", c.group)
+		c.App.Say("No data plane is connected to group %s, so there is nothing to wait for.", c.Group)
 		c.sayOffline(last)
 		return nil
 	}
-	c.app.say("%s acknowledged %s.", plural(int(last.GetAcked()), "data plane"), rev(last.GetRevision()))
+	c.App.Say("%s acknowledged %s.", cmdline.Plural(int(last.GetAcked()), "data plane"), rev(last.GetRevision()))
 	c.sayRefusing(last)
 	c.sayOffline(last)
 	return nil
@@ -201,16 +203,16 @@ func offlineNote(last *musterv1.WaitResponse) string {
 	if last.GetStopped() > 0 {
 		kinds = append(kinds, fmt.Sprintf("%d stopped cleanly", last.GetStopped()))
 	}
-	return fmt.Sprintf("%s %s offline (%s)", plural(n, "known data plane"), verb, strings.Join(kinds, ", "))
+	return fmt.Sprintf("%s %s offline (%s)", cmdline.Plural(n, "known data plane"), verb, strings.Join(kinds, ", "))
 }
 
 // sayOffline prints how many known data planes a wait left out.
 func (c *client) sayOffline(last *musterv1.WaitResponse) {
 	if note := offlineNote(last); note != "" {
-		c.app.say("%s.", note)
+		c.App.Say("%s.", note)
 	}
 	if last.GetOffline() > 0 {
-		c.app.say("Try: muster dp status -g %s --state lost,rejected", shellQuote(c.group))
+		c.App.Say("Try: muster dp status -g %s --state lost,rejected", cmdline.ShellQuote(c.Group))
 	}
 }
 
@@ -218,6 +220,6 @@ func (c *client) sayOffline(last *musterv1.WaitResponse) {
 // of an earlier one.
 func (c *client) sayRefusing(last *musterv1.WaitResponse) {
 	if n := int(last.GetAckedRefusing()); n > 0 {
-		c.app.say("%d of them still refuse resources of earlier revisions.\nTry: muster dp status -g %s", n, shellQuote(c.group))
+		c.App.Say("%d of them still refuse resources of earlier revisions.\nTry: muster dp status -g %s", n, cmdline.ShellQuote(c.Group))
 	}
 }

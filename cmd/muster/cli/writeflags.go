@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -53,7 +54,7 @@ func (w *writeFlags) rolloutFlags() string {
 	case w.now:
 		return " --now"
 	case w.rollout != "":
-		return " --rollout " + shellQuote(w.rollout)
+		return " --rollout " + cmdline.ShellQuote(w.rollout)
 	}
 	return ""
 }

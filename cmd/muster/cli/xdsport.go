@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -18,7 +19,7 @@ const xdsPortDistance = 7943 - 7443
 
 // xdsServers returns the given servers, else the xDS ports of the target's servers. It warns if
 // a data plane could not connect to them.
-func xdsServers(ctx context.Context, a *app, t target, given []string, tls bootstrap.TLS) ([]string, error) {
+func xdsServers(ctx context.Context, a *cmdline.App, t cmdline.Target, given []string, tls bootstrap.TLS) ([]string, error) {
 	if len(given) > 0 {
 		return given, nil
 	}
@@ -26,7 +27,7 @@ func xdsServers(ctx context.Context, a *app, t target, given []string, tls boots
 }
 
 // clusterXDSAddresses returns the xDS ports of the target's servers, then those of the cluster's other members.
-func clusterXDSAddresses(ctx context.Context, a *app, t target) ([]string, error) {
+func clusterXDSAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target) ([]string, error) {
 	var members []string
 	servers, err := xdsAddresses(ctx, a, t, true, func(ep failover.Address, port *musterv1.XDSPort) error {
 		asked, _, _ := net.SplitHostPort(ep.HostPort)
@@ -47,18 +48,18 @@ func clusterXDSAddresses(ctx context.Context, a *app, t target) ([]string, error
 
 // xdsAddresses returns the xDS ports of the target's servers. check may refuse one; encrypted says
 // what to assume of a server that does not answer.
-func xdsAddresses(ctx context.Context, a *app, t target, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
-	c, err := a.dial(ctx, t)
+func xdsAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
+	c, err := a.Dial(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	defer c.close()
+	defer c.Close()
 	var servers []string
 	for _, ep := range t.Addresses {
 		var port *musterv1.XDSPort
-		for _, s := range c.servers.Servers() {
+		for _, s := range c.Servers.Servers() {
 			if port == nil && s.HostPort == ep.HostPort {
-				port = xdsPort(ctx, s, a.requestTimeout)
+				port = xdsPort(ctx, s, a.RequestTimeout)
 			}
 		}
 		if port == nil {
@@ -66,7 +67,7 @@ func xdsAddresses(ctx context.Context, a *app, t target, encrypted bool, check f
 				return nil, err
 			}
 			port.Tls = port.Tls || encrypted
-			a.say("%s does not report its xDS port: assuming %s. Set it with --xds-address.", ep.HostPort, port.GetAddress())
+			a.Say("%s does not report its xDS port: assuming %s. Set it with --xds-address.", ep.HostPort, port.GetAddress())
 		}
 		if err := check(ep, port); err != nil {
 			return nil, err
@@ -90,21 +91,21 @@ func guessedXDSPort(ep failover.Address) (*musterv1.XDSPort, error) {
 	host, port, _ := net.SplitHostPort(ep.HostPort)
 	n, err := strconv.Atoi(port)
 	if err != nil {
-		return nil, usagef("admin address %q has no numeric port; set --xds-address", ep.HostPort)
+		return nil, cmdline.Usagef("admin address %q has no numeric port; set --xds-address", ep.HostPort)
 	}
 	return &musterv1.XDSPort{Address: net.JoinHostPort(host, strconv.Itoa(n+xdsPortDistance)), Tls: ep.TLS}, nil
 }
 
-func checkXDSTLS(a *app, port *musterv1.XDSPort, tls bootstrap.TLS) error {
+func checkXDSTLS(a *cmdline.App, port *musterv1.XDSPort, tls bootstrap.TLS) error {
 	switch given := tls != (bootstrap.TLS{}); {
 	case port.GetTls() && !given:
 		what := "--xds-ca-file FILE"
 		if port.GetClientCertificates() {
 			what += " --xds-cert-file FILE --xds-key-file FILE"
 		}
-		a.say("The xDS port %s uses TLS, so a data plane with this bootstrap cannot connect. Try: %s", port.GetAddress(), what)
+		a.Say("The xDS port %s uses TLS, so a data plane with this bootstrap cannot connect. Try: %s", port.GetAddress(), what)
 	case !port.GetTls() && given:
-		return usagef("the xDS port %s does not use TLS: omit --xds-ca-file, --xds-cert-file and --xds-key-file", port.GetAddress())
+		return cmdline.Usagef("the xDS port %s does not use TLS: omit --xds-ca-file, --xds-cert-file and --xds-key-file", port.GetAddress())
 	}
 	return nil
 }

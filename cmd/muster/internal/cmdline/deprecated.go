@@ -1,4 +1,4 @@
-package cli
+package cmdline
 
 import "strings"
 
@@ -12,8 +12,8 @@ var renamed = [][2]string{
 	{"MUSTER_DISPERSE_AFTER", "MUSTER_REBALANCE_AFTER"},
 }
 
-// newName returns the new name of what has one, else name.
-func newName(name string) string {
+// NewName returns the new name of what has one, else name.
+func NewName(name string) string {
 	for _, r := range renamed {
 		if rest, ok := strings.CutPrefix(name, r[0]); ok {
 			return r[1] + rest
@@ -22,9 +22,9 @@ func newName(name string) string {
 	return name
 }
 
-// withOldNames returns an environment that finds a variable under its old name, too, when
+// WithOldNames returns an environment that finds a variable under its old name, too, when
 // the new one is not set.
-func (e environment) withOldNames() environment {
+func (e Env) WithOldNames() Env {
 	lookup := e.LookupEnv
 	e.LookupEnv = func(key string) (string, bool) {
 		v, ok := lookup(key)

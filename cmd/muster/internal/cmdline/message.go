@@ -1,4 +1,4 @@
-package cli
+package cmdline
 
 import (
 	"bytes"
@@ -17,11 +17,11 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 )
 
-// messageJSON returns an API message as the command line's stable JSON. Unlike protojson it has the
+// MessageJSON returns an API message as the command line's stable JSON. Unlike protojson it has the
 // proto's field names in the proto's order, 64-bit numbers as numbers, and enum values without
 // their type's prefix. A message about resources (a group, a data plane, ...) has every scalar and
 // list field even if it is empty; a resource has only the fields that are set, as in API7's JSON.
-func messageJSON(m proto.Message) ([]byte, error) {
+func MessageJSON(m proto.Message) ([]byte, error) {
 	var b bytes.Buffer
 	if err := writeMessage(&b, m.ProtoReflect(), false); err != nil {
 		return nil, err
@@ -159,8 +159,8 @@ func enumName(ed protoreflect.EnumDescriptor, n protoreflect.EnumNumber) string 
 	return strings.TrimPrefix(string(v.Name()), prefix)
 }
 
-// short returns an enum value's name without its type's prefix.
-func short(e protoreflect.Enum) string { return enumName(e.Descriptor(), e.Number()) }
+// EnumName returns an enum value's name without its type's prefix.
+func EnumName(e protoreflect.Enum) string { return enumName(e.Descriptor(), e.Number()) }
 
 func writeString(b *bytes.Buffer, s string) {
 	enc := json.NewEncoder(b)

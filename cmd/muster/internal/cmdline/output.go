@@ -1,4 +1,4 @@
-package cli
+package cmdline
 
 import (
 	"bytes"
@@ -15,19 +15,19 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// print writes data to stdout in the chosen form. data is an API message, a
+// Print writes data to stdout in the chosen form. data is an API message, a
 // slice of them, or a value with JSON tags; fill makes its table.
-func (a *app) print(data any, fill func(*table)) error {
-	if a.output == "table" || a.output == "" {
-		t := &table{colour: a.env.colour()}
+func (a *App) Print(data any, fill func(*Table)) error {
+	if a.Output == "table" || a.Output == "" {
+		t := &Table{Colour: a.Env.Colour()}
 		fill(t)
-		return t.flush(a.env.Stdout)
+		return t.Flush(a.Env.Stdout)
 	}
 	raw, err := encode(data)
 	if err != nil {
 		return fmt.Errorf("encode the output: %w", err)
 	}
-	if a.output == "yaml" {
+	if a.Output == "yaml" {
 		if raw, err = resource.JSONToYAML(raw); err != nil {
 			return fmt.Errorf("encode the output: %w", err)
 		}
@@ -39,12 +39,12 @@ func (a *app) print(data any, fill func(*table)) error {
 		indented.WriteByte('\n')
 		raw = indented.Bytes()
 	}
-	_, err = a.env.Stdout.Write(raw)
+	_, err = a.Env.Stdout.Write(raw)
 	return err
 }
 
-// messages converts a slice of messages for print.
-func messages[M proto.Message](ms []M) []proto.Message {
+// Messages converts a slice of messages for print.
+func Messages[M proto.Message](ms []M) []proto.Message {
 	out := make([]proto.Message, len(ms))
 	for i, m := range ms {
 		out[i] = m
@@ -56,7 +56,7 @@ func messages[M proto.Message](ms []M) []proto.Message {
 func encode(data any) ([]byte, error) {
 	switch d := data.(type) {
 	case proto.Message:
-		return messageJSON(d)
+		return MessageJSON(d)
 	case []proto.Message:
 		var b bytes.Buffer
 		b.WriteByte('[')
@@ -64,7 +64,7 @@ func encode(data any) ([]byte, error) {
 			if i > 0 {
 				b.WriteByte(',')
 			}
-			one, err := messageJSON(m)
+			one, err := MessageJSON(m)
 			if err != nil {
 				return nil, err
 			}
@@ -77,29 +77,29 @@ func encode(data any) ([]byte, error) {
 	}
 }
 
-// say writes a message to stderr; data goes to stdout.
-func (a *app) say(format string, args ...any) {
+// Say writes a message to stderr; data goes to stdout.
+func (a *App) Say(format string, args ...any) {
 	if a.jsonLog != nil {
 		a.jsonLog.Info(fmt.Sprintf(format, args...))
 		return
 	}
-	fmt.Fprintln(a.env.Stderr, shown(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(a.Env.Stderr, Shown(fmt.Sprintf(format, args...)))
 }
 
-// watch repeats show until ctx ends. On a terminal each output replaces the one before.
-func (a *app) watch(ctx context.Context, every time.Duration, show func() error) error {
-	out, talk := a.env.Stdout, a.env.Stderr
-	defer func() { a.env.Stdout, a.env.Stderr = out, talk }()
+// Watch repeats show until ctx ends. On a terminal each output replaces the one before.
+func (a *App) Watch(ctx context.Context, every time.Duration, show func() error) error {
+	out, talk := a.Env.Stdout, a.Env.Stderr
+	defer func() { a.Env.Stdout, a.Env.Stderr = out, talk }()
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
 		var now, said bytes.Buffer
-		a.env.Stdout, a.env.Stderr = &now, &said
+		a.Env.Stdout, a.Env.Stderr = &now, &said
 		if err := show(); err != nil {
 			return err
 		}
 		text := said.String() + now.String()
-		if a.env.StdoutTTY {
+		if a.Env.StdoutTTY {
 			text = "\x1b[H\x1b[2J" + text
 		}
 		if _, err := io.WriteString(out, text); err != nil {
@@ -113,9 +113,9 @@ func (a *app) watch(ctx context.Context, every time.Duration, show func() error)
 	}
 }
 
-// shown replaces control characters, with which data planes and editors of a group could otherwise
+// Shown replaces control characters, with which data planes and editors of a group could otherwise
 // manipulate the terminal.
-func shown(s string) string {
+func Shown(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r == '\r':
@@ -127,18 +127,18 @@ func shown(s string) string {
 	}, s)
 }
 
-// table collects aligned rows and free text.
-type table struct {
-	colour bool
+// Table collects aligned rows and free text.
+type Table struct {
+	Colour bool
 	lines  []string // cells are separated by tabs; a line without tabs stands alone
-	blocks []string // finished blocks of aligned lines
+	Blocks []string // finished blocks of aligned lines
 }
 
-// header adds the row of column names.
-func (t *table) header(cells ...string) { t.row(cells...) }
+// Header adds the row of column names.
+func (t *Table) Header(cells ...string) { t.Row(cells...) }
 
-// row adds a row. Tabs and line ends inside cells become spaces, other control characters �.
-func (t *table) row(cells ...string) {
+// Row adds a row. Tabs and line ends inside cells become spaces, other control characters �.
+func (t *Table) Row(cells ...string) {
 	for i, c := range cells {
 		cells[i] = strings.Map(func(r rune) rune {
 			switch r {
@@ -146,18 +146,18 @@ func (t *table) row(cells ...string) {
 				return ' '
 			}
 			return r
-		}, shown(c))
+		}, Shown(c))
 	}
 	t.lines = append(t.lines, strings.Join(cells, "\t"))
 }
 
-// text ends the block of rows and adds lines that are not aligned.
-func (t *table) text(format string, args ...any) {
+// Text ends the block of rows and adds lines that are not aligned.
+func (t *Table) Text(format string, args ...any) {
 	t.endBlock()
-	t.blocks = append(t.blocks, shown(fmt.Sprintf(format, args...))+"\n")
+	t.Blocks = append(t.Blocks, Shown(fmt.Sprintf(format, args...))+"\n")
 }
 
-func (t *table) endBlock() {
+func (t *Table) endBlock() {
 	if len(t.lines) == 0 {
 		return
 	}
@@ -168,40 +168,40 @@ func (t *table) endBlock() {
 	}
 	_ = w.Flush() // a strings.Builder does not fail
 	for line := range strings.Lines(b.String()) {
-		t.blocks = append(t.blocks, strings.TrimRight(line, " \n")+"\n")
+		t.Blocks = append(t.Blocks, strings.TrimRight(line, " \n")+"\n")
 	}
 	t.lines = nil
 }
 
-// flush writes the table.
-func (t *table) flush(w io.Writer) error {
+// Flush writes the table.
+func (t *Table) Flush(w io.Writer) error {
 	t.endBlock()
-	_, err := colours.WriteString(w, strings.Join(t.blocks, ""))
+	_, err := colours.WriteString(w, strings.Join(t.Blocks, ""))
 	return err
 }
 
 // In a table each colour is one noncharacter until it is written: coloured cells stay aligned, and
 // all other escape sequences are removed.
 const (
-	plain  = "\ufdd0"
-	red    = "\ufdd1"
-	green  = "\ufdd2"
-	yellow = "\ufdd3"
+	Plain  = "\ufdd0"
+	Red    = "\ufdd1"
+	Green  = "\ufdd2"
+	Yellow = "\ufdd3"
 	reset  = "\ufdd4"
 )
 
-var colours = strings.NewReplacer(plain, "\x1b[39m", red, "\x1b[31m", green, "\x1b[32m", yellow, "\x1b[33m", reset, "\x1b[0m")
+var colours = strings.NewReplacer(Plain, "\x1b[39m", Red, "\x1b[31m", Green, "\x1b[32m", Yellow, "\x1b[33m", reset, "\x1b[0m")
 
-// paint colours s, if the output is in colour.
-func (t *table) paint(colour, s string) string {
-	if !t.colour {
+// Paint colours s, if the output is in colour.
+func (t *Table) Paint(colour, s string) string {
+	if !t.Colour {
 		return s
 	}
 	return colour + s + reset
 }
 
-// shortDuration formats a duration briefly: 850ms, 3s, 12m, 5h, 3d.
-func shortDuration(d time.Duration) string {
+// ShortDuration formats a duration briefly: 850ms, 3s, 12m, 5h, 3d.
+func ShortDuration(d time.Duration) string {
 	switch {
 	case d < 0:
 		return "0s"
@@ -218,16 +218,16 @@ func shortDuration(d time.Duration) string {
 	}
 }
 
-// plural returns 1 route, 2 routes.
-func plural(n int, noun string) string {
+// Plural returns 1 route, 2 routes.
+func Plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// shellQuote quotes a word for a POSIX shell, if it needs quotes.
-func shellQuote(s string) string {
+// ShellQuote quotes a word for a POSIX shell, if it needs quotes.
+func ShellQuote(s string) string {
 	safe := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:=@,+", r)
 	}
@@ -237,17 +237,17 @@ func shellQuote(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// orDash returns s, or "-" if it is empty.
-func orDash(s string) string {
+// OrDash returns s, or "-" if it is empty.
+func OrDash(s string) string {
 	if s == "" {
 		return "-"
 	}
 	return s
 }
 
-// printProblems writes each problem as `routes.yaml:14:9: path: message (hint)`,
+// PrintProblems writes each problem as `routes.yaml:14:9: path: message (hint)`,
 // followed by the text it is about.
-func printProblems(w io.Writer, ps resource.Problems) {
+func PrintProblems(w io.Writer, ps resource.Problems) {
 	for _, p := range ps {
 		var b strings.Builder
 		switch {

@@ -1,4 +1,4 @@
-package cli
+package cmdline
 
 import (
 	"fmt"
@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// noArgs refuses arguments, and suggests a subcommand for a misspelt one.
-func noArgs(cmd *cobra.Command, args []string) error {
+// NoArgs refuses arguments, and suggests a subcommand for a misspelt one.
+func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -21,26 +21,26 @@ func noArgs(cmd *cobra.Command, args []string) error {
 		if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 			err = fmt.Errorf("%w (did you mean %q?)", err, near[0])
 		}
-		return &usageError{err: err, try: try}
+		return &UsageError{Err: err, Try: try}
 	}
-	return &usageError{err: fmt.Errorf("unexpected argument %q", args[0]), try: cmd.CommandPath() + " --help"}
+	return &UsageError{Err: fmt.Errorf("unexpected argument %q", args[0]), Try: cmd.CommandPath() + " --help"}
 }
 
-// exactArgs requires the named arguments.
-func exactArgs(names ...string) cobra.PositionalArgs {
+// ExactArgs requires the named arguments.
+func ExactArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < len(names):
-			return &usageError{err: fmt.Errorf("%s is missing", names[len(args)]), try: cmd.CommandPath() + " --help"}
+			return &UsageError{Err: fmt.Errorf("%s is missing", names[len(args)]), Try: cmd.CommandPath() + " --help"}
 		case len(args) > len(names):
-			return &usageError{err: fmt.Errorf("unexpected argument %q", args[len(names)]), try: cmd.CommandPath() + " --help"}
+			return &UsageError{Err: fmt.Errorf("unexpected argument %q", args[len(names)]), Try: cmd.CommandPath() + " --help"}
 		}
 		return nil
 	}
 }
 
-// labelsOf reads key=value pairs.
-func labelsOf(pairs []string) (map[string]string, error) {
+// ParseSelector reads key=value pairs.
+func ParseSelector(pairs []string) (map[string]string, error) {
 	if len(pairs) == 0 {
 		return nil, nil
 	}
@@ -48,7 +48,7 @@ func labelsOf(pairs []string) (map[string]string, error) {
 	for _, p := range pairs {
 		k, v, ok := strings.Cut(p, "=")
 		if !ok || k == "" {
-			return nil, usagef("selector %q is not of the form key=value", p)
+			return nil, Usagef("selector %q is not of the form key=value", p)
 		}
 		labels[k] = v
 	}

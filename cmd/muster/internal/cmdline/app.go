@@ -1,0 +1,68 @@
+package cmdline
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/internal/profile"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// App is one invocation of the command line: its environment, and the flags that many commands share.
+type App struct {
+	Env     Env
+	Version string // of the program
+	Command string // the command path, such as muster relay
+
+	profile.Flags
+	Insecure       bool
+	Group          string
+	Output         string
+	RequestTimeout time.Duration
+
+	LogLevel slog.LevelVar // of a command that logs
+	jsonLog  *slog.Logger  // used by Say and Report if the log is JSON; else nil
+}
+
+// GroupFlag adds --group to a command that works on one group.
+func (a *App) GroupFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&a.Group, "group", "g", "", `group id or name (default: the context's, else "default")`)
+	_ = cmd.RegisterFlagCompletionFunc("group", func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
+		return a.CompleteGroups(cmd, nil, typed)
+	})
+}
+
+// OutputFlag adds --output to a command that prints data.
+func (a *App) OutputFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&a.Output, "output", "o", "table", "table, json or yaml")
+	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
+	prev := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		switch a.Output {
+		case "table", "json", "yaml":
+		default:
+			return Usagef("--output %q is not one of table, json, yaml", a.Output)
+		}
+		if prev != nil {
+			return prev(cmd, args)
+		}
+		return nil
+	}
+}
+
+// CompleteGroups completes a first argument with the ids of groups.
+func (a *App) CompleteGroups(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return a.Complete(func(c *Conn) ([]string, error) {
+		resp, err := c.ListGroups(cmd.Context(), &musterv1.ListGroupsRequest{Stale: true})
+		var ids []string
+		for _, g := range resp.GetGroups() {
+			ids = append(ids, g.GetId())
+		}
+		return ids, err
+	})
+}
