@@ -21,6 +21,7 @@ import (
 	"github.com/musterhq/muster/relay"
 )
 
+// agentCommand returns `muster agent`.
 func agentCommand(a *cmdline.App) *cobra.Command {
 	var cfg relay.Config
 	var f planeFlags

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -127,25 +126,8 @@ func (f keyFileFlags) path(env cmdline.Env, cmd *cobra.Command) (string, error) 
 		}
 		f.config = systemConfig
 	}
-	resolved, err := resolve(env, cmd, serverSettings(), f.config)
-	if err != nil {
-		return "", err
-	}
-	v := valuesOf(resolved)
-	if f.file == "" && f.dataDir != "" {
-		v["api_keys_file"] = "" // the directory that was named wins over another setting's file
-	}
-	if file := v.file(env, "api_keys_file"); file != "" {
-		return file, nil
-	}
-	if v["data_dir"] == "" {
-		return "", cmdline.Usagef("%s sets neither data_dir nor api_keys_file", f.config)
-	}
-	dir := env.Path(v["data_dir"])
-	if _, err := os.Stat(dir); err != nil {
-		return "", &cmdline.Failure{Err: fmt.Errorf("the server's data directory: %w", err), Code: cmdline.ExitNotFound}
-	}
-	return filepath.Join(dir, "api-keys.json"), nil
+	// A directory that was named wins over another setting's file.
+	return keyFile(env, cmd, f.config, f.file == "" && f.dataDir != "")
 }
 
 // grantFlags say what a key may do.

@@ -1,17 +1,14 @@
 package cli
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/atomicfile"
-	"github.com/musterhq/muster/server/auth"
 )
 
 func bootstrapCommand(a *cmdline.App) *cobra.Command {
@@ -192,24 +189,4 @@ func serverFlags(cmd *cobra.Command, servers *[]string, tls *bootstrap.TLS) {
 	fl.StringVar(&tls.CAFile, "xds-ca-file", "", "PEM CAs to trust for the servers")
 	fl.StringVar(&tls.CertFile, "xds-cert-file", "", "PEM file of the data plane's certificate")
 	fl.StringVar(&tls.KeyFile, "xds-key-file", "", "PEM file of the data plane's key")
-}
-
-// nodeID checks a given id. The default is the kind, the host name and, where several may run on
-// one machine, the port.
-func nodeID(given, kind string, port int) (string, error) {
-	if given != "" {
-		if err := auth.CheckNodeID(given); err != nil {
-			return "", cmdline.Usagef("id %q: an id %s", given, err)
-		}
-		return given, nil
-	}
-	host, err := os.Hostname()
-	if err != nil {
-		return "", fmt.Errorf("no host name for --node-id: %w", err)
-	}
-	id := kind + "-" + host
-	if port != 0 {
-		id += "-" + strconv.Itoa(port)
-	}
-	return id, nil
 }

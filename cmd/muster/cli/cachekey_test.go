@@ -37,7 +37,7 @@ func TestCacheKey_FromEnvironmentOrFile(t *testing.T) {
 			"--http-addr", "127.0.0.1:0", "--https-addr", "", "--status-addr", "", "--log-level", "debug"}, args...)...)
 		return said, stop
 	}
-	first, stop := gateway(addrs[2], map[string]string{cacheKeyEnv: key})
+	first, stop := gateway(addrs[2], map[string]string{"MUSTER_CACHE_KEY": key})
 	first.await(t, "configuration in service")
 	stop()
 	stopServer()

@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
+// devCommand returns `muster dev`.
 func devCommand(a *cmdline.App) *cobra.Command {
 	var cfg dev.Config
 	var servers, relays, gateways, offset int

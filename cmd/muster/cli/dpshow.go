@@ -69,8 +69,8 @@ func describeDataPlane(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetData
 	t.Row("Group:", dp.GetGroup())
 	t.Row("State:", t.Paint(reasonColour(dp.GetOfflineReason(), stateColour(dp.GetState())), withReason(cmdline.EnumName(dp.GetState()), dp.GetOfflineReason())))
 	t.Row("Hostname:", cmp.Or(dp.GetHostname(), "not reported"))
-	if labels := nodeLabels(dp.GetLabels()); len(labels) > 0 {
-		t.Row("Labels:", labels.String())
+	if labels := dp.GetLabels(); len(labels) > 0 {
+		t.Row("Labels:", joinLabels(labels))
 	}
 	t.Row("Address:", cmdline.OrDash(dp.GetAddress()))
 	t.Row("Version:", withLevel(cmdline.OrDash(dp.GetUserAgent()), dp.GetLevel()))

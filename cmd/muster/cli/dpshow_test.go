@@ -14,8 +14,10 @@ func TestConfigurationTable_ExplainsWhatTheDiffLacks(t *testing.T) {
 		"previous secrets of route/r.":             {PendingSecrets: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}}},
 	} {
 		out := &cmdline.Table{}
-		if configurationTable(out, resp); !strings.Contains(strings.Join(out.Blocks, ""), want) {
-			t.Errorf("want %q in %q", want, out.Blocks)
+		configurationTable(out, resp)
+		var text strings.Builder
+		if err := out.Flush(&text); err != nil || !strings.Contains(text.String(), want) {
+			t.Errorf("want %q in %q", want, text.String())
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,48 +14,8 @@ import (
 	"github.com/musterhq/muster/raftstore/atrest"
 )
 
-// These hold a passphrase if no file does.
-const (
-	atRestPassphraseEnv   = "MUSTER_AT_REST_PASSPHRASE"
-	snapshotPassphraseEnv = "MUSTER_SNAPSHOT_PASSPHRASE"
-)
-
-// readPassphrase reads a passphrase from a file or the environment; nil if there is none.
-func readPassphrase(env cmdline.Env, file, variable string) (*atrest.Keys, error) {
-	phrase := env.Getenv(variable)
-	if file != "" {
-		text, err := os.ReadFile(env.Path(file))
-		if err != nil {
-			return nil, cmdline.Usagef("read the passphrase: %s", err)
-		}
-		if phrase = strings.TrimRight(string(text), "\r\n"); phrase == "" {
-			return nil, cmdline.Usagef("%s contains no passphrase", file)
-		}
-	}
-	if phrase == "" {
-		return nil, nil
-	}
-	return atrest.Passphrase(phrase, env.PassphraseWork)
-}
-
-// atRestWrapper returns what encrypts a server's key file; nil if nothing does.
-func atRestWrapper(env cmdline.Env, v settingValues) (atrest.Wrapper, error) {
-	c := atrest.Commands{WrapWith: v["at_rest_wrap_command"], UnwrapWith: v["at_rest_unwrap_command"], Dir: env.Dir}
-	phrase, err := readPassphrase(env, v["at_rest_passphrase_file"], atRestPassphraseEnv)
-	switch {
-	case err != nil:
-		return nil, err
-	case (c.WrapWith == "") != (c.UnwrapWith == ""):
-		return nil, cmdline.Usagef("at_rest_wrap_command and at_rest_unwrap_command must be set together")
-	case c.WrapWith != "" && phrase != nil:
-		return nil, cmdline.Usagef("both a passphrase and at_rest_wrap_command are set: use only one")
-	case c.WrapWith != "":
-		return c, nil
-	case phrase != nil:
-		return phrase, nil
-	}
-	return nil, nil
-}
+// snapshotPassphraseEnv holds the passphrase of a snapshot if no file does.
+const snapshotPassphraseEnv = "MUSTER_SNAPSHOT_PASSPHRASE"
 
 // snapshotKeyFlags adds the flags for the key of a snapshot. The function returns the key; nil if none is
 // given.

@@ -150,7 +150,7 @@ func TestServer_LeavesPlaintextUntilAsked(t *testing.T) {
 	said.await(t, "wrapped=true")
 	m.says(0, annsSecret, "dump", "--reveal-secrets")
 	stop()
-	m.vars[atRestPassphraseEnv] = "wrong horse"
+	m.vars["MUSTER_AT_REST_PASSPHRASE"] = "wrong horse"
 	m.says(cmdline.ExitInvalid, "unwrap it", serverArgs()...)
 }
 

@@ -2,120 +2,17 @@ package cli
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/musterhq/muster/cmd/muster/drill"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
-	"github.com/musterhq/muster/dataplane"
-	"github.com/musterhq/muster/dataplane/bucket"
 )
-
-// storeFlags are the flags of the fallback store. None is a secret.
-type storeFlags struct {
-	where, endpoint, region, caFile, credentialsFile, keyFile string
-}
-
-const (
-	storeHelp            = "s3://BUCKET/PREFIX of the fallback store, which holds the last good configurations; empty disables it"
-	storeEndpointHelp    = "URL of the S3 endpoint"
-	storeRegionHelp      = "region of the bucket (default: ask the endpoint)"
-	storeCAHelp          = "PEM CAs to trust for the endpoint (default: the system's)"
-	storeCredentialsHelp = "AWS shared credentials file, profile default (or AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN)"
-	storeKeyHelp         = "file with a key of 16 bytes or more that encrypts the fallback store (or the key itself in MUSTER_FALLBACK_STORE_KEY)"
-)
-
-func (h *storeFlags) register(fl *pflag.FlagSet) {
-	fl.StringVar(&h.where, "fallback-store", "", storeHelp)
-	fl.StringVar(&h.endpoint, "fallback-store-endpoint", bucket.DefaultEndpoint, storeEndpointHelp)
-	fl.StringVar(&h.region, "fallback-store-region", "", storeRegionHelp)
-	fl.StringVar(&h.caFile, "fallback-store-ca-file", "", storeCAHelp)
-	fl.StringVar(&h.credentialsFile, "fallback-store-credentials-file", "", storeCredentialsHelp)
-	fl.StringVar(&h.keyFile, "fallback-store-key-file", "", storeKeyHelp)
-}
-
-// storeSettings are storeFlags as settings of a relay.
-func storeSettings() []setting {
-	return []setting{
-		{section: "Fallback store", key: "fallback_store", help: storeHelp + ". The relay writes what it serves, and reads the store when no upstream is reachable"},
-		{key: "fallback_store_endpoint", help: storeEndpointHelp, fallback: bucket.DefaultEndpoint},
-		{key: "fallback_store_region", help: storeRegionHelp},
-		{key: "fallback_store_ca_file", help: storeCAHelp},
-		{key: "fallback_store_credentials_file", help: storeCredentialsHelp},
-		{key: "fallback_store_key_file", help: storeKeyHelp},
-	}
-}
-
-func storeFlagsOf(v settingValues) storeFlags {
-	return storeFlags{
-		where: v["fallback_store"], endpoint: v["fallback_store_endpoint"], region: v["fallback_store_region"], caFile: v["fallback_store_ca_file"],
-		credentialsFile: v["fallback_store_credentials_file"], keyFile: v["fallback_store_key_file"],
-	}
-}
-
-// storeKeyEnv holds the key of the fallback store if no file does.
-const storeKeyEnv = "MUSTER_FALLBACK_STORE_KEY"
-
-// open returns the fallback store of the flags; nil if they name none.
-func (h storeFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
-	if h.where == "" {
-		return nil, nil
-	}
-	at, err := h.bucket(a, "fallback store", insecure)
-	if err != nil {
-		return nil, err
-	}
-	key, err := readKey(a.Env, h.keyFile, storeKeyEnv, "the fallback store")
-	if err != nil {
-		return nil, err
-	}
-	if writes && len(key) == 0 {
-		a.Say("Warning: the fallback store is not encrypted; anyone with access to the bucket can read the private keys in it. Set fallback-store-key-file.")
-	}
-	return dataplane.NewFallbackStore(dataplane.FallbackStoreConfig{Store: at, Key: key, ManifestKeys: keys})
-}
-
-// bucket returns the bucket of a store; what names the store in errors.
-func (h storeFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.Bucket, error) {
-	name, prefix, err := bucket.Parse(h.where)
-	if err != nil {
-		return nil, cmdline.Usagef("%s: %s", what, err)
-	}
-	cfg := bucket.Config{
-		Name: name, Prefix: prefix, Endpoint: h.endpoint, Region: h.region, Insecure: insecure,
-		AccessKeyID: a.Env.Getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: a.Env.Getenv("AWS_SECRET_ACCESS_KEY"), SessionToken: a.Env.Getenv("AWS_SESSION_TOKEN"),
-	}
-	if h.credentialsFile != "" {
-		cfg.CredentialsFile = a.Env.Path(h.credentialsFile)
-	}
-	if h.caFile != "" {
-		pem, err := os.ReadFile(a.Env.Path(h.caFile))
-		if err != nil {
-			return nil, fmt.Errorf("read --%s-ca-file: %w", strings.ReplaceAll(what, " ", "-"), err)
-		}
-		if cfg.RootCAs = x509.NewCertPool(); !cfg.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, cmdline.Usagef("%s contains no PEM certificate", h.caFile)
-		}
-	}
-	at, err := bucket.New(cfg)
-	if err != nil {
-		try := a.Command + " --help"
-		if strings.HasPrefix(h.endpoint, "http:") && !insecure {
-			try = "an https endpoint; or --insecure, for one on this machine"
-		}
-		return nil, &cmdline.UsageError{Err: fmt.Errorf("%s: %w", what, err), Try: try}
-	}
-	return at, nil
-}
 
 func fallbackStoreCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
@@ -132,18 +29,6 @@ AWS_SECRET_ACCESS_KEY or a file, the key in MUSTER_FALLBACK_STORE_KEY or a file.
 	}
 	cmd.AddCommand(fallbackStoreListCommand(a), fallbackStoreDrillCommand(a))
 	return cmd
-}
-
-// openRequired is fallbackStore for commands that need one.
-func (h storeFlags) openRequired(a *cmdline.App, manifestFile string) (*dataplane.FallbackStore, error) {
-	if h.where == "" {
-		return nil, cmdline.Usagef("--fallback-store s3://BUCKET/PREFIX is required")
-	}
-	keys, err := readManifestKeys(a.Env, manifestFile)
-	if err != nil {
-		return nil, err
-	}
-	return h.open(a, keys, false, a.Insecure)
 }
 
 // keptSnapshot is a snapshot as it is printed.

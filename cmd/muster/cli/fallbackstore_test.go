@@ -138,7 +138,7 @@ func TestFallbackStore_StartsASite(t *testing.T) {
 	key := said.await(t, `shown once[^\n]*\n  (mst-\S+)`)[1]
 	addrs := said.await(t, `admin on (\S+), xDS on (\S+)\.`)
 	vars := map[string]string{
-		"MUSTER_ADDR": addrs[1], "MUSTER_API_KEY": key, storeKeyEnv: storeCanary,
+		"MUSTER_ADDR": addrs[1], "MUSTER_API_KEY": key, "MUSTER_FALLBACK_STORE_KEY": storeCanary,
 		"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "canary secret of the bucket",
 	}
 	home := []string{"--fallback-store", "s3://edge-config/prod", "--fallback-store-endpoint", s3.URL, "--insecure"}

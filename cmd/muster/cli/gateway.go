@@ -17,6 +17,7 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
+// gatewayCommand returns `muster gateway`.
 func gatewayCommand(a *cmdline.App) *cobra.Command {
 	var cfg gateway.Config
 	var f planeFlags

@@ -3,7 +3,10 @@ package cli
 import (
 	"crypto/ed25519"
 	"crypto/tls"
+	"fmt"
 	"log/slog"
+	"os"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +16,7 @@ import (
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
+	"github.com/musterhq/muster/server/auth"
 )
 
 // planeFlags are the flags that agent and gateway share.
@@ -120,4 +124,24 @@ func offlineGroup(a *cmdline.App, cmd *cobra.Command, kind, dir string, hasStore
 		return a.Group
 	}
 	return ""
+}
+
+// nodeID checks a given id. The default is the kind, the host name and, where several may run on
+// one machine, the port.
+func nodeID(given, kind string, port int) (string, error) {
+	if given != "" {
+		if err := auth.CheckNodeID(given); err != nil {
+			return "", cmdline.Usagef("id %q: an id %s", given, err)
+		}
+		return given, nil
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return "", fmt.Errorf("no host name for --node-id: %w", err)
+	}
+	id := kind + "-" + host
+	if port != 0 {
+		id += "-" + strconv.Itoa(port)
+	}
+	return id, nil
 }

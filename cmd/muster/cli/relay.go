@@ -2,11 +2,9 @@ package cli
 
 import (
 	"context"
-	"crypto/ed25519"
 	"crypto/tls"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,7 +13,6 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/join"
-	"github.com/musterhq/muster/manifest"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
 	"github.com/musterhq/muster/server/auth"
@@ -54,6 +51,7 @@ func relaySettings() []setting {
 	}, storeSettings()...)
 }
 
+// relayCommand returns `muster relay`.
 func relayCommand(a *cmdline.App) *cobra.Command {
 	var file string
 	settings := relaySettings()
@@ -172,49 +170,4 @@ func upstreamTLS(env cmdline.Env, files bootstrap.TLS, prefix string, servers []
 		}
 	}
 	return nil, true, nil
-}
-
-// readManifestKeys reads the public keys of a file; none when no file is named.
-func readManifestKeys(env cmdline.Env, file string) ([]ed25519.PublicKey, error) {
-	if file == "" {
-		return nil, nil
-	}
-	text, err := os.ReadFile(env.Path(file))
-	if err != nil {
-		return nil, fmt.Errorf("read the manifest keys: %w", err)
-	}
-	keys, err := manifest.ParsePublicKeys(text)
-	if err != nil {
-		return nil, cmdline.Usagef("%s: %s", file, err)
-	}
-	return keys, nil
-}
-
-// cacheKeyEnv holds the key of the cache on disk if no file does.
-const cacheKeyEnv = "MUSTER_CACHE_KEY"
-
-// readCacheKey reads the key that encrypts the cache on disk, from a file or the environment; nil if
-// there is none.
-func readCacheKey(env cmdline.Env, file string) ([]byte, error) {
-	return readKey(env, file, cacheKeyEnv, "the cache")
-}
-
-// readKey reads a key from a file or the environment; nil if there is none. Errors name what it
-// encrypts.
-func readKey(env cmdline.Env, file, variable, what string) ([]byte, error) {
-	key := env.Getenv(variable)
-	if file != "" {
-		text, err := os.ReadFile(env.Path(file))
-		if err != nil {
-			return nil, fmt.Errorf("read the key of %s: %w", what, err)
-		}
-		key = strings.TrimSpace(string(text))
-		if key == "" {
-			return nil, cmdline.Usagef("%s is empty", file)
-		}
-	}
-	if key != "" && len(key) < 16 {
-		return nil, cmdline.Usagef("the key of %s is shorter than 16 bytes", what)
-	}
-	return []byte(key), nil
 }

@@ -280,7 +280,7 @@ func describeStep(r *musterv1.Rollout) string {
 	if step.GetApprove() {
 		return who + " until approved"
 	}
-	return who + " for " + exactDuration(step.GetHold().AsDuration())
+	return who + " for " + cmdline.ExactDuration(step.GetHold().AsDuration())
 }
 
 func firstFew(names []string) string {

@@ -11,6 +11,7 @@ import (
 	"github.com/musterhq/muster/server"
 )
 
+// serverCommand returns `muster server`.
 func serverCommand(a *cmdline.App) *cobra.Command {
 	var file string
 	settings := serverSettings()

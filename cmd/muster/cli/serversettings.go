@@ -8,8 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/join"
@@ -27,7 +28,7 @@ func serverSettings() []setting {
 		return setting{key: key, help: help, fallback: strconv.FormatInt(fallback, 10), kind: numberSetting}
 	}
 	duration := func(key string, fallback time.Duration, help string) setting {
-		return setting{key: key, help: help, fallback: exactDuration(fallback), kind: durationSetting}
+		return setting{key: key, help: help, fallback: cmdline.ExactDuration(fallback), kind: durationSetting}
 	}
 	signed := func(s setting) setting {
 		s.signed = true
@@ -118,18 +119,6 @@ func serverSettings() []setting {
 		{key: "audit_otlp_url", help: "URL of a collector that receives audit records by OTLP over HTTP, such as https://collector:4318; empty disables it"},
 		{key: "audit_otlp_headers_file", help: "file of HTTP headers for that collector, one per line"},
 	}, backupSettings()...)
-}
-
-// exactDuration writes a duration without the zeros that its String ends with: 24h.
-func exactDuration(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
 }
 
 // serverConfig turns resolved settings into a configuration. A new server gets a
@@ -298,4 +287,25 @@ func (v settingValues) file(env cmdline.Env, key string) string {
 		return ""
 	}
 	return env.Path(v[key])
+}
+
+// keyFile returns the file of API keys of the server that a configuration file, the environment and the flags
+// of cmd describe. With inDataDir it ignores the setting api_keys_file.
+func keyFile(env cmdline.Env, cmd *cobra.Command, config string, inDataDir bool) (string, error) {
+	resolved, err := resolve(env, cmd, serverSettings(), config)
+	if err != nil {
+		return "", err
+	}
+	v := valuesOf(resolved)
+	if file := v.file(env, "api_keys_file"); file != "" && !inDataDir {
+		return file, nil
+	}
+	if v["data_dir"] == "" {
+		return "", cmdline.Usagef("%s sets neither data_dir nor api_keys_file", config)
+	}
+	dir := env.Path(v["data_dir"])
+	if _, err := os.Stat(dir); err != nil {
+		return "", &cmdline.Failure{Err: fmt.Errorf("the server's data directory: %w", err), Code: cmdline.ExitNotFound}
+	}
+	return filepath.Join(dir, "api-keys.json"), nil
 }

@@ -131,7 +131,7 @@ func Shown(s string) string {
 type Table struct {
 	Colour bool
 	lines  []string // cells are separated by tabs; a line without tabs stands alone
-	Blocks []string // finished blocks of aligned lines
+	blocks []string // finished blocks of aligned lines
 }
 
 // Header adds the row of column names.
@@ -154,7 +154,7 @@ func (t *Table) Row(cells ...string) {
 // Text ends the block of rows and adds lines that are not aligned.
 func (t *Table) Text(format string, args ...any) {
 	t.endBlock()
-	t.Blocks = append(t.Blocks, Shown(fmt.Sprintf(format, args...))+"\n")
+	t.blocks = append(t.blocks, Shown(fmt.Sprintf(format, args...))+"\n")
 }
 
 func (t *Table) endBlock() {
@@ -168,7 +168,7 @@ func (t *Table) endBlock() {
 	}
 	_ = w.Flush() // a strings.Builder does not fail
 	for line := range strings.Lines(b.String()) {
-		t.Blocks = append(t.Blocks, strings.TrimRight(line, " \n")+"\n")
+		t.blocks = append(t.blocks, strings.TrimRight(line, " \n")+"\n")
 	}
 	t.lines = nil
 }
@@ -176,7 +176,7 @@ func (t *Table) endBlock() {
 // Flush writes the table.
 func (t *Table) Flush(w io.Writer) error {
 	t.endBlock()
-	_, err := colours.WriteString(w, strings.Join(t.Blocks, ""))
+	_, err := colours.WriteString(w, strings.Join(t.blocks, ""))
 	return err
 }
 
@@ -273,4 +273,16 @@ func PrintProblems(w io.Writer, ps resource.Problems) {
 			fmt.Fprintln(w, excerpt)
 		}
 	}
+}
+
+// ExactDuration formats a duration without trailing zero units: 24h.
+func ExactDuration(d time.Duration) string {
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = strings.TrimSuffix(s, "0s")
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = strings.TrimSuffix(s, "0m")
+	}
+	return s
 }
