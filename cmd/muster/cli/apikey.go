@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
@@ -127,7 +128,7 @@ func (f keyFileFlags) path(env cmdline.Env, cmd *cobra.Command) (string, error) 
 		f.config = systemConfig
 	}
 	// A directory that was named wins over another setting's file.
-	return keyFile(env, cmd, f.config, f.file == "" && f.dataDir != "")
+	return daemon.KeyFile(env, cmd, f.config, f.file == "" && f.dataDir != "")
 }
 
 // grantFlags say what a key may do.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	"github.com/musterhq/muster/internal/atomicfile"
 )
 
@@ -58,11 +59,11 @@ it.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&e.NodeID, "node-id", "", "the data plane's id (default envoy-HOSTNAME, with the port when --http-port is given)")
-	envoyFlags(fl, &e, "port of Envoy's admin interface")
+	daemon.EnvoyFlags(fl, &e, "port of Envoy's admin interface")
 	fl.StringVar(&e.AdminSocket, "admin-socket", "", "Unix socket for Envoy's admin interface instead of --admin-port; only Envoy's user can connect")
 	fl.StringVar(&e.AgentSocket, "agent-socket", "", "the --socket of this Envoy's agent, for plugins that Envoy cannot run alone")
 	fl.StringVar(&tls.SDSDir, "sds-dir", "", "directory, as Envoy sees it, for files that let Envoy reload a renewed certificate")
-	fl.StringVar(&token, "join-token", "", "join token, exchanged for a certificate (with --data-dir also env "+joinTokenEnv+")")
+	fl.StringVar(&token, "join-token", "", "join token, exchanged for a certificate (with --data-dir also env "+daemon.JoinTokenEnv+")")
 	fl.StringVar(&dir, "data-dir", "", "directory for the certificate of --join-token (default muster-NODE_ID)")
 	serverFlags(cmd, &e.Servers, &tls)
 	a.GroupFlag(cmd)
@@ -72,18 +73,18 @@ it.`,
 			return err
 		}
 		e.Group = t.Group
-		if err := checkEnvoyFlags(e); err != nil {
+		if err := daemon.CheckEnvoyFlags(e); err != nil {
 			return err
 		}
 		if e.AdminSocket != "" && fl.Changed("admin-port") {
 			return cmdline.Usagef("both --admin-socket and --admin-port are set: use only one")
 		}
-		if e.NodeID, err = nodeID(e.NodeID, "envoy", e.HTTPPort); err != nil {
+		if e.NodeID, err = daemon.NodeID(e.NodeID, "envoy", e.HTTPPort); err != nil {
 			return err
 		}
 		// The variable alone may be meant for the agent beside this Envoy.
 		if fl.Changed("join-token") || dir != "" {
-			if err := joinEnvoy(cmd.Context(), a, token, dir, &e, &tls); err != nil {
+			if err := daemon.JoinEnvoy(cmd.Context(), a, token, dir, &e, &tls); err != nil {
 				return err
 			}
 		}
@@ -151,7 +152,7 @@ for all servers avoids both.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&g.NodeID, "node-id", "", "the process's id (default grpc-HOSTNAME)")
-	labelFlag(fl, &g.Labels)
+	daemon.LabelFlag(fl, &g.Labels)
 	fl.StringVar(&g.Region, "region", "", "region of the process")
 	fl.StringVar(&g.Zone, "zone", "", "zone of the process")
 	fl.StringVar(&g.SubZone, "sub-zone", "", "sub-zone of the process")
@@ -163,7 +164,7 @@ for all servers avoids both.`,
 			return err
 		}
 		g.Group = t.Group
-		if g.NodeID, err = nodeID(g.NodeID, "grpc", 0); err != nil {
+		if g.NodeID, err = daemon.NodeID(g.NodeID, "grpc", 0); err != nil {
 			return err
 		}
 		if g.Servers, err = xdsServers(cmd.Context(), a, t, g.Servers, tls); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
@@ -46,7 +47,7 @@ func snapshotKeyFlags(env cmdline.Env, cmd *cobra.Command, saves bool) func() (*
 		case identityFile != "":
 			keys, err = atrest.Load(env.Path(identityFile))
 		default:
-			return readPassphrase(env, passphraseFile, snapshotPassphraseEnv)
+			return daemon.ReadPassphrase(env, passphraseFile, snapshotPassphraseEnv)
 		}
 		if err != nil {
 			return nil, cmdline.Usagef("%s: %s", given[0], err)

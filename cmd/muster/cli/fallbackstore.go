@@ -12,6 +12,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/drill"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 )
 
 func fallbackStoreCommand(a *cmdline.App) *cobra.Command {
@@ -50,14 +51,14 @@ func writerOf(relay bool) string {
 }
 
 func fallbackStoreListCommand(a *cmdline.App) *cobra.Command {
-	var h storeFlags
+	var h daemon.StoreFlags
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List a group's snapshots in the fallback store, newest first",
 		Example: "  muster fallback-store list -g edge --fallback-store s3://edge-config/prod",
 		Args:    cmdline.NoArgs,
 	}
-	h.register(cmd.Flags())
+	h.Register(cmd.Flags())
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -65,7 +66,7 @@ func fallbackStoreListCommand(a *cmdline.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		store, err := h.openRequired(a, "")
+		store, err := h.OpenRequired(a, "")
 		if err != nil {
 			return err
 		}
@@ -100,7 +101,7 @@ func bucketFailure(err error) error {
 }
 
 func fallbackStoreDrillCommand(a *cmdline.App) *cobra.Command {
-	var h storeFlags
+	var h daemon.StoreFlags
 	var manifestFile, as, level string
 	var timeout time.Duration
 	var atLeast uint64
@@ -121,7 +122,7 @@ takes too long.`,
 		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
-	h.register(fl)
+	h.Register(fl)
 	fl.StringVar(&manifestFile, "manifest-key-file", "", "PEM file of public keys; the snapshot must be signed with one of them")
 	fl.StringVar(&as, "as", "", "gateway or agent (default: both, or the gateway if no relay wrote the snapshot)")
 	fl.Uint64Var(&atLeast, "min-epoch", 0, "refuse a snapshot with a lower epoch; muster cluster status shows the current one")
@@ -141,7 +142,7 @@ takes too long.`,
 		if log, err = a.NewLogger(level, "text"); err != nil {
 			return err
 		}
-		store, err := h.openRequired(a, manifestFile)
+		store, err := h.OpenRequired(a, manifestFile)
 		if err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -92,21 +93,21 @@ The settings of a group, such as the proxies in front of its gateways, are an [o
 `)
 	for _, program := range []struct {
 		name     string
-		settings []setting
-	}{{"muster server", serverSettings()}, {"muster relay", relaySettings()}} {
+		settings []daemon.Setting
+	}{{"muster server", daemon.ServerSettings()}, {"muster relay", daemon.RelaySettings()}} {
 		fmt.Fprintf(&b, "\n## %s\n", program.name)
 		for i, s := range program.settings {
-			if s.section != "" || i == 0 {
-				fmt.Fprintf(&b, "\n**%s**\n\n| Setting | Default | Meaning |\n| --- | --- | --- |\n", s.section)
+			if s.Section != "" || i == 0 {
+				fmt.Fprintf(&b, "\n**%s**\n\n| Setting | Default | Meaning |\n| --- | --- | --- |\n", s.Section)
 			}
-			value := s.fallback
+			value := s.Fallback
 			if value != "" {
 				value = "`" + value + "`"
 			}
-			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.key, value, strings.ReplaceAll(s.help, "|", "\\|"))
+			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.Key, value, strings.ReplaceAll(s.Help, "|", "\\|"))
 		}
 	}
 	b.WriteString("\n## muster agent\n\nAn [agent](agent.md) is configured by flags. It reads no file of settings, and only the environment variables that are named here.\n")
-	writeFlagTable(&b, agentCommand(Env{LookupEnv: func(string) (string, bool) { return "", false }}.newApp()).LocalFlags())
+	writeFlagTable(&b, daemon.AgentCommand(Env{LookupEnv: func(string) (string, bool) { return "", false }}.newApp()).LocalFlags())
 	return b.String()
 }

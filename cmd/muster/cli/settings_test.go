@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 )
 
 // What `config print` writes, with its comment signs taken away, is a
@@ -35,8 +37,8 @@ func TestSettings_AllWorkInTheFile(t *testing.T) {
 		return byKey
 	}
 	fromDefaults, fromFile := resolve(), resolve("--config", "all.yaml")
-	if len(fromFile) != len(serverSettings()) {
-		t.Fatalf("%d of %d settings", len(fromFile), len(serverSettings()))
+	if len(fromFile) != len(daemon.ServerSettings()) {
+		t.Fatalf("%d of %d settings", len(fromFile), len(daemon.ServerSettings()))
 	}
 	for key, r := range fromFile {
 		if r.Source != "all.yaml" || r.Value != fromDefaults[key].Value {

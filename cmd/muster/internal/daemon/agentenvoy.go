@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"context"
@@ -39,7 +39,7 @@ func (e *agentEnvoy) add(fl *pflag.FlagSet) {
 	fl.DurationVar(&e.shutdownDelay, "shutdown-delay", 0, "how long Envoy keeps accepting connections after SIGTERM while readiness fails (default "+probedShutdownDelay.String()+" with --ops-addr, otherwise 0s)")
 	fl.DurationVar(&e.drainTime, "drain-time", supervisor.DefaultDrainTime, "how long open requests may continue at shutdown, after a hot restart, or after a change of their listener")
 	fl.BoolVar(&e.requireRevision, "require-revision", false, "with --envoy, fail readiness until Envoy has the group's first revision or a later one")
-	envoyFlags(fl, &e.Envoy, "port for the read-only part of Envoy's admin interface")
+	EnvoyFlags(fl, &e.Envoy, "port for the read-only part of Envoy's admin interface")
 }
 
 // complete validates the flags and sets the defaults that depend on others.
@@ -53,7 +53,7 @@ func (e *agentEnvoy) complete(fl *pflag.FlagSet, opsAddr string) error {
 	if e.path == "" && len(e.Labels) > 0 {
 		return cmdline.Usagef("--label needs --envoy; for an Envoy that you run yourself, pass it to `muster bootstrap envoy`")
 	}
-	return checkEnvoyFlags(e.Envoy)
+	return CheckEnvoyFlags(e.Envoy)
 }
 
 func checkShutdownFlags(delay, drain time.Duration) error {

@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"context"
@@ -18,43 +18,43 @@ import (
 	"github.com/musterhq/muster/server/auth"
 )
 
-// relaySettings lists the settings of `muster relay`.
-func relaySettings() []setting {
-	return append([]setting{
-		{section: "Relay", key: "relay_id", help: "the relay's stable name, which must be the ID of its certificate (default relay-HOSTNAME)"},
-		{key: "upstream", help: "host:port of the xDS ports of servers or relays to follow, separated by commas (default: from join_token)"},
-		{key: "join_token", help: "join token, exchanged for an upstream and downstream certificate that is stored in data_dir and renewed"},
-		{key: "spiffe_socket", help: spiffeHelp + " for upstream and downstream"},
-		{key: "groups", help: "groups to serve, by id or name, separated by commas (default: all that match selector)"},
-		{key: "selector", help: "labels that a group must have, such as env=prod,region=eu"},
-		{key: "grpc_clients", help: "hold the resources of proxyless gRPC clients for every group, not only for groups that have had such a client", fallback: "false", kind: boolSetting},
-		{key: "data_dir", help: "directory for the cached configuration of each group (required)"},
-		{section: "Downstream data planes and relays", key: "xds_addr", help: "host:port for data planes and downstream relays", fallback: relay.DefaultAddr},
-		{key: "xds_tls_cert_file", help: "PEM certificate of the xDS port"},
-		{key: "xds_tls_key_file", help: "PEM key of the xDS port"},
-		{key: "xds_tls_client_ca_file", help: "PEM CAs that data planes' certificates must chain to"},
-		{key: "xds_connection_age", help: "age of a connection at which its data plane is asked to reconnect; 0 is never", fallback: "0s", kind: durationSetting},
-		{key: "trust_domain", help: "SPIFFE trust domain of data planes' certificates"},
-		{section: "Upstream", key: "upstream_ca_file", help: "PEM CAs to trust for the upstream"},
-		{key: "upstream_cert_file", help: "PEM certificate of the relay, spiffe://DOMAIN/relay/ID"},
-		{key: "upstream_key_file", help: "PEM key of the relay"},
-		{key: "compression", help: "ask the upstream to compress what it sends", fallback: "true", kind: boolSetting},
-		{key: "manifest_key_file", help: "PEM file of public Ed25519 keys; each revision must be signed with one of them; empty disables verification"},
-		{key: "cache_key_file", help: "file with a key of 16 bytes or more that encrypts data_dir (or the key itself in MUSTER_CACHE_KEY)"},
-		{section: "Process", key: "ops_addr", help: "host:port for metrics and health, on loopback in plaintext, elsewhere with the certificate of the xDS port; empty disables it"},
-		{key: "ops_profiles", help: "serve Go's profiles at /debug/pprof/ of ops_addr, which must be on loopback", fallback: "false", kind: boolSetting},
-		{key: "insecure", help: "allow plaintext: on loopback addresses for data planes, to any upstream", fallback: "false", kind: boolSetting},
-		{key: "rebalance_after", help: "after this long without a connection to a server the relay asks its data planes, once, to try another address; 0 disables this", fallback: "1m", kind: durationSetting},
-		{key: "shutdown_grace", help: "how long shutdown waits for data planes to disconnect", fallback: "5s", kind: durationSetting},
-		{key: "log_level", help: "debug, info, warn or error", fallback: "info"},
-		{key: "log_format", help: "text or json", fallback: "text"},
+// RelaySettings lists the settings of `muster relay`.
+func RelaySettings() []Setting {
+	return append([]Setting{
+		{Section: "Relay", Key: "relay_id", Help: "the relay's stable name, which must be the ID of its certificate (default relay-HOSTNAME)"},
+		{Key: "upstream", Help: "host:port of the xDS ports of servers or relays to follow, separated by commas (default: from join_token)"},
+		{Key: "join_token", Help: "join token, exchanged for an upstream and downstream certificate that is stored in data_dir and renewed"},
+		{Key: "spiffe_socket", Help: spiffeHelp + " for upstream and downstream"},
+		{Key: "groups", Help: "groups to serve, by id or name, separated by commas (default: all that match selector)"},
+		{Key: "selector", Help: "labels that a group must have, such as env=prod,region=eu"},
+		{Key: "grpc_clients", Help: "hold the resources of proxyless gRPC clients for every group, not only for groups that have had such a client", Fallback: "false", kind: boolSetting},
+		{Key: "data_dir", Help: "directory for the cached configuration of each group (required)"},
+		{Section: "Downstream data planes and relays", Key: "xds_addr", Help: "host:port for data planes and downstream relays", Fallback: relay.DefaultAddr},
+		{Key: "xds_tls_cert_file", Help: "PEM certificate of the xDS port"},
+		{Key: "xds_tls_key_file", Help: "PEM key of the xDS port"},
+		{Key: "xds_tls_client_ca_file", Help: "PEM CAs that data planes' certificates must chain to"},
+		{Key: "xds_connection_age", Help: "age of a connection at which its data plane is asked to reconnect; 0 is never", Fallback: "0s", kind: durationSetting},
+		{Key: "trust_domain", Help: "SPIFFE trust domain of data planes' certificates"},
+		{Section: "Upstream", Key: "upstream_ca_file", Help: "PEM CAs to trust for the upstream"},
+		{Key: "upstream_cert_file", Help: "PEM certificate of the relay, spiffe://DOMAIN/relay/ID"},
+		{Key: "upstream_key_file", Help: "PEM key of the relay"},
+		{Key: "compression", Help: "ask the upstream to compress what it sends", Fallback: "true", kind: boolSetting},
+		{Key: "manifest_key_file", Help: "PEM file of public Ed25519 keys; each revision must be signed with one of them; empty disables verification"},
+		{Key: "cache_key_file", Help: "file with a key of 16 bytes or more that encrypts data_dir (or the key itself in MUSTER_CACHE_KEY)"},
+		{Section: "Process", Key: "ops_addr", Help: "host:port for metrics and health, on loopback in plaintext, elsewhere with the certificate of the xDS port; empty disables it"},
+		{Key: "ops_profiles", Help: "serve Go's profiles at /debug/pprof/ of ops_addr, which must be on loopback", Fallback: "false", kind: boolSetting},
+		{Key: "insecure", Help: "allow plaintext: on loopback addresses for data planes, to any upstream", Fallback: "false", kind: boolSetting},
+		{Key: "rebalance_after", Help: "after this long without a connection to a server the relay asks its data planes, once, to try another address; 0 disables this", Fallback: "1m", kind: durationSetting},
+		{Key: "shutdown_grace", Help: "how long shutdown waits for data planes to disconnect", Fallback: "5s", kind: durationSetting},
+		{Key: "log_level", Help: "debug, info, warn or error", Fallback: "info"},
+		{Key: "log_format", Help: "text or json", Fallback: "text"},
 	}, storeSettings()...)
 }
 
-// relayCommand returns `muster relay`.
-func relayCommand(a *cmdline.App) *cobra.Command {
+// RelayCommand returns `muster relay`.
+func RelayCommand(a *cmdline.App) *cobra.Command {
 	var file string
-	settings := relaySettings()
+	settings := RelaySettings()
 	cmd := &cobra.Command{
 		Use:   "relay",
 		Short: "Run a relay, which serves groups to any number of data planes over one connection to a server",
@@ -103,7 +103,7 @@ func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg rela
 	if len(cfg.Upstream) == 0 && !j.joins(a.Env) || cfg.DataDir == "" {
 		return cfg, nil, &cmdline.UsageError{Err: fmt.Errorf("upstream and data_dir are required"), Try: "muster relay --help"}
 	}
-	if cfg.ID, err = nodeID(cfg.ID, "relay", 0); err != nil {
+	if cfg.ID, err = NodeID(cfg.ID, "relay", 0); err != nil {
 		return cfg, nil, err
 	}
 	if cfg.Logger, err = a.NewLogger(v["log_level"], v["log_format"]); err != nil {

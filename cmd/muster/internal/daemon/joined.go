@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"cmp"
@@ -15,12 +15,12 @@ import (
 	"github.com/musterhq/muster/server/auth"
 )
 
-// joinTokenEnv holds the join token if no flag does.
-const joinTokenEnv = "MUSTER_JOIN_TOKEN"
+// JoinTokenEnv holds the join token if no flag does.
+const JoinTokenEnv = "MUSTER_JOIN_TOKEN"
 
 // joinTokenOrEnv returns a given token, else that of the environment.
 func joinTokenOrEnv(env cmdline.Env, given string) string {
-	return cmp.Or(given, env.Getenv(joinTokenEnv))
+	return cmp.Or(given, env.Getenv(JoinTokenEnv))
 }
 
 // spiffeHelp describes the setting spiffe_socket.

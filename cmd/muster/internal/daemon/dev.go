@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"errors"
@@ -16,8 +16,8 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
-// devCommand returns `muster dev`.
-func devCommand(a *cmdline.App) *cobra.Command {
+// DevCommand returns `muster dev`.
+func DevCommand(a *cmdline.App) *cobra.Command {
 	var cfg dev.Config
 	var servers, relays, gateways, offset int
 	var level string

@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"fmt"
@@ -8,8 +8,8 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
 
-// configCommand returns `muster config`.
-func configCommand(a *cmdline.App) *cobra.Command {
+// ConfigCommand returns `muster config`.
+func ConfigCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
 		Short: "Show the configuration of a server",
@@ -23,7 +23,7 @@ func configCommand(a *cmdline.App) *cobra.Command {
 func configPrintCommand(a *cmdline.App) *cobra.Command {
 	var file string
 	var merged bool
-	settings := serverSettings()
+	settings := ServerSettings()
 	cmd := &cobra.Command{
 		Use:   "print",
 		Short: "Print a configuration file with every setting, or the resolved one",
@@ -42,10 +42,10 @@ not shown.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !merged {
 			for _, s := range settings {
-				if s.section != "" {
-					fmt.Fprintf(a.Env.Stdout, "## %s\n\n", s.section)
+				if s.Section != "" {
+					fmt.Fprintf(a.Env.Stdout, "## %s\n\n", s.Section)
 				}
-				fmt.Fprintf(a.Env.Stdout, "# %s\n# env %s, flag --%s\n#%s: %s\n\n", s.help, s.env(), s.flag(), s.key, yamlScalar(s.fallback))
+				fmt.Fprintf(a.Env.Stdout, "# %s\n# env %s, flag --%s\n#%s: %s\n\n", s.Help, s.env(), s.flag(), s.Key, yamlScalar(s.Fallback))
 			}
 			return nil
 		}

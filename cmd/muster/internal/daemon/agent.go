@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"cmp"
@@ -21,8 +21,8 @@ import (
 	"github.com/musterhq/muster/relay"
 )
 
-// agentCommand returns `muster agent`.
-func agentCommand(a *cmdline.App) *cobra.Command {
+// AgentCommand returns `muster agent`.
+func AgentCommand(a *cmdline.App) *cobra.Command {
 	var cfg relay.Config
 	var f planeFlags
 	var e agentEnvoy

@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"crypto/ed25519"
@@ -14,8 +14,8 @@ import (
 	"github.com/musterhq/muster/dataplane/bucket"
 )
 
-// storeFlags are the flags of the fallback store. None is a secret.
-type storeFlags struct {
+// StoreFlags are the flags of the fallback store. None is a secret.
+type StoreFlags struct {
 	where, endpoint, region, caFile, credentialsFile, keyFile string
 }
 
@@ -28,8 +28,8 @@ const (
 	storeKeyHelp         = "file with a key of 16 bytes or more that encrypts the fallback store (or the key itself in MUSTER_FALLBACK_STORE_KEY)"
 )
 
-// register adds the flags.
-func (h *storeFlags) register(fl *pflag.FlagSet) {
+// Register adds the flags.
+func (h *StoreFlags) Register(fl *pflag.FlagSet) {
 	fl.StringVar(&h.where, "fallback-store", "", storeHelp)
 	fl.StringVar(&h.endpoint, "fallback-store-endpoint", bucket.DefaultEndpoint, storeEndpointHelp)
 	fl.StringVar(&h.region, "fallback-store-region", "", storeRegionHelp)
@@ -38,20 +38,20 @@ func (h *storeFlags) register(fl *pflag.FlagSet) {
 	fl.StringVar(&h.keyFile, "fallback-store-key-file", "", storeKeyHelp)
 }
 
-// storeSettings are storeFlags as settings of a relay.
-func storeSettings() []setting {
-	return []setting{
-		{section: "Fallback store", key: "fallback_store", help: storeHelp + ". The relay writes what it serves, and reads the store when no upstream is reachable"},
-		{key: "fallback_store_endpoint", help: storeEndpointHelp, fallback: bucket.DefaultEndpoint},
-		{key: "fallback_store_region", help: storeRegionHelp},
-		{key: "fallback_store_ca_file", help: storeCAHelp},
-		{key: "fallback_store_credentials_file", help: storeCredentialsHelp},
-		{key: "fallback_store_key_file", help: storeKeyHelp},
+// storeSettings are StoreFlags as settings of a relay.
+func storeSettings() []Setting {
+	return []Setting{
+		{Section: "Fallback store", Key: "fallback_store", Help: storeHelp + ". The relay writes what it serves, and reads the store when no upstream is reachable"},
+		{Key: "fallback_store_endpoint", Help: storeEndpointHelp, Fallback: bucket.DefaultEndpoint},
+		{Key: "fallback_store_region", Help: storeRegionHelp},
+		{Key: "fallback_store_ca_file", Help: storeCAHelp},
+		{Key: "fallback_store_credentials_file", Help: storeCredentialsHelp},
+		{Key: "fallback_store_key_file", Help: storeKeyHelp},
 	}
 }
 
-func storeFlagsOf(v settingValues) storeFlags {
-	return storeFlags{
+func storeFlagsOf(v settingValues) StoreFlags {
+	return StoreFlags{
 		where: v["fallback_store"], endpoint: v["fallback_store_endpoint"], region: v["fallback_store_region"], caFile: v["fallback_store_ca_file"],
 		credentialsFile: v["fallback_store_credentials_file"], keyFile: v["fallback_store_key_file"],
 	}
@@ -61,7 +61,7 @@ func storeFlagsOf(v settingValues) storeFlags {
 const storeKeyEnv = "MUSTER_FALLBACK_STORE_KEY"
 
 // open returns the fallback store of the flags; nil if they name none.
-func (h storeFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
+func (h StoreFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
 	if h.where == "" {
 		return nil, nil
 	}
@@ -80,7 +80,7 @@ func (h storeFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insec
 }
 
 // bucket returns the bucket of a store; what names the store in errors.
-func (h storeFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.Bucket, error) {
+func (h StoreFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.Bucket, error) {
 	name, prefix, err := bucket.Parse(h.where)
 	if err != nil {
 		return nil, cmdline.Usagef("%s: %s", what, err)
@@ -112,9 +112,9 @@ func (h storeFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.
 	return at, nil
 }
 
-// openRequired returns the fallback store for reading, or an error if the flags name none. manifestFile has
+// OpenRequired returns the fallback store for reading, or an error if the flags name none. manifestFile has
 // the keys that verify its content, and may be empty.
-func (h storeFlags) openRequired(a *cmdline.App, manifestFile string) (*dataplane.FallbackStore, error) {
+func (h StoreFlags) OpenRequired(a *cmdline.App, manifestFile string) (*dataplane.FallbackStore, error) {
 	if h.where == "" {
 		return nil, cmdline.Usagef("--fallback-store s3://BUCKET/PREFIX is required")
 	}

@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"crypto/tls"
@@ -17,8 +17,8 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// gatewayCommand returns `muster gateway`.
-func gatewayCommand(a *cmdline.App) *cobra.Command {
+// GatewayCommand returns `muster gateway`.
+func GatewayCommand(a *cmdline.App) *cobra.Command {
 	var cfg gateway.Config
 	var f planeFlags
 	var labels map[string]string
@@ -44,7 +44,7 @@ no server is reachable. It writes the access log to stdout.`,
 	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
 	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the active configuration to the fallback store, as a backup gateway")
-	labelFlag(fl, &labels)
+	LabelFlag(fl, &labels)
 	f.add(a, cmd, "gateway", "--cache-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout); err != nil {

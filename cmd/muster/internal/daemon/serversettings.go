@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"crypto/ed25519"
@@ -21,62 +21,62 @@ import (
 	"github.com/musterhq/muster/server/xds"
 )
 
-// serverSettings lists the settings of `muster server`.
-func serverSettings() []setting {
+// ServerSettings lists the settings of `muster server`.
+func ServerSettings() []Setting {
 	store, limits, timing := raftstore.Defaults(), xds.DefaultLimits(), xds.DefaultTiming()
-	number := func(key string, fallback int64, help string) setting {
-		return setting{key: key, help: help, fallback: strconv.FormatInt(fallback, 10), kind: numberSetting}
+	number := func(key string, fallback int64, help string) Setting {
+		return Setting{Key: key, Help: help, Fallback: strconv.FormatInt(fallback, 10), kind: numberSetting}
 	}
-	duration := func(key string, fallback time.Duration, help string) setting {
-		return setting{key: key, help: help, fallback: cmdline.ExactDuration(fallback), kind: durationSetting}
+	duration := func(key string, fallback time.Duration, help string) Setting {
+		return Setting{Key: key, Help: help, Fallback: cmdline.ExactDuration(fallback), kind: durationSetting}
 	}
-	signed := func(s setting) setting {
+	signed := func(s Setting) Setting {
 		s.signed = true
 		return s
 	}
-	under := func(section string, s setting) setting {
-		s.section = section
+	under := func(section string, s Setting) Setting {
+		s.Section = section
 		return s
 	}
-	return append([]setting{
-		{section: "Server", key: "server_id", help: "the server's stable name in the cluster (required)"},
-		{key: "data_dir", help: "directory for all server data (required)"},
-		{key: "bootstrap", help: "create a new cluster if data_dir is new and all servers in join report that they are not in one", fallback: "false", kind: boolSetting},
-		{section: "Addresses", key: "admin_addr", help: "host:port of the admin API", fallback: server.DefaultAdminAddr},
-		{key: "xds_addr", help: "host:port for data planes", fallback: server.DefaultXDSAddr},
-		{key: "xds_advertise", help: "host:port that join tokens, data planes and relays get for this server (default: xds_addr, with the host of raft_advertise if that listens on all addresses)"},
-		{key: "raft_addr", help: "host:port for the other servers; empty runs a single server without a raft port"},
-		{key: "raft_advertise", help: "address at which the other servers reach this one, if not raft_addr"},
-		{key: "join", help: "raft addresses of servers of the cluster that a new server joins, separated by commas"},
-		{key: "ops_addr", help: "host:port for metrics and health without a key; empty disables it"},
-		{key: "ops_profiles", help: "serve Go's profiles at /debug/pprof/ of ops_addr", fallback: "false", kind: boolSetting},
-		{section: "Keys and certificates", key: "api_keys_file", help: "file of hashed API keys, mode 0600, accepted in addition to the cluster's keys (default: api-keys.json in data_dir, created with one key if it is missing)"},
-		{key: "oidc_file", help: "file that configures the OpenID Connect provider for logins and the users' roles, identical on all servers; empty accepts only API keys"},
-		{key: "admin_tls_cert_file", help: "PEM certificate of the admin port"},
-		{key: "admin_tls_key_file", help: "PEM key of the admin port"},
-		{key: "admin_tls_client_ca_file", help: "PEM CAs that client certificates must chain to; empty requires no client certificate"},
-		{key: "xds_tls_cert_file", help: "PEM certificate of the xDS port"},
-		{key: "xds_tls_key_file", help: "PEM key of the xDS port"},
-		{key: "xds_tls_client_ca_file", help: "PEM CAs that data planes' certificates must chain to"},
-		{key: "raft_tls_cert_file", help: "PEM certificate for connections between servers"},
-		{key: "raft_tls_key_file", help: "PEM key for connections between servers"},
-		{key: "raft_tls_ca_file", help: "PEM CAs that the other servers' certificates must chain to"},
-		{key: "trust_domain", help: "SPIFFE trust domain of data planes' certificates"},
-		{key: "join_token", help: "join token, exchanged for a certificate for all ports when no certificate files are set"},
-		{key: "spiffe_socket", help: spiffeHelp + " for all ports without certificate files"},
-		{key: "authority_cert_file", help: "PEM CA certificate that a new cluster adopts as its built-in CA; servers that have it and its key need no join token"},
-		{key: "authority_key_file", help: "PEM key of that CA"},
-		{key: "tls_hosts", help: "additional names and addresses (SANs) for a certificate from the built-in CA, separated by commas"},
+	return append([]Setting{
+		{Section: "Server", Key: "server_id", Help: "the server's stable name in the cluster (required)"},
+		{Key: "data_dir", Help: "directory for all server data (required)"},
+		{Key: "bootstrap", Help: "create a new cluster if data_dir is new and all servers in join report that they are not in one", Fallback: "false", kind: boolSetting},
+		{Section: "Addresses", Key: "admin_addr", Help: "host:port of the admin API", Fallback: server.DefaultAdminAddr},
+		{Key: "xds_addr", Help: "host:port for data planes", Fallback: server.DefaultXDSAddr},
+		{Key: "xds_advertise", Help: "host:port that join tokens, data planes and relays get for this server (default: xds_addr, with the host of raft_advertise if that listens on all addresses)"},
+		{Key: "raft_addr", Help: "host:port for the other servers; empty runs a single server without a raft port"},
+		{Key: "raft_advertise", Help: "address at which the other servers reach this one, if not raft_addr"},
+		{Key: "join", Help: "raft addresses of servers of the cluster that a new server joins, separated by commas"},
+		{Key: "ops_addr", Help: "host:port for metrics and health without a key; empty disables it"},
+		{Key: "ops_profiles", Help: "serve Go's profiles at /debug/pprof/ of ops_addr", Fallback: "false", kind: boolSetting},
+		{Section: "Keys and certificates", Key: "api_keys_file", Help: "file of hashed API keys, mode 0600, accepted in addition to the cluster's keys (default: api-keys.json in data_dir, created with one key if it is missing)"},
+		{Key: "oidc_file", Help: "file that configures the OpenID Connect provider for logins and the users' roles, identical on all servers; empty accepts only API keys"},
+		{Key: "admin_tls_cert_file", Help: "PEM certificate of the admin port"},
+		{Key: "admin_tls_key_file", Help: "PEM key of the admin port"},
+		{Key: "admin_tls_client_ca_file", Help: "PEM CAs that client certificates must chain to; empty requires no client certificate"},
+		{Key: "xds_tls_cert_file", Help: "PEM certificate of the xDS port"},
+		{Key: "xds_tls_key_file", Help: "PEM key of the xDS port"},
+		{Key: "xds_tls_client_ca_file", Help: "PEM CAs that data planes' certificates must chain to"},
+		{Key: "raft_tls_cert_file", Help: "PEM certificate for connections between servers"},
+		{Key: "raft_tls_key_file", Help: "PEM key for connections between servers"},
+		{Key: "raft_tls_ca_file", Help: "PEM CAs that the other servers' certificates must chain to"},
+		{Key: "trust_domain", Help: "SPIFFE trust domain of data planes' certificates"},
+		{Key: "join_token", Help: "join token, exchanged for a certificate for all ports when no certificate files are set"},
+		{Key: "spiffe_socket", Help: spiffeHelp + " for all ports without certificate files"},
+		{Key: "authority_cert_file", Help: "PEM CA certificate that a new cluster adopts as its built-in CA; servers that have it and its key need no join token"},
+		{Key: "authority_key_file", Help: "PEM key of that CA"},
+		{Key: "tls_hosts", Help: "additional names and addresses (SANs) for a certificate from the built-in CA, separated by commas"},
 		duration("certificate_lifetime", 30*24*time.Hour, "lifetime of certificates from the built-in CA; they are renewed after half of it"),
-		{key: "manifest_key_file", help: "PEM file of the Ed25519 key that signs each revision for relays, identical on all servers; empty disables signing"},
-		{key: "at_rest_key_file", help: "age identities, mode 0600, that encrypt the log and the snapshots on disk: the first encrypts, all decrypt (default: at-rest.key in data_dir, created at the first start)"},
-		{key: "at_rest_passphrase_file", help: "file with a passphrase that encrypts that key file (or the passphrase itself in " + atRestPassphraseEnv + ")"},
-		{key: "at_rest_wrap_command", help: "command that encrypts that key file from stdin to stdout, as with a KMS; split at spaces, no shell"},
-		{key: "at_rest_unwrap_command", help: "command that decrypts it again, at each start"},
-		{key: "secrets_file", help: "file that configures the secret managers to which groups may refer, identical on all servers; empty configures none"},
-		{key: "discovery_hosts", help: "hosts from which the leader may read the discovery documents of openid-connect, separated by commas, such as id.example.com, *.okta.com or http://keycloak:8080; identical on all servers"},
-		{key: "rollout_webhook_hosts", help: "hosts that the webhooks of rollout plans may name, written like discovery_hosts; identical on all servers"},
-		{key: "insecure", help: "allow plaintext, on loopback addresses", fallback: "false", kind: boolSetting},
+		{Key: "manifest_key_file", Help: "PEM file of the Ed25519 key that signs each revision for relays, identical on all servers; empty disables signing"},
+		{Key: "at_rest_key_file", Help: "age identities, mode 0600, that encrypt the log and the snapshots on disk: the first encrypts, all decrypt (default: at-rest.key in data_dir, created at the first start)"},
+		{Key: "at_rest_passphrase_file", Help: "file with a passphrase that encrypts that key file (or the passphrase itself in " + atRestPassphraseEnv + ")"},
+		{Key: "at_rest_wrap_command", Help: "command that encrypts that key file from stdin to stdout, as with a KMS; split at spaces, no shell"},
+		{Key: "at_rest_unwrap_command", Help: "command that decrypts it again, at each start"},
+		{Key: "secrets_file", Help: "file that configures the secret managers to which groups may refer, identical on all servers; empty configures none"},
+		{Key: "discovery_hosts", Help: "hosts from which the leader may read the discovery documents of openid-connect, separated by commas, such as id.example.com, *.okta.com or http://keycloak:8080; identical on all servers"},
+		{Key: "rollout_webhook_hosts", Help: "hosts that the webhooks of rollout plans may name, written like discovery_hosts; identical on all servers"},
+		{Key: "insecure", Help: "allow plaintext, on loopback addresses", Fallback: "false", kind: boolSetting},
 
 		under("Members of the cluster", duration("promote_after", store.Autopilot.Stabilize, "how long a joined server must keep up before it becomes a voter")),
 		number("promote_trailing", int64(store.Autopilot.MaxTrailing), "number of log entries that a server may lag and still count as keeping up"),
@@ -112,12 +112,12 @@ func serverSettings() []setting {
 		duration("xds_ttl", timing.TTL, "how long clients keep resources that the server does not confirm; 0 is no limit"),
 		duration("xds_ack", timing.Ack, "how long a response may stay unacknowledged before the stream is closed"),
 
-		{section: "Process", key: "shutdown_grace", help: "how long shutdown waits for running calls", fallback: "5s", kind: durationSetting},
-		{key: "log_level", help: "debug, info, warn or error", fallback: "info"},
-		{key: "log_format", help: "text or json", fallback: "text"},
-		{key: "audit_file", help: "file to which this server writes its audit records as JSON lines; empty disables it"},
-		{key: "audit_otlp_url", help: "URL of a collector that receives audit records by OTLP over HTTP, such as https://collector:4318; empty disables it"},
-		{key: "audit_otlp_headers_file", help: "file of HTTP headers for that collector, one per line"},
+		{Section: "Process", Key: "shutdown_grace", Help: "how long shutdown waits for running calls", Fallback: "5s", kind: durationSetting},
+		{Key: "log_level", Help: "debug, info, warn or error", Fallback: "info"},
+		{Key: "log_format", Help: "text or json", Fallback: "text"},
+		{Key: "audit_file", Help: "file to which this server writes its audit records as JSON lines; empty disables it"},
+		{Key: "audit_otlp_url", Help: "URL of a collector that receives audit records by OTLP over HTTP, such as https://collector:4318; empty disables it"},
+		{Key: "audit_otlp_headers_file", Help: "file of HTTP headers for that collector, one per line"},
 	}, backupSettings()...)
 }
 
@@ -289,10 +289,10 @@ func (v settingValues) file(env cmdline.Env, key string) string {
 	return env.Path(v[key])
 }
 
-// keyFile returns the file of API keys of the server that a configuration file, the environment and the flags
+// KeyFile returns the file of API keys of the server that a configuration file, the environment and the flags
 // of cmd describe. With inDataDir it ignores the setting api_keys_file.
-func keyFile(env cmdline.Env, cmd *cobra.Command, config string, inDataDir bool) (string, error) {
-	resolved, err := resolve(env, cmd, serverSettings(), config)
+func KeyFile(env cmdline.Env, cmd *cobra.Command, config string, inDataDir bool) (string, error) {
+	resolved, err := resolve(env, cmd, ServerSettings(), config)
 	if err != nil {
 		return "", err
 	}

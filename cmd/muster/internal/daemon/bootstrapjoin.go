@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"cmp"
@@ -13,9 +13,9 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// joinEnvoy gets an Envoy's certificate for a token, or renews the one in dir if that is due, and puts its
+// JoinEnvoy gets an Envoy's certificate for a token, or renews the one in dir if that is due, and puts its
 // files, group and servers into the bootstrap.
-func joinEnvoy(ctx context.Context, a *cmdline.App, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
+func JoinEnvoy(ctx context.Context, a *cmdline.App, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
 	if tls.CAFile+tls.CertFile+tls.KeyFile != "" {
 		return cmdline.Usagef("a join token provides the certificate: omit --xds-ca-file, --xds-cert-file and --xds-key-file")
 	}
@@ -24,7 +24,7 @@ func joinEnvoy(ctx context.Context, a *cmdline.App, token, dir string, e *bootst
 		return err
 	}
 	if j := (joining{token: token, dir: dir}); !j.joins(a.Env) {
-		return cmdline.Usagef("the join token is missing: set --join-token or %s", joinTokenEnv)
+		return cmdline.Usagef("the join token is missing: set --join-token or %s", JoinTokenEnv)
 	}
 	log, err := a.NewLogger("warn", "text")
 	if err != nil {

@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"errors"
@@ -11,10 +11,10 @@ import (
 	"github.com/musterhq/muster/server"
 )
 
-// serverCommand returns `muster server`.
-func serverCommand(a *cmdline.App) *cobra.Command {
+// ServerCommand returns `muster server`.
+func ServerCommand(a *cmdline.App) *cobra.Command {
 	var file string
-	settings := serverSettings()
+	settings := ServerSettings()
 	cmd := &cobra.Command{
 		Use:   "server",
 		Short: "Run a server",

@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"errors"
@@ -11,16 +11,16 @@ import (
 )
 
 // backupSettings lists a server's settings for scheduled backups.
-func backupSettings() []setting {
-	return []setting{
-		{section: "Backups", key: "backup_store", help: "directory or s3://BUCKET/PREFIX for scheduled backups; empty disables them"},
-		{key: "backup_recipient", help: "age public key to which backups are encrypted, age1... (required with backup_store)"},
-		{key: "backup_interval", help: "time between backups, at least 10s", fallback: "1h", kind: durationSetting},
-		{key: "backup_keep", help: "number of backups to keep", fallback: "168", kind: numberSetting},
-		{key: "backup_store_endpoint", help: storeEndpointHelp, fallback: bucket.DefaultEndpoint},
-		{key: "backup_store_region", help: storeRegionHelp},
-		{key: "backup_store_ca_file", help: storeCAHelp},
-		{key: "backup_store_credentials_file", help: storeCredentialsHelp},
+func backupSettings() []Setting {
+	return []Setting{
+		{Section: "Backups", Key: "backup_store", Help: "directory or s3://BUCKET/PREFIX for scheduled backups; empty disables them"},
+		{Key: "backup_recipient", Help: "age public key to which backups are encrypted, age1... (required with backup_store)"},
+		{Key: "backup_interval", Help: "time between backups, at least 10s", Fallback: "1h", kind: durationSetting},
+		{Key: "backup_keep", Help: "number of backups to keep", Fallback: "168", kind: numberSetting},
+		{Key: "backup_store_endpoint", Help: storeEndpointHelp, Fallback: bucket.DefaultEndpoint},
+		{Key: "backup_store_region", Help: storeRegionHelp},
+		{Key: "backup_store_ca_file", Help: storeCAHelp},
+		{Key: "backup_store_credentials_file", Help: storeCredentialsHelp},
 	}
 }
 
@@ -43,7 +43,7 @@ func backupConfig(a *cmdline.App, v settingValues) (server.Backups, error) {
 		b.Dir = a.Env.Path(where)
 		return b, nil
 	}
-	b.Bucket, err = storeFlags{
+	b.Bucket, err = StoreFlags{
 		where: where, endpoint: v["backup_store_endpoint"], region: v["backup_store_region"],
 		caFile: v["backup_store_ca_file"], credentialsFile: v["backup_store_credentials_file"],
 	}.bucket(a, "backup store", v.bool("insecure"))

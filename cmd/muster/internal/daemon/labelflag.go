@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"maps"
@@ -10,8 +10,8 @@ import (
 	"github.com/musterhq/muster/internal/node"
 )
 
-// labelFlag adds --label, which sets the labels of a data plane.
-func labelFlag(fl *pflag.FlagSet, labels *map[string]string) {
+// LabelFlag adds --label, which sets the labels of a data plane.
+func LabelFlag(fl *pflag.FlagSet, labels *map[string]string) {
 	fl.Var((*nodeLabels)(labels), "label", "label of the data plane, by which steps of rollouts select it; may be repeated")
 }
 

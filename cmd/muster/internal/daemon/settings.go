@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"fmt"
@@ -16,15 +16,15 @@ import (
 	"github.com/musterhq/muster/resource"
 )
 
-// setting is set in a file by its key, in the environment as MUSTER_<KEY>, or by the flag --<key>
+// Setting is set in a file by its key, in the environment as MUSTER_<KEY>, or by the flag --<key>
 // with dashes. A flag wins over the environment, the environment over the file.
-type setting struct {
-	key, help, fallback string
+type Setting struct {
+	Key, Help, Fallback string
 	kind                settingKind
 	// signed lets a number or duration be negative.
 	signed bool
-	// section is the heading in --help above this setting and the following ones.
-	section string
+	// Section is the heading in --help above this setting and the following ones.
+	Section string
 }
 
 type settingKind int
@@ -36,11 +36,11 @@ const (
 	numberSetting
 )
 
-func (s setting) flag() string { return strings.ReplaceAll(s.key, "_", "-") }
-func (s setting) env() string  { return "MUSTER_" + strings.ToUpper(s.key) }
+func (s Setting) flag() string { return strings.ReplaceAll(s.Key, "_", "-") }
+func (s Setting) env() string  { return "MUSTER_" + strings.ToUpper(s.Key) }
 
 // check refuses a value that does not fit the setting's kind.
-func (s setting) check(value string) error {
+func (s Setting) check(value string) error {
 	var err error
 	negative := false
 	switch s.kind {
@@ -56,10 +56,10 @@ func (s setting) check(value string) error {
 		negative = n < 0
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %q is not valid: want %s", s.key, value, s.kind)
+		return fmt.Errorf("%s: %q is not valid: want %s", s.Key, value, s.kind)
 	}
 	if negative && !s.signed {
-		return fmt.Errorf("%s: %q is not valid: it is negative", s.key, value)
+		return fmt.Errorf("%s: %q is not valid: it is negative", s.Key, value)
 	}
 	return nil
 }
@@ -115,16 +115,16 @@ func (v settingValues) list(key string) []string {
 }
 
 // settingFlags adds --config and a flag for each setting.
-func settingFlags(cmd *cobra.Command, settings []setting, file *string) {
+func settingFlags(cmd *cobra.Command, settings []Setting, file *string) {
 	cmd.Flags().StringVar(file, "config", "", "configuration `file`, YAML (env MUSTER_CONFIG)")
 	_ = cmd.MarkFlagFilename("config", "yaml", "yml")
 	for _, s := range settings {
-		help := s.help + " (env " + s.env() + ")"
+		help := s.Help + " (env " + s.env() + ")"
 		if s.kind == boolSetting {
-			cmd.Flags().Bool(s.flag(), s.fallback == "true", help)
+			cmd.Flags().Bool(s.flag(), s.Fallback == "true", help)
 			continue
 		}
-		cmd.Flags().Var(&settingFlag{value: s.fallback, kind: s.kind}, s.flag(), help)
+		cmd.Flags().Var(&settingFlag{value: s.Fallback, kind: s.kind}, s.flag(), help)
 	}
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return usageBySection(cmd, settings) })
 }
@@ -150,7 +150,7 @@ func (f *settingFlag) Type() string {
 }
 
 // usageBySection writes the usage of a command with its settings under headings.
-func usageBySection(cmd *cobra.Command, settings []setting) error {
+func usageBySection(cmd *cobra.Command, settings []Setting) error {
 	type section struct {
 		heading string
 		flags   *pflag.FlagSet
@@ -160,8 +160,8 @@ func usageBySection(cmd *cobra.Command, settings []setting) error {
 	}
 	sections := []section{part("Flags")}
 	for _, s := range settings {
-		if s.section != "" {
-			sections = append(sections, part(s.section))
+		if s.Section != "" {
+			sections = append(sections, part(s.Section))
 		}
 		sections[len(sections)-1].flags.AddFlag(cmd.Flags().Lookup(s.flag()))
 	}
@@ -183,15 +183,15 @@ func usageBySection(cmd *cobra.Command, settings []setting) error {
 }
 
 // resolve merges file, environment and flags. It returns the values even with an error.
-func resolve(env cmdline.Env, cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
+func resolve(env cmdline.Env, cmd *cobra.Command, settings []Setting, file string) ([]resolved, error) {
 	if file == "" {
 		file = env.Getenv("MUSTER_CONFIG")
 	}
 	fromFile, err := readSettings(env, file, settings, cmd.CommandPath()+" --help")
 	out := make([]resolved, 0, len(settings))
 	for _, s := range settings {
-		r := resolved{Key: s.key, Value: s.fallback, Source: "default"}
-		if v, ok := fromFile[s.key]; ok {
+		r := resolved{Key: s.Key, Value: s.Fallback, Source: "default"}
+		if v, ok := fromFile[s.Key]; ok {
 			r.Value, r.Source = v, file
 		}
 		if v, ok := env.LookupEnv(s.env()); ok {
@@ -209,7 +209,7 @@ func resolve(env cmdline.Env, cmd *cobra.Command, settings []setting, file strin
 }
 
 // readSettings reads a file strictly: an unknown key is an error with its place.
-func readSettings(env cmdline.Env, file string, settings []setting, help string) (map[string]string, error) {
+func readSettings(env cmdline.Env, file string, settings []Setting, help string) (map[string]string, error) {
 	if file == "" {
 		return nil, nil
 	}
@@ -229,7 +229,7 @@ func readSettings(env cmdline.Env, file string, settings []setting, help string)
 	values := make(map[string]string, len(read))
 	for _, given := range read {
 		key := cmdline.NewName(given.Key)
-		if err == nil && !slices.ContainsFunc(settings, func(s setting) bool { return s.key == key }) {
+		if err == nil && !slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == key }) {
 			err = &cmdline.UsageError{Err: fmt.Errorf("%s:%d: unknown setting %q", file, given.Line, given.Key), Try: help}
 		}
 		if _, set := values[key]; !set || key == given.Key {

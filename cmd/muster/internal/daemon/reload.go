@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"log/slog"
@@ -13,7 +13,7 @@ import (
 )
 
 // resolveToRun is resolve for a command that logs.
-func resolveToRun(a *cmdline.App, cmd *cobra.Command, settings []setting, file string) ([]resolved, error) {
+func resolveToRun(a *cmdline.App, cmd *cobra.Command, settings []Setting, file string) ([]resolved, error) {
 	values, err := resolve(a.Env, cmd, settings, file)
 	if strings.EqualFold(valuesOf(values)["log_format"], "json") {
 		a.UseJSONLog()
@@ -23,7 +23,7 @@ func resolveToRun(a *cmdline.App, cmd *cobra.Command, settings []setting, file s
 
 // reloadOnHangup reads the settings again at each SIGHUP, until stop is called. It applies the log
 // level and logs which other changes need a restart.
-func reloadOnHangup(a *cmdline.App, cmd *cobra.Command, log *slog.Logger, settings []setting, file string, started []resolved) (stop func()) {
+func reloadOnHangup(a *cmdline.App, cmd *cobra.Command, log *slog.Logger, settings []Setting, file string, started []resolved) (stop func()) {
 	return onHangup(func() {
 		now, err := resolve(a.Env, cmd, settings, file)
 		if err == nil {

@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"fmt"
@@ -21,17 +21,17 @@ func TestSettings_AllReachTheServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	values["backup_recipient"] = identity.Recipient().String()
-	for i, s := range serverSettings() {
+	for i, s := range ServerSettings() {
 		switch {
-		case values[s.key] != "":
+		case values[s.Key] != "":
 		case s.kind == durationSetting:
-			values[s.key] = strings.Repeat("1", 1+i%3) + "s"
+			values[s.Key] = strings.Repeat("1", 1+i%3) + "s"
 		case s.kind == numberSetting:
-			values[s.key] = strings.Repeat("2", 1+i%5)
+			values[s.Key] = strings.Repeat("2", 1+i%5)
 		case s.kind == boolSetting:
-			values[s.key] = "true"
-		case s.key != "api_keys_file" && s.key != "manifest_key_file" && s.key != "at_rest_passphrase_file": // these are read here
-			values[s.key] = "/is/" + s.key
+			values[s.Key] = "true"
+		case s.Key != "api_keys_file" && s.Key != "manifest_key_file" && s.Key != "at_rest_passphrase_file": // these are read here
+			values[s.Key] = "/is/" + s.Key
 		}
 	}
 	cfg, _, err := serverConfig(a, values)

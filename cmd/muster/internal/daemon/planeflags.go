@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"crypto/ed25519"
@@ -25,7 +25,7 @@ type planeFlags struct {
 	tls                                             bootstrap.TLS
 	joinToken, spiffeSocket                         string
 	cacheKeyFile, manifestFile, logLevel, logFormat string
-	store                                           storeFlags
+	store                                           StoreFlags
 }
 
 // planeSettings are the values of planeFlags.
@@ -48,12 +48,12 @@ func (f *planeFlags) add(a *cmdline.App, cmd *cobra.Command, kind, dirFlag strin
 	fl.StringVar(&f.tls.CAFile, "xds-ca-file", "", "PEM CAs to trust for the servers")
 	fl.StringVar(&f.tls.CertFile, "xds-cert-file", "", "PEM file of the data plane's certificate")
 	fl.StringVar(&f.tls.KeyFile, "xds-key-file", "", "PEM file of the data plane's key")
-	fl.StringVar(&f.joinToken, "join-token", "", "join token, exchanged for a certificate that is stored in "+dirFlag+" and renewed; it also contains the server addresses (env "+joinTokenEnv+")")
+	fl.StringVar(&f.joinToken, "join-token", "", "join token, exchanged for a certificate that is stored in "+dirFlag+" and renewed; it also contains the server addresses (env "+JoinTokenEnv+")")
 	fl.StringVar(&f.spiffeSocket, "spiffe-socket", "", spiffeHelp)
 	fl.StringVar(&f.cacheKeyFile, "cache-key-file", "", "file with a key that encrypts "+dirFlag+" (or the key itself in MUSTER_CACHE_KEY)")
 	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
-	f.store.register(fl)
+	f.store.Register(fl)
 	a.GroupFlag(cmd)
 }
 
@@ -68,7 +68,7 @@ func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, s
 		return p, err
 	}
 	p.group, p.servers = t.Group, servers
-	if p.nodeID, err = nodeID(f.nodeID, kind, 0); err != nil {
+	if p.nodeID, err = NodeID(f.nodeID, kind, 0); err != nil {
 		return p, err
 	}
 	if p.cacheKey, err = readCacheKey(a.Env, f.cacheKeyFile); err != nil {
@@ -126,9 +126,9 @@ func offlineGroup(a *cmdline.App, cmd *cobra.Command, kind, dir string, hasStore
 	return ""
 }
 
-// nodeID checks a given id. The default is the kind, the host name and, where several may run on
+// NodeID checks a given id. The default is the kind, the host name and, where several may run on
 // one machine, the port.
-func nodeID(given, kind string, port int) (string, error) {
+func NodeID(given, kind string, port int) (string, error) {
 	if given != "" {
 		if err := auth.CheckNodeID(given); err != nil {
 			return "", cmdline.Usagef("id %q: an id %s", given, err)

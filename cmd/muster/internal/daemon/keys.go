@@ -1,4 +1,4 @@
-package cli
+package daemon
 
 import (
 	"crypto/ed25519"
@@ -14,8 +14,8 @@ import (
 // atRestPassphraseEnv holds the passphrase of a server's key file if no file does.
 const atRestPassphraseEnv = "MUSTER_AT_REST_PASSPHRASE"
 
-// readPassphrase reads a passphrase from a file or the environment; nil if there is none.
-func readPassphrase(env cmdline.Env, file, variable string) (*atrest.Keys, error) {
+// ReadPassphrase reads a passphrase from a file or the environment; nil if there is none.
+func ReadPassphrase(env cmdline.Env, file, variable string) (*atrest.Keys, error) {
 	phrase := env.Getenv(variable)
 	if file != "" {
 		text, err := os.ReadFile(env.Path(file))
@@ -35,7 +35,7 @@ func readPassphrase(env cmdline.Env, file, variable string) (*atrest.Keys, error
 // atRestWrapper returns what encrypts a server's key file; nil if nothing does.
 func atRestWrapper(env cmdline.Env, v settingValues) (atrest.Wrapper, error) {
 	c := atrest.Commands{WrapWith: v["at_rest_wrap_command"], UnwrapWith: v["at_rest_unwrap_command"], Dir: env.Dir}
-	phrase, err := readPassphrase(env, v["at_rest_passphrase_file"], atRestPassphraseEnv)
+	phrase, err := ReadPassphrase(env, v["at_rest_passphrase_file"], atRestPassphraseEnv)
 	switch {
 	case err != nil:
 		return nil, err
