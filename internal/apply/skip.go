@@ -20,7 +20,7 @@ type skipping struct {
 	*Source
 	group  Group
 	called Names
-	// held are the digests of the group at source.revision.
+	// held are the digests of the group at Source.revision.
 	held map[resource.Key]*musterv1.StoredResource
 	// services are the stored services of the files' routes, where the files do not have them.
 	services []*musterv1.Resource

@@ -2,13 +2,104 @@ package apply
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
+
+// Difference holds the changes that make a group, at a revision, match the files. Only they are
+// sent; the server lists a digest for each object.
+type Difference struct {
+	*plan.Plan
+	src      *Source
+	Revision uint64
+	// stored are the digests of the group at that revision.
+	stored []*musterv1.StoredResource
+	// Names has the names of all these objects.
+	Names Names
+	// warnings are about what stays in the group although the files lack it.
+	warnings resource.Problems
+}
+
+// Compare returns the difference between files and the group, optionally with deletions.
+func (s *Source) Compare(ctx context.Context, g Group, deletions bool) (*Difference, error) {
+	stored, revision, err := g.Digests(ctx, s.revision)
+	if err != nil {
+		return nil, err
+	}
+	d := &Difference{src: s, Revision: revision, stored: stored, Names: NamesOf(s.Resources)}
+	var deleted []*musterv1.Change
+	if deletions {
+		deleted = s.deletions(stored)
+		held := plan.ByKey(stored)
+		for _, sr := range stored {
+			d.Names.Learn(sr.GetResource())
+		}
+		settings, none := resource.SettingsKey(), &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{}}}
+		if _, declared := s.places[settings]; !declared && !s.foreign[settings] && held[settings] != nil && !plan.Holds(held[settings], none) {
+			d.warnings = append(d.warnings, resource.Problem{
+				Object: settings, Code: resource.CodeConflict, Warning: true,
+				Message: "the files have no settings, so those of the group stay", Hint: "write `settings: {}` to reset them",
+			})
+		}
+	}
+	d.Plan = plan.New(s.Resources, stored, deleted)
+	return d, nil
+}
+
+// AbortRollout prepares the difference for a transaction that aborts the running rollout. Objects that the rollout
+// deletes stay deleted if they are in prune, which may be nil, and not in the files.
+func (d *Difference) AbortRollout(ctx context.Context, g Group, prune *Scope) error {
+	r, err := g.RunningRollout(ctx)
+	if r == nil {
+		return err
+	}
+	foreign := map[resource.Key]bool{}
+	if prune != nil && prune.Limits() {
+		deleted, err := g.StagedDeletions(ctx, r, d.stored)
+		if err != nil {
+			return err
+		}
+		hasKind := prune.kindFilter(d.src)
+		for _, object := range deleted {
+			foreign[resource.KeyOf(object)] = !prune.Owns(object) || !hasKind(object)
+			d.Names.Learn(object)
+		}
+	}
+	d.Override(r, d.stored, func(key resource.Key) bool {
+		_, declared := d.src.places[key]
+		return declared || prune == nil || foreign[key]
+	})
+	return nil
+}
+
+// Commit sends the difference as one transaction, based on the compared revision. req has its options.
+func (d *Difference) Commit(ctx context.Context, g Group, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
+	req.ExpectedRevision, req.Changes = &d.Revision, d.Changes()
+	warned := *d.src
+	warned.Warnings = slices.Concat(d.src.Warnings, d.warnings)
+	if err := d.warnOfOverlaps(ctx, g, &warned); err != nil {
+		return nil, err
+	}
+	resp, err := g.Transact(ctx, req, &warned)
+	if err == nil {
+		d.Complete(resp, req.GetDryRun())
+	}
+	return resp, err
+}
+
+// deletions returns the deletions of stored resources that are missing in the files.
+func (s *Source) deletions(stored []*musterv1.StoredResource) []*musterv1.Change {
+	return plan.Deletions(stored, func(key resource.Key) bool {
+		_, declared := s.places[key]
+		return declared || s.foreign[key]
+	})
+}
 
 // Group is the group that files are compared with and committed to. Revision 0 is the current one.
 type Group interface {

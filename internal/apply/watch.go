@@ -25,7 +25,7 @@ const (
 	firstRetry, lastRetry = time.Second, time.Minute
 )
 
-// ErrNotYet says that files may not be complete.
+// ErrNotYet postpones a sync, because the files may not be complete.
 var ErrNotYet = errors.New("not yet")
 
 // Syncer does the work that [Watch] schedules.
@@ -174,7 +174,7 @@ func (w *watcher) schedule(ctx context.Context, err error) error {
 	return nil
 }
 
-// Attempt is how one sync is to be made.
+// Attempt describes one sync.
 type Attempt struct {
 	// MayDelete is unset while files may still be missing. A sync that would delete then returns [ErrNotYet].
 	MayDelete bool

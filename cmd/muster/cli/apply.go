@@ -79,7 +79,7 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 	return cmd
 }
 
-// ApplyValid runs apply --skip-invalid. It prints what was done, what was closed and what was left out.
+// applyValid runs apply --skip-invalid. It prints what was done, what was closed and what was left out.
 func (c *client) applyValid(ctx context.Context, src *apply.Source, opts apply.Options, w *writeFlags) error {
 	done, err := src.ApplyValid(ctx, c, opts)
 	if err != nil {

@@ -1,9 +1,19 @@
 package cli
 
 import (
+	"context"
+	"slices"
+	"strings"
+
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/plan"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -41,4 +51,94 @@ func each[T, U any](all []T, get func(T) U) []U {
 		out[i] = get(one)
 	}
 	return out
+}
+
+// listPage is how many resources one request of a listing asks for.
+const listPage = 1000
+
+// List returns the group's resources of some kinds (none: all) at one revision
+// (0: the current one), page by page.
+func (c *client) List(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
+	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.Group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
+}
+
+func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) ([]*musterv1.StoredResource, uint64, error) {
+	resp, err := c.API.List(ctx, req)
+	if err != nil {
+		if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
+			err = c.orOlderServer(ctx, err, level.Oldest, "the kind "+resource.KindName(req.GetKinds()[i]))
+		}
+		return nil, 0, c.noRevision(err)
+	}
+	return resp.GetResources(), resp.GetRevision(), nil
+}
+
+// Digests lists the names and digests of the group's objects at a revision (0: the current one).
+func (c *client) Digests(ctx context.Context, revision uint64) ([]*musterv1.StoredResource, uint64, error) {
+	return c.pages(ctx, plan.Digests(c.Group, revision))
+}
+
+// Fetch returns objects that exist at a revision, with masked secrets.
+func (c *client) Fetch(ctx context.Context, revision uint64, keys []resource.Key) (map[resource.Key]*musterv1.StoredResource, error) {
+	const few = 16 // for more, listing their kinds takes fewer calls
+	if len(keys) > few {
+		var kinds []musterv1.Kind
+		for _, key := range keys {
+			if !slices.Contains(kinds, key.Kind) {
+				kinds = append(kinds, key.Kind)
+			}
+		}
+		stored, _, err := c.List(ctx, revision, false, kinds...)
+		return plan.ByKey(stored), err
+	}
+	found := map[resource.Key]*musterv1.StoredResource{}
+	for _, key := range keys {
+		resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.Group, Key: key.Proto(), Revision: revision})
+		if err != nil {
+			return nil, err
+		}
+		found[key] = resp.GetResource()
+	}
+	return found, nil
+}
+
+// find returns an object by its id or its name.
+func (c *client) find(ctx context.Context, key resource.Key, revision uint64, reveal bool) (*musterv1.StoredResource, error) {
+	resp, err := c.GetResource(ctx, &musterv1.GetResourceRequest{Group: c.Group, Key: key.Proto(), Revision: revision, RevealSecrets: reveal, Stale: c.stale})
+	if status.Code(err) != codes.NotFound {
+		return resp.GetResource(), err
+	}
+	stored, _, lerr := c.List(ctx, revision, reveal, key.Kind)
+	if lerr != nil {
+		return nil, err
+	}
+	var found []*musterv1.StoredResource
+	var keys []string
+	for _, sr := range stored {
+		if own := resource.KeyOf(sr.GetResource()); apply.NamesOf([]*musterv1.Resource{sr.GetResource()}).Of(own) == key.String() {
+			found, keys = append(found, sr), append(keys, own.String())
+		}
+	}
+	switch len(found) {
+	case 0:
+		return nil, err
+	case 1:
+		return found[0], nil
+	}
+	return nil, cmdline.Usagef("%s is ambiguous, %d objects have this name: %s", key, len(found), strings.Join(keys, ", "))
+}
+
+// revisionOf returns the group's current revision.
+func (c *client) revisionOf(ctx context.Context) (uint64, error) {
+	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.Group, Stale: c.stale})
+	if err != nil {
+		return 0, c.noGroup(err)
+	}
+	return resp.GetGroup().GetRevision(), nil
+}
+
+// Level returns the group's feature level.
+func (c *client) Level(ctx context.Context) (level.Level, error) {
+	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.Group})
+	return level.OrOldest(resp.GetGroup().GetLevel()), err
 }

@@ -137,7 +137,7 @@ func diffFiles(a *cmdline.App, cmd *cobra.Command, files *fileFlags, part *scope
 	return err
 }
 
-// different returns ErrDifferent if anything would change.
+// different returns [cmdline.ErrDifferent] if anything would change.
 func different(err error, changes []*musterv1.ResourceChange) error {
 	if err != nil {
 		return err

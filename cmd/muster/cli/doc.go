@@ -1,4 +1,5 @@
-// Package cli is muster's command line: one file per noun or verb.
+// Package cli is muster's command line. It has the admin commands, in one file per noun or verb, and
+// takes the commands that run a daemon from an internal package.
 //
 // Data goes to stdout, in the format of --output; progress, questions, hints and
 // errors go to stderr. JSON and YAML are the

@@ -29,7 +29,7 @@ type Env struct {
 	// Whether each stream is a terminal, for questions, colour and progress.
 	StdinTTY, StdoutTTY, StderrTTY bool
 
-	// PassphraseWork is lower in tests: with the race detector each use of a passphrase takes seconds.
+	// passphraseWork is lower in tests: with the race detector each use of a passphrase takes seconds.
 	passphraseWork int
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -43,7 +42,7 @@ func (a *App) Print(data any, fill func(*Table)) error {
 	return err
 }
 
-// Messages converts a slice of messages for print.
+// Messages converts a slice of messages for [App.Print].
 func Messages[M proto.Message](ms []M) []proto.Message {
 	out := make([]proto.Message, len(ms))
 	for i, m := range ms {
@@ -113,138 +112,6 @@ func (a *App) Watch(ctx context.Context, every time.Duration, show func() error)
 	}
 }
 
-// Shown replaces control characters, with which data planes and editors of a group could otherwise
-// manipulate the terminal.
-func Shown(s string) string {
-	return strings.Map(func(r rune) rune {
-		switch {
-		case r == '\r':
-			return ' '
-		case resource.IsUnprintable(r):
-			return '�'
-		}
-		return r
-	}, s)
-}
-
-// Table collects aligned rows and free text.
-type Table struct {
-	Colour bool
-	lines  []string // cells are separated by tabs; a line without tabs stands alone
-	blocks []string // finished blocks of aligned lines
-}
-
-// Header adds the row of column names.
-func (t *Table) Header(cells ...string) { t.Row(cells...) }
-
-// Row adds a row. Tabs and line ends inside cells become spaces, other control characters �.
-func (t *Table) Row(cells ...string) {
-	for i, c := range cells {
-		cells[i] = strings.Map(func(r rune) rune {
-			switch r {
-			case '\t', '\n', '\r':
-				return ' '
-			}
-			return r
-		}, Shown(c))
-	}
-	t.lines = append(t.lines, strings.Join(cells, "\t"))
-}
-
-// Text ends the block of rows and adds lines that are not aligned.
-func (t *Table) Text(format string, args ...any) {
-	t.endBlock()
-	t.blocks = append(t.blocks, Shown(fmt.Sprintf(format, args...))+"\n")
-}
-
-func (t *Table) endBlock() {
-	if len(t.lines) == 0 {
-		return
-	}
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, l := range t.lines {
-		fmt.Fprintln(w, l)
-	}
-	_ = w.Flush() // a strings.Builder does not fail
-	for line := range strings.Lines(b.String()) {
-		t.blocks = append(t.blocks, strings.TrimRight(line, " \n")+"\n")
-	}
-	t.lines = nil
-}
-
-// Flush writes the table.
-func (t *Table) Flush(w io.Writer) error {
-	t.endBlock()
-	_, err := colours.WriteString(w, strings.Join(t.blocks, ""))
-	return err
-}
-
-// In a table each colour is one noncharacter until it is written: coloured cells stay aligned, and
-// all other escape sequences are removed.
-const (
-	Plain  = "\ufdd0"
-	Red    = "\ufdd1"
-	Green  = "\ufdd2"
-	Yellow = "\ufdd3"
-	reset  = "\ufdd4"
-)
-
-var colours = strings.NewReplacer(Plain, "\x1b[39m", Red, "\x1b[31m", Green, "\x1b[32m", Yellow, "\x1b[33m", reset, "\x1b[0m")
-
-// Paint colours s, if the output is in colour.
-func (t *Table) Paint(colour, s string) string {
-	if !t.Colour {
-		return s
-	}
-	return colour + s + reset
-}
-
-// ShortDuration formats a duration briefly: 850ms, 3s, 12m, 5h, 3d.
-func ShortDuration(d time.Duration) string {
-	switch {
-	case d < 0:
-		return "0s"
-	case d < time.Second:
-		return d.Round(time.Millisecond).String()
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", int(d.Seconds()))
-	case d < time.Hour:
-		return fmt.Sprintf("%dm", int(d.Minutes()))
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh", int(d.Hours()))
-	default:
-		return fmt.Sprintf("%dd", int(d.Hours()/24))
-	}
-}
-
-// Plural returns 1 route, 2 routes.
-func Plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// ShellQuote quotes a word for a POSIX shell, if it needs quotes.
-func ShellQuote(s string) string {
-	safe := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:=@,+", r)
-	}
-	if s != "" && strings.IndexFunc(s, func(r rune) bool { return !safe(r) }) < 0 {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
-
-// OrDash returns s, or "-" if it is empty.
-func OrDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
-
 // PrintProblems writes each problem as `routes.yaml:14:9: path: message (hint)`,
 // followed by the text it is about.
 func PrintProblems(w io.Writer, ps resource.Problems) {
@@ -275,6 +142,38 @@ func PrintProblems(w io.Writer, ps resource.Problems) {
 	}
 }
 
+// Shown replaces control characters, with which data planes and editors of a group could otherwise
+// manipulate the terminal.
+func Shown(s string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case r == '\r':
+			return ' '
+		case resource.IsUnprintable(r):
+			return '�'
+		}
+		return r
+	}, s)
+}
+
+// ShortDuration formats a duration briefly: 850ms, 3s, 12m, 5h, 3d.
+func ShortDuration(d time.Duration) string {
+	switch {
+	case d < 0:
+		return "0s"
+	case d < time.Second:
+		return d.Round(time.Millisecond).String()
+	case d < time.Minute:
+		return fmt.Sprintf("%ds", int(d.Seconds()))
+	case d < time.Hour:
+		return fmt.Sprintf("%dm", int(d.Minutes()))
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%dh", int(d.Hours()))
+	default:
+		return fmt.Sprintf("%dd", int(d.Hours()/24))
+	}
+}
+
 // ExactDuration formats a duration without trailing zero units: 24h.
 func ExactDuration(d time.Duration) string {
 	s := d.String()
@@ -283,6 +182,33 @@ func ExactDuration(d time.Duration) string {
 	}
 	if strings.HasSuffix(s, "h0m") {
 		s = strings.TrimSuffix(s, "0m")
+	}
+	return s
+}
+
+// Plural returns 1 route, 2 routes.
+func Plural(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// ShellQuote quotes a word for a POSIX shell, if it needs quotes.
+func ShellQuote(s string) string {
+	safe := func(r rune) bool {
+		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:=@,+", r)
+	}
+	if s != "" && strings.IndexFunc(s, func(r rune) bool { return !safe(r) }) < 0 {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// OrDash returns s, or "-" if it is empty.
+func OrDash(s string) string {
+	if s == "" {
+		return "-"
 	}
 	return s
 }

@@ -5,14 +5,19 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
@@ -145,3 +150,30 @@ func NodeID(given, kind string, port int) (string, error) {
 	}
 	return id, nil
 }
+
+// LabelFlag adds --label, which sets the labels of a data plane.
+func LabelFlag(fl *pflag.FlagSet, labels *map[string]string) {
+	fl.Var((*nodeLabels)(labels), "label", "label of the data plane, by which steps of rollouts select it; may be repeated")
+}
+
+// nodeLabels is a flag value that accepts only valid labels.
+type nodeLabels map[string]string
+
+func (l *nodeLabels) pairs() (pairs []string) {
+	for _, key := range slices.Sorted(maps.Keys(*l)) {
+		pairs = append(pairs, key+"="+(*l)[key])
+	}
+	return pairs
+}
+
+func (l *nodeLabels) Set(s string) error {
+	labels, err := node.ParseLabels(append(l.pairs(), strings.Split(s, ",")...))
+	if err == nil {
+		*l = labels
+	}
+	return err
+}
+
+func (l *nodeLabels) String() string { return strings.Join(l.pairs(), ",") }
+
+func (*nodeLabels) Type() string { return "KEY=VALUE" }

@@ -129,7 +129,7 @@ func settingFlags(cmd *cobra.Command, settings []Setting, file *string) {
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return usageBySection(cmd, settings) })
 }
 
-// settingFlag holds a flag's text; resolve checks it, like those of the file and the environment.
+// settingFlag holds a flag's text; resolve checks it, like the values from the file and the environment.
 type settingFlag struct {
 	value string
 	kind  settingKind
