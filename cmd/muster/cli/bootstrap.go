@@ -1,29 +1,29 @@
 package cli
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
+
+	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	"github.com/musterhq/muster/internal/atomicfile"
-	"github.com/musterhq/muster/server/auth"
-	"github.com/spf13/cobra"
 )
 
-func (a *app) bootstrapCommand() *cobra.Command {
+func bootstrapCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
 		Short: "Print the bootstrap configuration of a data plane",
-		Args:  noArgs,
+		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.bootstrapEnvoyCommand(), a.bootstrapGRPCCommand())
+	cmd.AddCommand(bootstrapEnvoyCommand(a), bootstrapGRPCCommand(a))
 	return cmd
 }
 
-func (a *app) bootstrapEnvoyCommand() *cobra.Command {
+func bootstrapEnvoyCommand(a *cmdline.App) *cobra.Command {
 	var e bootstrap.Envoy
 	var token, dir string
 	var tls bootstrap.TLS
@@ -55,40 +55,40 @@ it.`,
   muster bootstrap envoy -g edge --xds-address a.example.com:7943,b.example.com:7943 \
       --xds-ca-file /tls/ca.pem --xds-cert-file /tls/dp.pem --xds-key-file /tls/dp.key \
       --sds-dir /etc/envoy/muster > /etc/envoy/envoy.yaml`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&e.NodeID, "node-id", "", "the data plane's id (default envoy-HOSTNAME, with the port when --http-port is given)")
-	envoyFlags(fl, &e, "port of Envoy's admin interface")
+	daemon.EnvoyFlags(fl, &e, "port of Envoy's admin interface")
 	fl.StringVar(&e.AdminSocket, "admin-socket", "", "Unix socket for Envoy's admin interface instead of --admin-port; only Envoy's user can connect")
 	fl.StringVar(&e.AgentSocket, "agent-socket", "", "the --socket of this Envoy's agent, for plugins that Envoy cannot run alone")
 	fl.StringVar(&tls.SDSDir, "sds-dir", "", "directory, as Envoy sees it, for files that let Envoy reload a renewed certificate")
-	fl.StringVar(&token, "join-token", "", "join token, exchanged for a certificate (with --data-dir also env "+joinTokenEnv+")")
+	fl.StringVar(&token, "join-token", "", "join token, exchanged for a certificate (with --data-dir also env "+daemon.JoinTokenEnv+")")
 	fl.StringVar(&dir, "data-dir", "", "directory for the certificate of --join-token (default muster-NODE_ID)")
 	serverFlags(cmd, &e.Servers, &tls)
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
-		e.Group = t.group
-		if err := checkEnvoyFlags(e); err != nil {
+		e.Group = t.Group
+		if err := daemon.CheckEnvoyFlags(e); err != nil {
 			return err
 		}
 		if e.AdminSocket != "" && fl.Changed("admin-port") {
-			return usagef("both --admin-socket and --admin-port are set: use only one")
+			return cmdline.Usagef("both --admin-socket and --admin-port are set: use only one")
 		}
-		if e.NodeID, err = nodeID(e.NodeID, "envoy", e.HTTPPort); err != nil {
+		if e.NodeID, err = daemon.NodeID(e.NodeID, "envoy", e.HTTPPort); err != nil {
 			return err
 		}
 		// The variable alone may be meant for the agent beside this Envoy.
 		if fl.Changed("join-token") || dir != "" {
-			if err := a.joinEnvoy(cmd.Context(), token, dir, &e, &tls); err != nil {
+			if err := daemon.JoinEnvoy(cmd.Context(), a, token, dir, &e, &tls); err != nil {
 				return err
 			}
 		}
-		if e.Servers, err = a.xdsServers(cmd.Context(), t, e.Servers, tls); err != nil {
+		if e.Servers, err = xdsServers(cmd.Context(), a, t, e.Servers, tls); err != nil {
 			return err
 		}
 		if tls != (bootstrap.TLS{}) {
@@ -96,30 +96,30 @@ it.`,
 		}
 		out, err := e.YAML()
 		if err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
 		files, err := e.SDSFiles()
 		if err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
-		if err := a.writeFiles(tls.SDSDir, files); err != nil {
+		if err := writeFiles(a.Env, tls.SDSDir, files); err != nil {
 			return err
 		}
 		if e.TLS != nil && len(files) == 0 {
-			a.say("Envoy reads this certificate only when it starts; with --sds-dir it reloads renewed ones.")
+			a.Say("Envoy reads this certificate only when it starts; with --sds-dir it reloads renewed ones.")
 		}
-		_, err = a.env.Stdout.Write(out)
+		_, err = a.Env.Stdout.Write(out)
 		return err
 	}
 	return cmd
 }
 
 // writeFiles writes files into a directory, each atomically.
-func (a *app) writeFiles(dir string, files map[string][]byte) error {
+func writeFiles(env cmdline.Env, dir string, files map[string][]byte) error {
 	if len(files) == 0 {
 		return nil
 	}
-	dir = a.env.path(dir)
+	dir = env.Path(dir)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (a *app) writeFiles(dir string, files map[string][]byte) error {
 	return nil
 }
 
-func (a *app) bootstrapGRPCCommand() *cobra.Command {
+func bootstrapGRPCCommand(a *cmdline.App) *cobra.Command {
 	var g bootstrap.GRPC
 	var tls bootstrap.TLS
 	cmd := &cobra.Command{
@@ -148,26 +148,26 @@ for all servers avoids both.`,
   muster bootstrap grpc -g edge --node-id checkout-1 --zone eu-1a
   muster bootstrap grpc -g edge --xds-address muster.example.com:7943 \
       --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key`,
-		Args: noArgs,
+		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&g.NodeID, "node-id", "", "the process's id (default grpc-HOSTNAME)")
-	labelFlag(fl, &g.Labels)
+	daemon.LabelFlag(fl, &g.Labels)
 	fl.StringVar(&g.Region, "region", "", "region of the process")
 	fl.StringVar(&g.Zone, "zone", "", "zone of the process")
 	fl.StringVar(&g.SubZone, "sub-zone", "", "sub-zone of the process")
 	serverFlags(cmd, &g.Servers, &tls)
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		t, err := a.target()
+		t, err := a.Target()
 		if err != nil {
 			return err
 		}
-		g.Group = t.group
-		if g.NodeID, err = nodeID(g.NodeID, "grpc", 0); err != nil {
+		g.Group = t.Group
+		if g.NodeID, err = daemon.NodeID(g.NodeID, "grpc", 0); err != nil {
 			return err
 		}
-		if g.Servers, err = a.xdsServers(cmd.Context(), t, g.Servers, tls); err != nil {
+		if g.Servers, err = xdsServers(cmd.Context(), a, t, g.Servers, tls); err != nil {
 			return err
 		}
 		if tls != (bootstrap.TLS{}) {
@@ -175,9 +175,9 @@ for all servers avoids both.`,
 		}
 		out, err := g.JSON()
 		if err != nil {
-			return usagef("%s", err)
+			return cmdline.Usagef("%s", err)
 		}
-		_, err = a.env.Stdout.Write(out)
+		_, err = a.Env.Stdout.Write(out)
 		return err
 	}
 	return cmd
@@ -190,24 +190,4 @@ func serverFlags(cmd *cobra.Command, servers *[]string, tls *bootstrap.TLS) {
 	fl.StringVar(&tls.CAFile, "xds-ca-file", "", "PEM CAs to trust for the servers")
 	fl.StringVar(&tls.CertFile, "xds-cert-file", "", "PEM file of the data plane's certificate")
 	fl.StringVar(&tls.KeyFile, "xds-key-file", "", "PEM file of the data plane's key")
-}
-
-// nodeID checks a given id. The default is the kind, the host name and, where several may run on
-// one machine, the port.
-func nodeID(given, kind string, port int) (string, error) {
-	if given != "" {
-		if err := auth.CheckNodeID(given); err != nil {
-			return "", usagef("id %q: an id %s", given, err)
-		}
-		return given, nil
-	}
-	host, err := os.Hostname()
-	if err != nil {
-		return "", fmt.Errorf("no host name for --node-id: %w", err)
-	}
-	id := kind + "-" + host
-	if port != 0 {
-		id += "-" + strconv.Itoa(port)
-	}
-	return id, nil
 }

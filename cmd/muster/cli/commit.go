@@ -1,51 +1,50 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/admin"
 	"github.com/musterhq/muster/server/auth"
 )
 
-// revisionOf returns the group's current revision.
-func (c *client) revisionOf(ctx context.Context) (uint64, error) {
-	resp, err := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.group, Stale: c.stale})
-	if err != nil {
-		return 0, c.noGroup(err)
+// Transact sends one transaction. Problems are reported with their places in src, which may be nil.
+func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src *apply.Source) (*musterv1.CommitResponse, error) {
+	req.Group = c.Group
+	if src != nil && src.Uncompared != nil {
+		c.App.Say("The routes are not compared with those of the group: %s", cmdline.Message(src.Uncompared))
 	}
-	return resp.GetGroup().GetRevision(), nil
-}
-
-// commit sends one transaction. Problems are reported with their places in src, which may be nil.
-func (c *client) commit(ctx context.Context, req *musterv1.CommitRequest, src *source) (*musterv1.CommitResponse, error) {
-	req.Group = c.group
 	var aborted *musterv1.Rollout
 	if req.GetNow() && !req.GetDryRun() {
-		aborted, _ = c.runningRollout(ctx) // only for the message
+		aborted, _ = c.RunningRollout(ctx) // only for the message
 	}
-	resp, err := c.api.Commit(ctx, req)
+	resp, err := c.API.Commit(ctx, req)
 	if err == nil {
-		c.warn(src, resp, req.GetChanges())
+		c.warn(cmp.Or(src, &apply.Source{}), resp, req.GetChanges())
 		if aborted != nil {
-			c.app.say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())
+			c.App.Say("Rollout %d has ended, and this change goes to all data planes.", aborted.GetId())
 		}
 		return resp, nil
 	}
-	if info, _ := detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonRollout {
-		r, _ := c.runningRollout(ctx) // only for the names
-		return nil, &failure{err: errors.New(c.rolloutNamer(ctx)(r, status.Convert(err).Message())), code: exitConflict}
+	if info, _ := cmdline.Detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonRollout {
+		r, _ := c.RunningRollout(ctx) // only for the names
+		return nil, &cmdline.Failure{Err: errors.New(c.rolloutNamer(ctx)(r, status.Convert(err).Message())), Code: cmdline.ExitConflict}
 	}
 	if src != nil {
-		err = src.explain(err, req.GetChanges())
+		err = explain(src, err, req.GetChanges())
 	}
 	return nil, c.conflict(ctx, err, req.ExpectedRevision)
 }
@@ -55,20 +54,20 @@ func (c *client) noGroup(err error) error {
 	if status.Code(err) != codes.NotFound {
 		return err
 	}
-	group := shellQuote(c.group)
+	group := cmdline.ShellQuote(c.Group)
 	try := "muster get -g " + group
-	if info, ok := detail[*errdetails.ErrorInfo](err); ok && info.GetReason() == admin.ReasonGroupNotFound {
+	if info, ok := cmdline.Detail[*errdetails.ErrorInfo](err); ok && info.GetReason() == admin.ReasonGroupNotFound {
 		try = "muster group list; or muster group create " + group
 		if !c.mayCreateGroups(context.Background()) { // --request-timeout bounds the call
 			try = "muster group list, and select one of your groups with -g"
 		}
 	}
-	return &failure{err: err, code: exitNotFound, try: try}
+	return &cmdline.Failure{Err: err, Code: cmdline.ExitNotFound, Try: try}
 }
 
 // mayCreateGroups returns false if the server says that the caller cannot create groups.
 func (c *client) mayCreateGroups(ctx context.Context) bool {
-	resp, err := c.access.CanI(ctx, &musterv1.CanIRequest{Verb: auth.Write, Kind: auth.KindGroup})
+	resp, err := c.Access.CanI(ctx, &musterv1.CanIRequest{Verb: auth.Write, Kind: auth.KindGroup})
 	return err != nil || resp.GetAllowed()
 }
 
@@ -80,24 +79,24 @@ func (c *client) conflict(ctx context.Context, err error, expected *uint64) erro
 	if status.Code(err) != codes.Aborted || expected == nil {
 		return err
 	}
-	lines := []string{fmt.Sprintf("group %s is no longer at %s; nothing was changed", c.group, rev(*expected))}
-	if resp, lerr := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.group, Limit: 10}); lerr == nil {
+	lines := []string{fmt.Sprintf("group %s is no longer at %s; nothing was changed", c.Group, rev(*expected))}
+	if resp, lerr := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.Group, Limit: 10}); lerr == nil {
 		for _, r := range resp.GetRevisions() {
 			if r.GetRevision() > *expected {
-				lines = append(lines, "  "+c.app.revisionLine(r))
+				lines = append(lines, "  "+revisionLine(c.App.Env, r))
 			}
 		}
 	}
-	return &failure{
-		err:  overtakenError{errors.New(strings.Join(lines, "\n"))},
-		code: exitConflict,
-		try:  "muster diff " + rev(*expected) + " -g " + shellQuote(c.group) + " to see what changed, then retry",
+	return &cmdline.Failure{
+		Err:  overtakenError{errors.New(strings.Join(lines, "\n"))},
+		Code: cmdline.ExitConflict,
+		Try:  "muster diff " + rev(*expected) + " -g " + cmdline.ShellQuote(c.Group) + " to see what changed, then retry",
 	}
 }
 
 // revisionLine describes a revision on one line.
-func (a *app) revisionLine(r *musterv1.Revision) string {
-	line := fmt.Sprintf("%s by %s, %s: %s", rev(r.GetRevision()), orDash(r.GetAuthor()), a.ago(r.GetCommittedAt()), summary(r.GetChanges()))
+func revisionLine(env cmdline.Env, r *musterv1.Revision) string {
+	line := fmt.Sprintf("%s by %s, %s: %s", rev(r.GetRevision()), cmdline.OrDash(r.GetAuthor()), env.Ago(r.GetCommittedAt()), summary(r.GetChanges()))
 	if r.GetMessage() != "" {
 		line += fmt.Sprintf(" %q", r.GetMessage())
 	}
@@ -120,7 +119,7 @@ func summary(changes []*musterv1.ResourceChange) string {
 		musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED,
 	} {
 		if n := counts[r]; n > 0 {
-			parts = append(parts, fmt.Sprintf("%d %s", n, strings.ToLower(short(r))))
+			parts = append(parts, fmt.Sprintf("%d %s", n, strings.ToLower(cmdline.EnumName(r))))
 		}
 	}
 	if len(parts) == 0 {
@@ -131,30 +130,30 @@ func summary(changes []*musterv1.ResourceChange) string {
 
 // printChanges prints `route/foo created` for each change, the number of unchanged objects and the
 // group's revision.
-func (a *app) printChanges(group string, resp *musterv1.CommitResponse, called names, dryRun bool) error {
-	return a.print(resp, changesTable(group, resp, called, dryRun))
+func printChanges(a *cmdline.App, group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) error {
+	return a.Print(resp, changesTable(group, resp, called, dryRun))
 }
 
-func changesTable(group string, resp *musterv1.CommitResponse, called names, dryRun bool) func(*table) {
-	return func(t *table) {
+func changesTable(group string, resp *musterv1.CommitResponse, called apply.Names, dryRun bool) func(*cmdline.Table) {
+	return func(t *cmdline.Table) {
 		for _, ch := range resp.GetChanges() {
 			if ch.GetResult() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
-				t.text("%s %s", called.of(resource.KeyFromProto(ch.GetKey())), t.paint(changeColour(ch.GetResult()), strings.ToLower(short(ch.GetResult()))))
+				t.Text("%s %s", called.Of(resource.KeyFromProto(ch.GetKey())), t.Paint(changeColour(ch.GetResult()), strings.ToLower(cmdline.EnumName(ch.GetResult()))))
 			}
 		}
 		if n := unchanged(resp.GetChanges()); n > 0 {
-			t.text("%s unchanged", plural(n, "resource"))
+			t.Text("%s unchanged", cmdline.Plural(n, "resource"))
 		}
 		if dryRun {
-			t.text("group %s stays at %s (dry run)", group, rev(resp.GetRevision()))
+			t.Text("group %s stays at %s (dry run)", group, rev(resp.GetRevision()))
 			if resp.GetRollout() != 0 {
-				t.text("the change would start a rollout")
+				t.Text("the change would start a rollout")
 			}
 			return
 		}
-		t.text("group %s → %s", group, rev(resp.GetRevision()))
+		t.Text("group %s → %s", group, rev(resp.GetRevision()))
 		if id := resp.GetRollout(); id != 0 {
-			t.text("rollout %d started; follow it with: muster rollout status --watch -g %s", id, shellQuote(group))
+			t.Text("rollout %d started; follow it with: muster rollout status --watch -g %s", id, cmdline.ShellQuote(group))
 		}
 	}
 }
@@ -162,18 +161,100 @@ func changesTable(group string, resp *musterv1.CommitResponse, called names, dry
 func changeColour(r musterv1.ChangeResult) string {
 	switch r {
 	case musterv1.ChangeResult_CHANGE_RESULT_CREATED:
-		return green
+		return cmdline.Green
 	case musterv1.ChangeResult_CHANGE_RESULT_UPDATED:
-		return yellow
+		return cmdline.Yellow
 	case musterv1.ChangeResult_CHANGE_RESULT_DELETED:
-		return red
+		return cmdline.Red
 	}
-	return plain
+	return cmdline.Plain
 }
 
-func orDash(s string) string {
-	if s == "" {
-		return "-"
+// unchanged counts the unchanged objects of a transaction.
+func unchanged(changes []*musterv1.ResourceChange) (n int) {
+	for _, ch := range changes {
+		if ch.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED {
+			n++
+		}
 	}
-	return s
+	return n
+}
+
+// writeFlags are the flags of the commands that commit a transaction.
+type writeFlags struct {
+	expected string
+	message  string
+	dryRun   bool
+	wait     bool
+	timeout  time.Duration
+	rollout  string
+	now      bool
+	// wholeGroup is set if the command also deletes what its files lack, so that every staged change is its own.
+	wholeGroup bool
+	// staged is the last rollout on which a transaction depended, or 0. waitFor sets it.
+	staged uint64
+}
+
+func (w *writeFlags) add(cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.StringVar(&w.expected, "expected-revision", "", "refuse unless the group is at this revision (default: the one at the start of the command)")
+	fl.StringVarP(&w.message, "message", "m", "", "message for the history")
+	fl.BoolVar(&w.dryRun, "dry-run", false, "check everything and show the result, but change nothing")
+	fl.BoolVar(&w.wait, "wait", false, "wait until every connected data plane has acknowledged the revision")
+	fl.DurationVar(&w.timeout, "timeout", defaultWait, "timeout for --wait")
+}
+
+// addRollout adds the flags of commands whose changes can be staged.
+func (w *writeFlags) addRollout(cmd *cobra.Command, withNow bool) {
+	fl := cmd.Flags()
+	fl.StringVar(&w.rollout, "rollout", "", "roll the change out in steps, such as 5%:2m,region=eu-1:approve,100%; or none (default: the group's plan)")
+	fl.Lookup("wait").Usage += ", after a rollout has finished"
+	if withNow {
+		fl.BoolVar(&w.now, "now", false, "abort a running rollout, and change all data planes at once")
+		cmd.MarkFlagsMutuallyExclusive("rollout", "now")
+	}
+}
+
+// rolloutFlags repeats --rollout or --now for a suggested command, which must reach the same data planes.
+func (w *writeFlags) rolloutFlags() string {
+	switch {
+	case w.now:
+		return " --now"
+	case w.rollout != "":
+		return " --rollout " + cmdline.ShellQuote(w.rollout)
+	}
+	return ""
+}
+
+// comparesAgain reports whether to repeat a command after its nth attempt. A rollout's transitions are revisions,
+// and must not fail an emergency fix.
+func (w *writeFlags) comparesAgain(err error, n int) bool {
+	const attempts = 5
+	return w.now && w.expected == "" && n < attempts && errors.As(err, new(overtakenError))
+}
+
+// request returns a transaction without changes.
+func (w *writeFlags) request() *musterv1.CommitRequest {
+	return &musterv1.CommitRequest{DryRun: w.dryRun, Message: w.message, Rollout: w.rollout, Now: w.now}
+}
+
+// base returns the revision on which the transaction is based.
+func (w *writeFlags) base(seen uint64) (*uint64, error) {
+	if w.expected == "" {
+		return &seen, nil
+	}
+	n, err := parseRev(w.expected)
+	if err != nil {
+		return nil, err
+	}
+	return &n, nil
+}
+
+// CheckBase returns a conflict if --expected-revision is not the revision that was compared.
+func (w *writeFlags) checkBase(ctx context.Context, c *client, compared uint64) error {
+	expected, err := w.base(compared)
+	if err != nil || *expected == compared {
+		return err
+	}
+	return c.conflict(ctx, status.Error(codes.Aborted, ""), expected)
 }

@@ -7,14 +7,17 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/convert"
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
-	"github.com/spf13/cobra"
 )
 
-func (a *app) convertCommand() *cobra.Command {
-	var files []string
+func convertCommand(a *cmdline.App) *cobra.Command {
+	var files fileFlags
 	var from, output, reportFile string
 	var strict bool
 	cmd := &cobra.Command{
@@ -33,7 +36,7 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
   muster convert kong.yaml | muster diff -f -`,
 		Args: cobra.ArbitraryArgs,
 	}
-	a.filesFlag(cmd, &files)
+	files.add(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "input format, instead of detecting it: "+strings.Join(convert.Formats(), ", "))
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	cmd.Flags().StringVar(&reportFile, "report", "", "file to write the outcome of each object to, as JSON")
@@ -42,73 +45,73 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	_ = cmd.MarkFlagFilename("output", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		texts, err := a.readTexts(append(files, args...))
+		texts, err := readTexts(a.Env, append(files.names, args...))
 		if err != nil {
 			return err
 		}
 		options := convert.Options{From: from, Plugins: plugin.Set()}
-		if a.useEnv {
-			options.Env = a.env.LookupEnv
+		if files.useEnv {
+			options.Env = a.Env.LookupEnv
 		}
 		converted, err := convert.Files(texts, options)
 		if err != nil {
-			return usagef("%v", err)
+			return cmdline.Usagef("%v", err)
 		}
 		unread := []string{resource.CodeSyntax, resource.CodeTooLarge, resource.CodeReference}
 		if slices.ContainsFunc(converted.Problems, func(p resource.Problem) bool { return slices.Contains(unread, p.Code) }) {
-			a.printProblems(a.env.Stderr, inOrder(converted.Problems))
-			return usagef("a file cannot be read; nothing was written")
+			cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems))
+			return cmdline.Usagef("a file cannot be read; nothing was written")
 		}
-		data, err := a.lintConverted(converted)
+		data, err := lintConverted(a.Env, converted)
 		if err != nil {
 			return err
 		}
-		a.printProblems(a.env.Stderr, inOrder(converted.Problems))
+		cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems))
 		report := reportOf(converted)
-		if err := a.writeReport(reportFile, report); err != nil {
+		if err := writeReport(a.Env, reportFile, report); err != nil {
 			return err
 		}
 		if len(converted.Resources) == 0 {
-			return usagef("%s: nothing to convert", strings.Join(append(files, args...), ", "))
+			return cmdline.Usagef("%s: nothing to convert", strings.Join(append(files.names, args...), ", "))
 		}
-		if err := a.writeConverted(output, data, len(converted.Resources)); err != nil {
+		if err := writeConverted(a, output, data, len(converted.Resources)); err != nil {
 			return err
 		}
-		a.say("%s", report.Summary)
+		a.Say("%s", report.Summary)
 		if strict && !report.Summary.exact() {
-			return &failure{err: errors.New("--strict: the conversion is not exact"), code: exitInvalid}
+			return &cmdline.Failure{Err: errors.New("--strict: the conversion is not exact"), Code: cmdline.ExitInvalid}
 		}
 		return nil
 	}
 	return cmd
 }
 
-func (a *app) writeConverted(output string, data []byte, resources int) error {
+func writeConverted(a *cmdline.App, output string, data []byte, resources int) error {
 	if output == "" || output == "-" {
-		_, err := a.env.Stdout.Write(data)
+		_, err := a.Env.Stdout.Write(data)
 		return err
 	}
 	// Certificates' keys and credentials are in it.
-	if err := os.WriteFile(a.env.path(output), data, 0o600); err != nil {
+	if err := os.WriteFile(a.Env.Path(output), data, 0o600); err != nil {
 		return fmt.Errorf("write the file: %w", err)
 	}
-	a.say("%s: %s", output, plural(resources, "resource"))
+	a.Say("%s: %s", output, cmdline.Plural(resources, "resource"))
 	return nil
 }
 
 // readTexts reads files, directories or stdin.
-func (a *app) readTexts(args []string) ([]convert.File, error) {
+func readTexts(env cmdline.Env, args []string) ([]convert.File, error) {
 	if len(args) == 0 {
-		return nil, usagef("no input: specify files or directories, or - for stdin")
+		return nil, cmdline.Usagef("no input: specify files or directories, or - for stdin")
 	}
 	var texts []convert.File
 	for _, arg := range args {
-		names, err := a.expand(arg)
+		names, err := env.Files().Expand(arg)
 		if err != nil {
 			return nil, err
 		}
 		for _, name := range names {
-			data, err := a.readInput(name)
+			data, err := env.Files().ReadFile(name)
 			if err != nil {
 				return nil, err
 			}
@@ -123,13 +126,13 @@ func (a *app) readTexts(args []string) ([]convert.File, error) {
 
 // lintConverted returns the objects as a file that lint accepts. Routes that it would refuse are
 // closed, other objects left out.
-func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
+func lintConverted(env cmdline.Env, converted *convert.Result) ([]byte, error) {
 	for {
 		data, err := resource.EncodeFile(converted.Resources)
 		if err != nil {
 			return nil, err
 		}
-		problems, err := a.lintText(data)
+		problems, err := newReader(env).Lint("converted", data)
 		if err != nil {
 			return nil, err
 		}
@@ -147,23 +150,7 @@ func (a *app) lintConverted(converted *convert.Result) ([]byte, error) {
 			return append([]byte("# Written by muster convert.\n"), data...), nil
 		}
 		if !converted.Close(problems) {
-			return nil, &invalidError{problems: problems}
+			return nil, &apply.InvalidError{Problems: problems}
 		}
 	}
-}
-
-// lintText returns what lint finds in a file.
-func (a *app) lintText(data []byte) (resource.Problems, error) {
-	set := plugin.Set()
-	file, problems := resource.Decoder{Plugins: set}.File("converted", data)
-	if file == nil {
-		return problems, nil
-	}
-	src := &source{places: map[resource.Key]resource.Positions{}}
-	problems = append(problems, resource.Validator{Plugins: set, Now: a.env.Now()}.File(file)...)
-	problems = append(problems, src.add(file)...)
-	if refused, _ := problems.Warnings(); len(refused) > 0 {
-		return refused, nil
-	}
-	return src.trial()
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -12,9 +13,11 @@ func TestConfigurationTable_ExplainsWhatTheDiffLacks(t *testing.T) {
 		"too old for the group, which has level 4": {DataPlane: &musterv1.DataPlane{Level: 2, GroupLevel: 4}},
 		"previous secrets of route/r.":             {PendingSecrets: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "r"}}},
 	} {
-		out := &table{}
-		if configurationTable(out, resp); !strings.Contains(strings.Join(out.blocks, ""), want) {
-			t.Errorf("want %q in %q", want, out.blocks)
+		out := &cmdline.Table{}
+		configurationTable(out, resp)
+		var text strings.Builder
+		if err := out.Flush(&text); err != nil || !strings.Contains(text.String(), want) {
+			t.Errorf("want %q in %q", want, text.String())
 		}
 	}
 }

@@ -5,16 +5,18 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
-	"github.com/spf13/cobra"
 )
 
-func (a *app) dumpCommand() *cobra.Command {
+func dumpCommand(a *cmdline.App) *cobra.Command {
 	var revision string
 	var reveal, stale bool
-	var part scope
+	var part scopeFlags
 	cmd := &cobra.Command{
 		Use:   "dump [KIND [ID] | KIND/ID]",
 		Short: "Write a group as a file for apply and sync",
@@ -30,13 +32,13 @@ read it.`,
   muster dump -g edge --revision r41 | muster diff -g edge -f -
   (umask 077; muster dump -g edge --reveal-secrets > edge.yaml) && muster sync -g staging -f edge.yaml`,
 		Args:              cobra.MaximumNArgs(2),
-		ValidArgsFunction: a.completeResources,
+		ValidArgsFunction: completeResources(a),
 	}
 	cmd.Flags().StringVar(&revision, "revision", "", "read this revision instead of the current one")
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "write private keys and credentials in plaintext; needs a key with write access")
 	cmd.Flags().BoolVar(&stale, "stale", false, "write what the responding server has applied, without a quorum")
 	cmd.Flags().StringSliceVar(&part.selector, "selector", nil, "write only objects with these labels, such as team=a")
-	a.groupFlag(cmd)
+	a.GroupFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
 		err := part.parse()
@@ -48,11 +50,11 @@ read it.`,
 				return err
 			}
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		c.stale = stale
 		key, one, err := keyArgs(args)
 		if err != nil {
@@ -65,19 +67,19 @@ read it.`,
 		} else if kinds, bad := kindArgs(args); bad != nil {
 			return bad
 		} else {
-			stored, seen, err = c.list(cmd.Context(), at, reveal, kinds...)
+			stored, seen, err = c.List(cmd.Context(), at, reveal, kinds...)
 		}
 		if err != nil {
 			return err
 		}
 		var rs []*musterv1.Resource
 		for _, sr := range stored {
-			if part.owns(sr.GetResource()) {
+			if part.Owns(sr.GetResource()) {
 				rs = append(rs, sr.GetResource())
 			}
 		}
 		if one && len(rs) == 0 {
-			return &failure{err: fmt.Errorf("%s does not have the labels of --selector", key), code: exitNotFound}
+			return &cmdline.Failure{Err: fmt.Errorf("%s does not have the labels of --selector", key), Code: cmdline.ExitNotFound}
 		}
 		data, err := resource.EncodeFile(rs)
 		if err != nil {
@@ -87,10 +89,10 @@ read it.`,
 		if stale {
 			note = "# Possibly stale: it was read without a quorum.\n"
 		}
-		if part.limits() {
+		if part.Limits() {
 			note += fmt.Sprintf("# Only objects with the labels %q.\n", strings.Join(part.selector, ","))
 		}
-		_, err = fmt.Fprintf(a.env.Stdout, "# Group %s at %s, written by muster dump.\n%s%s", c.group, rev(seen), note, data)
+		_, err = fmt.Fprintf(a.Env.Stdout, "# Group %s at %s, written by muster dump.\n%s%s", c.Group, rev(seen), note, data)
 		return err
 	}
 	return cmd

@@ -5,61 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/cmd/muster/internal/daemon"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
 
-// These hold a passphrase if no file does.
-const (
-	atRestPassphraseEnv   = "MUSTER_AT_REST_PASSPHRASE"
-	snapshotPassphraseEnv = "MUSTER_SNAPSHOT_PASSPHRASE"
-)
-
-// passphrase reads a passphrase from a file or the environment; nil if there is none.
-func (a *app) passphrase(file, env string) (*atrest.Keys, error) {
-	phrase := a.env.getenv(env)
-	if file != "" {
-		text, err := os.ReadFile(a.env.path(file))
-		if err != nil {
-			return nil, usagef("read the passphrase: %s", err)
-		}
-		if phrase = strings.TrimRight(string(text), "\r\n"); phrase == "" {
-			return nil, usagef("%s contains no passphrase", file)
-		}
-	}
-	if phrase == "" {
-		return nil, nil
-	}
-	return atrest.Passphrase(phrase, a.env.passphraseWork)
-}
-
-// atRestWrapper returns what encrypts a server's key file; nil if nothing does.
-func (a *app) atRestWrapper(v settingValues) (atrest.Wrapper, error) {
-	c := atrest.Commands{WrapWith: v["at_rest_wrap_command"], UnwrapWith: v["at_rest_unwrap_command"], Dir: a.env.Dir}
-	phrase, err := a.passphrase(v["at_rest_passphrase_file"], atRestPassphraseEnv)
-	switch {
-	case err != nil:
-		return nil, err
-	case (c.WrapWith == "") != (c.UnwrapWith == ""):
-		return nil, usagef("at_rest_wrap_command and at_rest_unwrap_command must be set together")
-	case c.WrapWith != "" && phrase != nil:
-		return nil, usagef("both a passphrase and at_rest_wrap_command are set: use only one")
-	case c.WrapWith != "":
-		return c, nil
-	case phrase != nil:
-		return phrase, nil
-	}
-	return nil, nil
-}
+// snapshotPassphraseEnv holds the passphrase of a snapshot if no file does.
+const snapshotPassphraseEnv = "MUSTER_SNAPSHOT_PASSPHRASE"
 
 // snapshotKeyFlags adds the flags for the key of a snapshot. The function returns the key; nil if none is
 // given.
-func (a *app) snapshotKeyFlags(cmd *cobra.Command, saves bool) func() (*atrest.Keys, error) {
+func snapshotKeyFlags(env cmdline.Env, cmd *cobra.Command, saves bool) func() (*atrest.Keys, error) {
 	var recipient, identityFile, passphraseFile string
 	fl := cmd.Flags()
 	if saves {
@@ -74,22 +35,22 @@ func (a *app) snapshotKeyFlags(cmd *cobra.Command, saves bool) func() (*atrest.K
 				continue
 			}
 			if fl.Lookup(name).Value.String() == "" { // an unset variable must not make a backup in clear
-				return nil, usagef("--%s is empty", name)
+				return nil, cmdline.Usagef("--%s is empty", name)
 			}
 			given = append(given, "--"+name)
 		}
 		switch {
 		case len(given) > 1:
-			return nil, usagef("%s are mutually exclusive", strings.Join(given, " and "))
+			return nil, cmdline.Usagef("%s are mutually exclusive", strings.Join(given, " and "))
 		case recipient != "":
 			keys, err = atrest.PublicKey(recipient)
 		case identityFile != "":
-			keys, err = atrest.Load(a.env.path(identityFile))
+			keys, err = atrest.Load(env.Path(identityFile))
 		default:
-			return a.passphrase(passphraseFile, snapshotPassphraseEnv)
+			return daemon.ReadPassphrase(env, passphraseFile, snapshotPassphraseEnv)
 		}
 		if err != nil {
-			return nil, usagef("%s: %s", given[0], err)
+			return nil, cmdline.Usagef("%s: %s", given[0], err)
 		}
 		return keys, nil
 	}
@@ -119,21 +80,21 @@ func decrypted(name string, file io.Reader, keys *atrest.Keys) (_ io.Reader, enc
 		return r, false, nil
 	}
 	if keys == nil {
-		return nil, true, &usageError{err: fmt.Errorf("%s is encrypted", name), try: "--identity-file FILE or --passphrase-file FILE"}
+		return nil, true, &cmdline.UsageError{Err: fmt.Errorf("%s is encrypted", name), Try: "--identity-file FILE or --passphrase-file FILE"}
 	}
 	plain, err := keys.Decrypt(r)
 	if errors.Is(err, atrest.ErrKey) {
-		return nil, true, usagef("%s is encrypted with another key or passphrase", name)
+		return nil, true, cmdline.Usagef("%s is encrypted with another key or passphrase", name)
 	}
 	if err != nil {
-		return nil, true, usagef("%s is corrupt: %s", name, err)
+		return nil, true, cmdline.Usagef("%s is corrupt: %s", name, err)
 	}
 	return plain, true, nil
 }
 
 // sayInClear warns of a snapshot that is not encrypted.
-func (a *app) sayInClear(encrypted bool) {
+func sayInClear(a *cmdline.App, encrypted bool) {
 	if !encrypted {
-		a.say("The snapshot is not encrypted: it contains every secret in plaintext. Save it with --recipient or --passphrase-file to encrypt it.")
+		a.Say("The snapshot is not encrypted: it contains every secret in plaintext. Save it with --recipient or --passphrase-file to encrypt it.")
 	}
 }

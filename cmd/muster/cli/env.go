@@ -4,10 +4,12 @@ import (
 	"context"
 	"io"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/mattn/go-isatty"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/failover"
 )
 
 // Env is the environment of a command.
@@ -45,20 +47,11 @@ func OSEnv() Env {
 	}
 }
 
-func (e Env) getenv(key string) string {
-	v, _ := e.LookupEnv(key)
-	return v
-}
-
-// path resolves a file name given by the user.
-func (e Env) path(name string) string {
-	if e.Dir == "" || filepath.IsAbs(name) {
-		return name
+// newApp returns an invocation in the environment.
+func (e Env) newApp() *cmdline.App {
+	env := cmdline.Env{
+		Stdin: e.Stdin, Stdout: e.Stdout, Stderr: e.Stderr, LookupEnv: e.LookupEnv, Dir: e.Dir, Now: e.Now,
+		StdinTTY: e.StdinTTY, StdoutTTY: e.StdoutTTY, StderrTTY: e.StderrTTY, PassphraseWork: e.passphraseWork,
 	}
-	return filepath.Join(e.Dir, name)
-}
-
-// colour reports whether to colour what goes to stdout (https://no-color.org).
-func (e Env) colour() bool {
-	return e.StdoutTTY && e.getenv("NO_COLOR") == "" && e.getenv("TERM") != "dumb"
+	return &cmdline.App{Env: env.WithOldNames(), Version: readBuildVersion().Version, RequestTimeout: failover.DefaultTimeout}
 }

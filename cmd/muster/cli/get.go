@@ -15,11 +15,13 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/apply"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
-func (a *app) getCommand() *cobra.Command {
+func getCommand(a *cmdline.App) *cobra.Command {
 	var revision string
 	var reveal bool
 	cmd := &cobra.Command{
@@ -32,12 +34,12 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
   muster get service shop -o yaml
   muster get route/orders --revision r41`,
 		Args:              cobra.MaximumNArgs(2),
-		ValidArgsFunction: a.completeResources,
+		ValidArgsFunction: completeResources(a),
 	}
 	cmd.Flags().StringVar(&revision, "revision", "", "read this revision instead of the current one")
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; needs a key with write access")
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
 		var err error
@@ -46,22 +48,22 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 				return err
 			}
 		}
-		c, err := a.connect()
+		c, err := connect(a)
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		key, one, err := keyArgs(args)
 		if err != nil {
 			return err
 		} else if one {
-			return a.getOne(cmd.Context(), c, key, at, reveal)
+			return getOne(cmd.Context(), a, c, key, at, reveal)
 		}
 		kinds, err := kindArgs(args)
 		if err != nil {
 			return err
 		}
-		stored, _, err := c.list(cmd.Context(), at, reveal, kinds...)
+		stored, _, err := c.List(cmd.Context(), at, reveal, kinds...)
 		if err != nil {
 			return err
 		}
@@ -70,19 +72,19 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 			if len(kinds) == 1 {
 				what = "no " + resource.KindPlural(kinds[0])
 			}
-			a.say("Group %s has %s.", c.group, what)
+			a.Say("Group %s has %s.", c.Group, what)
 		}
-		return a.print(messages(stored), func(t *table) { resourceTable(t, stored) })
+		return a.Print(cmdline.Messages(stored), func(t *cmdline.Table) { resourceTable(t, stored) })
 	}
 	return cmd
 }
 
-func (a *app) getOne(ctx context.Context, c *client, key resource.Key, revision uint64, reveal bool) error {
+func getOne(ctx context.Context, a *cmdline.App, c *client, key resource.Key, revision uint64, reveal bool) error {
 	found, err := c.find(ctx, key, revision, reveal)
 	if err != nil {
 		return c.noResource(err, key)
 	}
-	return a.print(found, func(t *table) {
+	return a.Print(found, func(t *cmdline.Table) {
 		resourceTable(t, []*musterv1.StoredResource{found})
 	})
 }
@@ -92,45 +94,20 @@ func (c *client) noResource(err error, key resource.Key) error {
 	if status.Code(err) != codes.NotFound {
 		return c.noRevision(err)
 	}
-	if info, ok := detail[*errdetails.ErrorInfo](err); ok && info.GetMetadata()["key"] == "" {
+	if info, ok := cmdline.Detail[*errdetails.ErrorInfo](err); ok && info.GetMetadata()["key"] == "" {
 		return c.noGroup(err)
 	}
-	return &failure{
-		err: err, code: exitNotFound,
-		try: fmt.Sprintf("muster get %s -g %s", resource.KindPlural(key.Kind), shellQuote(c.group)),
+	return &cmdline.Failure{
+		Err: err, Code: cmdline.ExitNotFound,
+		Try: fmt.Sprintf("muster get %s -g %s", resource.KindPlural(key.Kind), cmdline.ShellQuote(c.Group)),
 	}
 }
 
-func resourceTable(t *table, stored []*musterv1.StoredResource) {
-	t.header("RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
+func resourceTable(t *cmdline.Table, stored []*musterv1.StoredResource) {
+	t.Header("RESOURCE", "NAME", "REVISION", "AUTHOR", "SUMMARY")
 	for _, sr := range stored {
-		t.row(resource.KeyOf(sr.GetResource()).String(), resourceName(sr.GetResource()), rev(sr.GetRevision()), orDash(sr.GetAuthor()), resourceSummary(sr.GetResource()))
+		t.Row(resource.KeyOf(sr.GetResource()).String(), cmdline.OrDash(apply.NameField(sr.GetResource())), rev(sr.GetRevision()), cmdline.OrDash(sr.GetAuthor()), resourceSummary(sr.GetResource()))
 	}
-}
-
-// resourceName is what people call the resource, where that is not its id.
-func resourceName(r *musterv1.Resource) string {
-	switch {
-	case r.GetService() != nil:
-		return orDash(r.GetService().GetName())
-	case r.GetRoute() != nil:
-		return orDash(r.GetRoute().GetName())
-	case r.GetUpstream() != nil:
-		return orDash(r.GetUpstream().GetName())
-	case r.GetPluginConfig() != nil:
-		return orDash(r.GetPluginConfig().GetName())
-	case r.GetListener() != nil:
-		return orDash(r.GetListener().GetName())
-	case r.GetConsumerGroup() != nil:
-		return orDash(r.GetConsumerGroup().GetName())
-	case r.GetStreamRoute() != nil:
-		return orDash(r.GetStreamRoute().GetName())
-	case r.GetCredential() != nil:
-		return orDash(r.GetCredential().GetName())
-	case r.GetXdsResource() != nil:
-		return orDash(r.GetXdsResource().GetName())
-	}
-	return "-"
 }
 
 // resourceSummary returns the fields by which users recognise a resource.
@@ -275,7 +252,7 @@ func kindArgs(args []string) ([]musterv1.Kind, error) {
 func parseKey(s string) (resource.Key, error) {
 	key, err := resource.ParseKey(s)
 	if err != nil {
-		return key, usagef("%s", strings.TrimPrefix(err.Error(), "resource: "))
+		return key, cmdline.Usagef("%s", strings.TrimPrefix(err.Error(), "resource: "))
 	}
 	return key, nil
 }
@@ -283,37 +260,39 @@ func parseKey(s string) (resource.Key, error) {
 func parseKind(s string) (musterv1.Kind, error) {
 	kind, err := resource.ParseKind(s)
 	if err != nil {
-		return kind, usagef("%s", strings.TrimPrefix(err.Error(), "resource: "))
+		return kind, cmdline.Usagef("%s", strings.TrimPrefix(err.Error(), "resource: "))
 	}
 	return kind, nil
 }
 
 // completeResources completes kinds, then the ids of the kind.
-func (a *app) completeResources(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
-	if len(args) == 0 && !strings.Contains(toComplete, "/") {
-		kinds := make([]string, 0, len(resource.Kinds()))
-		for _, k := range resource.Kinds() {
-			kinds = append(kinds, resource.KindName(k))
-		}
-		return kinds, cobra.ShellCompDirectiveNoFileComp
-	}
-	name, withKind := toComplete, true
-	if len(args) > 0 {
-		name, withKind = args[0], false
-	}
-	name, _, _ = strings.Cut(name, "/")
-	kind, err := resource.ParseKind(name)
-	if err != nil {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	return a.complete(func(c *client) ([]string, error) {
-		stored, _, err := c.list(cmd.Context(), 0, false, kind)
-		return each(stored, func(sr *musterv1.StoredResource) string {
-			id := resource.KeyOf(sr.GetResource()).ID
-			if withKind {
-				id = name + "/" + id
+func completeResources(a *cmdline.App) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
+		if len(args) == 0 && !strings.Contains(toComplete, "/") {
+			kinds := make([]string, 0, len(resource.Kinds()))
+			for _, k := range resource.Kinds() {
+				kinds = append(kinds, resource.KindName(k))
 			}
-			return id
-		}), err
-	})
+			return kinds, cobra.ShellCompDirectiveNoFileComp
+		}
+		name, withKind := toComplete, true
+		if len(args) > 0 {
+			name, withKind = args[0], false
+		}
+		name, _, _ = strings.Cut(name, "/")
+		kind, err := resource.ParseKind(name)
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return a.Complete(func(c *cmdline.Conn) ([]string, error) {
+			stored, _, err := (&client{Conn: c}).List(cmd.Context(), 0, false, kind)
+			return each(stored, func(sr *musterv1.StoredResource) string {
+				id := resource.KeyOf(sr.GetResource()).ID
+				if withKind {
+					id = name + "/" + id
+				}
+				return id
+			}), err
+		})
+	}
 }

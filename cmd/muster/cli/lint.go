@@ -6,17 +6,20 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
-	"github.com/spf13/cobra"
 )
 
-func (a *app) lintCommand() *cobra.Command {
-	var files []string
+func lintCommand(a *cmdline.App) *cobra.Command {
+	var files fileFlags
 	cmd := &cobra.Command{
 		Use:   "lint FILE|DIR|- ...",
 		Short: "Check files without a server",
@@ -31,139 +34,60 @@ It warns when two routes match the same requests with the same conditions and pr
   muster lint config/ -o json`,
 		Args: cobra.ArbitraryArgs,
 	}
-	a.filesFlag(cmd, &files)
-	a.outputFlag(cmd)
+	files.add(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		args = append(files, args...)
-		src, err := a.readSource(args)
-		var problems resource.Problems
-		var inv *invalidError
+		args = append(files.names, args...)
+		src, err := files.reader(a.Env).Read(args)
+		var problems, warnings resource.Problems
+		var inv *apply.InvalidError
 		switch {
 		case errors.As(err, &inv):
-			problems = inv.problems
+			problems = inv.Problems
 		case err == nil:
-			problems, err = src.trial()
-			src.warnings = inOrder(append(src.warnings, src.compilerWarnings...))
+			problems, warnings, err = src.Trial()
 		}
 		if err != nil && inv == nil {
 			return err
 		}
-		src.warnings = inOrder(append(src.warnings, src.overlaps(src.resources, func(resource.Key) bool { return true })...))
-		a.printProblems(a.env.Stderr, src.warnings)
-		err = a.print(problemsJSON(inOrder(append(slices.Clone(problems), src.warnings...))), func(t *table) {
+		warnings = apply.InOrder(slices.Concat(src.Warnings, warnings, src.Overlaps()))
+		cmdline.PrintProblems(a.Env.Stderr, warnings)
+		err = a.Print(problemsJSON(apply.InOrder(slices.Concat(problems, warnings))), func(t *cmdline.Table) {
 			if len(problems) > 0 {
 				var b strings.Builder
-				a.printProblems(&b, problems)
-				t.text("%s", strings.TrimSuffix(b.String(), "\n"))
+				cmdline.PrintProblems(&b, problems)
+				t.Text("%s", strings.TrimSuffix(b.String(), "\n"))
 				return
 			}
-			t.text("%s: %s, no problems", strings.Join(args, ", "), plural(len(src.resources), "resource"))
+			t.Text("%s: %s, no problems", strings.Join(args, ", "), cmdline.Plural(len(src.Resources), "resource"))
 		})
 		if err == nil && len(problems) > 0 {
-			return &failure{err: errors.New(plural(len(problems), "problem")), code: exitInvalid}
+			return &cmdline.Failure{Err: errors.New(cmdline.Plural(len(problems), "problem")), Code: cmdline.ExitInvalid}
 		}
 		return err
 	}
 	return cmd
 }
 
-// trial commits the objects to an empty group and compiles it, like a server. It modifies the
-// objects: the group sets their times.
-func (s *source) trial() (resource.Problems, error) {
-	whole := make(map[resource.Key]*musterv1.Resource, len(s.resources))
-	keys := make([]resource.Key, len(s.resources))
-	for i, r := range s.resources {
-		keys[i] = resource.KeyOf(r)
-		whole[keys[i]] = r
-	}
-	keepWhole(whole)
-	problems := resource.Mismatches(func(k resource.Key) (*musterv1.Resource, bool) { return whole[k], whole[k] != nil }, keys)
-	for _, p := range problems {
-		delete(whole, p.Object)
-	}
-	keepWhole(whole)
-
+// compileAlone commits objects to an empty group and compiles it, like a server.
+func compileAlone(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error) {
 	const id = "files"
 	st, result := state.New().Take(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, Name: id, Level: uint32(level.Newest)}}})
 	if result.Err != nil {
-		return nil, fmt.Errorf("lint: %w", result.Err)
+		return nil, nil, fmt.Errorf("lint: %w", result.Err)
 	}
 	commit := &musterv1.CommitCommand{Group: id, Secrets: map[string]string{}}
-	for _, key := range keys {
-		if r := whole[key]; r != nil {
-			commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
-			if at := openid.DocumentURL(r); at != "" { // the servers may be able to read it
-				commit.Secrets[at] = openid.Placeholder
-			}
+	for _, r := range objects {
+		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+		if at := openid.DocumentURL(r); at != "" { // the servers may be able to read it
+			commit.Secrets[at] = openid.Placeholder
 		}
 	}
-	var refused resource.Problems
-	if st, result = st.Take(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}); errors.As(result.Err, &refused) {
-		problems = append(problems, refused...)
-	} else if result.Err != nil {
-		return nil, fmt.Errorf("lint: %w", result.Err)
+	st, result = st.Take(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
+	if result.Err != nil && !errors.As(result.Err, &problems) {
+		return nil, nil, fmt.Errorf("lint: %w", result.Err)
 	}
 	group, _ := st.Group(id)
 	compiled, _, refused := compile.Full(group.View())
-	s.compilerWarnings = nil
-	for _, w := range compiled.Warnings() {
-		s.compilerWarnings = append(s.compilerWarnings, at(w, s.places[w.Object], w.Object))
-	}
-	problems = append(problems, refused...)
-	var placed resource.Problems
-	for _, p := range problems {
-		// The secret behind a mask may be valid.
-		if r := whole[p.Object]; r != nil && len(resource.WithoutMasked(r, resource.Problems{p})) == 0 {
-			continue
-		}
-		placed = append(placed, at(p, s.places[p.Object], p.Object))
-	}
-	placed, _ = s.tolerate(placed).Warnings()
-	return inOrder(placed), nil
-}
-
-// keepWhole drops the objects that refer to missing ones.
-func keepWhole(objects map[resource.Key]*musterv1.Resource) {
-	for before := 0; before != len(objects); {
-		before = len(objects)
-		for key, r := range objects {
-			for _, ref := range resource.References(r) {
-				if objects[ref.To] == nil {
-					delete(objects, key)
-				}
-			}
-		}
-	}
-}
-
-// further returns the additional problems that a trial finds, so that all are reported together. If
-// a file was read only in part, problems of relations between objects are left out: they may be
-// wrong.
-func (s *source) further(known resource.Problems, readWhole bool) (more resource.Problems) {
-	// The compiler expects valid objects. If an invalid one makes it panic, the known
-	// problems are still listed.
-	defer func() {
-		if recover() != nil {
-			more = nil
-		}
-	}()
-	found, err := s.trial()
-	if err != nil {
-		return nil
-	}
-	type spot struct {
-		file         string
-		line, column int
-	}
-	listed := map[spot]bool{}
-	for _, p := range known {
-		listed[spot{p.File, p.Line, p.Column}] = true
-	}
-	for _, p := range found {
-		certain := readWhole || p.Code == resource.CodeUnsupported || p.Code == resource.CodeInvalid
-		if certain && !listed[spot{p.File, p.Line, p.Column}] {
-			more = append(more, p)
-		}
-	}
-	return more
+	return slices.Concat(problems, refused), slices.Clone(compiled.Warnings()), nil
 }

@@ -2,14 +2,13 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os/exec"
 	"runtime"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/login"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -18,7 +17,7 @@ import (
 // loginTimeout is how long a person has to sign in.
 const loginTimeout = 10 * time.Minute
 
-func (a *app) loginCommand() *cobra.Command {
+func loginCommand(a *cmdline.App) *cobra.Command {
 	var device bool
 	var port uint16
 	cmd := &cobra.Command{
@@ -31,80 +30,82 @@ Commands for these servers then need no API key. They refresh the login for as l
 provider allows. It is stored in $XDG_CONFIG_HOME/muster/logins.json, which only its owner
 can read.`,
 		Example: "  muster login --addr https://a:7443,https://b:7443\n  muster login --device",
-		Args:    noArgs,
+		Args:    cmdline.NoArgs,
 	}
 	cmd.Flags().BoolVar(&device, "device", false, "show a code to enter on another device (default: if there is no browser)")
 	cmd.Flags().Uint16Var(&port, "port", 0, "redirect port on 127.0.0.1, for providers that require a fixed one")
-	cmd.RunE = a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-		file, err := a.logins()
+	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
+		file, err := a.Env.Logins()
 		if err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), loginTimeout)
 		defer cancel()
-		c.target.anonymous = true // an earlier sign-in may have ended
-		provider, err := c.access.GetIdentityProvider(ctx, &musterv1.GetIdentityProviderRequest{})
+		c.Target.Anonymous = true // an earlier sign-in may have ended
+		provider, err := c.Access.GetIdentityProvider(ctx, &musterv1.GetIdentityProviderRequest{})
 		if err != nil {
 			return err
 		}
 		what := "sign in at " + provider.GetIssuer()
 		flow, err := login.Begin(ctx, provider)
 		if err != nil {
-			return loginFailure(what, err)
+			return cmdline.LoginFailure(what, err)
 		}
 		var session *login.Session
-		if device || !cmd.Flags().Changed("device") && port == 0 && a.browser() == "" && flow.HasDevice() {
-			session, err = flow.Device(ctx, func(page, code string) { a.say("Open %s and enter the code %s", shown(page), shown(code)) })
+		if device || !cmd.Flags().Changed("device") && port == 0 && browser(a.Env) == "" && flow.HasDevice() {
+			session, err = flow.Device(ctx, func(page, code string) {
+				a.Say("Open %s and enter the code %s", cmdline.Shown(page), cmdline.Shown(code))
+			})
 		} else {
-			session, err = flow.Browser(ctx, port, a.openPage)
+			session, err = flow.Browser(ctx, port, func(page string) { openPage(a, page) })
 		}
 		if err != nil {
-			return loginFailure(what, err)
+			return cmdline.LoginFailure(what, err)
 		}
-		hasKey := c.target.APIKey != ""
-		c.target.APIKey = session.IDToken
-		who, err := c.access.SignIn(ctx, &musterv1.SignInRequest{})
+		hasKey := c.Target.APIKey != ""
+		c.Target.APIKey = session.IDToken
+		who, err := c.Access.SignIn(ctx, &musterv1.SignInRequest{})
 		if err != nil {
 			return err
 		}
-		if _, err := file.Replace(c.target.Addresses.URLs(), session); err != nil {
+		if _, err := file.Replace(c.Target.Addresses.URLs(), session); err != nil {
 			return err
 		}
-		a.say("Signed in as %s: %s.", shown(who.GetName()), shown(auth.Describe(who.GetGrants()...)))
+		a.Say("Signed in as %s: %s.", cmdline.Shown(who.GetName()), cmdline.Shown(auth.Describe(who.GetGrants()...)))
 		if session.RefreshToken == "" {
-			a.say("The login expires in %s: the provider issued no refresh token.", shortDuration(session.Expires.Sub(a.env.Now())))
+			a.Say("The login expires in %s: the provider issued no refresh token.", cmdline.ShortDuration(session.Expires.Sub(a.Env.Now())))
 		}
 		if hasKey {
-			a.say("An API key is also set. It takes precedence over the login.")
+			a.Say("An API key is also set. It takes precedence over the login.")
 		}
 		return nil
 	})
 	return cmd
 }
 
-func (a *app) logoutCommand() *cobra.Command {
+func logoutCommand(a *cmdline.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "logout",
 		Short:   "Remove your login from this machine and revoke it at the provider",
 		Example: "  muster logout",
-		Args:    noArgs,
-		RunE: a.connected(func(cmd *cobra.Command, _ []string, c *client) error {
-			file, err := a.logins()
+		Args:    cmdline.NoArgs,
+		RunE: connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
+			file, err := a.Env.Logins()
 			if err != nil {
 				return err
 			}
-			sessions, err := file.Replace(c.target.Addresses.URLs(), nil)
+			sessions, err := file.Replace(c.Target.Addresses.URLs(), nil)
 			if err != nil {
 				return err
 			}
 			if len(sessions) == 0 {
-				a.say("You are not signed in at %s.", c.target)
+				a.Say("You are not signed in at %s.", c.Target)
 				return nil
 			}
-			a.say("Signed out of %s.", c.target)
+			a.Say("Signed out of %s.", c.Target)
 			for _, s := range sessions {
 				if err := s.Revoke(cmd.Context()); err != nil {
-					a.say("The refresh token is removed here, but not revoked: %s.", shown(err.Error()))
+					a.Say("The refresh token is removed here, but not revoked: %s.", cmdline.Shown(err.Error()))
 				}
 			}
 			return nil
@@ -112,52 +113,22 @@ func (a *app) logoutCommand() *cobra.Command {
 	}
 }
 
-func (a *app) logins() (login.File, error) {
-	path, err := a.env.profile().LoginsFile()
-	return login.File(path), err
-}
-
-// secret returns the API key, or else the ID token of a sign-in. It is asked for each call, as a command
-// may run longer than a token lasts. The URLs have the scheme, so that a token for a server with TLS is
-// never sent without.
-func (c *client) secret(ctx context.Context) (string, error) {
-	file, err := c.app.logins()
-	if c.target.APIKey == "" && !c.target.anonymous && err == nil {
-		token, err := file.Token(ctx, c.target.Addresses.URLs(), c.app.env.Now())
-		if err != nil {
-			return "", loginFailure("refresh your login", err)
-		}
-		return token, nil
-	}
-	return c.target.APIKey, nil
-}
-
-func loginFailure(what string, err error) error {
-	f := &failure{err: fmt.Errorf("cannot %s: %w", what, err), code: exitUnavailable}
-	if login.Refused(err) {
-		f.code, f.try = exitDenied, "muster login"
-	} else if errors.Is(err, context.DeadlineExceeded) {
-		f.code = exitTimeout
-	}
-	return f
-}
-
 // browser returns the program that opens pages; empty if the user would not see them.
-func (a *app) browser() string {
+func browser(env cmdline.Env) string {
 	switch {
-	case a.env.getenv("BROWSER") != "":
-		return a.env.getenv("BROWSER")
-	case a.env.getenv("SSH_CONNECTION") != "":
+	case env.Getenv("BROWSER") != "":
+		return env.Getenv("BROWSER")
+	case env.Getenv("SSH_CONNECTION") != "":
 		return ""
 	case runtime.GOOS == "darwin":
 		return "open"
 	}
-	return mark(a.env.getenv("DISPLAY")+a.env.getenv("WAYLAND_DISPLAY") != "", "xdg-open")
+	return mark(env.Getenv("DISPLAY")+env.Getenv("WAYLAND_DISPLAY") != "", "xdg-open")
 }
 
-func (a *app) openPage(page string) {
-	a.say("Sign in with a browser on this machine:\n  %s", shown(page))
-	if program := a.browser(); program != "" {
+func openPage(a *cmdline.App, page string) {
+	a.Say("Sign in with a browser on this machine:\n  %s", cmdline.Shown(page))
+	if program := browser(a.Env); program != "" {
 		if open := exec.Command(program, page); open.Start() == nil {
 			_ = open.Process.Release() // the browser outlives this command
 		}

@@ -4,61 +4,34 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"strings"
 
-	"github.com/musterhq/muster/internal/level"
-	"github.com/musterhq/muster/internal/plan"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
-	"github.com/musterhq/muster/resource"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/plan"
 )
-
-// listPage is how many resources one request of a listing asks for.
-const listPage = 1000
-
-// list returns the group's resources of some kinds (none: all) at one revision
-// (0: the current one), page by page.
-func (c *client) list(ctx context.Context, revision uint64, reveal bool, kinds ...musterv1.Kind) ([]*musterv1.StoredResource, uint64, error) {
-	return c.pages(ctx, &musterv1.ListResourcesRequest{Group: c.group, Settings: true, Kinds: kinds, Revision: revision, PageSize: listPage, RevealSecrets: reveal, Stale: c.stale})
-}
-
-func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) ([]*musterv1.StoredResource, uint64, error) {
-	resp, err := c.api.List(ctx, req)
-	if err != nil {
-		if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
-			err = c.orOlderServer(ctx, err, level.Oldest, "the kind "+resource.KindName(req.GetKinds()[i]))
-		}
-		return nil, 0, c.noRevision(err)
-	}
-	return resp.GetResources(), resp.GetRevision(), nil
-}
-
-// deletions returns the deletions of stored resources that are missing in the files.
-func (s *source) deletions(stored []*musterv1.StoredResource) []*musterv1.Change {
-	return plan.Deletions(stored, func(key resource.Key) bool {
-		_, declared := s.places[key]
-		return declared || s.foreign[key]
-	})
-}
 
 // syncing is one use of the sync command.
 type syncing struct {
-	*app
-	args  []string
+	*cmdline.App
+	input fileFlags
 	yes   bool
 	watch bool
 	write writeFlags
-	scope scope
+	scope scopeFlags
 	// files is the state of the files at the last transaction, and reverted whether its rollout is known to have failed.
 	files    string
 	reverted bool
 }
 
-func (a *app) syncCommand() *cobra.Command {
-	var files []string
-	s := &syncing{app: a}
+func syncCommand(a *cmdline.App) *cobra.Command {
+	s := &syncing{App: a}
 	cmd := &cobra.Command{
 		Use:   "sync FILE|DIR|- ...",
 		Short: "Make a group match the files exactly; deletes the rest",
@@ -85,7 +58,7 @@ deleting only at startup, and only on a terminal.`,
   muster sync /etc/muster/config -g edge --watch`,
 		Args: cobra.ArbitraryArgs,
 	}
-	a.filesFlag(cmd, &files)
+	s.input.add(cmd)
 	s.scope.add(cmd)
 	for _, name := range []string{"file", "selector", "kind"} {
 		flag := cmd.Flags().Lookup(name)
@@ -96,22 +69,22 @@ deleting only at startup, and only on a terminal.`,
 	cmd.Flags().BoolVar(&s.watch, "watch", false, "watch the files until interrupted")
 	s.write.add(cmd)
 	s.write.addRollout(cmd, true)
-	a.groupFlag(cmd)
-	a.outputFlag(cmd)
+	a.GroupFlag(cmd)
+	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := s.scope.parse(); err != nil {
 			return err
 		}
-		s.args = append(files, args...)
+		s.input.names = append(s.input.names, args...)
 		if s.watch {
 			return s.follow(cmd.Context())
 		}
-		src, err := a.readForGroup(cmd.Context(), s.args)
+		src, err := s.Read(cmd.Context())
 		if err != nil {
 			return err
 		}
 		for n := 1; ; n++ {
-			if _, err = s.sync(cmd.Context(), src, attempt{mayDelete: true}); !s.write.comparesAgain(err, n) {
+			if _, err = s.Sync(cmd.Context(), src, apply.Attempt{MayDelete: true}); !s.write.comparesAgain(err, n) {
 				return err
 			}
 		}
@@ -129,74 +102,65 @@ func (v notEmpty) Set(text string) error {
 	return v.Value.Set(text)
 }
 
-// attempt is how one sync is to be made.
-type attempt struct {
-	// mayDelete is unset while files may still be missing. A deletion is errNotYet then.
-	mayDelete bool
-	// repair is set if the group matched these files before. No difference means no commit and no output.
-	repair bool
-	// files identifies the state of watched files.
-	files string
-}
-
-// sync makes the group match what was read, and returns the revision at which it does.
-func (s *syncing) sync(ctx context.Context, src *source, how attempt) (uint64, error) {
-	if len(src.blank) > 0 {
-		// The program that should have written it has probably failed.
-		return 0, usagef("%s declares nothing, and sync would delete everything; write `services: []` if that is what you want", src.blank[0])
+// Sync makes the group match what was read, and returns the revision at which it does.
+func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt) (uint64, error) {
+	if err := src.CheckDeclared(); err != nil {
+		return 0, err
 	}
-	c, err := s.connect()
+	c, err := connect(s.App)
 	if err != nil {
 		return 0, err
 	}
-	defer c.close()
-	if err := s.scope.restrict(ctx, c, src, true); err != nil {
+	defer c.Close()
+	if err := s.scope.Restrict(ctx, c, src, true); err != nil {
 		return 0, err
 	}
-	d, err := c.compare(ctx, src, true)
+	d, err := src.Compare(ctx, c, true)
 	if err != nil {
 		return 0, err
 	}
-	expected, err := s.write.base(d.revision)
-	if err != nil {
+	if _, err := s.write.base(d.Revision); err != nil { // before any question
 		return 0, err
 	}
-	if how.repair && len(d.Puts)+len(d.Deletions) == 0 {
-		return d.revision, nil
+	if how.Repair && len(d.Puts)+len(d.Deletions) == 0 {
+		return d.Revision, nil
 	}
-	if reverted, err := s.wasReverted(ctx, c, how.files); reverted || err != nil {
-		return d.revision, err
+	if reverted, err := s.wasReverted(ctx, c, how.Files); reverted || err != nil {
+		return d.Revision, err
 	}
 	if s.write.now {
-		if err := d.override(ctx, c, src, &s.scope); err != nil {
+		if err := d.AbortRollout(ctx, c, &s.scope.Scope); err != nil {
 			return 0, err
 		}
 	}
 	switch {
-	case len(d.Deletions) > 0 && !how.mayDelete:
-		return 0, errNotYet
+	case len(d.Deletions) > 0 && !how.MayDelete:
+		return 0, apply.ErrNotYet
 	case len(d.Deletions) > 0:
-		if err := s.allowDeletions(c.group, src, d); err != nil {
+		if err := s.allowDeletions(c.Group, src, d); err != nil {
 			return 0, err
 		}
 	}
-	s.write.wholeGroup = !s.scope.limits()
-	resp, err := d.commit(ctx, c, src, expected, s.write.request())
+	s.write.wholeGroup = !s.scope.Limits()
+	if err := s.write.checkBase(ctx, c, d.Revision); err != nil {
+		return 0, err
+	}
+	resp, err := d.Commit(ctx, c, s.write.request())
 	if err != nil {
 		return 0, err
 	}
-	if s.files != how.files {
-		s.files, s.write.staged, s.reverted = how.files, 0, false
+	if s.files != how.Files {
+		s.files, s.write.staged, s.reverted = how.Files, 0, false
 	}
 	s.yes = true // a watch asks only at startup
-	s.scope.remember(src.resources)
-	if how.repair {
-		if resp.GetRevision() == d.revision { // only the server could compare the secrets
-			return d.revision, nil
+	s.scope.Remember(src.Resources)
+	if how.Repair {
+		if resp.GetRevision() == d.Revision { // only the server could compare the secrets
+			return d.Revision, nil
 		}
-		s.say("Group %s differed from the files at %s.", c.group, rev(d.revision))
+		s.Say("Group %s differed from the files at %s.", c.Group, rev(d.Revision))
 	}
-	if err := s.printChanges(c.group, resp, d.called, s.write.dryRun); err != nil {
+	if err := printChanges(s.App, c.Group, resp, d.Names, s.write.dryRun); err != nil {
 		return 0, err
 	}
 	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
@@ -214,7 +178,7 @@ func (s *syncing) wasReverted(ctx context.Context, c *client, files string) (boo
 			return false, err
 		}
 		if r := resp.GetRollout(); r.GetEndedRevision() != 0 && c.outcome(ctx, r) != nil {
-			s.say("Not syncing again until the files change: %s.", c.outcome(ctx, r))
+			s.Say("Not syncing again until the files change: %s.", c.outcome(ctx, r))
 			s.reverted = true
 		}
 	}
@@ -227,26 +191,59 @@ type declinedError struct{ error }
 func (e declinedError) Unwrap() error { return e.error }
 
 // allowDeletions lists the deletions and asks for confirmation.
-func (s *syncing) allowDeletions(group string, src *source, d *difference) error {
-	for _, name := range slices.Sorted(maps.Keys(src.texts)) {
-		if noContent.Match(comparableText(src.texts[name])) {
-			return usagef("%s is empty, and sync would delete %s; remove the file or write a comment in it if that is what you want", name, plural(len(d.Deletions), "resource"))
-		}
+func (s *syncing) allowDeletions(group string, src *apply.Source, d *apply.Difference) error {
+	if err := src.CheckDeletions(d); err != nil || s.write.dryRun {
+		return err
 	}
-	if s.write.dryRun {
-		return nil
-	}
-	s.say("%s in group %s missing in the files:", plural(len(d.Deletions), "resource"), group)
+	s.Say("%s in group %s missing in the files:", cmdline.Plural(len(d.Deletions), "resource"), group)
 	for i, del := range d.Deletions {
 		if i == 20 {
-			s.say("  ... and %d more", len(d.Deletions)-i)
+			s.Say("  ... and %d more", len(d.Deletions)-i)
 			break
 		}
-		s.say("  %s", d.called.of(plan.Key(del)))
+		s.Say("  %s", d.Names.Of(plan.Key(del)))
 	}
-	action := fmt.Sprintf("delete %s from group %s", plural(len(d.Deletions), "resource"), group)
-	if err := s.confirm(s.yes, action, group, "muster sync "+src.flags()+" -g "+shellQuote(group)+s.write.rolloutFlags()); err != nil {
+	action := fmt.Sprintf("delete %s from group %s", cmdline.Plural(len(d.Deletions), "resource"), group)
+	if err := s.Confirm(s.yes, action, group, "muster sync "+s.input.repeat(&s.scope)+" -g "+cmdline.ShellQuote(group)+s.write.rolloutFlags()); err != nil {
 		return declinedError{err}
 	}
 	return nil
 }
+
+// follow keeps the group equal to the files until ctx ends.
+func (s *syncing) follow(ctx context.Context) error {
+	if len(s.input.names) == 0 || slices.Contains(s.input.names, "-") {
+		return cmdline.Usagef("--watch needs at least one file or directory, and cannot watch stdin")
+	}
+	if s.write.expected != "" {
+		return cmdline.Usagef("--watch creates many revisions, so it cannot be combined with --expected-revision")
+	}
+	s.yes = s.yes || !s.Env.StdinTTY
+	s.Say("Watching %s.", strings.Join(s.input.names, ", "))
+	return apply.Watch(ctx, s.Env.Files(), s.input.names, s, !s.write.dryRun)
+}
+
+// CurrentRevision returns the group's current revision.
+func (s *syncing) CurrentRevision(ctx context.Context) (uint64, error) {
+	c, err := connect(s.App)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	return c.revisionOf(ctx)
+}
+
+// Read reads the files.
+func (s *syncing) Read(ctx context.Context) (*apply.Source, error) {
+	return s.input.readForGroup(ctx, s.App)
+}
+
+// Final reports whether an error ends a watch, because a retry cannot fix it.
+func (*syncing) Final(err error) bool {
+	code, _ := cmdline.Classify(err)
+	trimmed := status.Code(err) == codes.OutOfRange // other writers pushed the compared revision out of the history
+	return code == cmdline.ExitDenied || code == cmdline.ExitNotFound && !trimmed || errors.As(err, &declinedError{})
+}
+
+// Failed prints an error after which the watch continues.
+func (s *syncing) Failed(ctx context.Context, err error) { s.Report(ctx, err) }

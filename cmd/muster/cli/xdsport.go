@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -18,20 +19,20 @@ const xdsPortDistance = 7943 - 7443
 
 // xdsServers returns the given servers, else the xDS ports of the target's servers. It warns if
 // a data plane could not connect to them.
-func (a *app) xdsServers(ctx context.Context, t target, given []string, tls bootstrap.TLS) ([]string, error) {
+func xdsServers(ctx context.Context, a *cmdline.App, t cmdline.Target, given []string, tls bootstrap.TLS) ([]string, error) {
 	if len(given) > 0 {
 		return given, nil
 	}
-	return a.xdsAddresses(ctx, t, tls != (bootstrap.TLS{}), func(_ failover.Address, port *musterv1.XDSPort) error { return a.checkXDSTLS(port, tls) })
+	return xdsAddresses(ctx, a, t, tls != (bootstrap.TLS{}), func(_ failover.Address, port *musterv1.XDSPort) error { return checkXDSTLS(a, port, tls) })
 }
 
 // clusterXDSAddresses returns the xDS ports of the target's servers, then those of the cluster's other members.
-func (a *app) clusterXDSAddresses(ctx context.Context, t target) ([]string, error) {
+func clusterXDSAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target) ([]string, error) {
 	var members []string
-	servers, err := a.xdsAddresses(ctx, t, true, func(ep failover.Address, port *musterv1.XDSPort) error {
+	servers, err := xdsAddresses(ctx, a, t, true, func(ep failover.Address, port *musterv1.XDSPort) error {
 		asked, _, _ := net.SplitHostPort(ep.HostPort)
 		for _, member := range port.GetClusterAddresses() {
-			if host, _, _ := net.SplitHostPort(member); !loopback(host) || loopback(asked) {
+			if host, _, _ := net.SplitHostPort(member); !failover.Loopback(host) || failover.Loopback(asked) {
 				members = append(members, member)
 			}
 		}
@@ -47,18 +48,18 @@ func (a *app) clusterXDSAddresses(ctx context.Context, t target) ([]string, erro
 
 // xdsAddresses returns the xDS ports of the target's servers. check may refuse one; encrypted says
 // what to assume of a server that does not answer.
-func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
-	c, err := a.dial(ctx, t)
+func xdsAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target, encrypted bool, check func(failover.Address, *musterv1.XDSPort) error) ([]string, error) {
+	c, err := a.Dial(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	defer c.close()
+	defer c.Close()
 	var servers []string
 	for _, ep := range t.Addresses {
 		var port *musterv1.XDSPort
-		for _, s := range c.servers.Servers() {
+		for _, s := range c.Servers.Servers() {
 			if port == nil && s.HostPort == ep.HostPort {
-				port = c.xdsPort(ctx, s)
+				port = xdsPort(ctx, s, a.RequestTimeout)
 			}
 		}
 		if port == nil {
@@ -66,7 +67,7 @@ func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check 
 				return nil, err
 			}
 			port.Tls = port.Tls || encrypted
-			a.say("%s does not report its xDS port: assuming %s. Set it with --xds-address.", ep.HostPort, port.GetAddress())
+			a.Say("%s does not report its xDS port: assuming %s. Set it with --xds-address.", ep.HostPort, port.GetAddress())
 		}
 		if err := check(ep, port); err != nil {
 			return nil, err
@@ -78,8 +79,8 @@ func (a *app) xdsAddresses(ctx context.Context, t target, encrypted bool, check 
 
 // xdsPort asks one server for its xDS port, once. It returns nil without an answer, or for an older
 // server.
-func (c *client) xdsPort(ctx context.Context, s *failover.Server) *musterv1.XDSPort {
-	ctx, cancel := context.WithTimeout(ctx, min(2*time.Second, c.app.requestTimeout))
+func xdsPort(ctx context.Context, s *failover.Server, timeout time.Duration) *musterv1.XDSPort {
+	ctx, cancel := context.WithTimeout(ctx, min(2*time.Second, timeout))
 	defer cancel()
 	info, _ := musterv1.NewAdminServiceClient(s).GetServerInfo(ctx, &musterv1.GetServerInfoRequest{})
 	return info.GetXds()
@@ -90,21 +91,21 @@ func guessedXDSPort(ep failover.Address) (*musterv1.XDSPort, error) {
 	host, port, _ := net.SplitHostPort(ep.HostPort)
 	n, err := strconv.Atoi(port)
 	if err != nil {
-		return nil, usagef("admin address %q has no numeric port; set --xds-address", ep.HostPort)
+		return nil, cmdline.Usagef("admin address %q has no numeric port; set --xds-address", ep.HostPort)
 	}
 	return &musterv1.XDSPort{Address: net.JoinHostPort(host, strconv.Itoa(n+xdsPortDistance)), Tls: ep.TLS}, nil
 }
 
-func (a *app) checkXDSTLS(port *musterv1.XDSPort, tls bootstrap.TLS) error {
+func checkXDSTLS(a *cmdline.App, port *musterv1.XDSPort, tls bootstrap.TLS) error {
 	switch given := tls != (bootstrap.TLS{}); {
 	case port.GetTls() && !given:
 		what := "--xds-ca-file FILE"
 		if port.GetClientCertificates() {
 			what += " --xds-cert-file FILE --xds-key-file FILE"
 		}
-		a.say("The xDS port %s uses TLS, so a data plane with this bootstrap cannot connect. Try: %s", port.GetAddress(), what)
+		a.Say("The xDS port %s uses TLS, so a data plane with this bootstrap cannot connect. Try: %s", port.GetAddress(), what)
 	case !port.GetTls() && given:
-		return usagef("the xDS port %s does not use TLS: omit --xds-ca-file, --xds-cert-file and --xds-key-file", port.GetAddress())
+		return cmdline.Usagef("the xDS port %s does not use TLS: omit --xds-ca-file, --xds-cert-file and --xds-key-file", port.GetAddress())
 	}
 	return nil
 }

@@ -1,0 +1,129 @@
+package cli
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/apply"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/compile/plugin"
+)
+
+// fileFlags are the flags of the commands that read files.
+type fileFlags struct {
+	names       []string
+	useEnv      bool
+	skipInvalid bool // only apply has this flag
+}
+
+func (f *fileFlags) add(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.useEnv, "env", false, "substitute environment variables for ${NAME}, ${{NAME}} and ${{NAME:=default}}")
+	cmd.Flags().StringSliceVarP(&f.names, "file", "f", nil, "file, directory, or - for stdin; may be repeated")
+	_ = cmd.MarkFlagFilename("file", "yaml", "yml", "json")
+}
+
+// repeat returns the flags that make a suggested command read the same objects, quoted for a shell.
+func (f *fileFlags) repeat(part *scopeFlags) string {
+	words := each(f.names, func(name string) string { return "-f " + cmdline.ShellQuote(name) })
+	if f.useEnv {
+		words = append(words, "--env")
+	}
+	for _, pair := range part.selector {
+		words = append(words, "--selector "+cmdline.ShellQuote(pair))
+	}
+	for _, name := range part.kindNames {
+		words = append(words, "--kind "+name)
+	}
+	if part.TakeOver {
+		words = append(words, "--take-over")
+	}
+	return strings.Join(words, " ")
+}
+
+// newReader returns a reader with the plugins and the compiler of this program.
+func newReader(env cmdline.Env) apply.Reader {
+	plugins := plugin.Set()
+	return apply.Reader{
+		Files: env.Files(), Compile: compileAlone,
+		Decoder: resource.Decoder{Plugins: plugins}, Validator: resource.Validator{Plugins: plugins, Now: env.Now()},
+	}
+}
+
+func (f *fileFlags) reader(env cmdline.Env) apply.Reader {
+	r := newReader(env)
+	if r.SkipInvalid = f.skipInvalid; f.useEnv {
+		r.Decoder.Env = env.LookupEnv
+	}
+	return r
+}
+
+// readForGroup reads files that are compared with the group, so that checks apply only to changed objects.
+func (f *fileFlags) readForGroup(ctx context.Context, a *cmdline.App) (*apply.Source, error) {
+	r := f.reader(a.Env)
+	r.Stored = sync.OnceValue(func() []*musterv1.StoredResource { return storedDigests(ctx, a) })
+	return r.Read(f.names)
+}
+
+// reachTimeout bounds the wait for a server before problems in files are reported without it.
+const reachTimeout = 3 * time.Second
+
+// storedDigests lists the objects of the group. It returns none if that fails, so that the problems
+// in the files are reported instead.
+func storedDigests(ctx context.Context, a *cmdline.App) []*musterv1.StoredResource {
+	c, err := connect(a)
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	reach, cancel := context.WithTimeout(ctx, reachTimeout)
+	defer cancel()
+	if _, err := c.revisionOf(reach); err != nil {
+		return nil
+	}
+	stored, _, err := c.Digests(ctx, 0)
+	if err != nil {
+		return nil
+	}
+	return stored
+}
+
+// scopeFlags select the part of a group that a command sees. parse sets the scope.
+type scopeFlags struct {
+	apply.Scope
+	selector, kindNames []string
+}
+
+func (s *scopeFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&s.selector, "selector", nil, "consider only objects with these labels, such as team=a; the files' objects get them")
+	cmd.Flags().StringSliceVar(&s.kindNames, "kind", nil, "consider only these kinds and what is nested in them, such as services,consumers")
+	cmd.Flags().BoolVar(&s.TakeOver, "take-over", false, "replace objects of the files that exist without the labels of --selector")
+}
+
+func (s *scopeFlags) parse() error {
+	var err error
+	if s.Labels, err = cmdline.ParseSelector(s.selector); err != nil {
+		return err
+	}
+	for _, pair := range s.selector {
+		if name, value, _ := strings.Cut(pair, "="); s.Labels[name] != value {
+			return cmdline.Usagef("--selector has two values for %s, but an object has only one", name)
+		}
+	}
+	if s.TakeOver && len(s.Labels) == 0 {
+		return cmdline.Usagef("--take-over needs --selector")
+	}
+	for _, name := range s.kindNames {
+		kind, err := resource.ParseKind(name)
+		if err != nil {
+			return cmdline.Usagef("%v", err)
+		}
+		s.Kinds = append(s.Kinds, kind)
+	}
+	return nil
+}

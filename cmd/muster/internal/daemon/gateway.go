@@ -1,0 +1,123 @@
+package daemon
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/node"
+	"github.com/musterhq/muster/wire"
+)
+
+// GatewayCommand returns `muster gateway`.
+func GatewayCommand(a *cmdline.App) *cobra.Command {
+	var cfg gateway.Config
+	var f planeFlags
+	var labels map[string]string
+	cmd := &cobra.Command{
+		Use:   "gateway",
+		Short: "Run the embedded gateway as a data plane of a group",
+		Long: `Run muster's embedded gateway, a data plane in Go for development and tests. It subscribes
+to the group at --servers, and with --cache-dir starts from the last good configuration when
+no server is reachable. It writes the access log to stdout.`,
+		Example: `  muster gateway -g default --servers 127.0.0.1:7943
+  muster gateway -g edge --servers a:7943,b:7943 --cache-dir /var/lib/muster-gateway \
+      --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key`,
+		Args: cmdline.NoArgs,
+	}
+	fl := cmd.Flags()
+	fl.StringSliceVar(&cfg.Servers, "servers", []string{"127.0.0.1:7943"}, "host:port of the servers' xDS ports, separated by commas")
+	fl.StringVar(&cfg.HTTPAddr, "http-addr", ":9080", "HTTP listen address; empty disables it")
+	fl.StringVar(&cfg.HTTPSAddr, "https-addr", ":9443", "HTTPS listen address; empty disables it")
+	fl.StringVar(&cfg.StatusAddr, "status-addr", "127.0.0.1:7085", "listen address for /status; empty disables it")
+	fl.DurationVar(&cfg.ShutdownDelay, "shutdown-delay", 0, "how long the gateway keeps accepting connections after SIGTERM while readiness fails")
+	fl.DurationVar(&cfg.DrainTimeout, "drain-time", 10*time.Second, "how long open requests may continue at shutdown or after their listener is removed")
+	fl.StringVar(&cfg.CacheDir, "cache-dir", "", "directory for the last good configuration; empty disables the cache")
+	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
+	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
+	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the active configuration to the fallback store, as a backup gateway")
+	LabelFlag(fl, &labels)
+	f.add(a, cmd, "gateway", "--cache-dir")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout); err != nil {
+			return err
+		}
+		if !cmd.Flags().Changed("servers") && f.joining(cfg.CacheDir).joins(a.Env) {
+			cfg.Servers = nil // the token names them, or they are stored with the certificate
+		}
+		p, err := f.settings(a, cmd, "gateway", cfg.Servers, cfg.CacheDir, cfg.WriteFallbackStore)
+		if err != nil {
+			return err
+		}
+		if cfg.WriteFallbackStore && p.store == nil {
+			return cmdline.Usagef("--fallback-store-write needs --fallback-store")
+		}
+		cfg.Servers = p.servers
+		if p.keeper != nil {
+			cfg.CurrentServers, cfg.DialOptions = p.keeper.Servers, []grpc.DialOption{p.keeper.DialOption()}
+		}
+		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, a.Version, p.log
+		cfg.AccessLog = a.Env.Stdout
+		if len(labels) > 0 {
+			cfg.Metadata = map[string]any{wire.MetadataLabels: node.LabelMetadata(labels)}
+		}
+		cfg.RenewTLS, cfg.Insecure, cfg.CacheKey, cfg.FallbackStore = p.tls, p.insecure, p.cacheKey, p.store
+		if cfg.CacheDir != "" {
+			cfg.CacheDir = a.Env.Path(cfg.CacheDir)
+		}
+		if cfg.LogDir != "" {
+			cfg.LogDir = a.Env.Path(cfg.LogDir)
+		}
+		defer ignoreHangups(cfg.Logger)()
+		g, err := gateway.New(cfg)
+		if err != nil {
+			return cmdline.Usagef("%s", err)
+		}
+		a.Say("Gateway %s of group %s. Ctrl-C stops it.", cfg.NodeID, cfg.Group)
+		if err := renewing(cmd.Context(), p.keeper, g.Run); err != nil && cmd.Context().Err() == nil {
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
+		}
+		return nil
+	}
+	return cmd
+}
+
+// dataPlaneTLSFor returns a function that reads a data plane's or relay's certificate. It is
+// called for each connection, so that renewed files are used. nil if no file is named. prefix
+// begins the names of the flags.
+func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS, prefix string) (func() (*tls.Config, error), error) {
+	if f == (bootstrap.TLS{}) {
+		return nil, nil
+	}
+	if f.CAFile == "" || f.CertFile == "" || f.KeyFile == "" {
+		return nil, cmdline.Usagef("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file must be set together", prefix)
+	}
+	caFile, certFile, keyFile := env.Path(f.CAFile), env.Path(f.CertFile), env.Path(f.KeyFile)
+	read := func() (*tls.Config, error) {
+		pem, err := os.ReadFile(caFile)
+		if err != nil {
+			return nil, fmt.Errorf("read --%s-ca-file: %w", prefix, err)
+		}
+		roots := x509.NewCertPool()
+		if !roots.AppendCertsFromPEM(pem) {
+			return nil, cmdline.Usagef("%s contains no PEM certificate", f.CAFile)
+		}
+		cert, err := tls.LoadX509KeyPair(certFile, keyFile)
+		if err != nil {
+			return nil, fmt.Errorf("read --%s-cert-file: %w", prefix, err)
+		}
+		return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{cert}}, nil
+	}
+	if _, err := read(); err != nil {
+		return nil, err
+	}
+	return read, nil
+}

@@ -1,0 +1,179 @@
+package daemon
+
+import (
+	"crypto/ed25519"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/musterhq/muster/cmd/muster/bootstrap"
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/node"
+	"github.com/musterhq/muster/join"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/relay"
+	"github.com/musterhq/muster/server/auth"
+)
+
+// planeFlags are the flags that agent and gateway share.
+type planeFlags struct {
+	nodeID                                          string
+	tls                                             bootstrap.TLS
+	joinToken, spiffeSocket                         string
+	cacheKeyFile, manifestFile, logLevel, logFormat string
+	store                                           StoreFlags
+}
+
+// planeSettings are the values of planeFlags.
+type planeSettings struct {
+	group, nodeID string
+	servers       []string
+	keeper        *join.Keeper // nil when the certificate comes as files
+	log           *slog.Logger
+	tls           func() (*tls.Config, error)
+	insecure      bool
+	cacheKey      []byte
+	manifestKeys  []ed25519.PublicKey
+	store         *dataplane.FallbackStore
+}
+
+// add adds the flags. kind begins the default node id; dirFlag names the cache's directory.
+func (f *planeFlags) add(a *cmdline.App, cmd *cobra.Command, kind, dirFlag string) {
+	fl := cmd.Flags()
+	fl.StringVar(&f.nodeID, "node-id", "", "the data plane's id (default "+kind+"-HOSTNAME)")
+	fl.StringVar(&f.tls.CAFile, "xds-ca-file", "", "PEM CAs to trust for the servers")
+	fl.StringVar(&f.tls.CertFile, "xds-cert-file", "", "PEM file of the data plane's certificate")
+	fl.StringVar(&f.tls.KeyFile, "xds-key-file", "", "PEM file of the data plane's key")
+	fl.StringVar(&f.joinToken, "join-token", "", "join token, exchanged for a certificate that is stored in "+dirFlag+" and renewed; it also contains the server addresses (env "+JoinTokenEnv+")")
+	fl.StringVar(&f.spiffeSocket, "spiffe-socket", "", spiffeHelp)
+	fl.StringVar(&f.cacheKeyFile, "cache-key-file", "", "file with a key that encrypts "+dirFlag+" (or the key itself in MUSTER_CACHE_KEY)")
+	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
+	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
+	f.store.Register(fl)
+	a.GroupFlag(cmd)
+}
+
+// settings reads the flags. servers are the given xDS addresses, dir is where the certificate of
+// a join token is kept.
+func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, servers []string, dir string, writesStore bool) (p planeSettings, err error) {
+	if p.log, err = a.NewLogger(f.logLevel, f.logFormat); err != nil {
+		return p, err
+	}
+	t, err := a.Target()
+	if err != nil {
+		return p, err
+	}
+	p.group, p.servers = t.Group, servers
+	if p.nodeID, err = NodeID(f.nodeID, kind, 0); err != nil {
+		return p, err
+	}
+	if p.cacheKey, err = readCacheKey(a.Env, f.cacheKeyFile); err != nil {
+		return p, err
+	}
+	if p.manifestKeys, err = readManifestKeys(a.Env, f.manifestFile); err != nil {
+		return p, err
+	}
+	if p.store, err = f.store.open(a, p.manifestKeys, writesStore, a.Insecure); err != nil {
+		return p, err
+	}
+	j, offline := f.joining(dir), offlineGroup(a, cmd, kind, dir, p.store != nil)
+	j.canServe = offline != ""
+	if !j.canServe && p.store != nil && j.joins(a.Env) && !hasJoined(a.Env, dir) {
+		p.log.Info("the fallback store is not read before the first certificate is issued; set --group to read it earlier")
+	}
+	p.keeper, err = j.keeper(cmd.Context(), a.Env, join.KeeperConfig{
+		Role: musterv1.JoinRole_JOIN_ROLE_DATA_PLANE, ID: p.nodeID, Servers: servers, Logger: p.log,
+	})
+	if err != nil {
+		return p, err
+	}
+	if p.keeper == nil {
+		p.tls, p.insecure, err = upstreamTLS(a.Env, f.tls, "xds", servers, a.Insecure)
+		return p, err
+	}
+	p.tls, p.servers, p.group = p.keeper.TLS, upstreamOf(p.keeper), offline
+	if id := p.keeper.Identity(); id != nil {
+		p.group = id.Subject().Group
+	}
+	if cmd.Flags().Changed("group") && t.Group != p.group {
+		return p, cmdline.Usagef("the certificate in %s is for group %s, not for %s", dir, p.group, t.Group)
+	}
+	p.keeper.RequireGroup(p.group)
+	return p, nil
+}
+
+func (f *planeFlags) joining(dir string) joining {
+	return joining{token: f.joinToken, socket: f.spiffeSocket, dir: dir, files: f.tls != bootstrap.TLS{}}
+}
+
+// offlineGroup returns the group that a data plane can serve from its disk or a fallback store while it has
+// no certificate, which names the group; empty if there is none.
+func offlineGroup(a *cmdline.App, cmd *cobra.Command, kind, dir string, hasStore bool) string {
+	cached := relay.LastCachedGroup(a.Env.Path(dir))
+	if kind == "gateway" {
+		cached = dataplane.LastCachedGroup(a.Env.Path(dir))
+	}
+	switch {
+	case cached != "" && (cached == a.Group || !cmd.Flags().Changed("group")):
+		return cached
+	case hasStore:
+		return a.Group
+	}
+	return ""
+}
+
+// NodeID checks a given id. The default is the kind, the host name and, where several may run on
+// one machine, the port.
+func NodeID(given, kind string, port int) (string, error) {
+	if given != "" {
+		if err := auth.CheckNodeID(given); err != nil {
+			return "", cmdline.Usagef("id %q: an id %s", given, err)
+		}
+		return given, nil
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return "", fmt.Errorf("no host name for --node-id: %w", err)
+	}
+	id := kind + "-" + host
+	if port != 0 {
+		id += "-" + strconv.Itoa(port)
+	}
+	return id, nil
+}
+
+// LabelFlag adds --label, which sets the labels of a data plane.
+func LabelFlag(fl *pflag.FlagSet, labels *map[string]string) {
+	fl.Var((*nodeLabels)(labels), "label", "label of the data plane, by which steps of rollouts select it; may be repeated")
+}
+
+// nodeLabels is a flag value that accepts only valid labels.
+type nodeLabels map[string]string
+
+func (l *nodeLabels) pairs() (pairs []string) {
+	for _, key := range slices.Sorted(maps.Keys(*l)) {
+		pairs = append(pairs, key+"="+(*l)[key])
+	}
+	return pairs
+}
+
+func (l *nodeLabels) Set(s string) error {
+	labels, err := node.ParseLabels(append(l.pairs(), strings.Split(s, ",")...))
+	if err == nil {
+		*l = labels
+	}
+	return err
+}
+
+func (l *nodeLabels) String() string { return strings.Join(l.pairs(), ",") }
+
+func (*nodeLabels) Type() string { return "KEY=VALUE" }

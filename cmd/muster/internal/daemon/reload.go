@@ -1,0 +1,70 @@
+package daemon
+
+import (
+	"log/slog"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+)
+
+// resolveToRun is resolve for a command that logs.
+func resolveToRun(a *cmdline.App, cmd *cobra.Command, settings []Setting, file string) ([]resolved, error) {
+	values, err := resolve(a.Env, cmd, settings, file)
+	if strings.EqualFold(valuesOf(values)["log_format"], "json") {
+		a.UseJSONLog()
+	}
+	return values, err
+}
+
+// reloadOnHangup reads the settings again at each SIGHUP, until stop is called. It applies the log
+// level and logs which other changes need a restart.
+func reloadOnHangup(a *cmdline.App, cmd *cobra.Command, log *slog.Logger, settings []Setting, file string, started []resolved) (stop func()) {
+	return onHangup(func() {
+		now, err := resolve(a.Env, cmd, settings, file)
+		if err == nil {
+			err = a.LogLevel.UnmarshalText([]byte(valuesOf(now)["log_level"]))
+		}
+		if err != nil {
+			log.Error("cannot reload the settings; the old ones remain in effect", "error", err)
+			return
+		}
+		var waiting []string
+		for i, s := range now {
+			if s.Key != "log_level" && s.Value != started[i].Value {
+				waiting = append(waiting, s.Key)
+			}
+		}
+		log.Info("settings reloaded", "log_level", a.LogLevel.Level())
+		if len(waiting) > 0 {
+			log.Warn("changed settings need a restart", "settings", waiting)
+		}
+	})
+}
+
+// ignoreHangups is for commands whose only settings are flags.
+func ignoreHangups(log *slog.Logger) (stop func()) {
+	return onHangup(func() { log.Info("SIGHUP has no effect: renewed certificates are reloaded without it") })
+}
+
+// onHangup calls do at each SIGHUP, which would otherwise end the process, until stop is called.
+func onHangup(do func()) (stop func()) {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		for range hangups {
+			do()
+		}
+	}()
+	return func() {
+		signal.Stop(hangups)
+		close(hangups)
+		<-ended
+	}
+}

@@ -1,0 +1,60 @@
+package daemon
+
+import (
+	"errors"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/join"
+	"github.com/musterhq/muster/server"
+)
+
+// ServerCommand returns `muster server`.
+func ServerCommand(a *cmdline.App) *cobra.Command {
+	var file string
+	settings := ServerSettings()
+	cmd := &cobra.Command{
+		Use:   "server",
+		Short: "Run a server",
+		Long: `Run a server. Each setting can be set in a file (--config), in the environment or by a flag;
+a flag takes precedence over the environment, and the environment over the file. "muster
+config print" lists all settings.`,
+		Example: `  muster server --config /etc/muster/server.yaml
+  muster server --server-id a --data-dir ./a --bootstrap --insecure`,
+		Args: cmdline.NoArgs,
+	}
+	settingFlags(cmd, settings, &file)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		values, err := resolveToRun(a, cmd, settings, file)
+		if err != nil {
+			return err
+		}
+		cfg, firstKey, err := serverConfig(a, valuesOf(values))
+		if err != nil {
+			return err
+		}
+		keeper, err := serverSVID(cmd.Context(), a.Env, valuesOf(values)["spiffe_socket"], &cfg)
+		if err != nil {
+			return err
+		}
+		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
+		srv, err := server.New(cfg)
+		if err != nil {
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: "muster config print --resolved"}
+		}
+		if err := keepFirstKey(a, cfg.KeysFile, firstKey); err != nil {
+			return errors.Join(err, srv.Close())
+		}
+		if _, authorities := join.Files(filepath.Join(cfg.DataDir, "tls")); firstKey != "" && !cfg.Insecure && !cfg.AdminTLS.Enabled() {
+			a.Say("Certificates are signed by the cluster's built-in CA: trust it with --ca-file %s", authorities)
+		}
+		a.Say("Server %s: admin on %s, xDS on %s. Ctrl-C stops it.", cfg.ServerID, srv.AdminAddr(), srv.XDSAddr())
+		if err := renewing(cmd.Context(), keeper, srv.Run); err != nil {
+			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
+		}
+		return nil
+	}
+	return cmd
+}

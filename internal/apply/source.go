@@ -1,0 +1,153 @@
+package apply
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
+)
+
+// errFilesChanged means that what was read may be a mix of two versions.
+var errFilesChanged = errors.New("the files changed while they were read; run the command again")
+
+// Source holds the objects that files declare, with their places. The zero value declares none.
+type Source struct {
+	Resources []*musterv1.Resource
+	Warnings  resource.Problems
+	// Uncompared is why the warnings omit overlaps with the group's routes, or nil.
+	Uncompared error
+
+	places   map[resource.Key]resource.Positions
+	revision uint64                // of the group that is compared; 0: the current one
+	foreign  map[resource.Key]bool // objects of the group that sync leaves alone
+	blank    []string              // arguments that declare nothing, not even empty lists
+	texts    map[string][]byte     // by the names of the files
+	compile  Compiler
+	// stored lists the objects of the group. It is nil for a command that compares with none.
+	stored func() []*musterv1.StoredResource
+	// skipped are the problems that --skip-invalid found so far.
+	skipped resource.Problems
+}
+
+// Reader turns files into a [Source].
+type Reader struct {
+	Files     Files
+	Decoder   resource.Decoder
+	Validator resource.Validator
+	Compile   Compiler
+	// SkipInvalid makes Read accept invalid objects, which [Source.ApplyValid] closes or leaves out.
+	SkipInvalid bool
+	// Stored lists the digests of the group, and may be nil. An object that the group stores unchanged passes
+	// the checks, even if this version would refuse it.
+	Stored func() []*musterv1.StoredResource
+}
+
+// Read decodes and validates files, directories or stdin. It returns all problems of all files in an
+// [InvalidError], together with the source.
+func (r Reader) Read(args []string) (*Source, error) {
+	if len(args) == 0 {
+		return nil, errors.New("no file: -f FILE, -f DIR or -f -")
+	}
+	s := &Source{stored: r.Stored, compile: r.Compile, places: map[resource.Key]resource.Positions{}, texts: map[string][]byte{}}
+	r.Decoder.All, r.Validator.Masked = r.SkipInvalid, true
+	var problems, invalid resource.Problems
+	readWhole := true
+	state, err := r.Files.stateOf(args)
+	if err != nil {
+		return nil, err
+	}
+	declared := map[string]bool{} // by resolved path: whether the file has a section
+	for _, arg := range args {
+		names, err := r.Files.Expand(arg)
+		if err != nil {
+			return nil, err
+		}
+		declares := false
+		for _, name := range names {
+			path := r.Files.realPath(name)
+			if has, again := declared[path]; again {
+				declares = declares || has
+				continue
+			}
+			data, err := r.Files.ReadFile(name)
+			if err != nil {
+				return nil, err
+			}
+			s.texts[name] = data
+			shown := name
+			if name == "-" {
+				shown = "stdin"
+			}
+			file, ps := r.Decoder.File(shown, data)
+			readWhole = readWhole && len(ps) == 0
+			if file != nil {
+				// The server checks references: a file may refer to existing objects of the
+				// group.
+				invalid = append(invalid, r.Validator.File(file)...)
+				ps = append(ps, s.add(file)...)
+			}
+			problems = append(problems, ps...)
+			declared[path] = file == nil || !file.Blank
+			declares = declares || declared[path]
+		}
+		if !declares {
+			s.blank = append(s.blank, arg)
+		}
+	}
+	if now, err := r.Files.stateOf(args); err != nil || now != state {
+		return nil, errFilesChanged
+	}
+	invalid = s.tolerate(invalid)
+	unread, _ := problems.Warnings()
+	problems, s.Warnings = InOrder(append(problems, invalid...)).Warnings()
+	if r.SkipInvalid {
+		s.skipped = problems
+		return s, s.checkUnread(unread)
+	}
+	if len(problems) > 0 {
+		return s, &InvalidError{Problems: InOrder(append(problems, s.further(problems, readWhole)...))}
+	}
+	return s, nil
+}
+
+// add adds a file's objects; one that another file declares too is a problem.
+func (s *Source) add(file *resource.File) resource.Problems {
+	var problems resource.Problems
+	for _, r := range file.Resources {
+		key := resource.KeyOf(r)
+		if first, dup := s.places[key]; dup {
+			p := resource.Problem{Object: key, Code: resource.CodeDuplicate, Message: fmt.Sprintf("%s is defined twice", key)}
+			if name, line, _, _, ok := first.At(key, ""); ok {
+				p.Message = fmt.Sprintf("%s is also defined at %s:%d", key, name, line)
+			}
+			problems = append(problems, at(p, file.Positions, key))
+			continue
+		}
+		s.places[key] = file.Positions
+		s.Resources = append(s.Resources, r)
+	}
+	return problems
+}
+
+// CheckDeclared returns an error if an argument declares nothing. The program that should have written
+// the file has probably failed, and a sync would delete everything.
+func (s *Source) CheckDeclared() error {
+	if len(s.blank) > 0 {
+		return fmt.Errorf("%s declares nothing, and sync would delete everything; write `services: []` if that is what you want", s.blank[0])
+	}
+	return nil
+}
+
+// CheckDeletions returns an error if a sync would delete objects while one of the files is empty.
+func (s *Source) CheckDeletions(d *Difference) error {
+	for _, name := range slices.Sorted(maps.Keys(s.texts)) {
+		if noContent.Match(comparableText(s.texts[name])) {
+			return fmt.Errorf("%s is empty, and sync would delete %s; remove the file or write a comment in it if that is what you want", name, count(len(d.Deletions), "resource"))
+		}
+	}
+	return nil
+}
