@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/failover"
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -39,7 +40,7 @@ func (c *Client) Watch(ctx context.Context) iter.Seq2[[]*musterv1.GroupSummary, 
 			case !yield(nil, err), !errors.Is(err, ErrUnavailable):
 				return
 			}
-			if !failover.Sleep(ctx, time.Second) {
+			if !sleep.For(ctx, time.Second) {
 				return
 			}
 		}

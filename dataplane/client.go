@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -344,7 +345,7 @@ func (c *Client) streamEnded(ctx context.Context, server string, r streamResult)
 	}
 	c.picker.failed(server, time.Now(), atMost)
 	if r.lasted > 0 {
-		sleep(ctx, c.picker.spread())
+		sleep.For(ctx, c.picker.spread())
 	}
 }
 
@@ -485,20 +486,5 @@ func (c *Client) serve(s *session, u *Update, err error) {
 	c.status.Refused = s.refusals()
 	if len(c.status.Refused) == 0 && u.Whole {
 		c.storeWriter.offer(state, u.Cached)
-	}
-}
-
-// sleep waits and reports whether ctx is still live.
-func sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/manifest"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -117,7 +118,7 @@ func TestSnapshots_NameLeadsToItsCurrentGroup(t *testing.T) {
 type distant struct{ *shelf }
 
 func (d distant) Get(ctx context.Context, name string) ([]byte, error) {
-	if !sleep(ctx, 10*time.Millisecond) {
+	if !sleep.For(ctx, 10*time.Millisecond) {
 		return nil, ctx.Err()
 	}
 	return d.shelf.Get(ctx, name)

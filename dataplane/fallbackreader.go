@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/wire"
 )
@@ -170,7 +171,7 @@ func (c *Client) waitToRetry(ctx context.Context, wait time.Duration) (*State, b
 			}
 		case <-heard:
 			c.picker.back(c.upstream.lastHeard())
-			return nil, sleep(ctx, c.picker.spread())
+			return nil, sleep.For(ctx, c.picker.spread())
 		case s := <-c.searchResult():
 			c.searchDone()
 			return s, true

@@ -20,6 +20,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/manifest"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
@@ -485,7 +486,7 @@ func TestStoreWriter_RetriesAndLogsFailures(t *testing.T) {
 type thin struct{ *shelf }
 
 func (s thin) pass(ctx context.Context, bytes int) error {
-	if !sleep(ctx, time.Duration(bytes)*time.Second/55_000) {
+	if !sleep.For(ctx, time.Duration(bytes)*time.Second/55_000) {
 		return ctx.Err()
 	}
 	return nil

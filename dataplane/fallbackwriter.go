@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // storeWriter writes the newest state in service to the fallback store, at intervals and in its own
@@ -79,7 +81,7 @@ func (sw *storeWriter) run(ctx context.Context) {
 		case <-sw.wake:
 		case <-recheck.C:
 		}
-		if !sleep(ctx, time.Duration(rand.Int64N(int64(min(writeSpread, sw.store.cfg.Interval/2))+1))) {
+		if !sleep.For(ctx, time.Duration(rand.Int64N(int64(min(writeSpread, sw.store.cfg.Interval/2))+1))) {
 			return
 		}
 		wait := sw.store.cfg.Interval
@@ -100,7 +102,7 @@ func (sw *storeWriter) run(ctx context.Context) {
 			failures = 0
 		}
 		recheck.Reset(sw.store.cfg.Recheck - rand.N(sw.store.cfg.Recheck/4+1))
-		if !sleep(ctx, wait) {
+		if !sleep.For(ctx, wait) {
 			return
 		}
 	}

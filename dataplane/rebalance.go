@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -35,7 +36,7 @@ const (
 func (c *Client) seekBetter(ctx context.Context, server string, moves int) string {
 	for n := 0; ; n++ {
 		wait := c.cfg.Timing.Rebalance << (min(n, searchDoublings) + min(moves, moveDoublings))
-		if !sleep(ctx, wait/2+rand.N(wait/2+1)) {
+		if !sleep.For(ctx, wait/2+rand.N(wait/2+1)) {
 			return ""
 		}
 		if better := c.better(ctx, server); better != "" {
@@ -62,7 +63,7 @@ func (c *Client) better(ctx context.Context, server string) string {
 	if kindOf(c.cfg.TypeURLs) == kindRelay && !stale {
 		maxHops = here.GetHops()
 	}
-	if len(servers) == 0 || !sleep(ctx, rand.N(min(max(here.GetSpread().AsDuration(), 1), maxSpread))) {
+	if len(servers) == 0 || !sleep.For(ctx, rand.N(min(max(here.GetSpread().AsDuration(), 1), maxSpread))) {
 		return ""
 	}
 	for _, other := range servers {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -61,7 +62,7 @@ func (c *Client) stream(ctx context.Context, server string, fresh, byName bool) 
 			return
 		}
 		c.parts.Go(func() {
-			sleep(ctx, handOver)
+			sleep.For(ctx, handOver)
 			end()
 		})
 	}()

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -155,7 +156,7 @@ func (k *Keeper) Await(ctx context.Context) error {
 			return err
 		}
 		k.cfg.Logger.Warn("cannot join yet, retrying", "error", err)
-		if !sleep(ctx, k.backoff(failures), nil) {
+		if !sleep.For(ctx, k.backoff(failures)) {
 			return ctx.Err()
 		}
 	}
@@ -310,11 +311,11 @@ func (k *Keeper) renew(ctx context.Context) {
 		changed := k.Changed()
 		if wait := k.untilDue(); wait > 0 && !k.newToken {
 			failures = 0
-			sleep(ctx, min(wait, time.Minute), changed) // timers stand still while a machine is suspended
+			sleep.Interruptible(ctx, min(wait, time.Minute), changed) // timers stand still while a machine is suspended
 			continue
 		}
 		k.report(ctx, k.inMemory(k.refresh(ctx)))
-		sleep(ctx, k.backoff(failures), nil) // after a success too: the new certificate may be due at once
+		sleep.For(ctx, k.backoff(failures)) // after a success too: the new certificate may be due at once
 		failures++
 	}
 }
@@ -393,16 +394,4 @@ func (k *Keeper) backoff(failures int) time.Duration {
 	}
 	wait := min(time.Second<<min(failures, 5), limit)
 	return wait/2 + rand.N(wait/2)
-}
-
-// sleep waits until d has passed or wake is closed, and reports whether ctx is still live.
-func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	case <-wake:
-	}
-	return ctx.Err() == nil
 }

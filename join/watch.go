@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -82,7 +83,7 @@ func (k *Keeper) watch(ctx context.Context) {
 		stop := context.AfterFunc(beside.ctx, cancel)
 		if err := k.receive(watching, beside.conn, false); status.Code(err) == codes.Unimplemented {
 			<-watching.Done() // a server or relay of level 2
-		} else if sleep(watching, callTimeout, nil) {
+		} else if sleep.For(watching, callTimeout) {
 			k.cfg.Logger.Debug("the watch of the cluster ended", "error", err)
 		}
 		stop()

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -166,7 +167,7 @@ func (s *Store) whileLeading(ctx context.Context, leader string, repeatable bool
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		defer cancel()
-		for sleep(ctx, leaderCheck) == nil {
+		for sleep.For(ctx, leaderCheck) {
 			if _, now, _ := s.Leader(); now != "" && now != leader || s.Leaderless() >= s.noLeaderTimeout() {
 				return
 			}

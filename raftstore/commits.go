@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // A follower learns of a commit from the next message. Without another entry raft sends one
@@ -126,7 +128,7 @@ func (s *Store) sendCommits(ctx context.Context) {
 		case <-s.wire.followers.heard:
 		}
 		term := s.leader.term.Load()
-		if term == 0 || sleep(ctx, commitPause) != nil {
+		if term == 0 || !sleep.For(ctx, commitPause) {
 			continue
 		}
 		for _, server := range s.servers() {

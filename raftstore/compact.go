@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -57,7 +58,7 @@ func (s *Store) takeSnapshots(ctx context.Context) {
 		}
 		if err := s.takeSnapshot(); err != nil && ctx.Err() == nil {
 			s.logger.Warn("cannot take a snapshot", "error", err)
-			_ = sleep(ctx, s.cfg.SnapshotInterval)
+			sleep.For(ctx, s.cfg.SnapshotInterval)
 		}
 	}
 }

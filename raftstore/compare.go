@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -167,7 +168,7 @@ func (s *Store) Diverged() error {
 // the snapshot that this server started from.
 func (s *Store) keepEqual(ctx context.Context, startEpoch uint64) {
 	var nextRepair time.Time
-	for pause := s.cfg.Autopilot.interval; sleep(ctx, pause) == nil; {
+	for pause := s.cfg.Autopilot.interval; sleep.For(ctx, pause); {
 		v := s.compare(ctx)
 		if pause = 5 * s.cfg.Autopilot.interval; len(v.differing) > 0 {
 			pause = s.cfg.Autopilot.interval

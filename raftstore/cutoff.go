@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -59,7 +60,7 @@ const (
 
 // watchMembership finds out whether this server was removed, until ctx ends.
 func (s *Store) watchMembership(ctx context.Context) {
-	for sleep(ctx, askEach) == nil {
+	for sleep.For(ctx, askEach) {
 		if s.Leaderless() < askAfter || s.raft.LastIndex() == 0 || s.removed.Load() {
 			continue
 		}

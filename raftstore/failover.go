@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // When a leader's process ends, its kernel closes the connections at once; raft alone
@@ -66,7 +68,7 @@ func (s *Store) shouldReplace(ctx context.Context, leader string) bool {
 	if current, _, _ := s.Leader(); current != leader || s.raft.State() != raft.Follower {
 		return false
 	}
-	if !s.processEnded(ctx, s.addressOf(leader)) || sleep(ctx, delay) != nil || s.hasVoted(ctx) {
+	if !s.processEnded(ctx, s.addressOf(leader)) || !sleep.For(ctx, delay) || s.hasVoted(ctx) {
 		return false
 	}
 	current, _, _ := s.Leader()
@@ -103,7 +105,7 @@ func (s *Store) processEnded(ctx context.Context, addr string) bool {
 			return false
 		}
 		_ = c.Close()
-		if sleep(ctx, probePause) != nil {
+		if !sleep.For(ctx, probePause) {
 			return false
 		}
 	}
@@ -124,7 +126,7 @@ func (s *Store) hasVoted(ctx context.Context) bool {
 		case since > candidateStagger:
 			return false // refused
 		}
-		if sleep(ctx, probePause) != nil {
+		if !sleep.For(ctx, probePause) {
 			return true
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -201,7 +202,7 @@ func (s *Store) announce(ctx context.Context) {
 			s.logger.Error("cannot join the cluster", "error", err)
 		}
 		// An operator may remove the reason for a refusal.
-		if !errors.Is(err, ErrRefused) || sleep(ctx, refusedPause) != nil {
+		if !errors.Is(err, ErrRefused) || !sleep.For(ctx, refusedPause) {
 			return
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // leadership is this server's own term as leader.
@@ -67,7 +69,7 @@ func (s *Store) workAsLeader(ctx context.Context) {
 			return
 		}
 		s.logger.Warn("the leader's first entry is not committed yet", "error", err)
-		if sleep(ctx, 50*time.Millisecond) != nil {
+		if !sleep.For(ctx, 50*time.Millisecond) {
 			return
 		}
 	}
@@ -142,8 +144,8 @@ func (s *Store) WaitLeader(ctx context.Context) error {
 		if err := s.up(); err != nil {
 			return err
 		}
-		if err := sleep(ctx, 5*time.Millisecond); err != nil {
-			return fmt.Errorf("%w: %w", ErrNoLeader, err)
+		if !sleep.For(ctx, 5*time.Millisecond) {
+			return fmt.Errorf("%w: %w", ErrNoLeader, ctx.Err())
 		}
 	}
 }
@@ -165,7 +167,7 @@ func (s *Store) Drain(ctx context.Context) error {
 		}
 		if errors.Is(err, errHandingOver) { // another transfer is running
 			attempt--
-			if sleep(ctx, 10*time.Millisecond) != nil {
+			if !sleep.For(ctx, 10*time.Millisecond) {
 				return err
 			}
 		} else if attempt == 2 || ctx.Err() != nil {
@@ -211,17 +213,6 @@ func (s *Store) await(ctx context.Context, future raft.Future) error {
 	select {
 	case err := <-done:
 		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // A server can be in contact with its leader and still receive no changes: its disk is full or hangs, its
@@ -14,7 +16,7 @@ import (
 // watchProgress marks the server as behind while it does not apply committed entries within BehindAfter,
 // until ctx ends.
 func (s *Store) watchProgress(ctx context.Context) {
-	for sleep(ctx, s.cfg.Autopilot.interval) == nil {
+	for sleep.For(ctx, s.cfg.Autopilot.interval) {
 		target := max(s.committed.Load(), s.clusterIndex(ctx))
 		s.committedAt.Store(time.Now().UnixNano())
 		s.committed.Store(target)
@@ -86,7 +88,7 @@ func (s *Store) unfit() error {
 // yieldLeadership transfers leadership while this server is unfit and another voter is not, until ctx ends.
 // If all are unfit, the leader stays.
 func (s *Store) yieldLeadership(ctx context.Context) {
-	for sleep(ctx, s.cfg.Autopilot.interval) == nil {
+	for sleep.For(ctx, s.cfg.Autopilot.interval) {
 		why := s.unfit()
 		if why == nil || s.raft.State() != raft.Leader {
 			continue

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -222,7 +223,7 @@ func (w *wire) accept(ctx context.Context, s *Store, wg *sync.WaitGroup) {
 		}
 		if err != nil {
 			w.logger.Warn("cannot accept a connection", "error", err)
-			if sleep(ctx, 50*time.Millisecond) != nil {
+			if !sleep.For(ctx, 50*time.Millisecond) {
 				return
 			}
 			continue

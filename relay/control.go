@@ -19,6 +19,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/endpoints"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -145,7 +146,7 @@ func (c *control) run(ctx context.Context) error {
 			c.groups.denied()
 			wait = min(retryMin<<min(c.failures, 10), genericRetry)
 		}
-		for wait = wait/2 + rand.N(wait/2); wait > 0 && sleep(ctx, min(wait, time.Second)); wait -= time.Second {
+		for wait = wait/2 + rand.N(wait/2); wait > 0 && sleep.For(ctx, min(wait, time.Second)); wait -= time.Second {
 			if c.upstream.Fingerprint(ctx) != fingerprint {
 				c.failures = 0
 				break
@@ -299,17 +300,5 @@ func endOf(ctx context.Context, err error, ended <-chan error) error {
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	}
-}
-
-// sleep waits and reports whether ctx is still live.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }

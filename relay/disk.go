@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // diskRetry is the wait before a file that could not be written is written again.
@@ -34,7 +36,7 @@ func (f *savedFile) save(write func() error) error {
 // last time when ctx ends. The clients of the groups do the same for their files.
 func (r *Relay) repairDisk(ctx context.Context) error {
 	for live := true; live; {
-		live = sleep(ctx, cmp.Or(max(r.cfg.Upstreaming.Retry, 0), diskRetry))
+		live = sleep.For(ctx, cmp.Or(max(r.cfg.Upstreaming.Retry, 0), diskRetry))
 		if r.groups.file.behind.Load() {
 			r.groups.save()
 		}

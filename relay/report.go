@@ -11,6 +11,7 @@ import (
 
 	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
 )
@@ -77,7 +78,7 @@ func (c *control) sayGoodbye() {
 		return // there is no stream
 	}
 	c.reports.goodbye.wanted.Store(true)
-	sleep(c.reports.goodbye.received, goodbyeTimeout)
+	sleep.For(c.reports.goodbye.received, goodbyeTimeout)
 }
 
 // begin starts a new stream, on which everything is reported again.

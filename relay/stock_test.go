@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -69,7 +70,7 @@ func (p *stockPlane) run(ctx context.Context) error {
 		p.mu.Unlock()
 		p.follow(stream, target)
 		cancel()
-		sleep(ctx, 20*time.Millisecond)
+		sleep.For(ctx, 20*time.Millisecond)
 	}
 	return nil
 }

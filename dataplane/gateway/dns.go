@@ -9,6 +9,8 @@ import (
 	"time"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // dnsConfig says how the names of a STRICT_DNS cluster are resolved.
@@ -67,7 +69,7 @@ func (c *cluster) resolveNames() {
 			c.answered()
 			first = false
 		}
-		if !sleep(c.ctx, c.gw.dnsRefresh) {
+		if !sleep.For(c.ctx, c.gw.dnsRefresh) {
 			return
 		}
 	}
@@ -139,16 +141,4 @@ func (c *cluster) useResolved(endpoints []endpoint, known map[string][]netip.Add
 		}
 	}
 	c.setResolved(out)
-}
-
-// sleep waits and reports whether ctx is still live.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

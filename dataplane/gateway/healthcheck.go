@@ -12,6 +12,8 @@ import (
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // healthCheck is a compiled HealthCheck.
@@ -138,7 +140,7 @@ func (c *cluster) checkHost(ctx context.Context, e endpoint, h *host, first bool
 		}
 		// A tenth of jitter keeps the checks of many gateways apart.
 		wait += time.Duration(rand.Int64N(int64(wait)/10 + 1))
-		if !sleep(ctx, wait) {
+		if !sleep.For(ctx, wait) {
 			return
 		}
 	}

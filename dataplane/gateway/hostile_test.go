@@ -17,6 +17,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // rawConn is a connection to the listener `http` that a test writes to by hand.
@@ -189,7 +191,7 @@ func TestForward_ConnectionSurvivesTimeout(t *testing.T) {
 	slow := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.URL.Path == "/slow" {
-			sleep(r.Context(), 5*time.Second)
+			sleep.For(r.Context(), 5*time.Second)
 		}
 	}))
 	t.Cleanup(slow.Close)

@@ -12,6 +12,8 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	matcherconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // outlierConfig is a compiled OutlierDetection: hosts that fail several requests in a row
@@ -193,7 +195,7 @@ func (c *cluster) startSweep() {
 // when no host is ejected.
 func (c *cluster) sweep() {
 	for {
-		if !sleep(c.ctx, c.cfg.outlier.interval) {
+		if !sleep.For(c.ctx, c.cfg.outlier.interval) {
 			return
 		}
 		if c.endEjections() {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -247,7 +248,7 @@ func (x *exchange) tryUntilDone() (*outcome, int) {
 		if policy == nil || attempt >= x.maxRetries(policy) || !policy.shouldRetry(last, x.resendable) || !x.retryAllowed() {
 			return last, attempt
 		}
-		if !sleep(x.ctx, policy.backOff(attempt)) || !x.body.waitClosed(x.ctx.Done()) {
+		if !sleep.For(x.ctx, policy.backOff(attempt)) || !x.body.waitClosed(x.ctx.Done()) {
 			last.failure = x.cancelCause()
 			return last, attempt
 		}

@@ -17,6 +17,8 @@ import (
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
 	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // streamPrefix begins the names of listeners other than http and https.
@@ -215,7 +217,7 @@ func (s *streamServer) start() {
 				return
 			}
 			if err != nil { // out of descriptors, for example
-				if !sleep(s.ctx, 100*time.Millisecond) {
+				if !sleep.For(s.ctx, 100*time.Millisecond) {
 					return
 				}
 				continue

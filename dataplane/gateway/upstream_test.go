@@ -19,6 +19,7 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	upstreamsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
@@ -300,19 +301,19 @@ func probeListener(t *testing.T, sick *atomic.Bool) string {
 	running.Go(func() {
 		for ctx.Err() == nil {
 			if sick.Load() {
-				sleep(ctx, time.Millisecond)
+				sleep.For(ctx, time.Millisecond)
 				continue
 			}
 			ln, err := net.Listen("tcp", addr)
 			if err != nil {
-				sleep(ctx, time.Millisecond)
+				sleep.For(ctx, time.Millisecond)
 				continue
 			}
 			s := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
 			var serving sync.WaitGroup
 			serving.Go(func() { _ = s.Serve(ln) })
 			for ctx.Err() == nil && !sick.Load() {
-				sleep(ctx, time.Millisecond)
+				sleep.For(ctx, time.Millisecond)
 			}
 			_ = s.Close()
 			serving.Wait()
@@ -519,7 +520,7 @@ func TestForward_Timeouts(t *testing.T) {
 			for range 45 {
 				_, _ = io.WriteString(w, "x")
 				_ = http.NewResponseController(w).Flush()
-				sleep(r.Context(), 50*time.Millisecond)
+				sleep.For(r.Context(), 50*time.Millisecond)
 			}
 			return
 		}

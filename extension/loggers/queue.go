@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // Bounds on the entries that wait or are being sent, and on batches.
@@ -237,7 +239,7 @@ func (q *queue) next() (b batch, more bool) {
 // deliver sends a batch until the store has it or the retries are used up.
 func (q *queue) deliver(b batch) {
 	left := q.handOver(q.try(b.entries))
-	for retry := 0; len(left) > 0 && retry < q.Retries && q.pause(max(duration(q.Delay, time.Second), 10*time.Millisecond)); retry++ {
+	for retry := 0; len(left) > 0 && retry < q.Retries && sleep.For(q.ctx, max(duration(q.Delay, time.Second), 10*time.Millisecond)); retry++ {
 		left = q.handOver(q.try(left))
 	}
 	q.failed.Add(float64(len(left)))
@@ -251,7 +253,7 @@ func (q *queue) try(entries []entry) []entry {
 	q.mu.Lock()
 	wait := time.Until(q.notBefore)
 	q.mu.Unlock()
-	if !q.pause(wait) {
+	if !sleep.For(q.ctx, wait) {
 		return entries
 	}
 	ctx, cancel := context.WithTimeout(q.ctx, q.to.timeout)
@@ -290,14 +292,6 @@ func (q *queue) handOver(entries []entry) (left []entry) {
 		}
 	}
 	return left
-}
-
-// pause waits, and reports whether there is time for another try.
-func (q *queue) pause(d time.Duration) bool {
-	ctx, cancel := context.WithTimeout(q.ctx, d)
-	defer cancel()
-	<-ctx.Done()
-	return q.ctx.Err() == nil
 }
 
 // warn reports a store that fails or is too slow. Senders do, since the process's own log may block.

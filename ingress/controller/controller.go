@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/musterhq/muster/ingress/translate"
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -105,7 +106,7 @@ func (c *Controller) Run(ctx context.Context) {
 		tasks.Go(func() { c.watcher.follow(ctx, kind) })
 	}
 	for !c.watcher.complete() {
-		if !sleep(ctx, 50*time.Millisecond) {
+		if !sleep.For(ctx, 50*time.Millisecond) {
 			return
 		}
 	}
@@ -137,17 +138,6 @@ func (e *changedErrors) note(ctx context.Context, message string, err error) {
 		e.log.Warn(message, "error", err)
 	}
 	e.last = fmt.Sprint(err)
-}
-
-// sleep reports whether the time passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
-	return ctx.Err() == nil
 }
 
 func signal(c chan<- struct{}) {

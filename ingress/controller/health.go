@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -52,7 +53,7 @@ func (c *Controller) Unready() error {
 // probe checks until ctx ends that the replica could write the group.
 func (c *Controller) probe(ctx context.Context) {
 	failures := changedErrors{log: c.cfg.Logger}
-	for pause := time.Duration(0); sleep(ctx, pause); pause = checkPeriod {
+	for pause := time.Duration(0); sleep.For(ctx, pause); pause = checkPeriod {
 		failures.note(ctx, "this replica is not ready", c.probeOnce(ctx))
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/ingress/translate"
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -59,7 +60,7 @@ func (c *Controller) lead(ctx context.Context) {
 	for check := true; ctx.Err() == nil; {
 		err := l.round(ctx, check)
 		if failures.note(ctx, "cannot write the group", cmp.Or(err, l.group.behind())); err != nil {
-			sleep(ctx, checkPeriod/2)
+			sleep.For(ctx, checkPeriod/2)
 			continue
 		}
 		select {
@@ -70,7 +71,7 @@ func (c *Controller) lead(ctx context.Context) {
 			// Most changes come alone, so the window is used to translate the first.
 			end := time.Now().Add(batchWindow)
 			l.replan()
-			sleep(ctx, time.Until(end))
+			sleep.For(ctx, time.Until(end))
 			check = false
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // A leader that cannot renew its Lease stops well before another takes it.
@@ -35,12 +37,12 @@ type lease struct {
 
 // run calls lead whenever this replica holds the Lease, with a context that ends when it may not.
 func (l *lease) run(ctx context.Context, lead func(context.Context)) {
-	for pause := time.Duration(0); sleep(ctx, pause); pause = renewPeriod / 4 {
+	for pause := time.Duration(0); sleep.For(ctx, pause); pause = renewPeriod / 4 {
 		if err := l.write(ctx, l.self); err == nil {
 			l.hold(ctx, lead)
 		} else if !errors.Is(err, errHeld) && !apierrors.IsConflict(err) && ctx.Err() == nil {
 			l.log.Warn("cannot take the Lease", "lease", l.name, "error", err)
-			sleep(ctx, renewPeriod)
+			sleep.For(ctx, renewPeriod)
 		}
 	}
 	_ = l.write(context.WithoutCancel(ctx), "") // else the next leader waits until it expires
@@ -56,7 +58,7 @@ func (l *lease) hold(ctx context.Context, lead func(context.Context)) {
 	expiry := time.AfterFunc(renewDeadline, stop)
 	defer expiry.Stop()
 	leading.Go(func() { lead(ctx) })
-	for sleep(ctx, renewPeriod) {
+	for sleep.For(ctx, renewPeriod) {
 		if err := l.write(ctx, l.self); err == nil {
 			expiry.Reset(renewDeadline)
 		} else if errors.Is(err, errHeld) {

@@ -13,13 +13,14 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // roll keeps the workloads at the group's image tag. Kubernetes replaces their pods.
 func (c *Controller) roll(ctx context.Context) {
 	failures := changedErrors{log: c.cfg.Logger}
-	for len(c.cfg.Workloads) > 0 && sleep(ctx, checkPeriod) {
+	for len(c.cfg.Workloads) > 0 && sleep.For(ctx, checkPeriod) {
 		got, err := musterv1.NewAdminServiceClient(c.cfg.Admin).GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.cfg.Group})
 		if g := got.GetGroup(); g.GetImageTag() != "" && g.GetManagedBy() == c.manager() {
 			for _, workload := range c.cfg.Workloads {

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/musterhq/muster/ingress/translate"
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // versionPeriod is how long an older version of a kind is watched before the newer ones are tried again.
@@ -51,7 +52,7 @@ func newWatcher(kube dynamic.Interface, log *slog.Logger) *watcher {
 
 // follow watches a kind, from the time at which the cluster has it.
 func (w *watcher) follow(ctx context.Context, kind translate.Kind) {
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	for pause := time.Duration(0); sleep.For(ctx, pause); {
 		served, err := w.find(ctx, kind)
 		switch {
 		case err == nil:

@@ -20,6 +20,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/server/admin"
 )
 
@@ -143,7 +144,7 @@ func TestRetry_RepeatsALongCallThatBreaks(t *testing.T) {
 				return nil
 			}
 			first = false
-			Sleep(t.Context(), 2*retryUnreachable)
+			sleep.For(t.Context(), 2*retryUnreachable)
 			return status.Error(codes.Unavailable, "error reading from server: EOF")
 		})
 		if err != nil {

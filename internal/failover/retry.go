@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // How long to repeat a call: an unreachable server may be restarting, and one without a leader has
@@ -74,7 +76,7 @@ func (c *Conn) Retry(ctx context.Context, call func() error) error {
 			slow()
 			slow = nil
 		}
-		if !Sleep(ctx, pause) {
+		if !sleep.For(ctx, pause) {
 			return c.Unavailable(cmp.Or(refusal, err))
 		}
 		pause = min(2*pause, lastPause)
@@ -91,18 +93,6 @@ func (c *Conn) refresh(ctx context.Context) {
 	c.mu.Unlock()
 	if due {
 		_ = c.resolve(ctx) // the known servers stay
-	}
-}
-
-// Sleep reports whether the time passed before ctx ended.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
 	}
 }
 
@@ -190,7 +180,7 @@ func Receive[T any](ctx context.Context, conn grpc.ClientConnInterface, open fun
 		if !errors.Is(err, errBroken) {
 			return err
 		}
-		Sleep(ctx, firstPause) // if ctx has ended, the next call reports it
+		sleep.For(ctx, firstPause) // if ctx has ended, the next call reports it
 	}
 }
 

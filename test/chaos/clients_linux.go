@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/admin"
 	"github.com/musterhq/muster/test/chaos/oracle"
@@ -97,9 +98,9 @@ func (w *writers) run(ctx context.Context, seed uint64) {
 			random := rand.New(rand.NewPCG(seed, uint64(i)))
 			for ctx.Err() == nil {
 				if w.paused.Load() || !w.step(ctx, random, i) {
-					sleep(ctx, 20*time.Millisecond)
+					sleep.For(ctx, 20*time.Millisecond)
 				}
-				sleep(ctx, time.Duration(10+random.IntN(30))*time.Millisecond)
+				sleep.For(ctx, time.Duration(10+random.IntN(30))*time.Millisecond)
 			}
 		})
 	}
@@ -234,7 +235,7 @@ func (w *writers) put(ctx context.Context, op *oracle.Op, targets []*node) {
 		if len(targets) == 1 || ctx.Err() != nil {
 			return
 		}
-		if (i+1)%len(targets) == 0 && !sleep(ctx, 10*time.Millisecond) {
+		if (i+1)%len(targets) == 0 && !sleep.For(ctx, 10*time.Millisecond) {
 			return
 		}
 	}
@@ -319,7 +320,7 @@ func (w *writers) readAll(ctx context.Context, group string) (oracle.Op, error) 
 			op.Revision, op.Epoch, op.Return = resp.GetRevision(), g.GetGroup().GetEpoch(), w.c.now()
 			return op, nil
 		}
-		if !sleep(ctx, 100*time.Millisecond) {
+		if !sleep.For(ctx, 100*time.Millisecond) {
 			break
 		}
 	}

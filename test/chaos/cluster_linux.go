@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -206,7 +207,7 @@ func (c *cluster) leader(ctx context.Context, limit time.Duration, except ...*no
 		if time.Now().After(deadline) {
 			return nil, fmt.Errorf("no leader within %s", limit)
 		}
-		if !sleep(ctx, 10*time.Millisecond) {
+		if !sleep.For(ctx, 10*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}
@@ -238,7 +239,7 @@ func (c *cluster) settle(ctx context.Context, limit time.Duration) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("after %s the cluster is not whole: %s", limit, missing)
 		}
-		if !sleep(ctx, 20*time.Millisecond) {
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -263,15 +264,4 @@ func (c *cluster) unsettled(ctx context.Context) string {
 		leader = st.GetLeaderId()
 	}
 	return ""
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/chaos/faultfs"
 )
@@ -128,7 +129,7 @@ func (w *world) lag(ctx context.Context, random *mathrand.Rand) (*node, error) {
 	n.kill()
 	for range 12 {
 		w.writers.burst(ctx, random, 2*snapshotThreshold)
-		sleep(ctx, 300*time.Millisecond)
+		sleep.For(ctx, 300*time.Millisecond)
 		st, err := w.status(ctx, leader)
 		// A snapshot leaves threshold and a quarter of entries before it.
 		if err == nil && st.GetSnapshotIndex() > behind+snapshotThreshold+snapshotThreshold/4 {
@@ -194,7 +195,7 @@ func installCut(ctx context.Context, w *world, random *mathrand.Rand) error {
 	}
 	leader.kill()
 	n.host.disk.Resume()
-	sleep(ctx, between(random, 0, time.Second))
+	sleep.For(ctx, between(random, 0, time.Second))
 	return nil
 }
 
@@ -222,7 +223,7 @@ func hostile(ctx context.Context, w *world, _ *mathrand.Rand) error {
 			return err
 		}
 	}
-	sleep(ctx, 200*time.Millisecond)
+	sleep.For(ctx, 200*time.Millisecond)
 	for n, times := range starts {
 		if !n.runs() || n.started() != times {
 			return violated("row 18: %s ended by a hostile request: %s", n.id, n.logTail(3000))

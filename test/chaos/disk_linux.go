@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/chaos/faultfs"
 )
 
@@ -75,7 +76,7 @@ func hangShort(ctx context.Context, w *world, random *rand.Rand) error {
 		return err
 	}
 	leader.host.disk.Hang()
-	sleep(ctx, long)
+	sleep.For(ctx, long)
 	leader.host.disk.Resume()
 	if !leader.runs() {
 		return violated("row 5: %s ended although its disk hung for %s only", leader.id, long)
@@ -91,7 +92,7 @@ func hangFollower(ctx context.Context, w *world, random *rand.Rand) error {
 	}
 	w.mayEnd = append(w.mayEnd, diskHangs)
 	pick(random, followers).host.disk.Hang()
-	sleep(ctx, long)
+	sleep.For(ctx, long)
 	return nil
 }
 
@@ -114,7 +115,7 @@ func failLeader(ctx context.Context, w *world, random *rand.Rand) error {
 func (w *world) failWrites(ctx context.Context, n *node, random *rand.Rand) error {
 	w.mayEnd = append(w.mayEnd, diskFull, diskFails)
 	n.host.disk.FailWrites(1+random.IntN(4), pick(random, []syscall.Errno{syscall.EIO, syscall.ENOSPC}))
-	sleep(ctx, between(random, 200*time.Millisecond, 800*time.Millisecond))
+	sleep.For(ctx, between(random, 200*time.Millisecond, 800*time.Millisecond))
 	return nil
 }
 
@@ -138,12 +139,12 @@ func (w *world) full(ctx context.Context, long time.Duration, sudden bool, group
 		for _, n := range nodes {
 			n.host.disk.Shrink(32 << 20)
 		}
-		sleep(ctx, 700*time.Millisecond)
+		sleep.For(ctx, 700*time.Millisecond)
 	}
 	for _, n := range nodes {
 		n.host.disk.Fill()
 	}
-	sleep(ctx, long)
+	sleep.For(ctx, long)
 	for _, n := range w.members() {
 		if st, err := w.status(ctx, n); err != nil || !st.GetReady() {
 			continue // it may have ended, because it could not keep its term
@@ -349,7 +350,7 @@ func (w *world) snapshotted(ctx context.Context, n *node, random *rand.Rand) err
 			return err
 		}
 		w.writers.burst(ctx, random, snapshotThreshold)
-		sleep(ctx, 500*time.Millisecond)
+		sleep.For(ctx, 500*time.Millisecond)
 	}
 	return fmt.Errorf("%s makes no snapshot", n.id)
 }

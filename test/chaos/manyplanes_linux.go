@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/chaos/oracle"
 )
 
@@ -29,7 +30,7 @@ func restartPlane(ctx context.Context, w *world, random *rand.Rand) error {
 	p := pick(random, w.fleet.planes)
 	down := between(random, 0, 500*time.Millisecond)
 	p.stop()
-	sleep(ctx, down)
+	sleep.For(ctx, down)
 	return p.start()
 }
 
@@ -53,14 +54,14 @@ func damageCache(ctx context.Context, w *world, random *rand.Rand) error {
 	if err := p.start(); err != nil {
 		return err
 	}
-	sleep(ctx, 200*time.Millisecond)
+	sleep.For(ctx, 200*time.Millisecond)
 	return nil
 }
 
 func slowPlane(ctx context.Context, w *world, random *rand.Rand) error {
 	p := pick(random, w.fleet.planes)
 	p.set(between(random, 100*time.Millisecond, 600*time.Millisecond), false)
-	sleep(ctx, between(random, 500*time.Millisecond, 1500*time.Millisecond))
+	sleep.For(ctx, between(random, 500*time.Millisecond, 1500*time.Millisecond))
 	p.set(0, false)
 	return nil
 }
@@ -70,10 +71,10 @@ func slowPlane(ctx context.Context, w *world, random *rand.Rand) error {
 func refusingPlane(ctx context.Context, w *world, random *rand.Rand) error {
 	p := pick(random, w.fleet.planes)
 	p.set(0, true)
-	sleep(ctx, between(random, 300*time.Millisecond, time.Second))
+	sleep.For(ctx, between(random, 300*time.Millisecond, time.Second))
 	p.set(0, false)
 	// A refused revision is not sent again: the next change brings it along.
-	sleep(ctx, 300*time.Millisecond)
+	sleep.For(ctx, 300*time.Millisecond)
 	return nil
 }
 
@@ -83,7 +84,7 @@ func breakStreams(ctx context.Context, w *world, _ *rand.Rand) error {
 			r.stop()
 			r.start()
 		}
-		sleep(ctx, 200*time.Millisecond)
+		sleep.For(ctx, 200*time.Millisecond)
 	}
 	return nil
 }
@@ -173,7 +174,7 @@ func (w *world) reach(ctx context.Context, group string, planes []*rawPlane) err
 		if time.Now().After(deadline) {
 			return violated("row 15: %d of %d data planes are not at the head after %s: %v", missing, len(planes), 2*convergeLimit, one.lastError())
 		}
-		if !sleep(ctx, 50*time.Millisecond) {
+		if !sleep.For(ctx, 50*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -257,7 +258,7 @@ func proveLeak(_ context.Context, w *world, _ *rand.Rand) error {
 func proveOutage(ctx context.Context, w *world, _ *rand.Rand) error {
 	p := w.sites.planes[0]
 	p.kill()
-	sleep(ctx, time.Second)
+	sleep.For(ctx, time.Second)
 	return w.sites.start(p)
 }
 
@@ -266,14 +267,14 @@ func proveUnguarded(ctx context.Context, w *world, _ *rand.Rand) error {
 	resume := w.writers.quiesce() // delete fails if the group changes after its preview
 	err := w.operate(ctx, healLimit, "delete", "route", "key", "-g", shop, "--yes")
 	resume()
-	sleep(ctx, 2*time.Second)
+	sleep.For(ctx, 2*time.Second)
 	return err
 }
 
 // proveUnserved claims that every revision has a later mark than it has.
 func proveUnserved(ctx context.Context, w *world, _ *rand.Rand) error {
 	w.sites.skew.Store(1000)
-	sleep(ctx, servedLimit+3*time.Second)
+	sleep.For(ctx, servedLimit+3*time.Second)
 	w.sites.skew.Store(0)
 	return nil
 }

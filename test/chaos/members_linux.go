@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/test/chaos/netlab"
@@ -104,7 +105,7 @@ func restoreSame(ctx context.Context, w *world, random *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	sleep(ctx, between(random, 100*time.Millisecond, 600*time.Millisecond))
+	sleep.For(ctx, between(random, 100*time.Millisecond, 600*time.Millisecond))
 	return w.undoing(ctx, func() error {
 		if err := w.restore(ctx, to, data); err != nil {
 			return err
@@ -122,7 +123,7 @@ func restoreFresh(ctx context.Context, w *world, random *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	sleep(ctx, between(random, 100*time.Millisecond, 600*time.Millisecond))
+	sleep.For(ctx, between(random, 100*time.Millisecond, 600*time.Millisecond))
 	return w.undoing(ctx, func() error {
 		for _, n := range w.members() {
 			if err := w.drop(n); err != nil {
@@ -232,7 +233,7 @@ func amnesia(ctx context.Context, w *world, random *rand.Rand) error {
 	if err := w.start(n); err != nil {
 		return err
 	}
-	sleep(ctx, 700*time.Millisecond)
+	sleep.For(ctx, 700*time.Millisecond)
 	if st, err := w.status(ctx, n); err == nil && st.GetReady() {
 		return violated("row 13: %s lost its data, and came back with a vote", n.id)
 	}
@@ -312,7 +313,7 @@ func recoverUnequal(ctx context.Context, w *world, random *rand.Rand) error {
 		if err := errors.Join(w.start(order[0]), w.start(order[1])); err != nil {
 			return err
 		}
-		sleep(ctx, between(random, 0, 3*time.Second))
+		sleep.For(ctx, between(random, 0, 3*time.Second))
 		if err := w.start(order[2]); err != nil {
 			return err
 		}

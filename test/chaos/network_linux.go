@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/chaos/netlab"
 )
 
@@ -59,13 +60,13 @@ func (w *world) partitioned(ctx context.Context, long time.Duration, cut func(le
 			return err
 		}
 	}
-	sleep(ctx, long)
+	sleep.For(ctx, long)
 	for _, n := range w.members() {
 		if err := w.net.Set(n.host.name, netlab.Rules{}); err != nil {
 			return err
 		}
 	}
-	sleep(ctx, 300*time.Millisecond)
+	sleep.For(ctx, 300*time.Millisecond)
 	// An election takes about a second; twice that many terms is a storm.
 	after := w.term(ctx)
 	lasted := time.Since(began)
@@ -123,7 +124,7 @@ func flap(ctx context.Context, w *world, random *rand.Rand) error {
 		if err != nil {
 			return err
 		}
-		sleep(ctx, 200*time.Millisecond)
+		sleep.For(ctx, 200*time.Millisecond)
 	}
 	return nil
 }
@@ -134,7 +135,7 @@ func loss(ctx context.Context, w *world, random *rand.Rand) error {
 			return err
 		}
 	}
-	sleep(ctx, between(random, 1500*time.Millisecond, 4*time.Second))
+	sleep.For(ctx, between(random, 1500*time.Millisecond, 4*time.Second))
 	return nil
 }
 
@@ -177,14 +178,14 @@ func distant(ctx context.Context, w *world, random *rand.Rand) error {
 	return w.slow(ctx, netlab.Shape{Delay: 50 * time.Millisecond}, func() error {
 		// The connections were broken to put the link between; what that did is not
 		// the distance's fault.
-		sleep(ctx, 2*time.Second)
+		sleep.For(ctx, 2*time.Second)
 		if _, err := w.leader(ctx, healLimit); err != nil {
 			return violated("row 4: round trips of 100 ms: %v", err)
 		}
 		// A busy machine may lose a leader by itself, but not each time.
 		for try := 1; ; try++ {
 			before := w.term(ctx)
-			sleep(ctx, long)
+			sleep.For(ctx, long)
 			after := w.term(ctx)
 			if after == before {
 				return nil
@@ -198,13 +199,13 @@ func distant(ctx context.Context, w *world, random *rand.Rand) error {
 
 func delayed(ctx context.Context, w *world, random *rand.Rand) error {
 	long := between(random, 1500*time.Millisecond, 3*time.Second)
-	return w.slow(ctx, netlab.Shape{Delay: time.Second}, func() error { sleep(ctx, long); return nil })
+	return w.slow(ctx, netlab.Shape{Delay: time.Second}, func() error { sleep.For(ctx, long); return nil })
 }
 
 func narrow(ctx context.Context, w *world, random *rand.Rand) error {
 	long := between(random, 1500*time.Millisecond, 3*time.Second)
 	return w.slow(ctx, netlab.Shape{Rate: 64 << 10}, func() error {
-		sleep(ctx, long)
+		sleep.For(ctx, long)
 		if _, err := w.leader(ctx, healLimit); err != nil {
 			return fmt.Errorf("with 64 kB/s: %w", err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -22,7 +23,7 @@ func until(ctx context.Context, limit time.Duration, what string, try func() err
 			return nil
 		case time.Now().After(deadline):
 			return violated("%s: not within %s: %v", what, limit, err)
-		case !sleep(ctx, 100*time.Millisecond):
+		case !sleep.For(ctx, 100*time.Millisecond):
 			return ctx.Err()
 		}
 	}
@@ -82,7 +83,7 @@ func (c *cluster) operate(ctx context.Context, limit time.Duration, args ...stri
 	return until(ctx, limit, "an operator's command", func() error {
 		_, err := c.cli(ctx, "", args...)
 		if err != nil {
-			sleep(ctx, time.Second)
+			sleep.For(ctx, time.Second)
 		}
 		return err
 	})

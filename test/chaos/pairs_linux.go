@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/chaos/netlab"
 )
 
@@ -31,7 +32,7 @@ var blows = []func(ctx context.Context, w *world, n *node, random *rand.Rand) er
 	},
 	func(ctx context.Context, _ *world, n *node, random *rand.Rand) error {
 		_ = n.signal(syscall.SIGSTOP) // it may have ended
-		sleep(ctx, between(random, 100*time.Millisecond, 1500*time.Millisecond))
+		sleep.For(ctx, between(random, 100*time.Millisecond, 1500*time.Millisecond))
 		_ = n.signal(syscall.SIGCONT)
 		return nil
 	},
@@ -45,7 +46,7 @@ var blows = []func(ctx context.Context, w *world, n *node, random *rand.Rand) er
 	func(_ context.Context, w *world, n *node, _ *rand.Rand) error { return w.net.Lose(n.host.name, 0.3) },
 	func(ctx context.Context, _ *world, n *node, random *rand.Rand) error {
 		n.host.disk.Hang()
-		sleep(ctx, between(random, 100*time.Millisecond, 1200*time.Millisecond))
+		sleep.For(ctx, between(random, 100*time.Millisecond, 1200*time.Millisecond))
 		n.host.disk.Resume()
 		return nil
 	},
@@ -74,7 +75,7 @@ func atOnce(ctx context.Context, w *world, random *rand.Rand) error {
 		n, blow := pick(random, members), pick(random, blows)
 		own := rand.New(rand.NewPCG(random.Uint64(), 6))
 		perServer[n] = append(perServer[n], func() error {
-			sleep(ctx, between(own, 0, 600*time.Millisecond))
+			sleep.For(ctx, between(own, 0, 600*time.Millisecond))
 			return blow(ctx, w, n, own)
 		})
 	}
@@ -88,7 +89,7 @@ func atOnce(ctx context.Context, w *world, random *rand.Rand) error {
 		})
 	}
 	wg.Wait()
-	sleep(ctx, between(random, 300*time.Millisecond, 1500*time.Millisecond))
+	sleep.For(ctx, between(random, 300*time.Millisecond, 1500*time.Millisecond))
 	select {
 	case err := <-errs:
 		return err

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/test/chaos/oracle"
 )
@@ -118,7 +119,7 @@ func (p *plane) apply(ctx context.Context, u *dataplane.Update) error {
 	slow, refuse := p.slow, p.refuse
 	p.mu.Unlock()
 	if slow > 0 {
-		sleep(ctx, slow)
+		sleep.For(ctx, slow)
 	}
 	if refuse && !u.Cached {
 		return fmt.Errorf("this data plane refuses everything for now")

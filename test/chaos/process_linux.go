@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -51,7 +52,7 @@ func killLeader(ctx context.Context, w *world, random *rand.Rand) error {
 		return err
 	}
 	leader.kill()
-	sleep(ctx, down)
+	sleep.For(ctx, down)
 	return nil
 }
 
@@ -62,7 +63,7 @@ func killFollower(ctx context.Context, w *world, random *rand.Rand) error {
 		return err
 	}
 	pick(random, followers).kill()
-	sleep(ctx, down)
+	sleep.For(ctx, down)
 	return nil
 }
 
@@ -96,7 +97,7 @@ func killAll(ctx context.Context, w *world, random *rand.Rand) error {
 		if time.Now().After(deadline) {
 			return violated("I6: data plane %s was at %s and started again, without a server, at %s (configured: %v)", p.id, before, v, configured)
 		}
-		if !sleep(ctx, 5*time.Millisecond) {
+		if !sleep.For(ctx, 5*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -124,7 +125,7 @@ func (w *world) serves(ctx context.Context, n *node, group string) error {
 		if time.Now().After(deadline) {
 			return violated("I6: %s does not serve a new data plane: %v", n.id, raw.lastError())
 		}
-		if !sleep(ctx, 5*time.Millisecond) {
+		if !sleep.For(ctx, 5*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -156,12 +157,12 @@ func (w *world) freeze(ctx context.Context, n *node, long time.Duration) error {
 	if err := n.signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	sleep(ctx, long)
+	sleep.For(ctx, long)
 	if err := n.signal(syscall.SIGCONT); err != nil {
 		return err
 	}
 	// Its clients ask it at once: it must not answer from the past.
-	sleep(ctx, 200*time.Millisecond)
+	sleep.For(ctx, 200*time.Millisecond)
 	return nil
 }
 
@@ -180,7 +181,7 @@ func transfer(ctx context.Context, w *world, random *rand.Rand) error {
 	}
 	// Raft gives it half a second; a server that is late is asked again, as an
 	// operator would.
-	defer sleep(ctx, 100*time.Millisecond)
+	defer sleep.For(ctx, 100*time.Millisecond)
 	return until(ctx, 15*time.Second, "transfer leadership", func() error {
 		call, cancel := context.WithTimeout(w.auth(ctx), 5*time.Second)
 		defer cancel()

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/test/chaos/oracle"
 )
@@ -55,7 +56,7 @@ func (r *rawPlane) start() {
 			r.mu.Lock()
 			r.err, r.server = err, ""
 			r.mu.Unlock()
-			sleep(ctx, time.Duration(50+rand.IntN(100))*time.Millisecond)
+			sleep.For(ctx, time.Duration(50+rand.IntN(100))*time.Millisecond)
 		}
 	}()
 }

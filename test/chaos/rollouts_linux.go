@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/chaos/oracle"
 )
@@ -214,7 +215,7 @@ func (s *sites) watch(ctx context.Context, p *site) {
 		killed, stopped, restored := during(&p.outages), during(&p.stops), during(&s.rollouts.restores)
 		return func() bool { return killed() || stopped() || restored() }
 	}
-	for sinceLast := disturbed(); sleep(ctx, 2*requestInterval); {
+	for sinceLast := disturbed(); sleep.For(ctx, 2*requestInterval); {
 		sinceThis := disturbed()
 		n, err := p.staged(client)
 		if err != nil {
@@ -253,7 +254,7 @@ func (s *sites) onTheirSides(ctx context.Context, n *node, epoch uint64) error {
 // proveOutsider starts rollouts without telling the oracle their first cohort.
 func proveOutsider(ctx context.Context, w *world, _ *rand.Rand) error {
 	w.sites.rollouts.lying.Store(true)
-	for deadline := time.Now().Add(healLimit); time.Now().Before(deadline) && sleep(ctx, requestInterval); {
+	for deadline := time.Now().Add(healLimit); time.Now().Before(deadline) && sleep.For(ctx, requestInterval); {
 		if broken := w.sites.rollouts.saw.Take(); len(broken) > 0 {
 			return &violation{broken}
 		}

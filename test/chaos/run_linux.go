@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // runner carries out schedules and keeps the tally.
@@ -35,7 +37,7 @@ func (r *runner) run(ctx context.Context, s schedule) error {
 	for i, st := range s.steps {
 		random := rand.New(rand.NewPCG(st.seed, 3))
 		// Under load, and after the writers have gone on.
-		sleep(ctx, between(random, 150*time.Millisecond, 350*time.Millisecond))
+		sleep.For(ctx, between(random, 150*time.Millisecond, 350*time.Millisecond))
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // siteFaults restart and upgrade relays, agents and gateways.
@@ -61,7 +63,7 @@ func stopping(command string) func(context.Context, *world, *rand.Rand) error {
 
 func killSite(ctx context.Context, w *world, random *rand.Rand) error {
 	return w.sites.restart(ctx, pick(random, w.sites.planes), true, func() error {
-		sleep(ctx, between(random, 0, time.Second))
+		sleep.For(ctx, between(random, 0, time.Second))
 		return nil
 	})
 }

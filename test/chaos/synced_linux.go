@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/chaos/oracle"
 )
@@ -34,7 +35,7 @@ func (s *sites) run(ctx context.Context, gate *sync.RWMutex) {
 		func(n *node) { _ = s.steer(ctx, n) }, // any call may fail during a fault
 	} {
 		wg.Go(func() {
-			for sleep(ctx, 400*time.Millisecond) {
+			for sleep.For(ctx, 400*time.Millisecond) {
 				gate.RLock()
 				if members := s.members(); len(members) > 0 {
 					step(members[rand.IntN(len(members))])

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // shopFile has a catch-all route, which would serve the path of a guarded route that is missing.
@@ -31,7 +33,7 @@ const slowPath = "/slow"
 // echoPath is the upstream. It responds with the request's path.
 func echoPath(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == slowPath {
-		sleep(r.Context(), 2*shutdownDelay)
+		sleep.For(r.Context(), 2*shutdownDelay)
 	}
 	if strings.HasPrefix(r.URL.Path, failingPath) {
 		w.WriteHeader(http.StatusInternalServerError)
@@ -114,7 +116,7 @@ const requestInterval = 100 * time.Millisecond
 func (s *sites) load(ctx context.Context, p *site) {
 	keeping := &http.Client{Timeout: convergeLimit, Transport: &http.Transport{}}
 	defer keeping.CloseIdleConnections()
-	for i := 0; sleep(ctx, requestInterval); i++ {
+	for i := 0; sleep.For(ctx, requestInterval); i++ {
 		killed, stopped, asked := during(&p.outages), during(&p.stops), time.Now()
 		err := p.ready()
 		if stopped() && (err != nil || time.Since(asked) > shutdownDelay/4) {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -24,7 +25,7 @@ func expire(ctx context.Context, w *world, random *rand.Rand) error {
 	for _, n := range w.members() {
 		n.kill()
 	}
-	sleep(ctx, certificateLifetime+time.Second)
+	sleep.For(ctx, certificateLifetime+time.Second)
 	stranded := pick(random, w.sites.planes)
 	token := stranded.token
 	stranded.token = ""

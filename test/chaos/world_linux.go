@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/chaos/oracle"
 )
@@ -310,7 +311,7 @@ func (w *world) remove(ctx context.Context, n *node) error {
 		if code == codes.OK || again && code == codes.NotFound {
 			return nil
 		}
-		if code != codes.Unavailable && code != codes.Unknown || !sleep(ctx, 100*time.Millisecond) {
+		if code != codes.Unavailable && code != codes.Unknown || !sleep.For(ctx, 100*time.Millisecond) {
 			return violated("%s could not be removed: %v", n.id, err)
 		}
 	}
@@ -353,7 +354,7 @@ func (w *world) inspect(ctx context.Context, rec *recovery) error {
 			broken = append(broken, fmt.Sprintf("I4: %s, %s after the cluster was whole", behind, convergeLimit))
 			break
 		}
-		if !sleep(ctx, 10*time.Millisecond) {
+		if !sleep.For(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -399,7 +400,7 @@ func (w *world) still(ctx context.Context) error {
 		if time.Now().After(deadline) {
 			return violated("I4: the servers do not come to the same commit index")
 		}
-		if !sleep(ctx, 70*time.Millisecond) {
+		if !sleep.For(ctx, 70*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

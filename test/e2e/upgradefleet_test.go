@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -394,15 +395,7 @@ func (p *probedPlane) probe(ctx context.Context, t *testing.T, client *http.Clie
 				return
 			}
 		}
-		pause(ctx, probeInterval)
-	}
-}
-
-// pause paces steady traffic.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		sleep.For(ctx, probeInterval)
 	}
 }
 

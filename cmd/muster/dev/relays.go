@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/relay"
 )
 
@@ -26,7 +27,7 @@ func (p *process) startRelays(ctx context.Context, cfg Config, info *Info) error
 		// The gateways wait for the relay, and the banner for the gateways, in vain if
 		// it must be; but a relay that is just starting need not be heard of.
 		for range 200 {
-			if r.Ready() == nil || sleep(ctx, 10*time.Millisecond) != nil {
+			if r.Ready() == nil || !sleep.For(ctx, 10*time.Millisecond) {
 				break
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/echo"
 	"github.com/musterhq/muster/dataplane/gateway"
 	"github.com/musterhq/muster/internal/node"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/wire"
 )
@@ -179,7 +180,7 @@ func (p *process) startControlPlane(ctx context.Context, cfg Config, info *Info,
 	// It answers a little earlier than it serves, and relays that come too early would be
 	// turned away, with a warning.
 	for deadline := time.Now().Add(startTimeout); srv.Ready() != nil && time.Now().Before(deadline); {
-		if sleep(ctx, 5*time.Millisecond) != nil {
+		if !sleep.For(ctx, 5*time.Millisecond) {
 			break
 		}
 	}

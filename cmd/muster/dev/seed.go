@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
@@ -66,7 +67,7 @@ func (a *api) seed(ctx context.Context, info *Info) error {
 		default:
 			return err
 		}
-		if sleep(ctx, 20*time.Millisecond) != nil {
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			return fmt.Errorf("wait for the server: %w", err)
 		}
 	}
@@ -175,16 +176,5 @@ func (a *api) caughtUp(ctx context.Context, dataPlanes int) bool {
 		if resp.GetDone() {
 			return true
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
 	}
 }

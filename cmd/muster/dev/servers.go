@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -59,7 +60,7 @@ func (c *child) run(ctx context.Context) error {
 			return fmt.Errorf("its process exited immediately: %s", how)
 		}
 		c.console.say(c.name, "died (%s); restarting in %s", how, restartPause)
-		if sleep(ctx, restartPause) != nil {
+		if !sleep.For(ctx, restartPause) {
 			return nil
 		}
 	}
@@ -201,8 +202,8 @@ func (a *api) formed(ctx context.Context, servers int) error {
 		if err == nil && ready >= servers {
 			return nil
 		}
-		if stop := sleep(ctx, 20*time.Millisecond); stop != nil {
-			return fmt.Errorf("wait for the servers: %d of %d are ready: %w", ready, servers, errors.Join(stop, err))
+		if !sleep.For(ctx, 20*time.Millisecond) {
+			return fmt.Errorf("wait for the servers: %d of %d are ready: %w", ready, servers, errors.Join(ctx.Err(), err))
 		}
 	}
 }

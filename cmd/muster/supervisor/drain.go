@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 const (
@@ -35,7 +37,7 @@ func (s *Supervisor) drain(accepting, serving context.Context) {
 	if err := errors.Join(err, s.admin.post(serving, "/drain_listeners")); err != nil {
 		s.cfg.Logger.Warn("Envoy's listeners cannot be drained", "error", err)
 	}
-	for busyAt := time.Now(); sleep(serving, pollInterval, s.current.done); {
+	for busyAt := time.Now(); sleep.Interruptible(serving, pollInterval, s.current.done); {
 		quiet := quietTime
 		if s.parent.running() {
 			quiet += parentStatsLag

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
@@ -175,7 +176,7 @@ func (s *Supervisor) restart(ctx context.Context) {
 	if time.Since(s.current.began) > settledAfter {
 		s.pause = minPause
 	}
-	for sleep(ctx, s.pause, nil) {
+	for sleep.For(ctx, s.pause) {
 		s.pause = min(2*s.pause, maxPause)
 		if s.replaced() {
 			s.adopt()
@@ -259,20 +260,9 @@ func outlast(ctx context.Context, d time.Duration) (context.Context, context.Can
 		defer cancel()
 		select {
 		case <-ctx.Done():
-			sleep(later, d, nil)
+			sleep.For(later, d)
 		case <-later.Done():
 		}
 	}()
 	return later, func() { cancel(); <-done }
-}
-
-// sleep reports whether d passed before ctx ended or interrupt was closed.
-func sleep(ctx context.Context, d time.Duration, interrupt <-chan struct{}) bool {
-	select {
-	case <-ctx.Done():
-	case <-interrupt:
-	case <-time.After(d): // vet:allow an unreferenced timer is garbage collected
-		return true
-	}
-	return false
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // takeOverTime is how long the new process of a hot restart may take to initialize.
@@ -110,7 +112,7 @@ func (s *Supervisor) hotRestart(ctx context.Context) error {
 func (s *Supervisor) awaitTakeOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, takeOverTime)
 	defer cancel()
-	for sleep(ctx, pollInterval, s.current.done) {
+	for sleep.Interruptible(ctx, pollInterval, s.current.done) {
 		if !s.admin.live(ctx, s.current.epoch) {
 			continue
 		}

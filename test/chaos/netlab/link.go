@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // Shape is what a slow link does to each direction of a connection.
@@ -108,22 +110,11 @@ func (l *Link) write(ctx context.Context, to io.Writer, from <-chan chunk) {
 		if l.shape.Rate > 0 {
 			wait = max(wait, 0) + time.Duration(len(c.data))*time.Second/time.Duration(l.shape.Rate)
 		}
-		if !sleep(ctx, wait) {
+		if !sleep.For(ctx, wait) {
 			return
 		}
 		if _, err := to.Write(c.data); err != nil {
 			return
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

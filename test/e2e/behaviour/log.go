@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // logReader compares the first line that a data plane logs after it was made.
@@ -44,8 +46,8 @@ func (l *logReader) compare(ctx context.Context) error {
 		if time.Now().After(deadline) {
 			return errors.New("the request was not logged")
 		}
-		if err := sleep(ctx, 20*time.Millisecond); err != nil {
-			return err
+		if !sleep.For(ctx, 20*time.Millisecond) {
+			return ctx.Err()
 		}
 	}
 }

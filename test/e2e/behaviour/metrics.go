@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // metricsDelay bounds how late metrics may be: Envoy adds up histograms every 5 s.
@@ -31,8 +33,8 @@ func (e Expect) compareMetrics(ctx context.Context, url, before string) error {
 		if len(problems) == 0 || time.Now().After(deadline) {
 			return errors.Join(problems...)
 		}
-		if err := sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
+		if !sleep.For(ctx, 100*time.Millisecond) {
+			return ctx.Err()
 		}
 	}
 	return nil

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // drainsComment marks a configuration that changes listeners when it is applied.
@@ -82,7 +84,7 @@ func awaitLogged(ctx context.Context, file, text string) error {
 		if err != nil || strings.Contains(string(log), text) {
 			return err
 		}
-		if sleep(ctx, 20*time.Millisecond) != nil {
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			return errors.New("the request to the preceding configuration was not logged")
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/upstream"
 )
 
@@ -76,7 +77,8 @@ func (w *World) step(ctx context.Context, c *Case, gate Gate, s Step, apply func
 		}
 		return apply(ctx, config)
 	case s.Wait != 0:
-		return sleep(ctx, s.Wait)
+		sleep.For(ctx, s.Wait)
+		return ctx.Err()
 	}
 	deadline := time.Now().Add(s.Eventually)
 	for {
@@ -84,20 +86,9 @@ func (w *World) step(ctx context.Context, c *Case, gate Gate, s Step, apply func
 		if err == nil || !time.Now().Before(deadline) {
 			return err
 		}
-		if err := sleep(ctx, 50*time.Millisecond); err != nil {
-			return err
+		if !sleep.For(ctx, 50*time.Millisecond) {
+			return ctx.Err()
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

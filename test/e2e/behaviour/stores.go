@@ -20,6 +20,8 @@ import (
 	logsv1 "go.opentelemetry.io/proto/otlp/logs/v1"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // stores take what loggers send. Each has a name: the path of a URL, or NAME in `$store(NAME)`.
@@ -184,7 +186,7 @@ func (s *stores) compare(ctx context.Context, want map[string]map[string]*string
 	for store, fields := range want {
 		message := s.next(store)
 		for ; message == nil; message = s.next(store) {
-			if sleep(ctx, 10*time.Millisecond) != nil {
+			if !sleep.For(ctx, 10*time.Millisecond) {
 				return fmt.Errorf("the store %s got nothing", store)
 			}
 		}

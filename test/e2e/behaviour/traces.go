@@ -14,6 +14,8 @@ import (
 
 	otlpv1 "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/sleep"
 )
 
 // collector takes spans by OTLP over HTTP.
@@ -85,8 +87,8 @@ func (c *collector) compare(ctx context.Context, want map[string]*string, seen m
 		if time.Now().After(deadline) {
 			return errors.New("the request was not traced")
 		}
-		if err := sleep(ctx, 50*time.Millisecond); err != nil {
-			return err
+		if !sleep.For(ctx, 50*time.Millisecond) {
+			return ctx.Err()
 		}
 	}
 }

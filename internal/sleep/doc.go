@@ -1,0 +1,2 @@
+// Package sleep waits for a duration, but no longer than a context lasts.
+package sleep
