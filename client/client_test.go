@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -246,12 +247,12 @@ func TestWait_DataPlaneRejectsAWholeRevision(t *testing.T) {
 		t.Fatalf("%v, %v", last, err)
 	}
 	var dp *musterv1.DataPlane
-	eventually(t, "the Manifest is refused", func() bool { dp = plane(); return refuses(dp, dataplane.ManifestType) })
+	testwait.Until(t, "the Manifest is refused", func() bool { dp = plane(); return refuses(dp, dataplane.ManifestType) })
 	if dp.GetRevision() != 1 {
 		t.Errorf("it serves r1, and the status says r%d", dp.GetRevision())
 	}
 	failing.Store(false)
-	eventually(t, "it has recovered", func() bool {
+	testwait.Until(t, "it has recovered", func() bool {
 		dp := plane()
 		return dp.GetRevision() == 2 && dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED
 	})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/resource"
@@ -98,7 +99,7 @@ func startThree(t *testing.T) []*member {
 	}
 	c := dial(t, all[0].addr)
 	leader := ""
-	eventually(t, "three servers vote", func() bool {
+	testwait.Until(t, "three servers vote", func() bool {
 		resp, _ := musterv1.NewClusterServiceClient(c).ListPeers(t.Context(), &musterv1.ListPeersRequest{})
 		voters := 0
 		for _, p := range resp.GetPeers() {
@@ -148,7 +149,7 @@ func createGroup(t *testing.T, c *client.Client, id string) {
 func patiently[T any](t *testing.T, call func() (T, error)) (result T) {
 	t.Helper()
 	var err error
-	eventually(t, "a server responds", func() bool {
+	testwait.Until(t, "a server responds", func() bool {
 		result, err = call()
 		return !errors.Is(err, client.ErrUnavailable)
 	})
@@ -156,15 +157,6 @@ func patiently[T any](t *testing.T, call func() (T, error)) (result T) {
 		t.Fatal(err)
 	}
 	return result
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 func objects(t *testing.T, format string, args ...any) []*musterv1.Resource {

@@ -26,6 +26,7 @@ import (
 
 	"github.com/musterhq/muster/client"
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -246,7 +247,7 @@ func TestLibrariesPage_CodeWorks(t *testing.T) {
 	}
 	restarted := &balancer{}
 	defer startPlane(restarted, "")()
-	eventually(t, "it serves from disk, without a server", func() bool { return serves(restarted) == partly })
+	testwait.Until(t, "it serves from disk, without a server", func() bool { return serves(restarted) == partly })
 }
 
 // background runs f until stop is called.

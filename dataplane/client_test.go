@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestClient_AppliesRevisions(t *testing.T) {
@@ -20,9 +22,9 @@ func TestClient_AppliesRevisions(t *testing.T) {
 	ads.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa"}, ListenerType: {"l@1.1.bbbbbbbb"}})
 	g := &gatherer{}
 	c, _ := run(t, config(g, ads))
-	eventually(t, "the first revision", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "the first revision", func() bool { return c.Status().Revision == 2 })
 	ads.set(map[string][]string{ClusterType: {"a@1.3.cccccccc"}})
-	eventually(t, "the second revision", func() bool { return c.Status().Revision == 3 })
+	testwait.Until(t, "the second revision", func() bool { return c.Status().Revision == 3 })
 
 	updates := g.all()
 	want(t, "the first update", changes(updates[0]), "Cluster+a=a@1.1.aaaaaaaa Listener+l=l@1.1.bbbbbbbb")
@@ -39,7 +41,7 @@ func TestClient_SendsNodeOnce(t *testing.T) {
 	cfg := config(&gatherer{}, ads)
 	cfg.Metadata = map[string]any{"muster.listen": map[string]any{"http_port": 1}}
 	c, _ := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 	for i, r := range ads.seen() {
 		if (i == 0) != (r.GetNode() != nil) {
 			t.Fatalf("request %d: node %v", i, r.GetNode())
@@ -60,13 +62,13 @@ func TestClient_ReconnectFetchesOnlyChanges(t *testing.T) {
 	ads.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa", "b@1.1.bbbbbbbb"}})
 	g := &gatherer{}
 	c, _ := run(t, config(g, ads))
-	eventually(t, "configured", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "configured", func() bool { return c.Status().Revision == 2 })
 	ads.fail(errUnavailable)
-	eventually(t, "disconnected", func() bool { return c.Status().Server == "" && c.Status().LastError != nil })
+	testwait.Until(t, "disconnected", func() bool { return c.Status().Server == "" && c.Status().LastError != nil })
 	want(t, "in service while the upstream is away", names(c.State(), ClusterType), "a@1.1.aaaaaaaa b@1.1.bbbbbbbb")
 	ads.set(map[string][]string{ClusterType: {"b@1.1.bbbbbbbb", "c@1.3.cccccccc"}})
 	ads.fail(nil)
-	eventually(t, "the next revision", func() bool { return c.Status().Revision == 3 })
+	testwait.Until(t, "the next revision", func() bool { return c.Status().Revision == 3 })
 	updates := g.all()
 	want(t, "the update after the way back", changes(updates[len(updates)-1]), "Cluster+c=c@1.3.cccccccc Cluster-a")
 }
@@ -78,10 +80,10 @@ func TestClient_FailsOverToTheNextServer(t *testing.T) {
 	second.set(content)
 	first.fail(errUnavailable)
 	c, _ := run(t, config(&gatherer{}, first, second))
-	eventually(t, "served by the second", func() bool { return c.Status().Server == second.addr })
+	testwait.Until(t, "served by the second", func() bool { return c.Status().Server == second.addr })
 	first.fail(nil)
 	second.fail(errUnavailable)
-	eventually(t, "served by the first", func() bool { return c.Status().Server == first.addr })
+	testwait.Until(t, "served by the first", func() bool { return c.Status().Server == first.addr })
 }
 
 func TestClient_SkipsUnreachableServer(t *testing.T) {
@@ -89,7 +91,7 @@ func TestClient_SkipsUnreachableServer(t *testing.T) {
 	cfg := config(&gatherer{}, alive)
 	cfg.Servers = []string{"127.0.0.1:1", alive.addr}
 	c, _ := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 }
 
 func TestClient_LeavesServerThatIsBehind(t *testing.T) {
@@ -99,9 +101,9 @@ func TestClient_LeavesServerThatIsBehind(t *testing.T) {
 	behind.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa"}})
 	g := &gatherer{}
 	c, _ := run(t, config(g, ahead, behind))
-	eventually(t, "configured", func() bool { return c.Status().Revision == 3 })
+	testwait.Until(t, "configured", func() bool { return c.Status().Revision == 3 })
 	ahead.fail(errUnavailable)
-	eventually(t, "the one behind was tried", func() bool { _, ever := behind.openStreams(); return ever > 1 })
+	testwait.Until(t, "the one behind was tried", func() bool { _, ever := behind.openStreams(); return ever > 1 })
 	for _, u := range g.all() {
 		if u.Revision < 3 {
 			t.Errorf("moved back to revision %d", u.Revision)
@@ -109,7 +111,7 @@ func TestClient_LeavesServerThatIsBehind(t *testing.T) {
 	}
 	want(t, "in service", names(c.State(), ClusterType), "a@1.3.bbbbbbbb")
 	behind.set(map[string][]string{ClusterType: {"a@1.3.bbbbbbbb"}})
-	eventually(t, "served once it has caught up", func() bool { return c.Status().Server == behind.addr })
+	testwait.Until(t, "served once it has caught up", func() bool { return c.Status().Server == behind.addr })
 }
 
 func TestClient_RefusalReachesServerAndStatus(t *testing.T) {
@@ -125,10 +127,10 @@ func TestClient_RefusalReachesServerAndStatus(t *testing.T) {
 		return r.Err()
 	}}
 	c, _ := run(t, config(g, ads))
-	eventually(t, "refused", func() bool { return len(c.Status().Refused) == 1 })
+	testwait.Until(t, "refused", func() bool { return len(c.Status().Refused) == 1 })
 	want(t, "in service", names(c.State(), ClusterType), "good@1.1.bbbbbbbb")
 	nacks := 0
-	eventually(t, "the NACK", func() bool {
+	testwait.Until(t, "the NACK", func() bool {
 		nacks = 0
 		for _, r := range ads.seen() {
 			if r.GetErrorDetail() != nil {
@@ -140,7 +142,7 @@ func TestClient_RefusalReachesServerAndStatus(t *testing.T) {
 		return nacks > 0
 	})
 	ads.set(map[string][]string{ClusterType: {"good@1.1.bbbbbbbb"}})
-	eventually(t, "no refusal stands", func() bool { return len(c.Status().Refused) == 0 })
+	testwait.Until(t, "no refusal stands", func() bool { return len(c.Status().Refused) == 0 })
 }
 
 func TestClient_PanicOfTheHandlerIsARefusal(t *testing.T) {
@@ -153,12 +155,12 @@ func TestClient_PanicOfTheHandlerIsARefusal(t *testing.T) {
 		return nil
 	}}
 	c, _ := run(t, config(g, ads))
-	eventually(t, "configured", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "configured", func() bool { return c.Status().Revision == 2 })
 	ads.set(map[string][]string{ClusterType: {"a@1.3.cccccccc"}})
-	eventually(t, "the panic was survived", func() bool { return len(g.all()) >= 2 })
+	testwait.Until(t, "the panic was survived", func() bool { return len(g.all()) >= 2 })
 	want(t, "in service", names(c.State(), ClusterType), "a@1.1.aaaaaaaa")
 	ads.set(map[string][]string{ClusterType: {"a@1.4.dddddddd"}})
-	eventually(t, "the next revision", func() bool { return c.Status().Revision == 4 })
+	testwait.Until(t, "the next revision", func() bool { return c.Status().Revision == 4 })
 }
 
 func TestClient_AppliesSingleResponsesOfOtherUpstreams(t *testing.T) {
@@ -167,9 +169,9 @@ func TestClient_AppliesSingleResponsesOfOtherUpstreams(t *testing.T) {
 	ads.set(map[string][]string{ClusterType: {"a@1"}, EndpointType: {"a@1"}})
 	g := &gatherer{}
 	c, _ := run(t, config(g, ads))
-	eventually(t, "clusters", func() bool { return c.State().Len(ClusterType) == 1 && c.State().Len(EndpointType) == 1 })
+	testwait.Until(t, "clusters", func() bool { return c.State().Len(ClusterType) == 1 && c.State().Len(EndpointType) == 1 })
 	ads.set(map[string][]string{ClusterType: {}})
-	eventually(t, "an explicit removal", func() bool { return c.State().Len(ClusterType) == 0 })
+	testwait.Until(t, "an explicit removal", func() bool { return c.State().Len(ClusterType) == 0 })
 	for _, u := range g.all() {
 		if u.Whole {
 			t.Error("an update says it is a whole revision")
@@ -186,9 +188,9 @@ func TestClient_StartsWithoutAControlPlane(t *testing.T) {
 			cfg := config(&gatherer{}, ads)
 			cfg.CacheDir, cfg.CacheKey = dir, []byte(key)
 			c, stop := run(t, cfg)
-			eventually(t, "configured", func() bool { return c.Status().Revision == 2 })
+			testwait.Until(t, "configured", func() bool { return c.Status().Revision == 2 })
 			ads.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa", "b@1.3.bbbbbbbb"}})
-			eventually(t, "the change", func() bool { return c.Status().Revision == 3 })
+			testwait.Until(t, "the change", func() bool { return c.Status().Revision == 3 })
 			stop()
 
 			g := &gatherer{}
@@ -197,7 +199,7 @@ func TestClient_StartsWithoutAControlPlane(t *testing.T) {
 			cfg.Servers, cfg.CacheDir, cfg.CacheKey = []string{deaf(t)}, dir, []byte(key)
 			cfg.Timing.Connect, cfg.Timing.FirstResponse, cfg.Timing.FallbackStore = time.Hour, time.Hour, time.Hour
 			c, stop = run(t, cfg)
-			eventually(t, "served from disk", func() bool { return c.Status().Configured })
+			testwait.Until(t, "served from disk", func() bool { return c.Status().Configured })
 			want(t, "in service", names(c.State(), ClusterType), "a@1.1.aaaaaaaa b@1.3.bbbbbbbb")
 			if st := c.Status(); !st.Cached || st.Revision != 3 || st.Epoch != 1 {
 				t.Errorf("status: %+v", st)
@@ -213,7 +215,7 @@ func TestClient_StartsWithoutAControlPlane(t *testing.T) {
 				cfg.CacheDir, cfg.CacheKey = dir, []byte(key)
 				ads.set(map[string][]string{ClusterType: {"b@1.3.bbbbbbbb"}})
 				c, _ := run(t, cfg)
-				eventually(t, "confirmed", func() bool { return c.Status().Revision == 4 && !c.Status().Cached })
+				testwait.Until(t, "confirmed", func() bool { return c.Status().Revision == 4 && !c.Status().Cached })
 				updates := g.all()
 				want(t, "the update from the server", changes(updates[len(updates)-1]), "Cluster-a")
 			})
@@ -242,7 +244,7 @@ func TestClient_SavesBeforeItAcknowledges(t *testing.T) {
 	}
 	c, _ := run(t, cfg)
 	for revision := uint64(2); revision < 10; revision++ {
-		eventually(t, "the revision", func() bool { return c.Status().Revision == revision })
+		testwait.Until(t, "the revision", func() bool { return c.Status().Revision == revision })
 		ads.set(map[string][]string{ClusterType: {fmt.Sprintf("a@1.%d.aaaaaaaa", revision+1)}})
 	}
 }
@@ -253,7 +255,7 @@ func TestClient_RefusesCacheInUse(t *testing.T) {
 	cfg := config(&gatherer{}, ads)
 	cfg.CacheDir = dir
 	c, _ := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 	second, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -271,7 +273,7 @@ func TestClient_LeavesSilentServer(t *testing.T) {
 	cfg := config(&gatherer{}, mute, good)
 	cfg.Timing.FirstResponse = 100 * time.Millisecond
 	c, _ := run(t, cfg)
-	eventually(t, "served by the other", func() bool { return c.Status().Server == good.addr })
+	testwait.Until(t, "served by the other", func() bool { return c.Status().Server == good.addr })
 }
 
 func TestUpstream_ClientsShareAConnection(t *testing.T) {
@@ -284,7 +286,7 @@ func TestUpstream_ClientsShareAConnection(t *testing.T) {
 		cfg := config(&gatherer{})
 		cfg.Servers, cfg.Upstream, cfg.Group = nil, up, group
 		c, _ := run(t, cfg)
-		eventually(t, "configured", func() bool { return c.Status().Configured })
+		testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 	}
 	up.mu.Lock()
 	conn := up.conns[ads.addr]
@@ -323,16 +325,16 @@ func TestHooks_AreCalled(t *testing.T) {
 		t.Fatal(err)
 	}
 	stop := start(t, c)
-	eventually(t, "configured", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "configured", func() bool { return c.Status().Revision == 2 })
 	ads.fail(errUnavailable)
-	eventually(t, "it is tried again, in vain", func() bool { return unreachable.Load() > 1 })
+	testwait.Until(t, "it is tried again, in vain", func() bool { return unreachable.Load() > 1 })
 	if connected.Load() != 1 || received.Load() != 2 || applied.Load() != 1 || disconnected.Load() != 1 || behind.Load() != 0 {
 		t.Errorf("connected %d, disconnected %d, received %d resources, applied %d, status behind %d times",
 			connected.Load(), disconnected.Load(), received.Load(), applied.Load(), behind.Load())
 	}
 	lost := c.Status().Since
 	ads.fail(nil)
-	eventually(t, "it is back", func() bool { return connected.Load() == 2 })
+	testwait.Until(t, "it is back", func() bool { return connected.Load() == 2 })
 	if since := c.Status().Since; !since.After(lost) {
 		t.Error("the time of the new stream is not told")
 	}
@@ -345,9 +347,9 @@ func TestHooks_AreCalled(t *testing.T) {
 func TestStatus_SinceWithoutAServer(t *testing.T) {
 	ads := newFakeADS(t)
 	c, _ := run(t, config(&gatherer{}, ads))
-	eventually(t, "connected", func() bool { return c.Status().Server != "" })
+	testwait.Until(t, "connected", func() bool { return c.Status().Server != "" })
 	ads.fail(errUnavailable)
-	eventually(t, "lost", func() bool { return c.Status().Server == "" })
+	testwait.Until(t, "lost", func() bool { return c.Status().Server == "" })
 	since := c.Status().Since
 	time.Sleep(100 * time.Millisecond) // several attempts
 	if got := c.Status().Since; !got.Equal(since) {
@@ -362,11 +364,11 @@ func TestClient_DropsUnsubscribedTypesFromDisk(t *testing.T) {
 	cfg := config(g, ads)
 	cfg.CacheDir = t.TempDir()
 	c, stop := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "configured", func() bool { return c.Status().Revision == 2 })
 	stop()
 	cfg.TypeURLs, cfg.Servers = []string{ClusterType}, []string{"127.0.0.1:1"}
 	c, _ = run(t, cfg)
-	eventually(t, "configured from disk", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured from disk", func() bool { return c.Status().Configured })
 	updates := g.all()
 	want(t, "the update", changes(updates[len(updates)-1]), "Cluster+a=a@1.1.aaaaaaaa")
 	if n := c.State().Len(ListenerType); n > 0 {
@@ -439,5 +441,5 @@ func TestStatus_KeepsTheServersError(t *testing.T) {
 	ads := newFakeADS(t)
 	ads.fail(status.Error(codes.PermissionDenied, "not your group"))
 	c, _ := run(t, config(&gatherer{}, ads))
-	eventually(t, "the reason", func() bool { return status.Code(c.Status().LastError) == codes.PermissionDenied })
+	testwait.Until(t, "the reason", func() bool { return status.Code(c.Status().LastError) == codes.PermissionDenied })
 }

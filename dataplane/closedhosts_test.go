@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -29,7 +30,7 @@ func TestClient_RefusedNewVirtualHostIsClosedUntilItIsRemoved(t *testing.T) {
 		}
 	}
 	c, stop := start()
-	eventually(t, "it is closed", isClosed(c))
+	testwait.Until(t, "it is closed", isClosed(c))
 	if st := c.Status(); len(st.Refused) != 1 {
 		t.Errorf("refused: %v", st.Refused)
 	}
@@ -37,8 +38,8 @@ func TestClient_RefusedNewVirtualHostIsClosedUntilItIsRemoved(t *testing.T) {
 
 	ads.fail(errors.New("down"))
 	c, _ = start()
-	eventually(t, "it is closed after a start from disk", isClosed(c))
+	testwait.Until(t, "it is closed after a start from disk", isClosed(c))
 	ads.set(map[string][]string{VirtualHostType: {}})
 	ads.fail(nil)
-	eventually(t, "it is removed", func() bool { return !c.Status().Cached && c.State().Len(VirtualHostType) == 0 })
+	testwait.Until(t, "it is removed", func() bool { return !c.Status().Cached && c.State().Len(VirtualHostType) == 0 })
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/manifest"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -69,7 +70,7 @@ func TestSnapshots_AliasCannotRedirectAnID(t *testing.T) {
 		cfg := config(g)
 		cfg.Servers, cfg.Group, cfg.FallbackStore, cfg.Timing.FallbackStoreRetry = []string{"127.0.0.1:1"}, "prod", h, 10*time.Millisecond
 		c, _ := run(t, cfg)
-		eventually(t, "configured", func() bool { return c.Status().Configured })
+		testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 		for _, name := range at.names() {
 			if strings.HasPrefix(name, "groups/prod/") {
 				_ = at.Delete(t.Context(), name)
@@ -79,7 +80,7 @@ func TestSnapshots_AliasCannotRedirectAnID(t *testing.T) {
 			t.Fatal(err)
 		}
 		looks := at.did("list groups/prod/")
-		eventually(t, "it looks again", func() bool { return at.did("list groups/prod/") > looks+1 })
+		testwait.Until(t, "it looks again", func() bool { return at.did("list groups/prod/") > looks+1 })
 		if n := len(g.all()); n > 1 {
 			t.Errorf("it is given %+v", g.all()[1])
 		}

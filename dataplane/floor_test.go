@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -114,7 +115,7 @@ func TestFloor_SurvivesRestart(t *testing.T) {
 			cfg.CacheDir = t.TempDir()
 			c, stop := run(t, cfg)
 			revisions(ahead, 2, 9, func(revision uint64) {
-				eventually(t, "it follows", func() bool { return c.Status().Revision == revision })
+				testwait.Until(t, "it follows", func() bool { return c.Status().Revision == revision })
 			})
 			stop()
 			revisions(behind, 2, 5, func(uint64) {})
@@ -133,8 +134,8 @@ func TestFloor_SurvivesRestart(t *testing.T) {
 			}}
 			cfg.Handler, cfg.Servers = g, []string{behind.addr}
 			c, _ = run(t, cfg)
-			eventually(t, "the server is left", func() bool { return errors.Is(c.Status().LastError, errBehind) })
-			eventually(t, "what is on disk is in service", func() bool { return c.Status().Configured })
+			testwait.Until(t, "the server is left", func() bool { return errors.Is(c.Status().LastError, errBehind) })
+			testwait.Until(t, "what is on disk is in service", func() bool { return c.Status().Configured })
 			for _, u := range g.all() {
 				if !u.Cached {
 					t.Errorf("revision %d of the server was given to the handler", u.Revision)

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // picky stands in front of a fakeADS and refuses what some control planes refuse:
@@ -87,7 +89,7 @@ func TestUpstream_FallsBackToNoCompression(t *testing.T) {
 	cfg := config(&gatherer{})
 	cfg.Servers, cfg.Compress = []string{p.serve(t)}, true
 	c, _ := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 	if n := p.refused.Load(); n != 1 {
 		t.Errorf("it was asked with compression %d times", n)
 	}
@@ -99,14 +101,14 @@ func TestUpstream_PingsOtherControlPlanesSeldom(t *testing.T) {
 	ads.plain = true
 	ads.set(map[string][]string{ClusterType: {"a@1"}})
 	c, _ := run(t, config(&gatherer{}, ads))
-	eventually(t, "a calm connection", func() bool {
+	testwait.Until(t, "a calm connection", func() bool {
 		c.upstream.mu.Lock()
 		defer c.upstream.mu.Unlock()
 		conn := c.upstream.conns[ads.addr]
 		return conn != nil && conn.calm
 	})
 	ads.set(map[string][]string{ClusterType: {"a@2"}})
-	eventually(t, "a change over it", func() bool {
+	testwait.Until(t, "a change over it", func() bool {
 		a, _ := c.State().Get(ClusterType, "a")
 		return a != nil && a.Version == "2"
 	})
@@ -123,5 +125,5 @@ func TestClient_SkipsTypesThatEndStreams(t *testing.T) {
 	cfg := config(&gatherer{}, ads)
 	cfg.Servers = []string{p.serve(t)}
 	c, _ := run(t, cfg)
-	eventually(t, "both types", func() bool { return c.State().Len(ClusterType) == 1 && c.State().Len(EndpointType) == 1 })
+	testwait.Until(t, "both types", func() bool { return c.State().Len(ClusterType) == 1 && c.State().Len(EndpointType) == 1 })
 }

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // logged is a log that a test reads while it is written.
@@ -45,7 +47,7 @@ func backup(t *testing.T, ads *fakeADS, h *FallbackStore, revision uint64) {
 		}
 	}
 	_, stop := run(t, cfg)
-	eventually(t, "it is kept", func() bool { return kept.Load() == revision })
+	testwait.Until(t, "it is kept", func() bool { return kept.Load() == revision })
 	stop()
 }
 
@@ -75,7 +77,7 @@ func TestClient_StartsFromTheFallbackStore(t *testing.T) {
 		return c, g, stop
 	}
 	c, g, stop := start("127.0.0.1:1")
-	eventually(t, "in service", func() bool { return c.Status().Configured })
+	testwait.Until(t, "in service", func() bool { return c.Status().Configured })
 	if st := c.Status(); !st.Cached || st.Epoch != 1 || st.Revision != 2 {
 		t.Errorf("status: %+v", st)
 	}
@@ -88,14 +90,14 @@ func TestClient_StartsFromTheFallbackStore(t *testing.T) {
 	t.Run("and then has a file of its own", func(t *testing.T) {
 		h.cfg.Store.(*shelf).set(errors.New("gone"), false)
 		c, _, stop := start("127.0.0.1:1")
-		eventually(t, "in service", func() bool { return c.Status().Configured })
+		testwait.Until(t, "in service", func() bool { return c.Status().Configured })
 		want(t, "in service", names(c.State(), ClusterType), "a@1.1.aaaaaaaa b@1.1.bbbbbbbb")
 		stop()
 	})
 	t.Run("and resumes from there", func(t *testing.T) {
 		ads.set(map[string][]string{ClusterType: {"b@1.1.bbbbbbbb", "c@1.3.cccccccc"}})
 		c, g, _ := start(ads.addr)
-		eventually(t, "confirmed", func() bool { return c.Status().Revision == 3 && !c.Status().Cached })
+		testwait.Until(t, "confirmed", func() bool { return c.Status().Revision == 3 && !c.Status().Cached })
 		updates := g.all()
 		want(t, "the update from the server", changes(updates[len(updates)-1]), "Cluster+c=c@1.3.cccccccc Cluster-a")
 	})
@@ -116,7 +118,7 @@ func TestClient_ReadsFallbackStoreWhileServersHang(t *testing.T) {
 			cfg.Servers, cfg.FallbackStore = servers, h
 			cfg.Timing.Connect, cfg.Timing.FirstResponse, cfg.Timing.FallbackStore = time.Minute, time.Minute, 50*time.Millisecond
 			c, _ := run(t, cfg)
-			eventually(t, "in service", func() bool { return c.Status().Configured })
+			testwait.Until(t, "in service", func() bool { return c.Status().Configured })
 		})
 	}
 }
@@ -151,7 +153,7 @@ func TestClient_PrefersNewerFallbackStoreOverDisk(t *testing.T) {
 			cfg := config(&gatherer{}, ads)
 			cfg.CacheDir = d.dir
 			c, stop := run(t, cfg)
-			eventually(t, "on disk", func() bool { return c.Status().Revision == 2 })
+			testwait.Until(t, "on disk", func() bool { return c.Status().Revision == 2 })
 			stop()
 			ads.set(map[string][]string{ClusterType: {"b@1.3.bbbbbbbb"}})
 			h := testStore(t, newShelf())
@@ -162,7 +164,7 @@ func TestClient_PrefersNewerFallbackStoreOverDisk(t *testing.T) {
 			cfg = config(g)
 			cfg.Servers, cfg.CacheDir, cfg.FallbackStore = []string{"127.0.0.1:1"}, d.dir, h
 			c, _ = run(t, cfg)
-			eventually(t, "in service", func() bool { return c.Status().Revision == 3 })
+			testwait.Until(t, "in service", func() bool { return c.Status().Revision == 3 })
 			want(t, "in service", names(c.State(), ClusterType), "b@1.3.bbbbbbbb")
 			if first := g.all()[0].Revision; what == "older" && first != 2 {
 				t.Errorf("the first update was of revision %d: what is on disk goes first", first)
@@ -178,7 +180,7 @@ func TestClient_DoesNotReadFallbackStoreWithAServer(t *testing.T) {
 	cfg := config(&gatherer{}, ads)
 	cfg.FallbackStore, cfg.Timing.FallbackStore = testStore(t, at), time.Hour
 	c, stop := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 	stop()
 	if n := len(at.calls); n > 0 {
 		t.Errorf("it was asked: %v", at.calls)
@@ -194,19 +196,19 @@ func TestClient_FollowsFallbackStoreWithoutServers(t *testing.T) {
 	cfg := config(g, ads)
 	cfg.FallbackStore, cfg.Timing.FallbackStoreRetry = h, 20*time.Millisecond
 	c, _ := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "configured", func() bool { return c.Status().Revision == 2 })
 	ads.fail(errUnavailable)
-	eventually(t, "it looked", func() bool { return at.did("list") > 0 })
+	testwait.Until(t, "it looked", func() bool { return at.did("list") > 0 })
 	other.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa"}})
 	other.set(map[string][]string{ClusterType: {"c@1.3.cccccccc"}})
 	backup(t, other, h, 3)
-	eventually(t, "what others have", func() bool { return c.Status().Revision == 3 && c.Status().Cached })
+	testwait.Until(t, "what others have", func() bool { return c.Status().Revision == 3 && c.Status().Cached })
 	want(t, "in service", names(c.State(), ClusterType), "c@1.3.cccccccc")
 	updates := g.all()
 	want(t, "the update", changes(updates[len(updates)-1]), "Cluster+c=c@1.3.cccccccc Cluster-a")
 	// And it does not go back with a server that has not come so far.
 	ads.fail(nil)
-	eventually(t, "the server is behind", func() bool { return errors.Is(c.Status().LastError, errBehind) })
+	testwait.Until(t, "the server is behind", func() bool { return errors.Is(c.Status().LastError, errBehind) })
 	want(t, "in service", names(c.State(), ClusterType), "c@1.3.cccccccc")
 }
 
@@ -229,7 +231,7 @@ func TestClient_RelayRefusesOlderFallbackStore(t *testing.T) {
 		cfg.Group, cfg.TypeURLs, cfg.Manifest = "id-of-g", []string{RelayType}, ManifestRequired
 		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 		c, stop := run(t, cfg)
-		eventually(t, "it decided", func() bool { return c.Status().Configured || log.has("configuration in the fallback store refused") })
+		testwait.Until(t, "it decided", func() bool { return c.Status().Configured || log.has("configuration in the fallback store refused") })
 		if got := c.Status().Configured; got != want {
 			t.Errorf("floor %s: served is %v", floor, got)
 		}
@@ -250,7 +252,7 @@ func TestClient_RefusesOlderEpochOfFallbackStore(t *testing.T) {
 		cfg.Group, cfg.Servers, cfg.CacheDir, cfg.FallbackStore = "id-of-g", []string{"127.0.0.1:1"}, d.dir, h
 		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 		c, stop := run(t, cfg)
-		eventually(t, "it decided", func() bool { return c.Status().Configured || log.has("epoch is older") })
+		testwait.Until(t, "it decided", func() bool { return c.Status().Configured || log.has("epoch is older") })
 		if got := c.Status().Configured; got != want {
 			t.Errorf("floor %s: in service is %v", floor, got)
 		}
@@ -273,12 +275,12 @@ func TestClient_HangingFallbackStoreDelaysNothing(t *testing.T) {
 	c, stop := run(t, cfg)
 	<-at.reached // a look hangs
 	ads.fail(nil)
-	eventually(t, "the server is followed", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "the server is followed", func() bool { return c.Status().Revision == 2 })
 	<-at.left    // it is given up
 	<-at.reached // a write hangs
 	for revision := uint64(3); revision < 6; revision++ {
 		ads.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa"}})
-		eventually(t, "and on", func() bool { return c.Status().Revision == revision })
+		testwait.Until(t, "and on", func() bool { return c.Status().Revision == revision })
 	}
 	stop() // ends with what hangs
 }
@@ -299,11 +301,11 @@ func TestClient_WritesOnlyWholeRevisionsToFallbackStore(t *testing.T) {
 	var last atomic.Uint64
 	cfg.Hooks.FallbackStoreWritten = func(w FallbackStoreWritten) { last.Store(w.Revision) }
 	c, _ := run(t, cfg)
-	eventually(t, "kept", func() bool { return last.Load() == 2 })
+	testwait.Until(t, "kept", func() bool { return last.Load() == 2 })
 	ads.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa", "bad@1.3.bbbbbbbb"}})
-	eventually(t, "refused", func() bool { return c.Status().Revision == 3 })
+	testwait.Until(t, "refused", func() bool { return c.Status().Revision == 3 })
 	ads.set(map[string][]string{ClusterType: {"a@1.1.aaaaaaaa"}})
-	eventually(t, "kept", func() bool { return last.Load() == 4 })
+	testwait.Until(t, "kept", func() bool { return last.Load() == 4 })
 	for _, name := range at.names() {
 		if strings.Contains(name, ".00000000000000000003.") {
 			t.Errorf("a revision that was refused in part is kept: %s", name)
@@ -331,7 +333,7 @@ func TestClient_Starts10000ResourcesWithinASecond(t *testing.T) {
 	cfg.Servers, cfg.CacheDir, cfg.CacheKey = []string{"127.0.0.1:1"}, d.dir, key
 	began := time.Now()
 	client, _ := run(t, cfg)
-	eventually(t, "in service", func() bool { return client.Status().Configured })
+	testwait.Until(t, "in service", func() bool { return client.Status().Configured })
 	if took := time.Since(began); *timed && took > time.Second {
 		t.Errorf("it took %v", took)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -56,7 +57,7 @@ func TestClient_RepeatsFailedWriteWhileConnected(t *testing.T) {
 			}
 			ads.set(map[string][]string{ClusterType: {"a@1.2.aaaaaaaa"}})
 			run(t, cfg)
-			eventually(t, "the write is repeated", saved.Load)
+			testwait.Until(t, "the write is repeated", saved.Load)
 			wantOnDisk(t, cfg.CacheDir, "g", 2)
 		})
 	}

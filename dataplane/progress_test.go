@@ -21,6 +21,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // wedged takes streams and reads nothing, as a handler that hangs does. Its transport
@@ -66,12 +68,12 @@ func TestClient_LeavesServerThatDoesNotRead(t *testing.T) {
 	cfg := config(&gatherer{}, good)
 	cfg.CacheDir = t.TempDir()
 	c, stop := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 	stop()
 	cfg.Servers = []string{serveADS(t, wedged{}), good.addr}
 	cfg.Timing.FirstResponse = 2 * time.Second // the other server must make it on a busy machine
 	c, _ = run(t, cfg)
-	eventually(t, "the other serves", func() bool { return c.Status().Server == good.addr })
+	testwait.Until(t, "the other serves", func() bool { return c.Status().Server == good.addr })
 }
 
 // stuck is a stream on which nothing can be sent.
@@ -193,7 +195,7 @@ func TestProgress_SlowLinkExtendsTimeouts(t *testing.T) {
 					return slowConn{c, 400_000}, err
 				})}
 				c, _ := run(t, cfg)
-				eventually(t, "configured", func() bool { return c.Status().Configured || left.Load() > 0 })
+				testwait.Until(t, "configured", func() bool { return c.Status().Configured || left.Load() > 0 })
 				if left.Load() > 0 {
 					t.Errorf("the stream was left: %v", c.Status().LastError)
 				}

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func (f *fakeADS) change(edit func()) {
@@ -47,10 +49,10 @@ func TestClient_EachAddressOfANameIsAServer(t *testing.T) {
 	at := func(f *fakeADS) func() bool {
 		return func() bool { return c.Status().Server == cfg.Servers[0]+" ("+f.addr+")" }
 	}
-	eventually(t, "it is at the first address", at(first))
+	testwait.Until(t, "it is at the first address", at(first))
 	added.Store(true)
 	first.fail(errUnavailable) // it still accepts connections
-	eventually(t, "it is at the address that was added", at(second))
+	testwait.Until(t, "it is at the address that was added", at(second))
 }
 
 func TestClient_NewServersEndTheBackOff(t *testing.T) {
@@ -68,7 +70,7 @@ func TestClient_NewServersEndTheBackOff(t *testing.T) {
 		return nil
 	}
 	c, _ := run(t, cfg)
-	eventually(t, "it is at the new server", func() bool { return c.Status().Server == added.addr })
+	testwait.Until(t, "it is at the new server", func() bool { return c.Status().Server == added.addr })
 }
 
 func TestUpstream_FingerprintChangesWithTheCertificate(t *testing.T) {
@@ -82,7 +84,7 @@ func TestUpstream_FingerprintChangesWithTheCertificate(t *testing.T) {
 	}
 	before := u.Fingerprint(t.Context())
 	cert = "second"
-	eventually(t, "it changes", func() bool { return u.Fingerprint(t.Context()) != before })
+	testwait.Until(t, "it changes", func() bool { return u.Fingerprint(t.Context()) != before })
 }
 
 func TestClient_ReturnsToItsPreferredServer(t *testing.T) {
@@ -93,12 +95,12 @@ func TestClient_ReturnsToItsPreferredServer(t *testing.T) {
 	cfg.Timing.Rebalance = 10 * time.Millisecond
 	c, _ := run(t, cfg)
 	at := func(f *fakeADS) func() bool { return func() bool { return c.Status().Server == f.addr } }
-	eventually(t, "it fails over", at(other))
+	testwait.Until(t, "it fails over", at(other))
 	home.fail(nil)
-	eventually(t, "it returns", at(home))
+	testwait.Until(t, "it returns", at(home))
 	home.change(func() { home.cutOff = true })
-	eventually(t, "it leaves a server that receives no changes", at(other))
-	eventually(t, "the old streams end", func() bool {
+	testwait.Until(t, "it leaves a server that receives no changes", at(other))
+	testwait.Until(t, "the old streams end", func() bool {
 		atHome, _ := home.openStreams()
 		atOther, _ := other.openStreams()
 		return atHome == 0 && atOther == 1

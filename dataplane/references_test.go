@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -49,7 +50,7 @@ func TestClient_RefusedResourceKeepsWhatItRefersTo(t *testing.T) {
 	}
 	inService := func(revision uint64, cached bool, want string) {
 		t.Helper()
-		eventually(t, "the revision is in service", func() bool { st := c.Status(); return st.Revision == revision && st.Cached == cached })
+		testwait.Until(t, "the revision is in service", func() bool { st := c.Status(); return st.Revision == revision && st.Cached == cached })
 		var got []string
 		for _, typeURL := range []string{ClusterType, EndpointType, SecretType, ExtensionConfigType} {
 			got = append(got, names(c.State(), typeURL))
@@ -67,7 +68,7 @@ func TestClient_RefusedResourceKeepsWhatItRefersTo(t *testing.T) {
 		}
 	}
 	restart()
-	eventually(t, "the first revision", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "the first revision", func() bool { return c.Status().Revision == 2 })
 
 	const kept = "new@1.3.x " + cluster + "|old@1.1.x|cert@1.1.x " + plugin + "|filter@1.1.x"
 	ads.set(map[string][]string{VirtualHostType: {badHost}, ClusterType: {"new@1.3.x"}, EndpointType: nil, SecretType: nil, ExtensionConfigType: nil})

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestSession_RefusedResourceStaysWhileOthersChange(t *testing.T) {
@@ -47,11 +49,11 @@ func TestCache_SavesRefusedResourceAsInService(t *testing.T) {
 	cfg := config(g, ads)
 	cfg.CacheDir = t.TempDir()
 	c, stop := run(t, cfg)
-	eventually(t, "the first", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "the first", func() bool { return c.Status().Revision == 2 })
 	ads.set(map[string][]string{ClusterType: {"a@1.3.bad00000", "c@1.1.cccccccc"}})
-	eventually(t, "the second", func() bool { return c.Status().Revision == 3 })
+	testwait.Until(t, "the second", func() bool { return c.Status().Revision == 3 })
 	ads.set(map[string][]string{ClusterType: {"a@1.3.bad00000", "c@1.4.dddddddd"}})
-	eventually(t, "the third", func() bool { return c.Status().Revision == 4 })
+	testwait.Until(t, "the third", func() bool { return c.Status().Revision == 4 })
 	const inService = "a@1.1.aaaaaaaa b@1.1.bbbbbbbb c@1.4.dddddddd"
 	want(t, "in service", names(c.State(), ClusterType), inService)
 	if got := len(c.Status().Refused); got != 2 {
@@ -60,7 +62,7 @@ func TestCache_SavesRefusedResourceAsInService(t *testing.T) {
 	stop()
 	cfg.Servers, cfg.Handler = []string{"127.0.0.1:1"}, &gatherer{}
 	c, _ = run(t, cfg)
-	eventually(t, "from disk", func() bool { return c.Status().Configured })
+	testwait.Until(t, "from disk", func() bool { return c.Status().Configured })
 	want(t, "from disk", names(c.State(), ClusterType), inService)
 }
 
@@ -107,8 +109,8 @@ func TestClient_ReportsRecoveryToTheServer(t *testing.T) {
 		}
 	}
 	c, _ := run(t, cfg)
-	eventually(t, "the failure is reported", func() bool { return c.Status().Failed != nil || c.Status().Configured })
-	eventually(t, "the revision is acknowledged", func() bool { return accepted.Load() > 0 })
+	testwait.Until(t, "the failure is reported", func() bool { return c.Status().Failed != nil || c.Status().Configured })
+	testwait.Until(t, "the revision is acknowledged", func() bool { return accepted.Load() > 0 })
 	if st := c.Status(); st.Failed != nil || st.Revision != 2 || refused.Load() == 0 {
 		t.Errorf("status %+v, %d refusals", st, refused.Load())
 	}
@@ -159,7 +161,7 @@ func TestClient_RetriesConfigurationFromDisk(t *testing.T) {
 	cfg := config(g, ads)
 	cfg.CacheDir = t.TempDir()
 	c, stop := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Revision == 2 })
+	testwait.Until(t, "configured", func() bool { return c.Status().Revision == 2 })
 	stop()
 
 	cfg.Servers = []string{"127.0.0.1:1"}
@@ -171,6 +173,6 @@ func TestClient_RetriesConfigurationFromDisk(t *testing.T) {
 		return nil
 	}
 	c, _ = run(t, cfg)
-	eventually(t, "configured without a server", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured without a server", func() bool { return c.Status().Configured })
 	want(t, "in service", names(c.State(), ClusterType), "a@1.1.aaaaaaaa")
 }

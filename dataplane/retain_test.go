@@ -3,6 +3,8 @@ package dataplane
 import (
 	"errors"
 	"testing"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // A gateway is updated to a build that cannot do what the one before could, and then to
@@ -47,7 +49,7 @@ func TestRetain_RefusedResourcesStayForTheNextBuild(t *testing.T) {
 			cfg := config(&gatherer{}, ads)
 			cfg.CacheDir = t.TempDir()
 			c, stop := run(t, cfg)
-			eventually(t, "all is in service", func() bool { return c.State().Len(ClusterType) == 2 && c.State().Len(ListenerType) == 1 })
+			testwait.Until(t, "all is in service", func() bool { return c.State().Len(ClusterType) == 2 && c.State().Len(ListenerType) == 1 })
 			stop()
 
 			ads.set(map[string][]string{ClusterType: test.next})
@@ -56,13 +58,13 @@ func TestRetain_RefusedResourcesStayForTheNextBuild(t *testing.T) {
 			want(t, "with the faulty build", inService(t, c, test.next[0]), test.next[0])
 			// Another change, which goes to the journal.
 			ads.set(map[string][]string{ListenerType: {"l@" + test.next[0][2:]}})
-			eventually(t, "the listener is changed", func() bool { return names(c.State(), ListenerType) == "l@"+test.next[0][2:] })
+			testwait.Until(t, "the listener is changed", func() bool { return names(c.State(), ListenerType) == "l@"+test.next[0][2:] })
 			stop()
 
 			g := &gatherer{}
 			cfg.Handler, cfg.Servers = g, []string{"127.0.0.1:1"}
 			c, _ = run(t, cfg)
-			eventually(t, "configured from disk", func() bool { return c.Status().Configured })
+			testwait.Until(t, "configured from disk", func() bool { return c.Status().Configured })
 			want(t, "with the next build", names(c.State(), ClusterType), test.want)
 			if u := g.all()[0]; u.Whole != test.whole {
 				t.Errorf("it is said to be whole: %v", u.Whole)
@@ -74,7 +76,7 @@ func TestRetain_RefusedResourcesStayForTheNextBuild(t *testing.T) {
 // inService waits for a cluster and returns all.
 func inService(t *testing.T, c *Client, cluster string) string {
 	t.Helper()
-	eventually(t, cluster, func() bool {
+	testwait.Until(t, cluster, func() bool {
 		r, ok := c.State().Get(ClusterType, cluster[:1])
 		return ok && r.Version == cluster[2:]
 	})

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestClient_EmptyRefusalAccepts(t *testing.T) {
@@ -29,7 +31,7 @@ func TestClient_EmptyRefusalAccepts(t *testing.T) {
 			}
 			cfg.Hooks.Acknowledged = func(a Acknowledged) { acked.Store(a.Err == nil) }
 			c, stop := run(t, cfg)
-			eventually(t, "accepted", func() bool { return acked.Load() && c.Status().Revision == 2 })
+			testwait.Until(t, "accepted", func() bool { return acked.Load() && c.Status().Revision == 2 })
 			stop()
 			if said.has("refused") {
 				t.Errorf("the log says: %s", &said.b)
@@ -64,7 +66,7 @@ func TestClient_LogsRefusedStream(t *testing.T) {
 		var said logged
 		cfg.Logger = slog.New(slog.NewTextHandler(&said, nil))
 		_, stop := run(t, cfg)
-		eventually(t, "the reason is logged", func() bool { return said.has("the reason") })
+		testwait.Until(t, "the reason is logged", func() bool { return said.has("the reason") })
 		stop()
 		if said.has("control plane refused the stream") != refuses || said.has("cannot reach the control plane") == refuses || said.has("opened") {
 			t.Errorf("%v: the log says %s", code, &said.b)
@@ -77,7 +79,7 @@ func TestUpstream_NamesTLSPort(t *testing.T) {
 	cfg := config(&gatherer{})
 	cfg.Servers = []string{serveADS(t, wedged{}, grpc.Creds(credentials.NewTLS(serverTLS)))}
 	c, _ := run(t, cfg)
-	eventually(t, "an error", func() bool { return c.Status().LastError != nil })
+	testwait.Until(t, "an error", func() bool { return c.Status().LastError != nil })
 	if err := c.Status().LastError; !strings.Contains(err.Error(), "is it a port with TLS?") || status.Code(err) != codes.Unavailable {
 		t.Errorf("told: %v", err)
 	}

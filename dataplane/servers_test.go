@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestUpstream_RemovesDuplicateServers(t *testing.T) {
@@ -19,7 +21,7 @@ func TestUpstream_RemovesDuplicateServers(t *testing.T) {
 	var attempts atomic.Int64
 	cfg.Hooks.Unreachable = func(string, error) { attempts.Add(1) }
 	run(t, cfg)
-	eventually(t, "it is tried", func() bool { return attempts.Load() > 0 })
+	testwait.Until(t, "it is tried", func() bool { return attempts.Load() > 0 })
 	time.Sleep(50 * time.Millisecond)
 	if n := attempts.Load(); n != 1 {
 		t.Errorf("%d attempts", n)
@@ -43,12 +45,12 @@ func TestUpstream_WakesWaitingClients(t *testing.T) {
 	}
 	waiting.picker.randomness = func() float64 { return 0 } // half a minute, and no spread
 	start(t, waiting)
-	eventually(t, "it waits", func() bool { return tried.Load() == 1 })
+	testwait.Until(t, "it waits", func() bool { return tried.Load() == 1 })
 	ads.fail(nil)
 	other := config(&gatherer{})
 	other.Upstream = up
 	run(t, other)
-	eventually(t, "it is back as well", func() bool { return waiting.Status().Server != "" })
+	testwait.Until(t, "it is back as well", func() bool { return waiting.Status().Server != "" })
 }
 
 func TestClient_UnknownDigestIsNoFailure(t *testing.T) {
@@ -59,7 +61,7 @@ func TestClient_UnknownDigestIsNoFailure(t *testing.T) {
 	var tried atomic.Int64
 	cfg.Hooks.Unreachable = func(string, error) { tried.Add(1) }
 	run(t, cfg)
-	eventually(t, "it is refused again", func() bool { return tried.Load() == 1 })
+	testwait.Until(t, "it is refused again", func() bool { return tried.Load() == 1 })
 	if _, streams := ads.openStreams(); streams != 2 {
 		t.Errorf("%d streams, want a second at once", streams)
 	}
@@ -83,7 +85,7 @@ func TestUpstream_TriesAnsweringServerNext(t *testing.T) {
 	<-tried
 	<-tried
 	b.fail(nil)
-	eventually(t, "it is woken", func() bool { // only a client that already waits hears it
+	testwait.Until(t, "it is woken", func() bool { // only a client that already waits hears it
 		c.upstream.Heard(b.addr)
 		return len(tried) > 0
 	})
@@ -128,7 +130,7 @@ func TestSkipType_NeedsATypeInTheError(t *testing.T) {
 	var tried atomic.Int64
 	cfg.Hooks.Unreachable = func(string, error) { tried.Add(1) }
 	c, _ := run(t, cfg)
-	eventually(t, "it has failed", func() bool { return tried.Load() > 0 })
+	testwait.Until(t, "it has failed", func() bool { return tried.Load() > 0 })
 	ads.fail(nil)
-	eventually(t, "all is in service", func() bool { return c.Status().Configured && c.State().Len(ClusterType) == 1 })
+	testwait.Until(t, "all is in service", func() bool { return c.Status().Configured && c.State().Len(ClusterType) == 1 })
 }

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // A relay serves nothing but whole revisions, the one of a new group included.
@@ -16,11 +18,11 @@ func TestWhole_GroupWithoutRevisionFromDisk(t *testing.T) {
 	cfg := config(g, ads)
 	cfg.CacheDir = t.TempDir()
 	c, stop := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 	stop()
 	cfg.Servers = []string{"127.0.0.1:1"}
 	c, _ = run(t, cfg)
-	eventually(t, "configured from disk", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured from disk", func() bool { return c.Status().Configured })
 	updates := g.all()
 	if u := updates[len(updates)-1]; !u.Cached || !u.Whole || u.Epoch != 1 || u.Revision != 0 {
 		t.Errorf("update: %+v", u)
@@ -42,13 +44,13 @@ func TestWhole_NotAfterRefusals(t *testing.T) {
 	cfg := config(g, ads)
 	cfg.CacheDir = t.TempDir()
 	c, stop := run(t, cfg)
-	eventually(t, "configured", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured", func() bool { return c.Status().Configured })
 	stop()
 	at := newShelf()
 	cfg.Servers = []string{"127.0.0.1:1"}
 	cfg.FallbackStore, cfg.WriteFallbackStore = testStore(t, at), true
 	c, _ = run(t, cfg)
-	eventually(t, "configured from disk", func() bool { return c.Status().Configured })
+	testwait.Until(t, "configured from disk", func() bool { return c.Status().Configured })
 	updates := g.all()
 	if u := updates[len(updates)-1]; u.Whole || u.Revision != 2 {
 		t.Errorf("update: %+v", u)
@@ -74,7 +76,7 @@ func TestStoreWriter_DoesNotWriteBackRelaysSnapshot(t *testing.T) {
 	cfg.FallbackStore, cfg.WriteFallbackStore = h, true
 	for _, from := range []string{"the fallback store", "disk"} {
 		c, stop := run(t, cfg)
-		eventually(t, "configured from "+from, func() bool { return c.Status().Configured })
+		testwait.Until(t, "configured from "+from, func() bool { return c.Status().Configured })
 		time.Sleep(50 * time.Millisecond) // ten times what a keeper waits here
 		stop()
 		updates := g.all()

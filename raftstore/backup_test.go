@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -41,7 +42,7 @@ func TestRestoreSnapshot_SameCluster(t *testing.T) {
 		before = info.Epoch
 		c.converge()
 		for _, m := range c.members {
-			eventually(t, m.id+" to be restored", func() bool { return m.State().Epoch() == info.Epoch })
+			testwait.Until(t, m.id+" to be restored", func() bool { return m.State().Epoch() == info.Epoch })
 			g, _ := m.State().Group("g")
 			if g.View().Len() != 20 || g.Revision() != 20 || g.Epoch() != info.Epoch {
 				t.Errorf("%s: %d resources at %d.%d", m.id, g.View().Len(), g.Epoch(), g.Revision())

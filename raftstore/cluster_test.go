@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -202,7 +203,7 @@ func (c *cluster) restart(m *member) {
 
 func (c *cluster) waitVoters(n int) {
 	c.t.Helper()
-	eventually(c.t, fmt.Sprintf("%d voters", n), func() bool {
+	testwait.Until(c.t, fmt.Sprintf("%d voters", n), func() bool {
 		for _, m := range c.members {
 			if m.up() == nil && m.addressOf(m.id) != "" && m.voters() != n {
 				return false
@@ -225,7 +226,7 @@ func (c *cluster) leaderNow() *member {
 func (c *cluster) leader(except ...*member) *member {
 	c.t.Helper()
 	var found *member
-	eventually(c.t, "a leader", func() bool {
+	testwait.Until(c.t, "a leader", func() bool {
 	next:
 		for _, m := range c.members {
 			for _, x := range except {
@@ -258,7 +259,7 @@ func (c *cluster) followers() []*member {
 // caller has given up may still be on their way.
 func (c *cluster) converge() {
 	c.t.Helper()
-	eventually(c.t, "all servers to hold the same content", func() bool {
+	testwait.Until(c.t, "all servers to hold the same content", func() bool {
 		sums := map[[32]byte]bool{}
 		for _, m := range c.members {
 			if m.up() != nil {
@@ -275,17 +276,6 @@ func (c *cluster) converge() {
 		}
 		return len(sums) == 1
 	})
-}
-
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
 }
 
 // load writes on some members until it is ended, and remembers what was
@@ -335,7 +325,7 @@ func (l *load) await(t testing.TB, more int) {
 	l.mu.Lock()
 	want := len(l.acked) + more
 	l.mu.Unlock()
-	eventually(t, "writes to go on", func() bool {
+	testwait.Until(t, "writes to go on", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return len(l.acked) >= want

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestSendCommits_WithoutAnotherEntry(t *testing.T) {
@@ -12,7 +14,7 @@ func TestSendCommits_WithoutAnotherEntry(t *testing.T) {
 		mustApply(t, c.leader().Store, createGroup(string(rune('a'+i))))
 		want := c.leader().State().Index()
 		for _, m := range c.members {
-			eventually(t, "the news", func() bool { return m.State().Index() >= want })
+			testwait.Until(t, "the news", func() bool { return m.State().Index() >= want })
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestTakeSnapshots_AfterManyBytes(t *testing.T) {
@@ -18,8 +20,8 @@ func TestTakeSnapshots_AfterManyBytes(t *testing.T) {
 	for i := range 12 {
 		mustApply(t, s, putService("g", "a", strings.Repeat(string(rune('a'+i)), 1<<20)))
 	}
-	eventually(t, "a snapshot", func() bool { return s.newestSnapshot().Index > 0 })
-	eventually(t, "little to replay", func() bool { return s.fsm.replay.Load() < minReplay })
+	testwait.Until(t, "a snapshot", func() bool { return s.newestSnapshot().Index > 0 })
+	testwait.Until(t, "little to replay", func() bool { return s.fsm.replay.Load() < minReplay })
 	stop()
 	s, _ = one(t, dir)
 	if err := s.ReadIndex(testCtx(t)); err != nil {
@@ -36,7 +38,7 @@ func TestTakeSnapshots_AfterManyEntries(t *testing.T) {
 	for range 5 {
 		mustApply(t, s, putService("g", "a", ""))
 	}
-	eventually(t, "a snapshot", func() bool { return s.newestSnapshot().Index > 0 })
+	testwait.Until(t, "a snapshot", func() bool { return s.newestSnapshot().Index > 0 })
 	snapshots := filepath.Join(s.cfg.DataDir, "snapshots")
 	err := filepath.WalkDir(snapshots, func(path string, d fs.DirEntry, err error) error {
 		if info, infoErr := os.Stat(path); infoErr == nil && !d.IsDir() && info.Mode().Perm() != 0o600 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -46,7 +47,7 @@ func TestTally(t *testing.T) {
 // settle waits until all members are ready with the same content.
 func (c *cluster) settle() {
 	c.t.Helper()
-	eventually(c.t, "all servers to be ready with one state", func() bool {
+	testwait.Until(c.t, "all servers to be ready with one state", func() bool {
 		sums := map[[32]byte]bool{}
 		for _, m := range c.members {
 			sum, err := m.State().Checksum()
@@ -101,7 +102,7 @@ func TestCompare_WithoutMajorityTheFollowerStops(t *testing.T) {
 	odd, away := c.followers()[0], c.followers()[1]
 	away.stop()
 	odd.corrupt()
-	eventually(t, "it stops serving", func() bool { return odd.Diverged() != nil })
+	testwait.Until(t, "it stops serving", func() bool { return odd.Diverged() != nil })
 	if err := odd.ReadIndex(testCtx(t)); !errors.Is(err, ErrNotReady) || odd.Ready() == nil || odd.State().Epoch() != 1 {
 		t.Errorf("a read returned %v at epoch %d", err, odd.State().Epoch())
 	}
@@ -119,7 +120,7 @@ func TestReplaceState_KeepsWritesOfAnInterimLeader(t *testing.T) {
 	first, interim := c.leader(), c.followers()[0]
 	// Raft is called directly, because the store's own transfers wait for the gate.
 	lead := func(to *member) {
-		eventually(t, to.id+" to lead", func() bool {
+		testwait.Until(t, to.id+" to lead", func() bool {
 			for _, m := range c.members {
 				if m != to && m.leads() {
 					_ = m.raft.LeadershipTransferToServer(raft.ServerID(to.id), to.trans.LocalAddr()).Error()
@@ -146,7 +147,7 @@ func TestCompare_AgreesDuringWrites(t *testing.T) {
 	l := c.load(4, c.members...)
 	for range 10 {
 		for _, m := range c.members {
-			eventually(t, "a conclusive comparison", func() bool { return m.compare(testCtx(t)).decisive })
+			testwait.Until(t, "a conclusive comparison", func() bool { return m.compare(testCtx(t)).decisive })
 		}
 		l.await(t, 10)
 	}
@@ -243,11 +244,11 @@ func TestRecover_LateServerTakesTheClusterState(t *testing.T) {
 			mustApply(t, early[0].Store, repeatable(putService("g", "acknowledged", "")))
 			for range 2 {
 				all.restart(late)
-				eventually(t, "it is ready", func() bool { return late.Ready() == nil })
+				testwait.Until(t, "it is ready", func() bool { return late.Ready() == nil })
 				if late.has("alone") || !late.has("acknowledged") {
 					t.Fatal("it is ready with its own history")
 				}
-				eventually(t, "the epoch", func() bool { return early[0].State().Epoch() >= c.epoch })
+				testwait.Until(t, "the epoch", func() bool { return early[0].State().Epoch() >= c.epoch })
 				all.settle()
 			}
 			if slices.ContainsFunc(all.members, func(m *member) bool { return !m.has("acknowledged") }) {

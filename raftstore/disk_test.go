@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // brokenDisk makes writes hang, or fail, on demand.
@@ -128,7 +130,7 @@ func TestStore_LeaderWithFailedWriteIsReplaced(t *testing.T) {
 	old := c.leader()
 	term := old.raft.CurrentTerm()
 	disks[old.id].fail.Store(1)
-	eventually(t, "a new term", func() bool {
+	testwait.Until(t, "a new term", func() bool {
 		leader := c.leaderNow()
 		return leader != nil && leader.raft.CurrentTerm() > term
 	})
@@ -151,9 +153,9 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 	}
 	for _, m := range []*member{follower, c.followers()[1], leader} {
 		disks[m.id].free.Store(30 << 20)
-		eventually(t, "it is noticed", func() bool { return m.dog.check() != nil })
+		testwait.Until(t, "it is noticed", func() bool { return m.dog.check() != nil })
 	}
-	eventually(t, "writes to be refused", func() bool { return refused(leader) })
+	testwait.Until(t, "writes to be refused", func() bool { return refused(leader) })
 	if !refused(follower) {
 		t.Error("not refused when forwarded")
 	}
@@ -166,7 +168,7 @@ func TestApply_RefusesWritesWhileDiskIsFull(t *testing.T) {
 	}
 	// The one server that has room takes over.
 	disks[follower.id].free.Store(1 << 40)
-	eventually(t, "writes to be taken again", func() bool {
+	testwait.Until(t, "writes to be taken again", func() bool {
 		result, err := leader.Apply(testCtx(t), putService("g", "b", ""))
 		return err == nil && result.Err == nil
 	})
@@ -195,7 +197,7 @@ func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {
 		d.free.Store(1 << 20)
 	}
 	for _, m := range c.members {
-		eventually(t, "it is noticed", m.log.spent.Load)
+		testwait.Until(t, "it is noticed", m.log.spent.Load)
 	}
 	old.stop() // which hands leadership to one that cannot begin its term
 	several := 4 * old.cfg.ElectionTimeout
@@ -209,7 +211,7 @@ func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {
 	for _, m := range left {
 		disks[m.id].free.Store(1 << 40)
 	}
-	eventually(t, "writes to be taken again", func() bool {
+	testwait.Until(t, "writes to be taken again", func() bool {
 		result, err := left[0].Apply(testCtx(t), putService("g", "b", ""))
 		return err == nil && result.Err == nil
 	})

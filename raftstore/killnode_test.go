@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -115,11 +116,11 @@ func TestFailover_DoesNotWaitForHeartbeats(t *testing.T) {
 // does not wait for a server that is still starting.
 func leadThreeReadyVoters(t *testing.T, s *Store, target string) {
 	t.Helper()
-	eventually(t, "three ready voters", func() bool {
+	testwait.Until(t, "three ready voters", func() bool {
 		peers, err := s.Peers(testCtx(t))
 		return err == nil && len(peers) == 3 && !slices.ContainsFunc(peers, func(p Peer) bool { return !p.Ready || !p.Voter })
 	})
-	eventually(t, target+" to lead", func() bool {
+	testwait.Until(t, target+" to lead", func() bool {
 		_ = s.TransferLeader(testCtx(t), target)
 		id, _, _ := s.Leader()
 		return id == target
@@ -137,7 +138,7 @@ func TestFailover_PausesWritesBriefly(t *testing.T) {
 	for _, id := range []string{"a", "b"} {
 		nodes[id] = startNode(t, nodeSpec{Dir: t.TempDir(), ID: id, Addr: ports.Addr(t), Join: []string{self.RaftAddr}})
 	}
-	eventually(t, "three voters", func() bool { return s.voters() == 3 })
+	testwait.Until(t, "three voters", func() bool { return s.voters() == 3 })
 	c := &cluster{t: t, net: newTestNet(), members: []*member{{Store: s, cfg: self}}}
 	l := c.load(4, c.members...)
 	for round := range 4 {
@@ -156,7 +157,7 @@ func TestFailover_PausesWritesBriefly(t *testing.T) {
 	}
 	l.end(c)
 	// The restarted ones hold the same: they answer as members that are ready.
-	eventually(t, "all to be ready", func() bool {
+	testwait.Until(t, "all to be ready", func() bool {
 		peers, err := s.Peers(testCtx(t))
 		for _, p := range peers {
 			if !p.Ready || p.AppliedIndex < s.State().Index() {

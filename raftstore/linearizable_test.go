@@ -13,6 +13,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -106,7 +107,7 @@ func TestApply_RevisionsAreLinearizable(t *testing.T) {
 	// awaitWrites waits until more writes have been acknowledged.
 	awaitWrites := func(more int64) {
 		want := taken.Load() + more
-		eventually(t, "writes to go on", func() bool { return taken.Load() >= want })
+		testwait.Until(t, "writes to go on", func() bool { return taken.Load() >= want })
 	}
 	for range 3 {
 		awaitWrites(30)

@@ -3,6 +3,8 @@ package raftstore
 import (
 	"errors"
 	"testing"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestNoMajorityError_CountsAnsweringVoters(t *testing.T) {
@@ -12,7 +14,7 @@ func TestNoMajorityError_CountsAnsweringVoters(t *testing.T) {
 	for _, m := range c.members[:2] {
 		m.stop()
 	}
-	eventually(t, "its term to end", func() bool { return left.Leaderless() > left.cfg.ElectionTimeout }) // it may have got leadership from those
+	testwait.Until(t, "its term to end", func() bool { return left.Leaderless() > left.cfg.ElectionTimeout }) // it may have got leadership from those
 	ctx := testCtx(t)
 	for what, call := range map[string]func() error{
 		"a write": func() error { _, err := left.Apply(ctx, putService("g", "a", "")); return err },
@@ -31,7 +33,7 @@ func TestNoMajorityError_CountsAnsweringVoters(t *testing.T) {
 	}
 	// The way back is the usual one.
 	c.restart(c.members[0])
-	eventually(t, "a write", func() bool {
+	testwait.Until(t, "a write", func() bool {
 		_, err := left.Apply(testCtx(t), putService("g", "a", ""))
 		return err == nil
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
@@ -68,7 +69,7 @@ func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
 				t.Fatal(err)
 			}
 			fresh := c.leader(old)
-			eventually(t, "two voters", func() bool { return fresh.voters() == 2 })
+			testwait.Until(t, "two voters", func() bool { return fresh.voters() == 2 })
 			mustApply(t, fresh.Store, putService("g", "a", ""))
 		})
 	}
@@ -168,7 +169,7 @@ func TestAutopilot_KeepsMinimumQuorum(t *testing.T) {
 	})
 	mustApply(t, c.members[0].Store, groupG())
 	c.followers()[0].stop()
-	eventually(t, "the dead server to be removed", func() bool { return c.leader().voters() == 3 })
+	testwait.Until(t, "the dead server to be removed", func() bool { return c.leader().voters() == 3 })
 	c.followers()[0].stop()
 	time.Sleep(deadAfter + time.Second)
 	if n := c.leader().voters(); n != 3 {
@@ -182,7 +183,7 @@ func TestAnnounce_ReportsChangedAddress(t *testing.T) {
 	m := c.followers()[0]
 	m.cfg.RaftAddr = ports.Addr(t)
 	c.restart(m)
-	eventually(t, "the new address", func() bool { return c.leader().addressOf(m.id) == string(m.trans.LocalAddr()) })
+	testwait.Until(t, "the new address", func() bool { return c.leader().addressOf(m.id) == string(m.trans.LocalAddr()) })
 	c.waitVoters(3)
 	c.converge()
 }

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestSuccessor(t *testing.T) {
@@ -35,11 +37,11 @@ func TestProgress_FollowerWithFullDiskIsNotReady(t *testing.T) {
 		cfg.disk, cfg.MinFreeBytes, cfg.BehindAfter = disks[cfg.ServerID].hooks(), 64<<20, 300*time.Millisecond
 	})
 	leader, full := c.leader(), c.followers()[0]
-	eventually(t, "it is ready", func() bool { return full.Ready() == nil })
+	testwait.Until(t, "it is ready", func() bool { return full.Ready() == nil })
 	disks[full.id].free.Store(1 << 20)
-	eventually(t, "it is noticed", full.log.spent.Load)
+	testwait.Until(t, "it is noticed", full.log.spent.Load)
 	mustApply(t, leader.Store, repeatable(groupG()))
-	eventually(t, "the leader lists it as behind", func() bool {
+	testwait.Until(t, "the leader lists it as behind", func() bool {
 		st, err := leader.statusOf(testCtx(t), full.id)
 		return err == nil && st.Behind && !st.Ready && strings.Contains(st.NotReady, "is full")
 	})
@@ -47,13 +49,13 @@ func TestProgress_FollowerWithFullDiskIsNotReady(t *testing.T) {
 		t.Errorf("a read returned %v", err)
 	}
 	disks[full.id].free.Store(1 << 40)
-	eventually(t, "it is ready again", func() bool { return full.Ready() == nil })
+	testwait.Until(t, "it is ready again", func() bool { return full.Ready() == nil })
 }
 
 func TestProgress_LeaderWithStuckStateMachineHandsOver(t *testing.T) {
 	c := newCluster(t, 3, func(_ int, cfg *Config) { cfg.BehindAfter = 300 * time.Millisecond })
 	stuck := c.leader()
-	eventually(t, "it is ready", func() bool { return stuck.Ready() == nil })
+	testwait.Until(t, "it is ready", func() bool { return stuck.Ready() == nil })
 	stuck.fsm.recent.mu.Lock() // which applying an entry needs
 	var released atomic.Bool
 	release := func() {
@@ -65,10 +67,10 @@ func TestProgress_LeaderWithStuckStateMachineHandsOver(t *testing.T) {
 	wait := stuck.Begin(testCtx(t), repeatable(groupG()))
 	next := c.leader(stuck)
 	mustApply(t, next.Store, repeatable(createGroup("h")))
-	eventually(t, "it is behind", func() bool { return stuck.Behind() && stuck.Ready() != nil })
+	testwait.Until(t, "it is behind", func() bool { return stuck.Behind() && stuck.Ready() != nil })
 	release()
 	if _, err := wait(); err != nil {
 		t.Error(err)
 	}
-	eventually(t, "it is ready again", func() bool { return stuck.Ready() == nil })
+	testwait.Until(t, "it is ready again", func() bool { return stuck.Ready() == nil })
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // Raft never completes a confirmation of leadership that waits for a voter which is then removed.
@@ -21,7 +23,7 @@ func TestReadIndex_AfterRemovalOfTheAwaitedVoter(t *testing.T) {
 	first := reads.next
 	reads.mu.Unlock()
 	reads.poke()
-	eventually(t, "a read that waits for the voter", func() bool {
+	testwait.Until(t, "a read that waits for the voter", func() bool {
 		reads.mu.Lock()
 		defer reads.mu.Unlock()
 		return reads.next != first

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
 
@@ -38,10 +39,10 @@ func TestRotateAtRestKey_OwnKeyFileDuringWrites(t *testing.T) {
 	mustApply(t, leader.Store, repeatable(groupG()))
 	l := c.load(2, c.members...)
 	for _, m := range c.members {
-		eventually(t, "it is ready", func() bool { return m.Ready() == nil })
+		testwait.Until(t, "it is ready", func() bool { return m.Ready() == nil })
 		for range 2 {
 			l.await(t, 5)
-			eventually(t, "a snapshot", func() bool { return m.raft.Snapshot().Error() == nil })
+			testwait.Until(t, "a snapshot", func() bool { return m.raft.Snapshot().Error() == nil })
 		}
 		before := m.AtRestKey().GetPublicKey()
 		key, changed, err := leader.RotateAtRestKey(testCtx(t), m.id)
@@ -84,7 +85,7 @@ func TestRotateAtRestKey_SuppliedKeyFile(t *testing.T) {
 					t.Error("the snapshots still need the old key")
 				}
 			}
-			eventually(t, "it is ready", func() bool { return s.Ready() == nil })
+			testwait.Until(t, "it is ready", func() bool { return s.Ready() == nil })
 			key, _, err := s.RotateAtRestKey(testCtx(t), s.id)
 			if err != nil || key.GetOldKeys() != 1 || key.GetOldKeysNeeded() {
 				t.Fatalf("%v, %v", key, err)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // thinConn carries so many bytes a second, in one direction.
@@ -58,7 +60,7 @@ func TestSlowLink_FollowerCatchesUp(t *testing.T) {
 		mustApply(t, leader.Store, repeatable(putService("g", "a", random(size))))
 	}
 	c.restart(behind)
-	eventually(t, "the follower to catch up", func() bool { return behind.State().Index() >= leader.State().Index() })
+	testwait.Until(t, "the follower to catch up", func() bool { return behind.State().Index() >= leader.State().Index() })
 }
 
 func TestFirstBytes_OneMegabyteOrOneEntry(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
@@ -35,7 +36,7 @@ func TestJoin_ServersArePromoted(t *testing.T) {
 		if leaders != 1 {
 			t.Errorf("%s sees %d leaders", m.id, leaders)
 		}
-		eventually(t, "readiness", func() bool { return m.Ready() == nil })
+		testwait.Until(t, "readiness", func() bool { return m.Ready() == nil })
 	}
 }
 
@@ -103,7 +104,7 @@ func TestPartition_KeepsAcknowledgedWrites(t *testing.T) {
 	}
 	cancel()
 	c.net.heal()
-	eventually(t, "the old leader to follow", func() bool { id, _, _ := old.Leader(); return id == c.leader().id })
+	testwait.Until(t, "the old leader to follow", func() bool { id, _, _ := old.Leader(); return id == c.leader().id })
 	l.end(c)
 }
 
@@ -123,7 +124,7 @@ func TestReady_AfterRestartOnlyAfterCatchingUp(t *testing.T) {
 		t.Fatalf("ready while cut off: %v", err)
 	}
 	c.net.heal()
-	eventually(t, "readiness", func() bool { return m.Ready() == nil })
+	testwait.Until(t, "readiness", func() bool { return m.Ready() == nil })
 	g, _ := m.State().Group("g")
 	if _, found := g.View().Get(serviceKey("while-away")); !found {
 		t.Error("ready without what was committed while it was away")
@@ -146,7 +147,7 @@ func TestTransferLeader_WritesWaitForNoTimeout(t *testing.T) {
 			}
 			t.Fatalf("transfer from %s to %s: %v", old.id, target.id, err)
 		}
-		eventually(t, "the new leader", func() bool { return target.leads() })
+		testwait.Until(t, "the new leader", func() bool { return target.leads() })
 		l.await(t, 20)
 		t.Logf("%s to %s: writes paused for %s", old.id, target.id, l.longestGap())
 	}
@@ -175,7 +176,7 @@ func TestRun_StopTransfersLeadershipFirst(t *testing.T) {
 	l.await(t, 20)
 	t.Logf("writes paused for %s", l.longestGap())
 	c.restart(leader)
-	eventually(t, "it to catch up", func() bool { return leader.Ready() == nil })
+	testwait.Until(t, "it to catch up", func() bool { return leader.Ready() == nil })
 	l.end(c)
 }
 

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -257,11 +258,11 @@ func TestSweep_ClosesConnectionsOfRemovedServers(t *testing.T) {
 	mustApply(t, c.members[0].Store, groupG())
 	gone := c.followers()[0]
 	leader := c.leader()
-	eventually(t, "connections", func() bool { return connsOf(leader, gone.id) > 0 })
+	testwait.Until(t, "connections", func() bool { return connsOf(leader, gone.id) > 0 })
 	if err := leader.Remove(testCtx(t), gone.id, false); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the connections that speak raft to be closed", func() bool { return connsOf(leader, gone.id) == 0 })
+	testwait.Until(t, "the connections that speak raft to be closed", func() bool { return connsOf(leader, gone.id) == 0 })
 	if err := knock(t, leader, gone.cfg.TLS, protoRaft, patience); err == nil {
 		t.Error("a removed server may still speak raft")
 	}
@@ -303,7 +304,7 @@ func TestCerts_ReloadAndExpiry(t *testing.T) {
 	write(c.members[0], "a")
 	c.converge()
 	for _, m := range c.members {
-		eventually(t, m.id+" to close the connections of expired certificates", func() bool {
+		testwait.Until(t, m.id+" to close the connections of expired certificates", func() bool {
 			expired := false
 			m.wire.conns.closeWhere(func(p *peerConn) bool {
 				expired = expired || time.Until(p.cert.NotAfter) < time.Minute

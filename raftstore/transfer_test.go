@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestTransfer_WaitsForBlockedFollowerToCatchUp(t *testing.T) {
@@ -23,7 +25,7 @@ func TestTransfer_WaitsForBlockedFollowerToCatchUp(t *testing.T) {
 		t.Errorf("the second attempt returned %v", err)
 	}
 	c.restart(blocked)
-	eventually(t, "it takes over", func() bool { return leader.TransferLeader(testCtx(t), blocked.id) == nil && blocked.leads() })
+	testwait.Until(t, "it takes over", func() bool { return leader.TransferLeader(testCtx(t), blocked.id) == nil && blocked.leads() })
 }
 
 func TestTransfer_IsNotUndoneByAHeartbeat(t *testing.T) {
@@ -43,14 +45,14 @@ func TestTransfer_IsNotUndoneByAHeartbeat(t *testing.T) {
 	if err := leader.TransferLeader(testCtx(t), target.id); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the new leader", target.leads)
+	testwait.Until(t, "the new leader", target.leads)
 }
 
 func TestTransfer_DoesNotWaitForAHangingHeartbeat(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	leader, target := c.leader(), c.followers()[0]
 	leader.wire.followers.at(target.trans.LocalAddr()).turn <- struct{}{}
-	eventually(t, "it takes over", func() bool { return leader.TransferLeader(testCtx(t), target.id) == nil && target.leads() })
+	testwait.Until(t, "it takes over", func() bool { return leader.TransferLeader(testCtx(t), target.id) == nil && target.leads() })
 }
 
 func TestDrain_PassesOverStoppedServer(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -35,7 +36,7 @@ func TestAgent_ConfigurationThatItCannotUseIsARefusal(t *testing.T) {
 	})
 	shown := func(id string, state musterv1.DataPlaneState) {
 		t.Helper()
-		eventually(t, id+" is "+state.String(), func() bool {
+		testwait.Until(t, id+" is "+state.String(), func() bool {
 			return slices.ContainsFunc(c.planes("g").GetDataPlanes(), func(p *musterv1.DataPlane) bool {
 				explained := slices.ContainsFunc(p.GetRefusals(), func(r *musterv1.Refusal) bool {
 					return strings.Contains(r.GetDetail(), "unknown field") && len(r.GetObjects()) > 0 && r.GetObjects()[0].GetId() == "signed"

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -14,7 +15,7 @@ func TestControl_RelaysInACircleFindTheServer(t *testing.T) {
 	c.service("edge", "s", 80)
 	l := newLink(t, c.addr())
 	region := newRelay(t, "region", []string{l.addr()})
-	eventually(t, "the region is served", func() bool { return region.Ready() == nil })
+	testwait.Until(t, "the region is served", func() bool { return region.Ready() == nil })
 	up := newLink(t, region.addr())
 	// Each names the region first and the other as what is left.
 	toTwo, toThree := newLink(t, ""), newLink(t, "")
@@ -24,18 +25,18 @@ func TestControl_RelaysInACircleFindTheServer(t *testing.T) {
 	toThree.to(three.addr())
 	planes := []*plane{newPlane(t, "below-two", "edge", []string{two.addr()}), newPlane(t, "below-three", "edge", []string{three.addr()})}
 	for _, p := range planes {
-		eventually(t, "it has its group", p.at(1))
+		testwait.Until(t, "it has its group", p.at(1))
 	}
 	up.set(true, false)
 	for _, r := range []*testRelay{two, three} {
-		eventually(t, "it follows the other, which refuses the loop", func() bool {
+		testwait.Until(t, "it follows the other, which refuses the loop", func() bool {
 			return r.groups.server() != up.addr() && r.control.Route().GetCutOff()
 		})
 	}
 	up.set(false, false)
 	rev := c.service("edge", "s", 81)
 	for _, p := range planes {
-		eventually(t, "the change arrives", p.at(rev))
+		testwait.Until(t, "the change arrives", p.at(rev))
 	}
 }
 
@@ -47,18 +48,18 @@ func TestRelay_CutOffRelaySendsDataPlanesElsewhere(t *testing.T) {
 	l := newLink(t, c.addr())
 	cut := newRelay(t, "cut", []string{l.addr()}, func(cfg *Config) { cfg.RebalanceAfter = 300 * time.Millisecond })
 	other := newRelay(t, "other", []string{c.addr()})
-	eventually(t, "the first relay serves", func() bool { return cut.Ready() == nil && !cut.control.Route().GetCutOff() })
+	testwait.Until(t, "the first relay serves", func() bool { return cut.Ready() == nil && !cut.control.Route().GetCutOff() })
 	mobile := newPlane(t, "mobile", "edge", []string{cut.addr(), other.addr()})
 	bound := newPlane(t, "bound", "edge", []string{cut.addr()})
 	for _, p := range []*plane{mobile, bound} {
-		eventually(t, "it is at the first relay", func() bool { return p.at(1)() && p.Status().Server == cut.addr() })
+		testwait.Until(t, "it is at the first relay", func() bool { return p.at(1)() && p.Status().Server == cut.addr() })
 	}
 	bound.mu.Lock()
 	fetched := bound.fetched
 	bound.mu.Unlock()
 	l.set(true, false)
-	eventually(t, "the one with another address has the change", mobile.at(c.service("edge", "s", 81)))
-	eventually(t, "the other is served on where it was", func() bool { return bound.Status().Server == cut.addr() })
+	testwait.Until(t, "the one with another address has the change", mobile.at(c.service("edge", "s", 81)))
+	testwait.Until(t, "the other is served on where it was", func() bool { return bound.Status().Server == cut.addr() })
 	time.Sleep(time.Second) // it is not asked again
 	bound.mu.Lock()
 	defer bound.mu.Unlock()
@@ -75,24 +76,24 @@ func TestControl_TriesEveryUpstreamForARouteToAServer(t *testing.T) {
 	links := []*link{newLink(t, c.addr()), newLink(t, c.addr()), newLink(t, c.addr())}
 	a, b := newRelay(t, "a", []string{links[0].addr()}), newRelay(t, "b", []string{links[1].addr()})
 	for _, r := range []*testRelay{a, b} {
-		eventually(t, "it serves", func() bool { return r.Ready() == nil })
+		testwait.Until(t, "it serves", func() bool { return r.Ready() == nil })
 	}
 	leaf := newRelay(t, "leaf", []string{a.addr(), b.addr(), links[2].addr()})
 	p := newPlane(t, "p", "edge", []string{leaf.addr()})
-	eventually(t, "it has its group", p.at(1))
+	testwait.Until(t, "it has its group", p.at(1))
 	for range 2 {
 		for _, l := range links[:2] {
 			l.set(true, false)
 		}
-		eventually(t, "the change comes by the third", p.at(c.service("edge", "s", 81)))
+		testwait.Until(t, "the change comes by the third", p.at(c.service("edge", "s", 81)))
 		links[2].set(true, false)
-		eventually(t, "there is no way", func() bool { return leaf.control.Route().GetCutOff() })
+		testwait.Until(t, "there is no way", func() bool { return leaf.control.Route().GetCutOff() })
 		if n := len(leaf.control.Route().GetRelays()); n != 1 {
 			t.Errorf("a way that leads nowhere has %d relays", n)
 		}
 		links[0].set(false, false)
-		eventually(t, "the change comes by the first", p.at(c.service("edge", "s", 82)))
-		eventually(t, "and it is seen at the centre", func() bool {
+		testwait.Until(t, "the change comes by the first", p.at(c.service("edge", "s", 82)))
+		testwait.Until(t, "and it is seen at the centre", func() bool {
 			planes := c.planes("edge").GetDataPlanes()
 			return !leaf.control.Route().GetCutOff() && len(planes) == 1 && planes[0].GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED
 		})
@@ -107,14 +108,14 @@ func TestControl_ListIsCompleteOnceTheUpstreamHasARoute(t *testing.T) {
 	c.service("edge", "s", 80)
 	l := newLink(t, c.addr())
 	region := newRelay(t, "region", []string{l.addr()})
-	eventually(t, "the region serves", func() bool { return region.Ready() == nil })
+	testwait.Until(t, "the region serves", func() bool { return region.Ready() == nil })
 	l.set(true, false)
-	eventually(t, "it is cut off", func() bool { return region.control.Route().GetCutOff() })
+	testwait.Until(t, "it is cut off", func() bool { return region.control.Route().GetCutOff() })
 	leaf := newRelay(t, "leaf", []string{region.addr()})
-	eventually(t, "a relay that comes now serves", func() bool { return leaf.Ready() == nil })
+	testwait.Until(t, "a relay that comes now serves", func() bool { return leaf.Ready() == nil })
 	if leaf.groups.isKnown() {
 		t.Error("it takes what a relay knows that is cut off for all that there is")
 	}
 	l.set(false, false)
-	eventually(t, "the relay below learns of the group", leaf.groups.isKnown)
+	testwait.Until(t, "the relay below learns of the group", leaf.groups.isKnown)
 }

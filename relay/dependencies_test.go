@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -32,7 +33,7 @@ func TestDependencies_ReachTheServerThroughARelay(t *testing.T) {
 			return len(planes) == 2 && len(planes[0].GetFailingDependencies()) == want && len(planes[1].GetFailingDependencies()) == want
 		}
 	}
-	eventually(t, "the server knows of the failure", both(1))
+	testwait.Until(t, "the server knows of the failure", both(1))
 	healthy.Store(true)
-	eventually(t, "the server knows of the recovery", both(0))
+	testwait.Until(t, "the server knows of the recovery", both(0))
 }

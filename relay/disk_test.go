@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -36,9 +37,9 @@ func TestRelay_WritesAgainWhenTheDiskWorks(t *testing.T) {
 				return newRelay(t, "r", []string{l.addr()}, func(cfg *Config) { cfg.DataDir, cfg.Upstreaming.Retry = dir, 10*time.Millisecond })
 			}
 			r := start()
-			eventually(t, "it serves", func() bool { return r.Ready() == nil })
+			testwait.Until(t, "it serves", func() bool { return r.Ready() == nil })
 			r.groups.wantGRPC("edge")
-			eventually(t, "it serves gRPC clients", func() bool { return r.groups.serves("edge", true) })
+			testwait.Until(t, "it serves gRPC clients", func() bool { return r.groups.serves("edge", true) })
 			r.control.revoke([]*musterv1.Revocation{{Group: "other", At: timestamppb.Now()}})
 			if !r.diskBehind() {
 				t.Error("the disk counts as up to date")
@@ -47,11 +48,11 @@ func TestRelay_WritesAgainWhenTheDiskWorks(t *testing.T) {
 			if err := os.Remove(path); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "the disk has everything", func() bool { return !r.diskBehind() })
+			testwait.Until(t, "the disk has everything", func() bool { return !r.diskBehind() })
 			r.stop(t)
 
 			r = start()
-			eventually(t, "it serves from disk", func() bool { return r.Ready() == nil && r.groups.serves("edge", true) })
+			testwait.Until(t, "it serves from disk", func() bool { return r.Ready() == nil && r.groups.serves("edge", true) })
 			if got := r.groups.versions()[0].GetRevision(); got != revision {
 				t.Errorf("it serves revision %d, want %d", got, revision)
 			}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/dataplane/bucket"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
 )
@@ -79,9 +80,9 @@ func TestRelay_FallbackStoreServesWhatTheRelayServed(t *testing.T) {
 	// Two write the same: one does, or both the same object.
 	r, other := newRelay(t, "r", []string{c.addr()}, keeping), newRelay(t, "other", []string{c.addr()}, keeping)
 	below := newPlane(t, "below", "edge", []string{r.addr()})
-	eventually(t, "it has its group", below.at(4))
+	testwait.Until(t, "it has its group", below.at(4))
 	for _, each := range []*testRelay{r, other} {
-		eventually(t, "what is served is in the fallback store", func() bool {
+		testwait.Until(t, "what is served is in the fallback store", func() bool {
 			return valueOf(each.metrics.fallback.revision.WithLabelValues("id-of-edge")) == 4
 		})
 	}
@@ -95,12 +96,12 @@ func TestRelay_FallbackStoreServesWhatTheRelayServed(t *testing.T) {
 	away := newLink(t, c.addr())
 	away.set(true, false)
 	moved := newPlane(t, "moved", "edge", []string{away.addr()}, func(cfg *dataplane.Config) { cfg.FallbackStore = storeAt(t, at, pub) })
-	eventually(t, "a data plane with nothing has it", moved.at(4))
+	testwait.Until(t, "a data plane with nothing has it", moved.at(4))
 	if got := text(moved.State()); got != want {
 		t.Errorf("it has\n%s\nwant\n%s", got, want)
 	}
 	away.set(false, false)
-	eventually(t, "a server confirms it", func() bool { return moved.Status().Server != "" && !moved.Status().Cached })
+	testwait.Until(t, "a server confirms it", func() bool { return moved.Status().Server != "" && !moved.Status().Cached })
 	moved.mu.Lock()
 	if moved.fetched > 0 {
 		t.Errorf("it fetched %d resources that it had", moved.fetched)
@@ -113,7 +114,7 @@ func TestRelay_FallbackStoreServesWhatTheRelayServed(t *testing.T) {
 		cfg.Groups, cfg.FallbackStore, cfg.ManifestKeys = []string{"edge"}, storeAt(t, at, pub), []ed25519.PublicKey{pub}
 	})
 	beside := newPlane(t, "beside", "edge", []string{agent.addr()})
-	eventually(t, "an agent with nothing serves it", beside.at(4))
+	testwait.Until(t, "an agent with nothing serves it", beside.at(4))
 	if got := text(beside.State()); got != want {
 		t.Errorf("beside the agent there is\n%s\nwant\n%s", got, want)
 	}
@@ -122,8 +123,8 @@ func TestRelay_FallbackStoreServesWhatTheRelayServed(t *testing.T) {
 	}
 	l.set(false, false)
 	rev := c.service("edge", "four", 80)
-	eventually(t, "and goes on with the upstream", beside.at(rev))
-	eventually(t, "which knows the group's name", func() bool {
+	testwait.Until(t, "and goes on with the upstream", beside.at(rev))
+	testwait.Until(t, "which knows the group's name", func() bool {
 		groups := agent.groups.all()
 		return len(groups) == 1 && groups[0].id == "id-of-edge"
 	})
@@ -144,11 +145,11 @@ func TestRelay_ServesWhileTheFallbackStoreFails(t *testing.T) {
 	t.Cleanup(gone.Close)
 	r := newRelay(t, "r", []string{c.addr()}, func(cfg *Config) { cfg.FallbackStore, cfg.WriteFallbackStore = storeAt(t, gone), true })
 	p := newPlane(t, "p", "edge", []string{r.addr()})
-	eventually(t, "it serves", p.at(1))
-	eventually(t, "it has tried to write", func() bool {
+	testwait.Until(t, "it serves", p.at(1))
+	testwait.Until(t, "it has tried to write", func() bool {
 		return valueOf(r.metrics.fallback.writes.WithLabelValues("edge", "failed")) > 0
 	})
-	eventually(t, "and goes on to serve", p.at(c.service("edge", "two", 80)))
+	testwait.Until(t, "and goes on to serve", p.at(c.service("edge", "two", 80)))
 }
 
 // moody fails to list for a while.
@@ -174,7 +175,7 @@ func TestRelay_FindsItsGroupsInTheFallbackStore(t *testing.T) {
 		c.service(name, "s", 80)
 	}
 	r := newRelay(t, "r", []string{c.addr()}, func(cfg *Config) { cfg.FallbackStore, cfg.WriteFallbackStore = storeAt(t, at), true })
-	eventually(t, "all are there", func() bool {
+	testwait.Until(t, "all are there", func() bool {
 		kept, err := storeAt(t, at).Groups(t.Context())
 		return err == nil && len(kept) == 3
 	})
@@ -190,7 +191,7 @@ func TestRelay_FindsItsGroupsInTheFallbackStore(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			site := newRelay(t, "site", []string{nobody}, change)
-			eventually(t, "they are served", func() bool { return slices.Equal(site.carries(), []string{"edge", "shop"}) })
+			testwait.Until(t, "they are served", func() bool { return slices.Equal(site.carries(), []string{"edge", "shop"}) })
 		})
 	}
 }

@@ -29,6 +29,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
@@ -266,9 +267,9 @@ func TestRelay_ServesAGenericUpstream(t *testing.T) {
 			at := func(what string, counter int) {
 				t.Helper()
 				for _, x := range []*stockPlane{delta, sotw} {
-					eventually(t, x.id+": "+what, func() bool { return x.at(time.Duration(counter) * time.Millisecond) })
+					testwait.Until(t, x.id+": "+what, func() bool { return x.at(time.Duration(counter) * time.Millisecond) })
 				}
-				eventually(t, "the data plane of all types: "+what, f.isHeldBy(p))
+				testwait.Until(t, "the data plane of all types: "+what, f.isHeldBy(p))
 			}
 			at("everything is there", 1)
 
@@ -278,7 +279,7 @@ func TestRelay_ServesAGenericUpstream(t *testing.T) {
 			gone, _ := foreignCluster("service/b", 0)
 			f.set(map[string]types.Resource{gone: nil, wire.EndpointType + " service/b": nil})
 			at("a removal arrives", 2)
-			eventually(t, "the removal reaches stock data planes", func() bool {
+			testwait.Until(t, "the removal reaches stock data planes", func() bool {
 				return !delta.has("service/b") && !sotw.has("service/b")
 			})
 
@@ -287,9 +288,9 @@ func TestRelay_ServesAGenericUpstream(t *testing.T) {
 			refuses.mu.Unlock()
 			f.set(f.foreignContent(3))
 			at("a change that one data plane refuses arrives at the others", 3)
-			eventually(t, "it was refused", func() bool { return len(refuses.Status().Refused) == 1 })
+			testwait.Until(t, "it was refused", func() bool { return len(refuses.Status().Refused) == 1 })
 
-			eventually(t, "it is certain what the upstream is", func() bool { l, err := readList(dir); return err == nil && l.Foreign })
+			testwait.Until(t, "it is certain what the upstream is", func() bool { l, err := readList(dir); return err == nil && l.Foreign })
 			if r.control.Route().GetCutOff() {
 				t.Error("the relay calls itself cut off, and its stream is open")
 			}
@@ -297,7 +298,7 @@ func TestRelay_ServesAGenericUpstream(t *testing.T) {
 			// The upstream goes away: nothing is removed, and data planes come and go.
 			f.stop()
 			late := newPlane(t, "late", "edge", []string{front.addr()})
-			eventually(t, "a data plane that comes while the upstream is gone", f.isHeldBy(late))
+			testwait.Until(t, "a data plane that comes while the upstream is gone", f.isHeldBy(late))
 
 			// So when the relay is started again meanwhile, from its disk.
 			if err := r.run.stop(); err != nil {
@@ -306,11 +307,11 @@ func TestRelay_ServesAGenericUpstream(t *testing.T) {
 			r = newRelay(t, "region", []string{f.addr}, inDir)
 			front.to(r.addr())
 			later := newPlane(t, "later", "edge", []string{front.addr()})
-			eventually(t, "a data plane of a relay that was started from its disk", f.isHeldBy(later))
+			testwait.Until(t, "a data plane of a relay that was started from its disk", f.isHeldBy(later))
 
 			// The upstream is started again, with empty caches that are filled later.
 			f.start()
-			eventually(t, "the relay has asked", func() bool {
+			testwait.Until(t, "the relay has asked", func() bool {
 				f.mu.Lock()
 				defer f.mu.Unlock()
 				return len(f.linear) == 0 || f.linear[wire.ClusterType].NumCacheWatches()+f.linear[wire.ClusterType].NumWildcardWatches() > 0
@@ -341,9 +342,9 @@ func TestRelay_RefusesRelaysBelowAGenericUpstream(t *testing.T) {
 	f.set(f.foreignContent(1))
 	named := func(cfg *Config) { cfg.Groups = []string{"edge"} }
 	above := newRelay(t, "above", []string{f.addr}, named)
-	eventually(t, "the relay above serves", func() bool { return above.Ready() == nil })
+	testwait.Until(t, "the relay above serves", func() bool { return above.Ready() == nil })
 	below := newRelay(t, "below", []string{above.addr()}, named)
-	eventually(t, "the relay below says what is wrong", func() bool {
+	testwait.Until(t, "the relay below says what is wrong", func() bool {
 		err := below.Ready()
 		return err != nil && strings.Contains(err.Error(), "let them follow that control plane themselves")
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -55,35 +56,35 @@ func TestRelay_RestartServesUnlistedGroupsFromDisk(t *testing.T) {
 	prod := func(cfg *Config) { cfg.Labels = map[string]string{"env": "prod"} }
 	both := []string{"edge", "shop"}
 	r := start(prod)
-	eventually(t, "both are served", func() bool { return slices.Equal(r.carries(), both) })
+	testwait.Until(t, "both are served", func() bool { return slices.Equal(r.carries(), both) })
 
 	_, err := c.srv.Admin().UpdateGroup(c.as(), &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: "edge", Name: "edge", Labels: map[string]string{"env": "test"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the relay hears of it", func() bool { return slices.Equal(r.unlisted(), []string{"edge"}) })
+	testwait.Until(t, "the relay hears of it", func() bool { return slices.Equal(r.unlisted(), []string{"edge"}) })
 	r.stop(t)
 
 	// A start with a mistake in between: the relay is asked for what there is not.
 	r = start(func(cfg *Config) { cfg.Groups = []string{"edeg"} })
-	eventually(t, "it has heard from the upstream", func() bool { return errors.Is(r.Ready(), errNoGroup) })
+	testwait.Until(t, "it has heard from the upstream", func() bool { return errors.Is(r.Ready(), errNoGroup) })
 	r.stop(t)
 
 	l.set(true, false)
 	r = start(prod)
-	eventually(t, "without an upstream both are served", func() bool { return slices.Equal(r.carries(), both) })
+	testwait.Until(t, "without an upstream both are served", func() bool { return slices.Equal(r.carries(), both) })
 	r.stop(t)
 
 	if err := errors.Join(os.Remove(filepath.Join(dir, listFile)), os.WriteFile(filepath.Join(dir, beforeFile), []byte("{"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	r = start(func(cfg *Config) { cfg.Groups = both })
-	eventually(t, "without a list those that are named are", func() bool { return slices.Equal(r.carries(), both) })
+	testwait.Until(t, "without a list those that are named are", func() bool { return slices.Equal(r.carries(), both) })
 	r.stop(t)
 
 	l.set(false, false)
 	r = start(prod)
-	eventually(t, "with an upstream it is as that says", func() bool { return r.Ready() == nil })
+	testwait.Until(t, "with an upstream it is as that says", func() bool { return r.Ready() == nil })
 	time.Sleep(fallBackAfter + 100*time.Millisecond)
 	if got := r.carries(); !slices.Equal(got, []string{"shop"}) {
 		t.Errorf("served are %v", got)
@@ -110,10 +111,10 @@ func TestRelay_ForgetsAWrongUpstream(t *testing.T) {
 		return newRelay(t, "r", []string{upstream}, func(cfg *Config) { cfg.DataDir, cfg.Groups = dir, []string{"edge"} })
 	}
 	r := start(unimplemented(t))
-	eventually(t, "it takes the upstream for another control plane", r.groups.isGeneric)
+	testwait.Until(t, "it takes the upstream for another control plane", r.groups.isGeneric)
 	r.stop(t)
 	r = start(c.addr())
-	eventually(t, "with the right one it serves", func() bool { return slices.Equal(r.carries(), []string{"edge"}) })
+	testwait.Until(t, "with the right one it serves", func() bool { return slices.Equal(r.carries(), []string{"edge"}) })
 }
 
 func TestRelay_RestartServesGRPCClientsFromDisk(t *testing.T) {
@@ -127,14 +128,14 @@ func TestRelay_RestartServesGRPCClientsFromDisk(t *testing.T) {
 		return newRelay(t, "r", []string{l.addr()}, func(cfg *Config) { cfg.DataDir = dir })
 	}
 	r := start()
-	eventually(t, "it serves", func() bool { return r.Ready() == nil })
+	testwait.Until(t, "it serves", func() bool { return r.Ready() == nil })
 	r.groups.wantGRPC("edge")
 	both := func() bool { return r.Ready() == nil && r.groups.serves("edge", true) }
-	eventually(t, "it serves gRPC clients, too", both)
+	testwait.Until(t, "it serves gRPC clients, too", both)
 	r.stop(t)
 	l.set(true, false)
 	r = start()
-	eventually(t, "both from its disk", both)
+	testwait.Until(t, "both from its disk", both)
 	time.Sleep(fallBackAfter + 500*time.Millisecond)
 	if !both() {
 		t.Error("it does not any more")

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -32,18 +33,18 @@ func TestRelay_HoldsGRPCResourcesInAdvance(t *testing.T) {
 				return newRelay(t, "r", []string{l.addr()}, func(cfg *Config) { cfg.DataDir, cfg.GRPCClients = dir, test.setting })
 			}
 			r := start()
-			eventually(t, "it serves", func() bool { return r.groups.serves("edge", false) && r.groups.serves("plain", false) })
+			testwait.Until(t, "it serves", func() bool { return r.groups.serves("edge", false) && r.groups.serves("plain", false) })
 			if test.client != "" {
 				addr := map[string]string{"server": c.addr(), "other": other.addr(), "above": above.addr()}[test.client]
 				newPlane(t, "client", "edge", []string{addr}, func(cfg *dataplane.Config) {
 					cfg.Metadata = map[string]any{wire.MetadataClient: wire.ClientGRPC}
 				})
 			}
-			eventually(t, "it holds the resources", func() bool { return r.groups.serves("edge", true) })
+			testwait.Until(t, "it holds the resources", func() bool { return r.groups.serves("edge", true) })
 			l.set(true, false)
 			r.stop(t)
 			r = start()
-			eventually(t, "it has them on disk", func() bool { return r.groups.serves("edge", true) })
+			testwait.Until(t, "it has them on disk", func() bool { return r.groups.serves("edge", true) })
 			groups, err := r.groups.Groups()
 			if err != nil {
 				t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/server/auth"
@@ -40,15 +41,6 @@ func testLogger(t testing.TB, who string) *slog.Logger {
 		w.t = nil
 	})
 	return slog.New(slog.NewTextHandler(w, nil)).With("who", who)
-}
-
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
 }
 
 // running is something with a Run method that a test starts and stops.
@@ -108,7 +100,7 @@ func centreIn(t testing.TB, dir, addr string, change ...func(*server.Config)) *c
 	}
 	c := &centre{t: t, srv: srv, dir: dir}
 	c.run = run(t, "centre", srv.Run)
-	eventually(t, "the centre is ready", func() bool { return srv.Ready() == nil })
+	testwait.Until(t, "the centre is ready", func() bool { return srv.Ready() == nil })
 	return c
 }
 

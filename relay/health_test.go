@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -54,8 +55,8 @@ func TestHealth_ReachesTheServerThroughARelayAndAfterRestarts(t *testing.T) {
 			return resp.GetReporting() == 3 && resp.GetUnknown() == 1 && got == want
 		}
 	}
-	eventually(t, "the server knows of the node", downFor(3))
-	eventually(t, "the server knows the way to the Envoy", func() bool {
+	testwait.Until(t, "the server knows of the node", downFor(3))
+	testwait.Until(t, "the server knows the way to the Envoy", func() bool {
 		resp, _ := api.GetDataPlane(ctx, &musterv1.GetDataPlaneRequest{Group: "g", Id: "envoy"})
 		way := resp.GetRelays()
 		return len(way) == 2 && way[0].GetId() == "relay" && way[1].GetAgent() && way[1].GetConnected() && resp.GetDataPlane().GetHostname() != ""
@@ -65,7 +66,7 @@ func TestHealth_ReachesTheServerThroughARelayAndAfterRestarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	api = centreIn(t, c.dir, addr).inspect()
-	eventually(t, "the restarted server knows of the node", downFor(3))
+	testwait.Until(t, "the restarted server knows of the node", downFor(3))
 	recovered.Store(true)
-	eventually(t, "the server knows of the recovery", downFor(0))
+	testwait.Until(t, "the server knows of the recovery", downFor(0))
 }

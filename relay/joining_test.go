@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -54,7 +55,7 @@ func TestRelay_ServesACertificateThatCannotBeSaved(t *testing.T) {
 		t.Fatal(err)
 	}
 	keeper.Try(t.Context())
-	eventually(t, "the port to have the new certificate", func() bool { return r.certs.Expires().Equal(renewed.Expires()) })
+	testwait.Until(t, "the port to have the new certificate", func() bool { return r.certs.Expires().Equal(renewed.Expires()) })
 	if !r.diskBehind() {
 		t.Error("the disk counts as up to date")
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -66,20 +67,20 @@ func TestRelay_BehindIsNotReadyAndSendsDataPlanesElsewhere(t *testing.T) {
 			return (stuck.Ready() == nil) == want && (below.Ready() == nil) == want && (agent.control.behind() == nil) == want && agent.Ready() == nil
 		}
 	}
-	eventually(t, "all are ready", ready(true))
+	testwait.Until(t, "all are ready", ready(true))
 	mobile := newPlane(t, "mobile", "edge", []string{stuck.addr(), c.addr()}, func(cfg *dataplane.Config) { cfg.Timing.Rebalance = -1 })
-	eventually(t, "it is at the relay", func() bool { return mobile.at(1)() && mobile.Status().Server == stuck.addr() })
+	testwait.Until(t, "it is at the relay", func() bool { return mobile.at(1)() && mobile.Status().Server == stuck.addr() })
 
 	revisions.Store(true)
 	rev := c.service("edge", "s", 81)
-	eventually(t, "the relay and the one below are not ready, but the agent is", ready(false))
-	eventually(t, "the data plane with another address has the change", mobile.at(rev))
+	testwait.Until(t, "the relay and the one below are not ready, but the agent is", ready(false))
+	testwait.Until(t, "the data plane with another address has the change", mobile.at(rev))
 	bound := newPlane(t, "bound", "edge", []string{stuck.addr()})
-	eventually(t, "one without is still served", bound.at(1))
+	testwait.Until(t, "one without is still served", bound.at(1))
 
 	revisions.Store(false)
-	eventually(t, "all are ready again", ready(true))
-	eventually(t, "the change arrives", bound.at(rev))
+	testwait.Until(t, "all are ready again", ready(true))
+	testwait.Until(t, "the change arrives", bound.at(rev))
 }
 
 func TestRelay_UpstreamThatConfirmsNothingCountsAsLost(t *testing.T) {
@@ -94,11 +95,11 @@ func TestRelay_UpstreamThatConfirmsNothingCountsAsLost(t *testing.T) {
 			return r.control.Route().GetCutOff() == want
 		}
 	}
-	eventually(t, "it has a route", cutOff(false))
+	testwait.Until(t, "it has a route", cutOff(false))
 	responses.Store(true)
-	eventually(t, "it is cut off", cutOff(true))
+	testwait.Until(t, "it is cut off", cutOff(true))
 	responses.Store(false)
-	eventually(t, "it has a route again", cutOff(false))
+	testwait.Until(t, "it has a route again", cutOff(false))
 }
 
 func TestRelay_DataPlanesReturnToARestartedRelay(t *testing.T) {
@@ -110,16 +111,16 @@ func TestRelay_DataPlanesReturnToARestartedRelay(t *testing.T) {
 	home, other := newRelay(t, "home", []string{l.addr()}), newRelay(t, "other", []string{c.addr()})
 	p := newPlane(t, "p", "edge", []string{home.addr(), other.addr()}, func(cfg *dataplane.Config) { cfg.Timing.Rebalance = 20 * time.Millisecond })
 	at := func(r *testRelay) func() bool { return func() bool { return p.Status().Server == r.addr() } }
-	eventually(t, "it is at the preferred relay", at(home))
+	testwait.Until(t, "it is at the preferred relay", at(home))
 	addr := home.addr()
 	if err := home.run.stop(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it fails over", at(other))
+	testwait.Until(t, "it fails over", at(other))
 	home = newRelay(t, "home", []string{l.addr()}, func(cfg *Config) { cfg.Addr = addr })
-	eventually(t, "it returns", at(home))
+	testwait.Until(t, "it returns", at(home))
 	l.set(true, false)
-	eventually(t, "it leaves the relay that is cut off", at(other))
+	testwait.Until(t, "it leaves the relay that is cut off", at(other))
 }
 
 func TestLag(t *testing.T) {
@@ -163,14 +164,14 @@ func TestRelay_AgentLeavesAStaleSourceBehindALoadBalancer(t *testing.T) {
 	balancer := newLink(t, stuck.addr())
 	agent := newRelay(t, "agent", []string{balancer.addr()}, func(cfg *Config) { cfg.Agent = true })
 	p := newPlane(t, "agent", "edge", []string{agent.addr()})
-	eventually(t, "it is served", p.at(1))
+	testwait.Until(t, "it is served", p.at(1))
 	balancer.mu.Lock()
 	balancer.target = c.addr() // for new connections only
 	balancer.mu.Unlock()
 
 	revisions.Store(true)
 	rev := c.service("edge", "s", 81)
-	eventually(t, "the change arrives, and the agent reports to the server", func() bool {
+	testwait.Until(t, "the change arrives, and the agent reports to the server", func() bool {
 		stuck.groups.published.Add(1) // makes it report now
 		return p.at(rev)() && len(agent.control.Route().GetRelays()) == 1 && !agent.control.Route().GetCutOff()
 	})

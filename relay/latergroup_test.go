@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -73,7 +74,7 @@ func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
 	oldCertificate, cache := joined("old"), t.TempDir()
 	withCache := func(cfg *dataplane.Config) { cfg.CacheDir = cache }
 	old := newPlane(t, "old", "edge", []string{site.addr()}, oldCertificate, withCache)
-	eventually(t, "it has the first group", old.has("first"))
+	testwait.Until(t, "it has the first group", old.has("first"))
 
 	// The site's relay gets the new group's revision, but never the list that announces the group.
 	list.Store(true)
@@ -84,7 +85,7 @@ func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
 	rev := c.service("edge", "second", 1001)
 	refused := func(where string, p *plane) {
 		t.Helper()
-		eventually(t, "it is refused "+where, func() bool {
+		testwait.Until(t, "it is refused "+where, func() bool {
 			err := p.Status().LastError
 			return p.has("second")() || err != nil && strings.Contains(err.Error(), "was deleted")
 		})
@@ -97,7 +98,7 @@ func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
 	}
 	refused("on its open stream", old)
 	newCertificate := joined("new")
-	eventually(t, "the new group's data plane is served", newPlane(t, "new", "edge", []string{site.addr()}, newCertificate).has("second"))
+	testwait.Until(t, "the new group's data plane is served", newPlane(t, "new", "edge", []string{site.addr()}, newCertificate).has("second"))
 
 	if err := site.run.stop(); err != nil {
 		t.Fatal(err)
@@ -105,7 +106,7 @@ func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
 	site = newRelay(t, "site", []string{nobody}, serveTLS)
 	refused("after a restart from disk", newPlane(t, "old", "edge", []string{site.addr()}, oldCertificate))
 
-	eventually(t, "the fallback store has the new group", func() bool {
+	testwait.Until(t, "the fallback store has the new group", func() bool {
 		kept, _ := store.Snapshots(t.Context(), "edge")
 		return len(kept) > 0 && kept[0].Revision == rev
 	})
@@ -119,7 +120,7 @@ func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
 			cfg.FallbackStore = store
 			cfg.Hooks.FallbackStoreRead = func(r dataplane.FallbackStoreRead) { read.Store(&r) }
 		})
-		eventually(t, "it reads the fallback store", func() bool { return read.Load() != nil })
+		testwait.Until(t, "it reads the fallback store", func() bool { return read.Load() != nil })
 		if r := read.Load(); r.Err != nil || (r.Revision == rev) != tc.gets {
 			t.Errorf("%s: read %+v from the fallback store; the new group is at %d", tc.name, r, rev)
 		}
@@ -135,7 +136,7 @@ func TestRelay_DataPlanesOfTheNextGroupGetNothingOfTheDeletedOne(t *testing.T) {
 	region := newRelay(t, "region", []string{c.addr()})
 	site := newRelay(t, "site", []string{region.addr()}, revisions.of("DeltaAggregatedResources"))
 	agent := newRelay(t, "old", []string{site.addr()}, func(cfg *Config) { cfg.Agent = true })
-	eventually(t, "the agent is ready", func() bool { return agent.Ready() == nil })
+	testwait.Until(t, "the agent is ready", func() bool { return agent.Ready() == nil })
 	_, before := site.groups.created("edge")
 
 	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "edge", Force: true}); err != nil {
@@ -145,27 +146,27 @@ func TestRelay_DataPlanesOfTheNextGroupGetNothingOfTheDeletedOne(t *testing.T) {
 	waits := func(id string, r *testRelay) *plane {
 		t.Helper()
 		p := newPlane(t, id, "edge", []string{r.addr()})
-		eventually(t, id+" has a response", func() bool { return p.has("first")() || p.Status().LastError != nil })
+		testwait.Until(t, id+" has a response", func() bool { return p.has("first")() || p.Status().LastError != nil })
 		if p.has("first")() {
 			t.Fatalf("%s got the deleted group's configuration", id)
 		}
 		return p
 	}
-	eventually(t, "the relays know of the new group", func() bool {
+	testwait.Until(t, "the relays know of the new group", func() bool {
 		_, at := site.groups.created("edge")
 		return at.After(before)
 	})
 	first, second := waits("at-the-region", region), waits("at-the-site", site)
-	eventually(t, "the deleted group's agent still serves its Envoy", newPlane(t, "old", "edge", []string{agent.addr()}).has("first"))
+	testwait.Until(t, "the deleted group's agent still serves its Envoy", newPlane(t, "old", "edge", []string{agent.addr()}).has("first"))
 	c.group("other", nil)
 	late := newRelay(t, "late", []string{site.addr()})
-	eventually(t, "a new relay does not wait for the empty group", func() bool { return late.Ready() == nil })
+	testwait.Until(t, "a new relay does not wait for the empty group", func() bool { return late.Ready() == nil })
 
 	// The group is listed before its first revision arrives.
 	revisions.Store(true)
 	c.service("edge", "second", 1001)
-	eventually(t, "the region serves the new group", first.has("second"))
+	testwait.Until(t, "the region serves the new group", first.has("second"))
 	third := waits("after-the-commit", site)
 	revisions.Store(false)
-	eventually(t, "the site serves it", func() bool { return second.has("second")() && third.has("second")() })
+	testwait.Until(t, "the site serves it", func() bool { return second.has("second")() && third.has("second")() })
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/test/e2e/pki"
@@ -48,7 +49,7 @@ func TestLease_OnlyForTheGroupOfTheCertificate(t *testing.T) {
 	}
 	defer conn.Close()
 	leases := musterv1.NewLeaseServiceClient(conn)
-	eventually(t, "the server counts the data plane", func() bool {
+	testwait.Until(t, "the server counts the data plane", func() bool {
 		resp, _ := leases.Lease(t.Context(), &musterv1.LeaseRequest{Group: "mine", Node: "gw", DataPlanes: 1})
 		return resp.GetDataPlanes() == 1
 	})

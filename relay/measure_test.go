@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/wire"
 )
@@ -84,7 +85,7 @@ func (f *edgeFleet) change(t testing.TB, n int, do func()) []time.Time {
 	f.came = nil
 	f.mu.Unlock()
 	do()
-	eventually(t, "every data plane has the change", func() bool {
+	testwait.Until(t, "every data plane has the change", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.came) >= n
@@ -123,7 +124,7 @@ func TestRelay_Costs(t *testing.T) {
 		links, all = append(links, l), append(all, r)
 	}
 	for _, r := range all {
-		eventually(t, "the relay has it", func() bool { return r.Ready() == nil && r.groups.versions()[0].GetRevision() == rev })
+		testwait.Until(t, "the relay has it", func() bool { return r.Ready() == nil && r.groups.versions()[0].GetRevision() == rev })
 	}
 	_, cold, _ := links[0].counts()
 	families, err := all[0].metrics.registry.Gather()
@@ -145,7 +146,7 @@ func TestRelay_Costs(t *testing.T) {
 	// One data plane of muster's own at the core: what it takes is one message.
 	probe := newLink(t, c.addr())
 	p := newPlane(t, "probe", "edge", []string{probe.addr()})
-	eventually(t, "all are there", func() bool {
+	testwait.Until(t, "all are there", func() bool {
 		return fleet.there.Load() == int64(*edges/relays*relays) && direct.there.Load() == 1 && p.at(rev)()
 	})
 	time.Sleep(500 * time.Millisecond)
@@ -164,7 +165,7 @@ func TestRelay_Costs(t *testing.T) {
 			first = direct.change(t, 1, func() { c.counterTo(i + 1) })
 		})
 		rev++
-		eventually(t, "the probe has it", p.at(rev))
+		testwait.Until(t, "the probe has it", p.at(rev))
 		time.Sleep(300 * time.Millisecond) // reports and their answers count, too
 		for _, at := range came {
 			added = append(added, at.Sub(first[0]))

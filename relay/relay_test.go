@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/manifest"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
@@ -37,7 +38,7 @@ func TestRelay_ServesWhatTheServerServes(t *testing.T) {
 	c.remove("edge", "s4")
 	rev++
 	for _, p := range []*plane{direct, one, two} {
-		eventually(t, "the data plane is at the newest revision", p.at(rev))
+		testwait.Until(t, "the data plane is at the newest revision", p.at(rev))
 		if got, want := text(p.State()), text(direct.State()); got != want {
 			t.Errorf("through a relay (-) and at the server (+):\n%s", cmp.Diff(strings.Split(got, "\n"), strings.Split(want, "\n")))
 		}
@@ -57,7 +58,7 @@ func TestRelay_ReportsDataPlanesAndRelaysBelow(t *testing.T) {
 	newPlane(t, "direct", "edge", []string{c.addr()})
 	newPlane(t, "one", "edge", []string{region.addr()})
 	two := newPlane(t, "two", "edge", []string{site.addr()})
-	eventually(t, "two has it", two.at(1))
+	testwait.Until(t, "two has it", two.at(1))
 
 	want := map[string]string{"direct": "", "one": "region", "two": "region site"}
 	synced := func(rev uint64) func() bool {
@@ -85,7 +86,7 @@ func TestRelay_ReportsDataPlanesAndRelaysBelow(t *testing.T) {
 			return true
 		}
 	}
-	eventually(t, "every data plane is seen with its way", synced(1))
+	testwait.Until(t, "every data plane is seen with its way", synced(1))
 	relays := c.planes("edge").GetRelays()
 	if len(relays) != 2 || relays[0].GetId() != "region" || relays[1].GetRelay() != "region" || relays[1].GetDataPlanes() != 1 {
 		t.Errorf("the relays are %v", relays)
@@ -97,7 +98,7 @@ func TestRelay_ReportsDataPlanesAndRelaysBelow(t *testing.T) {
 	two.mu.Unlock()
 	rev := c.service("edge", "s", 81)
 	var refused *musterv1.DataPlane
-	eventually(t, "the refusal is seen", func() bool {
+	testwait.Until(t, "the refusal is seen", func() bool {
 		for _, dp := range c.planes("edge").GetDataPlanes() {
 			if dp.GetId() == "two" && len(dp.GetRefusals()) == 1 {
 				refused = dp
@@ -143,12 +144,12 @@ func TestRelay_ReportsSoonWhileAServerWaits(t *testing.T) {
 	go func() {
 		wait <- c.srv.Admin().Wait(&musterv1.WaitRequest{Group: "edge", Revision: 1, MinDataPlanes: &many}, waitStream{ctx: ctx})
 	}()
-	eventually(t, "the lower relay hurries", site.fleet.Waiting)
+	testwait.Until(t, "the lower relay hurries", site.fleet.Waiting)
 	cancel()
 	if err := <-wait; err == nil {
 		t.Error("there are no hundred data planes")
 	}
-	eventually(t, "nobody waits any more", func() bool { return !site.fleet.Waiting() })
+	testwait.Until(t, "nobody waits any more", func() bool { return !site.fleet.Waiting() })
 }
 
 // TestRelay_ReportsDataPlanesOfARecreatedGroup deletes a group and makes another of
@@ -167,12 +168,12 @@ func TestRelay_ReportsDataPlanesOfARecreatedGroup(t *testing.T) {
 				got[0].GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED
 		}
 	}
-	eventually(t, "it is seen", synced(1))
+	testwait.Until(t, "it is seen", synced(1))
 	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "edge", Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	c.group("edge", nil)
-	eventually(t, "it is seen in the group that was made again", synced(c.service("edge", "other", 80)))
+	testwait.Until(t, "it is seen in the group that was made again", synced(c.service("edge", "other", 80)))
 }
 
 func TestRelay_DataPlanesMoveToAServerWithoutFetching(t *testing.T) {
@@ -185,20 +186,20 @@ func TestRelay_DataPlanesMoveToAServerWithoutFetching(t *testing.T) {
 	r := newRelay(t, "region", []string{c.addr()})
 	l := newLink(t, r.addr())
 	p := newPlane(t, "p", "edge", []string{l.addr()})
-	eventually(t, "it is there", p.at(10))
-	eventually(t, "it is connected", func() bool { return p.Status().Server != "" })
+	testwait.Until(t, "it is there", p.at(10))
+	testwait.Until(t, "it is connected", func() bool { return p.Status().Server != "" })
 	p.mu.Lock()
 	before := p.fetched
 	p.mu.Unlock()
 	for i, target := range []string{c.addr(), r.addr(), c.addr(), r.addr()} {
 		accepted, _, _ := l.counts()
 		l.to(target)
-		eventually(t, "it came back", func() bool {
+		testwait.Until(t, "it came back", func() bool {
 			n, _, _ := l.counts()
 			return n > accepted && p.Status().Server != ""
 		})
 		rev := c.service("edge", "s0", int32(90+i))
-		eventually(t, "the change came", p.at(rev))
+		testwait.Until(t, "the change came", p.at(rev))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,7 +218,7 @@ func TestRelay_UsesOneConnectionForAllGroups(t *testing.T) {
 	}
 	l := newLink(t, c.addr())
 	r := newRelay(t, "region", []string{l.addr()}, func(cfg *Config) { cfg.Labels = map[string]string{"env": "prod"} })
-	eventually(t, "it is ready", func() bool { return r.Ready() == nil })
+	testwait.Until(t, "it is ready", func() bool { return r.Ready() == nil })
 	var planes []*plane
 	for i := range 3 {
 		for j := range 4 {
@@ -225,7 +226,7 @@ func TestRelay_UsesOneConnectionForAllGroups(t *testing.T) {
 		}
 	}
 	for _, p := range planes {
-		eventually(t, "it has its group", p.at(1))
+		testwait.Until(t, "it has its group", p.at(1))
 	}
 	if n, _, _ := l.counts(); n != 1 {
 		t.Errorf("%d connections upstream", n)
@@ -239,7 +240,7 @@ func TestRelay_UsesOneConnectionForAllGroups(t *testing.T) {
 		t.Fatal(err)
 	}
 	late := newPlane(t, "late", "g4", []string{r.addr()})
-	eventually(t, "the relay serves the new group", late.at(1))
+	testwait.Until(t, "the relay serves the new group", late.at(1))
 }
 
 func TestRelay_ReconnectFetchesOnlyChanges(t *testing.T) {
@@ -253,7 +254,7 @@ func TestRelay_ReconnectFetchesOnlyChanges(t *testing.T) {
 	dir := t.TempDir()
 	inDir := func(cfg *Config) { cfg.DataDir = dir }
 	r := newRelay(t, "region", []string{l.addr()}, inDir)
-	eventually(t, "it is ready", func() bool { return r.Ready() == nil && r.groups.all()[0].served.Load().Revision == 200 })
+	testwait.Until(t, "it is ready", func() bool { return r.Ready() == nil && r.groups.all()[0].served.Load().Revision == 200 })
 	_, cold, _ := l.counts()
 	if err := r.run.stop(); err != nil {
 		t.Fatal(err)
@@ -264,7 +265,7 @@ func TestRelay_ReconnectFetchesOnlyChanges(t *testing.T) {
 	}
 	_, down, up := l.counts()
 	r = newRelay(t, "region", []string{l.addr()}, inDir)
-	eventually(t, "it has caught up", func() bool {
+	testwait.Until(t, "it has caught up", func() bool {
 		v := r.groups.all()
 		return len(v) == 1 && v[0].served.Load() != nil && v[0].served.Load().Revision == rev
 	})
@@ -282,7 +283,7 @@ func TestRelay_ReconnectWithoutChangesSendsNothing(t *testing.T) {
 	c.service("edge", "s", 80)
 	l := newLink(t, c.addr())
 	r := newRelay(t, "r", []string{l.addr()})
-	eventually(t, "the relay serves", func() bool { return len(r.groups.versions()) == 1 })
+	testwait.Until(t, "the relay serves", func() bool { return len(r.groups.versions()) == 1 })
 	feed, err := r.groups.hub.Subscribe("edge", nil, func() {})
 	if err != nil {
 		t.Fatal(err)
@@ -295,16 +296,16 @@ func TestRelay_ReconnectWithoutChangesSendsNothing(t *testing.T) {
 		}
 		return m.GetCounter().GetValue()
 	}
-	eventually(t, "the relay is at the newest revision", func() bool { return feed.Current().Version().Revision == 1 })
+	testwait.Until(t, "the relay is at the newest revision", func() bool { return feed.Current().Version().Revision == 1 })
 	before, updates := feed.Current(), applied()
 	l.set(true, false)
 	l.set(false, false)
-	eventually(t, "the upstream has said what there is", func() bool { return applied() > updates })
+	testwait.Until(t, "the upstream has said what there is", func() bool { return applied() > updates })
 	if feed.Current() != before {
 		t.Error("every data plane is compared with a snapshot that differs in nothing")
 	}
 	c.service("edge", "t", 80)
-	eventually(t, "what comes afterwards is served", func() bool { return feed.Current().Version().Revision == 2 })
+	testwait.Until(t, "what comes afterwards is served", func() bool { return feed.Current().Version().Revision == 2 })
 }
 
 func TestRelay_ServesDataPlanesWithoutManifestKeys(t *testing.T) {
@@ -314,7 +315,7 @@ func TestRelay_ServesDataPlanesWithoutManifestKeys(t *testing.T) {
 	c.service("edge", "s", 80)
 	r := newRelay(t, "region", []string{c.addr()})
 	p := newPlane(t, "p", "edge", []string{r.addr()}, func(cfg *dataplane.Config) { cfg.Manifest = dataplane.ManifestRequired })
-	eventually(t, "whole revisions come through a relay", p.at(1))
+	testwait.Until(t, "whole revisions come through a relay", p.at(1))
 }
 
 func TestRelay_ServesOnlySignedRevisions(t *testing.T) {
@@ -335,7 +336,7 @@ func TestRelay_ServesOnlySignedRevisions(t *testing.T) {
 	// The signature is the server's: a relay below needs no key of the relay's.
 	site := newRelay(t, "site", []string{region.addr()}, trusting(pub))
 	p := newPlane(t, "p", "edge", []string{site.addr()})
-	eventually(t, "what is signed is served through the chain", p.at(1))
+	testwait.Until(t, "what is signed is served through the chain", p.at(1))
 
 	stranger := newRelay(t, "stranger", []string{signing.addr()}, trusting(other))
 	silent := newCentre(t)
@@ -343,7 +344,7 @@ func TestRelay_ServesOnlySignedRevisions(t *testing.T) {
 	silent.service("edge", "s", 80)
 	unsigned := newRelay(t, "unsigned", []string{silent.addr()}, trusting(pub))
 	for r, want := range map[*testRelay]error{stranger: manifest.ErrSignature, unsigned: manifest.ErrUnsigned} {
-		eventually(t, "the relay says why", func() bool {
+		testwait.Until(t, "the relay says why", func() bool {
 			all := r.groups.all()
 			return len(all) == 1 && errors.Is(all[0].client.Status().LastError, want)
 		})
@@ -379,14 +380,14 @@ func TestRelay_ReportsARecoveredDataPlaneAsSynced(t *testing.T) {
 		}
 	}
 	synced := musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED
-	eventually(t, "the failure is seen", seen(musterv1.DataPlaneState_DATA_PLANE_STATE_NACKED, 0))
+	testwait.Until(t, "the failure is seen", seen(musterv1.DataPlaneState_DATA_PLANE_STATE_NACKED, 0))
 	failing.Store(false)
-	eventually(t, "it is synced", seen(synced, 3))
+	testwait.Until(t, "it is synced", seen(synced, 3))
 
 	// The next revision may bring into service what has failed.
 	failing.Store(true)
 	c.service("edge", "four", 80)
-	eventually(t, "the failure is seen", seen(musterv1.DataPlaneState_DATA_PLANE_STATE_NACKED, 0))
+	testwait.Until(t, "the failure is seen", seen(musterv1.DataPlaneState_DATA_PLANE_STATE_NACKED, 0))
 	failing.Store(false)
-	eventually(t, "it is synced", seen(synced, c.service("edge", "five", 80)))
+	testwait.Until(t, "it is synced", seen(synced, c.service("edge", "five", 80)))
 }

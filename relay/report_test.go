@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/xds"
@@ -79,7 +80,7 @@ func TestStatus_CohortsPassThroughNestedRelays(t *testing.T) {
 	}
 	for port := range int32(3) {
 		revision := c.service("edge", "s", 80+port)
-		eventually(t, "all are synced", func() bool {
+		testwait.Until(t, "all are synced", func() bool {
 			n := 0
 			for _, dp := range c.planes("edge").GetDataPlanes() {
 				if isSynced(dp) && dp.GetRevision() == revision && len(dp.GetHops()) == 2 && dp.GetHops()[1].GetRevision() == revision {

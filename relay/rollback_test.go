@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // TestRelay_LaggingRelayDoesNotUndoARollback: the link of one relay is down while
@@ -25,18 +27,18 @@ func TestRelay_LaggingRelayDoesNotUndoARollback(t *testing.T) {
 			return len(v) == 1 && v[0].GetRevision() >= revision
 		}
 	}
-	eventually(t, "both relays have the good revision", func() bool { return serves(ahead, 2)() && serves(behind, 2)() })
+	testwait.Until(t, "both relays have the good revision", func() bool { return serves(ahead, 2)() && serves(behind, 2)() })
 	p := newStockPlane(t, "envoy", false, nil, ahead.addr(), behind.addr())
-	eventually(t, "so has the data plane", func() bool { return p.at(good * time.Millisecond) })
+	testwait.Until(t, "so has the data plane", func() bool { return p.at(good * time.Millisecond) })
 
 	toAhead.set(true, false)
 	c.counterTo(bad)
-	eventually(t, "one relay has the bad revision", serves(behind, 3))
+	testwait.Until(t, "one relay has the bad revision", serves(behind, 3))
 	toBehind.set(true, false)
 	c.counterTo(good)
 	toAhead.set(false, false)
-	eventually(t, "the other has the rollback", serves(ahead, 4))
-	eventually(t, "the data plane shows it", func() bool {
+	testwait.Until(t, "the other has the rollback", serves(ahead, 4))
+	testwait.Until(t, "the data plane shows it", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for _, of := range p.held {
@@ -48,7 +50,7 @@ func TestRelay_LaggingRelayDoesNotUndoARollback(t *testing.T) {
 	})
 
 	p.move(behind.addr())
-	eventually(t, "the data plane has come to the relay that lags", func() bool { return behind.fleet.LiveHere("edge") == 1 })
+	testwait.Until(t, "the data plane has come to the relay that lags", func() bool { return behind.fleet.LiveHere("edge") == 1 })
 	time.Sleep(100 * time.Millisecond) // in which it would be given what there is
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/server/fleet"
@@ -24,7 +25,7 @@ func canary(cfg *dataplane.Config) {
 // stage starts a rollout to the canaries of the group edge, once n of them are known.
 func (c *centre) stage(n int, r *musterv1.Resource) uint64 {
 	c.t.Helper()
-	eventually(c.t, "the canaries are known", func() bool {
+	testwait.Until(c.t, "the canaries are known", func() bool {
 		return n == len(slices.DeleteFunc(c.planes("edge").GetDataPlanes(), func(p *musterv1.DataPlane) bool {
 			return p.GetLabels()["tier"] != "canary" || !p.GetStageable() || p.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_SYNCED
 		}))
@@ -56,7 +57,7 @@ func stagedService() *musterv1.Resource {
 // onSide waits until the data plane has a revision, and checks whether it has stagedService.
 func (p *plane) onSide(t *testing.T, name string, revision uint64, candidate bool) {
 	t.Helper()
-	eventually(t, name+" has the revision", p.at(revision))
+	testwait.Until(t, name+" has the revision", p.at(revision))
 	if _, has := p.State().Get(wire.ClusterType, "service/staged"); has != candidate || p.State().Candidate() != candidate {
 		t.Errorf("%s: has the staged cluster: %t; Candidate: %t; want %t", name, has, p.State().Candidate(), candidate)
 	}
@@ -91,7 +92,7 @@ func TestRollout_SidesSurviveRestartsAndTheFallbackStore(t *testing.T) {
 	direct.onSide(t, "direct", rev, true)
 	below.onSide(t, "below", rev, true)
 	other.onSide(t, "other", rev, false)
-	eventually(t, "the relay has written the revision", func() bool { return valueOf(upper.metrics.fallback.revision.WithLabelValues("edge")) == float64(rev) })
+	testwait.Until(t, "the relay has written the revision", func() bool { return valueOf(upper.metrics.fallback.revision.WithLabelValues("edge")) == float64(rev) })
 
 	addr := c.addr()
 	for _, r := range []*running{c.run, direct.run, below.run, other.run, lower.run, upper.run} {
@@ -125,7 +126,7 @@ func TestRollout_SidesSurviveRestartsAndTheFallbackStore(t *testing.T) {
 	away.set(false, false)
 	store := storeAt(t, ofGateway)
 	var kept []dataplane.KeptSnapshot
-	eventually(t, "the gateway has written", func() bool {
+	testwait.Until(t, "the gateway has written", func() bool {
 		kept, _ = store.Snapshots(t.Context(), "edge")
 		return len(kept) > 0
 	})
@@ -167,7 +168,7 @@ func TestRollout_AgentGivesPluginsTheSideOfItsDataPlane(t *testing.T) {
 		p := newPlane(t, id, "edge", []string{r.addr()}, change...)
 		return func(revision uint64, realm, not string) {
 			t.Helper()
-			eventually(t, id+" has the revision", p.at(revision))
+			testwait.Until(t, id+" has the revision", p.at(revision))
 			mu.Lock()
 			defer mu.Unlock()
 			var all []byte
@@ -208,21 +209,21 @@ func TestRollout_LaggingRelayDoesNotUndoAnAbort(t *testing.T) {
 			})
 		}
 	}
-	eventually(t, "both are connected", all(false))
+	testwait.Until(t, "both are connected", all(false))
 	resp, err := c.srv.Admin().Commit(c.as(), &musterv1.CommitRequest{
 		Group: "edge", Rollout: "100%:approve", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: stagedService()}}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "both have the candidate", all(true))
-	eventually(t, "so has the relay", func() bool { id, _ := behind.groups.hub.Side("edge", "delta"); return id == resp.GetRollout() })
+	testwait.Until(t, "both have the candidate", all(true))
+	testwait.Until(t, "so has the relay", func() bool { id, _ := behind.groups.hub.Side("edge", "delta"); return id == resp.GetRollout() })
 	toBehind.set(true, false)
 	aborted := c.abort()
-	eventually(t, "both have the stable side", all(false))
+	testwait.Until(t, "both have the stable side", all(false))
 	for _, p := range planes {
 		p.move(behind.addr())
-		eventually(t, p.id+" waits at the relay, ahead of it", func() bool {
+		testwait.Until(t, p.id+" waits at the relay, ahead of it", func() bool {
 			return slices.ContainsFunc(behind.fleet.List("edge", fleet.ListOptions{IDs: []string{p.id}}), func(dp *musterv1.DataPlane) bool { return dp.GetRevision() == aborted })
 		})
 		p.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server"
 	"github.com/musterhq/muster/server/auth"
@@ -63,7 +64,7 @@ func (c certified) identity(group, id string, life time.Duration) (config func()
 // await waits until a group's only data plane meets a condition.
 func (c certified) await(group, what string, ok func(*musterv1.DataPlane) bool) {
 	c.t.Helper()
-	eventually(c.t, group+": "+what, func() bool {
+	testwait.Until(c.t, group+": "+what, func() bool {
 		all := c.planes(group).GetDataPlanes()
 		return len(all) == 1 && ok(all[0])
 	})
@@ -133,7 +134,7 @@ func TestStatus_GatewayRenewsStopsAndIsRejected(t *testing.T) {
 
 	renew(-2 * time.Second)
 	start()
-	eventually(t, "several attempts", func() bool {
+	testwait.Until(t, "several attempts", func() bool {
 		all := c.planes("g").GetTurnedAway()
 		return len(all) == 1 && all[0].GetTimes() > 2
 	})
@@ -153,8 +154,8 @@ func TestRoute_RelayWithSameIDIsNoLoop(t *testing.T) {
 	c.service("g", "a", 80)
 	shared := newRelay(t, "edge", []string{c.addr()})
 	agent := newRelay(t, "edge", []string{shared.addr()}, func(cfg *Config) { cfg.Agent, cfg.Groups = true, []string{"g"} })
-	eventually(t, "a route through both", func() bool { return len(agent.control.Route().GetRelays()) == 2 })
-	eventually(t, "both are listed", func() bool { return len(c.planes("g").GetRelays()) == 2 })
+	testwait.Until(t, "a route through both", func() bool { return len(agent.control.Route().GetRelays()) == 2 })
+	testwait.Until(t, "both are listed", func() bool { return len(c.planes("g").GetRelays()) == 2 })
 
 	if behindOlder := (&musterv1.RelayRoute{Relays: []string{"new", "old", "edge"}, Instances: []uint64{7}}); !leadsThrough(behindOlder, "edge", 1) {
 		t.Error("a loop through an older relay is not detected")

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -65,14 +66,14 @@ func TestRelay_ServesDeletedGroupBesideOneOfItsName(t *testing.T) {
 	}
 	r := start()
 	of1 := newPlane(t, "p1", "g-1", []string{r.addr()})
-	eventually(t, "the first group is served", of1.has("old"))
+	testwait.Until(t, "the first group is served", of1.has("old"))
 	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "g-1", Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	c.groupNamed("g-2", "prod")
 	c.service("g-2", "new", 2001)
 	of2 := newPlane(t, "p2", "g-2", []string{r.addr()})
-	eventually(t, "the second group is served", of2.has("new"))
+	testwait.Until(t, "the second group is served", of2.has("new"))
 	if !of1.has("old")() || of1.has("new")() || of2.has("old")() {
 		t.Errorf("the groups are mixed up: %s and %s", text(of1.State()), text(of2.State()))
 	}
@@ -81,7 +82,7 @@ func TestRelay_ServesDeletedGroupBesideOneOfItsName(t *testing.T) {
 	}
 	r = start()
 	byName := newPlane(t, "p3", "prod", []string{r.addr()})
-	eventually(t, "after a restart the name is the second group's", byName.has("new"))
+	testwait.Until(t, "after a restart the name is the second group's", byName.has("new"))
 	if byName.has("old")() {
 		t.Errorf("a data plane of the new group has %s", text(byName.State()))
 	}
@@ -96,7 +97,7 @@ func TestRelay_RenamedGroupKeepsItsConfiguration(t *testing.T) {
 	l := newLink(t, c.addr())
 	r := newRelay(t, "r", []string{l.addr()}, func(cfg *Config) { cfg.Groups = []string{"prod"} })
 	p := newPlane(t, "p1", "g-1", []string{r.addr()})
-	eventually(t, "it is served", p.has("old"))
+	testwait.Until(t, "it is served", p.has("old"))
 	l.set(true, false)
 	if _, err := c.srv.Admin().UpdateGroup(c.as(), &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: "g-1", Name: "legacy"}}); err != nil {
 		t.Fatal(err)
@@ -107,9 +108,9 @@ func TestRelay_RenamedGroupKeepsItsConfiguration(t *testing.T) {
 	}
 	l.set(false, false)
 	other := newPlane(t, "p2", "g-2", []string{r.addr()})
-	eventually(t, "the other group is served", other.has("new"))
+	testwait.Until(t, "the other group is served", other.has("new"))
 	c.service("g-1", "more", 1002)
-	eventually(t, "the first goes on", p.has("more"))
+	testwait.Until(t, "the first goes on", p.has("more"))
 	if p.has("new")() || other.has("old")() {
 		t.Errorf("the groups are mixed up: %s and %s", text(p.State()), text(other.State()))
 	}
@@ -129,20 +130,20 @@ func TestRelay_DataPlanesFollowTheNameOfAGroup(t *testing.T) {
 	}
 	r := start()
 	p := newPlane(t, "p", "prod", []string{r.addr()})
-	eventually(t, "it is served", p.has("old"))
+	testwait.Until(t, "it is served", p.has("old"))
 	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "prod", Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	c.groupNamed("g-2", "prod")
 	c.service("g-2", "new", 2001)
-	eventually(t, "it has come to the group that has the name", p.has("new"))
+	testwait.Until(t, "it has come to the group that has the name", p.has("new"))
 	// What was taken for the deleted group meanwhile is not the other one's.
 	l.set(true, false)
 	if err := r.run.stop(); err != nil {
 		t.Fatal(err)
 	}
 	r = start()
-	eventually(t, "it serves without an upstream", func() bool { return r.Ready() == nil })
+	testwait.Until(t, "it serves without an upstream", func() bool { return r.Ready() == nil })
 	for _, g := range r.groups.all() {
 		if is := g.client.State().Manifest().GetGroup(); is != g.id {
 			t.Errorf("%s is served the configuration of %s", g.id, is)
@@ -157,7 +158,7 @@ func TestRelay_RecreatedGroupRemovesNothingBeforeItsFirstRevision(t *testing.T) 
 	c.group("edge", nil)
 	c.service("edge", "old", 1001)
 	p := newPlane(t, "p", "edge", []string{c.addr()})
-	eventually(t, "it is served", p.has("old"))
+	testwait.Until(t, "it is served", p.has("old"))
 	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "edge", Force: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -166,12 +167,12 @@ func TestRelay_RecreatedGroupRemovesNothingBeforeItsFirstRevision(t *testing.T) 
 	c.group("other", nil)
 	c.service("other", "o", 1001)
 	r := newRelay(t, "r", []string{c.addr()})
-	eventually(t, "the relay is ready", func() bool { return r.Ready() == nil })
+	testwait.Until(t, "the relay is ready", func() bool { return r.Ready() == nil })
 	time.Sleep(300 * time.Millisecond)
 	if !p.has("old")() {
 		t.Errorf("it has %q", text(p.State()))
 	}
 	c.service("edge", "new", 1001)
-	eventually(t, "it has the new group's first commit", func() bool { return p.has("new")() && !p.has("old")() })
-	eventually(t, "so has the relay", func() bool { return len(r.groups.versions()) == 2 })
+	testwait.Until(t, "it has the new group's first commit", func() bool { return p.has("new")() && !p.has("old")() })
+	testwait.Until(t, "so has the relay", func() bool { return len(r.groups.versions()) == 2 })
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/test/e2e/pki"
 )
@@ -55,17 +56,17 @@ func TestRelay_ClosesConnectionsWhenCertificatesExpire(t *testing.T) {
 			cfg.TLS = &tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{leaf.TLS}}
 		})
 	}
-	eventually(t, "the relay to serve", func() bool { return r.Ready() == nil })
+	testwait.Until(t, "the relay to serve", func() bool { return r.Ready() == nil })
 	const life = 8 * time.Second // in which a busy machine connects
 	began := time.Now()
 	lasting, brief, strange := plane("lasting", time.Hour, "g"), plane("brief", life, "g"), plane("strange", time.Hour, "other")
-	eventually(t, "both to have the revision", func() bool { return lasting.at(rev)() && brief.at(rev)() })
-	eventually(t, "the brief one to be cut off", func() bool { return brief.Status().Server == "" })
+	testwait.Until(t, "both to have the revision", func() bool { return lasting.at(rev)() && brief.at(rev)() })
+	testwait.Until(t, "the brief one to be cut off", func() bool { return brief.Status().Server == "" })
 	if took := time.Since(began); took < life-time.Second {
 		t.Errorf("it was cut off after %s already", took)
 	}
 	next := c.service("g", "b", 81)
-	eventually(t, "the other to go on", lasting.at(next))
+	testwait.Until(t, "the other to go on", lasting.at(next))
 	if brief.at(next)() {
 		t.Error("a data plane whose certificate has run out got a later revision")
 	}
@@ -89,7 +90,7 @@ func TestRelay_ClosesConnectionsWhenCertificatesExpire(t *testing.T) {
 			return trusted, nil
 		}
 	})
-	eventually(t, "the authority is read again", renewed.at(next))
+	testwait.Until(t, "the authority is read again", renewed.at(next))
 }
 
 func TestOpsPort_MetricsNeedACertificateFromElsewhere(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/test/e2e/pki"
@@ -72,7 +73,7 @@ func TestTraffic_OnlyForTheGroupOfTheCertificate(t *testing.T) {
 		_, err := collectorv1.NewMetricsServiceClient(conn).Export(t.Context(), req)
 		return err
 	}
-	eventually(t, "the relay accepts reports", func() bool { return report("mine", "gw", false) == nil && export("mine", "gw") == nil })
+	testwait.Until(t, "the relay accepts reports", func() bool { return report("mine", "gw", false) == nil && export("mine", "gw") == nil })
 	for i, err := range []error{report("other", "gw", false), report("other", "gw", true), report("mine", "gw-2", false), export("other", "gw"), export("mine", "gw-2")} {
 		if status.Code(err) != codes.PermissionDenied {
 			t.Errorf("call %d: %v", i, err)
@@ -90,7 +91,7 @@ func TestTraffic_AnAgentOutsideTheCohortDoesNotCountForIt(t *testing.T) {
 	id := c.stage(1, stagedService())
 	client := musterv1.NewTrafficServiceClient(dialWithCertificate(t, c, "edge"))
 	one := []*musterv1.RouteTraffic{{Requests: 1}}
-	eventually(t, "the leader has a report", func() bool {
+	testwait.Until(t, "the leader has a report", func() bool {
 		_, _ = client.ReportTraffic(t.Context(), &musterv1.ReportTrafficRequest{
 			Node: "gw", Relay: true, Traffic: &musterv1.RolloutTraffic{Group: "edge", Id: id, Cohort: one, Rest: one},
 		})

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server"
 )
 
@@ -50,10 +51,10 @@ func TestRelay_SubscribesToNewConfiguredGroupsOfAGenericUpstream(t *testing.T) {
 		return newRelay(t, "r", []string{f.addr}, func(cfg *Config) { cfg.DataDir, cfg.Groups = dir, groups })
 	}
 	r := start("edge")
-	eventually(t, "it is certain what the upstream is", func() bool { l, err := readList(dir); return err == nil && l.Foreign })
+	testwait.Until(t, "it is certain what the upstream is", func() bool { l, err := readList(dir); return err == nil && l.Foreign })
 	r.stop(t)
 	r = start("edge", "new")
-	eventually(t, "it follows both groups", func() bool { return len(r.groups.all()) == 2 })
+	testwait.Until(t, "it follows both groups", func() bool { return len(r.groups.all()) == 2 })
 }
 
 // unimplemented is an upstream that knows no method: gRPC takes a load balancer that
@@ -91,19 +92,19 @@ func TestRelay_SwitchesFromAGenericToAMusterUpstream(t *testing.T) {
 				})
 			}
 			r := start()
-			eventually(t, "the relay takes the upstream for another control plane", r.groups.isGeneric)
+			testwait.Until(t, "the relay takes the upstream for another control plane", r.groups.isGeneric)
 			p := newPlane(t, "p", "edge", []string{r.addr()})
 			l.to(c.addr())
-			eventually(t, "the relay knows better", func() bool { return slices.Equal(r.carries(), []string{"g-1"}) })
-			eventually(t, "the data plane is served", p.has("s"))
+			testwait.Until(t, "the relay knows better", func() bool { return slices.Equal(r.carries(), []string{"g-1"}) })
+			testwait.Until(t, "the data plane is served", p.has("s"))
 			revision := c.service("g-1", "t", 80)
-			eventually(t, "it gets whole revisions", p.at(revision))
+			testwait.Until(t, "it gets whole revisions", p.at(revision))
 
 			// So it is after a restart without an upstream.
 			r.stop(t)
 			l.set(true, false)
 			r = start()
-			eventually(t, "the relay serves from its disk", func() bool { return slices.Equal(r.carries(), []string{"g-1"}) })
+			testwait.Until(t, "the relay serves from its disk", func() bool { return slices.Equal(r.carries(), []string{"g-1"}) })
 			if r.groups.isGeneric() {
 				t.Error("it takes the upstream for another control plane again")
 			}

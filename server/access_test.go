@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -30,7 +31,7 @@ func TestAPIKeys_WorkAtEveryServerAndWhileCutOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, n := range c.nodes {
-		eventually(t, "the server knows the key", func() bool {
+		testwait.Until(t, "the server knows the key", func() bool {
 			resp, err := n.admin.ListGroups(n.as("shop-key"), &musterv1.ListGroupsRequest{Stale: true})
 			return err == nil && len(resp.GetGroups()) == 1
 		})

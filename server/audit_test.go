@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/auth"
@@ -118,7 +119,7 @@ func TestServer_AuditSummarizesOnlyAManagersEndpoints(t *testing.T) {
 	commit("", serviceOf("a", 6), serviceOf("a", 7))
 
 	var revisions []uint64
-	eventually(t, "the record of the last commit", func() bool {
+	testwait.Until(t, "the record of the last commit", func() bool {
 		resp, err := musterv1.NewAccessServiceClient(n.conn).ListAuditRecords(n.ctx(), &musterv1.ListAuditRecordsRequest{})
 		if err != nil {
 			t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/join"
 )
 
@@ -26,7 +27,7 @@ func TestServer_TakesItsAuthorityFromFiles(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.Insecure, cfg.AuthorityCertFile, cfg.AuthorityKeyFile = false, file, file
 	n := start(t, cfg)
-	eventually(t, "the cluster has that authority", func() bool {
+	testwait.Until(t, "the cluster has that authority", func() bool {
 		return bytes.Equal(n.srv.State().Authority().GetCertificate(), kept.GetCertificate())
 	})
 

@@ -3,6 +3,7 @@ package server
 import (
 	"testing"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/raftstore/state"
 )
 
@@ -11,7 +12,7 @@ func TestBackupSeries_DiffersForWhatMustNotReplaceABackup(t *testing.T) {
 	n := startTrio(t).nodes[0]
 	with := func(group string) *state.State {
 		n.group(group)
-		eventually(t, "the server has the group", func() bool { _, ok := n.srv.store.State().Group(group); return ok })
+		testwait.Until(t, "the server has the group", func() bool { _, ok := n.srv.store.State().Group(group); return ok })
 		return n.srv.store.State()
 	}
 	empty, st := n.srv.store.State(), with("shop")

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -26,14 +27,14 @@ func TestBehind_StuckPublisherSendsDataPlanesElsewhere(t *testing.T) {
 	n := c.followers()[0]
 	dp := n.returningDataPlane("dp", "g", rev)
 	stuck.Store(n.srv)
-	eventually(t, "it is not ready", func() bool { return n.srv.Ready() != nil && n.srv.route().GetBehind() })
-	eventually(t, "its status says why", func() bool {
+	testwait.Until(t, "it is not ready", func() bool { return n.srv.Ready() != nil && n.srv.route().GetBehind() })
+	testwait.Until(t, "its status says why", func() bool {
 		st, err := n.ops.GetClusterStatus(n.ctx(), &musterv1.GetClusterStatusRequest{})
 		return err == nil && !st.GetReady() && strings.Contains(st.GetNotReadyReason(), "not published")
 	})
-	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
+	testwait.Until(t, "the stream ends", func() bool { return dp.ended() != nil })
 	// A data plane that has no other server is still served.
-	eventually(t, "a data plane is served", func() bool { return n.srv.serves() == nil })
+	testwait.Until(t, "a data plane is served", func() bool { return n.srv.serves() == nil })
 	stuck.Store(nil)
-	eventually(t, "it is ready again", func() bool { return n.srv.Ready() == nil })
+	testwait.Until(t, "it is ready again", func() bool { return n.srv.Ready() == nil })
 }

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/internal/rotation"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -40,7 +41,7 @@ func TestRotateAuthority_RetryStartsNoSecondRotation(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.Insecure = false
 	n := start(t, cfg)
-	eventually(t, "the cluster has a CA", func() bool { return n.srv.State().Authority() != nil })
+	testwait.Until(t, "the cluster has a CA", func() bool { return n.srv.State().Authority() != nil })
 	_, authorities := join.Files(filepath.Join(cfg.DataDir, "tls"))
 	creds, err := credentials.NewClientTLSFromFile(authorities, "")
 	if err != nil {
@@ -175,7 +176,7 @@ func TestServer_ServesItsOwnCertificateUnsaved(t *testing.T) {
 	s := start(t, cfg).srv
 	obstruct(t, filepath.Join(cfg.DataDir, "tls"))
 	saved := s.own.served.Load().Expires()
-	eventually(t, "both ports have a new certificate", func() bool { return s.adminTLS.Expires().After(saved) && s.xdsTLS.Expires().After(saved) })
+	testwait.Until(t, "both ports have a new certificate", func() bool { return s.adminTLS.Expires().After(saved) && s.xdsTLS.Expires().After(saved) })
 }
 
 func TestServer_ServesTheKeepersCertificateUnsaved(t *testing.T) {
@@ -232,7 +233,7 @@ func TestServer_RaftPortUsesAnUnsavedCertificate(t *testing.T) {
 	s := start(t, cfg).srv
 	obstruct(t, filepath.Join(cfg.DataDir, "tls"))
 	saved := s.own.served.Load().Expires()
-	eventually(t, "the raft port has a new certificate", func() bool { return s.store.CertificateExpiry().After(saved) })
+	testwait.Until(t, "the raft port has a new certificate", func() bool { return s.store.CertificateExpiry().After(saved) })
 }
 
 func TestOwnCertificate_ReplacesALostOneFromTheLog(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
@@ -60,7 +61,7 @@ func TestServer_DataPlanesConvergeUnderChurn(t *testing.T) {
 		g, _ := n.srv.State().Group(name)
 		for j := range dps[i] {
 			id := fmt.Sprintf("dp-%d", j)
-			eventually(t, fmt.Sprintf("%s of %s is synced at %d", id, name, g.Revision()), func() bool {
+			testwait.Until(t, fmt.Sprintf("%s of %s is synced at %d", id, name, g.Revision()), func() bool {
 				if err := dps[i][j].ended(); err != nil {
 					// The group was not published yet, or an older stream of the data plane
 					// ended late.

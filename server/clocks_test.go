@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -22,7 +23,7 @@ func TestFleet_OfflineRelaysCountInAGroupCreatedAfterAFastToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.group("edge")
-	eventually(t, "the group is published", func() bool { return n.srv.published(n.srv.store.State()) })
+	testwait.Until(t, "the group is published", func() bool { return n.srv.published(n.srv.store.State()) })
 	groups := []*musterv1.RelayedVersion{{Group: "edge"}}
 	n.srv.fleet.Import(&musterv1.RememberedFleet{Relays: []*musterv1.RelayState{
 		{Id: "of an earlier group", LastSeen: timestamppb.New(before), Groups: groups},

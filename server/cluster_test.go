@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	testports "github.com/musterhq/muster/test/e2e/ports"
@@ -61,7 +62,7 @@ func (c *trio) raftAddr(i int) string {
 // votes waits until so many servers have a vote.
 func (c *trio) votes(n int) {
 	c.t.Helper()
-	eventually(c.t, fmt.Sprintf("%d servers have a vote", n), func() bool {
+	testwait.Until(c.t, fmt.Sprintf("%d servers have a vote", n), func() bool {
 		st, err := c.nodes[c.leader()].ops.GetClusterStatus(c.nodes[0].ctx(), &musterv1.GetClusterStatusRequest{})
 		return err == nil && int(st.GetVoters()) == n
 	})
@@ -71,7 +72,7 @@ func (c *trio) votes(n int) {
 func (c *trio) leader() int {
 	c.t.Helper()
 	at := -1
-	eventually(c.t, "there is a leader", func() bool {
+	testwait.Until(c.t, "there is a leader", func() bool {
 		at = slices.IndexFunc(c.nodes, func(n *node) bool { return n != nil && n.srv.Status().IsLeader })
 		return at >= 0
 	})
@@ -115,7 +116,7 @@ func TestCluster_EveryServerServesAndListsDataPlanes(t *testing.T) {
 	c := startTrio(t)
 	c.nodes[0].group("g")
 	for i, n := range c.nodes {
-		eventually(t, "the group is there", func() bool { _, ok := n.srv.State().Group("g"); return ok })
+		testwait.Until(t, "the group is there", func() bool { _, ok := n.srv.State().Group("g"); return ok })
 		n.dataPlane(fmt.Sprintf("dp-%d", i), "g")
 	}
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()
@@ -147,7 +148,7 @@ func TestCluster_EveryServerServesAndListsDataPlanes(t *testing.T) {
 	}
 	// A group with data planes on another server only is in use, too.
 	var peers *musterv1.ListPeersResponse
-	eventually(t, "the three servers are listed as reachable", func() bool {
+	testwait.Until(t, "the three servers are listed as reachable", func() bool {
 		peers, _ = c.nodes[1].ops.ListPeers(c.nodes[1].ctx(), &musterv1.ListPeersRequest{})
 		return len(peers.GetPeers()) == 3 && !slices.ContainsFunc(peers.GetPeers(), func(p *musterv1.Peer) bool { return !p.GetReachable() })
 	})
@@ -185,13 +186,13 @@ func TestCluster_StoppedLeaderHandsOver(t *testing.T) {
 			wrote.Add(1)
 		}
 	})
-	eventually(t, "some writes", func() bool { return wrote.Load() > 20 })
+	testwait.Until(t, "some writes", func() bool { return wrote.Load() > 20 })
 	if err := c.nodes[leader].stop(); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes[leader] = nil
 	before := wrote.Load()
-	eventually(t, "writes go on", func() bool { return wrote.Load() > before+20 })
+	testwait.Until(t, "writes go on", func() bool { return wrote.Load() > before+20 })
 	cancel()
 	wg.Wait()
 	if failed != nil {
@@ -330,7 +331,7 @@ func TestCluster_IsolatedServerServesNoOldState(t *testing.T) {
 	c := startTrio(t)
 	c.nodes[0].group("g")
 	rev := c.nodes[0].commit("g", put(serviceOf("pay", 8080))).GetRevision()
-	eventually(t, "every server has the revision", func() bool {
+	testwait.Until(t, "every server has the revision", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool {
 			g, ok := n.srv.State().Group("g")
 			return !ok || g.Revision() != rev
@@ -344,12 +345,12 @@ func TestCluster_IsolatedServerServesNoOldState(t *testing.T) {
 	cfg := c.cfgs[1]
 	cfg.Join = nil
 	n := startUnready(t, cfg)
-	eventually(t, "what it has on disk is read", func() bool {
+	testwait.Until(t, "what it has on disk is read", func() bool {
 		_, err := n.admin.GetServerInfo(n.ctx(), &musterv1.GetServerInfoRequest{})
 		return err == nil
 	})
 	dp := n.dataPlane("dp", "g")
-	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
+	testwait.Until(t, "the stream ends", func() bool { return dp.ended() != nil })
 	if status.Code(dp.ended()) != codes.Unavailable || dp.responses != 0 {
 		t.Fatalf("%d responses, then %v; want UNAVAILABLE alone", dp.responses, dp.ended())
 	}

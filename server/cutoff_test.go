@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -25,7 +26,7 @@ func TestCutOff_SendsDataPlanesElsewhere(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
+	testwait.Until(t, "the stream ends", func() bool { return dp.ended() != nil })
 	if err := dp.ended(); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "cut off from its cluster") {
 		t.Errorf("it ended with %v", err)
 	}
@@ -40,7 +41,7 @@ func TestCutOff_SendsDataPlanesElsewhere(t *testing.T) {
 func (n *node) returningDataPlane(id, group string, revision uint64) *adsClient {
 	n.t.Helper()
 	dp := n.dataPlane(id, group)
-	eventually(n.t, "a data plane that returns is served", func() bool {
+	testwait.Until(n.t, "a data plane that returns is served", func() bool {
 		if dp.ended() != nil {
 			dp = n.dataPlane(id, group)
 		}
@@ -63,10 +64,10 @@ func TestCutOff_RemovedServerServesNobody(t *testing.T) {
 	if _, err := c.nodes[leader].ops.RemovePeer(n.ctx(), &musterv1.RemovePeerRequest{Id: c.cfgs[gone].ServerID}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it knows", func() bool { return errors.Is(n.srv.serves(), errRemoved) && n.srv.Ready() != nil })
-	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
+	testwait.Until(t, "it knows", func() bool { return errors.Is(n.srv.serves(), errRemoved) && n.srv.Ready() != nil })
+	testwait.Until(t, "the stream ends", func() bool { return dp.ended() != nil })
 	again := n.dataPlane("dp", "g")
-	eventually(t, "the next stream ends", func() bool { return again.ended() != nil })
+	testwait.Until(t, "the next stream ends", func() bool { return again.ended() != nil })
 	if err := again.ended(); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "removed") || again.responses > 0 {
 		t.Errorf("%d responses and %v", again.responses, err)
 	}

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestCluster_EveryServerTellsRelaysOfGRPCClients(t *testing.T) {
@@ -15,7 +17,7 @@ func TestCluster_EveryServerTellsRelaysOfGRPCClients(t *testing.T) {
 	first.dataPlane("gateway", "plain")
 	first.dataPlane("client", "mesh", func(_ *adsClient, n *corev3.Node) { n.UserAgentName = "gRPC Go" })
 	for _, n := range c.nodes {
-		eventually(t, "only the group with a gRPC client is listed with one", func() bool {
+		testwait.Until(t, "only the group with a gRPC client is listed with one", func() bool {
 			groups, _ := servedGroups{n.srv}.Groups()
 			listed := map[string]bool{}
 			for _, g := range groups {

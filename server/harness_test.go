@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/musterhq/muster/internal/testseed"
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 )
@@ -65,7 +66,7 @@ func (w testWriter) Write(b []byte) (int, error) {
 func start(t *testing.T, cfg Config) *node {
 	t.Helper()
 	n := startUnready(t, cfg)
-	eventually(t, "the server is ready", func() bool { return n.srv.Ready() == nil })
+	testwait.Until(t, "the server is ready", func() bool { return n.srv.Ready() == nil })
 	return n
 }
 
@@ -147,15 +148,6 @@ func serviceOf(id string, port int32) *musterv1.Resource {
 
 func routeOf(id, service string, uris ...string) *musterv1.Resource {
 	return &musterv1.Resource{Kind: &musterv1.Resource_Route{Route: &musterv1.Route{Id: id, Name: id, ServiceId: service, Uris: uris}}}
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
 }
 
 // get fetches a path over HTTP/1.1.

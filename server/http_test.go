@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/internal/httpapi"
@@ -214,7 +215,7 @@ func TestHTTP_AuditHasTheAddressOfTheConnection(t *testing.T) {
 		get(t, w.client, w.base+c[1], "X-API-KEY", c[0], httpapi.AddressKey, forged, "X-Forwarded-For", forged) //nolint:bodyclose // get closes it
 	}
 	var got []string
-	eventually(t, "the audit has four sign-ins", func() bool {
+	testwait.Until(t, "the audit has four sign-ins", func() bool {
 		resp, err := musterv1.NewAccessServiceClient(w.conn).ListAuditRecords(
 			metadata.AppendToOutgoingContext(w.ctx(), httpapi.AddressKey, forged), &musterv1.ListAuditRecordsRequest{Actions: []string{auth.ActionSignIn}})
 		got = nil

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	testports "github.com/musterhq/muster/test/e2e/ports"
@@ -211,7 +212,7 @@ func TestMTLS_Cluster(t *testing.T) {
 	}
 	nodes[2].group("g")
 	nodes[1].commit("g", put(serviceOf("pay", 8080)))
-	eventually(t, "all have a vote", func() bool {
+	testwait.Until(t, "all have a vote", func() bool {
 		st, err := nodes[0].srv.store.Status()
 		return err == nil && st.Voters == 3
 	})

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/atrest"
 )
@@ -67,15 +68,15 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 	if _, err := n.admin.Commit(n.ctx(), req); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the data plane has the secret", func() bool { return strings.Contains(dp.text(), "canary-blue") })
+	testwait.Until(t, "the data plane has the secret", func() bool { return strings.Contains(dp.text(), "canary-blue") })
 
 	write("token", "canary-green\n")
 	if err := n.srv.admin.RefreshSecrets(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the data plane has the new secret", func() bool { return strings.Contains(dp.text(), "canary-green") })
+	testwait.Until(t, "the data plane has the new secret", func() bool { return strings.Contains(dp.text(), "canary-green") })
 
-	eventually(t, "there is an audit record of it", func() bool {
+	testwait.Until(t, "there is an audit record of it", func() bool {
 		resp, err := musterv1.NewAccessServiceClient(n.conn).ListAuditRecords(n.ctx(), &musterv1.ListAuditRecordsRequest{Authors: []string{"muster"}})
 		return err == nil && len(resp.GetRecords()) == 1 && resp.GetRecords()[0].GetDetail() == "new secrets: $secret://files/1/token"
 	})
@@ -123,7 +124,7 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || !strings.Contains(err.Error(), "$secret://files/1/token") || !failing("secret") {
 		t.Errorf("a deleted secret is not reported: %v", err)
 	}
-	eventually(t, "the data plane loses the secret", func() bool { return !strings.Contains(dp.text(), "canary-green") })
+	testwait.Until(t, "the data plane loses the secret", func() bool { return !strings.Contains(dp.text(), "canary-green") })
 	n.commit("g", put(serviceOf("other", 8080)))
 	write("net", "10.77.0.0/16") // of the closed route
 	if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || strings.Contains(err.Error(), "files/1/net") {
@@ -133,7 +134,7 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 	if err := n.srv.admin.RefreshSecrets(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the data plane has the restored secret", func() bool { return strings.Contains(dp.text(), "canary-again") })
+	testwait.Until(t, "the data plane has the restored secret", func() bool { return strings.Contains(dp.text(), "canary-again") })
 
 	if err := filepath.WalkDir(cfg.DataDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -177,7 +178,7 @@ func TestServer_MasksSecretAddressesOfDependencies(t *testing.T) {
 	n.dataPlane("dp-1", "g", func(c *adsClient, _ *corev3.Node) { // so that Wait lists it
 		c.refuse = func(string, *discoveryv3.Resource) string { return "no" }
 	})
-	eventually(t, "the data plane is connected", func() bool { return n.srv.fleet.Live("g") == 1 })
+	testwait.Until(t, "the data plane is connected", func() bool { return n.srv.fleet.Live("g") == 1 })
 	fleet := musterv1.NewFleetServiceClient(n.conn)
 
 	for _, tt := range []struct{ address, cause, want string }{

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
 	testports "github.com/musterhq/muster/test/e2e/ports"
@@ -75,7 +76,7 @@ func TestOpsPort_NeedsNoKey(t *testing.T) {
 	n.group("g")
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
-	eventually(t, "the group's revision is exported", func() bool {
+	testwait.Until(t, "the group's revision is exported", func() bool {
 		body, err := io.ReadAll(get(t, client, "http://"+n.srv.OpsAddr().String()+"/metrics").Body)
 		for _, want := range []string{
 			`muster_group_revision{group="g"} 0`, "muster_store_leader 1", "muster_store_ready 1",
@@ -93,7 +94,7 @@ func TestOpsPort_NeedsNoKey(t *testing.T) {
 func TestAdminPort_HealthNeedsNoKeyReflectionDoes(t *testing.T) {
 	t.Parallel()
 	n := start(t, testConfig(t))
-	eventually(t, "the health service serves", func() bool {
+	testwait.Until(t, "the health service serves", func() bool {
 		resp, err := grpc_health_v1.NewHealthClient(n.conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 		return err == nil && resp.GetStatus() == grpc_health_v1.HealthCheckResponse_SERVING
 	})

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	testports "github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
@@ -42,7 +43,7 @@ func (n *node) list(group string) []*musterv1.DataPlane {
 func (n *node) until(group, id string, state musterv1.DataPlaneState, revision uint64) *musterv1.DataPlane {
 	n.t.Helper()
 	var found *musterv1.DataPlane
-	eventually(n.t, fmt.Sprintf("%s of %s is %s at %d", id, group, state, revision), func() bool {
+	testwait.Until(n.t, fmt.Sprintf("%s of %s is %s at %d", id, group, state, revision), func() bool {
 		for _, p := range n.list(group) {
 			if p.GetId() == id && p.GetState() == state && p.GetRevision() == revision {
 				found = p
@@ -223,7 +224,7 @@ func TestServer_RefusesUnknownGroup(t *testing.T) {
 	t.Parallel()
 	n := start(t, testConfig(t))
 	dp := n.dataPlane("dp", "nope")
-	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
+	testwait.Until(t, "the stream ends", func() bool { return dp.ended() != nil })
 	if err := dp.ended(); status.Code(err) != codes.NotFound {
 		t.Fatalf("err = %v, want NOT_FOUND", err)
 	}
@@ -246,7 +247,7 @@ func TestServer_DeletedGroupEndsStreams(t *testing.T) {
 	if _, err := n.admin.DeleteGroup(n.ctx(), &musterv1.DeleteGroupRequest{Group: "g", Force: true}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
+	testwait.Until(t, "the stream ends", func() bool { return dp.ended() != nil })
 	if stays.ended() != nil {
 		t.Fatal("another group's stream ended")
 	}
@@ -282,7 +283,7 @@ func TestServer_RestartResendsNothing(t *testing.T) {
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the stream ends", func() bool { return dp.ended() != nil })
+	testwait.Until(t, "the stream ends", func() bool { return dp.ended() != nil })
 	if code := status.Code(dp.ended()); code != codes.Unavailable {
 		t.Errorf("the stream ended with %v, want UNAVAILABLE", dp.ended())
 	}

@@ -27,6 +27,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestApply_UnsupportedFieldsAreRefusedByName(t *testing.T) {
@@ -213,7 +214,7 @@ func TestApply_RequestsInFlightSurvive(t *testing.T) {
 	for i := range answers {
 		requests.Go(func() { answers[i], errs[i] = l.try("GET", "/") })
 	}
-	eventually(t, "the requests are at the upstream", func() bool { return waiting.Load() == 4 })
+	testwait.Until(t, "the requests are at the upstream", func() bool { return waiting.Load() == 4 })
 	other := clusterOf("c", policy(clusterv3.Cluster_LEAST_REQUEST), options(`{"commonHttpProtocolOptions":{"idleTimeout":"5s"}}`))
 	l.apply(assignmentOf("c"))
 	l.apply(res("c", other))

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // plainADS is an upstream that is not muster: it answers each first request of a
@@ -89,7 +90,7 @@ func TestApply_RefusedVirtualHostKeepsItsCluster(t *testing.T) {
 		[]named{res("http", httpListener()), res("muster", routeConfiguration()), catchAll(to("/", "kept"))})
 	addr, stopADS := serveADS(t, &plainADS{resources: resources})
 	g, _ := runGateway(t, "", addr)
-	eventually(t, "all is in service", func() bool { return g.Client().State().Len(dataplane.VirtualHostType) == 1 })
+	testwait.Until(t, "all is in service", func() bool { return g.Client().State().Len(dataplane.VirtualHostType) == 1 })
 	stopADS()
 
 	changes := []named{catchAll(`{"match":{"prefix":"/"}}`)}
@@ -137,7 +138,7 @@ func runGateway(t *testing.T, cacheDir string, servers ...string) (g *Gateway, s
 		running.Wait()
 	})
 	t.Cleanup(stop)
-	eventually(t, "the status listener is bound", func() bool { return g.Addr("status") != nil })
+	testwait.Until(t, "the status listener is bound", func() bool { return g.Addr("status") != nil })
 	return g, stop
 }
 
@@ -164,7 +165,7 @@ func TestGateway_OutlivesItsControlPlane(t *testing.T) {
 	addr, stopADS := serveADS(t, ads)
 
 	g, stop := runGateway(t, dir, addr)
-	eventually(t, "ready", func() bool { code, _ := statusOf(t, g, "/status/ready"); return code == 200 })
+	testwait.Until(t, "ready", func() bool { code, _ := statusOf(t, g, "/status/ready"); return code == 200 })
 	l := &lab{T: t, gw: g}
 	serves := func() bool {
 		if g.Addr("http") == nil {
@@ -174,22 +175,22 @@ func TestGateway_OutlivesItsControlPlane(t *testing.T) {
 		a, err := l.try("GET", "/x")
 		return err == nil && a.status == 200
 	}
-	eventually(t, "it serves", serves)
-	eventually(t, "the refusal reaches the control plane", func() bool {
+	testwait.Until(t, "it serves", serves)
+	testwait.Until(t, "the refusal reaches the control plane", func() bool {
 		n := ads.refusals()
 		return len(n) > 0 && n[0] == `Cluster "bad": lb_policy MAGLEV is not supported`
 	})
 	// The client reconnects once, when the control plane turns out not to be muster.
-	eventually(t, "the status shows the connection and the refusal", func() bool {
+	testwait.Until(t, "the status shows the connection and the refusal", func() bool {
 		code, s := statusOf(t, g, "/status")
 		return code == 200 && s.Status == "ok" && s.Connected && s.Server == addr && s.Group == "g" && s.Refused == 1
 	})
-	eventually(t, "the configuration is on disk", func() bool {
+	testwait.Until(t, "the configuration is on disk", func() bool {
 		kept, err := os.ReadDir(dir)
 		return err == nil && len(kept) > 0
 	})
 	stopADS()
-	eventually(t, "the loss is noticed", func() bool { _, s := statusOf(t, g, "/status"); return !s.Connected })
+	testwait.Until(t, "the loss is noticed", func() bool { _, s := statusOf(t, g, "/status"); return !s.Connected })
 	if !serves() {
 		t.Error("it does not serve without the control plane")
 	}
@@ -203,9 +204,9 @@ func TestGateway_OutlivesItsControlPlane(t *testing.T) {
 	defer deaf.Close()
 	g, _ = runGateway(t, dir, deaf.Addr().String())
 	l.gw = g
-	eventually(t, "it serves from disk", serves)
+	testwait.Until(t, "it serves from disk", serves)
 	// It serves a moment before it says so.
-	eventually(t, "it is ready", func() bool { code, s := statusOf(t, g, "/status/ready"); return code == 200 && s.Status == "ok" })
+	testwait.Until(t, "it is ready", func() bool { code, s := statusOf(t, g, "/status/ready"); return code == 200 && s.Status == "ok" })
 	if _, s := statusOf(t, g, "/status"); !s.Cached || s.Connected {
 		t.Errorf("status: %+v", s)
 	}
@@ -233,7 +234,7 @@ func TestStatus_NotReadyWithoutListenerOrRoutes(t *testing.T) {
 	} {
 		addr, _ := serveADS(t, &plainADS{resources: resources})
 		g, _ := runGateway(t, "", addr)
-		eventually(t, "it reports "+want, func() bool {
+		testwait.Until(t, "it reports "+want, func() bool {
 			code, s := statusOf(t, g, "/status/ready")
 			return code == 503 && strings.Contains(s.Error, want)
 		})

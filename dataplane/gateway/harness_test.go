@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"io"
 	"log"
@@ -464,20 +463,6 @@ func lbEndpoint(addr string, weight uint32) *endpointv3.LbEndpoint {
 		e.LoadBalancingWeight = wrapperspb.UInt32(weight)
 	}
 	return e
-}
-
-// eventually waits until a condition holds.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for !cond() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("never happened: %s", what)
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
 }
 
 type (

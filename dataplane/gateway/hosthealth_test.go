@@ -12,6 +12,8 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestHealth_RemovedCheckIsForgotten(t *testing.T) {
@@ -20,7 +22,7 @@ func TestHealth_RemovedCheckIsForgotten(t *testing.T) {
 	sick.Store(true)
 	l := newLab(t, res("c", clusterOf("c", settings(`{`+sickCheck+`}`))),
 		weighted("c", []*endpointv3.LbEndpoint{checkedAt(u[0], probeServer(t, sick)), lbEndpoint(u[1], 0)}), catchAll(to("/", "c")))
-	eventually(t, "the sick one is left alone", func() bool { return l.shares(4, "/")["a"] == 0 })
+	testwait.Until(t, "the sick one is left alone", func() bool { return l.shares(4, "/")["a"] == 0 })
 	l.apply(res("c", clusterOf("c")))
 	if got := l.shares(4, "/"); got["a"] != 2 {
 		t.Errorf("without the check: %v", got)
@@ -49,7 +51,7 @@ func TestOutlier_EjectionEndsAfterClusterChange(t *testing.T) {
 		t.Errorf("right after another change: %v", got)
 	}
 	elapsed.Add(int64(time.Second))
-	eventually(t, "it is back", func() bool { return len(l.shares(4, "/")) == 2 })
+	testwait.Until(t, "it is back", func() bool { return len(l.shares(4, "/")) == 2 })
 	eject()
 	l.apply(res("c", clusterOf("c")))
 	if got := l.shares(4, "/"); len(got) != 2 {
@@ -68,7 +70,7 @@ func TestHealth_NewHostWaitsForItsFirstCheck(t *testing.T) {
 		t.Errorf("before the check: %v", got)
 	}
 	close(release)
-	eventually(t, "it is used", func() bool { return l.shares(4, "/")["a"] == 2 })
+	testwait.Until(t, "it is used", func() bool { return l.shares(4, "/")["a"] == 2 })
 }
 
 // A priority with a few sick hosts keeps all of its requests as long as the factor

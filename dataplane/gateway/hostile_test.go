@@ -19,6 +19,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 // rawConn is a connection to the listener `http` that a test writes to by hand.
@@ -255,7 +256,7 @@ func TestRelay_ClientThatReadsNothingIsDisconnected(t *testing.T) {
 		t.Fatal(resp, err)
 	}
 	h := l.hostOf("c", endless.URL)
-	eventually(t, "the request ends", func() bool { return h.requests.Load() == 0 })
+	testwait.Until(t, "the request ends", func() bool { return h.requests.Load() == 0 })
 }
 
 // hostOf returns the state of an endpoint.
@@ -300,9 +301,9 @@ func TestOutlier_LostClientsDoNotCount(t *testing.T) {
 	for range 10 {
 		w := l.dial()
 		w.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 50\r\n\r\nhello")
-		eventually(t, "the request is on its way", func() bool { return h.requests.Load() == 1 })
+		testwait.Until(t, "the request is on its way", func() bool { return h.requests.Load() == 1 })
 		_ = w.Conn.Close()
-		eventually(t, "the request ends", func() bool { return h.requests.Load() == 0 })
+		testwait.Until(t, "the request ends", func() bool { return h.requests.Load() == 0 })
 	}
 	if h.ejected.Load() {
 		t.Error("the endpoint was ejected for it")
@@ -506,7 +507,7 @@ func TestReplay_KeepsWhatAClosedReaderRead(t *testing.T) {
 		}
 	}
 	// The reader is closed while it waits, as the HTTP/2 transport does it.
-	eventually(t, "it waits", func() bool {
+	testwait.Until(t, "it waits", func() bool {
 		if body.reading.TryLock() {
 			body.reading.Unlock()
 			return false

@@ -12,6 +12,8 @@ import (
 	jwtv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/jwt_authn/v3"
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestRemoteKeys_OverTime(t *testing.T) {
@@ -55,7 +57,7 @@ func TestRemoteKeys_OverTime(t *testing.T) {
 		if err := filter.providers["p"].admit(x); (err == nil) != admitted {
 			t.Fatalf("%s: %v", what, err)
 		}
-		eventually(t, what, func() bool { return fetches.Load() == fetched })
+		testwait.Until(t, what, func() bool { return fetches.Load() == fetched })
 	}
 
 	published.Store("a")

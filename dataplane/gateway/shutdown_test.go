@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestRun_FailsReadinessUntilTheLastRequestHasEnded(t *testing.T) {
@@ -40,9 +41,9 @@ func TestRun_FailsReadinessUntilTheLastRequestHasEnded(t *testing.T) {
 			t.Errorf("run: %v", err)
 		}
 	})
-	eventually(t, "ready", func() bool { return g.Addr("status") != nil && g.notReady() == "" })
+	testwait.Until(t, "ready", func() bool { return g.Addr("status") != nil && g.notReady() == "" })
 	l := &lab{T: t, gw: g, base: "http://" + g.Addr("http").String()}
-	eventually(t, "it serves", func() bool { a, err := l.try("GET", "/"); return err == nil && a.status == http.StatusOK })
+	testwait.Until(t, "it serves", func() bool { a, err := l.try("GET", "/"); return err == nil && a.status == http.StatusOK })
 	running.Go(func() {
 		resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(l.base + "/hold")
 		if err != nil {
@@ -56,7 +57,7 @@ func TestRun_FailsReadinessUntilTheLastRequestHasEnded(t *testing.T) {
 	})
 	<-held
 	stop()
-	eventually(t, "the listener is closed", func() bool { return g.Addr("http") == nil })
+	testwait.Until(t, "the listener is closed", func() bool { return g.Addr("http") == nil })
 	if code, report := statusOf(t, g, "/status/ready"); code != http.StatusServiceUnavailable || report.Error != "the gateway is shutting down" {
 		t.Errorf("readiness during the drain: %d %+v", code, report)
 	}

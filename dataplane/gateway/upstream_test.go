@@ -20,6 +20,7 @@ import (
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	upstreamsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
@@ -248,9 +249,9 @@ func TestPriorities_Failover(t *testing.T) {
 		t.Errorf("all healthy: %v", got)
 	}
 	sick.Store(true)
-	eventually(t, "the second priority alone serves", func() bool { return l.shares(4, "/")["c"] == 4 })
+	testwait.Until(t, "the second priority alone serves", func() bool { return l.shares(4, "/")["c"] == 4 })
 	sick.Store(false)
-	eventually(t, "the first priority serves again", func() bool { return l.shares(4, "/")["c"] == 0 })
+	testwait.Until(t, "the first priority serves again", func() bool { return l.shares(4, "/")["c"] == 0 })
 }
 
 // probeServer answers checks.
@@ -283,11 +284,11 @@ func TestHealth_ActiveChecks(t *testing.T) {
 			ln := probeListener(t, sick)
 			l := newLab(t, res("c", clusterOf("c", settings(`{"healthChecks":[{"timeout":"30s","interval":"0.02s","unhealthyThreshold":2,"healthyThreshold":2,`+kind+`}],"commonLbConfig":{"healthyPanicThreshold":{"value":1}}}`))),
 				weighted("c", []*endpointv3.LbEndpoint{checkedAt(u[0], ln), lbEndpoint(u[1], 0)}), catchAll(to("/", "c")))
-			eventually(t, "both serve", func() bool { return l.shares(4, "/")["a"] == 2 })
+			testwait.Until(t, "both serve", func() bool { return l.shares(4, "/")["a"] == 2 })
 			sick.Store(true)
-			eventually(t, "the sick one is left alone", func() bool { return l.shares(4, "/")["a"] == 0 })
+			testwait.Until(t, "the sick one is left alone", func() bool { return l.shares(4, "/")["a"] == 0 })
 			sick.Store(false)
-			eventually(t, "it is back", func() bool { return l.shares(4, "/")["a"] == 2 })
+			testwait.Until(t, "it is back", func() bool { return l.shares(4, "/")["a"] == 2 })
 		})
 	}
 }
@@ -375,13 +376,13 @@ func TestOutlier_ActiveCheckEndsEjection(t *testing.T) {
 		t.Errorf("a status that is no error ejected: %d answers, then %v", bad, got)
 	}
 	// An active check may end the ejection before it is seen.
-	eventually(t, "two errors in a row eject", func() bool {
+	testwait.Until(t, "two errors in a row eject", func() bool {
 		for range 3 {
 			l.do("GET", "/", header("x-answer", "429"))
 		}
 		return len(l.shares(10, "/")) == 1
 	})
-	eventually(t, "the active check brings it back", func() bool { return len(l.shares(4, "/")) == 2 })
+	testwait.Until(t, "the active check brings it back", func() bool { return len(l.shares(4, "/")) == 2 })
 }
 
 func TestOutlier_UnreachableHostsAreEjected(t *testing.T) {
@@ -396,7 +397,7 @@ func TestOutlier_UnreachableHostsAreEjected(t *testing.T) {
 	if dead.ejections.Load() == 0 {
 		t.Error("it was not ejected")
 	}
-	eventually(t, "it is taken back after its time", func() bool { return !dead.ejected.Load() })
+	testwait.Until(t, "it is taken back after its time", func() bool { return !dead.ejected.Load() })
 }
 
 func TestOutlier_MaxEjectionPercent(t *testing.T) {
@@ -604,7 +605,7 @@ func TestDNS_FollowsChanges(t *testing.T) {
 		t.Errorf("auto_host_rewrite: %q", s.Host)
 	}
 	names.set("b.test", "127.0.0.1")
-	eventually(t, "the second name is followed", func() bool { return l.shares(6, "/")["b"] == 3 })
+	testwait.Until(t, "the second name is followed", func() bool { return l.shares(6, "/")["b"] == 3 })
 	names.fail.Store(true)
 	names.set("a.test")
 	time.Sleep(50 * time.Millisecond)
@@ -612,7 +613,7 @@ func TestDNS_FollowsChanges(t *testing.T) {
 		t.Errorf("a failing resolver changed the hosts: %v", got)
 	}
 	names.fail.Store(false)
-	eventually(t, "a name that exists no longer is not used", func() bool { return l.shares(6, "/")["b"] == 6 })
+	testwait.Until(t, "a name that exists no longer is not used", func() bool { return l.shares(6, "/")["b"] == 6 })
 }
 
 func named4(name string, port uint32) *endpointv3.LbEndpoint {
@@ -728,7 +729,7 @@ func TestForward_MaxRequests(t *testing.T) {
 	var first sync.WaitGroup
 	first.Go(func() { _, _ = l.try("GET", "/") })
 	c, _ := l.gw.table.Load().clusters.Get([]byte("c"))
-	eventually(t, "the first request is on its way", func() bool { return c.inFlight.Load() == 1 })
+	testwait.Until(t, "the first request is on its way", func() bool { return c.inFlight.Load() == 1 })
 	a := l.do("GET", "/")
 	if a.status != 503 || !strings.Contains(a.body, "overflow") {
 		t.Errorf("%d %q", a.status, a.body)

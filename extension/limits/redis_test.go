@@ -19,6 +19,7 @@ import (
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/limits"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/test/e2e/redisserver"
@@ -34,15 +35,6 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain: %s", what)
-		}
 	}
 }
 
@@ -164,7 +156,7 @@ func TestRedis_Cluster(t *testing.T) {
 		nodes = append(nodes, s)
 	}
 	for _, s := range nodes {
-		eventually(t, "the cluster forms", func() bool { return strings.Contains(s.admin.ClusterInfo(t.Context()).Val(), "cluster_state:ok") })
+		testwait.Until(t, "the cluster forms", func() bool { return strings.Contains(s.admin.ClusterInfo(t.Context()).Val(), "cluster_state:ok") })
 	}
 	countsExactly(t, nodes[0].limit(wire.PolicyCluster))
 	syncs(t, nodes[0].limit(wire.PolicyCluster))
@@ -179,18 +171,18 @@ func TestRedis_SentinelFollowsAFailover(t *testing.T) {
 	t.Parallel()
 	master := start(t, "repl-diskless-sync-delay 0")
 	replica := start(t, fmt.Sprintf("masterauth %s\nreplicaof 127.0.0.1 %d", password, master.Port))
-	eventually(t, "the replica follows", func() bool { return strings.Contains(replica.admin.Info(t.Context()).Val(), "master_link_status:up") })
+	testwait.Until(t, "the replica follows", func() bool { return strings.Contains(replica.admin.Info(t.Context()).Val(), "master_link_status:up") })
 	sentinel := start(t, fmt.Sprintf("sentinel monitor m 127.0.0.1 %d 1\nsentinel auth-pass m %s\nsentinel down-after-milliseconds m 2000\nsentinel failover-timeout m 5000", master.Port, password), "--sentinel")
 	l := sentinel.limit(wire.PolicySentinel)
 	l.Redis.Master, l.Redis.SentinelPassword = "m", password
 	countsExactly(t, l)
 	p := newPlane(t, "g", "limit-count", l)
 	p.expect("caller-0", 1, 429)
-	eventually(t, "the replica has the counters, and the sentinel knows it", func() bool {
+	testwait.Until(t, "the replica has the counters, and the sentinel knows it", func() bool {
 		return replica.admin.DBSize(t.Context()).Val() == 12 && strings.Contains(sentinel.admin.Info(t.Context()).Val(), "slaves=1")
 	})
 	master.Close()
-	eventually(t, "the replica counts", func() bool { return p.send("new") == 200 })
+	testwait.Until(t, "the replica counts", func() bool { return p.send("new") == 200 })
 	p.expect("caller-0", 1, 429)
 }
 
@@ -223,7 +215,7 @@ func TestRedis_ThatHangsCostsTheTimeout(t *testing.T) {
 	strict.expect("a", 1, 500)
 	newPlane(t, "g", "limit-count", l).expect("a", 1, 200)
 	must(t, s.admin.ClientUnpause(t.Context()).Err())
-	eventually(t, "it counts again", func() bool { return strict.send("a") == 429 })
+	testwait.Until(t, "it counts again", func() bool { return strict.send("a") == 429 })
 }
 
 // syncs checks that one data plane learns what another has counted for itself.
@@ -232,7 +224,7 @@ func syncs(t *testing.T, l wire.Limit) {
 	newPlane(t, "g", "limit-count", l).expect("batched", 20, 200)
 	l.SyncInterval, l.ShowQuota, l.Counters[0].Count = 0, true, 1_000_000
 	other, asked := newPlane(t, "g", "limit-count", l), 0
-	eventually(t, "all 20 are in Redis", func() bool {
+	testwait.Until(t, "all 20 are in Redis", func() bool {
 		r, resp := &extension.Request{Header: http.Header{"Caller": {"batched"}}}, &extension.Response{}
 		other.step.Request(t.Context(), r)
 		r.Respond(resp)
@@ -276,7 +268,7 @@ func TestRedis_ForgetsRequestsThatNeverEnd(t *testing.T) {
 	p := newPlane(t, "g", "limit-conn", l)
 	for p.send("a") == 200 {
 	}
-	eventually(t, "a request passes", func() bool { return p.send("a") == 200 })
+	testwait.Until(t, "a request passes", func() bool { return p.send("a") == 200 })
 }
 
 var timed = flag.Bool("timed", false, "enforce limits on elapsed time; needs an idle machine")
@@ -295,5 +287,5 @@ func TestRedis_EndOfARequestDoesNotWait(t *testing.T) {
 		t.Fatalf("it waited %v for Redis", took)
 	}
 	must(t, s.admin.ClientUnpause(t.Context()).Err())
-	eventually(t, "Redis learns of the end", func() bool { return s.admin.DBSize(t.Context()).Val() == 0 })
+	testwait.Until(t, "Redis learns of the end", func() bool { return s.admin.DBSize(t.Context()).Val() == 0 })
 }

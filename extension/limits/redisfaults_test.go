@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/test/e2e/pki"
 	"github.com/musterhq/muster/test/e2e/ports"
 	"github.com/musterhq/muster/wire"
@@ -31,7 +32,7 @@ func fillPool(t *testing.T, s server, p plane) {
 			}
 		})
 	}
-	eventually(t, "all requests wait", func() bool {
+	testwait.Until(t, "all requests wait", func() bool {
 		return strings.Contains(s.admin.Info(t.Context(), "clients").Val(), fmt.Sprint("blocked_clients:", connections))
 	})
 	must(t, s.admin.ClientUnpause(t.Context()).Err())
@@ -144,14 +145,14 @@ func TestRedis_ClusterFollowsATakeover(t *testing.T) {
 	must(t, replica.admin.Do(t.Context(), "cluster", "meet", "127.0.0.1", master.Port, bus).Err())
 	id, err := master.admin.Do(t.Context(), "cluster", "myid").Text()
 	must(t, err)
-	eventually(t, "the nodes meet", func() bool { return replica.admin.ClusterReplicate(t.Context(), id).Err() == nil })
+	testwait.Until(t, "the nodes meet", func() bool { return replica.admin.ClusterReplicate(t.Context(), id).Err() == nil })
 	healthy := func(s server) bool {
 		return strings.Contains(s.admin.ClusterInfo(t.Context()).Val(), "cluster_state:ok")
 	}
-	eventually(t, "the cluster forms", func() bool { return healthy(master) && healthy(replica) })
+	testwait.Until(t, "the cluster forms", func() bool { return healthy(master) && healthy(replica) })
 	l := master.limit(wire.PolicyCluster)
 	l.Redis.Addresses = append(l.Redis.Addresses, replica.Addr)
-	eventually(t, "the master announces its replica", func() bool {
+	testwait.Until(t, "the master announces its replica", func() bool {
 		_ = master.admin.Incr(t.Context(), "offset").Err() // a replica without data is not announced
 		slots := master.admin.ClusterSlots(t.Context()).Val()
 		return len(slots) == 1 && len(slots[0].Nodes) == 2
@@ -160,7 +161,7 @@ func TestRedis_ClusterFollowsATakeover(t *testing.T) {
 	p.expect("a", 1, 200)
 	master.Close()
 	must(t, replica.admin.Do(t.Context(), "cluster", "failover", "takeover").Err())
-	eventually(t, "the replica takes writes", func() bool { return replica.admin.Incr(t.Context(), "offset").Err() == nil })
+	testwait.Until(t, "the replica takes writes", func() bool { return replica.admin.Incr(t.Context(), "offset").Err() == nil })
 	p.expect("b", 20, 200)
 }
 

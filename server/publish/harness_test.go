@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/compile"
@@ -98,7 +99,7 @@ func (p *harness) run() {
 
 func (p *harness) ready() {
 	p.store.set(func(m *memoryStore) { m.ready = nil })
-	eventually(p.t, "the publisher is ready", p.pub.Ready)
+	testwait.Until(p.t, "the publisher is ready", p.pub.Ready)
 }
 
 // apply applies commands and wakes the publisher once.
@@ -122,7 +123,7 @@ func (p *harness) apply(cmds ...*musterv1.Command) {
 func (p *harness) snap(group string, epoch, revision uint64) *snapshot.Snapshot {
 	p.t.Helper()
 	var found *snapshot.Snapshot
-	eventually(p.t, fmt.Sprintf("%s is published at %d.%d", group, epoch, revision), func() bool {
+	testwait.Until(p.t, fmt.Sprintf("%s is published at %d.%d", group, epoch, revision), func() bool {
 		feed, err := p.pub.hub.Subscribe(group, nil, func() {}) // the hub is the last to receive a snapshot
 		if err != nil {
 			return false
@@ -175,15 +176,6 @@ func serviceOf(id string, port int32) *musterv1.Resource {
 
 func routeOf(id, service string, uris ...string) *musterv1.Resource {
 	return &musterv1.Resource{Kind: &musterv1.Resource_Route{Route: &musterv1.Route{Id: id, Name: id, ServiceId: service, Uris: uris}}}
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out: %s", what)
-		}
-	}
 }
 
 // resource finds a resource of the current publication.

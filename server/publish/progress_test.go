@@ -1,6 +1,10 @@
 package publish
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/musterhq/muster/internal/testwait"
+)
 
 func TestPublished_FollowsTheStore(t *testing.T) {
 	p := newHarness(t)
@@ -12,5 +16,5 @@ func TestPublished_FollowsTheStore(t *testing.T) {
 	p.apply(commit("g", put(serviceOf("a", 2))), deleteGroup("gone"))
 	p.run()
 	p.ready()
-	eventually(t, "a newer state covers the first", func() bool { return p.pub.Published(first) })
+	testwait.Until(t, "a newer state covers the first", func() bool { return p.pub.Published(first) })
 }

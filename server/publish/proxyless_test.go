@@ -7,6 +7,7 @@ import (
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
@@ -55,7 +56,7 @@ func TestSubscribe_ChoosesSnapshotsByNode(t *testing.T) {
 		t.Errorf("the first gRPC client sees %q at once", got)
 	}
 	p.apply(commit("g", grpcShop("b")))
-	eventually(t, "the gRPC client is woken", func() bool { return wakes.Load() == 1 && len(listeners()) == 2 })
+	testwait.Until(t, "the gRPC client is woken", func() bool { return wakes.Load() == 1 && len(listeners()) == 2 })
 	if _, rev, ok := p.pub.TraceRefusal("g", refusalOf(wire.ClusterType, "grpc/none")); !ok || rev.GetRevision() != 0 {
 		t.Errorf("grpc/none is not described: %v", rev)
 	}
@@ -70,7 +71,7 @@ func TestSubscribe_ChoosesSnapshotsByNode(t *testing.T) {
 		t.Error("a gRPC server gets no listener")
 	}
 	p.apply(deleteGroup("g"))
-	eventually(t, "the gRPC client is woken", func() bool { return wakes.Load() == 2 })
+	testwait.Until(t, "the gRPC client is woken", func() bool { return wakes.Load() == 2 })
 	p.apply(createGroup("g", 0), commit("g", grpcShop("c")))
 	p.snap("g", 1, 4)
 	again, done, _ := subscribe("gRPC Go")

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -106,7 +107,7 @@ func TestMetrics_CountersStartAtZero(t *testing.T) {
 		t.Errorf("series of a new group: %s", got)
 	}
 	p.apply(deleteGroup("g"))
-	eventually(t, "they end with the group", func() bool { return len(series()) == 0 })
+	testwait.Until(t, "they end with the group", func() bool { return len(series()) == 0 })
 }
 
 func TestPublish_DeletedGroup(t *testing.T) {
@@ -127,7 +128,7 @@ func TestPublish_DeletedGroup(t *testing.T) {
 	if feed.Current() != nil {
 		t.Fatal("the feed still has a snapshot")
 	}
-	eventually(t, "the fleet gets the deletion", func() bool {
+	testwait.Until(t, "the fleet gets the deletion", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return len(p.dropped) == 1 && p.dropped[0] == "g"
@@ -273,7 +274,7 @@ func TestPublish_WithholdsRevisionWithoutGuard(t *testing.T) {
 	p.apply(createGroup("g", 0), commit("g", put(serviceOf("a", 1)), rule("key-auth")))
 	p.snap("g", 1, 1)
 	p.apply(commit("g", put(serviceOf("b", 1)), rule("key-auth-of-old")))
-	eventually(t, "it is said why", func() bool { return strings.Contains(p.pub.Withheld("g"), "global_rule/keys") })
+	testwait.Until(t, "it is said why", func() bool { return strings.Contains(p.pub.Withheld("g"), "global_rule/keys") })
 	p.apply(commit("g", put(serviceOf("c", 1))))
 	p.apply(createGroup("h", 0))
 	p.snap("h", 1, 0)
@@ -310,7 +311,7 @@ func TestPublish_MetadataChangePublishesNothing(t *testing.T) {
 	p.apply(createGroup("g", 0))
 	before := p.snap("g", 1, 0)
 	p.apply(&musterv1.Command{Command: &musterv1.Command_UpdateGroup{UpdateGroup: &musterv1.Group{Id: "g", Name: "g", Description: "new"}}})
-	eventually(t, "the update is seen", func() bool {
+	testwait.Until(t, "the update is seen", func() bool {
 		return p.pub.group("g").current.Load().group.Meta().GetDescription() == "new"
 	})
 	if p.pub.group("g").current.Load().snap != before {

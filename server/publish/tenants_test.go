@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -346,7 +347,7 @@ func TestPublishProxyless_StopsAtTheLimit(t *testing.T) {
 		t.Fatalf("warnings: %q", got)
 	}
 	w.setQuota(&musterv1.Quota{CompiledBytes: proto.Uint64(0)})
-	eventually(t, "the higher limit admits it", func() bool {
+	testwait.Until(t, "the higher limit admits it", func() bool {
 		_, served := g.proxyless.resource(wire.ListenerType, "s")
 		return served && len(w.pub.Warnings("g", nil)) == 0
 	})

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -106,7 +107,7 @@ func TestListener_DisconnectReasons(t *testing.T) {
 		}},
 		disconnectShutdown: {Limits{}, func(f *fixture, _ *peerClient) {
 			go f.grpc.GracefulStop() // ends with the server, which the fixture awaits
-			eventually(f.t, "the port is closed", f.port.closed.Load)
+			testwait.Until(f.t, "the port is closed", f.port.closed.Load)
 			if err := f.srv.Shutdown(f.t.Context()); err != nil {
 				f.t.Error(err)
 			}
@@ -129,7 +130,7 @@ func TestListener_DisconnectReasons(t *testing.T) {
 			addr := c.wire.LocalAddr().String()
 			tc.end(f, c)
 			line := `msg="connection ended" address=` + addr + " reason=" + string(why) + " "
-			eventually(t, "the end is logged", func() bool { return strings.Contains(log.String(), "connection ended") })
+			testwait.Until(t, "the end is logged", func() bool { return strings.Contains(log.String(), "connection ended") })
 			if !strings.Contains(log.String(), line) {
 				t.Errorf("the log lacks %q:\n%s", line, log.String())
 			}

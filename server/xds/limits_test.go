@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
 	"github.com/musterhq/muster/wire"
@@ -37,17 +38,6 @@ func valueOf(m prometheus.Metric) float64 {
 		panic(err) // a metric of our own
 	}
 	return out.GetCounter().GetValue() + out.GetGauge().GetValue()
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for range 6000 {
-		if ok() {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Fatalf("it never came to be that %s", what)
 }
 
 func TestServer_SilentStreamEnds(t *testing.T) {
@@ -139,11 +129,11 @@ func TestLimits_ConnectionsPerAddress(t *testing.T) {
 	if err == nil {
 		t.Error("a second connection of the address was served")
 	}
-	eventually(t, "the refusal is counted", func() bool { return f.refused(reasonAddress) > 0 })
+	testwait.Until(t, "the refusal is counted", func() bool { return f.refused(reasonAddress) > 0 })
 
 	// A connection that closes makes room.
 	_ = first.Close()
-	eventually(t, "the connection is gone", func() bool { return valueOf(f.srv.metrics.connections) == 0 })
+	testwait.Until(t, "the connection is gone", func() bool { return valueOf(f.srv.metrics.connections) == 0 })
 	s = f.delta(f.dial())
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
 	recv(t, s)
@@ -160,7 +150,7 @@ func TestLimits_Connections(t *testing.T) {
 	if _, err := discoveryv3.NewAggregatedDiscoveryServiceClient(f.dial()).DeltaAggregatedResources(ctx); err == nil {
 		t.Error("a second connection was served")
 	}
-	eventually(t, "the refusal is counted", func() bool { return f.refused(reasonConnections) > 0 })
+	testwait.Until(t, "the refusal is counted", func() bool { return f.refused(reasonConnections) > 0 })
 }
 
 func TestLimits_SubscriptionsAndTypes(t *testing.T) {
@@ -188,7 +178,7 @@ func TestLimits_MessageSize(t *testing.T) {
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{strings.Repeat("x", 1000)}})
 	wantEnd(t, s, codes.ResourceExhausted, "larger than max")
 	// gRPC refuses the client before it reports that to this server.
-	eventually(t, "it is counted", func() bool { return f.refused(reasonMessageSize) == 1 })
+	testwait.Until(t, "it is counted", func() bool { return f.refused(reasonMessageSize) == 1 })
 }
 
 func TestLimits_ColdStarts(t *testing.T) {
@@ -201,7 +191,7 @@ func TestLimits_ColdStarts(t *testing.T) {
 	}
 	cold := f.delta(f.dial())
 	send(t, cold, &discoveryv3.DeltaDiscoveryRequest{Node: node("cold"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: names})
-	eventually(t, "it waits for its turn", func() bool { return f.srv.coldWaiting.Load() == 1 })
+	testwait.Until(t, "it waits for its turn", func() bool { return f.srv.coldWaiting.Load() == 1 })
 	// A small request does not wait behind it.
 	warm := f.delta(f.dial())
 	send(t, warm, &discoveryv3.DeltaDiscoveryRequest{Node: node("warm"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{"a"}})
@@ -242,7 +232,7 @@ func TestLimits_MinPing(t *testing.T) {
 			if g.ErrCode != http2.ErrCodeEnhanceYourCalm || string(g.DebugData()) != "too_many_pings" {
 				t.Errorf("GOAWAY with %v %q", g.ErrCode, g.DebugData())
 			}
-			eventually(t, "it is counted", func() bool { return f.ended(disconnectViolation) == 1 })
+			testwait.Until(t, "it is counted", func() bool { return f.ended(disconnectViolation) == 1 })
 			return
 		}
 	}
@@ -345,7 +335,7 @@ func TestServer_StreamOfGoneClientReplacesNone(t *testing.T) {
 	send(t, back, &discoveryv3.DeltaDiscoveryRequest{Node: node("same"), TypeUrl: wire.ListenerType})
 	resp := recv(t, back)
 	close(late)
-	eventually(t, "the first stream ended", func() bool {
+	testwait.Until(t, "the first stream ended", func() bool {
 		f.srv.mu.Lock()
 		defer f.srv.mu.Unlock()
 		return len(f.srv.streams) == 1
@@ -407,7 +397,7 @@ func TestMetrics(t *testing.T) {
 	r := recv(t, s)
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{TypeUrl: wire.ListenerType, ResponseNonce: r.GetNonce()})
 	m := f.srv.metrics.of(wire.ListenerType)
-	eventually(t, "the acknowledgement is counted", func() bool { return valueOf(m.acks) == 1 })
+	testwait.Until(t, "the acknowledgement is counted", func() bool { return valueOf(m.acks) == 1 })
 	if got := valueOf(m.responses); got != 1 {
 		t.Errorf("%v responses counted", got)
 	}

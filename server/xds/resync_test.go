@@ -7,6 +7,7 @@ import (
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/grpc/codes"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -30,5 +31,5 @@ func TestServer_ResyncIsNotARejection(t *testing.T) {
 	s = f.delta(f.dial())
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: relay})
 	wantEnd(t, s, codes.InvalidArgument, "")
-	eventually(t, "an invalid request is a rejection", func() bool { return rejections.Load() == 1 })
+	testwait.Until(t, "an invalid request is a rejection", func() bool { return rejections.Load() == 1 })
 }

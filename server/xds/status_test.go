@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -69,7 +70,7 @@ func TestStatusService(t *testing.T) {
 	want := "SecretType key SYNCED ACKED at 2; SecretType none NOT_SENT DOES_NOT_EXIST at ; " +
 		"VirtualHostType m/bad ERROR NACKED at 1 refused at 3: cannot; VirtualHostType m/good SYNCED ACKED at 1"
 	var got string
-	eventually(t, "everything is acknowledged", func() bool {
+	testwait.Until(t, "everything is acknowledged", func() bool {
 		resp, err := client.FetchClientStatus(testContext(t), only("a"))
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/musterhq/muster/internal/testseed"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
@@ -107,7 +108,7 @@ func TestServer_ManyStreamsUnderChurn(t *testing.T) {
 		want[r.Name] = r.Version
 	}
 	for _, p := range all {
-		eventually(t, p.id+" holds the snapshot", func() bool {
+		testwait.Until(t, p.id+" holds the snapshot", func() bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			if len(p.vh) != len(want) {

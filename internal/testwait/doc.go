@@ -1,0 +1,2 @@
+// Package testwait lets tests wait for what other goroutines and processes do.
+package testwait
