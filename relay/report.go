@@ -48,7 +48,7 @@ type reporter struct {
 	number      uint64    // of the last report
 	pending     bool      // the upstream has not confirmed it yet
 	urgent      bool
-	cohorts     bool   // reports have cohorts; the upstream's first response decides
+	batches     bool   // reports have batches; the upstream's first response decides
 	since       uint64 // the upstream has the fleet's changes up to here
 	until       uint64 // the pending report has those up to here
 	more        bool   // the last report had no room for all changes
@@ -91,7 +91,7 @@ func (r *reporter) begin() {
 func (r *reporter) answered(resp *musterv1.AttendResponse) {
 	if r.number == 0 {
 		// An agent has one data plane.
-		r.cohorts = resp.GetAcceptsCohorts() && !r.agent
+		r.batches = resp.GetAcceptsCohorts() && !r.agent
 	}
 	r.fleet.ReportSingly(resp.GetUnknown())
 	r.urgent = resp.GetUrgent()
@@ -129,7 +129,7 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 		return nil
 	}
 	r.changed, r.stopped = time.Time{}, stopping
-	report := r.fleet.Report(r.since, r.cohorts)
+	report := r.fleet.Report(r.since, r.batches)
 	r.number++
 	r.pending, r.until, r.more, r.served, r.last = true, report.Until, report.More, published, now
 	return &musterv1.RelayReport{

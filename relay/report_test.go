@@ -48,7 +48,7 @@ func (r *reporting) next() *musterv1.RelayReport {
 	}
 }
 
-func TestReporter_UsesCohortsOnlyIfTheUpstreamAcceptsThem(t *testing.T) {
+func TestReporter_UsesBatchesOnlyIfTheUpstreamAcceptsThem(t *testing.T) {
 	if report := newReporting(false).next(); report.GetCohorts() != nil || len(report.GetDataPlanes()) != 2 {
 		t.Errorf("to an older upstream: %v", report)
 	}
@@ -68,7 +68,7 @@ func TestReporter_UsesCohortsOnlyIfTheUpstreamAcceptsThem(t *testing.T) {
 	}
 }
 
-func TestStatus_CohortsPassThroughNestedRelays(t *testing.T) {
+func TestStatus_BatchesPassThroughNestedRelays(t *testing.T) {
 	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)

@@ -20,7 +20,7 @@ func TestAckedAt_IsTheTimeOfTheAcknowledgementNotOfTheReport(t *testing.T) {
 	planes[2].synced(2) // nothing new
 	n.flush()
 
-	// The first two are reported as a cohort.
+	// The first two are reported as a batch.
 	for r, want := range map[*Registry][]time.Time{n.a: times, n.follower: {times[1], times[1], times[2]}} {
 		for i, p := range r.List("g", ListOptions{}) {
 			if got := p.GetAckedAt().AsTime(); !got.Equal(want[i]) {

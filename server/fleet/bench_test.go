@@ -56,7 +56,7 @@ func BenchmarkWait(b *testing.B) {
 				for j := range n / relays {
 					planes[i] = append(planes[i], connect(r, uint64(j+1), fmt.Sprint("dp-", i, "-", j)).subscribe(wire.ClusterType).synced(1))
 				}
-				for links[i] = (&uplink{from: r, to: server, cohorts: true}); links[i].send().More; {
+				for links[i] = (&uplink{from: r, to: server, batches: true}); links[i].send().More; {
 					continue
 				}
 			}

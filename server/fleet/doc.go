@@ -15,9 +15,10 @@
 // lists and waits cost O(data planes of the group).
 //
 // Relays and servers exchange a [Report]. A data plane is listed singly, with a number, when it
-// connects, refuses something or leaves. Its progress in between is reported in cohorts: one state
-// and a bit set of numbers. The receiver stores a cohort as it is and passes it on; a member takes
-// its state when it is read.
+// connects, refuses something or leaves. Its progress in between is reported in batches: one state
+// and a bit set of numbers. The receiver stores a batch as it is and passes it on; a member takes
+// its state when it is read. The protocol's message for a batch is [musterv1.Cohort], which has
+// nothing to do with the cohort of a rollout.
 //
 // The registry starts no goroutine and reads no clock but Config.Now. Events hold the lock of
 // one group for a short time and never wait for a reader.

@@ -11,13 +11,13 @@ import (
 	"github.com/musterhq/muster/server/xds"
 )
 
-// Presence is Report without cohorts.
+// Presence is Report without batches.
 func (r *Registry) Presence(since uint64) (planes []*musterv1.DataPlane, until uint64, more bool) {
 	report := r.Report(since, false)
 	return report.DataPlanes, report.Until, report.More
 }
 
-// MergePeer is MergePeerReport without cohorts.
+// MergePeer is MergePeerReport without batches.
 func (r *Registry) MergePeer(server, instance string, planes []*musterv1.DataPlane) (complete bool) {
 	complete, _ = r.MergePeerReport(server, instance, planes, nil)
 	return complete
@@ -27,7 +27,7 @@ func (r *Registry) MergePeer(server, instance string, planes []*musterv1.DataPla
 // server restarts, which invalidates its earlier reports. complete is false when data planes were
 // skipped, because this server does not have their group yet: the caller should then request
 // everything again. unknown is for the other server's ReportSingly.
-func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.DataPlane, cohorts *musterv1.Cohorts) (complete bool, unknown []*musterv1.DataPlaneSet) {
+func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.DataPlane, batches *musterv1.Cohorts) (complete bool, unknown []*musterv1.DataPlaneSet) {
 	from := reporter{server: server}
 	r.mu.Lock()
 	was, known := r.instances[server]
@@ -42,7 +42,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 		}
 	}
 	complete = !known || was != "" // an empty instance: Created removed earlier reports
-	for id, reported := range splitReport(planes, cohorts) {
+	for id, reported := range splitReport(planes, batches) {
 		g := r.find(id)
 		if g == nil {
 			complete = false
@@ -54,7 +54,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 			of = map[string]*plane{}
 			g.remote[server] = of
 		}
-		r.mergeCohorts(g, from, reported.cohorts)
+		r.mergeBatches(g, from, reported.batches)
 		for _, m := range reported.planes {
 			if !g.isSameGroup(m) {
 				complete = false
@@ -80,7 +80,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 		g.wakeWaiters()
 		g.mu.Unlock()
 	}
-	return complete, r.unknownMembers(from, cohorts.GetCohorts())
+	return complete, r.unknownMembers(from, batches.GetCohorts())
 }
 
 // removePeer removes the data planes that another server reported.

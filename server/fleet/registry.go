@@ -453,7 +453,7 @@ func (r *Registry) markChanged(g *group, p *plane) {
 	p.described = p.seq
 }
 
-// markProgressed is markChanged for a change that a cohort can report, of a data plane that is
+// markProgressed is markChanged for a change that a batch can report, of a data plane that is
 // connected here.
 func (r *Registry) markProgressed(g *group, p *plane) {
 	p.seq = r.seq.Add(1)

@@ -125,7 +125,7 @@ func (r *Registry) RelayLeft(_ string, number uint64) {
 	r.expireRelays(now)
 }
 
-// RelayReported is MergeRelayReport for a caller that does not accept cohorts.
+// RelayReported is MergeRelayReport for a caller that does not accept batches.
 func (r *Registry) RelayReported(_ string, number uint64, report *musterv1.RelayReport, allowed func(group, node string) bool) {
 	r.MergeRelayReport(number, report, allowed)
 }
@@ -173,7 +173,7 @@ func (r *Registry) mergePlanes(g *group, via *musterv1.RelayState, stream uint64
 		g.viaRelays[identityOf(via)] = of
 	}
 	from := reporter{stream: stream}
-	r.mergeCohorts(g, from, reported.cohorts)
+	r.mergeBatches(g, from, reported.batches)
 	for _, m := range reported.planes {
 		before := of[m.GetId()]
 		if before == nil && len(of) >= relayPlaneLimit || !g.isSameGroup(m) || (before == nil || !before.live()) && r.isForgotten(m) {
@@ -206,7 +206,7 @@ func (r *Registry) mergePlanes(g *group, via *musterv1.RelayState, stream uint64
 		g.newlyOffline = 0
 		g.removeExpired(now, r.cfg)
 	}
-	if len(reported.planes)+len(reported.cohorts) > 0 {
+	if len(reported.planes)+len(reported.batches) > 0 {
 		g.wakeWaiters()
 	}
 }

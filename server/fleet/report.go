@@ -17,7 +17,7 @@ const reportBytes = 1 << 20
 type Report struct {
 	// DataPlanes are reported singly, in the order of their changes.
 	DataPlanes []*musterv1.DataPlane
-	// Cohorts is nil unless it was requested.
+	// Cohorts has the batches. It is nil unless they were requested.
 	Cohorts *musterv1.Cohorts
 	// Until is the next call's since.
 	Until uint64
@@ -25,24 +25,24 @@ type Report struct {
 	More bool
 }
 
-// change is one entry of a report: a data plane or a cohort.
+// change is one entry of a report: a data plane or a batch.
 type change struct {
-	seq    uint64
-	g      *group
-	p      *plane
-	cohort *musterv1.Cohort
+	seq   uint64
+	g     *group
+	p     *plane
+	batch *musterv1.Cohort
 }
 
 // Report returns the data planes of this server and its relays that changed after since; 0 requests
-// all. With inCohorts, which must be the same for all calls since 0, those that only made progress
-// are in cohorts, and the cohorts of relays are passed on without visiting their members.
-func (r *Registry) Report(since uint64, inCohorts bool) Report {
+// all. With inBatches, which must be the same for all calls since 0, data planes that only made
+// progress are in batches, and the batches of relays are passed on without visiting their members.
+func (r *Registry) Report(since uint64, inBatches bool) Report {
 	r.expireRelays(r.cfg.Now())
 	// Read first: a change during this call is then reported twice, not missed.
 	out := Report{Until: r.seq.Load()}
 	collect := (*group).singleChanges
-	if inCohorts {
-		collect, out.Cohorts = (*group).cohortChanges, &musterv1.Cohorts{}
+	if inBatches {
+		collect, out.Cohorts = (*group).batchChanges, &musterv1.Cohorts{}
 	}
 	var changes []change
 	for _, g := range r.allGroups() {
@@ -54,9 +54,9 @@ func (r *Registry) Report(since uint64, inCohorts bool) Report {
 	now := r.cfg.Now()
 	size := 0
 	for i, c := range changes {
-		if c.cohort != nil {
-			out.Cohorts.Cohorts = append(out.Cohorts.Cohorts, c.cohort)
-			size += proto.Size(c.cohort)
+		if c.batch != nil {
+			out.Cohorts.Cohorts = append(out.Cohorts.Cohorts, c.batch)
+			size += proto.Size(c.batch)
 		} else {
 			c.g.mu.Lock()
 			// It may have moved to another relay or to this server.
@@ -65,7 +65,7 @@ func (r *Registry) Report(since uint64, inCohorts bool) Report {
 			m.UpstreamHealth = p.currentHealth()
 			c.g.mu.Unlock()
 			out.DataPlanes = append(out.DataPlanes, m)
-			if inCohorts {
+			if inBatches {
 				out.Cohorts.Numbers = append(out.Cohorts.Numbers, number)
 			}
 			size += proto.Size(m)
@@ -86,13 +86,13 @@ func (g *group) changedAfter(since uint64) (planes []*plane) {
 	return planes
 }
 
-// singleChanges returns the changes after since for a receiver that does not understand cohorts.
+// singleChanges returns the changes after since for a receiver that does not understand batches.
 func (g *group) singleChanges(since uint64) (changes []change) {
 	for _, p := range g.changedAfter(since) {
 		changes = append(changes, change{seq: p.seq, g: g, p: p})
 	}
 	for _, ro := range g.rosters {
-		for _, c := range ro.cohorts {
+		for _, c := range ro.batches {
 			if c.seq <= since {
 				continue
 			}
@@ -106,9 +106,9 @@ func (g *group) singleChanges(since uint64) (changes []change) {
 	return changes
 }
 
-// cohortChanges returns the changes after since. A data plane is in a cohort only if the receiver
+// batchChanges returns the changes after since. A data plane is in a batch only if the receiver
 // has all else about it: an acknowledgement without the refusal before it would show it as synced.
-func (g *group) cohortChanges(since uint64) (changes []change) {
+func (g *group) batchChanges(since uint64) (changes []change) {
 	single := map[*roster]bitset{}
 	alike := map[string]*[]*plane{}
 	var key []byte
@@ -122,7 +122,7 @@ func (g *group) cohortChanges(since uint64) (changes []change) {
 			}
 			continue
 		}
-		key = p.appendCohortKey(key[:0], g)
+		key = p.appendBatchKey(key[:0], g)
 		planes := alike[string(key)]
 		if planes == nil {
 			planes = new([]*plane)
@@ -134,20 +134,20 @@ func (g *group) cohortChanges(since uint64) (changes []change) {
 		changes = append(changes, g.changeOf(*planes))
 	}
 	for _, ro := range g.rosters {
-		for _, c := range ro.cohorts {
+		for _, c := range ro.batches {
 			if c.seq <= since {
 				continue
 			}
 			members := slices.Clone(c.members)
 			if members.removeAll(single[ro]); !members.empty() {
-				changes = append(changes, change{seq: c.seq, cohort: g.cohortMessage(ro, members, c.state)})
+				changes = append(changes, change{seq: c.seq, batch: g.batchMessage(ro, members, c.state)})
 			}
 		}
 	}
 	return changes
 }
 
-// changeOf returns one change for data planes with the same cohort key, given the newest first.
+// changeOf returns one change for data planes with the same batch key, given the newest first.
 func (g *group) changeOf(planes []*plane) change {
 	first := planes[len(planes)-1]
 	if len(planes) == 1 {
@@ -158,14 +158,14 @@ func (g *group) changeOf(planes []*plane) change {
 		members.add(p.place)
 	}
 	earliest := slices.MinFunc(planes, func(a, b *plane) int { return a.seen.Compare(b.seen) })
-	cohort := g.cohortMessage(first.roster, members, earliest)
-	cohort.State.AckedAt = stamp(slices.MaxFunc(planes, func(a, b *plane) int { return a.ackedAt.Compare(b.ackedAt) }).ackedAt)
-	return change{seq: first.seq, cohort: cohort}
+	batch := g.batchMessage(first.roster, members, earliest)
+	batch.State.AckedAt = stamp(slices.MaxFunc(planes, func(a, b *plane) int { return a.ackedAt.Compare(b.ackedAt) }).ackedAt)
+	return change{seq: first.seq, batch: batch}
 }
 
-// appendCohortKey appends what the members of a cohort have in common: the roster and all that
-// cohortMessage reports, with times to the second.
-func (p *plane) appendCohortKey(key []byte, g *group) []byte {
+// appendBatchKey appends what the members of a batch have in common: the roster and all that
+// batchMessage reports, with times to the second.
+func (p *plane) appendBatchKey(key []byte, g *group) []byte {
 	add := func(text string, numbers ...uint64) {
 		key = append(binary.AppendUvarint(key, uint64(len(text))), text...)
 		for _, n := range numbers {
@@ -190,7 +190,7 @@ func (p *plane) appendCohortKey(key []byte, g *group) []byte {
 	return key
 }
 
-func (g *group) cohortMessage(ro *roster, members bitset, state *plane) *musterv1.Cohort {
+func (g *group) batchMessage(ro *roster, members bitset, state *plane) *musterv1.Cohort {
 	m := &musterv1.DataPlane{
 		GroupCreatedAt: stamp(g.created), Epoch: state.newest().Epoch, Revision: state.newest().Revision,
 		Warnings: state.warn(g), LastSeen: stamp(state.seen), AckedAt: stamp(state.ackedAt),

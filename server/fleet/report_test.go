@@ -19,13 +19,13 @@ import (
 // uplink carries the reports of one registry to another, as a relay's stream or between servers.
 type uplink struct {
 	from, to      *Registry
-	peer, cohorts bool
+	peer, batches bool
 	stream, since uint64
 }
 
 // send delivers one report, and returns it.
 func (l *uplink) send() Report {
-	report := l.from.Report(l.since, l.cohorts)
+	report := l.from.Report(l.since, l.batches)
 	l.since = report.Until
 	id, served := l.from.cfg.Server, l.from.find("g").current
 	m := proto.CloneOf(&musterv1.RelayReport{DataPlanes: report.DataPlanes, Cohorts: report.Cohorts, Relays: l.from.RelayStates()})
@@ -60,7 +60,7 @@ type network struct {
 	links                          []*uplink // bottom up
 }
 
-func newNetwork(t *testing.T, cohorts func() bool) *network {
+func newNetwork(t *testing.T, batches func() bool) *network {
 	t.Helper()
 	n := &network{}
 	_, n.clock = newRegistry(t)
@@ -68,7 +68,7 @@ func newNetwork(t *testing.T, cohorts func() bool) *network {
 	n.a, n.b, n.c, n.mid, n.server, n.follower = node("a"), node("b"), node("c"), node("mid"), node("server"), node("follower")
 	n.links = []*uplink{{from: n.a, to: n.mid}, {from: n.b, to: n.mid}, {from: n.mid, to: n.server}, {from: n.c, to: n.server}, {from: n.server, to: n.follower, peer: true}}
 	for _, l := range n.links {
-		l.cohorts = cohorts()
+		l.batches = batches()
 	}
 	n.publish(1)
 	return n
@@ -84,15 +84,15 @@ func (n *network) publish(v uint64) {
 	}
 }
 
-// flush sends everything up, and returns the number of single data planes and of cohorts.
-func (n *network) flush() (singles, cohorts int) {
+// flush sends everything up, and returns the number of single data planes and of batches.
+func (n *network) flush() (singles, batches int) {
 	for _, l := range n.links {
 		for more := true; more; {
 			report := l.send()
-			singles, cohorts, more = singles+len(report.DataPlanes), cohorts+len(report.Cohorts.GetCohorts()), report.More
+			singles, batches, more = singles+len(report.DataPlanes), batches+len(report.Cohorts.GetCohorts()), report.More
 		}
 	}
-	return singles, cohorts
+	return singles, batches
 }
 
 // connectMany connects data planes that are at revision 1.
@@ -177,7 +177,7 @@ func statusOf(r *Registry, revision uint64) (list *musterv1.ListDataPlanesRespon
 	list = &musterv1.ListDataPlanesResponse{DataPlanes: r.List("g", ListOptions{Types: true}), Relays: r.Relays("g")}
 	wait, _, _ = r.find("g").progress(WaitSpec{Version: rev(revision), Percent: 50, Min: 1}, nil, r.cfg.Now())
 	for _, p := range slices.Concat(list.GetDataPlanes(), wait.GetMissing()) {
-		p.AckedAt = nil // a cohort has that of its last member
+		p.AckedAt = nil // a batch has that of its last member
 	}
 	return list, wait, []any{r.Counts(), r.OfflineCounts(), r.Live("g")}
 }
@@ -198,11 +198,11 @@ func wantSameStatus(t *testing.T, step int, got, want *simulation) {
 	}
 }
 
-func TestReport_CohortsGiveTheSameStatusAsSingleReports(t *testing.T) {
+func TestReport_BatchesGiveTheSameStatusAsSingleReports(t *testing.T) {
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			simulate := func(cohorts func() bool) *simulation {
-				return &simulation{network: newNetwork(t, cohorts), rand: rand.New(rand.NewPCG(seed, 1)), halfOpen: seed%3 == 0, revision: 1, acked: map[string]uint64{}}
+			simulate := func(batches func() bool) *simulation {
+				return &simulation{network: newNetwork(t, batches), rand: rand.New(rand.NewPCG(seed, 1)), halfOpen: seed%3 == 0, revision: 1, acked: map[string]uint64{}}
 			}
 			// With odd seeds, some receivers are of an older release.
 			mix := rand.New(rand.NewPCG(seed, 2))
@@ -210,7 +210,7 @@ func TestReport_CohortsGiveTheSameStatusAsSingleReports(t *testing.T) {
 			for step := range 500 {
 				got.step()
 				want.step()
-				if step%5 != 0 { // cohorts also replace each other unread
+				if step%5 != 0 { // batches also replace each other unread
 					continue
 				}
 				for _, s := range []*simulation{got, want} {
@@ -245,8 +245,8 @@ func TestReport_AcknowledgementsVisitNoDataPlaneUpstream(t *testing.T) {
 	for _, d := range planes[1:] {
 		d.synced(2)
 	}
-	if singles, cohorts := n.flush(); singles != 0 || cohorts != 6 {
-		t.Errorf("%d single data planes and %d cohorts were reported, want one cohort for each of two rosters and three hops", singles, cohorts)
+	if singles, batches := n.flush(); singles != 0 || batches != 6 {
+		t.Errorf("%d single data planes and %d batches were reported, want one batch for each of two rosters and three hops", singles, batches)
 	}
 	for _, r := range []*Registry{n.mid, n.server, n.follower} {
 		for _, ro := range r.find("g").reported {
@@ -271,10 +271,10 @@ func TestReport_AcknowledgementsVisitNoDataPlaneUpstream(t *testing.T) {
 
 // Long warnings make a report too large for one message.
 func TestReport_CutReportsLoseNothingAndHideNoRefusal(t *testing.T) {
-	for _, cohorts := range []bool{true, false} {
+	for _, batches := range []bool{true, false} {
 		n := newNetwork(t, always)
 		up := n.links[2]
-		up.cohorts = cohorts
+		up.batches = batches
 		warnings := []string{strings.Repeat("w", reportBytes/10)}
 		planes := connectMany(n.a, 50, func(s *xds.Stream) { s.Warnings = func() []string { return warnings } })
 		n.flush()
@@ -289,19 +289,19 @@ func TestReport_CutReportsLoseNothingAndHideNoRefusal(t *testing.T) {
 			d.synced(2)
 		}
 		n.links[0].send()
-		// The refusals are now queued behind the cohort.
+		// The refusals are now queued behind the batch.
 		n.mid.ReportSingly([]*musterv1.DataPlaneSet{{Group: "g", Roster: 1, Words: []uint64{1<<25 - 1}}})
 		reports := 0
 		for more := true; more; reports++ {
 			more = up.send().More
 			for _, d := range planes[:25] {
 				if one(t, n.server, d.s.Node).GetState() == synced {
-					t.Fatalf("cohorts %t: %s refuses revision 2 and is shown as synced", cohorts, d.s.Node)
+					t.Fatalf("batches %t: %s refuses revision 2 and is shown as synced", batches, d.s.Node)
 				}
 			}
 		}
 		if got := n.server.Counts()["g"]; got != (Counts{Synced: 25, Nacked: 25}) || reports < 3 {
-			t.Errorf("cohorts %t: %+v after %d reports", cohorts, got, reports)
+			t.Errorf("batches %t: %+v after %d reports", batches, got, reports)
 		}
 	}
 }
@@ -323,20 +323,20 @@ func TestReport_UnknownMembersAreReportedSingly(t *testing.T) {
 	wantState(t, n.follower, "dp-2", synced, 2)
 }
 
-func TestMergeRelayReport_BoundsCohorts(t *testing.T) {
+func TestMergeRelayReport_BoundsBatches(t *testing.T) {
 	n := newNetwork(t, always)
-	planes := connectMany(n.c, 4*cohortLimit)
+	planes := connectMany(n.c, 4*batchLimit)
 	n.flush()
 	n.publish(2)
 	for i, d := range planes {
-		n.clock.advance(time.Duration(1-i%2) * time.Second) // cohorts of two
+		n.clock.advance(time.Duration(1-i%2) * time.Second) // batches of two
 		d.synced(2)
 	}
 	n.flush()
 	for _, r := range []*Registry{n.server, n.follower} {
 		for _, ro := range r.find("g").reported {
-			if len(ro.cohorts) != cohortLimit {
-				t.Errorf("%s keeps %d cohorts, want %d", r.cfg.Server, len(ro.cohorts), cohortLimit)
+			if len(ro.batches) != batchLimit {
+				t.Errorf("%s keeps %d batches, want %d", r.cfg.Server, len(ro.batches), batchLimit)
 			}
 		}
 		for _, d := range planes {
@@ -345,23 +345,23 @@ func TestMergeRelayReport_BoundsCohorts(t *testing.T) {
 	}
 }
 
-func TestMergeRelayReport_IgnoresCohortsThatDoNotApply(t *testing.T) {
+func TestMergeRelayReport_IgnoresBatchesThatDoNotApply(t *testing.T) {
 	state := &musterv1.DataPlane{Epoch: 1, Revision: 2, Types: []*musterv1.TypeStatus{{TypeUrl: wire.ClusterType, AckedRevision: 2}}}
 	ofDeletedGroup := proto.CloneOf(state)
 	ofDeletedGroup.GroupCreatedAt = stamp(time.Unix(1, 0))
 	first := &musterv1.DataPlaneSet{Group: "g", Roster: 1, Words: []uint64{1}}
 	for name, tc := range map[string]struct {
-		cohort                 *musterv1.Cohort
+		batch                  *musterv1.Cohort
 		otherRelay, notAllowed bool
 		applies                bool
 	}{
-		"valid":          {cohort: &musterv1.Cohort{Members: first, State: state}, applies: true},
-		"another relay":  {cohort: &musterv1.Cohort{Members: first, State: state}, otherRelay: true},
-		"not allowed":    {cohort: &musterv1.Cohort{Members: first, State: state}, notAllowed: true},
-		"deleted group":  {cohort: &musterv1.Cohort{Members: first, State: ofDeletedGroup}},
-		"no state":       {cohort: &musterv1.Cohort{Members: first}},
-		"no members":     {cohort: &musterv1.Cohort{State: state}},
-		"too many words": {cohort: &musterv1.Cohort{Members: &musterv1.DataPlaneSet{Group: "g", Roster: 1, Words: append(make([]uint64, rosterSize/64), 1)}, State: state}},
+		"valid":          {batch: &musterv1.Cohort{Members: first, State: state}, applies: true},
+		"another relay":  {batch: &musterv1.Cohort{Members: first, State: state}, otherRelay: true},
+		"not allowed":    {batch: &musterv1.Cohort{Members: first, State: state}, notAllowed: true},
+		"deleted group":  {batch: &musterv1.Cohort{Members: first, State: ofDeletedGroup}},
+		"no state":       {batch: &musterv1.Cohort{Members: first}},
+		"no members":     {batch: &musterv1.Cohort{State: state}},
+		"too many words": {batch: &musterv1.Cohort{Members: &musterv1.DataPlaneSet{Group: "g", Roster: 1, Words: append(make([]uint64, rosterSize/64), 1)}, State: state}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNetwork(t, always)
@@ -373,7 +373,7 @@ func TestMergeRelayReport_IgnoresCohortsThatDoNotApply(t *testing.T) {
 			if tc.otherRelay {
 				stream = n.links[2].stream
 			}
-			report := &musterv1.RelayReport{Cohorts: &musterv1.Cohorts{Cohorts: []*musterv1.Cohort{tc.cohort}}}
+			report := &musterv1.RelayReport{Cohorts: &musterv1.Cohorts{Cohorts: []*musterv1.Cohort{tc.batch}}}
 			n.server.MergeRelayReport(stream, report, func(string, string) bool { return !tc.notAllowed })
 			if tc.applies {
 				wantState(t, n.server, "dp-0", synced, 2)

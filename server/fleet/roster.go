@@ -9,8 +9,8 @@ import (
 const (
 	// rosterSize is fixed by the protocol; see DataPlaneSet.
 	rosterSize = 4096
-	// cohortLimit bounds the cohorts of a roster, and so the cost of reading one data plane.
-	cohortLimit = 32
+	// batchLimit bounds the batches of a roster, and so the cost of reading one data plane.
+	batchLimit = 32
 )
 
 // roster numbers connected data planes of one group and one source, so that a report can name many
@@ -23,8 +23,8 @@ type roster struct {
 
 	planes  map[int]*plane // by place
 	members bitset         // the keys of planes
-	// cohorts are disjoint, oldest first. The state of a cohort is newer than that of its members.
-	cohorts []*cohort
+	// batches are disjoint, oldest first. The state of a batch is newer than that of its members.
+	batches []*batch
 }
 
 // rosterKey identifies a roster that a relay or another server reports.
@@ -39,8 +39,8 @@ type reporter struct {
 	server string
 }
 
-// cohort is data planes that were reported together.
-type cohort struct {
+// batch is data planes whose acknowledgements were reported together, in one musterv1.Cohort.
+type batch struct {
 	members bitset
 	state   *plane // immutable; has the fields that catchUp copies
 	// seq is the last of rosterSize numbers of changes, one for each place: a report of single data
@@ -48,13 +48,13 @@ type cohort struct {
 	seq uint64
 }
 
-// catchUp gives a data plane the state of its cohort. Whoever takes a reported data plane from the
+// catchUp gives a data plane the state of its batch. Whoever takes a reported data plane from the
 // group's maps calls it before reading versions, types, warnings or seen.
 func (p *plane) catchUp() {
 	if p.roster == nil {
 		return
 	}
-	for _, c := range slices.Backward(p.roster.cohorts) {
+	for _, c := range slices.Backward(p.roster.batches) {
 		if c.members.has(p.place) {
 			p.acked, p.ahead, p.lastTypes, p.warnings = c.state.acked, c.state.ahead, c.state.lastTypes, c.state.warnings
 			p.ackedAt = c.state.ackedAt
@@ -125,7 +125,7 @@ func (g *group) unenroll(p *plane) {
 	p.roster = nil
 	delete(ro.planes, p.place)
 	ro.members.remove(p.place)
-	for _, c := range ro.cohorts {
+	for _, c := range ro.batches {
 		c.members.remove(p.place)
 	}
 	if len(ro.planes) == 0 {
@@ -137,41 +137,41 @@ func (g *group) unenroll(p *plane) {
 	}
 }
 
-// mergeCohorts records the cohorts of a report, without visiting their members.
-func (r *Registry) mergeCohorts(g *group, from reporter, reported []*musterv1.Cohort) {
+// mergeBatches records the batches of a report, without visiting their members.
+func (r *Registry) mergeBatches(g *group, from reporter, reported []*musterv1.Cohort) {
 	for _, m := range reported {
 		ro := g.reported[rosterKey{from, m.GetMembers().GetRoster()}]
 		if ro == nil || m.GetState() == nil || !g.isSameGroup(m.GetState()) {
 			continue
 		}
 		m.State.Types = m.GetState().GetTypes()[:min(len(m.GetState().GetTypes()), typeLimit)]
-		c := &cohort{members: ro.members.intersection(m.GetMembers().GetWords()), state: planeOf(m.GetState(), true)}
+		c := &batch{members: ro.members.intersection(m.GetMembers().GetWords()), state: planeOf(m.GetState(), true)}
 		if ro.id != 0 {
 			c.seq = r.seq.Add(rosterSize)
 		}
-		for _, older := range ro.cohorts {
+		for _, older := range ro.batches {
 			older.members.removeAll(c.members)
 		}
-		ro.cohorts = slices.DeleteFunc(append(ro.cohorts, c), func(c *cohort) bool { return c.members.empty() })
-		if len(ro.cohorts) > cohortLimit {
+		ro.batches = slices.DeleteFunc(append(ro.batches, c), func(c *batch) bool { return c.members.empty() })
+		if len(ro.batches) > batchLimit {
 			r.dissolveOldest(g, ro)
 		}
 	}
 }
 
-// dissolveOldest moves the state of a roster's oldest cohort into its members.
+// dissolveOldest moves the state of a roster's oldest batch into its members.
 func (r *Registry) dissolveOldest(g *group, ro *roster) {
-	for place := range ro.cohorts[0].members.all() {
+	for place := range ro.batches[0].members.all() {
 		p := ro.planes[place]
 		p.catchUp()
 		if ro.id != 0 {
-			r.markChanged(g, p) // the cohort may not have been passed on
+			r.markChanged(g, p) // the batch may not have been passed on
 		}
 	}
-	ro.cohorts = slices.Delete(ro.cohorts, 0, 1)
+	ro.batches = slices.Delete(ro.batches, 0, 1)
 }
 
-// unknownMembers returns the members of merged cohorts that have no number here: their single report
+// unknownMembers returns the members of merged batches that have no number here: their single report
 // was skipped or has been removed, or the reporter preferred another connection with the same id.
 func (r *Registry) unknownMembers(from reporter, reported []*musterv1.Cohort) (unknown []*musterv1.DataPlaneSet) {
 	for _, m := range reported {
@@ -191,7 +191,7 @@ func (r *Registry) unknownMembers(from reporter, reported []*musterv1.Cohort) (u
 	return unknown
 }
 
-// ReportSingly makes the next report list these data planes singly. They are the members of cohorts
+// ReportSingly makes the next report list these data planes singly. They are the members of batches
 // that the receiver of a report did not know.
 func (r *Registry) ReportSingly(sets []*musterv1.DataPlaneSet) {
 	for _, set := range sets {
@@ -213,22 +213,22 @@ func (r *Registry) ReportSingly(sets []*musterv1.DataPlaneSet) {
 type groupReport struct {
 	planes  []*musterv1.DataPlane
 	numbers map[*musterv1.DataPlane]uint64
-	cohorts []*musterv1.Cohort
+	batches []*musterv1.Cohort
 }
 
-// splitReport divides a report by group. cohorts may be nil.
-func splitReport(planes []*musterv1.DataPlane, cohorts *musterv1.Cohorts) map[string]groupReport {
+// splitReport divides a report by group. batches may be nil.
+func splitReport(planes []*musterv1.DataPlane, batches *musterv1.Cohorts) map[string]groupReport {
 	numbers := map[*musterv1.DataPlane]uint64{}
-	for i := range min(len(planes), len(cohorts.GetNumbers())) {
-		numbers[planes[i]] = cohorts.GetNumbers()[i]
+	for i := range min(len(planes), len(batches.GetNumbers())) {
+		numbers[planes[i]] = batches.GetNumbers()[i]
 	}
 	parts := map[string]groupReport{}
 	for id, of := range byGroup(planes) {
 		parts[id] = groupReport{planes: of, numbers: numbers}
 	}
-	for _, c := range cohorts.GetCohorts() {
+	for _, c := range batches.GetCohorts() {
 		part := parts[c.GetMembers().GetGroup()]
-		part.cohorts = append(part.cohorts, c)
+		part.batches = append(part.batches, c)
 		parts[c.GetMembers().GetGroup()] = part
 	}
 	return parts

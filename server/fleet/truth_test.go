@@ -19,7 +19,7 @@ import (
 type site struct {
 	*network
 	rand    *rand.Rand
-	cohorts func() bool
+	batches func() bool
 	version Version
 	streams uint64
 	planes  [24]*dp
@@ -29,9 +29,9 @@ type site struct {
 func newSite(t *testing.T, seed uint64) *site {
 	t.Helper()
 	s := &site{rand: rand.New(rand.NewPCG(seed, 3)), version: rev(1)}
-	s.cohorts = func() bool { return seed%2 == 0 || s.rand.IntN(3) > 0 } // else a receiver of an older release
-	s.network = newNetwork(t, s.cohorts)
-	s.links = append(s.links, &uplink{from: s.follower, to: s.server, peer: true, cohorts: s.cohorts()})
+	s.batches = func() bool { return seed%2 == 0 || s.rand.IntN(3) > 0 } // else a receiver of an older release
+	s.network = newNetwork(t, s.batches)
+	s.links = append(s.links, &uplink{from: s.follower, to: s.server, peer: true, batches: s.batches()})
 	return s
 }
 
@@ -96,7 +96,7 @@ func (s *site) step() {
 		link.send()
 	case x < 37:
 		link.cut()
-		if link.cohorts = s.cohorts(); !link.peer && link.to != s.mid {
+		if link.batches = s.batches(); !link.peer && link.to != s.mid {
 			link.to = s.nodes()[4+s.rand.IntN(2)]
 		}
 	case x < 38:
@@ -162,7 +162,7 @@ func TestReport_ServersShowWhatTheNewestConnectionAcknowledged(t *testing.T) {
 	}
 }
 
-func TestReport_CohortKeepsTheSecondOfAnAcknowledgement(t *testing.T) {
+func TestReport_BatchKeepsTheSecondOfAnAcknowledgement(t *testing.T) {
 	n := newNetwork(t, always)
 	planes := connectMany(n.a, 2)
 	n.publish(2)

@@ -155,7 +155,7 @@ type control struct {
 	unsent  bool                       // the relay does not have groups yet
 	allowed map[string]bool            // by id: whether the relay may report on a group
 	newer   []*musterv1.RelayedVersion // than those of the last report, until they are sent
-	unknown []*musterv1.DataPlaneSet   // members of the last report's cohorts, until they are sent
+	unknown []*musterv1.DataPlaneSet   // members of the last report's batches, until they are sent
 	refusal error                      // why relays can follow no group
 	urgent  bool                       // as last sent
 	route   *musterv1.RelayRoute       // as last sent
