@@ -4,27 +4,9 @@ import (
 	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/musterhq/muster/internal/dependency"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
-
-// SetFailingDependencies replaces the failing dependencies of a data plane that is connected here.
-func (r *Registry) SetFailingDependencies(groupID, id string, failing []*musterv1.FailingDependency) {
-	g := r.find(groupID)
-	if g == nil {
-		return
-	}
-	failing = dependency.Sanitize(failing)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	p := g.planes[id]
-	if p != nil && p.live() && !slices.EqualFunc(p.dependencies, failing, func(a, b *musterv1.FailingDependency) bool { return proto.Equal(a, b) }) {
-		p.dependencies = failing
-		r.markChanged(g, p)
-	}
-}
 
 // FailingDependencyCounts returns, by group and kind of dependency, for how many data planes of this
 // server and its relays one is failing.
@@ -35,8 +17,8 @@ func (r *Registry) FailingDependencyCounts() map[string]map[string]int {
 	r.count(func(g *group, planes []*plane) {
 		counts := map[string]int{}
 		for _, p := range planes {
-			for i, d := range p.dependencies {
-				first := i == slices.IndexFunc(p.dependencies, func(o *musterv1.FailingDependency) bool { return o.GetKind() == d.GetKind() })
+			for i, d := range p.self.dependencies {
+				first := i == slices.IndexFunc(p.self.dependencies, func(o *musterv1.FailingDependency) bool { return o.GetKind() == d.GetKind() })
 				if p.live() && first && (len(counts) < maxKinds || counts[d.GetKind()] > 0) {
 					counts[d.GetKind()]++
 				}

@@ -53,7 +53,7 @@ func (r *Registry) Connected(s *xds.Stream) {
 	}
 	// These came with a report; the data plane is connected here now.
 	p.hops, p.warnings, p.agent = nil, nil, false
-	p.dependencies, p.hostname, p.health = nil, "", nil // reported again for each stream
+	p.self = selfReport{} // reported again for each stream
 	p.stopped, p.certificate = false, Presented(s.Certificate, now)
 	if len(p.streams) < streamLimit {
 		p.streams = append(p.streams, &stream{id: s.ID, typeURL: s.TypeURL})

@@ -48,11 +48,7 @@ type plane struct {
 	// stopped is set when it announced its stop, agent when the last hop is its own agent.
 	stopped, agent bool
 	certificate    *musterv1.ClientCertificate // immutable; nil when unknown
-	// dependencies are those that fail for it; immutable.
-	dependencies []*musterv1.FailingDependency
-	// hostname and health are what it reports about itself; health is immutable, and nil when unknown.
-	hostname string
-	health   *musterv1.UpstreamHealth
+	self           selfReport
 	// warnings are set when another server reports the data plane.
 	warnings    []string
 	hops        []hop         // the relays between the server and the data plane
@@ -286,7 +282,8 @@ func (r refusal) closesPort() bool {
 	return r.typeURL == wire.ListenerType && own && r.msg.GetServingVersion() == ""
 }
 
-func (p *plane) message(g *group, now time.Time, types bool) *musterv1.DataPlane {
+// message describes the data plane. Of opts it reads Types and Health.
+func (p *plane) message(g *group, now time.Time, opts ListOptions) *musterv1.DataPlane {
 	m := &musterv1.DataPlane{
 		Id:            p.id,
 		Group:         g.id,
@@ -309,10 +306,10 @@ func (p *plane) message(g *group, now time.Time, types bool) *musterv1.DataPlane
 		OfflineReason:  p.offlineReason(g, nil),
 		Certificate:    p.certificate,
 		Agent:          p.agent,
-		Hostname:       p.hostname,
 		Labels:         p.info.Labels,
 		Stageable:      p.info.Stageable,
 	}
+	p.self.addTo(m, opts)
 	if n := len(m.Hops); n > 0 {
 		m.Relay = m.Hops[n-1].Relay
 	}
@@ -325,10 +322,9 @@ func (p *plane) message(g *group, now time.Time, types bool) *musterv1.DataPlane
 			aheadOfCluster, has, g.current))
 	}
 	if p.live() {
-		m.FailingDependencies = p.dependencies
 		m.Warnings = append(m.Warnings[:len(m.Warnings):len(m.Warnings)], vulnerabilities(p.info.UserAgent)...)
 	}
-	if !types {
+	if !opts.Types {
 		return m
 	}
 	for _, t := range p.types() {

@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/dependency"
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
@@ -137,7 +136,7 @@ func (r *Registry) Export() *musterv1.RememberedFleet {
 	for _, g := range r.allGroups() {
 		g.mu.Lock()
 		for _, p := range g.local() {
-			m := p.message(g, now, false)
+			m := p.message(g, now, ListOptions{})
 			m.Refusals, m.Lag, m.Warnings, m.FailingDependencies = nil, nil, nil, nil
 			if p.live() {
 				m.LastSeen = f.GetAt()
@@ -197,10 +196,7 @@ func planeOf(m *musterv1.DataPlane, away bool) *plane {
 		stopped:     m.GetOfflineReason() == reasonStopped,
 		agent:       m.GetAgent(),
 		certificate: wellFormed(m.GetCertificate()),
-
-		dependencies: dependency.Sanitize(m.GetFailingDependencies()),
-		hostname:     xds.Printable(m.GetHostname(), hostnameLimit),
-		health:       node.SanitizeHealth(m.GetUpstreamHealth()),
+		self:        selfReportOf(m),
 
 		// The receiver adds these warnings itself.
 		warnings: slices.DeleteFunc(slices.Clone(m.GetWarnings()), func(w string) bool { return isAheadWarning(w) || isVulnerability(w) }),

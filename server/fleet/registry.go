@@ -279,13 +279,10 @@ func (r *Registry) List(groupID string, opts ListOptions) []*musterv1.DataPlane 
 	}
 	out := make([]*musterv1.DataPlane, 0, len(planes))
 	for _, p := range planes {
-		m := p.message(g, now, opts.Types)
+		m := p.message(g, now, opts)
 		m.OfflineReason = p.offlineReason(g, rejected)
 		if opts.Served && p.live() && !p.startedUp() {
 			m.Revision = 0
-		}
-		if opts.Health {
-			m.UpstreamHealth = p.currentHealth()
 		}
 		out = append(out, m)
 	}

@@ -347,7 +347,7 @@ func (r *Registry) followAgent(g *group, agent *musterv1.RelayState, seen, now t
 	if last == nil || last.live() || !last.agent || last.stopped == agent.GetStopped() || !last.seen.Before(seen) {
 		return
 	}
-	p := planeOf(last.message(g, now, true), false) // last may be another server's
+	p := planeOf(last.message(g, now, ListOptions{Types: true}), false) // last may be another server's
 	p.server, p.hops, p.certificate = r.cfg.Server, []hop{{relay: p.id}}, agent.GetCertificate()
 	p.stopped, p.seen = agent.GetStopped(), seen
 	r.adopt(g, p, seen)

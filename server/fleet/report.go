@@ -61,8 +61,7 @@ func (r *Registry) Report(since uint64, inBatches bool) Report {
 			c.g.mu.Lock()
 			// It may have moved to another relay or to this server.
 			p := cmp.Or(c.g.findLocal(c.p.id), c.p)
-			m, number := p.message(c.g, now, true), p.number()
-			m.UpstreamHealth = p.currentHealth()
+			m, number := p.message(c.g, now, ListOptions{Types: true, Health: true}), p.number()
 			c.g.mu.Unlock()
 			out.DataPlanes = append(out.DataPlanes, m)
 			if inBatches {

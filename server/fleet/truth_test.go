@@ -150,7 +150,7 @@ func TestReport_ServersShowWhatTheNewestConnectionAcknowledged(t *testing.T) {
 						continue
 					}
 					g := d.r.find("g")
-					want := g.planes[d.s.Node].message(g, s.clock.now(), false)
+					want := g.planes[d.s.Node].message(g, s.clock.now(), ListOptions{})
 					for _, r := range []*Registry{s.server, s.follower} {
 						if got := essence(one(t, r, d.s.Node)); !proto.Equal(got, essence(want)) {
 							t.Fatalf("step %d: %s shows %s as\n%v\nwant\n%v", step, r.cfg.Server, d.s.Node, got, essence(want))

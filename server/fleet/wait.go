@@ -165,7 +165,7 @@ func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (_ *
 	}
 	resp.Done = resp.Connected >= spec.Min && uint64(resp.Acked)*100 >= uint64(resp.Connected)*uint64(spec.Percent)
 	for _, p := range missing {
-		resp.Missing = append(resp.Missing, p.message(g, now, false))
+		resp.Missing = append(resp.Missing, p.message(g, now, ListOptions{}))
 	}
 	return resp, sample, g.dropped
 }
