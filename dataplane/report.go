@@ -2,6 +2,8 @@ package dataplane
 
 import (
 	"context"
+	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,16 +16,14 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// What a client reports about itself for `muster dp status`: its stop, its certificate and its failing
-// dependencies.
+// What a client reports about itself for `muster dp status`: its stop, its certificate, its failing
+// dependencies and its upstream health.
 
 const (
 	// goodbyeTimeout is how long a client that stops waits for the server to end the stream.
 	goodbyeTimeout = 500 * time.Millisecond
-	// certificateInterval is how often a client checks whether its certificate was renewed.
-	certificateInterval = 2 * time.Second
-	// dependencyInterval is how often it checks whether its failing dependencies have changed.
-	dependencyInterval = 2 * time.Second
+	// reportInterval is how often a client checks whether a fact that it reports has changed.
+	reportInterval = 2 * time.Second
 )
 
 // call is the gRPC call of a stream. Once open, it outlives Run's context by up to goodbyeTimeout.
@@ -63,60 +63,64 @@ func (c *call) sayGoodbye(ads adsStream, responses <-chan received) {
 	}
 }
 
-// reportCertificate reports the client's certificate to the server of a stream, and again after
-// each renewal, until ctx ends. The connection keeps the certificate of its handshake.
-func (c *Client) reportCertificate(ctx context.Context, conn grpc.ClientConnInterface, server string) {
-	if c.cfg.RenewTLS == nil {
-		return
+// startReports starts a reportChanges loop for each fact that the client is configured to report. The loops
+// call the server of a stream, and run until ctx ends. Each has its own goroutine, so that a slow call
+// does not delay the other facts.
+func (c *Client) startReports(ctx context.Context, tasks *sync.WaitGroup, conn grpc.ClientConnInterface, server string) {
+	service, group, node := musterv1.NewDataPlaneServiceClient(conn), c.cfg.Group, c.cfg.NodeID
+	connected := func() bool { return c.Status().Server == server }
+	if c.cfg.RenewTLS != nil {
+		// The connection keeps the certificate of its handshake, so the server does not see a renewal.
+		current := func() *musterv1.ReportCertificateRequest {
+			certificate := expiry.Describe(expiry.Current(c.cfg.RenewTLS))
+			if certificate == nil {
+				return nil
+			}
+			return &musterv1.ReportCertificateRequest{Group: group, Node: node, Certificate: certificate}
+		}
+		tasks.Go(func() { reportChanges(ctx, connected, nil, current, service.ReportCertificate) })
 	}
-	tick := time.NewTicker(certificateInterval)
-	defer tick.Stop()
-	var reported *musterv1.ClientCertificate
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
+	if c.cfg.FailingDependencies != nil {
+		current := func() *musterv1.ReportDependenciesRequest {
+			return &musterv1.ReportDependenciesRequest{Group: group, Node: node, Failing: c.cfg.FailingDependencies()}
 		}
-		current := expiry.Describe(expiry.Current(c.cfg.RenewTLS))
-		if current == nil || proto.Equal(current, reported) || c.Status().Server != server {
-			continue
+		none := &musterv1.ReportDependenciesRequest{Group: group, Node: node} // a new stream begins with none
+		tasks.Go(func() { reportChanges(ctx, connected, none, current, service.ReportDependencies) })
+	}
+	if c.cfg.UpstreamHealth != nil {
+		hostname, _ := os.Hostname() // empty if unknown
+		current := func() *musterv1.ReportHealthRequest {
+			return &musterv1.ReportHealthRequest{Group: group, Node: node, Hostname: hostname, UpstreamHealth: c.cfg.UpstreamHealth()}
 		}
-		req := &musterv1.ReportCertificateRequest{Group: c.cfg.Group, Node: c.cfg.NodeID, Certificate: current}
-		switch _, err := musterv1.NewDataPlaneServiceClient(conn).ReportCertificate(ctx, req); status.Code(err) {
-		case codes.OK:
-			reported = current
-		case codes.Unavailable:
-		default:
-			return // the upstream is older, or not muster
-		}
+		tasks.Go(func() { reportChanges(ctx, connected, nil, current, service.ReportHealth) })
 	}
 }
 
-// reportDependencies reports each change of the failing dependencies to the server of a stream, until
-// ctx ends.
-func (c *Client) reportDependencies(ctx context.Context, conn grpc.ClientConnInterface, server string) {
-	if c.cfg.FailingDependencies == nil {
-		return
-	}
-	tick := time.NewTicker(dependencyInterval)
+// reportChanges calls current every reportInterval and, while connected, sends the request if it differs from
+// the server's copy. known is the server's copy at the start, or nil. current returns nil if there is nothing
+// to report. A failed call is repeated, unless the server lacks the method.
+func reportChanges[Request proto.Message, Response any](ctx context.Context, connected func() bool, known proto.Message,
+	current func() Request, send func(context.Context, Request, ...grpc.CallOption) (Response, error),
+) {
+	tick := time.NewTicker(reportInterval)
 	defer tick.Stop()
-	reported := &musterv1.ReportDependenciesRequest{Group: c.cfg.Group, Node: c.cfg.NodeID}
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		req := &musterv1.ReportDependenciesRequest{Group: c.cfg.Group, Node: c.cfg.NodeID, Failing: c.cfg.FailingDependencies()}
-		if proto.Equal(req, reported) || c.Status().Server != server {
+		req := current()
+		if !req.ProtoReflect().IsValid() || proto.Equal(req, known) || !connected() {
 			continue
 		}
-		switch _, err := musterv1.NewDataPlaneServiceClient(conn).ReportDependencies(ctx, req); status.Code(err) {
+		switch _, err := send(ctx, req); status.Code(err) {
 		case codes.OK:
-			reported = req
+			known = req
 		case codes.Unimplemented:
 			return // the upstream is older, or not muster
+		default:
+			known = nil // a failed call may have had an effect
 		}
 	}
 }
