@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/control"
 )
 
@@ -63,7 +64,7 @@ func TestUpgrade_OneServerAfterAnother(t *testing.T) {
 			if _, err := c.CLI(ctx, fmt.Sprintf("consumers: [{username: u%d}]", written), "apply", "-f", "-"); err != nil {
 				return err
 			}
-			pause(writing, writeInterval)
+			sleep.For(writing, writeInterval)
 		}
 		return nil
 	})

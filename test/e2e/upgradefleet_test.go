@@ -155,7 +155,7 @@ func upgradeServersFirst(t *testing.T, old string, _ level.Level) {
 			} else if traffic.Err() == nil {
 				t.Logf("write not acknowledged: %v", err)
 			}
-			pause(traffic, writeInterval)
+			sleep.For(traffic, writeInterval)
 		}
 	})
 	// After each step the writer makes progress, and a new guard takes effect on open connections.
@@ -261,7 +261,7 @@ func (d *deployment) await(what string, try func() error) {
 	if err := eventually(d.t.Context(), stepTimeout, func() error {
 		err := try()
 		if err != nil {
-			pause(d.t.Context(), 2*probeInterval)
+			sleep.For(d.t.Context(), 2*probeInterval)
 		}
 		return err
 	}); err != nil {
