@@ -21,7 +21,6 @@ export CGO_ENABLED := 0
 # Most tests wait more than they compute, so more of them run at once than there are CPUs.
 TEST_FLAGS ?= -p 3 -parallel 6 -vet off -timeout 25m
 
-# The commits that count as released, oldest first.
 # The released commits, oldest first.
 RELEASES := $(shell sed -n 's/.*{Commit: "\([0-9a-f]*\)".*/\1/p' internal/level/release.go)
 
@@ -420,6 +419,9 @@ relay-measure: ## Measure what a relay takes from the core and adds in time, wit
 relay-faults: ## Let each fault of relays happen a hundred times: kills, stalls, disks set back and damaged, partitions, moves.
 	$(GO) test -count 1 -timeout 30m -v -run TestRelay_NeverServesOlderRevisionsThroughFaults ./relay -faults 100
 
+# The packages with a file whose build constraint has the term $(1).
+constrained_by = $(sort $(addprefix ./,$(dir $(shell git grep -lE '^//go:build (.*[ (])?$(1)([ )]|$$)' -- '*.go'))))
+
 .PHONY: lint
 lint: $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and golangci-lint on new code.
 	@unformatted="$$(git ls-files --cached --others --exclude-standard '*.go' | grep -v '\.pb\.go$$' | xargs gofmt -l)"; \
@@ -427,6 +429,9 @@ lint: $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and go
 	scripts/vet.sh
 	$(GO) vet ./...
 	$(GO) vet -tags e2e ./test/...
+	$(GO) vet -tags failpoints $(call constrained_by,failpoints)
+	GOOS=darwin $(GO) vet $(call constrained_by,!linux)
+	GOOS=windows $(GO) vet $(call constrained_by,!unix)
 	$(GO) -C bench vet ./...
 	$(GO) -C ingress vet -tags cluster ./...
 	$(STATICCHECK) ./...
@@ -445,9 +450,12 @@ $(GOLANGCI):
 		micromamba create --quiet --yes --prefix $(CURDIR)/$(dir $(@D)) --channel conda-forge golangci-lint=$(GOLANGCI_VERSION); \
 	else GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION); fi
 
+# Shell scripts are known by their name or their interpreter line.
+shell_scripts = $(sort $(shell git ls-files '*.sh'; git grep -InE '^.!/.*[/ ](ba)?sh( |$$)' | sed -n 's/:1:.*//p'))
+
 .PHONY: workflow-lint
-workflow-lint: $(ACTIONLINT) ## Check the GitHub workflows and the build scripts, with tools that micromamba installs.
-	PATH="$(CURDIR)/$(<D):$$PATH"; actionlint; shellcheck .ci/run .ci/steps.sh scripts/{affected,apidiff,chart,debian,fuzz}.sh
+workflow-lint: $(ACTIONLINT) ## Check the GitHub workflows and the shell scripts, with tools that micromamba installs.
+	PATH="$(CURDIR)/$(<D):$$PATH"; actionlint; shellcheck $(shell_scripts)
 
 .PHONY: actionlint
 actionlint: $(ACTIONLINT)
