@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -61,7 +62,7 @@ func (c *Client) stream(ctx context.Context, server string, fresh, byName bool) 
 			return
 		}
 		c.parts.Go(func() {
-			sleep(ctx, handOver)
+			sleep.For(ctx, handOver)
 			end()
 		})
 	}()
@@ -74,9 +75,7 @@ func (c *Client) stream(ctx context.Context, server string, fresh, byName bool) 
 	responses := make(chan received)
 	call.opened.Store(true)
 	tasks.Go(func() { receiveAll(call.ctx, ads, responses) })
-	tasks.Go(func() { c.reportCertificate(ctx, conn, server) })
-	tasks.Go(func() { c.reportDependencies(ctx, conn, server) })
-	tasks.Go(func() { c.reportHealth(ctx, conn, server) })
+	c.startReports(ctx, &tasks, conn, server)
 	s := newSession(c.currentConfig(time.Now()), c.State(), c.floor, fresh)
 	s.byName = byName
 	r = c.converse(ctx, openStream{ads, conn, &tasks}, responses, s, server)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/xds"
@@ -47,7 +48,7 @@ func (r *reporting) next() *musterv1.RelayReport {
 	}
 }
 
-func TestReporter_UsesCohortsOnlyIfTheUpstreamAcceptsThem(t *testing.T) {
+func TestReporter_UsesBatchesOnlyIfTheUpstreamAcceptsThem(t *testing.T) {
 	if report := newReporting(false).next(); report.GetCohorts() != nil || len(report.GetDataPlanes()) != 2 {
 		t.Errorf("to an older upstream: %v", report)
 	}
@@ -67,7 +68,7 @@ func TestReporter_UsesCohortsOnlyIfTheUpstreamAcceptsThem(t *testing.T) {
 	}
 }
 
-func TestStatus_CohortsPassThroughNestedRelays(t *testing.T) {
+func TestStatus_BatchesPassThroughNestedRelays(t *testing.T) {
 	t.Parallel()
 	c := newCentre(t)
 	c.group("edge", nil)
@@ -79,7 +80,7 @@ func TestStatus_CohortsPassThroughNestedRelays(t *testing.T) {
 	}
 	for port := range int32(3) {
 		revision := c.service("edge", "s", 80+port)
-		eventually(t, "all are synced", func() bool {
+		testwait.Until(t, "all are synced", func() bool {
 			n := 0
 			for _, dp := range c.planes("edge").GetDataPlanes() {
 				if isSynced(dp) && dp.GetRevision() == revision && len(dp.GetHops()) == 2 && dp.GetHops()[1].GetRevision() == revision {

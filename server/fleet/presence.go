@@ -5,19 +5,18 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/musterhq/muster/internal/dependency"
 	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
 )
 
-// Presence is Report without cohorts.
+// Presence is Report without batches.
 func (r *Registry) Presence(since uint64) (planes []*musterv1.DataPlane, until uint64, more bool) {
 	report := r.Report(since, false)
 	return report.DataPlanes, report.Until, report.More
 }
 
-// MergePeer is MergePeerReport without cohorts.
+// MergePeer is MergePeerReport without batches.
 func (r *Registry) MergePeer(server, instance string, planes []*musterv1.DataPlane) (complete bool) {
 	complete, _ = r.MergePeerReport(server, instance, planes, nil)
 	return complete
@@ -27,7 +26,7 @@ func (r *Registry) MergePeer(server, instance string, planes []*musterv1.DataPla
 // server restarts, which invalidates its earlier reports. complete is false when data planes were
 // skipped, because this server does not have their group yet: the caller should then request
 // everything again. unknown is for the other server's ReportSingly.
-func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.DataPlane, cohorts *musterv1.Cohorts) (complete bool, unknown []*musterv1.DataPlaneSet) {
+func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.DataPlane, batches *musterv1.Cohorts) (complete bool, unknown []*musterv1.DataPlaneSet) {
 	from := reporter{server: server}
 	r.mu.Lock()
 	was, known := r.instances[server]
@@ -42,7 +41,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 		}
 	}
 	complete = !known || was != "" // an empty instance: Created removed earlier reports
-	for id, reported := range splitReport(planes, cohorts) {
+	for id, reported := range splitReport(planes, batches) {
 		g := r.find(id)
 		if g == nil {
 			complete = false
@@ -54,7 +53,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 			of = map[string]*plane{}
 			g.remote[server] = of
 		}
-		r.mergeCohorts(g, from, reported.cohorts)
+		r.mergeBatches(g, from, reported.batches)
 		for _, m := range reported.planes {
 			if !g.isSameGroup(m) {
 				complete = false
@@ -80,7 +79,7 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 		g.wakeWaiters()
 		g.mu.Unlock()
 	}
-	return complete, r.unknownMembers(from, cohorts.GetCohorts())
+	return complete, r.unknownMembers(from, batches.GetCohorts())
 }
 
 // removePeer removes the data planes that another server reported.
@@ -137,7 +136,7 @@ func (r *Registry) Export() *musterv1.RememberedFleet {
 	for _, g := range r.allGroups() {
 		g.mu.Lock()
 		for _, p := range g.local() {
-			m := p.message(g, now, false)
+			m := p.message(g, now, ListOptions{})
 			m.Refusals, m.Lag, m.Warnings, m.FailingDependencies = nil, nil, nil, nil
 			if p.live() {
 				m.LastSeen = f.GetAt()
@@ -197,10 +196,7 @@ func planeOf(m *musterv1.DataPlane, away bool) *plane {
 		stopped:     m.GetOfflineReason() == reasonStopped,
 		agent:       m.GetAgent(),
 		certificate: wellFormed(m.GetCertificate()),
-
-		dependencies: dependency.Sanitize(m.GetFailingDependencies()),
-		hostname:     xds.Printable(m.GetHostname(), hostnameLimit),
-		health:       node.SanitizeHealth(m.GetUpstreamHealth()),
+		self:        selfReportOf(m),
 
 		// The receiver adds these warnings itself.
 		warnings: slices.DeleteFunc(slices.Clone(m.GetWarnings()), func(w string) bool { return isAheadWarning(w) || isVulnerability(w) }),

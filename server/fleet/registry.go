@@ -279,13 +279,10 @@ func (r *Registry) List(groupID string, opts ListOptions) []*musterv1.DataPlane 
 	}
 	out := make([]*musterv1.DataPlane, 0, len(planes))
 	for _, p := range planes {
-		m := p.message(g, now, opts.Types)
+		m := p.message(g, now, opts)
 		m.OfflineReason = p.offlineReason(g, rejected)
 		if opts.Served && p.live() && !p.startedUp() {
 			m.Revision = 0
-		}
-		if opts.Health {
-			m.UpstreamHealth = p.currentHealth()
 		}
 		out = append(out, m)
 	}
@@ -453,7 +450,7 @@ func (r *Registry) markChanged(g *group, p *plane) {
 	p.described = p.seq
 }
 
-// markProgressed is markChanged for a change that a cohort can report, of a data plane that is
+// markProgressed is markChanged for a change that a batch can report, of a data plane that is
 // connected here.
 func (r *Registry) markProgressed(g *group, p *plane) {
 	p.seq = r.seq.Add(1)

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
@@ -154,7 +155,7 @@ func upgradeServersFirst(t *testing.T, old string, _ level.Level) {
 			} else if traffic.Err() == nil {
 				t.Logf("write not acknowledged: %v", err)
 			}
-			pause(traffic, writeInterval)
+			sleep.For(traffic, writeInterval)
 		}
 	})
 	// After each step the writer makes progress, and a new guard takes effect on open connections.
@@ -260,7 +261,7 @@ func (d *deployment) await(what string, try func() error) {
 	if err := eventually(d.t.Context(), stepTimeout, func() error {
 		err := try()
 		if err != nil {
-			pause(d.t.Context(), 2*probeInterval)
+			sleep.For(d.t.Context(), 2*probeInterval)
 		}
 		return err
 	}); err != nil {
@@ -394,15 +395,7 @@ func (p *probedPlane) probe(ctx context.Context, t *testing.T, client *http.Clie
 				return
 			}
 		}
-		pause(ctx, probeInterval)
-	}
-}
-
-// pause paces steady traffic.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		sleep.For(ctx, probeInterval)
 	}
 }
 
