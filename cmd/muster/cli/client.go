@@ -66,7 +66,7 @@ func (c *client) pages(ctx context.Context, req *musterv1.ListResourcesRequest) 
 	resp, err := c.API.List(ctx, req)
 	if err != nil {
 		if i := slices.IndexFunc(req.GetKinds(), func(k musterv1.Kind) bool { return k >= musterv1.Kind_KIND_SETTINGS }); i >= 0 {
-			err = c.orOlderServer(ctx, err, level.Oldest, "the kind "+resource.KindName(req.GetKinds()[i]))
+			err = c.orOlderServer(ctx, err, level.MoreKinds, "the kind "+resource.KindName(req.GetKinds()[i]))
 		}
 		return nil, 0, c.noRevision(err)
 	}

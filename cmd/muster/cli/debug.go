@@ -51,7 +51,7 @@ goroutines need the role admin. FILE defaults to muster-debug-TIME.zip.`,
 		if _, err := os.Lstat(a.Env.Path(name)); err == nil {
 			return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "another name"}
 		}
-		c.preferLedFrom(cmd.Context(), level.Fourth)
+		c.preferLedWith(cmd.Context(), level.Diagnostics)
 		b, err := c.collectBundle(cmd.Context())
 		if err != nil {
 			return err

@@ -27,8 +27,8 @@ everything, as when a server is unreachable, is a warning.`,
 	}
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		c.preferLedFrom(cmd.Context(), level.Fourth)
-		if err := c.requireServer(cmd.Context(), level.Fourth, "muster doctor"); err != nil {
+		c.preferLedWith(cmd.Context(), level.Diagnostics)
+		if err := c.requireServer(cmd.Context(), level.Diagnostics, "muster doctor"); err != nil {
 			return err
 		}
 		resp, err := musterv1.NewDoctorServiceClient(c.Servers).Diagnose(cmd.Context(), &musterv1.DiagnoseRequest{})

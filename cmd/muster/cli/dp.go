@@ -106,7 +106,7 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 	}
 	resp, err := c.Fleet.ListDataPlanes(ctx, req)
 	if s.all {
-		err = c.orOlderServer(ctx, err, level.Oldest, "--all-groups")
+		err = c.orOlderServer(ctx, err, level.AllGroupsStatus, "--all-groups")
 	}
 	if err != nil {
 		return c.noGroup(err)
@@ -291,7 +291,7 @@ seven days, or when the certificate expires if that is later. One that reconnect
 	a.GroupFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
 		if stopped || offline {
-			if err := c.requireServer(cmd.Context(), level.Fourth, "dp forget without ids"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.ForgetByState, "dp forget without ids"); err != nil {
 				return err
 			}
 			resp, err := c.Fleet.ForgetDataPlane(cmd.Context(), &musterv1.ForgetDataPlaneRequest{Group: c.Group, AllStopped: stopped, AllOffline: offline})

@@ -95,17 +95,17 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 		}
 		defer c.Close()
 		if f.level != 0 { // an older server would store the field without acting on it
-			if err := c.requireServer(cmd.Context(), level.Third, "--level"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.GroupLevels, "--level"); err != nil {
 				return err
 			}
 		}
 		if f.minDataPlanes != 0 {
-			if err := c.requireServer(cmd.Context(), level.Fourth, "--min-data-planes"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.MinDataPlanes, "--min-data-planes"); err != nil {
 				return err
 			}
 		}
 		if f.rollout != "" {
-			if err := c.requireServer(cmd.Context(), level.Fourth, "--rollout"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.Rollouts, "--rollout"); err != nil {
 				return err
 			}
 		}
@@ -271,16 +271,16 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster dp forget for gateways that are gone; or --force, and older ones may refuse the group's configuration"}
 		}
 		if cmd.Flags().Changed("level") {
-			err = c.orOlderServer(cmd.Context(), err, level.Third, "--level")
+			err = c.orOlderServer(cmd.Context(), err, level.GroupLevels, "--level")
 		}
 		if cmd.Flags().Changed("min-data-planes") {
-			err = c.orOlderServer(cmd.Context(), err, level.Fourth, "--min-data-planes")
+			err = c.orOlderServer(cmd.Context(), err, level.MinDataPlanes, "--min-data-planes")
 		}
 		if cmd.Flags().Changed("rollout") {
-			err = c.orOlderServer(cmd.Context(), err, level.Fourth, "--rollout")
+			err = c.orOlderServer(cmd.Context(), err, level.Rollouts, "--rollout")
 		}
 		if cmd.Flags().Changed("managed-by") {
-			err = c.orOlderServer(cmd.Context(), err, level.Oldest, "--managed-by")
+			err = c.orOlderServer(cmd.Context(), err, level.ManagedGroups, "--managed-by")
 		}
 		if err != nil {
 			return fieldProblems(noGroup(err))

@@ -10,13 +10,13 @@ import (
 	"github.com/musterhq/muster/internal/level"
 )
 
-// requireServer refuses what needs a level that the server lacks.
-func (c *client) requireServer(ctx context.Context, need level.Level, what string) error {
+// requireServer refuses a command that needs a feature which the server lacks.
+func (c *client) requireServer(ctx context.Context, need level.Feature, what string) error {
 	return failover.Require(ctx, c.Servers, need, what)
 }
 
 // orOlderServer replaces a server's complaint about a request if the cause is its level.
-func (c *client) orOlderServer(ctx context.Context, err error, need level.Level, what string) error {
+func (c *client) orOlderServer(ctx context.Context, err error, need level.Feature, what string) error {
 	if status.Code(err) == codes.InvalidArgument {
 		if older := c.requireServer(ctx, need, what); older != nil {
 			return older

@@ -126,7 +126,7 @@ ends, and exits with 8 if it was reverted or aborted.`,
 				return cmdline.Usagef("%q is not the id of a rollout; muster history lists them", args[0])
 			}
 		}
-		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
+		if err := c.requireServer(cmd.Context(), level.Rollouts, "muster rollout"); err != nil {
 			return err
 		}
 		resp, err := c.getRollout(cmd.Context(), id)
@@ -162,7 +162,7 @@ func rolloutActionCommand(a *cmdline.App, action musterv1.RolloutAction, help st
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		if err := c.requireServer(cmd.Context(), level.Fourth, "muster rollout"); err != nil {
+		if err := c.requireServer(cmd.Context(), level.Rollouts, "muster rollout"); err != nil {
 			return err
 		}
 		r, err := c.RunningRollout(cmd.Context())

@@ -10,10 +10,10 @@ import (
 
 // preferLed selects the first server that has a leader and is ready, or else one that has a leader:
 // the others may have an outdated view of the cluster.
-func (c *client) preferLed(ctx context.Context) { c.preferLedFrom(ctx, level.First) }
+func (c *client) preferLed(ctx context.Context) { c.preferLedWith(ctx, 0) }
 
-// preferLedFrom is preferLed among the servers that have at least a level.
-func (c *client) preferLedFrom(ctx context.Context, need level.Level) {
+// preferLedWith is preferLed among the servers that have a feature; among all if need is 0.
+func (c *client) preferLedWith(ctx context.Context, need level.Feature) {
 	servers := c.Servers.Servers()
 	if len(servers) == 1 {
 		return
@@ -22,7 +22,7 @@ func (c *client) preferLedFrom(ctx context.Context, need level.Level) {
 	bestLed := false
 	for _, s := range servers {
 		answer, err := c.statusAt(ctx, s)
-		if err == nil && need > level.First && !c.hasLevel(ctx, s, need) {
+		if err == nil && need != 0 && !c.hasFeature(ctx, s, need) {
 			continue
 		}
 		led := answer.GetLeaderId() != ""
@@ -39,7 +39,7 @@ func (c *client) preferLedFrom(ctx context.Context, need level.Level) {
 	}
 }
 
-func (c *client) hasLevel(ctx context.Context, s *failover.Server, need level.Level) bool {
+func (c *client) hasFeature(ctx context.Context, s *failover.Server, need level.Feature) bool {
 	ctx, cancel := context.WithTimeout(ctx, min(failover.ResponseTimeout, c.App.RequestTimeout))
 	defer cancel()
 	return failover.Require(ctx, s, need, "") == nil

@@ -295,7 +295,7 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 			return err
 		}
 		if minEpoch != 0 {
-			if err := c.requireServer(cmd.Context(), level.Fourth, "--min-epoch"); err != nil {
+			if err := c.requireServer(cmd.Context(), level.MinEpoch, "--min-epoch"); err != nil {
 				return err
 			}
 		}

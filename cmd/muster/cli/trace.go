@@ -107,7 +107,7 @@ func (c *client) trace(ctx context.Context, req *musterv1.TraceRequestRequest, s
 // inspectError explains an error of InspectService. Older servers refuse an unknown method in several ways.
 func (c *client) inspectError(ctx context.Context, err error, command string) error {
 	if code := status.Code(err); code == codes.Unimplemented || code == codes.PermissionDenied {
-		return cmp.Or(c.requireServer(ctx, level.Fourth, command), err)
+		return cmp.Or(c.requireServer(ctx, level.Inspection, command), err)
 	}
 	return c.noGroup(err)
 }
