@@ -430,8 +430,6 @@ lint: $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and go
 	$(GO) vet ./...
 	$(GO) vet -tags e2e ./test/...
 	$(GO) vet -tags failpoints $(call constrained_by,failpoints)
-	GOOS=darwin $(GO) vet $(call constrained_by,!linux)
-	GOOS=windows $(GO) vet $(call constrained_by,!unix)
 	$(GO) -C bench vet ./...
 	$(GO) -C ingress vet -tags cluster ./...
 	$(STATICCHECK) ./...
@@ -440,6 +438,12 @@ lint: $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and go
 	$(GOLANGCI) run
 	cd ingress && ../$(GOLANGCI) run
 	cd bench && ../$(GOLANGCI) run --enable staticcheck,unused
+
+# Not part of lint: on a cold cache each system takes minutes.
+.PHONY: vet-platforms
+vet-platforms: ## Vet the files for systems other than Linux.
+	GOOS=darwin $(GO) vet $(call constrained_by,!linux)
+	GOOS=windows $(GO) vet $(call constrained_by,!unix)
 
 .PHONY: golangci-lint
 golangci-lint: $(GOLANGCI)
