@@ -5,10 +5,12 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/level"
 )
 
 // buildVersion is what `muster version` prints.
@@ -20,7 +22,7 @@ type buildVersion struct {
 }
 
 func readBuildVersion() buildVersion {
-	v := buildVersion{Version: "devel", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	v := buildVersion{Version: development(), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return v
@@ -39,11 +41,14 @@ func readBuildVersion() buildVersion {
 // untagged is the version that Go makes of a commit without a tag.
 var untagged = regexp.MustCompile(`^v\d+\.\d+\.\d+-(?:.*\.)?\d{14}-([0-9a-f]{12})(\+dirty)?$`)
 
-// shortVersion returns a tag as it is, and for a commit without one its first digits,
-// as git writes them.
+// development is the version of a build without a tag: a pre-release of the next release.
+func development() string { return level.Newest.Release().Number + ".0-dev" }
+
+// shortVersion returns a tag as it is. For a commit without one it returns the development version, with the
+// commit's first digits as build metadata.
 func shortVersion(module string) (version, commit string) {
 	if m := untagged.FindStringSubmatch(module); m != nil {
-		return m[1][:7] + m[2], m[1]
+		return development() + "+" + m[1][:7] + strings.ReplaceAll(m[2], "+", "."), m[1]
 	}
 	return module, ""
 }
