@@ -57,6 +57,24 @@ func TestReadSnapshot_Format3(t *testing.T) {
 	}
 }
 
+func TestReadSnapshot_Format4(t *testing.T) {
+	s := fixtureState(t, "format4.snap", examples()["create_group"], examples()["set_level5"])
+	g, _ := s.Group("prod")
+	if raised, _ := g.RevisionInfo(1); g.View().Level() != level.Fifth || raised.GetLevel() != 5 {
+		t.Errorf("read %v with the revision %v", g.Meta(), raised)
+	}
+	format := func(s *state.State) uint32 {
+		for r := range s.Snapshot() {
+			return r.GetHeader().GetFormat()
+		}
+		return 0
+	}
+	lowered, _ := s.Apply(examples()["set_level4"])
+	if format(s) != 4 || format(lowered) != 3 {
+		t.Errorf("saved in format %d, and at level 4 in format %d", format(s), format(lowered))
+	}
+}
+
 func TestReadSnapshot_RunningRollout(t *testing.T) {
 	all := examples()
 	stable := all["commit_shared"]

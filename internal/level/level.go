@@ -10,15 +10,13 @@ import (
 type Level uint32
 
 const (
-	// First is the level of commit 68ca236.
+	// First is the level of the first release.
 	First Level = 1
-	// Oldest is the level of commit 4413781, and the lowest that a group can have.
+	// Oldest is the lowest level that a group can have.
 	Oldest Level = 2
-	// Third is the level of commit 17f3e78. Its groups are compiled like those of [Oldest].
-	Third Level = 3
-	// Fourth is the level of commit 6b2267e.
-	Fourth Level = 4
-	// Newest is the level of this program. A feature names its own level instead, which stays when
+	// Third, Fourth and Fifth are for tests of one release. Other code asks for a [Feature].
+	Third, Fourth, Fifth Level = 3, 4, 5
+	// Newest is the level of this program. A feature has its own level instead, which stays when
 	// a release is added.
 	Newest = Level(len(releases))
 )

@@ -46,7 +46,7 @@ func TestReadmit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !got.Readmitted(role, "g", "1", now) || got.Readmitted(role, "h", "1", now) || got.Level() != level.Newest {
+	if !got.Readmitted(role, "g", "1", now) || got.Readmitted(role, "h", "1", now) || got.Level() != level.Fourth {
 		t.Errorf("after a snapshot: %d readmissions, level %s", len(got.joining.readmissions()), got.Level())
 	}
 	now = now.Add(time.Hour)

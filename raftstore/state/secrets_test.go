@@ -83,11 +83,11 @@ func TestSecrets_StandBesideTheHistory(t *testing.T) {
 	if _, known := g.View().Secret(ref); known || !g.View().SecretDeleted(ref) || served(st) != "" || served(restored) != "" {
 		t.Errorf("after the deletion the key is %q, and after a restore %q", served(st), served(restored))
 	}
-	if st.Level() != level.Newest || new(Digester).Of(st) != new(Digester).Of(restored) {
+	if st.Level() != level.Fourth || new(Digester).Of(st) != new(Digester).Of(restored) {
 		t.Errorf("with a deleted secret the state has level %s, or is restored differently", st.Level())
 	}
 	st = do(t, restored, secrets(nil, credential("written out")))
-	if st.Level() == level.Newest {
+	if st.Level() == level.Fourth {
 		t.Error("a deleted secret is remembered that nothing refers to")
 	}
 	g, _ = st.Group("g")

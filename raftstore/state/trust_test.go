@@ -210,7 +210,7 @@ func TestWithTrustOf_AReusedID(t *testing.T) {
 		only, _ := c.apiKeys.Get(secretHash(step + "only"))
 		both, _ := c.apiKeys.Get(secretHash(step + "both"))
 		file, _ := c.apiKeys.Get(secretHash(step + "file"))
-		if only != nil || !slices.Equal(both.GetGrant().GetGroups(), []string{"h"}) || !file.GetRevoked() || c.Level() != level.Newest {
+		if only != nil || !slices.Equal(both.GetGrant().GetGroups(), []string{"h"}) || !file.GetRevoked() || c.Level() != level.Fourth {
 			t.Errorf("%s: level %s, keys %v, %v, %v", step, c.Level(), only, both, file)
 		}
 		c.group("delete-group")
@@ -260,7 +260,7 @@ func TestReplaceAuthority(t *testing.T) {
 	c.setAuthority(&musterv1.ClusterAuthority{Certificate: first})
 	c.add("token")
 	c.setAuthority(&musterv1.ClusterAuthority{Certificate: second, Chain: [][]byte{first}, Version: 1})
-	if _, works := c.works(c.State, "token"); !works || c.Level() != level.Newest {
+	if _, works := c.works(c.State, "token"); !works || c.Level() != level.Fourth {
 		t.Errorf("after a rotation the token works: %v, and the level is %s", works, c.Level())
 	}
 	stale := &musterv1.ChangeJoiningCommand{Change: &musterv1.ChangeJoiningCommand_Authority{Authority: &musterv1.ClusterAuthority{Version: 2}}}

@@ -32,7 +32,7 @@ func TestGroup_MinDataPlanes(t *testing.T) {
 	if err := update(&musterv1.Group{Id: "g", Description: "an older client replaces all fields"}); err != nil {
 		t.Fatal(err)
 	}
-	if got := h.store.State().Level(); got != level.Newest {
+	if got := h.store.State().Level(); got != level.Fourth {
 		t.Errorf("the state has level %s", got)
 	}
 	list, err := h.svc.ListDataPlanes(t.Context(), &musterv1.ListDataPlanesRequest{Group: "g"})

@@ -5,6 +5,8 @@ package e2e
 import (
 	"os"
 	"testing"
+
+	"github.com/musterhq/muster/internal/level"
 )
 
 // An agent reports for its Envoy. An Envoy without one counts as unknown.
@@ -23,7 +25,7 @@ func TestInspect_Envoys(t *testing.T) {
 	s.site.awaitOutput(t, "PLANES\nservice/checked "+down+" active check…1/2 envoy\nservice/empty - no address…1/2 envoy\n\n"+
 		"Data planes: 1 reporting, 1 unknown, 0 offline\nUnknown: "+plain.id, "upstream", "status")
 	hostname, _ := os.Hostname()
-	s.site.awaitOutput(t, "Hostname: "+hostname+"…Version: envoy/…Agent: …(level 4)…Nodes down: "+down, "dp", "show", "envoy")
+	s.site.awaitOutput(t, "Hostname: "+hostname+"…Version: envoy/…Agent: …(level "+level.Newest.String()+")…Nodes down: "+down, "dp", "show", "envoy")
 	s.site.awaitOutput(t, "Hostname: not reported…Nodes down: unknown", "dp", "show", plain.id)
 	revive()
 	s.site.awaitOutput(t, "PLANES\nservice/empty", "upstream", "status")

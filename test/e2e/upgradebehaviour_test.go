@@ -59,7 +59,7 @@ func (s *site) namesALevel(t *testing.T, c *behaviour.Case) bool {
 		if failed != nil {
 			said += failed.Error()
 		}
-		if strings.Contains(said, "level 4") || strings.Contains(said, "group's level") {
+		if namesLevelAbove(said, s.level) || strings.Contains(said, "group's level") {
 			return true
 		}
 	}

@@ -60,7 +60,7 @@ func acceptTheirLevel(t *testing.T, old string, at level.Level) {
 			switch refused, _ := errors.AsType[*control.CLIError](err); {
 			case err == nil:
 				accepted++
-			case errors.Is(err, redisserver.ErrMissing), refused != nil && strings.Contains(refused.Stderr, "level "+level.Newest.String()):
+			case errors.Is(err, redisserver.ErrMissing), refused != nil && namesLevelAbove(refused.Stderr, at):
 				leftOut++
 				t.Logf("%s/%s is left out: %v", c.Name, name, err)
 			default:
@@ -74,6 +74,15 @@ func acceptTheirLevel(t *testing.T, old string, at level.Level) {
 	if accepted < 2*leftOut {
 		t.Error("too few configurations are of the old level")
 	}
+}
+
+func namesLevelAbove(text string, at level.Level) bool {
+	for l := at + 1; l <= level.Newest; l++ {
+		if strings.Contains(text, "level "+l.String()) {
+			return true
+		}
+	}
+	return false
 }
 
 // accepts returns nil when the group's two data planes acknowledge a configuration without a NACK.

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -132,8 +133,11 @@ func goBack(t *testing.T, old string, at level.Level) {
 	}
 
 	fresh := devOf(t, old)
-	command(t, fresh, old, "format 3", "", "snapshot", "restore", raised, "--yes")
+	command(t, fresh, old, fmt.Sprint("format ", level.Newest.Release().Format), "", "snapshot", "restore", raised, "--yes")
 	command(t, fresh, old, "", "", "snapshot", "restore", lowered, "--yes")
-	refusal := map[level.Level]string{level.Oldest: "does not support --level", level.Third: "must be 2 to 3"}[at]
+	refusal := "does not support --level"
+	if at.Has(level.GroupLevels) {
+		refusal = "must be 2 to " + at.String()
+	}
 	command(t, fresh, muster, refusal, "", "group", "update", "default", "--level", level.Newest.String())
 }
