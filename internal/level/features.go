@@ -30,12 +30,15 @@ const (
 	APISIXOrder Feature = 4
 	// ClosedConditions: A route responds with 503 if one of its plugins has a condition on a variable that an earlier plugin sets.
 	ClosedConditions Feature = 4
-	// ClosedAuthConflicts: A route responds with 503 if it has `key-auth` beside `basic-auth` or `jwt-auth`; below the level that
-	// `key-auth` is not enforced. Keep one, or use `multi-auth`. So does a route whose `multi-auth` has an `anonymous_consumer` before
-	// its last plugin, and a route that authenticates or restricts consumers while its `forward-auth` or `opa` takes
+	// ClosedSecondAuth: A route with `key-auth` beside `basic-auth` or `jwt-auth` responds with 503. Below the level its `key-auth`
+	// is not enforced. Keep one, or use `multi-auth`.
+	ClosedSecondAuth Feature = 4
+	// ClosedEarlyAnonymous: A route responds with 503 if its `multi-auth` has an `anonymous_consumer` before its last plugin.
+	ClosedEarlyAnonymous Feature = 4
+	// ClosedRenaming: A route that authenticates or restricts consumers responds with 503 if its `forward-auth` or `opa` takes
 	// `X-Consumer-Username` from the service. If a global rule takes that header, the group's revisions are withheld. Have the
 	// service use another header.
-	ClosedAuthConflicts Feature = 4
+	ClosedRenaming Feature = 4
 	// ClosedRewrites: A route responds with 503 if a later plugin decides by a header that a consumer's `proxy-rewrite` changes,
 	// and the route or the consumer's group has `proxy-rewrite` too.
 	ClosedRewrites Feature = 4
@@ -120,8 +123,11 @@ const (
 	// FixedScripts: The group's routes have the Lua scripts with the security fixes. Below the level, Envoy gets them from the
 	// server, relay or agent that it is connected to.
 	FixedScripts Feature = 4
-	// LightRoutes: Routes share their expressions, scripts and checks, so that Envoy rebuilds them faster.
+	// LightRoutes: Routes share their expressions, scripts and header removals, so that Envoy rebuilds them faster.
 	LightRoutes Feature = 4
+	// LightDrainChecks: The check that a draining connection can run a route's guards is cheaper for Envoy, and routes with only
+	// `basic-auth` or `jwt-auth` need none.
+	LightDrainChecks Feature = 4
 	// FastExpressions: Envoy needs less CPU for the expressions that read a request's host and port, and that write refusals.
 	FastExpressions Feature = 4
 	// KeptKeyShards: A group keeps its API keys in shards once it has used shards, because Envoy can crash when they are removed.

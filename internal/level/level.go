@@ -14,7 +14,7 @@ const (
 	First Level = 1
 	// Oldest is the lowest level that a group can have.
 	Oldest Level = 2
-	// Third, Fourth and Fifth are for tests of one release. Other code asks for a [Feature].
+	// Third, Fourth and Fifth are for this package and for tests. Other code asks for a [Feature].
 	Third, Fourth, Fifth Level = 3, 4, 5
 	// Newest is the level of this program. A feature has its own level instead, which stays when
 	// a release is added.

@@ -118,7 +118,7 @@ func (c *routeCompiler) checkRenaming(configs []plugin.Configured) (parts []plug
 			}
 			p := resource.Problem{
 				Object: config.Origin, Path: "plugins." + config.Name + "." + field, Code: resource.CodeConflict,
-				Message: plugin.Renames, Hint: plugin.RenamesHint, Warning: !c.view.Level().Has(level.ClosedAuthConflicts),
+				Message: plugin.Renames, Hint: plugin.RenamesHint, Warning: !c.view.Level().Has(level.ClosedRenaming),
 			}
 			c.problems = append(c.problems, p)
 			if p.Warning { // a tolerated problem refuses only changes of its own object

@@ -19,7 +19,7 @@ func TestServer_HeadersBeforeFirstRequest(t *testing.T) {
 	if _, err := s.Header(); err != nil {
 		t.Fatal(err)
 	}
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: session.ScopedRouteType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: session.ScopedRouteType})
 	recv(t, s)
 }
 
@@ -37,7 +37,7 @@ func TestServer_RuntimeAndScopedRoutes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), ResourceNamesSubscribe: []string{"a", "layer"}})
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), ResourceNamesSubscribe: []string{"a", "layer"}})
 		if r := recv(t, s); len(r.GetResources()) != 1 {
 			t.Errorf("%v", r)
 		}
@@ -46,7 +46,7 @@ func TestServer_RuntimeAndScopedRoutes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	send(t, sotw, &discoveryv3.DiscoveryRequest{Node: node("a"), ResourceNames: []string{"layer"}})
+	send(t, sotw, &discoveryv3.DiscoveryRequest{Node: testNode("a"), ResourceNames: []string{"layer"}})
 	if r := recv(t, sotw); len(r.GetResources()) != 1 {
 		t.Errorf("%v", r)
 	}

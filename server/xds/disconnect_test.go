@@ -74,7 +74,7 @@ func (f *fixture) client() *peerClient {
 	}
 	f.t.Cleanup(func() { _ = cc.Close() })
 	c.cc, c.stream = cc, f.delta(cc)
-	send(f.t, c.stream, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(f.t, c.stream, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	recv(f.t, c.stream)
 	return c
 }

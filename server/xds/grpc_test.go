@@ -124,7 +124,7 @@ func (f *fixture) delta(cc *grpc.ClientConn) deltaStream {
 	return s
 }
 
-func node(id string) *corev3.Node { return &corev3.Node{Id: id, Cluster: "default"} }
+func testNode(id string) *corev3.Node { return &corev3.Node{Id: id, Cluster: "default"} }
 
 func send[T any](t *testing.T, s interface{ Send(*T) error }, m *T) {
 	t.Helper()
@@ -161,7 +161,7 @@ func TestServer_Delta(t *testing.T) {
 	f := serve(t, Config{})
 	f.publish(wire.VirtualHostType, map[string]string{"m/a": "1"})
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.VirtualHostType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.VirtualHostType})
 	r := recv(t, s)
 	if len(r.GetResources()) != 1 || r.GetResources()[0].GetName() != "m/a" || r.GetNonce() == "" {
 		t.Fatalf("first response: %v", r)
@@ -194,7 +194,7 @@ func TestServer_SotW(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	send(t, s, &discoveryv3.DiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	r := recv(t, s)
 	if len(r.GetResources()) != 1 || r.GetVersionInfo() == "" || r.GetTypeUrl() != wire.ListenerType {
 		t.Fatalf("first response: %v", r)
@@ -210,7 +210,7 @@ func TestServer_C01_OnlyFirstRequestHasNode(t *testing.T) {
 	f := serve(t, Config{})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	recv(t, s)
 	// No node, and another node: neither matters any more.
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{TypeUrl: wire.VirtualHostType})
@@ -230,7 +230,7 @@ func TestServer_C03_NoncesAreUniquePerStream(t *testing.T) {
 	s := f.delta(cc)
 	seen := map[string]bool{}
 	// A nonce of an earlier stream on a first request means nothing.
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType, ResponseNonce: "1"})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType, ResponseNonce: "1"})
 	for i := range 50 {
 		r := recv(t, s)
 		if r.GetNonce() == "" || seen[r.GetNonce()] {
@@ -246,7 +246,7 @@ func TestServer_C13_GroupNotReadyIsUnavailable(t *testing.T) {
 	f := serve(t, Config{})
 	f.hub.Expect("default")
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	wantEnd(t, s, codes.Unavailable, "not ready")
 
 	s = f.delta(f.dial())
@@ -256,7 +256,7 @@ func TestServer_C13_GroupNotReadyIsUnavailable(t *testing.T) {
 	// A group that goes away ends its streams; it is not emptied.
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	s = f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	recv(t, s)
 	f.hub.Remove("default")
 	wantEnd(t, s, codes.Unavailable, "not ready")
@@ -266,7 +266,7 @@ func TestServer_C14_LargeReconnectRequest(t *testing.T) {
 	f := serve(t, Config{})
 	f.publish(wire.VirtualHostType, map[string]string{"m/a": "1"})
 	s := f.delta(f.dial())
-	r := &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.VirtualHostType, InitialResourceVersions: map[string]string{}}
+	r := &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.VirtualHostType, InitialResourceVersions: map[string]string{}}
 	for i := range 20000 {
 		r.InitialResourceVersions[fmt.Sprintf("m/%s/%d", strings.Repeat("long", 60), i)] = "1.1.abcdefgh"
 	}
@@ -302,7 +302,7 @@ func TestServer_PerTypeServices(t *testing.T) {
 				t.Fatal(err)
 			}
 			// The type is the method's; the request need not say it.
-			req := &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), ResourceNamesSubscribe: []string{"m/x"}}
+			req := &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), ResourceNamesSubscribe: []string{"m/x"}}
 			resp := &discoveryv3.DeltaDiscoveryResponse{}
 			if err := errors.Join(s.SendMsg(req), s.RecvMsg(resp)); err != nil {
 				t.Fatal(err)
@@ -326,7 +326,7 @@ func TestServer_PerTypeServices(t *testing.T) {
 				t.Fatal(err)
 			}
 			resp := &discoveryv3.DiscoveryResponse{}
-			if err := errors.Join(s.SendMsg(&discoveryv3.DiscoveryRequest{Node: node("a"), ResourceNames: []string{"m/x"}}), s.RecvMsg(resp)); err != nil {
+			if err := errors.Join(s.SendMsg(&discoveryv3.DiscoveryRequest{Node: testNode("a"), ResourceNames: []string{"m/x"}}), s.RecvMsg(resp)); err != nil {
 				t.Fatal(err)
 			}
 			if len(resp.GetResources()) != 1 || resp.GetTypeUrl() != svc.typeURL {
@@ -348,7 +348,7 @@ func TestServer_PerTypeStreamPerResource(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.SendMsg(&discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: typeURL, ResourceNamesSubscribe: names}); err != nil {
+		if err := s.SendMsg(&discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: typeURL, ResourceNamesSubscribe: names}); err != nil {
 			t.Fatal(err)
 		}
 		return s
@@ -406,7 +406,7 @@ func TestServer_EndedStreamHasStatus(t *testing.T) {
 		return "", status.Error(codes.PermissionDenied, "not you")
 	}})
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	wantEnd(t, s, codes.PermissionDenied, "not you")
 }
 
@@ -428,7 +428,7 @@ func TestServer_TransportWithoutWriteStatus(t *testing.T) {
 	s := f.delta(f.dial())
 	wantEnd(t, s, codes.DeadlineExceeded, "no request came")
 	s = f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	recv(t, s)
 	f.hub.Remove("default")
 	wantEnd(t, s, codes.Unavailable, "not ready")
@@ -442,7 +442,7 @@ func TestServer_ShutdownSpreadsDisconnections(t *testing.T) {
 	var streams []deltaStream
 	for i := range 10 {
 		s := f.delta(cc)
-		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node(fmt.Sprint("n", i)), TypeUrl: wire.ListenerType})
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode(fmt.Sprint("n", i)), TypeUrl: wire.ListenerType})
 		recv(t, s)
 		streams = append(streams, s)
 	}

@@ -60,7 +60,7 @@ func TestServer_StreamEndsWhenNothingIsRead(t *testing.T) {
 	}
 	defer cc.Close()
 	s := f.delta(cc)
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("mute"), TypeUrl: wire.SecretType, ResourceNamesSubscribe: []string{"s"}})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("mute"), TypeUrl: wire.SecretType, ResourceNamesSubscribe: []string{"s"}})
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{"e"}})
 	select {
 	case err := <-ends.with:
@@ -86,12 +86,12 @@ func TestLimits_StreamsPerConnection(t *testing.T) {
 	cc := f.dial()
 	for i := range 2 {
 		s := f.delta(cc)
-		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node(fmt.Sprint(i)), TypeUrl: wire.ListenerType})
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode(fmt.Sprint(i)), TypeUrl: wire.ListenerType})
 		recv(t, s)
 	}
 	wantEnd(t, f.delta(cc), codes.ResourceExhausted, "more than 2 streams")
 	s := f.delta(f.dial()) // another connection has its own
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("x"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("x"), TypeUrl: wire.ListenerType})
 	recv(t, s)
 	if f.refused(reasonStreams) != 1 {
 		t.Error("not counted")
@@ -103,7 +103,7 @@ func TestLimits_RelayMayHaveMoreStreams(t *testing.T) {
 	cc := f.dial()
 	ask := func(group int) deltaStream {
 		f.hub.Publish(snapshot.Empty(fmt.Sprint(group), 1))
-		n := node("relay")
+		n := testNode("relay")
 		n.Cluster, n.UserAgentName = fmt.Sprint(group), wire.RelayAgent
 		s := f.delta(cc)
 		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: n, TypeUrl: wire.RelayedType, ResourceNamesSubscribe: []string{"*"}})
@@ -120,7 +120,7 @@ func TestLimits_ConnectionsPerAddress(t *testing.T) {
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	first := f.dial()
 	s := f.delta(first)
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	recv(t, s)
 
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -135,7 +135,7 @@ func TestLimits_ConnectionsPerAddress(t *testing.T) {
 	_ = first.Close()
 	testwait.Until(t, "the connection is gone", func() bool { return valueOf(f.srv.metrics.connections) == 0 })
 	s = f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	recv(t, s)
 }
 
@@ -143,7 +143,7 @@ func TestLimits_Connections(t *testing.T) {
 	f := serve(t, Config{Limits: Limits{Connections: 1}})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	recv(t, s)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -157,10 +157,10 @@ func TestLimits_SubscriptionsAndTypes(t *testing.T) {
 	f := serve(t, Config{Limits: Limits{Subscriptions: 2, Types: 1}})
 	f.publish(wire.EndpointType, map[string]string{"a": "1"})
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{"a", "b", "c"}})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{"a", "b", "c"}})
 	wantEnd(t, s, codes.ResourceExhausted, "more than 2 subscriptions on one stream")
 	s = f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("b"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{"a"}})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("b"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{"a"}})
 	recv(t, s)
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{TypeUrl: wire.ListenerType})
 	wantEnd(t, s, codes.ResourceExhausted, "more than 1 types on one stream")
@@ -175,7 +175,7 @@ func TestLimits_MessageSize(t *testing.T) {
 	f := serve(t, Config{Limits: Limits{MessageSize: 1000}})
 	f.publish(wire.EndpointType, map[string]string{"a": "1"})
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{strings.Repeat("x", 1000)}})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{strings.Repeat("x", 1000)}})
 	wantEnd(t, s, codes.ResourceExhausted, "larger than max")
 	// gRPC refuses the client before it reports that to this server.
 	testwait.Until(t, "it is counted", func() bool { return f.refused(reasonMessageSize) == 1 })
@@ -190,11 +190,11 @@ func TestLimits_ColdStarts(t *testing.T) {
 		names = append(names, fmt.Sprint(i))
 	}
 	cold := f.delta(f.dial())
-	send(t, cold, &discoveryv3.DeltaDiscoveryRequest{Node: node("cold"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: names})
+	send(t, cold, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("cold"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: names})
 	testwait.Until(t, "it waits for its turn", func() bool { return f.srv.coldWaiting.Load() == 1 })
 	// A small request does not wait behind it.
 	warm := f.delta(f.dial())
-	send(t, warm, &discoveryv3.DeltaDiscoveryRequest{Node: node("warm"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{"a"}})
+	send(t, warm, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("warm"), TypeUrl: wire.EndpointType, ResourceNamesSubscribe: []string{"a"}})
 	recv(t, warm)
 	if f.srv.coldWaiting.Load() != 1 {
 		t.Error("it did not wait")
@@ -244,7 +244,7 @@ func TestLimits_ConnectionAge(t *testing.T) {
 	cc := f.dial()
 	for range 2 { // the client comes back by itself, on a new connection
 		s := f.delta(cc)
-		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 		recv(t, s)
 		if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
 			t.Errorf("the stream ended with %v", err)
@@ -257,7 +257,7 @@ func TestServer_NewestStreamOfNodeWins(t *testing.T) {
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	connect := func() deltaStream {
 		s := f.delta(f.dial())
-		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("same"), TypeUrl: wire.ListenerType})
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("same"), TypeUrl: wire.ListenerType})
 		return s
 	}
 	first := connect()
@@ -281,7 +281,7 @@ func TestServer_DuplicateNodeIDIsLogged(t *testing.T) {
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	for i := range 5 {
 		s := f.delta(f.dial())
-		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("same"), TypeUrl: wire.ListenerType})
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("same"), TypeUrl: wire.ListenerType})
 		if i < 2 {
 			recv(t, s)
 		} else {
@@ -301,10 +301,10 @@ func TestServer_AgentMayShareNodeID(t *testing.T) {
 	f := serve(t, Config{})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	plane := f.delta(f.dial())
-	send(t, plane, &discoveryv3.DeltaDiscoveryRequest{Node: node("gw-1"), TypeUrl: wire.ListenerType})
+	send(t, plane, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("gw-1"), TypeUrl: wire.ListenerType})
 	first := recv(t, plane)
 	agent := f.delta(f.dial())
-	as := node("gw-1")
+	as := testNode("gw-1")
 	as.UserAgentName = wire.RelayAgent
 	send(t, agent, &discoveryv3.DeltaDiscoveryRequest{Node: as, TypeUrl: wire.RelayedType, ResourceNamesSubscribe: []string{"*"}})
 	recv(t, agent)
@@ -327,12 +327,12 @@ func TestServer_StreamOfGoneClientReplacesNone(t *testing.T) {
 	}})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	leaving := f.dial()
-	send(t, f.delta(leaving), &discoveryv3.DeltaDiscoveryRequest{Node: node("same"), TypeUrl: wire.ListenerType})
+	send(t, f.delta(leaving), &discoveryv3.DeltaDiscoveryRequest{Node: testNode("same"), TypeUrl: wire.ListenerType})
 	<-arrived
 	_ = leaving.Close()
 	<-gone
 	back := f.delta(f.dial())
-	send(t, back, &discoveryv3.DeltaDiscoveryRequest{Node: node("same"), TypeUrl: wire.ListenerType})
+	send(t, back, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("same"), TypeUrl: wire.ListenerType})
 	resp := recv(t, back)
 	close(late)
 	testwait.Until(t, "the first stream ended", func() bool {
@@ -349,7 +349,7 @@ func TestServer_GRPCClientHasStreamPerTarget(t *testing.T) {
 	f := serve(t, Config{})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	cc := f.dial()
-	n := node("client")
+	n := testNode("client")
 	n.UserAgentName = "gRPC Go"
 	for range 3 {
 		s := f.delta(cc)
@@ -378,7 +378,7 @@ func wantClean(t *testing.T, s deltaStream) {
 func TestServer_OldEnvoyIsRefused(t *testing.T) {
 	f := serve(t, Config{})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
-	n := node("old")
+	n := testNode("old")
 	n.UserAgentName = "envoy"
 	n.UserAgentVersionType = &corev3.Node_UserAgentBuildVersion{UserAgentBuildVersion: &corev3.BuildVersion{
 		Version: &typev3.SemanticVersion{MajorNumber: 1, MinorNumber: 36, Patch: 4},
@@ -393,7 +393,7 @@ func TestMetrics(t *testing.T) {
 	f := serve(t, Config{Metrics: reg})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 	r := recv(t, s)
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{TypeUrl: wire.ListenerType, ResponseNonce: r.GetNonce()})
 	m := f.srv.metrics.of(wire.ListenerType)

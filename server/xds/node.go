@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	nodelabel "github.com/musterhq/muster/internal/node"
+	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/xds/session"
 	"github.com/musterhq/muster/wire"
@@ -102,7 +102,7 @@ func labelsOf(n *corev3.Node) (map[string]string, error) {
 	if !texts {
 		return nil, status.Error(codes.InvalidArgument, "node metadata muster.labels must be a map of strings")
 	}
-	if err := nodelabel.CheckLabels(labels); err != nil {
+	if err := node.CheckLabels(labels); err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "node metadata muster.labels: %v", err)
 	}
 	return labels, nil

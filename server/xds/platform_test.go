@@ -65,7 +65,7 @@ func TestServer_EnvoyGetsRootsOfItsSystem(t *testing.T) {
 	var tried []string
 	for ended := true; ended; {
 		s := f.delta(f.dial())
-		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ClusterType})
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ClusterType})
 		r := recv(t, s)
 		tried = append(tried, rootsIn(t, r))
 		send(t, s, &discoveryv3.DeltaDiscoveryRequest{
@@ -86,7 +86,7 @@ func TestServer_EnvoyGetsRootsOfItsSystem(t *testing.T) {
 		t.Errorf("tried %v", tried)
 	}
 	other := f.delta(f.dial())
-	send(t, other, &discoveryv3.DeltaDiscoveryRequest{Node: node("b"), TypeUrl: wire.ClusterType})
+	send(t, other, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("b"), TypeUrl: wire.ClusterType})
 	if got := rootsIn(t, recv(t, other)); got != compile.SystemRoots {
 		t.Errorf("another Envoy: %s", got)
 	}
@@ -108,7 +108,7 @@ func TestServer_EnvoyWithoutIPv6ListensOnIPv4(t *testing.T) {
 	f.mu.Unlock()
 	for _, want := range []string{"::", "0.0.0.0"} {
 		s := f.delta(f.dial())
-		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.ListenerType})
+		send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.ListenerType})
 		r, l := recv(t, s), &listenerv3.Listener{}
 		if err := r.GetResources()[0].GetResource().UnmarshalTo(l); err != nil {
 			t.Fatal(err)

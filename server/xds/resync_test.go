@@ -15,7 +15,7 @@ func TestServer_ResyncIsNotARejection(t *testing.T) {
 	var rejections atomic.Int32
 	f := serve(t, Config{TurnedAway: func(*Stream, error) { rejections.Add(1) }})
 	f.publish(wire.ListenerType, map[string]string{"l": "1"})
-	relay := node("relay")
+	relay := testNode("relay")
 	relay.UserAgentName = wire.RelayAgent
 
 	s := f.delta(f.dial())

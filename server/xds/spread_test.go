@@ -67,7 +67,7 @@ func TestSpread_AsksOnlyThoseThatCannotChoose(t *testing.T) {
 	f := serve(t, Config{})
 	f.publish(wire.ClusterType, map[string]string{"c": "1"})
 	for i := range 8 {
-		n := node(fmt.Sprint("n", i))
+		n := testNode(fmt.Sprint("n", i))
 		if i%2 == 0 {
 			n.ClientFeatures = []string{wire.ChoosesServer}
 		}

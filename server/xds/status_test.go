@@ -48,7 +48,7 @@ func TestStatusService(t *testing.T) {
 	f.publish(wire.VirtualHostType, map[string]string{"m/good": "1", "m/bad": "1"})
 	f.publish(wire.SecretType, map[string]string{"key": "secret"})
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("a"), TypeUrl: wire.VirtualHostType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("a"), TypeUrl: wire.VirtualHostType})
 	r := recv(t, s)
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{TypeUrl: wire.VirtualHostType, ResponseNonce: r.GetNonce()})
 	f.publish(wire.VirtualHostType, map[string]string{"m/bad": "2"})
@@ -58,7 +58,7 @@ func TestStatusService(t *testing.T) {
 	r = recv(t, s)
 	send(t, s, &discoveryv3.DeltaDiscoveryRequest{TypeUrl: wire.SecretType, ResponseNonce: r.GetNonce()})
 	other := f.delta(f.dial())
-	send(t, other, &discoveryv3.DeltaDiscoveryRequest{Node: node("b"), TypeUrl: wire.VirtualHostType})
+	send(t, other, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("b"), TypeUrl: wire.VirtualHostType})
 	recv(t, other)
 
 	client := serveStatus(t, f, func(context.Context) error { return nil })

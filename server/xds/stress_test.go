@@ -33,7 +33,7 @@ func (p *plane) run(ctx context.Context, cc *grpc.ClientConn, pause func()) erro
 	if err != nil {
 		return err
 	}
-	first := &discoveryv3.DeltaDiscoveryRequest{Node: node(p.id), TypeUrl: wire.VirtualHostType, InitialResourceVersions: map[string]string{}}
+	first := &discoveryv3.DeltaDiscoveryRequest{Node: testNode(p.id), TypeUrl: wire.VirtualHostType, InitialResourceVersions: map[string]string{}}
 	p.mu.Lock()
 	for name, version := range p.vh {
 		first.InitialResourceVersions[name] = version
@@ -143,11 +143,11 @@ func TestServer_SlowReaderDelaysNoOther(t *testing.T) {
 		defer cc.Close()
 		s := f.delta(cc)
 		for range 3 { // asks again and again, and never reads
-			send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node(fmt.Sprint("slow", i)), TypeUrl: wire.VirtualHostType, ResourceNamesSubscribe: []string{"*"}})
+			send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode(fmt.Sprint("slow", i)), TypeUrl: wire.VirtualHostType, ResourceNamesSubscribe: []string{"*"}})
 		}
 	}
 	s := f.delta(f.dial())
-	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: node("reader"), TypeUrl: wire.VirtualHostType})
+	send(t, s, &discoveryv3.DeltaDiscoveryRequest{Node: testNode("reader"), TypeUrl: wire.VirtualHostType})
 	for i := range 50 {
 		r := recv(t, s)
 		f.publish(wire.VirtualHostType, map[string]string{"m/0": fmt.Sprint("now", i)})

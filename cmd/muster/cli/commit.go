@@ -250,7 +250,7 @@ func (w *writeFlags) base(seen uint64) (*uint64, error) {
 	return &n, nil
 }
 
-// CheckBase returns a conflict if --expected-revision is not the revision that was compared.
+// checkBase returns a conflict if --expected-revision is not the revision that was compared.
 func (w *writeFlags) checkBase(ctx context.Context, c *client, compared uint64) error {
 	expected, err := w.base(compared)
 	if err != nil || *expected == compared {

@@ -7,12 +7,13 @@
 package musterv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -585,7 +586,7 @@ type CommitRequest struct {
 	Preconditions []*Precondition `protobuf:"bytes,30,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
 	// Makes the transaction part of a series that began at this revision, such as the single writes of one
 	// sync. When the history is full, it drops the revisions of the series and keeps this one.
-	// Needs servers of level 4, and has an effect only in groups of level 4.
+	// Needs servers of level 4, and has an effect only in groups of level 4 or later.
 	SeriesBase uint64 `protobuf:"varint,31,opt,name=series_base,json=seriesBase,proto3" json:"series_base,omitempty"`
 	// Makes a retry safe: a repeated id returns the first answer.
 	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`

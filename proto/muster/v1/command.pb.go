@@ -7,12 +7,13 @@
 package musterv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -1304,7 +1305,7 @@ type SnapshotRecord_Readmission struct {
 
 type SnapshotRecord_Rollout struct {
 	// Follows the revisions of its group, and precedes the secrets and staged resources of the stable side.
-	// Only in snapshots of format 3.
+	// Only in snapshots of format 3 or later.
 	Rollout *Rollout `protobuf:"bytes,42,opt,name=rollout,proto3,oneof"`
 }
 
@@ -1427,7 +1428,7 @@ type SnapshotSecret struct {
 	Group     string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Reference string                 `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
 	Secret    string                 `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
-	// It was deleted at its manager. Only in snapshots of format 3.
+	// It was deleted at its manager. Only in snapshots of format 3 or later.
 	Deleted       bool `protobuf:"varint,20,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

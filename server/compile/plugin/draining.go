@@ -22,7 +22,7 @@ const PortKey = "muster.port"
 var legacyGuards = []string{"key-auth", "ip-restriction"}
 
 // keyGuards use the filters of key-auth, which chains of feature level 1 have. There they send no challenge, and
-// jwt-auth finds no key and responds with 401. With [level.LightRoutes] their routes have no policy, which is the
+// jwt-auth finds no key and responds with 401. With [level.LightDrainChecks] their routes have no policy, which is the
 // costliest part of a route for Envoy.
 var keyGuards = []string{"basic-auth", "jwt-auth"}
 
@@ -59,7 +59,7 @@ func (o *Output) guardKeysOf(p *Plugin, compile func()) []string {
 // that the guard has switched on, beside those of its own that are on for all routes.
 func (o *Output) guardKeys(p *Plugin, enabled []string) []string {
 	var keys []string
-	if !slices.Contains(legacyGuards, p.Name) && (!o.level.Has(level.LightRoutes) || !slices.Contains(keyGuards, p.Name)) {
+	if !slices.Contains(legacyGuards, p.Name) && (!o.level.Has(level.LightDrainChecks) || !slices.Contains(keyGuards, p.Name)) {
 		keys = append(keys, PortKey)
 	}
 	for _, f := range p.Filters {
@@ -90,7 +90,7 @@ func (o *Output) requireState(keys []string) {
 // hasState matches connections with a key in their filter state.
 func (o *Output) hasState(key string) *rbacconfigv3.Principal {
 	value := ".+"
-	if o.level.Has(level.LightRoutes) {
+	if o.level.Has(level.LightDrainChecks) {
 		value = `\d+` // the values are numbers, and Envoy compiles this faster
 	}
 	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{

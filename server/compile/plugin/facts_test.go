@@ -3,6 +3,7 @@ package plugin
 import (
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -36,11 +37,12 @@ func TestAll_HeadersFromAServiceCountAsRenaming(t *testing.T) {
 		for field, s := range schema.Properties {
 			config, _ := structpb.NewStruct(map[string]any{field: []any{"X-Consumer-Username"}})
 			c := Configured{Name: p.Name, Config: config}
-			if s.Type != "array" || p.Sets == nil || !slices.Contains(c.Sets(), Canonical("consumer_name")) {
+			sets := p.Sets != nil && slices.Contains(c.Sets(), Canonical("consumer_name"))
+			if named := strings.Contains(field, "upstream") && strings.Contains(field, "header"); s.Type != "array" || !sets && !named {
 				continue
 			}
 			if c.RenamingField() != field {
-				t.Errorf("%s sets the headers in %s, but its Renames is %q", p.Name, field, p.Renames)
+				t.Errorf("%s.%s lists headers for the upstream: the plugin needs them in Sets, and the field in Renames", p.Name, field)
 			}
 			renaming = append(renaming, p.Name)
 		}

@@ -70,7 +70,7 @@ consumers:
 			config.decode(&c)
 			if c == usual {
 				if out.authenticates() { // earlier releases accepted this, and checked only the other plugin
-					out.refuseBeside([]string{"basic-auth", "jwt-auth", "multi-auth"}, "", twoAuthentications, "remove one")
+					out.refuseBeside(level.ClosedSecondAuth, []string{"basic-auth", "jwt-auth", "multi-auth"}, "", twoAuthentications, "remove one")
 				}
 				out.enable("key-auth", nil)
 				out.enable(keySourceFilter, nil)

@@ -121,7 +121,7 @@ services:
 			out.authenticate(c)
 			all := alternatives(config)
 			if i := slices.IndexFunc(all, alternative.hasAnonymous); i >= 0 && i < len(all)-1 {
-				out.refuseNew(all[i].path+".anonymous_consumer", "keeps APISIX from ever reaching "+all[i+1].name+", whose credentials would be accepted here",
+				out.refuseNew(level.ClosedEarlyAnonymous, all[i].path+".anonymous_consumer", "keeps APISIX from ever reaching "+all[i+1].name+", whose credentials would be accepted here",
 					"move anonymous_consumer to the last plugin")
 			}
 		},

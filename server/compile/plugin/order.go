@@ -103,9 +103,9 @@ func switchedOff() proto.Message { return &routev3.FilterConfig{Disabled: true} 
 
 // refuseBeside is refuseNew for a conflict with other plugins. A tolerated problem refuses only changes
 // of its own object, so each object that brings the plugins together gets it.
-func (o *Output) refuseBeside(others []string, field, message, hint string) {
-	o.refuseNew(field, message, hint)
-	if o.level.Has(level.ClosedAuthConflicts) {
+func (o *Output) refuseBeside(f level.Feature, others []string, field, message, hint string) {
+	o.refuseNew(f, field, message, hint)
+	if o.level.Has(f) {
 		return
 	}
 	paths := map[resource.Key]string{o.object: "plugins"}
@@ -136,7 +136,7 @@ func (o *Output) checkRenaming(config Config) {
 		return
 	}
 	if others := append(catalog.PluginsWith(catalog.Credential), "consumer-restriction", "multi-auth"); o.global() || o.has(others...) {
-		o.refuseBeside(others, field, Renames, RenamesHint)
+		o.refuseBeside(level.ClosedRenaming, others, field, Renames, RenamesHint)
 	} else {
 		o.warn(field, Renames, RenamesHint)
 	}

@@ -81,8 +81,8 @@ type Output struct {
 	enabled []string
 	// own is nil unless the object is a consumer, a consumer group or a credential.
 	own *ownPlugins
+	set *Plugins
 	// level is the feature level of the group.
-	set   *Plugins
 	level level.Level
 	// route is the object if that is a route, with its service if it has one.
 	route   *musterv1.Route
@@ -230,9 +230,9 @@ func (o *Output) warn(field, message, hint string) {
 }
 
 // refuseNew refuses a field of the plugin being compiled that would admit requests which APISIX refuses.
-// A stored object keeps serving in a group without [level.ClosedAuthConflicts].
-func (o *Output) refuseNew(field, message, hint string) {
-	o.conflict = append(o.conflict, resource.Problem{Path: field, Code: resource.CodeConflict, Message: message, Hint: hint, Warning: !o.level.Has(level.ClosedAuthConflicts)})
+// A stored object keeps serving in a group without the feature.
+func (o *Output) refuseNew(f level.Feature, field, message, hint string) {
+	o.conflict = append(o.conflict, resource.Problem{Path: field, Code: resource.CodeConflict, Message: message, Hint: hint, Warning: !o.level.Has(f)})
 }
 
 // has reports whether any of the plugins is enabled for the same requests.
