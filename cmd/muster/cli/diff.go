@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -127,7 +128,7 @@ func diffFiles(a *cmdline.App, cmd *cobra.Command, files *fileFlags, part *scope
 		printDiff(t, resp.GetChanges())
 		t.Text("%s in group %s at %s", summary(resp.GetChanges()), c.Group, rev(seen))
 	})
-	if err = different(err, resp.GetChanges()); err == cmdline.ErrDifferent {
+	if err = different(err, resp.GetChanges()); errors.Is(err, cmdline.ErrDifferent) {
 		verb := "apply"
 		if del {
 			verb = "sync"

@@ -51,7 +51,7 @@ func (a *App) Report(ctx context.Context, err error) int {
 		return ExitInterrupted
 	}
 	if a.jsonLog != nil {
-		a.jsonLog.Error(Message(err), "try", try)
+		a.jsonLog.Error(Message(err), "try", try) //nolint:sloglint // the message is the one that a terminal would show
 		return code
 	}
 	var inv *apply.InvalidError

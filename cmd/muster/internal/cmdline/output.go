@@ -79,7 +79,7 @@ func encode(data any) ([]byte, error) {
 // Say writes a message to stderr; data goes to stdout.
 func (a *App) Say(format string, args ...any) {
 	if a.jsonLog != nil {
-		a.jsonLog.Info(fmt.Sprintf(format, args...))
+		a.jsonLog.Info(fmt.Sprintf(format, args...)) //nolint:sloglint // the message is the one that a terminal would show
 		return
 	}
 	fmt.Fprintln(a.Env.Stderr, Shown(fmt.Sprintf(format, args...)))
