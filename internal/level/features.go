@@ -23,8 +23,11 @@ func (f Feature) Level() Level { return Level(f) }
 // String returns the feature's level for a message, such as "level 4".
 func (f Feature) String() string { return "level " + f.Level().String() }
 
-// These change how a group at the level serves its existing objects:
+// These change what a group at the level does with configurations that lower levels accept:
 const (
+	// RefusedSecondRealIP: A change is rejected if a route's `real-ip` reads `X-Forwarded-For` while that of a global rule reads another
+	// header, whose value the route would get. Stored routes are served as before.
+	RefusedSecondRealIP Feature = 5
 	// APISIXOrder: Plugins run in [APISIX's order](extensions.md#execution-order). A route with both `hmac-auth` and
 	// `multi-auth` responds with 503.
 	APISIXOrder Feature = 4

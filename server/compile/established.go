@@ -57,7 +57,11 @@ func (t *txn) establishedByRule(key resource.Key, rule *musterv1.GlobalRule) []p
 	parts := established(key, configs)
 	for _, c := range configs {
 		if variable := pseudoVariable(c); variable != "" {
-			parts = append(parts, plugin.Part{Name: setsPart(key.Kind, variable), Unique: c.Name + " " + key.String(), Config: []byte(key.ID + " " + c.Name)})
+			content := key.ID + " " + c.Name
+			if takesForwardedFor(c) {
+				content += " " + forwardedFor
+			}
+			parts = append(parts, plugin.Part{Name: setsPart(key.Kind, variable), Unique: c.Name + " " + key.String(), Config: []byte(content)})
 		}
 		if variables := t.plugins.Inspects(c); len(variables) > 0 {
 			parts = append(parts, plugin.Part{Name: setsPart(key.Kind, inspectedByRules), Unique: c.Name + " " + key.String(), Config: []byte(strings.Join(variables, " "))})

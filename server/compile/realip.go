@@ -2,6 +2,7 @@ package compile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -73,22 +74,63 @@ func (c *routeCompiler) checkForwarded(configs []plugin.Configured) []plugin.Par
 		return nil
 	}
 	reads := []plugin.Part{{Name: readsPrefix + realIPOfRules}}
-	id, _, has := strings.Cut(firstPart(c.index.Root(), setsPart(musterv1.Kind_KIND_GLOBAL_RULE, realIPOfRules)), " ")
-	if !has {
+	rule, _ := c.ruleWithRealIP()
+	if rule.ID == "" {
 		return reads
 	}
-	rule := resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}
 	for _, p := range found {
 		p.Hint = "to match what proxies forward, replace the rule's real-ip with trusted_proxies in the group's settings"
 		atRule := p // a change is refused only for problems of its own objects
 		atRule.Object, atRule.Path = rule, "plugins."+plugin.RealIP
 		atRule.Message = fmt.Sprintf("makes %s of %s match what a proxy forwards; in APISIX it matches the connection", p.Path, p.Object)
 		p.Message = fmt.Sprintf("matches what a proxy forwards, because of real-ip in %s; in APISIX it matches the connection", rule)
-		if !c.view.Level().Has(level.RefusedForwardedConditions) {
-			c.warnings = append(c.warnings, p, atRule)
-		} else {
-			c.problems = append(c.problems, p, atRule)
-		}
+		c.refuseNew(level.RefusedForwardedConditions, p, atRule)
 	}
 	return reads
+}
+
+// checkSecondRealIP reports a route's real-ip that reads X-Forwarded-For while a global rule's reads another
+// header. Data planes append that header's value to X-Forwarded-For before routing, so the route's guards would
+// not see the address that they see in APISIX. It returns the route's index entries.
+func (c *routeCompiler) checkSecondRealIP(configs []plugin.Configured) []plugin.Part {
+	at := slices.IndexFunc(configs, takesForwardedFor)
+	if at < 0 {
+		return nil
+	}
+	reads := []plugin.Part{{Name: readsPrefix + realIPOfRules}}
+	rule, sameSource := c.ruleWithRealIP()
+	if rule.ID == "" || sameSource {
+		return reads
+	}
+	p := resource.Problem{
+		Object: configs[at].Origin, Path: "plugins." + plugin.RealIP + ".source", Code: resource.CodeConflict, Warning: true,
+		Message: fmt.Sprintf("would get the value of the header that real-ip in %s reads; in APISIX it gets the last address in X-Forwarded-For", rule),
+		Hint:    "give both plugins the same source, or remove one",
+	}
+	atRule := p // a change is refused only for problems of its own objects
+	atRule.Object, atRule.Message = rule, fmt.Sprintf("would replace the last address in X-Forwarded-For, which real-ip in %s reads", p.Object)
+	c.refuseNew(level.RefusedSecondRealIP, p, atRule)
+	return reads
+}
+
+// takesForwardedFor reports whether a plugin is an enabled real-ip that reads X-Forwarded-For.
+func takesForwardedFor(p plugin.Configured) bool {
+	return p.Name == plugin.RealIP && !p.Disabled() && plugin.Canonical(lower(p.Config.GetFields()["source"].GetStringValue())) == "http_"+forwardedFor
+}
+
+// ruleWithRealIP returns the global rule that has real-ip, without an id if there is none, and whether the
+// plugin reads X-Forwarded-For.
+func (c *routeCompiler) ruleWithRealIP() (_ resource.Key, forwarded bool) {
+	id, rest, _ := strings.Cut(firstPart(c.index.Root(), setsPart(musterv1.Kind_KIND_GLOBAL_RULE, realIPOfRules)), " ")
+	return resource.Key{Kind: musterv1.Kind_KIND_GLOBAL_RULE, ID: id}, strings.HasSuffix(rest, forwardedFor)
+}
+
+// refuseNew refuses changes of the problems' objects in a group with the feature, and warns in other groups. The
+// problems must be warnings, so that stored routes stay open.
+func (c *routeCompiler) refuseNew(f level.Feature, problems ...resource.Problem) {
+	if c.view.Level().Has(f) {
+		c.problems = append(c.problems, problems...)
+	} else {
+		c.warnings = append(c.warnings, problems...)
+	}
 }

@@ -106,7 +106,7 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	c.warnings = append(c.warnings, all.Warnings...)
 	brought, problems := clustersOf(c.view.Level(), all, c.meter, c.key)
 	c.problems = append(c.problems, problems...)
-	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all))
+	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkSecondRealIP(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all))
 	if c.failed() {
 		return compiledRoute{}
 	}
