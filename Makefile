@@ -248,14 +248,14 @@ console-test: console-tools ## Test the console in Chromium.
 		$(NPM) run --silent test
 
 .PHONY: console-screenshots
-console-screenshots: console-test ## Replace the screenshots in docs/console with those of a test run.
-	for file in docs/console/*.png; do cp $(SCREENSHOTS)/$${file##*/} $$file; done
+console-screenshots: console-test ## Replace the screenshots in docs/images with those of a test run.
+	for file in docs/images/*.png; do cp $(SCREENSHOTS)/$${file##*/} $$file; done
 
 .PHONY: console-measure
-console-measure: build console-tools ## Measure the console with 200 groups and 10,000 data planes, and write it into docs/benchmarks.md.
+console-measure: build console-tools ## Measure the console with 200 groups and 10,000 data planes, and write it into bench/README.md.
 	cd $(CONSOLE) && $(NPM) run --silent build-tests
 	CHROMIUM="$(CHROMIUM)" MUSTER_BENCH_LOAD_TIME=$(CURDIR)/$(CONSOLE)/.build/loadtime.js \
-		$(GO) -C bench run . run -only console -muster $(CURDIR)/bin/muster -out $(CURDIR)/docs/benchmarks.md
+		$(GO) -C bench run . run -only console -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
 
 .PHONY: console-tools
 console-tools: $(CONSOLE)/node_modules/.package-lock.json $(BUF) .tmp/oidc/installed
@@ -274,41 +274,41 @@ kafka: ## Test kafka-logger against Apache Kafka, whose jars come from Maven. Ne
 	MUSTER_KAFKA_JARS=$(CURDIR)/.tmp/kafka $(GO) test -count 1 -run TestKafka ./extension/loggers
 
 .PHONY: logs-measure
-logs-measure: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,000 requests a second while a log store dies, hangs and comes back, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only logs -samples 41 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+logs-measure: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Send 1,000 requests a second while a log store dies, hangs and comes back, and write it into bench/README.md.
+	$(GO) -C bench run . run -only logs -samples 41 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench
-bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write docs/benchmarks.md.
-	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+bench: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure against the floor and go-control-plane, and write bench/README.md.
+	$(GO) -C bench run . run -tls both -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-tree
-bench-tree: ## Put 50,000 simulated data planes below ten relays, which takes 8 GB, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only tree -samples 5 -out $(CURDIR)/docs/benchmarks.md
+bench-tree: ## Put 50,000 simulated data planes below ten relays, which takes 8 GB, and write it into bench/README.md.
+	$(GO) -C bench run . run -only tree -samples 5 -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-rollouts
-bench-rollouts: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Count the requests that bad changes fail with and without a rollout, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only rollouts -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+bench-rollouts: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Count the requests that bad changes fail with and without a rollout, and write it into bench/README.md.
+	$(GO) -C bench run . run -only rollouts -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-rollout-cost
-bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside a plain push, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only rolloutcost -samples 3 -out $(CURDIR)/docs/benchmarks.md
+bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside a plain push, and write it into bench/README.md.
+	$(GO) -C bench run . run -only rolloutcost -samples 3 -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-certificates
-bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only certificates -samples 3 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+bench-certificates: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy with up to 10,000 certificates, which takes 3 GB, and write it into bench/README.md.
+	$(GO) -C bench run . run -only certificates -samples 3 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-plugins
-bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+bench-plugins: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the CPU per request of plugins that need an agent, and write it into bench/README.md.
+	$(GO) -C bench run . run -only plugins -samples 5 -muster $(CURDIR)/bin/muster -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .PHONY: bench-routes
-bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy's CPU by kind of request and per route change, beside the binary EARLIER, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only routes -muster $(CURDIR)/bin/muster -earlier "$(EARLIER)" -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+bench-routes: build .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure Envoy's CPU by kind of request and per route change, beside the binary EARLIER, and write it into bench/README.md.
+	$(GO) -C bench run . run -only routes -muster $(CURDIR)/bin/muster -earlier "$(EARLIER)" -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 # nginx is the machine's own: `apt-get install nginx-light`.
 .PHONY: bench-proxies
-bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request against nginx, Caddy and a minimal Envoy, and write it into docs/benchmarks.md.
-	$(GO) -C bench run . run -only proxies,requests -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/docs/benchmarks.md
+bench-proxies: .tmp/caddy/$(CADDY_VERSION)/caddy .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy ## Measure the gateways' CPU per request against nginx, Caddy and a minimal Envoy, and write it into bench/README.md.
+	$(GO) -C bench run . run -only proxies,requests -nginx "$$(PATH=$$PATH:/usr/sbin type -P nginx)" -caddy $(CURDIR)/$< -envoy $(CURDIR)/$(lastword $^) -out $(CURDIR)/bench/README.md
 
 .tmp/caddy/%/caddy:
 	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/caddyserver/caddy/v2/cmd/caddy@v$*
@@ -343,9 +343,9 @@ CHAOS_TIME  ?= 45m
 CHAOS_FLAGS ?= -keep .tmp/chaos
 
 .PHONY: chaos
-chaos: chaos-tools envoy releases ## Inject faults into the recommended set-up, and write docs/reliability.md. Needs root on Linux.
+chaos: chaos-tools envoy releases ## Inject faults into the recommended set-up, and write test/chaos/README.md. Needs root on Linux.
 	$(GO) run ./test/chaos -prove
-	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each $(CHAOS_EACH) -at-least $(CHAOS_TIME) $(CHAOS_FLAGS) -page docs/reliability.md
+	$(GO) run ./test/chaos -seed $(CHAOS_SEED) -each $(CHAOS_EACH) -at-least $(CHAOS_TIME) $(CHAOS_FLAGS) -page test/chaos/README.md
 
 .PHONY: chaos-smoke
 chaos-smoke: chaos-tools envoy releases ## The same in small, every kind of fault once in ten minutes; for CI.

@@ -17,7 +17,7 @@ var (
 	markdownLink = regexp.MustCompile(`\]\(([^)\s:]+)\)`) // without a colon, so without a scheme
 	heading      = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	notInAnchor  = regexp.MustCompile(`[^\pL\pN _-]`)
-	docsMention  = regexp.MustCompile(`(?:^|[^\w/]|\.\./)(docs/[\w-]+\.md(?:#[\w-]+)?)`)
+	docsMention  = regexp.MustCompile(`(?:^|[^\w/]|\.\./)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
 )
 
 // TestLinksResolve checks the relative links and anchors in Markdown files, and the pages of docs/

@@ -39,7 +39,7 @@ Today.
 }
 
 func TestPage_HasAPlaceForEveryTable(t *testing.T) {
-	page, err := os.ReadFile("../docs/benchmarks.md")
+	page, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ import (
 	"github.com/musterhq/muster/server"
 )
 
-// The code of docs/libraries.md.
+// The code of docs/reference/libraries.md.
 
 func connect(ctx context.Context, servers []string, apiKey string, caPEM []byte) (*client.Client, error) {
 	roots := x509.NewCertPool()
@@ -148,7 +148,7 @@ func follow(ctx context.Context, token, dir string, b *balancer, log *slog.Logge
 }
 
 func TestLibrariesPage_ShowsTheTestedCode(t *testing.T) {
-	page, err := os.ReadFile("../docs/libraries.md")
+	page, err := os.ReadFile("../docs/reference/libraries.md")
 	if err != nil {
 		t.Fatal(err)
 	}

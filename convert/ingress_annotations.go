@@ -20,7 +20,7 @@ const (
 	closingHost
 )
 
-// annotation is a row of the table of annotations, which also generates docs/ingress-annotations.md.
+// annotation is a row of the table of annotations, which also generates docs/reference/ingress-annotations.md.
 type annotation struct {
 	// names are separated by spaces. A name that ends with * is a prefix.
 	names string

@@ -40,7 +40,7 @@ type kongRow struct {
 	fields  []kongFields
 }
 
-// kongTable classifies the fields of all plugins that are converted, as of Kong 3.9. docs/kong-plugins.md
+// kongTable classifies the fields of all plugins that are converted, as of Kong 3.9. docs/reference/kong-plugins.md
 // is generated from it.
 func kongTable() map[string]*kongRow {
 	carry := func(names, text string) kongFields { return kongFields{carried, names, nil, text} }

@@ -13,14 +13,14 @@ import (
 )
 
 func TestKongPage(t *testing.T) {
-	const file = "../docs/kong-plugins.md"
+	const file = "../docs/reference/kong-plugins.md"
 	code := func(names []string) string { return "`" + strings.Join(names, "`, `") + "`" }
 	var b strings.Builder
 	fmt.Fprintf(&b, `# Kong plugins
 
 <!-- Generated from convert/kong_table.go by go test ./convert -run TestKongPage -rewrite. -->
 
-What [muster convert](from-kong.md) does with each field of a Kong plugin's config.
+What [muster convert](../moving/from-kong.md) does with each field of a Kong plugin's config.
 
 | Treatment | Meaning |
 | --- | --- |
@@ -32,7 +32,7 @@ What [muster convert](from-kong.md) does with each field of a Kong plugin's conf
 Any other field is reported. Each section says what else happens then.
 
 These plugins are skipped with a note: %s.
-[Transformers](from-kong.md#plugins-and-consumers) can close their routes all the same.
+[Transformers](../moving/from-kong.md#plugins-and-consumers) can close their routes all the same.
 
 **Any plugin that is not on this page closes its routes or consumers**, such as oauth2, openid-connect, hmac-auth, pre-function,
 aws-lambda and custom plugins.

@@ -345,7 +345,7 @@ func (r kongRoute) rank(host, method, path string) []int {
 	return rank
 }
 
-// musterRank follows docs/objects.md: host, length of the path, exact before prefix, priority.
+// musterRank follows docs/reference/objects.md: host, length of the path, exact before prefix, priority.
 func musterRank(r *musterv1.Route, host, method, path string) (best []int) {
 	for _, condition := range r.GetVars().AsSlice() {
 		if !regexp.MustCompile(condition.([]any)[2].(string)).MatchString(path) {

@@ -24,9 +24,9 @@ var kongSamples = map[string]string{
 	"tcp-log": "host: l, port: 1", "udp-log": "host: l, port: 1", "zipkin": "http_endpoint: 'http://z.test'",
 }
 
-// TestKong_UnknownFieldInEveryPluginAndScope holds each plugin to what docs/kong-plugins.md says of it.
+// TestKong_UnknownFieldInEveryPluginAndScope holds each plugin to what docs/reference/kong-plugins.md says of it.
 func TestKong_UnknownFieldInEveryPluginAndScope(t *testing.T) {
-	page, err := os.ReadFile("../docs/kong-plugins.md")
+	page, err := os.ReadFile("../docs/reference/kong-plugins.md")
 	if err != nil {
 		t.Fatal(err)
 	}

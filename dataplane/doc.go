@@ -33,7 +33,7 @@
 // with it; see [Update.Removals].
 //
 // Clusters and their endpoints are named service/ID after the service's id, which is a
-// hash if the operator gave only a name; docs/libraries.md lists the other names.
+// hash if the operator gave only a name; docs/reference/libraries.md lists the other names.
 //
 // # Guarantees
 //
@@ -63,6 +63,6 @@
 // newer configuration from a bucket when no server answers; see [FallbackStore] and
 // package dataplane/bucket.
 //
-// docs/libraries.md shows a data plane that joins with a token, and examples/dataplane is a
+// docs/reference/libraries.md shows a data plane that joins with a token, and examples/dataplane is a
 // whole gateway in one file.
 package dataplane

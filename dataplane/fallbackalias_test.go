@@ -34,7 +34,7 @@ func relayedOf(t *testing.T, group string, revision uint64, key ed25519.PrivateK
 	return s.withManifest(&Resource{Version: "v", Body: body}, m)
 }
 
-// docs/relay.md recommends ids where the bucket is not trusted.
+// docs/operate/relays.md recommends ids where the bucket is not trusted.
 func TestSnapshots_AliasCannotRedirectAnID(t *testing.T) {
 	pub, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestMetrics_AreDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../docs/relay.md")
+	doc, err := os.ReadFile("../docs/operate/relays.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,11 +27,11 @@ func TestMetrics_AreDocumented(t *testing.T) {
 		if m := name.FindStringSubmatch(d.String()); m != nil {
 			there++
 			if !strings.Contains(string(doc), "| `"+m[1]+"` |") {
-				t.Errorf("docs/relay.md lacks %s", m[1])
+				t.Errorf("docs/operate/relays.md lacks %s", m[1])
 			}
 		}
 	}
 	if n := strings.Count(string(doc), "| `muster_relay_"); n != there {
-		t.Errorf("docs/relay.md tells of %d metrics, a relay has %d", n, there)
+		t.Errorf("docs/operate/relays.md tells of %d metrics, a relay has %d", n, there)
 	}
 }

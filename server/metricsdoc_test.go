@@ -36,7 +36,7 @@ func TestMetrics_MatchDocumentation(t *testing.T) {
 			there[m[1]] = m[2]
 		}
 	}
-	doc, err := os.ReadFile("../docs/metrics.md")
+	doc, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,12 +46,12 @@ func TestMetrics_MatchDocumentation(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(there)) {
 		if !documented[name] {
-			t.Errorf("docs/metrics.md lacks | `%s` | %s |", name, there[name])
+			t.Errorf("docs/reference/metrics.md lacks | `%s` | %s |", name, there[name])
 		}
 	}
 	for name := range documented {
 		if _, ok := there[name]; !ok {
-			t.Errorf("docs/metrics.md has %s, which nobody exports", name)
+			t.Errorf("docs/reference/metrics.md has %s, which nobody exports", name)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 // Places is a set of places in a configuration where variables can be used.
 type Places uint
 
-// The places. docs/variables.md lists their fields.
+// The places. docs/reference/variables.md lists their fields.
 const (
 	InConditions Places = 1 << iota // evaluated before any plugin runs
 	InHashKeys

@@ -2,7 +2,7 @@ package level
 
 // Feature is one thing that a level adds or changes. Its value is the first level that has it.
 //
-// The constants below are the table of features. docs/levels.md is generated from their comments, which are
+// The constants below are the table of features. docs/reference/levels.md is generated from their comments, which are
 // Markdown for users. Kinds, fields and plugins need no feature: the files N.txt list them.
 type Feature Level
 

@@ -88,7 +88,7 @@ func some(names []string) string {
 func upgradesOf(g *state.Group, planes []*musterv1.DataPlane, relays []*musterv1.Relay) (lines []string) {
 	l := g.View().Level()
 	if older := olderThan(l, planes, relays); older != "" {
-		lines = []string{fmt.Sprintf("Too old for group %s (level %s): %s. Upgrade them; see docs/upgrade.md.", g.ID(), l, older)}
+		lines = []string{fmt.Sprintf("Too old for group %s (level %s): %s. Upgrade them; see docs/reference/compatibility.md.", g.ID(), l, older)}
 	}
 	return append(lines, missingFixes(fixes(), g, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes, relays })...)
 }

@@ -38,7 +38,7 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 				warnings = append(warnings, &musterv1.Warning{
 					Field:   putPath(i, resource.KeyOf(put)) + "." + field,
 					Message: fmt.Sprintf("does not apply to open connections at %s: they last %s", some(ids), howLong),
-					Hint:    "to end them now, restart these data planes; see docs/draining.md",
+					Hint:    "to end them now, restart these data planes; see docs/reference/draining.md",
 				})
 			}
 		}

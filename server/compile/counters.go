@@ -87,7 +87,7 @@ func (m managers) String() string {
 	if m.tls == 1 {
 		where += " and HTTPS"
 	} else if m.tls > 1 {
-		where += fmt.Sprintf(" and each of %d sets of certificates (docs/capacity.md)", m.tls)
+		where += fmt.Sprintf(" and each of %d sets of certificates (docs/reference/limits.md)", m.tls)
 	}
 	switch {
 	case !m.proxies:

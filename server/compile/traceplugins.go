@@ -78,7 +78,7 @@ func (t *requestTrace) listPlugins(service *musterv1.Service, route *musterv1.Ro
 		t.note("Credentials are not checked. Plugins of the consumer and its group are not listed; they replace the route's of the same name.")
 	}
 	if len(all) > 1 && !t.view.Level().Has(level.APISIXOrder) {
-		t.note("The group is below %s, where plugins run in an older order than listed; see docs/extensions.md.", level.APISIXOrder)
+		t.note("The group is below %s, where plugins run in an older order than listed; see docs/operate/agent-plugins.md.", level.APISIXOrder)
 	}
 }
 

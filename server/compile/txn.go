@@ -478,7 +478,7 @@ func (t *txn) tooLarge(before, after *Resource) {
 	}
 	hint := "make the object smaller, or spread such objects over several groups"
 	if after.isListener() {
-		hint = "a listener can hold about 5,000 ssls with filter chains of their own (docs/capacity.md): combine several certificates in one, or spread them over several groups"
+		hint = "a listener can hold about 5,000 ssls with filter chains of their own (docs/reference/limits.md): combine several certificates in one, or spread them over several groups"
 	}
 	problem := resource.Problem{
 		Code: resource.CodeInvalid,

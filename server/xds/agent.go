@@ -33,5 +33,5 @@ func needAgent(s *snapshot.Snapshot) []string {
 	if named == nil {
 		return nil
 	}
-	return []string{"no agent runs " + strings.Join(named, ", ") + "; see docs/extensions.md"}
+	return []string{"no agent runs " + strings.Join(named, ", ") + "; see docs/operate/agent-plugins.md"}
 }

@@ -75,7 +75,7 @@ func start() (int, error) {
 	flag.BoolVar(&o.prove, "prove", false, "lie to the oracle, and fail unless it notices")
 	flag.BoolVar(&o.check, "check", false, "only tell whether this machine can run the tests, and why not")
 	flag.StringVar(&o.save, "save", "", "file for the tally, as JSON")
-	flag.StringVar(&o.page, "page", "", "file for the tally as a page, docs/reliability.md")
+	flag.StringVar(&o.page, "page", "", "file for the tally as a page, test/chaos/README.md")
 	flag.StringVar(&o.from, "from", "", "file of a saved tally, to write the page again without a run")
 	flag.Parse()
 	if o.from != "" {

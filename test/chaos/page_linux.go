@@ -37,7 +37,7 @@ var published = []struct{ row, fault string }{
 	{"dp", "Data planes that restart, are slow, reject changes or are cut off"},
 }
 
-// page writes docs/reliability.md.
+// page writes test/chaos/README.md.
 func (t *tally) page(out io.Writer) {
 	p := func(format string, args ...any) { fmt.Fprintf(out, format, args...) }
 	p("# Reliability\n\n**%d faults, %d violations** in one run of %.0f minutes. `make chaos` injects faults into the recommended set-up and writes this page.\n"+

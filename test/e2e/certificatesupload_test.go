@@ -79,7 +79,7 @@ routes:
 			}
 		}
 		if p.name < "envoy-1.40" && p != separate {
-			continue // only the idle timeout releases them; see docs/capacity.md
+			continue // only the idle timeout releases them; see docs/reference/limits.md
 		}
 		if err := eventually(t.Context(), ackTimeout, func() error {
 			n, err := p.envoy.Sum(t.Context(), `^cluster\.`+wire.InternalTLSCluster+`\.upstream_cx_active$`)

@@ -382,7 +382,7 @@ var churnKinds = []churnKind{
 
 // exampleOf returns the objects in a plugin's example, for each round another plugin's. No
 // request is for its services. Left out are examples that name an address by which data planes would
-// call other machines, and those of plugins whose first use drains connections (docs/logs.md).
+// call other machines, and those of plugins whose first use drains connections (docs/traffic/observability.md).
 func exampleOf(round int) []*musterv1.Resource {
 	examples := slices.DeleteFunc(plugins.All(), func(p plugins.Plugin) bool {
 		return strings.Contains(p.Example, "://") || strings.Contains(p.Example, ".internal") || p.Name == plugins.FileLogger

@@ -81,7 +81,7 @@ func (s *site) serves(port int) {
 }
 
 func TestLayouts(t *testing.T) {
-	page, err := os.ReadFile("../../docs/layouts.md")
+	page, err := os.ReadFile("../../docs/explanation/layouts.md")
 	if err != nil {
 		t.Fatal(err)
 	}

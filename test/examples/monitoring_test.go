@@ -48,7 +48,7 @@ func dashboardQueries(t *testing.T) (queries []string) {
 
 // The tests of the server and the relay check that these pages list exactly what is exported.
 func TestDashboards_UseDocumentedMetrics(t *testing.T) {
-	documented := readText(t, "../../docs/metrics.md") + readText(t, "../../docs/relay.md")
+	documented := readText(t, "../../docs/reference/metrics.md") + readText(t, "../../docs/operate/relays.md")
 	for _, query := range dashboardQueries(t) {
 		for _, metric := range regexp.MustCompile(`muster_\w+`).FindAllString(query, -1) {
 			if !strings.Contains(documented, "\n| `"+strings.TrimSuffix(metric, "_bucket")+"` |") {

@@ -143,7 +143,7 @@ func configurationTable(t *cmdline.Table, resp *musterv1.GetDataPlaneResponse) {
 		t.Row(resource.KindName(n.GetKind()), strconv.FormatUint(uint64(n.GetExpected()), 10), acknowledged)
 	}
 	if dp := resp.GetDataPlane(); dp.GetLevel() != 0 && dp.GetLevel() < dp.GetGroupLevel() { // remarkLines leaves out what it refuses
-		t.Text("\nIt is too old for the group, which has level %d. Upgrade it; see docs/upgrade.md.", dp.GetGroupLevel())
+		t.Text("\nIt is too old for the group, which has level %d. Upgrade it; see docs/reference/compatibility.md.", dp.GetGroupLevel())
 	}
 	if why := resp.GetWithheld(); why != "" {
 		t.Text("\nData planes are not receiving the newest revision: %s", why)

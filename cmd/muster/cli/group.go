@@ -50,7 +50,7 @@ func (f *groupFields) add(cmd *cobra.Command) {
 	fl.Uint32Var(&f.historyLimit, "history-limit", 0, "number of revisions retained for diff and rollback (default 200)")
 	fl.Uint32Var(&f.minDataPlanes, "min-data-planes", 0, "data planes that must be connected for --wait, wait and dp status --exit-code to succeed")
 	fl.StringVar(&f.rollout, "rollout", "", `plan that stages changes by default, such as 5%:2m,100%; "" removes it`)
-	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see docs/upgrade.md)")
+	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see docs/reference/compatibility.md)")
 }
 
 func parseLabels(pairs []string) (map[string]string, error) {

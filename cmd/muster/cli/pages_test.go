@@ -14,7 +14,7 @@ import (
 // descriptions. -rewrite writes them.
 func TestPages_AreCurrent(t *testing.T) {
 	for name, want := range map[string]string{"cli.md": cliPage(), "objects.md": objectsPage(), "plugins.md": pluginsPage(), "settings.md": settingsPage(), "variables.md": variablesPage()} {
-		file := "../../../docs/" + name
+		file := "../../../docs/reference/" + name
 		if *rewrite {
 			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 				t.Error(err)
@@ -22,7 +22,7 @@ func TestPages_AreCurrent(t *testing.T) {
 			continue
 		}
 		if got, err := os.ReadFile(file); err != nil || string(got) != want {
-			t.Errorf("docs/%s is not what `make generate` writes (%v)", name, err)
+			t.Errorf("docs/reference/%s is not what `make generate` writes (%v)", name, err)
 		}
 	}
 }
@@ -107,7 +107,7 @@ The settings of a group, such as the proxies in front of its gateways, are an [o
 			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.Key, value, strings.ReplaceAll(s.Help, "|", "\\|"))
 		}
 	}
-	b.WriteString("\n## muster agent\n\nAn [agent](agent.md) is configured by flags. It reads no file of settings, and only the environment variables that are named here.\n")
+	b.WriteString("\n## muster agent\n\nAn [agent](../operate/data-planes.md) is configured by flags. It reads no file of settings, and only the environment variables that are named here.\n")
 	writeFlagTable(&b, daemon.AgentCommand(Env{LookupEnv: func(string) (string, bool) { return "", false }}.newApp()).LocalFlags())
 	return b.String()
 }

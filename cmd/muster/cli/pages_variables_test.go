@@ -14,12 +14,12 @@ var variablePlaces = []struct {
 	{catalog.InConditions, "Conditions", "`vars` of routes, traffic-split, fault-injection and response-rewrite; `_meta.filter`; `match` of file-logger"},
 	{catalog.InHashKeys, "Hashing", "`key` of an upstream with `chash`"},
 	{catalog.InLocalLimits, "Local limits", "`key` of limit-count and limit-req with the policy `local`"},
-	{catalog.InSharedLimits, "Shared limits", "`key` of limits with [another policy](limits.md)"},
+	{catalog.InSharedLimits, "Shared limits", "`key` of limits with [another policy](../traffic/rate-limits.md)"},
 	{catalog.InCacheKeys, "Cache", "`cache_key`, `cache_bypass` and `no_cache` of proxy-cache; `uri`, `signin` and `headers` of auth-request"},
 	{catalog.InRequestHeaders, "Headers", "Header values of proxy-rewrite, traffic-split and mocking; `uri` of redirect"},
 	{catalog.InResponseHeaders, "Response headers", "Header values of response-rewrite"},
 	{catalog.InLogFiles, "Log files", "`log_format` of file-logger; `additional_attributes` of opentelemetry"},
-	{catalog.InLogStores, "Log stores", "Formats, labels and conditions of the [other loggers](logs.md)"},
+	{catalog.InLogStores, "Log stores", "Formats, labels and conditions of the [other loggers](../traffic/observability.md)"},
 }
 
 func variablesPage() string {
@@ -43,7 +43,7 @@ Request variables have the names and meanings that they have in APISIX. In a str
 	b.WriteString(`
 ## Variables by place
 
-A 4 means that the group needs [feature level](upgrade.md#feature-levels) 4. An asterisk marks a [difference from APISIX](#differences-from-apisix).
+A 4 means that the group needs [feature level](compatibility.md#feature-levels) 4. An asterisk marks a [difference from APISIX](#differences-from-apisix).
 
 ` + head + "\n|" + strings.Repeat(" --- |", len(variablePlaces)+2) + "\n")
 	var differences string

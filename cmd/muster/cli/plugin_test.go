@@ -28,7 +28,7 @@ addition to those of the route.
 
 ## Index
 
-The last column shows whether Envoy needs [an agent](extensions.md). The embedded gateway never does.
+The last column shows whether Envoy needs [an agent](../operate/agent-plugins.md). The embedded gateway never does.
 
 | Plugin | What it does | Needs an agent |
 | --- | --- | --- |
@@ -40,7 +40,7 @@ The last column shows whether Envoy needs [an agent](extensions.md). The embedde
 	writeUnavailable(&b)
 	b.WriteString("\n## Common fields\n\nEvery plugin accepts these fields:\n\n")
 	writeFields(&b, plugin.MetaFields())
-	b.WriteString("\n## Common logger fields\n\nEvery plugin that sends entries to a [log store](logs.md#log-stores) accepts these fields in addition to its own.\n")
+	b.WriteString("\n## Common logger fields\n\nEvery plugin that sends entries to a [log store](../traffic/observability.md#log-stores) accepts these fields in addition to its own.\n")
 	writeSections(&b, common)
 
 	for _, p := range all {

@@ -16,7 +16,7 @@ server:
   storageClassName: ""
   resources:
     requests: {cpu: 250m, memory: 512Mi}
-  # Additional server settings from docs/settings.md, such as {log_level: debug}.
+  # Additional server settings from docs/reference/settings.md, such as {log_level: debug}.
   settings: {}
   # Additional names (SANs) for the servers' certificates.
   hosts: []
@@ -42,7 +42,7 @@ groupDefaults:
   gatewayClass: auto
   # The TLS Secret for hosts that have no certificate, as NAMESPACE/NAME, or NAME in the release's namespace.
   defaultCertificate: ""
-  # The proxies in front of the Envoys (docs/load-balancer.md).
+  # The proxies in front of the Envoys (docs/traffic/load-balancer.md).
   trustedProxies:
     addresses: [] # IP addresses and CIDR ranges
     hops: 0 # how many proxies a request passes through; 0 means 1
@@ -62,7 +62,7 @@ groupDefaults:
     behavior: {}
   image: envoyproxy/envoy
   imageTag: v1.40.0
-  # The group's feature level (docs/upgrade.md). Raise it in a second `helm upgrade`, after all pods run
+  # The group's feature level (docs/reference/compatibility.md). Raise it in a second `helm upgrade`, after all pods run
   # the new image. With 0, an existing group keeps its level and a new one gets the default.
   level: 0
   # Envoy's worker threads.

@@ -688,7 +688,7 @@ type RouteTraffic struct {
 	// The names of the service and the route, as `shop/orders`; empty for requests without one.
 	Route    string `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
 	Requests uint64 `protobuf:"varint,2,opt,name=requests,proto3" json:"requests,omitempty"`
-	// Failed requests, such as those with a 5xx, and denied ones, such as 401, 403 and 404. See docs/rollouts.md.
+	// Failed requests, such as those with a 5xx, and denied ones, such as 401, 403 and 404. See docs/change/rollouts.md.
 	Errors uint64 `protobuf:"varint,3,opt,name=errors,proto3" json:"errors,omitempty"`
 	Denied uint64 `protobuf:"varint,4,opt,name=denied,proto3" json:"denied,omitempty"`
 	// How many requests took up to 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 and 10000 ms, and longer. Each

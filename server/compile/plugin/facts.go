@@ -7,7 +7,7 @@ import (
 	"github.com/musterhq/muster/internal/catalog"
 )
 
-// Position is a plugin's place in the order of docs/extensions.md. Global rules run the plugins of step 1, then
+// Position is a plugin's place in the order of docs/operate/agent-plugins.md. Global rules run the plugins of step 1, then
 // the route does, and likewise for step 2. Within a step, the lower rank runs first.
 type Position struct{ Step, Rank int }
 

@@ -41,7 +41,7 @@ and refills evenly, by count per time_window; API7's resets at the end of a wind
 X-RateLimit-Limit, -Remaining and -Reset.
 
 Envoy keeps separate counters for each listener, for connections from trusted proxies and for each ssl that
-has its own connection manager (docs/capacity.md), and resets them when any limit of the group changes. The
+has its own connection manager (docs/reference/limits.md), and resets them when any limit of the group changes. The
 embedded gateway uses one counter for all of these, and keeps the counters of unchanged limits.`,
 		Example: `
 services:

@@ -195,7 +195,7 @@ func (c *call) flag(name string) (bool, error) {
 
 // absent is the error for a path that muster does not have.
 func absent(r *http.Request) error {
-	const secrets = "secret providers are configured on the servers; see secret managers in docs/secrets.md"
+	const secrets = "secret providers are configured on the servers; see secret managers in docs/operate/secrets.md"
 	const templates = "service templates and publishing are not supported; write to /apisix/admin/services of each group, and use `muster history` and `muster rollback` for versions"
 	for prefix, alternative := range map[string]string{
 		"/apisix/admin/protos":           "protos are not supported, because there is no grpc-transcode; proxy gRPC with an upstream whose scheme is grpc",
@@ -205,7 +205,7 @@ func absent(r *http.Request) error {
 		"/api/services":                  templates,
 		"/api/tokens":                    "tokens are API keys; use `muster api-key create` or /v1/api-keys",
 		"/api/login":                     "there are no passwords; send an API key in X-API-KEY",
-		"/api/users":                     "users come from an identity provider; see docs/identity-providers.md",
+		"/api/users":                     "users come from an identity provider; see docs/traffic/authentication.md",
 	} {
 		if strings.HasPrefix(r.URL.Path+"/", prefix+"/") {
 			// a7 tolerates both statuses, and prints the message of a 400 only.

@@ -120,7 +120,7 @@ func (f *Facts) offlineRelays() affected {
 }
 
 func (f *Facts) checkVersions(out *findings) string {
-	const action = "Finish the upgrade; see docs/upgrade.md."
+	const action = "Finish the upgrade; see docs/reference/compatibility.md."
 	var versions, levels []string
 	for _, s := range f.Servers {
 		if s.GetVersion() != "" && !f.Tenant {

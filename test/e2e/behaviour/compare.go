@@ -79,7 +79,7 @@ func meaning(h http.Header, name string) string {
 		return strings.Join(slices.Compact(names), ", ")
 	case name == "Location":
 		return origin.ReplaceAllStringFunc(text, strings.ToLower)
-	case strings.HasPrefix(name, "X-Ratelimit-") && len(values) > 1: // see docs/limits.md
+	case strings.HasPrefix(name, "X-Ratelimit-") && len(values) > 1: // see docs/traffic/rate-limits.md
 		return values[len(values)-1]
 	}
 	return text

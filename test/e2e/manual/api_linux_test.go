@@ -7,7 +7,7 @@ import (
 )
 
 func apiPage() page {
-	p := page{file: "docs/api.md", setup: func(s *shell) {
+	p := page{file: "docs/reference/api.md", setup: func(s *shell) {
 		s.must("export MUSTER_ADDR=127.0.0.1:7443 MUSTER_API_KEY=manual")
 		s.must("muster dev --api-key manual > dev.log &")
 		s.until("grep -q '" + devReady + "' dev.log")
@@ -21,7 +21,7 @@ func apiPage() page {
 
 func TestAPIPageShowsItsGoExample(t *testing.T) {
 	_, run, _ := strings.Cut(read(t, "examples/api/main.go"), "\nfunc run")
-	if !strings.Contains(read(t, "docs/api.md"), "```go\nfunc run"+run+"```\n") {
-		t.Error("docs/api.md does not show the function run of examples/api/main.go")
+	if !strings.Contains(read(t, "docs/reference/api.md"), "```go\nfunc run"+run+"```\n") {
+		t.Error("docs/reference/api.md does not show the function run of examples/api/main.go")
 	}
 }

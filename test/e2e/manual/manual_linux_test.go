@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"filippo.io/age"
 )
 
 // rule says what a reader does with a command, other than running it once and expecting success.
@@ -37,55 +35,9 @@ type page struct {
 
 const devReady = "export MUSTER_ADDR"
 
-func clusterPage() page {
-	return page{"docs/cluster.md", nil, []rule{
-		{match: "muster cluster peers", until: `[ "$(muster cluster peers | grep -cE ' yes +READY ')" = 3 ]`},
-		{match: "muster relay", until: "[ -e north/tls/identity.pem ]"},
-		{match: "muster agent", envoy: true, until: "muster dp status -g shop | grep 'gw-1 .*SYNCED'"},
-	}}
-}
-
+// pages returns the pages whose commands need a set-up or rules.
 func pages() []page {
-	return []page{
-		{"README.md", inClone, []rule{
-			{match: "git clone", skip: "needs the network; the test runs in the clone"},
-			{match: "go test ./...", skip: "runs this test"},
-			{match: "make release", skip: "cross-compiles for four platforms, which takes many minutes"},
-			{match: "docker build", skip: "needs Docker and the network"},
-			{match: "go run ./cmd/muster dev", terminal: devReady},
-		}},
-		{"docs/tour.md", nil, []rule{
-			{match: "muster dev --servers", until: "grep -q '" + devReady + "' cluster.log"},
-			{match: "muster dev --gateways", until: "grep -q '" + devReady + "' fleet.log"},
-			{match: "muster dev", terminal: devReady},
-			{match: "muster apply --rollout 25%", exit: 8},
-			{match: "curl -si", poll: true},
-			{match: "sed -e 's/port", exit: 2},
-			{match: "muster diff", exit: 1},
-			{match: "## Add an Envoy", envoy: true, poll: true},
-			{match: "muster dp status", poll: true},
-		}},
-		clusterPage(),
-		{"docs/access.md", withServer, []rule{
-			{match: "## Single sign-on", skip: "needs an identity provider and a browser; see TestLogin in cmd/muster/cli"},
-			{match: "muster audit --result refused --follow", terminal: "sign-in"},
-		}},
-		{"docs/backup.md", withBackupKey, []rule{
-			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
-			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
-		}},
-		{"docs/ca.md", withBuiltInCA, nil},
-		{"docs/upgrade.md", withOldGroup, []rule{
-			{match: "systemctl", skip: "needs systemd"},
-		}},
-		{"docs/troubleshooting.md", withServer, nil},
-		apiPage(),
-		{"docs/operations.md", nil, nil},
-		{"docs/secrets.md", nil, nil},
-		{"docs/load-balancer.md", nil, nil},
-		{"docs/capacity.md", nil, nil},
-		{"docs/draining.md", nil, nil},
-	}
+	return slices.Concat(startPages(), trafficPages(), operatePages(), []page{clusterPage(), apiPage()})
 }
 
 // inClone moves to the repository, with this machine's Go settings and caches.
@@ -106,28 +58,6 @@ func withServer(s *shell) {
 	s.must("muster dev --api-key manual > dev.log &")
 	s.until("grep -q '" + devReady + "' dev.log")
 	s.must("muster group create shop && muster apply -g shop -f examples/shop.yaml && ! MUSTER_API_KEY=wrong muster get")
-}
-
-// withBuiltInCA starts a server that creates a CA.
-func withBuiltInCA(s *shell) {
-	s.must("export MUSTER_API_KEY=$(muster api-key create first --role admin --all-groups --api-keys-file api-keys.json)")
-	s.must("export MUSTER_ADDR=https://127.0.0.1:7443 MUSTER_CA_FILE=ca.pem")
-	s.must("muster server --server-id a --data-dir a --api-keys-file api-keys.json --bootstrap 2> a.log &")
-	s.until("cp a/tls/ca.pem . && muster ca status")
-}
-
-func withOldGroup(s *shell) {
-	withServer(s)
-	s.must("muster group update shop --level 2")
-}
-
-func withBackupKey(s *shell) {
-	withServer(s)
-	key, err := age.GenerateX25519Identity()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.must("(umask 077; echo " + key.String() + " > backup.key; echo " + key.Recipient().String() + " > backup.pub)")
 }
 
 func read(t *testing.T, file string) string {
@@ -209,6 +139,23 @@ func TestCommandsRunAsPrinted(t *testing.T) {
 				p.follow(s, c)
 			}
 		})
+	}
+}
+
+// TestEveryCommandIsTested fails for a written page that has commands, but is not in pages.
+func TestEveryCommandIsTested(t *testing.T) {
+	files, err := filepath.Glob(repo + "/docs/*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		file = strings.TrimPrefix(file, repo+"/")
+		if strings.Contains(read(t, file), "\n<!-- Generated") || slices.ContainsFunc(pages(), func(p page) bool { return p.file == file }) {
+			continue
+		}
+		if commands := (page{file: file}).commands(t); len(commands) > 0 {
+			t.Errorf("no test runs the commands of %s, such as: %s", file, commands[0].text)
+		}
 	}
 }
 

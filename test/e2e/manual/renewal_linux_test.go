@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestCluster_RenewsCertificates creates the cluster of docs/cluster.md with short-lived certificates.
+// TestCluster_RenewsCertificates creates the cluster of docs/operate/servers.md with short-lived certificates.
 // Envoy must serve every request, and still receive changes after the first certificates have expired.
 func TestCluster_RenewsCertificates(t *testing.T) {
 	t.Parallel()

@@ -16,7 +16,7 @@ import (
 	"github.com/musterhq/muster/server/admin"
 )
 
-// The exit codes. They are stable, and docs/cli.md lists them.
+// The exit codes. They are stable, and docs/reference/cli.md lists them.
 const (
 	ExitOK          = 0
 	ExitDifferent   = 1
@@ -172,7 +172,7 @@ var ErrDifferent = errors.New("different")
 
 // classifyCall returns the exit code and the suggestion for a call that the client gave up or did not make.
 func classifyCall(e *failover.Error) (code int, try string) {
-	const upgrade = "upgrade the servers first; see docs/upgrade.md"
+	const upgrade = "upgrade the servers first; see docs/reference/compatibility.md"
 	switch e.Cause {
 	case failover.TooLarge:
 		return ExitInvalid, "muster apply with a subset of the files at a time, then this command again: unchanged resources do not count"

@@ -1,0 +1,89 @@
+package muster_test
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	compatibilityPage = "docs/reference/compatibility.md"
+	// maxTaskWords is the aim of 1,200 words, with some room for corrections.
+	maxTaskWords = 1300
+)
+
+var (
+	commitHash = regexp.MustCompile(`\b[0-9a-f]{7,10}\b`)
+	levelOrOld = regexp.MustCompile(`(?i)\blevels?[\s-]+\d|\b(earlier|older|previous) (release|version)s?\b|\b(release|muster|since|before) 0\.\d\b`)
+	generated  = regexp.MustCompile(`(?m)^<!-- Generated`)
+)
+
+// manualPages returns the text of the README and of the pages under docs/, by file name.
+func manualPages(t *testing.T) map[string]string {
+	t.Helper()
+	pages := map[string]string{}
+	for _, pattern := range []string{"README.md", "docs/*.md", "docs/*/*.md"} {
+		files, err := filepath.Glob(pattern)
+		if err != nil || len(files) == 0 {
+			t.Fatalf("%s matches no page: %v", pattern, err)
+		}
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			pages[filepath.ToSlash(file)] = string(text)
+		}
+	}
+	return pages
+}
+
+// history returns the words of a page that name a commit, a feature level or an earlier release.
+func history(page string) []string {
+	hashes := slices.DeleteFunc(commitHash.FindAllString(page, -1), func(word string) bool {
+		return !strings.ContainsAny(word, "0123456789") || !strings.ContainsAny(word, "abcdef") && word != "4413781"
+	})
+	return append(hashes, levelOrOld.FindAllString(page, -1)...)
+}
+
+func TestHistory(t *testing.T) {
+	for text, want := range map[string]int{
+		"Relays of 68ca236 and 4413781":                   2,
+		"needs level 4, or\nLevel\n3":                     2,
+		"since 0.4, unlike earlier releases":              2,
+		"the feature level, 1048576 bytes, a defaced log": 0,
+	} {
+		if got := history(text); len(got) != want {
+			t.Errorf("history(%q) = %q, want %d matches", text, got, want)
+		}
+	}
+}
+
+func TestManual_DescribesOnlyTheNewestRelease(t *testing.T) {
+	for file, page := range manualPages(t) {
+		if found := history(page); len(found) > 0 && file != compatibilityPage && !generated.MatchString(page) {
+			t.Errorf("%s has %q: move what concerns other releases to %s", file, found, compatibilityPage)
+		}
+	}
+}
+
+func TestManual_TaskPagesAreShort(t *testing.T) {
+	for file, page := range manualPages(t) {
+		task := !slices.Contains([]string{"docs", "docs/reference", "docs/explanation"}, filepath.ToSlash(filepath.Dir(file)))
+		if n := len(strings.Fields(page)); task && n > maxTaskWords {
+			t.Errorf("%s has %d words: move details to the reference or to a DESIGN.md", file, n)
+		}
+	}
+}
+
+func TestManual_IndexHasEveryPage(t *testing.T) {
+	pages := manualPages(t)
+	for file := range pages {
+		if name, ok := strings.CutPrefix(file, "docs/"); ok && name != "README.md" && !strings.Contains(pages["docs/README.md"], "]("+name+")") {
+			t.Errorf("docs/README.md has no link to %s", name)
+		}
+	}
+}

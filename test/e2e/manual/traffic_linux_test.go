@@ -1,0 +1,5 @@
+package manual
+
+func trafficPages() []page {
+	return []page{}
+}
