@@ -25,13 +25,12 @@ package() {
     install -d "$root/lib/systemd/system"
     sed 's#/usr/local/bin/muster#/usr/bin/muster#' "$unit" >"$root/lib/systemd/system/$(basename "$unit")"
   done
-  install -D -m 0644 packaging/deb/server.yaml "$root/etc/muster/server.yaml"
+  install -D -m 0644 -t "$root/usr/share/muster" packaging/deb/server.yaml examples/systemd/{relay,agent,gateway}.yaml
   install -D -m 0644 LICENSE "$root/usr/share/doc/muster/copyright"
   install -D -m 0644 examples/systemd/server.yaml "$root/usr/share/doc/muster/examples/cluster-server.yaml"
   install -D -m 0644 examples/alerts.yaml "$root/usr/share/doc/muster/examples/alerts.yaml"
   install -D -m 0644 -t "$root/usr/share/doc/muster/examples/grafana" examples/grafana/*.json
-  install -D -m 0755 packaging/deb/postinst "$root/DEBIAN/postinst"
-  echo /etc/muster/server.yaml >"$root/DEBIAN/conffiles"
+  install -D -m 0755 -t "$root/DEBIAN" packaging/deb/{preinst,postinst,postrm}
   cat >"$root/DEBIAN/control" <<CONTROL
 Package: muster
 Version: $number
@@ -39,6 +38,7 @@ Architecture: $1
 Maintainer: The muster maintainers <maintainers@muster.invalid>
 Depends: passwd, procps
 Recommends: ca-certificates
+Suggests: age
 Section: net
 Priority: optional
 Description: control plane for groups of API gateways

@@ -89,6 +89,9 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 		cfg: &r.cfg, upstream: upstream, groups: r.groups, log: cfg.Logger, instance: rand.Uint64(),
 		reports: reporter{id: cfg.ID, agent: cfg.Agent, version: cfg.Version, fleet: r.fleet, groups: r.groups, tls: cfg.UpstreamTLS, goodbye: newGoodbye(), failing: cfg.FailingDependencies, health: cfg.UpstreamHealth},
 	}
+	if addr, ok := r.ln.Addr().(*net.TCPAddr); ok && !cfg.Agent {
+		r.control.reports.loopback = addr.IP.IsLoopback()
+	}
 	r.metrics.registry.MustRegister(upstreamAttended(r.control), behindUpstream(r.control), behindOnDisk(r))
 	r.leases = lease.NewService(r.leaseUpstream, func() bool { return false }, cfg.Logger)
 	r.traffic = traffic.NewCollector(r.trafficUpstream, cfg.Logger)

@@ -33,6 +33,7 @@ const (
 type reporter struct {
 	id, version string
 	agent       bool
+	loopback    bool // see RelayState
 	fleet       *fleet.Registry
 	groups      *subscriptions
 	tls         func() (*tls.Config, error) // of the connection upstream; nil for plaintext
@@ -84,7 +85,7 @@ func (c *control) sayGoodbye() {
 // begin starts a new stream, on which everything is reported again.
 func (r *reporter) begin() {
 	r.fleet.SetUpstreamWaiting(false)
-	*r = reporter{id: r.id, version: r.version, agent: r.agent, fleet: r.fleet, groups: r.groups, tls: r.tls, goodbye: r.goodbye, failing: r.failing, health: r.health}
+	*r = reporter{id: r.id, version: r.version, agent: r.agent, loopback: r.loopback, fleet: r.fleet, groups: r.groups, tls: r.tls, goodbye: r.goodbye, failing: r.failing, health: r.health}
 }
 
 // answered handles a response of the upstream.
@@ -172,7 +173,7 @@ func (r *reporter) renewed() bool {
 func (r *reporter) relays() []*musterv1.RelayState {
 	out := []*musterv1.RelayState{{
 		Id: r.id, Connected: true, Version: r.version, Level: uint32(level.Newest), Groups: r.groups.versions(),
-		Stopped: r.stopped, Certificate: r.certificate,
+		Stopped: r.stopped, Certificate: r.certificate, Loopback: r.loopback,
 	}}
 	for _, s := range r.fleet.RelayStates() {
 		if s.GetRelay() == "" {

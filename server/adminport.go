@@ -91,6 +91,7 @@ func (s *Server) httpHandler(conn grpc.ClientConnInterface) http.Handler {
 	v1 := httpapi.New(conn)
 	console := s.console.Handler(conn, v1)
 	mux.Handle("/console/", console) // for the redirect of /console
+	mux.Handle("GET /{$}", http.RedirectHandler("/console/", http.StatusFound))
 	mux.Handle("GET /openapi.yaml", httpapi.OpenAPI(apisixapi.OpenAPI()))
 	return httpapi.Guard(apisixapi.New(conn, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch { // the mux would redirect an empty segment or .. to another operation

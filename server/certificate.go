@@ -123,8 +123,12 @@ func (o *ownCertificate) replaceLost() error {
 func (o *ownCertificate) obtain() (err error) {
 	switch {
 	case o.made != nil:
+	case o.cfg.JoinToken != "" && o.cfg.Bootstrap && len(o.cfg.Join) == 0:
+		return errors.New("bootstrap would create a second cluster beside that of join_token: remove bootstrap, and set servers to the addresses of that cluster")
 	case o.cfg.JoinToken != "":
 		return o.exchangeToken()
+	case o.cfg.Bootstrap && slices.ContainsFunc(o.cfg.Join, o.isOtherServer):
+		return errSeparateCAs
 	case o.cfg.Bootstrap:
 		if o.made, err = join.NewAuthority(cmp.Or(o.cfg.TrustDomain, DefaultTrustDomain), time.Now()); err != nil {
 			return err
@@ -133,6 +137,27 @@ func (o *ownCertificate) obtain() (err error) {
 		return errors.New("this server's certificate is lost or has expired, and its data directory has no cluster to renew it from: set join_token")
 	}
 	return o.provide(o.made)
+}
+
+// errSeparateCAs stops a server that would wait for ever: it must hear from the other servers before it creates a
+// cluster, and cannot trust them with a CA of its own.
+var errSeparateCAs = errors.New("with both bootstrap and servers, each server would create its own CA and refuse the others: " +
+	"start the first with bootstrap and without servers, then the others with servers and a join_token from muster join-token create --for server; " +
+	"or give all of them the same authority_cert_file and authority_key_file (docs/operate/servers.md)")
+
+// isOtherServer reports whether a raft address may be another server's.
+func (o *ownCertificate) isOtherServer(addr string) bool {
+	host, port, _ := net.SplitHostPort(addr)
+	if addr == o.cfg.RaftAdvertise || addr == o.cfg.RaftAddr {
+		return false
+	}
+	if _, own, _ := net.SplitHostPort(o.cfg.RaftAddr); port != own {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
+	defer cancel()
+	ips, _ := net.DefaultResolver.LookupHost(ctx, host) // a name that does not resolve is not this server's
+	return len(ips) == 0 || slices.ContainsFunc(ips, func(ip string) bool { return !slices.Contains(o.hosts, ip) })
 }
 
 // exchangeToken replaces the certificate, if there is one, with one for the join token.
@@ -274,11 +299,8 @@ func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
 	token, err := join.ParseToken(o.cfg.JoinToken)
 	hasToken := err == nil
 	if logged == nil {
-		switch {
-		case hasToken && len(o.cfg.Join) == 0:
-			o.cfg.Logger.Warn("this server has a join token but no servers to join: set join to the raft addresses of the cluster, or run muster cluster join")
-		case o.made != nil && o.cfg.AuthorityCertFile == "" && len(o.cfg.Join) > 0:
-			o.cfg.Logger.Warn("this server made a CA of its own, which the servers in join do not trust: to join them, restart it with join_token; to create a cluster, without join")
+		if hasToken && len(o.cfg.Join) == 0 {
+			o.cfg.Logger.Warn("this server has a join token but no servers to join: set servers to the raft addresses of the cluster, or run muster cluster join")
 		}
 		if o.made != nil || expired || hasToken && !o.presents(token.Authority[:]) {
 			return o.obtain()

@@ -51,3 +51,22 @@ func TestConsole_OddPathsDeleteNothingElse(t *testing.T) {
 		}
 	}
 }
+
+func TestConsole_TheRootOfTheAdminPortLeadsToIt(t *testing.T) {
+	t.Parallel()
+	w := newWeb(start(t, testConfig(t)))
+	for path, want := range map[string]string{"/": "200 /console/", "/other": "404 /other"} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, w.base+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := w.client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		if got := resp.Status[:4] + resp.Request.URL.Path; got != want {
+			t.Errorf("GET %s ends with %s, want %s", path, got, want)
+		}
+	}
+}

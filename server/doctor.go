@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"path/filepath"
 	"runtime/pprof"
 	"slices"
 	"sync"
@@ -73,6 +74,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 	})
 	if !f.Tenant {
 		f.ManualBackup = lastManualBackup(s.store.State())
+		f.FirstKey = slices.ContainsFunc(slices.Collect(s.store.State().APIKeys()), isFirstKey)
 	}
 	f.Now = time.Now()
 	return doctor.Diagnose(f), nil
@@ -133,6 +135,21 @@ func (s *Server) lookUpSecrets(ctx context.Context) error {
 		s.secretsTerm.Store(st.Term)
 	}
 	return err
+}
+
+// isFirstKey reports whether a key is valid for ever and looks like the one that a server creates at its
+// first start. Key files have no other mark of it.
+func isFirstKey(k *musterv1.ApiKey) bool {
+	first := auth.Key{Name: auth.FirstKeyName, Role: auth.RoleAdmin}.Proto()
+	return k.GetName() == first.GetName() && k.GetInFiles() && !k.GetRevoked() && k.GetExpiresAt() == nil && proto.Equal(k.GetGrant(), first.GetGrant())
+}
+
+// acceptsOwnFirstKey reports whether the key file in the data directory has a first key that the cluster lacks.
+func (s *Server) acceptsOwnFirstKey() bool {
+	return s.cfg.Keys != nil && filepath.Dir(s.cfg.KeysFile) == filepath.Clean(s.cfg.DataDir) && slices.ContainsFunc(s.cfg.Keys.All(), func(k auth.Key) bool {
+		_, stored := s.store.State().APIKey(k.Hash)
+		return !stored && isFirstKey(k.Proto())
+	})
 }
 
 // lastManualBackup returns the zero time if the audit log has none.
@@ -199,6 +216,7 @@ func (s *Server) report(req *musterv1.ServerReportRequest) (*musterv1.ServerRepo
 	}
 	report := &musterv1.ServerReport{Time: timestamppb.Now(), LogBytes: st.LogBytes, FreeBytes: st.FreeBytes, Expirations: s.ownExpirations()}
 	report.SecretsChecked = s.leads() && s.secretsTerm.Load() == st.Term
+	report.FirstApiKey = s.acceptsOwnFirstKey()
 	if s.backups != nil {
 		report.Backups = s.backups.Status()
 	}

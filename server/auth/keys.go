@@ -17,6 +17,9 @@ import (
 // KeyPrefix starts every generated key, so that scanners recognise a leaked one.
 const KeyPrefix = "mst-"
 
+// FirstKeyName is the name of the admin key that a server creates at its first start.
+const FirstKeyName = "admin"
+
 // GenerateKey returns a new key of 192 random bits.
 func GenerateKey() string {
 	var b [24]byte

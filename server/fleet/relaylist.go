@@ -116,7 +116,7 @@ func (r *Registry) serving(groupID string, reports []relayReport, rejected rejec
 		x := &musterv1.Relay{
 			Id: s.GetId(), Server: s.server, Relay: s.GetRelay(), Connected: s.GetConnected(), Version: s.GetVersion(), Level: s.GetLevel(),
 			Address: s.GetAddress(), ConnectedAt: s.GetConnectedAt(), LastSeen: s.GetLastSeen(),
-			ServedEpoch: v.GetEpoch(), ServedRevision: v.GetRevision(), Agent: s.GetAgent(), Certificate: s.GetCertificate(),
+			ServedEpoch: v.GetEpoch(), ServedRevision: v.GetRevision(), Agent: s.GetAgent(), Certificate: s.GetCertificate(), Loopback: s.GetLoopback(),
 		}
 		if !x.GetConnected() {
 			x.OfflineReason = rejected.reason(holderOf(s.RelayState), s.GetStopped(), s.GetLastSeen().AsTime())

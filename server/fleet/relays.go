@@ -234,7 +234,7 @@ func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, a
 		switch {
 		case !seenSelf && s.GetId() == self.GetId():
 			seenSelf = true
-			self.Groups, self.Level, self.Stopped = s.GetGroups(), s.GetLevel(), s.GetStopped()
+			self.Groups, self.Level, self.Stopped, self.Loopback = s.GetGroups(), s.GetLevel(), s.GetStopped(), s.GetLoopback()
 			if self.GetCertificate() != nil && s.GetCertificate() != nil {
 				self.Certificate = s.GetCertificate()
 			}
@@ -265,7 +265,7 @@ func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, a
 // promptly.
 func sameStanding(a, b *musterv1.RelayState) bool {
 	return a.GetId() == b.GetId() && a.GetConnected() == b.GetConnected() && proto.Equal(a.GetCertificate(), b.GetCertificate()) &&
-		a.GetLevel() == b.GetLevel() && maps.Equal(groupsOf(a), groupsOf(b))
+		a.GetLevel() == b.GetLevel() && a.GetLoopback() == b.GetLoopback() && maps.Equal(groupsOf(a), groupsOf(b))
 }
 
 func groupsOf(s *musterv1.RelayState) map[string]bool {

@@ -374,7 +374,8 @@ func apiKeyRotateCommand(a *cmdline.App) *cobra.Command {
 		Short: "Create a replacement for an API key and print it once",
 		Long: `Create a key with the same name and permissions as the old one, and print it. The old key
 remains valid for an overlap period, so that its users can switch. The new key has the same
-lifetime as the old one.`,
+lifetime as the old one. If you rotate the key that your context holds, the context gets the
+new one.`,
 		Example: "  muster api-key rotate shop-ci --overlap 2d",
 		Args:    cmdline.ExactArgs("NAME"),
 	}
@@ -385,6 +386,7 @@ lifetime as the old one.`,
 		if err != nil {
 			return err
 		}
+		own := contextHolds(cmd.Context(), a, c, args[0]) // before the old key stops working
 		secret := auth.GenerateKey()
 		hash := sha256.Sum256([]byte(secret))
 		resp, err := c.Access.RotateApiKey(cmd.Context(), &musterv1.RotateApiKeyRequest{
@@ -395,6 +397,9 @@ lifetime as the old one.`,
 		}
 		info := infoOfKey(resp.GetKey())
 		info.Key = secret
+		if own != "" {
+			defer storeRotatedKey(a, own, secret)
+		}
 		return a.Print(info, func(t *cmdline.Table) {
 			t.Text("%s", secret)
 			if both == 0 {

@@ -216,11 +216,13 @@ func TestServer_JoinsWhenATokenIsAddedLater(t *testing.T) {
 	raft := m.freeAddr()
 	m.server("--raft-addr", raft, "--promote-after", "1h")
 	b := serverArgs("--server-id", "b", "--data-dir", "b", "--raft-addr", m.freeAddr(), "--join", raft)
-	_, said, stop := background(t, m.dir, nil, b...)
-	said.await(t, "restart it with join_token")
-	stop()
+	m.says(cmdline.ExitInvalid, "each server would create its own CA", b...)
+	if _, err := os.Stat(filepath.Join(m.dir, "b", "tls")); err == nil {
+		t.Error("the refused server has created a CA")
+	}
 	token := m.token("server")
-	_, said, _ = background(t, m.dir, nil, append(b, "--join-token", token)...)
+	m.says(cmdline.ExitInvalid, "bootstrap would create a second cluster", serverArgs("--server-id", "d", "--data-dir", "d", "--raft-addr", m.freeAddr(), "--join-token", token)...)
+	_, said, _ := background(t, m.dir, nil, append(b, "--join-token", token)...)
 	said.await(t, "ready=true")
 
 	_, said, _ = background(t, m.dir, nil, serverArgs("--server-id", "c", "--data-dir", "c", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join-token", token)...)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/profile"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // contextInfo is a context as commands show it, without its key.
@@ -226,6 +228,39 @@ func contextDeleteCommand(a *cmdline.App) *cobra.Command {
 			return nil
 		},
 	}
+}
+
+// contextHolds returns the name of the selected context if the command authenticates with the key that is stored
+// in it, and that key has a name; otherwise "".
+func contextHolds(ctx context.Context, a *cmdline.App, c *client, keyName string) string {
+	saved, err := a.Env.Profile().Selected(a.ContextName)
+	if err != nil || saved.APIKey == "" || a.APIKeyFile != "" {
+		return ""
+	}
+	if t, err := a.Target(); err != nil || t.APIKey != saved.APIKey {
+		return ""
+	}
+	if me, err := c.Access.WhoAmI(ctx, &musterv1.WhoAmIRequest{}); err != nil || me.GetName() != keyName {
+		return ""
+	}
+	return saved.Name
+}
+
+// storeRotatedKey puts a key into a context. A failure is only reported, because the rotation has succeeded.
+func storeRotatedKey(a *cmdline.App, name, key string) {
+	all, err := a.Env.Profile().LoadContexts()
+	if err == nil && all.Find(name) == nil {
+		err = all.Missing(name)
+	}
+	if err == nil {
+		all.Find(name).APIKey = key
+		err = a.Env.Profile().SaveContexts(all)
+	}
+	if err != nil {
+		a.Say("Context %q still has the old key: %s. Try: muster context set %[1]s --api-key-file -", name, err)
+		return
+	}
+	a.Say("Context %q has the new key.", name)
 }
 
 func completeContexts(env cmdline.Env) cobra.CompletionFunc {

@@ -77,7 +77,7 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 	}
 	finds(cmdline.ExitOK, `OK +quorum +\w leads, 3 of 3`, `OK +servers`, `OK +clocks`, `WARN +backups`, `\nshop +\d`)
 	c.muster("snapshot", "save", "manual.snap")
-	finds(cmdline.ExitOK, `OK +backups +muster snapshot save last ran`)
+	finds(cmdline.ExitOK, `OK +backups +muster backup save last ran`)
 
 	c.muster("group", "update", "private", "--min-data-planes", "1")
 	finds(cmdline.ExitTimeout, `FAIL +data-planes +group private: 0 data planes connected, but the group requires 1\n +-> Start more`)

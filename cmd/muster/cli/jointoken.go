@@ -2,6 +2,8 @@ package cli
 
 import (
 	"encoding/hex"
+	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -109,9 +112,24 @@ including certificates and keys; a server token gives access to all groups.`,
 		return a.Print(info, func(t *cmdline.Table) {
 			t.Text("%s", info.Token)
 			a.Say("Join token %s for %s is valid until %s, at %s.", info.ID, forWhom(info), info.ExpiresAt, strings.Join(req.GetServers(), ", "))
+			sayHowToJoin(a, info, req.GetServers())
 		})
 	})
 	return cmd
+}
+
+// sayHowToJoin prints the command that uses a token. It repeats the token only on a terminal, so that a script's
+// log does not get it.
+func sayHowToJoin(a *cmdline.App, i joinTokenInfo, servers []string) {
+	if !slices.ContainsFunc(servers, func(addr string) bool { host, _, _ := net.SplitHostPort(addr); return !failover.Loopback(host) }) {
+		a.Say("Only this machine can use it. For others, the servers' xds_addr must be an address that they can reach.")
+		return
+	}
+	daemon, token := strings.Replace(i.For, "data-plane", "agent", 1), "TOKEN"
+	if a.Env.StdoutTTY && a.Env.StderrTTY {
+		token = i.Token
+	}
+	a.Say("Next, on the new host:\n  muster setup %s --join-token %s", daemon, token)
 }
 
 // forWhom returns `a data-plane of group edge`.

@@ -583,8 +583,10 @@ type ServerReport struct {
 	Debug   *GetDebugInfoResponse `protobuf:"bytes,6,opt,name=debug,proto3" json:"debug,omitempty"`
 	// Whether it leads, and has looked up all secrets since its election.
 	SecretsChecked bool `protobuf:"varint,7,opt,name=secrets_checked,json=secretsChecked,proto3" json:"secrets_checked,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether it accepts the API key that it created at its first start, and no other server does.
+	FirstApiKey   bool `protobuf:"varint,8,opt,name=first_api_key,json=firstApiKey,proto3" json:"first_api_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServerReport) Reset() {
@@ -662,6 +664,13 @@ func (x *ServerReport) GetDebug() *GetDebugInfoResponse {
 func (x *ServerReport) GetSecretsChecked() bool {
 	if x != nil {
 		return x.SecretsChecked
+	}
+	return false
+}
+
+func (x *ServerReport) GetFirstApiKey() bool {
+	if x != nil {
+		return x.FirstApiKey
 	}
 	return false
 }
@@ -786,7 +795,7 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"goroutines\x18\x02 \x01(\fR\n" +
 	"goroutines\"+\n" +
 	"\x13ServerReportRequest\x12\x14\n" +
-	"\x05debug\x18\x01 \x01(\bR\x05debug\"\xc6\x02\n" +
+	"\x05debug\x18\x01 \x01(\bR\x05debug\"\xea\x02\n" +
 	"\fServerReport\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x04R\blogBytes\x12\x1d\n" +
@@ -795,7 +804,8 @@ const file_muster_v1_doctor_proto_rawDesc = "" +
 	"\vexpirations\x18\x04 \x03(\v2\x15.muster.v1.ExpirationR\vexpirations\x121\n" +
 	"\abackups\x18\x05 \x01(\v2\x17.muster.v1.BackupStatusR\abackups\x125\n" +
 	"\x05debug\x18\x06 \x01(\v2\x1f.muster.v1.GetDebugInfoResponseR\x05debug\x12'\n" +
-	"\x0fsecrets_checked\x18\a \x01(\bR\x0esecretsChecked\"\xc4\x01\n" +
+	"\x0fsecrets_checked\x18\a \x01(\bR\x0esecretsChecked\x12\"\n" +
+	"\rfirst_api_key\x18\b \x01(\bR\vfirstApiKey\"\xc4\x01\n" +
 	"\fBackupStatus\x125\n" +
 	"\binterval\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\tR\x06newest\x127\n" +

@@ -862,7 +862,9 @@ type RelayState struct {
 	// It announced that it was stopping.
 	Stopped bool `protobuf:"varint,12,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	// Its last known certificate.
-	Certificate   *ClientCertificate `protobuf:"bytes,13,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Certificate *ClientCertificate `protobuf:"bytes,13,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// Whether it is not an agent and its xDS port is on a loopback address.
+	Loopback      bool `protobuf:"varint,14,opt,name=loopback,proto3" json:"loopback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -986,6 +988,13 @@ func (x *RelayState) GetCertificate() *ClientCertificate {
 		return x.Certificate
 	}
 	return nil
+}
+
+func (x *RelayState) GetLoopback() bool {
+	if x != nil {
+		return x.Loopback
+	}
+	return false
 }
 
 // RelayedVersion is the version of a group that a relay serves.
@@ -1426,7 +1435,7 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\fDataPlaneSet\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06roster\x18\x02 \x01(\x04R\x06roster\x12\x14\n" +
-	"\x05words\x18\x03 \x03(\x06R\x05words\"\xcb\x03\n" +
+	"\x05words\x18\x03 \x03(\x06R\x05words\"\xe7\x03\n" +
 	"\n" +
 	"RelayState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1442,7 +1451,8 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	" \x01(\bR\x05agent\x12\x14\n" +
 	"\x05scope\x18\v \x01(\tR\x05scope\x12\x18\n" +
 	"\astopped\x18\f \x01(\bR\astopped\x12>\n" +
-	"\vcertificate\x18\r \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\"X\n" +
+	"\vcertificate\x18\r \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12\x1a\n" +
+	"\bloopback\x18\x0e \x01(\bR\bloopback\"X\n" +
 	"\x0eRelayedVersion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +

@@ -35,6 +35,8 @@ type Facts struct {
 	LearnAddresses bool
 	// ManualBackup is when a snapshot was last saved through the API; zero if that is not known.
 	ManualBackup time.Time
+	// FirstKey is set if all servers accept the API key that the first one created.
+	FirstKey bool
 
 	// SecretsUnchecked is set if objects refer to secrets, and no leader has looked them up since its election.
 	SecretsUnchecked bool
@@ -65,6 +67,7 @@ func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 	resp := &musterv1.DiagnoseResponse{}
 	expirations, costs := f.expirations(), f.costs()
 	gap, incomplete := f.gaps(), []*musterv1.Finding{}
+	servers := !f.Tenant && len(f.Servers) > 0
 	for _, c := range []struct {
 		name string
 		runs bool
@@ -72,10 +75,11 @@ func Diagnose(f *Facts) *musterv1.DiagnoseResponse {
 		run  func(*findings) (passed string)
 	}{
 		{"quorum", true, "", f.checkQuorum},
-		{"servers", !f.Tenant, "", f.checkServers},
-		{"disks", !f.Tenant, gap.disks, f.checkDisks},
-		{"clocks", !f.Tenant, gap.reports, f.checkClocks},
-		{"backups", !f.Tenant, gap.reports, f.checkBackups},
+		{"servers", servers, "", f.checkServers},
+		{"disks", servers, gap.disks, f.checkDisks},
+		{"clocks", servers, gap.reports, f.checkClocks},
+		{"backups", servers, gap.reports, f.checkBackups},
+		{"api-keys", servers, gap.reports, f.checkFirstKey},
 		{"expiry", true, cmp.Or(gap.state, gap.reports, gap.fleet), func(out *findings) string { return f.checkExpiry(out, expirations) }},
 		{"data-planes", true, gap.fleet, f.checkDataPlanes},
 		{"versions", f.Fleet != nil, cmp.Or(gap.fleet, gap.versions), f.checkVersions},

@@ -129,6 +129,20 @@ func TestDiagnose(t *testing.T) {
 			"FAILURE clocks: the clock of server c is 60 minutes behind that of the responding server",
 			"WARNING clocks: the clock of server b is 3 seconds ahead of that of the responding server",
 		}},
+		{"first keys", func(f *doctor.Facts) { f.FirstKey, f.Servers[1].Report.FirstApiKey = true, true }, []string{
+			"WARNING api-keys: the first API key still works: it administers the whole cluster, never expires, and may be in a log or a file",
+			"WARNING api-keys: the first API key of server b still works there: it administers the whole cluster, never expires, and may be in a log or a file",
+		}},
+		{"a tenant is not told of first keys", func(f *doctor.Facts) { f.FirstKey, f.Tenant = true, true }, nil},
+		{"relays on loopback", func(f *doctor.Facts) {
+			f.Fleet.DataPlanes[0].Relay = "site"
+			f.Relays = map[string][]*musterv1.Relay{"shop": {
+				{Id: "idle", Connected: true, Loopback: true, Level: 4},
+				{Id: "open", Connected: true, Level: 4},
+				{Id: "above", Connected: true, Loopback: true, Level: 4},
+				{Id: "site", Relay: "above", Connected: true, Loopback: true, Level: 4},
+			}}
+		}, []string{"WARNING addresses: relay idle listens only on a loopback address, so other machines cannot connect to it"}},
 		{"a slow response is no skew", func(f *doctor.Facts) { f.Servers[1].Asked = in(-9 * time.Second).AsTime() }, nil},
 		{"backups fail", func(f *doctor.Facts) {
 			f.Servers[0].Report.Backups.Error = "denied"
@@ -142,7 +156,7 @@ func TestDiagnose(t *testing.T) {
 			"FAILURE backups: the backups of server b are unknown: denied",
 			"WARNING backups: server a has not listed its backups", "WARNING backups: server c has no backup of this cluster yet",
 		}},
-		{"no backups", unscheduled, []string{"WARNING backups: no backups are scheduled, and the audit log has no muster snapshot save"}},
+		{"no backups", unscheduled, []string{"WARNING backups: no backups are scheduled, and the audit log has no muster backup save"}},
 		{"a manual backup", func(f *doctor.Facts) { unscheduled(f); f.ManualBackup = in(-time.Hour).AsTime() }, nil},
 		{"a certificate is not due", expiring("stored_certificate", day, 15*day), nil},
 		{"a certificate is due", expiring("stored_certificate", -day, 13*day), []string{"WARNING expiry: a certificate in x expires in 13 days"}},
@@ -231,11 +245,11 @@ func TestDiagnose_NeverPassesWhatItCouldNotCheck(t *testing.T) {
 		want   string
 	}{
 		{"healthy", func(*doctor.Facts) {}, ""},
-		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, "disks clocks backups expiry data-planes versions addresses objects dependencies"},
-		{"an older server", func(f *doctor.Facts) { f.Servers[1].Report = nil }, "disks clocks backups expiry dependencies"},
+		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, "disks clocks backups api-keys expiry data-planes versions addresses objects dependencies"},
+		{"an older server", func(f *doctor.Facts) { f.Servers[1].Report = nil }, "disks clocks backups api-keys expiry dependencies"},
 		{"an unknown version", func(f *doctor.Facts) { f.Servers[1].Version = "" }, "versions"},
 		{"unknown free space", func(f *doctor.Facts) { f.Servers[1].Report.FreeBytes = 0 }, "disks"},
-		{"no quorum", noQuorum, "disks clocks backups expiry data-planes versions addresses objects secrets dependencies cost"},
+		{"no quorum", noQuorum, "disks clocks backups api-keys expiry data-planes versions addresses objects secrets dependencies cost"},
 		{"a tenant without a quorum", func(f *doctor.Facts) { noQuorum(f); f.Tenant = true }, "expiry data-planes versions objects secrets dependencies cost"},
 		{"a new leader", func(f *doctor.Facts) { f.SecretsUnchecked = true }, "secrets"},
 		{"a server that is behind", func(f *doctor.Facts) {
@@ -267,6 +281,14 @@ func TestDiagnose_AdvisesARemovalOnlyWithAQuorum(t *testing.T) {
 		down(&f.Servers[1-i])
 		if d := doctor.Diagnose(f); strings.Contains(d.String(), "cluster remove") != want {
 			t.Errorf("with %d servers down: %v", i+1, d)
+		}
+	}
+}
+
+func TestDiagnose_OutsideAClusterNoServerIsReportedAsHealthy(t *testing.T) {
+	for _, found := range doctor.Diagnose(&doctor.Facts{}).GetFindings() {
+		if slices.Contains([]string{"servers", "disks", "clocks", "backups", "api-keys"}, found.GetCheck()) {
+			t.Errorf("unexpected finding: %v", found)
 		}
 	}
 }

@@ -156,11 +156,32 @@ func (f *Facts) checkAddresses(out *findings) string {
 			}
 		}
 	}
+	for _, id := range f.unreachableRelays() {
+		out.add(warning, "", "Set its xds_addr to an address that its data planes can reach, such as 0.0.0.0:7943.",
+			"relay %s listens only on a loopback address, so other machines cannot connect to it", id)
+	}
 	for _, server := range slices.Sorted(maps.Keys(fixed)) {
 		out.add(ok, "", "Before you remove the server, make sure that their configuration lists another one.",
 			"connected to server %s, and limited to their configured addresses: %s", server, some(slices.Compact(slices.Sorted(slices.Values(fixed[server])))))
 	}
 	return "no connected data plane or relay depends on the address of one server"
+}
+
+// unreachableRelays returns the sorted IDs of the connected relays that listen on loopback. A relay that has
+// a client is taken to be meant for its own machine.
+func (f *Facts) unreachableRelays() []string {
+	loopback, used := map[string]bool{}, map[string]bool{}
+	for _, dp := range f.Fleet.GetDataPlanes() {
+		used[dp.GetRelay()] = used[dp.GetRelay()] || connected(dp)
+	}
+	for _, list := range f.Relays {
+		for _, r := range list {
+			if r.GetConnected() {
+				loopback[r.GetId()], used[r.GetRelay()] = loopback[r.GetId()] || r.GetLoopback(), true
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(loopback)), func(id string) bool { return !loopback[id] || used[id] })
 }
 
 func keyName(k *musterv1.ResourceKey) string { return resource.KindName(k.GetKind()) + "/" + k.GetId() }

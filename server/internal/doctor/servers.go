@@ -38,7 +38,7 @@ func (f *Facts) checkQuorum(out *findings) string {
 	state, spare := fmt.Sprintf("%d of %s reachable", up, count(voters, "voter")), up-(voters/2+1)
 	switch {
 	case voters == 0:
-		out.add(failure, "", "Check its join setting; muster cluster peers shows its attempts.", "the responding server is not in a cluster")
+		out.add(failure, "", "Check its setting servers; muster cluster peers shows its attempts.", "the responding server is not in a cluster")
 	case leader == "" || spare < 0:
 		out.add(failure, "", "Start the missing servers. If they are lost, see \"Recovering from quorum loss\" in docs/on-call/troubleshooting.md.",
 			"no quorum or no leader, so writes fail: %s", state)
@@ -113,6 +113,20 @@ func (f *Facts) checkClocks(out *findings) string {
 	return "the servers' clocks agree within " + span(skewWarning)
 }
 
+func (f *Facts) checkFirstKey(out *findings) string {
+	if f.FirstKey {
+		out.add(warning, "", "Replace it with muster api-key rotate admin --overlap 0.",
+			"the first API key still works: it administers the whole cluster, never expires, and may be in a log or a file")
+	}
+	for _, s := range f.Servers {
+		if s.Report.GetFirstApiKey() {
+			out.add(warning, "", "Create another admin key, and run muster api-key revoke admin with --addr set to that server.",
+				"the first API key of server %s still works there: it administers the whole cluster, never expires, and may be in a log or a file", s.GetId())
+		}
+	}
+	return "no key from a server's first start is valid"
+}
+
 func (f *Facts) checkBackups(out *findings) string {
 	var newest time.Time
 	var passed string
@@ -152,9 +166,9 @@ func (f *Facts) checkBackups(out *findings) string {
 	age := f.Now.Sub(f.ManualBackup)
 	switch {
 	case f.ManualBackup.IsZero():
-		out.add(warning, "", action, "no backups are scheduled, and the audit log has no muster snapshot save")
+		out.add(warning, "", action, "no backups are scheduled, and the audit log has no muster backup save")
 	case age > manualBackupAge:
-		out.add(warning, "", action, "no backups are scheduled, and muster snapshot save last ran %s ago", span(age))
+		out.add(warning, "", action, "no backups are scheduled, and muster backup save last ran %s ago", span(age))
 	}
-	return fmt.Sprintf("muster snapshot save last ran %s ago", span(age))
+	return fmt.Sprintf("muster backup save last ran %s ago", span(age))
 }

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"errors"
+	"net"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -44,17 +45,34 @@ config print" lists all settings.`,
 		if err != nil {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: "muster config print --resolved"}
 		}
-		if err := keepFirstKey(a, cfg.KeysFile, firstKey); err != nil {
+		if err := keepFirstKey(a, cfg.KeysFile, valuesOf(values).file(a.Env, "first_api_key_file"), firstKey); err != nil {
 			return errors.Join(err, srv.Close())
 		}
 		if _, authorities := join.Files(filepath.Join(cfg.DataDir, "tls")); firstKey != "" && !cfg.Insecure && !cfg.AdminTLS.Enabled() {
 			a.Say("Certificates are signed by the cluster's built-in CA: trust it with --ca-file %s", authorities)
 		}
 		a.Say("Server %s: admin on %s, xDS on %s. Ctrl-C stops it.", cfg.ServerID, srv.AdminAddr(), srv.XDSAddr())
+		a.Say("Console: %s", consoleURL(cfg, srv.AdminAddr()))
 		if err := renewing(cmd.Context(), keeper, srv.Run); err != nil {
 			return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}
 		}
 		return nil
 	}
 	return cmd
+}
+
+// consoleURL returns the URL of the console of a server whose admin port listens on an address.
+func consoleURL(cfg server.Config, admin net.Addr) string {
+	var host string
+	_, port, _ := net.SplitHostPort(admin.String())
+	for _, addr := range []string{cfg.AdminAddr, cfg.RaftAdvertise, cfg.RaftAddr, "localhost:"} {
+		if host, _, _ = net.SplitHostPort(addr); host != "" && !net.ParseIP(host).IsUnspecified() {
+			break
+		}
+	}
+	scheme := "https"
+	if cfg.Insecure && !cfg.AdminTLS.Enabled() {
+		scheme = "http"
+	}
+	return scheme + "://" + net.JoinHostPort(host, port) + "/console/"
 }

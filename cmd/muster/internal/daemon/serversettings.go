@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/atomicfile"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/manifest"
 	"github.com/musterhq/muster/raftstore"
@@ -51,6 +52,7 @@ func ServerSettings() []Setting {
 		{Key: "ops_addr", Help: "host:port for metrics and health without a key; empty disables it"},
 		{Key: "ops_profiles", Help: "serve Go's profiles at /debug/pprof/ of ops_addr", Fallback: "false", kind: boolSetting},
 		{Section: "Keys and certificates", Key: "api_keys_file", Help: "file of hashed API keys, mode 0600, accepted in addition to the cluster's keys (default: api-keys.json in data_dir, created with one key if it is missing)"},
+		{Key: "first_api_key_file", Help: "file, mode 0600, to which a new server writes its first admin key; empty prints the key"},
 		{Key: "oidc_file", Help: "file that configures the OpenID Connect provider for logins and the users' roles, identical on all servers; empty accepts only API keys"},
 		{Key: "admin_tls_cert_file", Help: "PEM certificate of the admin port"},
 		{Key: "admin_tls_key_file", Help: "PEM key of the admin port"},
@@ -247,21 +249,31 @@ func readAPIKeys(named, dir string, joins, founds bool) (keys *auth.Keys, file, 
 			return auth.NewKeys(), file, "", nil
 		}
 		first = auth.GenerateKey()
-		return auth.NewKeys(auth.NewKey("admin", auth.RoleAdmin, first)), file, first, nil
+		return auth.NewKeys(auth.NewKey(auth.FirstKeyName, auth.RoleAdmin, first)), file, first, nil
 	}
 	return auth.NewKeys(list...), file, "", err
 }
 
-// keepFirstKey writes and prints the first key, once the start can no longer fail: the key is
-// printed only once.
-func keepFirstKey(a *cmdline.App, file, secret string) error {
+// keepFirstKey stores the hash of the first key in keysFile, and hands the key over: in secretFile, or if that is
+// empty in the log. Call it once the start can no longer fail, because the key is handed over only once.
+func keepFirstKey(a *cmdline.App, keysFile, secretFile, secret string) error {
 	if secret == "" {
 		return nil
 	}
-	if err := auth.WriteKeys(file, []auth.Key{auth.NewKey("admin", auth.RoleAdmin, secret)}); err != nil {
+	if secretFile != "" { // first, so that a failure leaves no key that nobody has
+		if err := atomicfile.Write(secretFile, []byte(secret+"\n"), 0o600); err != nil {
+			return fmt.Errorf("first_api_key_file: %w", err)
+		}
+	}
+	if err := auth.WriteKeys(keysFile, []auth.Key{auth.NewKey(auth.FirstKeyName, auth.RoleAdmin, secret)}); err != nil {
 		return err
 	}
-	a.Say("The first API key, shown once and stored only as a hash in %s:\n  %s", file, secret)
+	if secretFile != "" {
+		a.Say("The first API key is in %s.", secretFile)
+	} else {
+		a.Say("The first API key, shown once and stored only as a hash in %s:\n  %s", keysFile, secret)
+	}
+	a.Say("It administers the whole cluster and never expires. Replace it: docs/operate/access.md")
 	return nil
 }
 

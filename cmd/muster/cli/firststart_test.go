@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+)
+
+func TestServer_BootstrapsWhenItListsOnlyItself(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	raft := m.freeAddr()
+	_, port, _ := net.SplitHostPort(raft)
+	m.server("--raft-addr", raft, "--join", raft+",localhost:"+port)
+	m.soon("signing", "ca", "status")
+}
+
+func TestFirstKey_InAFileUntilItIsReplaced(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.says(cmdline.ExitInvalid, "first_api_key_file", serverArgs("--first-api-key-file", "missing/key")...)
+	_, said, _ := background(t, m.dir, nil, serverArgs("--first-api-key-file", "a/key")...)
+	addr := said.await(t, `Console: (https://127\.0\.0\.1:\d+)/console/`)[1]
+	key, err := os.ReadFile(filepath.Join(m.dir, "a", "key"))
+	m.must(err)
+	info, err := os.Stat(filepath.Join(m.dir, "a", "key"))
+	m.must(err)
+	if info.Mode().Perm() != 0o600 || strings.Contains(said.String(), "mst-") {
+		t.Errorf("the key's file has mode %v, and the log is:\n%s", info.Mode(), said)
+	}
+
+	m.vars["HOME"] = m.dir
+	m.says(0, "saved", "context", "set", "prod", "--addr", addr, "--ca-file", "a/tls/ca.pem", "--api-key-file", "a/key")
+	m.soon("signing", "ca", "status")
+	m.says(0, "the first API key still works", "doctor")
+	m.says(0, "", "api-key", "create", "other", "--role", "admin", "--all-groups")
+	m.says(0, "", "api-key", "rotate", "other", "--overlap", "0")
+	m.says(0, "admin", "auth", "whoami")
+	m.says(0, `Context "prod" has the new key`, "api-key", "rotate", "admin", "--overlap", "0")
+	m.says(0, "no key from a server's first start is valid", "doctor")
+	m.vars["MUSTER_API_KEY"] = string(key)
+	m.says(cmdline.ExitDenied, "", "group", "list")
+}
+
+func TestFirstKey_OfOneServerIsReportedUntilItIsRevoked(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	_, said, _ := background(t, m.dir, nil, serverArgs("--insecure")...)
+	m.vars["MUSTER_API_KEY"], m.vars["MUSTER_ADDR"] = said.await(t, `mst-\S+`)[0], said.await(t, `Console: http://(\S+)/console/`)[1]
+	m.soon("the first API key of server a still works", "doctor")
+	m.vars["MUSTER_API_KEY"] = strings.TrimSpace(m.says(0, "", "api-key", "create", "ops", "--role", "admin", "--all-groups"))
+	m.says(0, "", "api-key", "revoke", "admin")
+	m.says(0, "no key from a server's first start is valid", "doctor")
+}
+
+func TestDoctor_WarnsOfARelayOnLoopback(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.server()
+	m.soon("signing", "ca", "status")
+	m.says(0, "", "group", "create", "shop")
+	token := m.says(0, "Only this machine can use it", "join-token", "create", "--for", "relay")
+	m.says(0, "muster setup agent --join-token TOKEN", "join-token", "create", "--for", "data-plane", "-g", "shop", "--xds-address", "north:7943")
+	background(t, m.dir, nil, "relay", "--relay-id", "north", "--data-dir", "north", "--xds-addr", "127.0.0.1:0", "--join-token", strings.TrimSpace(token))
+	m.soon("relay north listens only on a loopback address", "doctor")
+}

@@ -1,0 +1,9 @@
+# /etc/muster-agent/agent.yaml. "muster agent --help" lists every setting.
+
+# From: muster join-token create --for data-plane -g GROUP
+join_token: ""
+
+data_dir: /var/lib/muster-agent
+log_dir: /var/log/muster-agent
+envoy: envoy
+ops_addr: 127.0.0.1:9902

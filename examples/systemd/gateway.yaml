@@ -1,0 +1,7 @@
+# /etc/muster/gateway.yaml. "muster gateway --help" lists every setting.
+
+# From: muster join-token create --for data-plane -g GROUP
+join_token: ""
+
+data_dir: /var/lib/muster-gateway
+ops_addr: 127.0.0.1:7085
