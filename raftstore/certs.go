@@ -28,7 +28,7 @@ func (f TLSFiles) enabled() bool { return f != TLSFiles{} }
 
 func (f TLSFiles) validate() error {
 	if f.CertFile == "" || f.KeyFile == "" || f.CAFile == "" {
-		return errors.New("raftstore: raft_tls_cert_file, raft_tls_key_file and raft_tls_ca_file must be set together")
+		return errors.New("raftstore: servers_cert_file, servers_key_file and servers_ca_file must be set together")
 	}
 	return nil
 }

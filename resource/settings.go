@@ -62,3 +62,24 @@ func (n *node) literal() string {
 	}
 	return n.text
 }
+
+// SettingItems returns the items of one list in a file that [DecodeSettings] accepts, for items that
+// may contain commas. A single value is a list of one.
+func SettingItems(data []byte, key string) (items []string) {
+	src, failure := parseSource("", data, maxObjectSize)
+	if failure != nil {
+		return nil
+	}
+	for _, f := range src.root.fields {
+		if f.key != key || f.value.kind == nullNode {
+			continue
+		}
+		if f.value.isScalar() {
+			return []string{f.value.literal()}
+		}
+		for _, item := range f.value.items {
+			items = append(items, item.literal())
+		}
+	}
+	return items
+}

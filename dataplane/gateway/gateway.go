@@ -33,7 +33,7 @@ type Config struct {
 	// HTTPAddr and HTTPSAddr are the addresses of the listeners `http` and `https`,
 	// whatever the listener resource says. A listener without an address is not bound.
 	HTTPAddr, HTTPSAddr string
-	// StatusAddr serves /status, /status/ready and /metrics; empty serves none.
+	// StatusAddr serves /status (also as /livez and /healthz), /status/ready (also as /readyz) and /metrics; empty serves none.
 	StatusAddr string
 	// AccessLog takes the access log, unless the group's settings switch it off: a line of JSON
 	// for each request. Writes may come up to 100 ms later, in the background. nil for no log.

@@ -42,6 +42,9 @@ func (g *Gateway) serveStatus(ctx context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", g.handleStatus)
 	mux.HandleFunc("GET /status/ready", g.handleReady)
+	mux.HandleFunc("GET /readyz", g.handleReady)
+	mux.HandleFunc("GET /livez", g.handleStatus)
+	mux.HandleFunc("GET /healthz", g.handleStatus)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(g.metrics.registry, promhttp.HandlerOpts{}))
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	stop := context.AfterFunc(ctx, func() { _ = srv.Close() })

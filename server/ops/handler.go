@@ -9,9 +9,9 @@ import (
 // and /metrics.
 func Handler(ready func() error, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
-		write(w, http.StatusOK, "ok", "")
-	})
+	alive := func(w http.ResponseWriter, _ *http.Request) { write(w, http.StatusOK, "ok", "") }
+	mux.HandleFunc("GET /healthz", alive)
+	mux.HandleFunc("GET /livez", alive)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if err := ready(); err != nil {
 			write(w, http.StatusServiceUnavailable, "not ready", err.Error())

@@ -15,9 +15,12 @@ import (
 func bootstrapCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
-		Short: "Print the bootstrap configuration of a data plane",
-		Args:  cmdline.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Short: "Print the configuration file with which an Envoy or a gRPC client starts",
+		Long: `Print the bootstrap file of an Envoy that you run yourself, or of a gRPC client: the
+configuration that tells it where the servers are. This command creates nothing; a new
+cluster is created by "muster server --bootstrap".`,
+		Args: cmdline.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(bootstrapEnvoyCommand(a), bootstrapGRPCCommand(a))
 	return cmd
@@ -31,7 +34,7 @@ func bootstrapEnvoyCommand(a *cmdline.App) *cobra.Command {
 		Use:   "envoy",
 		Short: "Print an Envoy bootstrap (Envoy 1.37.6, 1.38.4, 1.39.1 or newer)",
 		Long: `Print the bootstrap of an Envoy of the group. The command asks the servers for their xDS
-ports, unless --xds-address is set; for a server that does not respond it assumes the admin
+ports, unless --servers is set; for a server that does not respond it assumes the admin
 port plus 500.
 
 Envoy accepts --max-connections at a time and refuses requests when its memory reaches
@@ -51,14 +54,14 @@ user. Running it again renews the certificate after half of its lifetime, and En
 it.`,
 		Example: `  muster bootstrap envoy -g edge > envoy.yaml && envoy -c envoy.yaml
   muster bootstrap envoy --join-token "$(cat token)" --data-dir /var/lib/envoy > envoy.yaml
-  muster bootstrap envoy -g edge --sotw --http-port 9081 --https-port 9444 --admin-port 9902
-  muster bootstrap envoy -g edge --xds-address a.example.com:7943,b.example.com:7943 \
-      --xds-ca-file /tls/ca.pem --xds-cert-file /tls/dp.pem --xds-key-file /tls/dp.key \
+  muster bootstrap envoy -g edge --sotw --http-addr :9081 --https-addr :9444 --admin-port 9902
+  muster bootstrap envoy -g edge --servers a.example.com:7943,b.example.com:7943 \
+      --servers-ca-file /tls/ca.pem --servers-cert-file /tls/dp.pem --servers-key-file /tls/dp.key \
       --sds-dir /etc/envoy/muster > /etc/envoy/envoy.yaml`,
 		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&e.NodeID, "node-id", "", "the data plane's id (default envoy-HOSTNAME, with the port when --http-port is given)")
+	fl.StringVar(&e.NodeID, "node-id", "", "the data plane's id (default envoy-HOSTNAME, with the port when --http-addr is given)")
 	daemon.EnvoyFlags(fl, &e, "port of Envoy's admin interface")
 	fl.StringVar(&e.AdminSocket, "admin-socket", "", "Unix socket for Envoy's admin interface instead of --admin-port; only Envoy's user can connect")
 	fl.StringVar(&e.AgentSocket, "agent-socket", "", "the --socket of this Envoy's agent, for plugins that Envoy cannot run alone")
@@ -72,8 +75,8 @@ it.`,
 		if err != nil {
 			return err
 		}
-		e.Group = t.Group
-		if err := daemon.CheckEnvoyFlags(e); err != nil {
+		e.Group, e.Servers = t.Group, cmdline.WithPort(e.Servers, cmdline.XDSPort)
+		if err := daemon.CheckEnvoyFlags(fl, e); err != nil {
 			return err
 		}
 		if e.AdminSocket != "" && fl.Changed("admin-port") {
@@ -146,8 +149,8 @@ first, and grpc-go receives no changes after it returns to an earlier one. One D
 for all servers avoids both.`,
 		Example: `  muster bootstrap grpc -g edge > xds.json && GRPC_XDS_BOOTSTRAP=xds.json ./client
   muster bootstrap grpc -g edge --node-id checkout-1 --zone eu-1a
-  muster bootstrap grpc -g edge --xds-address muster.example.com:7943 \
-      --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key`,
+  muster bootstrap grpc -g edge --servers muster.example.com:7943 \
+      --servers-ca-file ca.pem --servers-cert-file dp.pem --servers-key-file dp.key`,
 		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
@@ -163,7 +166,7 @@ for all servers avoids both.`,
 		if err != nil {
 			return err
 		}
-		g.Group = t.Group
+		g.Group, g.Servers = t.Group, cmdline.WithPort(g.Servers, cmdline.XDSPort)
 		if g.NodeID, err = daemon.NodeID(g.NodeID, "grpc", 0); err != nil {
 			return err
 		}
@@ -186,8 +189,12 @@ for all servers avoids both.`,
 // serverFlags adds the flags for a data plane's connection to the servers.
 func serverFlags(cmd *cobra.Command, servers *[]string, tls *bootstrap.TLS) {
 	fl := cmd.Flags()
-	fl.StringSliceVar(servers, "xds-address", nil, "host:port of the servers' xDS ports, separated by commas")
-	fl.StringVar(&tls.CAFile, "xds-ca-file", "", "PEM CAs to trust for the servers")
-	fl.StringVar(&tls.CertFile, "xds-cert-file", "", "PEM file of the data plane's certificate")
-	fl.StringVar(&tls.KeyFile, "xds-key-file", "", "PEM file of the data plane's key")
+	fl.StringSliceVar(servers, "servers", nil, daemon.ServersHelp)
+	fl.StringVar(&tls.CAFile, "servers-ca-file", "", "PEM CAs to trust for the servers")
+	fl.StringVar(&tls.CertFile, "servers-cert-file", "", "PEM file of the data plane's certificate")
+	fl.StringVar(&tls.KeyFile, "servers-key-file", "", "PEM file of the data plane's key")
+	cmdline.OldFlag(fl, "xds-address", "servers")
+	for _, file := range []string{"-ca-file", "-cert-file", "-key-file"} {
+		cmdline.OldFlag(fl, "xds"+file, "servers"+file)
+	}
 }

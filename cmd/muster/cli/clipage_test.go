@@ -56,7 +56,7 @@ func writeCommands(b *strings.Builder, parent *cobra.Command, heading string) {
 			continue
 		}
 		text := cmp.Or(cmd.Long, cmd.Short+".")
-		if !cmd.HasSubCommands() {
+		if !cmd.HasAvailableSubCommands() {
 			text = "Usage: " + cmd.UseLine() + "\n\n" + text
 		}
 		if cmd.Example != "" {
@@ -64,10 +64,10 @@ func writeCommands(b *strings.Builder, parent *cobra.Command, heading string) {
 		}
 		fmt.Fprintf(b, "\n%s %s\n\n```text\n%s\n```\n", heading, cmd.CommandPath(), text)
 		switch path := cmd.CommandPath(); path {
-		case "muster server", "muster relay":
+		case "muster server", "muster relay", "muster agent", "muster gateway":
 			fmt.Fprintf(b, "\n`--config` names a YAML file of [settings](settings.md#muster-%s). Each setting is also a flag.\n", cmd.Name())
 		case "muster config print":
-			b.WriteString("\n`--resolved` prints the effective values. It accepts the flags of `muster server`.\n")
+			b.WriteString("\n`--resolved` prints the effective values. It accepts the flags of the daemon.\n")
 		default:
 			writeFlagTable(b, cmd.LocalFlags())
 		}

@@ -235,7 +235,7 @@ func clusterJoinCommand(a *cmdline.App) *cobra.Command {
 		Long: `Add the server at --addr, whose data directory is new, to a cluster. ADDRESS is the raft
 address (host:port) of a server of that cluster; if several are given, the first that
 responds is used. The new server becomes a voter once it has kept up for a while. "muster
-server --join ADDRESS" does the same when the server starts.`,
+server --servers ADDRESS" does the same when the server starts.`,
 		Example: "  muster cluster join a.example.com:7100 --addr https://d.example.com:7443",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {

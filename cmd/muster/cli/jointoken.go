@@ -64,7 +64,7 @@ func joinTokenCreateCommand(a *cmdline.App) *cobra.Command {
 		Use:   "create",
 		Short: "Create a join token and print it once",
 		Long: `Create a join token and print it once. It contains the addresses of all servers, or those of
---xds-address. Anyone with a data plane or relay token can read the group's configuration,
+--servers. Anyone with a data plane or relay token can read the group's configuration,
 including certificates and keys; a server token gives access to all groups.`,
 		Example: `  muster join-token create --for data-plane -g edge
   muster agent --join-token "$(muster join-token create --for data-plane -g edge)" --data-dir /var/lib/muster-agent
@@ -75,7 +75,8 @@ including certificates and keys; a server token gives access to all groups.`,
 	fl.StringVar(&role, "for", "", "data-plane, relay or server (required)")
 	fl.DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid")
 	fl.Uint32Var(&uses, "uses", 0, "how many processes may join with it; 0 is unlimited")
-	fl.StringSliceVar(&servers, "xds-address", nil, "host:port of the xDS ports of servers, relays or load balancers, separated by commas (default: those of --addr and of all servers)")
+	fl.StringSliceVar(&servers, "servers", nil, "xDS addresses of servers, relays or load balancers, separated by commas; the default port is "+cmdline.XDSPort+" (default: those of --addr and of all servers)")
+	cmdline.OldFlag(fl, "xds-address", "servers")
 	_ = cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"data-plane", "relay", "server"}, cobra.ShellCompDirectiveNoFileComp))
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
@@ -95,7 +96,7 @@ including certificates and keys; a server token gives access to all groups.`,
 		if err != nil {
 			return err
 		}
-		if req.Servers = servers; len(servers) == 0 {
+		if req.Servers = cmdline.WithPort(servers, cmdline.XDSPort); len(servers) == 0 {
 			if req.Servers, err = clusterXDSAddresses(cmd.Context(), a, t); err != nil {
 				return err
 			}

@@ -2,12 +2,17 @@ package cli
 
 import (
 	"encoding/json"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
+	"github.com/musterhq/muster/internal/testwait"
+	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // What `config print` writes, with its comment signs taken away, is a
@@ -37,12 +42,117 @@ func TestSettings_AllWorkInTheFile(t *testing.T) {
 		return byKey
 	}
 	fromDefaults, fromFile := resolve(), resolve("--config", "all.yaml")
-	if len(fromFile) != len(daemon.ServerSettings()) {
-		t.Fatalf("%d of %d settings", len(fromFile), len(daemon.ServerSettings()))
+	want := len(daemon.ServerSettings())
+	for _, s := range daemon.ServerSettings() {
+		if s.Old != "" {
+			want++
+		}
+	}
+	if len(fromFile) != want {
+		t.Fatalf("%d of %d settings", len(fromFile), want)
 	}
 	for key, r := range fromFile {
 		if r.Source != "all.yaml" || r.Value != fromDefaults[key].Value {
 			t.Errorf("%s is %q from %s, by default %q", key, r.Value, r.Source, fromDefaults[key].Value)
+		}
+	}
+}
+
+func writeSettings(t *testing.T, dir, name, text string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestSettings_OldNamesMeanTheSameAsNewOnes(t *testing.T) {
+	t.Parallel()
+	for _, c := range [][3]string{
+		{"server", "join", "servers"},
+		{"server", "raft_tls_ca_file", "servers_ca_file"},
+		{"server", "raft_tls_cert_file", "servers_cert_file"},
+		{"server", "raft_tls_key_file", "servers_key_file"},
+		{"relay", "upstream", "servers"},
+		{"relay", "upstream_ca_file", "servers_ca_file"},
+		{"relay", "upstream_cert_file", "servers_cert_file"},
+		{"relay", "upstream_key_file", "servers_key_file"},
+		{"agent", "addr", "xds_addr"},
+		{"agent", "xds_ca_file", "servers_ca_file"},
+		{"agent", "xds_cert_file", "servers_cert_file"},
+		{"agent", "xds_key_file", "servers_key_file"},
+		{"gateway", "cache_dir", "data_dir"},
+		{"gateway", "status_addr", "ops_addr"},
+		{"gateway", "xds_ca_file", "servers_ca_file"},
+		{"gateway", "xds_cert_file", "servers_cert_file"},
+		{"gateway", "xds_key_file", "servers_key_file"},
+	} {
+		name, old, key, dir := c[0], c[1], c[2], t.TempDir()
+		flag := func(key string) string { return "--" + strings.ReplaceAll(key, "_", "-") }
+		variable := func(key string) string { return "MUSTER_" + strings.ToUpper(key) }
+		check := func(code int, pattern string, vars map[string]string, args ...string) {
+			t.Helper()
+			got, out, said := run(t, dir, vars, append([]string{"config", "print", name, "--resolved"}, args...)...)
+			if got != code || !regexp.MustCompile(pattern).MatchString(out+said) || code == 0 && said != "" {
+				t.Errorf("%s %v %v: exit code %d, want %d and %s\n%s%s", name, vars, args, got, code, pattern, out, said)
+			}
+		}
+		is, differ := "(?m)^"+key+" +x ", "is the old name of"
+		for _, given := range []string{old, key} {
+			writeSettings(t, dir, "f.yaml", given+": x\n")
+			check(0, is, nil, "--config", "f.yaml")
+			check(0, is, nil, flag(given), "x")
+			if vars := map[string]string{variable(given): "x"}; name == "server" || name == "relay" {
+				check(0, is, vars)
+			} else {
+				check(0, "(?m)^"+key+` +\S+ +default$`, vars)
+			}
+		}
+		check(0, is, nil, flag(old), "y", flag(key), "x")
+		check(0, is, nil, flag(key), "y", flag(old), "x")
+		writeSettings(t, dir, "f.yaml", old+": x\n"+key+": y\n")
+		check(2, differ, nil, "--config", "f.yaml")
+		if name == "server" || name == "relay" {
+			check(2, differ, map[string]string{variable(old): "x", variable(key): "y"})
+		}
+		if _, help, _ := run(t, dir, nil, name, "--help"); strings.Contains(help, flag(old)+" ") {
+			t.Errorf("%s --help lists %s", name, flag(old))
+		}
+	}
+}
+
+func TestSettings_EachDaemonStartsFromAFile(t *testing.T) {
+	t.Parallel()
+	dir, ops := t.TempDir(), ports.Addr(t)
+	// Meant for a server in the same shell, or set by Kubernetes.
+	foreign := map[string]string{"MUSTER_CONFIG": "missing.yaml", "MUSTER_ADMIN_PORT": "tcp://10.0.0.1:7443", "MUSTER_LOG_LEVEL": "loud"}
+	var stops []func() int
+	start := func(name, text, started string, vars map[string]string) []string {
+		// The template's defaults are valid too.
+		_, template, _ := run(t, dir, nil, "config", "print", name)
+		for _, line := range regexp.MustCompile(`(?m)^#(([a-z_]+: ).*)`).FindAllStringSubmatch(template, -1) {
+			if !strings.Contains("\n"+text, "\n"+line[2]) {
+				text += line[1] + "\n"
+			}
+		}
+		writeSettings(t, dir, name+".yaml", text)
+		_, said, stop := background(t, dir, vars, name, "--config", name+".yaml")
+		stops = append(stops, stop)
+		return said.await(t, started)
+	}
+	server := start("server", "server_id: a\ndata_dir: s\nadmin_addr: 127.0.0.1:0\nxds_addr: 127.0.0.1:0\ninsecure: true\nbootstrap: true\n", `xDS on (\S+:\d+)`, nil)
+	relay := start("relay", "relay_id: r\ndata_dir: r\nxds_addr: 127.0.0.1:0\ninsecure: true\nservers: ["+server[1]+"]\n", `Relay r on (\S+),`, nil)
+	start("agent", "node_id: e\ndata_dir: a\nxds_addr: 127.0.0.1:0\ngroup: edge\nservers: ["+relay[1]+", 127.0.0.1:1]\n", `Agent e on \S+, upstream `+relay[1]+", 127.0.0.1:1", foreign)
+	start("gateway", "node_id: g\ngroup: edge\nlabels: [site=a, rack=b]\nhttp_addr: ''\nhttps_addr: ''\nops_addr: "+ops+"\nservers: "+relay[1]+"\n", `Gateway g of group edge`, foreign)
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	for path, want := range map[string]int{"/livez": 200, "/healthz": 200, "/status": 200, "/readyz": 503, "/status/ready": 503} {
+		testwait.Until(t, path, func() bool {
+			resp, err := client.Get("http://" + ops + path)
+			return err == nil && resp.Body.Close() == nil && resp.StatusCode == want
+		})
+	}
+	for _, stop := range slices.Backward(stops) {
+		if code := stop(); code != 0 {
+			t.Errorf("exit code %d", code)
 		}
 	}
 }

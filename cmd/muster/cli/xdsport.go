@@ -67,7 +67,7 @@ func xdsAddresses(ctx context.Context, a *cmdline.App, t cmdline.Target, encrypt
 				return nil, err
 			}
 			port.Tls = port.Tls || encrypted
-			a.Say("%s does not report its xDS port: assuming %s. Set it with --xds-address.", ep.HostPort, port.GetAddress())
+			a.Say("%s does not report its xDS port: assuming %s. Set it with --servers.", ep.HostPort, port.GetAddress())
 		}
 		if err := check(ep, port); err != nil {
 			return nil, err
@@ -91,7 +91,7 @@ func guessedXDSPort(ep failover.Address) (*musterv1.XDSPort, error) {
 	host, port, _ := net.SplitHostPort(ep.HostPort)
 	n, err := strconv.Atoi(port)
 	if err != nil {
-		return nil, cmdline.Usagef("admin address %q has no numeric port; set --xds-address", ep.HostPort)
+		return nil, cmdline.Usagef("admin address %q has no numeric port; set --servers", ep.HostPort)
 	}
 	return &musterv1.XDSPort{Address: net.JoinHostPort(host, strconv.Itoa(n+xdsPortDistance)), Tls: ep.TLS}, nil
 }
@@ -99,13 +99,13 @@ func guessedXDSPort(ep failover.Address) (*musterv1.XDSPort, error) {
 func checkXDSTLS(a *cmdline.App, port *musterv1.XDSPort, tls bootstrap.TLS) error {
 	switch given := tls != (bootstrap.TLS{}); {
 	case port.GetTls() && !given:
-		what := "--xds-ca-file FILE"
+		what := "--servers-ca-file FILE"
 		if port.GetClientCertificates() {
-			what += " --xds-cert-file FILE --xds-key-file FILE"
+			what += " --servers-cert-file FILE --servers-key-file FILE"
 		}
 		a.Say("The xDS port %s uses TLS, so a data plane with this bootstrap cannot connect. Try: %s", port.GetAddress(), what)
 	case !port.GetTls() && given:
-		return cmdline.Usagef("the xDS port %s does not use TLS: omit --xds-ca-file, --xds-cert-file and --xds-key-file", port.GetAddress())
+		return cmdline.Usagef("the xDS port %s does not use TLS: omit --servers-ca-file, --servers-cert-file and --servers-key-file", port.GetAddress())
 	}
 	return nil
 }

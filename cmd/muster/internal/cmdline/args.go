@@ -2,6 +2,9 @@ package cmdline
 
 import (
 	"fmt"
+	"net"
+	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -54,3 +57,21 @@ func ParseSelector(pairs []string) (map[string]string, error) {
 	}
 	return labels, nil
 }
+
+// WithPort adds port to the addresses that are only a host name or an IP address.
+func WithPort(addresses []string, port string) []string {
+	out := slices.Clone(addresses)
+	for i, a := range out {
+		host := strings.TrimSuffix(strings.TrimPrefix(a, "["), "]")
+		if _, err := netip.ParseAddr(host); err == nil || a != "" && !strings.Contains(a, ":") {
+			out[i] = net.JoinHostPort(host, port)
+		}
+	}
+	return out
+}
+
+// The ports of an address in --servers that has none.
+const (
+	RaftPort = "7100"
+	XDSPort  = "7943"
+)

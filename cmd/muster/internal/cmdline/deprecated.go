@@ -1,6 +1,10 @@
 package cmdline
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/spf13/pflag"
+)
 
 // renamed lists how names began before, and how they begin now. The old names keep working.
 var renamed = [][2]string{
@@ -36,4 +40,10 @@ func (e Env) WithOldNames() Env {
 		return v, ok
 	}
 	return e
+}
+
+// OldFlag adds a hidden flag that sets the flag name, so that the last of the two wins.
+func OldFlag(fl *pflag.FlagSet, old, name string) {
+	fl.Func(old, "", func(value string) error { return fl.Set(name, value) })
+	_ = fl.MarkHidden(old)
 }

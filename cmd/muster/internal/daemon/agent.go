@@ -23,6 +23,12 @@ import (
 
 // AgentCommand returns `muster agent`.
 func AgentCommand(a *cmdline.App) *cobra.Command {
+	cmd, _ := agentCommand(a)
+	return cmd
+}
+
+func agentCommand(a *cmdline.App) (*cobra.Command, []Setting) {
+	var file string
 	var cfg relay.Config
 	var f planeFlags
 	var e agentEnvoy
@@ -38,14 +44,17 @@ With --envoy the agent also supervises Envoy: it restarts Envoy when it exits, a
 a hot restart when the binary is replaced. On SIGTERM it fails readiness, waits for
 --shutdown-delay, and drains Envoy. Arguments after -- are passed to Envoy. Without --envoy,
 start an Envoy with the same --node-id yourself; the flags that configure Envoy are then
-those of "muster bootstrap envoy".`,
+those of "muster bootstrap envoy".
+
+Each flag can also be set in a file (--config); a flag takes precedence.`,
 		Example: `  muster agent --join-token "$(cat token)" --data-dir /var/lib/muster-agent --envoy /usr/bin/envoy -- --concurrency 2
+  muster agent --config /etc/muster/agent.yaml
   muster agent -g edge --servers a:7943,b:7943 --data-dir /var/lib/muster-agent --node-id gw-1 \
-      --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key
-  muster bootstrap envoy -g edge --node-id gw-1 --xds-address 127.0.0.1:7943 \
+      --servers-ca-file ca.pem --servers-cert-file dp.pem --servers-key-file dp.key
+  muster bootstrap envoy -g edge --node-id gw-1 --servers 127.0.0.1:7943 \
       --agent-socket /var/lib/muster-agent/agent.sock > envoy.yaml`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if e.path != "" && cmd.ArgsLenAtDash() == 0 {
+			if (e.path != "" || file != "") && cmd.ArgsLenAtDash() == 0 {
 				return nil
 			}
 			return cmdline.NoArgs(cmd, args)
@@ -53,23 +62,35 @@ those of "muster bootstrap envoy".`,
 	}
 	fl := cmd.Flags()
 	e.add(fl)
-	fl.StringSliceVar(&cfg.Upstream, "servers", nil, "host:port of the xDS ports of servers or relays, separated by commas (default: from the join token)")
-	fl.StringVar(&cfg.Addr, "addr", relay.DefaultAddr, "loopback host:port, or unix:PATH, for an Envoy that you start yourself; unused with --envoy")
+	fl.StringSliceVar(&cfg.Upstream, "servers", nil, ServersHelp+" (default: from the join token)")
+	fl.StringVar(&cfg.Addr, "xds-addr", relay.DefaultAddr, "loopback host:port, or unix:PATH, for an Envoy that you start yourself; unused with --envoy")
 	fl.StringVar(&cfg.DataDir, "data-dir", "", "directory for the cached configuration (required)")
 	fl.StringVar(&cfg.OpsAddr, "ops-addr", "", "host:port for readiness and metrics, in plaintext and without authentication; empty disables it")
 	fl.StringVar(&f.manifestFile, "manifest-key-file", "", "PEM file of public keys; each revision must be signed with one of them")
-	f.add(a, cmd, "envoy", "--data-dir")
+	f.add(a, cmd, "envoy")
+	settings := append(boundSettings(fl, map[string]string{"xds_addr": "addr"}),
+		Setting{Key: envoyArgsKey, Help: "list of further arguments for Envoy; on the command line they follow --", bound: true})
+	configFlag(cmd, settings, &file, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		given := e.Envoy // two flags set each of these fields, and either wins over the file
+		values, err := loadIntoFlags(a, cmd, settings, file)
+		if err != nil {
+			return err
+		}
+		e.HTTPPort, e.HTTPSPort = cmp.Or(given.HTTPPort, e.HTTPPort), cmp.Or(given.HTTPSPort, e.HTTPSPort)
+		e.ListenAddress = cmp.Or(given.ListenAddress, e.ListenAddress)
+		if e.args = values[len(values)-1].items; e.path == "" && len(args) > 0 {
+			return cmdline.Usagef("arguments after -- need --envoy")
+		}
 		if len(cfg.Upstream) == 0 && !f.joining(cfg.DataDir).joins(a.Env) || cfg.DataDir == "" {
 			return &cmdline.UsageError{Err: cmdline.Usagef("--servers and --data-dir are required; a join token can replace --servers"), Try: "muster agent --help"}
 		}
 		if host, _, err := net.SplitHostPort(cfg.Addr); !strings.HasPrefix(cfg.Addr, "unix:") && (err != nil || !failover.Loopback(host)) {
-			return cmdline.Usagef("--addr %s is not a loopback host:port or unix:PATH: an agent serves only the local Envoy", cfg.Addr)
+			return cmdline.Usagef("--xds-addr %s is not a loopback host:port or unix:PATH: an agent serves only the local Envoy", cfg.Addr)
 		}
 		if err := e.complete(fl, cfg.OpsAddr); err != nil {
 			return err
 		}
-		e.args = args
 		p, err := f.settings(a, cmd, "envoy", cfg.Upstream, cfg.DataDir, false)
 		if err != nil {
 			return err
@@ -79,10 +100,10 @@ those of "muster bootstrap envoy".`,
 		cfg.UpstreamTLS, cfg.UpstreamInsecure, cfg.Insecure = p.tls, p.insecure, true
 		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.Env.Path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store
 		cfg.Agent, cfg.RebalanceAfter = true, -1 // there is no other address to try
-		defer ignoreHangups(cfg.Logger)()
+		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
 		return runAgent(a, cmd, cfg, p.keeper, e)
 	}
-	return cmd
+	return cmd, settings
 }
 
 // runAgent runs the relay, the plugins and perhaps the Envoy.

@@ -53,7 +53,7 @@ func (e *agentEnvoy) complete(fl *pflag.FlagSet, opsAddr string) error {
 	if e.path == "" && len(e.Labels) > 0 {
 		return cmdline.Usagef("--label needs --envoy; for an Envoy that you run yourself, pass it to `muster bootstrap envoy`")
 	}
-	return CheckEnvoyFlags(e.Envoy)
+	return CheckEnvoyFlags(fl, e.Envoy)
 }
 
 func checkShutdownFlags(delay, drain time.Duration) error {

@@ -17,7 +17,7 @@ import (
 // files, group and servers into the bootstrap.
 func JoinEnvoy(ctx context.Context, a *cmdline.App, token, dir string, e *bootstrap.Envoy, tls *bootstrap.TLS) error {
 	if tls.CAFile+tls.CertFile+tls.KeyFile != "" {
-		return cmdline.Usagef("a join token provides the certificate: omit --xds-ca-file, --xds-cert-file and --xds-key-file")
+		return cmdline.Usagef("a join token provides the certificate: omit --servers-ca-file, --servers-cert-file and --servers-key-file")
 	}
 	dir, err := filepath.Abs(a.Env.Path(cmp.Or(dir, "muster-"+url.PathEscape(e.NodeID)))) // Envoy may start elsewhere
 	if err != nil {

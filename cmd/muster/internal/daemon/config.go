@@ -2,65 +2,103 @@ package daemon
 
 import (
 	"fmt"
+	"io"
+	"strconv"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 )
+
+// Names are the daemons, which are the commands that read a file of settings.
+func Names() []string { return []string{"server", "relay", "agent", "gateway"} }
+
+// Command returns a new command of one of [Names], and its settings.
+func Command(a *cmdline.App, name string) (*cobra.Command, []Setting) {
+	switch name {
+	case "relay":
+		return RelayCommand(a), RelaySettings()
+	case "agent":
+		return agentCommand(a)
+	case "gateway":
+		return gatewayCommand(a)
+	}
+	return ServerCommand(a), ServerSettings()
+}
+
+// GivenSettings returns the parsed flags of a daemon as the keys and values of its file. A value is a
+// string, or for envoy_args a list of strings.
+func GivenSettings(fl *pflag.FlagSet, settings []Setting) map[string]any {
+	values := map[string]any{}
+	for _, s := range settings {
+		if r, ok := s.given(fl); ok && r.items != nil {
+			values[s.Key] = r.items
+		} else if ok {
+			values[s.Key] = r.Value
+		}
+	}
+	return values
+}
 
 // ConfigCommand returns `muster config`.
 func ConfigCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
-		Short: "Show the configuration of a server",
+		Short: "Show the settings of a server, relay, agent or gateway",
 		Args:  cmdline.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(configPrintCommand(a))
+	all := configPrintCommand(a, "server", &cobra.Command{
+		Use:   "print [server|relay|agent|gateway]",
+		Short: "Print a configuration file with every setting, or the resolved one",
+		Long: `Print a configuration file with every setting of a server, or of the named daemon, and its
+meaning; with --resolved, the values that result from the file, the environment and the
+daemon's flags, and the source of each. Keys and certificates are in files that settings
+refer to; a join token is not shown.`,
+		Example: `  muster config print > server.yaml
+  muster config print --resolved --config server.yaml
+  muster config print agent --resolved --config /etc/muster/agent.yaml -o json`,
+	})
+	for _, name := range Names() {
+		all.AddCommand(configPrintCommand(a, name, &cobra.Command{Use: name, Short: "Print the settings of muster " + name, Hidden: true}))
+	}
+	cmd.AddCommand(all)
 	return cmd
 }
 
-func configPrintCommand(a *cmdline.App) *cobra.Command {
-	var file string
-	var merged bool
-	settings := ServerSettings()
-	cmd := &cobra.Command{
-		Use:   "print",
-		Short: "Print a configuration file with every setting, or the resolved one",
-		Long: `Print a configuration file with every setting of "muster server" and its meaning; with
---resolved, the values that result from the file, the environment and the flags, and the
-source of each. Keys and certificates are in files that settings refer to; a join token is
-not shown.`,
-		Example: `  muster config print > muster.yaml
-  muster config print --resolved --config muster.yaml
-  muster config print --resolved -o json`,
-		Args: cmdline.NoArgs,
-	}
-	settingFlags(cmd, settings, &file)
-	cmd.Flags().BoolVar(&merged, "resolved", false, "print the values in effect and their sources")
+// configPrintCommand makes cmd print the settings of a daemon.
+func configPrintCommand(a *cmdline.App, name string, cmd *cobra.Command) *cobra.Command {
+	of, settings := Command(a, name)
+	cmd.Args = cmdline.NoArgs
+	cmd.Flags().AddFlagSet(of.Flags())
+	cmd.SetUsageFunc(of.UsageFunc())
+	merged := cmd.Flags().Bool("resolved", false, "print the values in effect and their sources")
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !merged {
-			for _, s := range settings {
-				if s.Section != "" {
-					fmt.Fprintf(a.Env.Stdout, "## %s\n\n", s.Section)
-				}
-				fmt.Fprintf(a.Env.Stdout, "# %s\n# env %s, flag --%s\n#%s: %s\n\n", s.Help, s.env(), s.flag(), s.Key, yamlScalar(s.Fallback))
-			}
+		if !*merged {
+			writeTemplate(a.Env.Stdout, settings)
 			return nil
 		}
-		values, err := resolve(a.Env, cmd, settings, file)
+		values, err := resolve(a.Env, cmd, settings, cmd.Flag("config").Value.String())
 		if err != nil {
 			return err
 		}
+		var rows []resolved
 		for i, v := range values {
 			if v.Key == "join_token" && v.Value != "" {
-				values[i].Value = "***"
+				v.Value = "***"
+			}
+			if !settings[i].Hidden || v.Source != "default" {
+				rows = append(rows, v)
+			}
+			if v.Key = settings[i].Old; v.Key != "" && name == "server" && a.Output != "table" {
+				rows = append(rows, v) // programs may look for it
 			}
 		}
-		return a.Print(values, func(t *cmdline.Table) {
+		return a.Print(rows, func(t *cmdline.Table) {
 			t.Header("SETTING", "VALUE", "FROM")
-			for _, v := range values {
+			for _, v := range rows {
 				t.Row(v.Key, cmdline.OrDash(v.Value), v.Source)
 			}
 		})
@@ -68,9 +106,30 @@ not shown.`,
 	return cmd
 }
 
+// writeTemplate writes a file in which each setting is a comment.
+func writeTemplate(w io.Writer, settings []Setting) {
+	for _, s := range settings {
+		if s.Hidden {
+			continue
+		}
+		if s.Section != "" {
+			fmt.Fprintf(w, "## %s\n\n", s.Section)
+		}
+		fmt.Fprintf(w, "# %s\n", s.Help)
+		if s.env() != "" {
+			fmt.Fprintf(w, "# env %s, flag --%s\n", s.env(), s.flag())
+		}
+		value := yamlScalar(s.Fallback)
+		if s.Key == envoyArgsKey {
+			value = "[]"
+		}
+		fmt.Fprintf(w, "#%s: %s\n\n", s.Key, value)
+	}
+}
+
 func yamlScalar(s string) string {
-	if s == "" {
-		return `""`
+	if s == "" || s[0] == ':' {
+		return strconv.Quote(s)
 	}
 	return s
 }

@@ -1,8 +1,12 @@
 package daemon
 
 import (
+	"errors"
+	"net"
+	"net/netip"
 	"path"
 	"runtime"
+	"strconv"
 
 	"github.com/spf13/pflag"
 
@@ -14,9 +18,14 @@ import (
 func EnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	fl.BoolVar(&e.SotW, "sotw", false, "use state-of-the-world instead of delta xDS; all routes are then one resource, so a refused route blocks changes of the others")
 	fl.BoolVar(&e.PerType, "per-type", false, "use one stream per type instead of ADS; updates are then unordered")
-	fl.IntVar(&e.HTTPPort, "http-port", 0, "HTTP port (default 9080)")
-	fl.IntVar(&e.HTTPSPort, "https-port", 0, "HTTPS port (default 9443)")
-	fl.StringVar(&e.ListenAddress, "listen-address", "", "address to listen on (default: all IPv4 and IPv6 addresses)")
+	fl.Var(&listenFlag{address: &e.ListenAddress, port: &e.HTTPPort}, "http-addr", "HTTP listen address, such as :80; an IP address in it applies to all listeners without their own (default: the group's, normally :9080)")
+	fl.Var(&listenFlag{address: &e.ListenAddress, port: &e.HTTPSPort}, "https-addr", "HTTPS listen address, with the same IP address as --http-addr (default: the group's, normally :9443)")
+	fl.IntVar(&e.HTTPPort, "http-port", 0, "the port of --http-addr")
+	fl.IntVar(&e.HTTPSPort, "https-port", 0, "the port of --https-addr")
+	fl.StringVar(&e.ListenAddress, "listen-address", "", "the IP address of --http-addr and --https-addr")
+	for _, old := range []string{"http-port", "https-port", "listen-address"} {
+		_ = fl.MarkHidden(old)
+	}
 	fl.StringVar(&e.LogDir, "log-dir", "", "directory, as Envoy sees it, for the file-logger plugin's files (default stdout)")
 	LabelFlag(fl, &e.Labels)
 	fl.IntVar(&e.AdminPort, "admin-port", 9901, adminHelp+", on 127.0.0.1; 0 picks a free port")
@@ -27,7 +36,16 @@ func EnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 }
 
 // CheckEnvoyFlags validates the values of EnvoyFlags.
-func CheckEnvoyFlags(e bootstrap.Envoy) error {
+func CheckEnvoyFlags(fl *pflag.FlagSet, e bootstrap.Envoy) error {
+	plain, secure := fl.Lookup("http-addr").Value.String(), fl.Lookup("https-addr").Value.String()
+	plainHost, _, _ := net.SplitHostPort(plain)
+	secureHost, _, _ := net.SplitHostPort(secure)
+	if plain != "" && secure != "" && plainHost != secureHost {
+		return &cmdline.UsageError{
+			Err: cmdline.Usagef("--http-addr %s and --https-addr %s differ in their IP address: an Envoy has one for all listeners", plain, secure),
+			Try: "the same address in both; a listener in the group's settings can have its own",
+		}
+	}
 	for _, p := range []int{e.HTTPPort, e.HTTPSPort, e.AdminPort} {
 		if p < 0 || p > 65535 {
 			return cmdline.Usagef("port %d is not between 0 and 65535", p)
@@ -41,3 +59,33 @@ func CheckEnvoyFlags(e bootstrap.Envoy) error {
 	}
 	return nil
 }
+
+// listenFlag is the value of --http-addr or --https-addr. An Envoy's metadata has two ports and one address.
+type listenFlag struct {
+	address *string
+	port    *int
+	host    string
+	set     bool
+}
+
+func (f *listenFlag) Set(s string) error {
+	host, port, err := net.SplitHostPort(s)
+	n, _ := strconv.Atoi(port)
+	if _, notIP := netip.ParseAddr(host); err != nil || n < 1 || n > 65535 || host != "" && notIP != nil {
+		return errors.New("want :PORT or IP:PORT, with a port from 1 to 65535")
+	}
+	if host != "" || *f.address == f.host {
+		*f.address = host
+	}
+	f.host, *f.port, f.set = host, n, true
+	return nil
+}
+
+func (f *listenFlag) String() string {
+	if !f.set {
+		return ""
+	}
+	return net.JoinHostPort(f.host, strconv.Itoa(*f.port))
+}
+
+func (*listenFlag) Type() string { return "string" }

@@ -19,6 +19,12 @@ import (
 
 // GatewayCommand returns `muster gateway`.
 func GatewayCommand(a *cmdline.App) *cobra.Command {
+	cmd, _ := gatewayCommand(a)
+	return cmd
+}
+
+func gatewayCommand(a *cmdline.App) (*cobra.Command, []Setting) {
+	var file string
 	var cfg gateway.Config
 	var f planeFlags
 	var labels map[string]string
@@ -26,27 +32,36 @@ func GatewayCommand(a *cmdline.App) *cobra.Command {
 		Use:   "gateway",
 		Short: "Run the embedded gateway as a data plane of a group",
 		Long: `Run muster's embedded gateway, a data plane in Go for development and tests. It subscribes
-to the group at --servers, and with --cache-dir starts from the last good configuration when
-no server is reachable. It writes the access log to stdout.`,
+to the group at --servers, and with --data-dir starts from the last good configuration when
+no server is reachable. It writes the access log to stdout.
+
+Each flag can also be set in a file (--config); a flag takes precedence.`,
 		Example: `  muster gateway -g default --servers 127.0.0.1:7943
-  muster gateway -g edge --servers a:7943,b:7943 --cache-dir /var/lib/muster-gateway \
-      --xds-ca-file ca.pem --xds-cert-file dp.pem --xds-key-file dp.key`,
+  muster gateway --config /etc/muster/gateway.yaml
+  muster gateway -g edge --servers a:7943,b:7943 --data-dir /var/lib/muster-gateway \
+      --servers-ca-file ca.pem --servers-cert-file dp.pem --servers-key-file dp.key`,
 		Args: cmdline.NoArgs,
 	}
 	fl := cmd.Flags()
-	fl.StringSliceVar(&cfg.Servers, "servers", []string{"127.0.0.1:7943"}, "host:port of the servers' xDS ports, separated by commas")
+	fl.StringSliceVar(&cfg.Servers, "servers", []string{"127.0.0.1:7943"}, ServersHelp)
 	fl.StringVar(&cfg.HTTPAddr, "http-addr", ":9080", "HTTP listen address; empty disables it")
 	fl.StringVar(&cfg.HTTPSAddr, "https-addr", ":9443", "HTTPS listen address; empty disables it")
-	fl.StringVar(&cfg.StatusAddr, "status-addr", "127.0.0.1:7085", "listen address for /status; empty disables it")
+	fl.StringVar(&cfg.StatusAddr, "ops-addr", "127.0.0.1:7085", "host:port for /readyz, /livez, /status and /metrics; empty disables it")
 	fl.DurationVar(&cfg.ShutdownDelay, "shutdown-delay", 0, "how long the gateway keeps accepting connections after SIGTERM while readiness fails")
 	fl.DurationVar(&cfg.DrainTimeout, "drain-time", 10*time.Second, "how long open requests may continue at shutdown or after their listener is removed")
-	fl.StringVar(&cfg.CacheDir, "cache-dir", "", "directory for the last good configuration; empty disables the cache")
+	fl.StringVar(&cfg.CacheDir, "data-dir", "", "directory for the last good configuration and a join token's certificate; empty disables the cache")
 	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
 	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the active configuration to the fallback store, as a backup gateway")
 	LabelFlag(fl, &labels)
-	f.add(a, cmd, "gateway", "--cache-dir")
+	f.add(a, cmd, "gateway")
+	settings := boundSettings(fl, map[string]string{"data_dir": "cache_dir", "ops_addr": "status_addr"})
+	configFlag(cmd, settings, &file, "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		values, err := loadIntoFlags(a, cmd, settings, file)
+		if err != nil {
+			return err
+		}
 		if err := checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout); err != nil {
 			return err
 		}
@@ -76,7 +91,7 @@ no server is reachable. It writes the access log to stdout.`,
 		if cfg.LogDir != "" {
 			cfg.LogDir = a.Env.Path(cfg.LogDir)
 		}
-		defer ignoreHangups(cfg.Logger)()
+		defer reloadOnHangup(a, cmd, cfg.Logger, settings, file, values)()
 		g, err := gateway.New(cfg)
 		if err != nil {
 			return cmdline.Usagef("%s", err)
@@ -87,24 +102,23 @@ no server is reachable. It writes the access log to stdout.`,
 		}
 		return nil
 	}
-	return cmd
+	return cmd, settings
 }
 
 // dataPlaneTLSFor returns a function that reads a data plane's or relay's certificate. It is
-// called for each connection, so that renewed files are used. nil if no file is named. prefix
-// begins the names of the flags.
-func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS, prefix string) (func() (*tls.Config, error), error) {
+// called for each connection, so that renewed files are used. nil if no file is named.
+func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS) (func() (*tls.Config, error), error) {
 	if f == (bootstrap.TLS{}) {
 		return nil, nil
 	}
 	if f.CAFile == "" || f.CertFile == "" || f.KeyFile == "" {
-		return nil, cmdline.Usagef("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file must be set together", prefix)
+		return nil, cmdline.Usagef("--servers-ca-file, --servers-cert-file and --servers-key-file must be set together")
 	}
 	caFile, certFile, keyFile := env.Path(f.CAFile), env.Path(f.CertFile), env.Path(f.KeyFile)
 	read := func() (*tls.Config, error) {
 		pem, err := os.ReadFile(caFile)
 		if err != nil {
-			return nil, fmt.Errorf("read --%s-ca-file: %w", prefix, err)
+			return nil, fmt.Errorf("read --servers-ca-file: %w", err)
 		}
 		roots := x509.NewCertPool()
 		if !roots.AppendCertsFromPEM(pem) {
@@ -112,7 +126,7 @@ func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS, prefix string) (func() (*
 		}
 		cert, err := tls.LoadX509KeyPair(certFile, keyFile)
 		if err != nil {
-			return nil, fmt.Errorf("read --%s-cert-file: %w", prefix, err)
+			return nil, fmt.Errorf("read --servers-cert-file: %w", err)
 		}
 		return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{cert}}, nil
 	}

@@ -24,6 +24,9 @@ import (
 	"github.com/musterhq/muster/server/auth"
 )
 
+// ServersHelp describes --servers of all but a server.
+const ServersHelp = "xDS addresses of servers or relays, separated by commas; the default port is " + cmdline.XDSPort
+
 // planeFlags are the flags that agent and gateway share.
 type planeFlags struct {
 	nodeID                                          string
@@ -46,16 +49,16 @@ type planeSettings struct {
 	store         *dataplane.FallbackStore
 }
 
-// add adds the flags. kind begins the default node id; dirFlag names the cache's directory.
-func (f *planeFlags) add(a *cmdline.App, cmd *cobra.Command, kind, dirFlag string) {
+// add adds the flags. kind begins the default node id.
+func (f *planeFlags) add(a *cmdline.App, cmd *cobra.Command, kind string) {
 	fl := cmd.Flags()
 	fl.StringVar(&f.nodeID, "node-id", "", "the data plane's id (default "+kind+"-HOSTNAME)")
-	fl.StringVar(&f.tls.CAFile, "xds-ca-file", "", "PEM CAs to trust for the servers")
-	fl.StringVar(&f.tls.CertFile, "xds-cert-file", "", "PEM file of the data plane's certificate")
-	fl.StringVar(&f.tls.KeyFile, "xds-key-file", "", "PEM file of the data plane's key")
-	fl.StringVar(&f.joinToken, "join-token", "", "join token, exchanged for a certificate that is stored in "+dirFlag+" and renewed; it also contains the server addresses (env "+JoinTokenEnv+")")
+	fl.StringVar(&f.tls.CAFile, "servers-ca-file", "", "PEM CAs to trust for the servers")
+	fl.StringVar(&f.tls.CertFile, "servers-cert-file", "", "PEM file of the data plane's certificate")
+	fl.StringVar(&f.tls.KeyFile, "servers-key-file", "", "PEM file of the data plane's key")
+	fl.StringVar(&f.joinToken, "join-token", "", "join token, exchanged for a certificate that is stored in --data-dir and renewed; it also contains the server addresses (env "+JoinTokenEnv+")")
 	fl.StringVar(&f.spiffeSocket, "spiffe-socket", "", spiffeHelp)
-	fl.StringVar(&f.cacheKeyFile, "cache-key-file", "", "file with a key that encrypts "+dirFlag+" (or the key itself in MUSTER_CACHE_KEY)")
+	fl.StringVar(&f.cacheKeyFile, "cache-key-file", "", "file with a key that encrypts --data-dir (or the key itself in MUSTER_CACHE_KEY)")
 	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
 	f.store.Register(fl)
@@ -72,6 +75,7 @@ func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, s
 	if err != nil {
 		return p, err
 	}
+	servers = cmdline.WithPort(servers, cmdline.XDSPort)
 	p.group, p.servers = t.Group, servers
 	if p.nodeID, err = NodeID(f.nodeID, kind, 0); err != nil {
 		return p, err
@@ -97,7 +101,7 @@ func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, s
 		return p, err
 	}
 	if p.keeper == nil {
-		p.tls, p.insecure, err = upstreamTLS(a.Env, f.tls, "xds", servers, a.Insecure)
+		p.tls, p.insecure, err = upstreamTLS(a.Env, f.tls, servers, a.Insecure)
 		return p, err
 	}
 	p.tls, p.servers, p.group = p.keeper.TLS, upstreamOf(p.keeper), offline

@@ -22,7 +22,7 @@ import (
 func RelaySettings() []Setting {
 	return append([]Setting{
 		{Section: "Relay", Key: "relay_id", Help: "the relay's stable name, which must be the ID of its certificate (default relay-HOSTNAME)"},
-		{Key: "upstream", Help: "host:port of the xDS ports of servers or relays to follow, separated by commas (default: from join_token)"},
+		{Key: "servers", Old: "upstream", Help: ServersHelp + " (default: from join_token)"},
 		{Key: "join_token", Help: "join token, exchanged for an upstream and downstream certificate that is stored in data_dir and renewed"},
 		{Key: "spiffe_socket", Help: spiffeHelp + " for upstream and downstream"},
 		{Key: "groups", Help: "groups to serve, by id or name, separated by commas (default: all that match selector)"},
@@ -35,9 +35,9 @@ func RelaySettings() []Setting {
 		{Key: "xds_tls_client_ca_file", Help: "PEM CAs that data planes' certificates must chain to"},
 		{Key: "xds_connection_age", Help: "age of a connection at which its data plane is asked to reconnect; 0 is never", Fallback: "0s", kind: durationSetting},
 		{Key: "trust_domain", Help: "SPIFFE trust domain of data planes' certificates"},
-		{Section: "Upstream", Key: "upstream_ca_file", Help: "PEM CAs to trust for the upstream"},
-		{Key: "upstream_cert_file", Help: "PEM certificate of the relay, spiffe://DOMAIN/relay/ID"},
-		{Key: "upstream_key_file", Help: "PEM key of the relay"},
+		{Section: "Upstream", Key: "servers_ca_file", Old: "upstream_ca_file", Help: "PEM CAs to trust for the upstream"},
+		{Key: "servers_cert_file", Old: "upstream_cert_file", Help: "PEM certificate of the relay, spiffe://DOMAIN/relay/ID"},
+		{Key: "servers_key_file", Old: "upstream_key_file", Help: "PEM key of the relay"},
 		{Key: "compression", Help: "ask the upstream to compress what it sends", Fallback: "true", kind: boolSetting},
 		{Key: "manifest_key_file", Help: "PEM file of public Ed25519 keys; each revision must be signed with one of them; empty disables verification"},
 		{Key: "cache_key_file", Help: "file with a key of 16 bytes or more that encrypts data_dir (or the key itself in MUSTER_CACHE_KEY)"},
@@ -58,16 +58,16 @@ func RelayCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "relay",
 		Short: "Run a relay, which serves groups to any number of data planes over one connection to a server",
-		Long: `Run a relay. It receives groups from --upstream over one compressed connection and serves
+		Long: `Run a relay. It receives groups from --servers over one compressed connection and serves
 them to data planes like a server, from its own memory and disk: without the upstream, data
 planes work, start and reconnect as before. A relay can follow another relay. Each setting
 can be set in a file (--config), in the environment or by a flag; a flag takes precedence
 over the environment, and the environment over the file.`,
-		Example: `  muster relay --relay-id north --upstream a:7943,b:7943,c:7943 --groups edge --data-dir /var/lib/muster-relay \
-      --upstream-ca-file ca.pem --upstream-cert-file relay.pem --upstream-key-file relay.key \
+		Example: `  muster relay --relay-id north --servers a:7943,b:7943,c:7943 --groups edge --data-dir /var/lib/muster-relay \
+      --servers-ca-file ca.pem --servers-cert-file relay.pem --servers-key-file relay.key \
       --xds-addr 0.0.0.0:7943 --xds-tls-cert-file relay.pem --xds-tls-key-file relay.key \
       --xds-tls-client-ca-file ca.pem --trust-domain example.com
-  muster relay --upstream 127.0.0.1:7943 --selector env=prod --xds-addr 127.0.0.1:7960 --data-dir ./relay --insecure`,
+  muster relay --servers 127.0.0.1:7943 --selector env=prod --xds-addr 127.0.0.1:7960 --data-dir ./relay --insecure`,
 		Args: cmdline.NoArgs,
 	}
 	settingFlags(cmd, settings, &file)
@@ -88,7 +88,7 @@ over the environment, and the environment over the file.`,
 
 func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg relay.Config, keeper *join.Keeper, err error) {
 	cfg = relay.Config{
-		ID: v["relay_id"], Upstream: v.list("upstream"), NoCompression: !v.bool("compression"),
+		ID: v["relay_id"], Upstream: cmdline.WithPort(v.list("servers"), cmdline.XDSPort), NoCompression: !v.bool("compression"),
 		Groups: v.list("groups"), Addr: v["xds_addr"], OpsAddr: v["ops_addr"], Profiles: v.bool("ops_profiles"), TrustDomain: v["trust_domain"],
 		TLS:      auth.TLSFiles{CertFile: v.file(a.Env, "xds_tls_cert_file"), KeyFile: v.file(a.Env, "xds_tls_key_file"), ClientCAFile: v.file(a.Env, "xds_tls_client_ca_file")},
 		Insecure: v.bool("insecure"), DataDir: v.file(a.Env, "data_dir"), GRPCClients: v.bool("grpc_clients"),
@@ -98,10 +98,10 @@ func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg rela
 	if cfg.RebalanceAfter = v.duration("rebalance_after"); cfg.RebalanceAfter == 0 {
 		cfg.RebalanceAfter = -1
 	}
-	files := bootstrap.TLS{CAFile: v["upstream_ca_file"], CertFile: v["upstream_cert_file"], KeyFile: v["upstream_key_file"]}
+	files := bootstrap.TLS{CAFile: v["servers_ca_file"], CertFile: v["servers_cert_file"], KeyFile: v["servers_key_file"]}
 	j := joining{token: v["join_token"], socket: v["spiffe_socket"], dir: cfg.DataDir, files: files != bootstrap.TLS{}}
 	if len(cfg.Upstream) == 0 && !j.joins(a.Env) || cfg.DataDir == "" {
-		return cfg, nil, &cmdline.UsageError{Err: fmt.Errorf("upstream and data_dir are required"), Try: "muster relay --help"}
+		return cfg, nil, &cmdline.UsageError{Err: fmt.Errorf("servers and data_dir are required"), Try: "muster relay --help"}
 	}
 	if cfg.ID, err = NodeID(cfg.ID, "relay", 0); err != nil {
 		return cfg, nil, err
@@ -123,7 +123,7 @@ func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg rela
 		cfg.Upstream, cfg.UpstreamTLS, cfg.TrustDomain = upstreamOf(keeper), keeper.TLS, keeper.Identity().TrustDomain()
 		cfg.TLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
 		cfg.Keeper, cfg.ForwardJoins = keeper, j.socket == ""
-	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = upstreamTLS(a.Env, files, "upstream", cfg.Upstream, cfg.Insecure); err != nil {
+	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = upstreamTLS(a.Env, files, cfg.Upstream, cfg.Insecure); err != nil {
 		return cfg, nil, err
 	}
 	if cfg.ManifestKeys, err = readManifestKeys(a.Env, v["manifest_key_file"]); err != nil {
@@ -156,8 +156,8 @@ func runRelay(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join
 
 // upstreamTLS reads the certificate for a connection upstream. Without one the connection is in
 // plaintext, which needs a loopback address or insecure.
-func upstreamTLS(env cmdline.Env, files bootstrap.TLS, prefix string, servers []string, insecure bool) (func() (*tls.Config, error), bool, error) {
-	config, err := dataPlaneTLSFor(env, files, prefix)
+func upstreamTLS(env cmdline.Env, files bootstrap.TLS, servers []string, insecure bool) (func() (*tls.Config, error), bool, error) {
+	config, err := dataPlaneTLSFor(env, files)
 	if err != nil || config != nil {
 		return config, false, err
 	}
@@ -165,7 +165,7 @@ func upstreamTLS(env cmdline.Env, files bootstrap.TLS, prefix string, servers []
 		if host, _, _ := net.SplitHostPort(s); !failover.Loopback(host) && !insecure {
 			return nil, false, &cmdline.UsageError{
 				Err: fmt.Errorf("the connection to %s would be in plaintext", s),
-				Try: fmt.Sprintf("--%s-ca-file, --%[1]s-cert-file and --%[1]s-key-file; or --insecure if you mean it", prefix),
+				Try: "--servers-ca-file, --servers-cert-file and --servers-key-file; or --insecure if you mean it",
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func reloadOnHangup(a *cmdline.App, cmd *cobra.Command, log *slog.Logger, settin
 		}
 		var waiting []string
 		for i, s := range now {
-			if s.Key != "log_level" && s.Value != started[i].Value {
+			if s.Key != "log_level" && s.Value != started[i].Value && !strings.HasPrefix(s.Source, "--") {
 				waiting = append(waiting, s.Key)
 			}
 		}
@@ -44,11 +44,6 @@ func reloadOnHangup(a *cmdline.App, cmd *cobra.Command, log *slog.Logger, settin
 			log.Warn("changed settings need a restart", "settings", waiting)
 		}
 	})
-}
-
-// ignoreHangups is for commands whose only settings are flags.
-func ignoreHangups(log *slog.Logger) (stop func()) {
-	return onHangup(func() { log.Info("SIGHUP has no effect: renewed certificates are reloaded without it") })
 }
 
 // onHangup calls do at each SIGHUP, which would otherwise end the process, until stop is called.

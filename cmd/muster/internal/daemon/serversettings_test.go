@@ -1,8 +1,10 @@
 package daemon
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -52,7 +54,7 @@ func TestSettings_AllReachTheServer(t *testing.T) {
 		"xds_keepalive": cfg.XDSLimits.Keepalive, "xds_min_ping": cfg.XDSLimits.MinPing,
 		"xds_gate": cfg.XDSTiming.Gate, "xds_linger": cfg.XDSTiming.Linger, "xds_settle": cfg.XDSTiming.Settle,
 		"xds_catch_up": cfg.XDSTiming.CatchUp, "xds_ttl": cfg.XDSTiming.TTL, "xds_ack": cfg.XDSTiming.Ack,
-		"admin_tls_client_ca_file": cfg.AdminTLS.ClientCAFile, "xds_tls_client_ca_file": cfg.XDSTLS.ClientCAFile, "raft_tls_ca_file": cfg.RaftTLS.CAFile,
+		"admin_tls_client_ca_file": cfg.AdminTLS.ClientCAFile, "xds_tls_client_ca_file": cfg.XDSTLS.ClientCAFile, "servers_ca_file": cfg.RaftTLS.CAFile,
 		"raft_advertise": cfg.RaftAdvertise, "trust_domain": cfg.TrustDomain, "ops_addr": cfg.OpsAddr, "ops_profiles": cfg.Profiles,
 		"backup_store": cfg.Backups.Dir, "backup_interval": cfg.Backups.Interval, "backup_keep": cfg.Backups.Keep,
 	} {
@@ -67,5 +69,39 @@ func TestSettings_AllReachTheServer(t *testing.T) {
 		if want == "" || fmt.Sprint(got) != want {
 			t.Errorf("%s = %q reached the server as %q", key, want, fmt.Sprint(got))
 		}
+	}
+}
+
+func TestGivenSettings_ReadBackAsTheSameFlags(t *testing.T) {
+	a := &cmdline.App{Env: cmdline.Env{Dir: t.TempDir(), LookupEnv: func(string) (string, bool) { return "", false }}}
+	cmd, settings := Command(a, "agent")
+	err := cmd.ParseFlags(strings.Fields("-g edge --servers a --servers b --label x=1 --xds-ca-file ca.pem --http-addr :80 --sotw -- -l a,b"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := json.Marshal(GivenSettings(cmd.Flags(), settings))
+	want := `{"envoy_args":["-l","a,b"],"group":"edge","http_addr":":80","labels":"x=1","servers":"a,b","servers_ca_file":"ca.pem","sotw":"true"}`
+	if err != nil || string(text) != want {
+		t.Fatalf("got %s (%v), want %s", text, err, want)
+	}
+	if err := os.WriteFile(a.Env.Path("agent.yaml"), text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd, settings = Command(a, "agent")
+	values, err := loadIntoFlags(a, cmd, settings, "agent.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := fmt.Sprint(values[len(values)-1].items, cmd.Flag("servers").Value, cmd.Flag("http-port").Value, cmd.Flag("label").Value, cmd.Flag("sotw").Value)
+	if want := "[-l a,b] [a,b] 80 x=1 true"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestSettings_ServersGetTheRaftPort(t *testing.T) {
+	a := &cmdline.App{Env: cmdline.Env{Stderr: io.Discard, Dir: t.TempDir(), LookupEnv: func(string) (string, bool) { return "", false }}}
+	cfg, _, err := serverConfig(a, settingValues{"server_id": "a", "data_dir": "d", "log_level": "info", "log_format": "text", "servers": "a,b:1,::1,[::2],[::3]:1"})
+	if want := "a:7100 b:1 [::1]:7100 [::2]:7100 [::3]:1"; err != nil || strings.Join(cfg.Join, " ") != want {
+		t.Errorf("got %v (%v), want %s", cfg.Join, err, want)
 	}
 }

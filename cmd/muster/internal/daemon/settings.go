@@ -1,9 +1,11 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,11 +15,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/resource"
 )
 
-// Setting is set in a file by its key, in the environment as MUSTER_<KEY>, or by the flag --<key>
-// with dashes. A flag wins over the environment, the environment over the file.
+// Setting is set in a file by its key, by the flag --<key> with dashes, and for servers and relays in the
+// environment as MUSTER_<KEY>. A flag wins over the environment, the environment over the file.
 type Setting struct {
 	Key, Help, Fallback string
 	kind                settingKind
@@ -25,6 +28,12 @@ type Setting struct {
 	signed bool
 	// Section is the heading in --help above this setting and the following ones.
 	Section string
+	// Old is an earlier key, which still works in all three places.
+	Old string
+	// Hidden settings work, but are not listed.
+	Hidden bool
+	// bound: the setting is made of a flag of an agent or gateway. See boundSettings.
+	bound bool
 }
 
 type settingKind int
@@ -36,8 +45,50 @@ const (
 	numberSetting
 )
 
-func (s Setting) flag() string { return strings.ReplaceAll(s.Key, "_", "-") }
-func (s Setting) env() string  { return "MUSTER_" + strings.ToUpper(s.Key) }
+// Keys that are not the name of a flag.
+const (
+	labelsKey    = "labels"     // --label
+	envoyArgsKey = "envoy_args" // what follows --
+)
+
+func dashed(key string) string { return strings.ReplaceAll(key, "_", "-") }
+
+func (s Setting) flag() string {
+	if s.Key == labelsKey {
+		return "label"
+	}
+	return dashed(s.Key)
+}
+
+// env returns the setting's variable; empty if it has none. Agents and gateways have few: one such as
+// MUSTER_ADMIN_PORT may come from a Kubernetes service link, and MUSTER_DATA_DIR be meant for a server.
+func (s Setting) env() string {
+	if s.bound && s.Key != "join_token" {
+		return ""
+	}
+	return "MUSTER_" + strings.ToUpper(s.Key)
+}
+
+// fromEnv returns the value and the name of the setting's variable; the name is empty if it is not set.
+func (s Setting) fromEnv(env cmdline.Env) (value, name string, err error) {
+	if s.env() == "" {
+		return "", "", nil
+	}
+	if v, ok := env.LookupEnv(s.env()); ok && (v != "" || !s.bound) {
+		value, name = v, s.env()
+	}
+	if s.Old == "" {
+		return value, name, nil
+	}
+	old := "MUSTER_" + strings.ToUpper(s.Old)
+	switch v, ok := env.LookupEnv(old); {
+	case ok && value == "":
+		return v, old, nil
+	case v != "" && v != value:
+		err = cmdline.Usagef("%s is the old name of %s, and they differ: unset it", old, name)
+	}
+	return value, name, err
+}
 
 // check refuses a value that does not fit the setting's kind.
 func (s Setting) check(value string) error {
@@ -78,9 +129,11 @@ func (k settingKind) String() string {
 
 // resolved is a setting's value and where it came from.
 type resolved struct {
-	Key    string `json:"key"`
-	Value  string `json:"value"`
-	Source string `json:"source"`
+	Key    string   `json:"key"`
+	Value  string   `json:"value"`
+	Source string   `json:"source"`
+	items  []string // of envoy_args, which may contain commas
+	line   int      // in the file; 0 if the value is from elsewhere
 }
 
 // settingValues are resolved settings by key. They are valid, so conversions cannot fail.
@@ -116,8 +169,6 @@ func (v settingValues) list(key string) []string {
 
 // settingFlags adds --config and a flag for each setting.
 func settingFlags(cmd *cobra.Command, settings []Setting, file *string) {
-	cmd.Flags().StringVar(file, "config", "", "configuration `file`, YAML (env MUSTER_CONFIG)")
-	_ = cmd.MarkFlagFilename("config", "yaml", "yml")
 	for _, s := range settings {
 		help := s.Help + " (env " + s.env() + ")"
 		if s.kind == boolSetting {
@@ -126,7 +177,19 @@ func settingFlags(cmd *cobra.Command, settings []Setting, file *string) {
 		}
 		cmd.Flags().Var(&settingFlag{value: s.Fallback, kind: s.kind}, s.flag(), help)
 	}
+	configFlag(cmd, settings, file, " (env MUSTER_CONFIG)")
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return usageBySection(cmd, settings) })
+}
+
+// configFlag adds --config, and the old names of the settings' flags.
+func configFlag(cmd *cobra.Command, settings []Setting, file *string, note string) {
+	cmd.Flags().StringVar(file, "config", "", "YAML `file` of settings, whose keys are the flags with underscores"+note)
+	_ = cmd.MarkFlagFilename("config", "yaml", "yml")
+	for _, s := range settings {
+		if s.Old != "" && dashed(s.Old) != s.flag() {
+			cmdline.OldFlag(cmd.Flags(), dashed(s.Old), s.flag())
+		}
+	}
 }
 
 // settingFlag holds a flag's text; resolve checks it, like the values from the file and the environment.
@@ -182,34 +245,62 @@ func usageBySection(cmd *cobra.Command, settings []Setting) error {
 	return nil
 }
 
+// given returns what the command line says of a setting.
+func (s Setting) given(fl *pflag.FlagSet) (r resolved, ok bool) {
+	if s.Key == envoyArgsKey {
+		return resolved{Key: s.Key, Value: strings.Join(fl.Args(), ","), Source: "--", items: fl.Args()}, fl.ArgsLenAtDash() == 0 && fl.NArg() > 0
+	}
+	f := fl.Lookup(s.flag())
+	if f == nil || !f.Changed || f.Annotations[setFromFile] != nil {
+		return r, false
+	}
+	return resolved{Key: s.Key, Value: flagText(f), Source: "--" + f.Name}, true
+}
+
+func flagText(f *pflag.Flag) string {
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return strings.Join(list.GetSlice(), ",")
+	}
+	return f.Value.String()
+}
+
 // resolve merges file, environment and flags. It returns the values even with an error.
 func resolve(env cmdline.Env, cmd *cobra.Command, settings []Setting, file string) ([]resolved, error) {
-	if file == "" {
+	if file == "" && !settings[0].bound {
 		file = env.Getenv("MUSTER_CONFIG")
 	}
 	fromFile, err := readSettings(env, file, settings, cmd.CommandPath()+" --help")
 	out := make([]resolved, 0, len(settings))
 	for _, s := range settings {
-		r := resolved{Key: s.Key, Value: s.Fallback, Source: "default"}
-		if v, ok := fromFile[s.Key]; ok {
-			r.Value, r.Source = v, file
+		r, ok := fromFile[s.Key]
+		if !ok {
+			r = resolved{Key: s.Key, Value: s.Fallback, Source: "default"}
 		}
-		if v, ok := env.LookupEnv(s.env()); ok {
-			r.Value, r.Source = v, s.env()
+		v, name, conflict := s.fromEnv(env)
+		if err = cmp.Or(err, conflict); name != "" {
+			r = resolved{Key: s.Key, Value: v, Source: name}
 		}
-		if f := cmd.Flags().Lookup(s.flag()); f != nil && f.Changed {
-			r.Value, r.Source = f.Value.String(), "--"+s.flag()
+		if given, ok := s.given(cmd.Flags()); ok {
+			r = given
 		}
 		if wrong := s.check(r.Value); wrong != nil && err == nil {
-			err = cmdline.Usagef("%s (from %s)", wrong, r.Source)
+			err = withoutTokens("%s (from %s)", wrong, r.Source)
 		}
 		out = append(out, r)
 	}
 	return out, err
 }
 
+var tokenPattern = regexp.MustCompile(join.TokenPrefix + `[\w.=-]+`)
+
+// withoutTokens returns a usage error about a file, in which a typing error may have made a join token
+// part of a key or of another value.
+func withoutTokens(format string, args ...any) error {
+	return cmdline.Usagef("%s", tokenPattern.ReplaceAllString(fmt.Sprintf(format, args...), "***"))
+}
+
 // readSettings reads a file strictly: an unknown key is an error with its place.
-func readSettings(env cmdline.Env, file string, settings []Setting, help string) (map[string]string, error) {
+func readSettings(env cmdline.Env, file string, settings []Setting, help string) (map[string]resolved, error) {
 	if file == "" {
 		return nil, nil
 	}
@@ -224,17 +315,94 @@ func readSettings(env cmdline.Env, file string, settings []Setting, help string)
 	}
 	read, problems := resource.DecodeSettings(file, data)
 	if len(problems) > 0 {
-		return nil, cmdline.Usagef("%s", problems)
+		return nil, withoutTokens("%s", problems)
 	}
-	values := make(map[string]string, len(read))
+	values := make(map[string]resolved, len(read))
 	for _, given := range read {
 		key := cmdline.NewName(given.Key)
-		if err == nil && !slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == key }) {
-			err = &cmdline.UsageError{Err: fmt.Errorf("%s:%d: unknown setting %q", file, given.Line, given.Key), Try: help}
+		i := slices.IndexFunc(settings, func(s Setting) bool { return s.Key == key || s.Old == key && key != "" })
+		if i < 0 {
+			err = cmp.Or(err, unknownSetting(file, given, settings, help))
+			continue
 		}
-		if _, set := values[key]; !set || key == given.Key {
-			values[key] = given.Value
+		s := settings[i]
+		r := resolved{Key: s.Key, Value: given.Value, Source: file, line: given.Line}
+		if s.Key == envoyArgsKey {
+			r.items = resource.SettingItems(data, s.Key)
+		}
+		other, set := values[s.Key]
+		if set && s.Old != "" && other.Value != r.Value {
+			err = cmp.Or(err, cmdline.Usagef("%s:%d: %s is the old name of %s, and they differ: remove it", file, given.Line, s.Old, s.Key))
+		}
+		if !set || s.Key == given.Key {
+			values[s.Key] = r
 		}
 	}
 	return values, err
+}
+
+func unknownSetting(file string, given resource.Setting, settings []Setting, help string) error {
+	var keys []string
+	for _, s := range settings {
+		if !s.Hidden {
+			keys = append(keys, s.Key)
+		}
+	}
+	hint := ""
+	if near := resource.Nearest(given.Key, keys); near != "" {
+		hint = fmt.Sprintf(" (did you mean %q?)", near)
+	}
+	return &cmdline.UsageError{Err: withoutTokens("%s:%d: unknown setting %q%s", file, given.Line, given.Key, hint), Try: help}
+}
+
+// setFromFile is the annotation of a flag that loadIntoFlags has set.
+const setFromFile = "set-from-file"
+
+// boundSettings makes a setting of each flag of an agent or gateway, whose flags are bound to variables and
+// shared with other commands. old has the earlier key of a key.
+func boundSettings(fl *pflag.FlagSet, old map[string]string) []Setting {
+	var settings []Setting
+	fl.VisitAll(func(f *pflag.Flag) {
+		key := strings.ReplaceAll(f.Name, "-", "_")
+		s := Setting{Key: key, Help: f.Usage, Fallback: flagText(f), Old: old[key], Hidden: f.Hidden, bound: true}
+		s.kind = map[string]settingKind{"bool": boolSetting, "duration": durationSetting, "int": numberSetting}[f.Value.Type()]
+		s.signed = true // the command checks the range
+		if key == "label" {
+			s.Key, s.Old, s.Help = labelsKey, key, "list of KEY=VALUE labels, by which steps of rollouts select the data plane (flag --label)"
+		}
+		if key == "servers_ca_file" || key == "servers_cert_file" || key == "servers_key_file" {
+			s.Old = "xds" + strings.TrimPrefix(key, "servers")
+		}
+		settings = append(settings, s)
+	})
+	return append(settings, Setting{Key: "insecure", Help: "allow plaintext to an address that is not loopback", Fallback: "false", kind: boolSetting, bound: true})
+}
+
+// loadIntoFlags resolves bound settings, and sets the flags of those that come from the file.
+func loadIntoFlags(a *cmdline.App, cmd *cobra.Command, settings []Setting, file string) ([]resolved, error) {
+	values, err := resolveToRun(a, cmd, settings, file)
+	if err != nil {
+		return nil, err
+	}
+	fl := cmd.Flags()
+	// Hidden flags set a part of what a listed flag sets, so they go first and must still hold at the end.
+	for _, hidden := range []bool{true, false} {
+		for i, r := range values {
+			s := settings[i]
+			if r.line == 0 || s.Hidden != hidden || s.Key == envoyArgsKey || r.Value == "" && s.Fallback == "" {
+				continue
+			}
+			if err := fl.Lookup(s.flag()).Value.Set(r.Value); err != nil {
+				return nil, withoutTokens("%s:%d: %s: %s", file, r.line, r.Key, err)
+			}
+			fl.Lookup(s.flag()).Changed = true
+			_ = fl.SetAnnotation(s.flag(), setFromFile, []string{file})
+		}
+	}
+	for i, r := range values {
+		if s := settings[i]; s.Hidden && r.line > 0 && r.Value != s.Fallback && flagText(fl.Lookup(s.flag())) != r.Value {
+			return nil, cmdline.Usagef("%s:%d: %s contradicts http_addr or https_addr: remove it", file, r.line, r.Key)
+		}
+	}
+	return values, nil
 }
