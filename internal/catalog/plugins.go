@@ -133,7 +133,7 @@ var plugins = []Plugin{
 	{"zipkin", Rewrite, 12011, Optional, Always, ""},
 }
 
-const withSharedPolicy = "With a [shared policy](limits.md)"
+const withSharedPolicy = "With a [shared policy](../traffic/rate-limits.md)"
 
 // The alternatives to several plugins.
 const (

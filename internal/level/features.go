@@ -28,7 +28,7 @@ const (
 	// RefusedSecondRealIP: A change is rejected if a route's `real-ip` reads `X-Forwarded-For` while that of a global rule reads another
 	// header, whose value the route would get. Stored routes are served as before.
 	RefusedSecondRealIP Feature = 5
-	// APISIXOrder: Plugins run in [APISIX's order](extensions.md#execution-order). A route with both `hmac-auth` and
+	// APISIXOrder: Plugins run in [APISIX's order](../operate/agent-plugins.md#execution-order). A route with both `hmac-auth` and
 	// `multi-auth` responds with 503.
 	APISIXOrder Feature = 4
 	// ClosedConditions: A route responds with 503 if one of its plugins has a condition on a variable that an earlier plugin sets.
@@ -75,7 +75,7 @@ const (
 	UncachedLimits Feature = 4
 	// InvalidEscapes: Envoy responds with 400 to a path with an invalid percent-escape.
 	InvalidEscapes Feature = 4
-	// SharedTLS: The `ssl` objects of the listener `https` [share a connection manager](capacity.md#many-certificates). With several
+	// SharedTLS: The `ssl` objects of the listener `https` [share a connection manager](limits.md#many-certificates). With several
 	// of them, upgrade Envoys before 1.40 first, or pass them `--separate-ssls`.
 	SharedTLS Feature = 4
 )
@@ -137,7 +137,7 @@ const (
 	KeptKeyShards Feature = 4
 	// SeriesBases: The history records the revision at which a series of writes, such as a sync by adc, began.
 	SeriesBases Feature = 4
-	// ThinnedHistory: The [history](capacity.md#history) keeps older revisions with gaps.
+	// ThinnedHistory: The [history](limits.md#history) keeps older revisions with gaps.
 	ThinnedHistory Feature = 4
 	// PerGroupLimits: Once any group has the level, audit records and join tokens are limited for each group, not only for the cluster.
 	PerGroupLimits Feature = 4
@@ -163,13 +163,13 @@ const (
 	AllGroupsStatus Feature = 2
 	// GroupLevels: Setting a group's level.
 	GroupLevels Feature = 3
-	// Rollouts: [Rollouts](rollouts.md), and a group's default plan.
+	// Rollouts: [Rollouts](../change/rollouts.md), and a group's default plan.
 	Rollouts Feature = 4
-	// CARotation: [Rotating the built-in CA](ca.md), and restoring a backup with another CA.
+	// CARotation: [Rotating the built-in CA](../operate/ca.md), and restoring a backup with another CA.
 	CARotation Feature = 4
 	// Readmissions: Readmitting expired certificates.
 	Readmissions Feature = 4
-	// DeletedSecrets: Secrets that are [deleted at their manager](secrets.md#deleted-secrets) stop working.
+	// DeletedSecrets: Secrets that are [deleted at their manager](../operate/secrets.md#deleted-secrets) stop working.
 	DeletedSecrets Feature = 4
 	// MinDataPlanes: A group's `--min-data-planes`.
 	MinDataPlanes Feature = 4
@@ -180,7 +180,7 @@ const (
 	// GroupPreconditions: Updating a group with `expected_updated_at`, as the console does.
 	GroupPreconditions Feature = 4
 	// TrustInRestores: A restore keeps the cluster's own API keys, tokens and revocations apart from the backup's, and revokes the
-	// certificates of a [reused group ID](backup.md#a-group-id-that-was-reused).
+	// certificates of a [reused group ID](../operate/backup.md#a-group-id-that-was-reused).
 	TrustInRestores Feature = 4
 	// MinEpoch: `muster snapshot restore --min-epoch`.
 	MinEpoch Feature = 4

@@ -8,6 +8,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
+	"github.com/musterhq/muster/cmd/muster/internal/setup"
 	"github.com/musterhq/muster/internal/failover"
 )
 
@@ -70,7 +71,7 @@ Start here:  muster dev`,
 			root.AddCommand(c)
 		}
 	}
-	add("run", daemon.DevCommand(a), daemon.ServerCommand(a), daemon.RelayCommand(a), daemon.AgentCommand(a), daemon.GatewayCommand(a), ingressCommand(a, ingress), daemon.ConfigCommand(a))
+	add("run", daemon.DevCommand(a), setup.Command(a), daemon.ServerCommand(a), daemon.RelayCommand(a), daemon.AgentCommand(a), daemon.GatewayCommand(a), ingressCommand(a, ingress), daemon.ConfigCommand(a))
 	add("config", groupCommand(a), applyCommand(a), syncCommand(a), diffCommand(a), getCommand(a), dumpCommand(a), editCommand(a), deleteCommand(a), historyCommand(a), rollbackCommand(a), rolloutCommand(a), promoteCommand(a))
 	add("fleet", dpCommand(a), traceCommand(a), upstreamCommand(a), waitCommand(a), bootstrapCommand(a))
 	add("cluster", doctorCommand(a), debugCommand(a), clusterCommand(a), snapshotCommand(a), fallbackStoreCommand(a), apiKeyCommand(a), authCommand(a), joinTokenCommand(a), certificateCommand(a), caCommand(a), auditCommand(a))

@@ -103,7 +103,7 @@ type Group struct {
 	//
 	// Example: {env: prod}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// With `api7_ingress_controller`, [Kubernetes](kubernetes.md) can manage the group. Fixed at creation.
+	// With `api7_ingress_controller`, [Kubernetes](../operate/kubernetes.md) can manage the group. Fixed at creation.
 	//
 	// Default: api7_gateway
 	// Values: `api7_gateway`, `api7_ingress_controller`
@@ -146,7 +146,7 @@ type Group struct {
 	// `manual`, users can write and controllers are paused. It changes only when an update
 	// explicitly includes this field.
 	ManagedBy *string `protobuf:"bytes,31,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
-	// The [feature level](upgrade.md#feature-levels): what the group's objects may use, and what its
+	// The [feature level](compatibility.md#feature-levels): what the group's objects may use, and what its
 	// gateways, agents and relays must understand. Only an update that names this field changes it, and
 	// that makes a revision.
 	//
@@ -159,7 +159,7 @@ type Group struct {
 	//
 	// Example: 3
 	MinDataPlanes uint32 `protobuf:"varint,40,opt,name=min_data_planes,json=minDataPlanes,proto3" json:"min_data_planes,omitempty"`
-	// The plan of the [rollouts](rollouts.md) that stage changes by default. Only an update that names this
+	// The plan of the [rollouts](../change/rollouts.md) that stage changes by default. Only an update that names this
 	// field changes it. It needs servers of level 4.
 	//
 	// Example: 5%:2m,100%
@@ -168,7 +168,7 @@ type Group struct {
 	// configuration for many keys. Only at level 4.
 	KeyShards *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
 	// Set by the server: when the group's creation was requested. Present only if `created_at` had to be later
-	// because the servers' [clocks](joining.md#clocks) differed.
+	// because the servers' [clocks](../operate/certificates.md#clocks) differed.
 	RequestedAt   *timestamppb.Timestamp `protobuf:"bytes,43,opt,name=requested_at,json=requestedAt,proto3" json:"requested_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -373,7 +373,7 @@ type Quota struct {
 	//
 	// Example: 60
 	ChangesPerMinute *uint32 `protobuf:"varint,3,opt,name=changes_per_minute,json=changesPerMinute,proto3,oneof" json:"changes_per_minute,omitempty"`
-	// Maximum [compiled size](capacity.md#compiled-size) of the group in bytes. 0 selects the default.
+	// Maximum [compiled size](limits.md#compiled-size) of the group in bytes. 0 selects the default.
 	// Needs servers of feature level 4.
 	//
 	// Example: 1073741824

@@ -3683,7 +3683,7 @@ func (x *Settings) GetAccessLog() *AccessLog {
 	return nil
 }
 
-// AccessLog configures the [access log](logs.md).
+// AccessLog configures the [access log](../traffic/observability.md).
 type AccessLog struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether data planes log requests.

@@ -38,7 +38,7 @@ memory until it is complete, unless streaming is true: set that for large limits
 messages are not limited. Other plugins run first: a request that one of them also rejects gets that plugin's status.
 
 With streaming, the upstream sees an aborted request when such a body exceeds the limit. Envoy needs
-[an agent](extensions.md) to count these bodies; without one it responds to them with 503.
+[an agent](../operate/agent-plugins.md) to count these bodies; without one it responds to them with 503.
 
 On a consumer or a consumer group the limit applies to their requests to the routes that do not have the plugin.`,
 		Example: `

@@ -17,7 +17,7 @@ import (
 )
 
 // needsAgent ends the text of a plugin that calls with failClosed.
-const needsAgent = "\n\nEnvoy needs [an agent](extensions.md) for this plugin; without one it responds with 503."
+const needsAgent = "\n\nEnvoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one it responds with 503."
 
 // maxBodySchema is the field max_req_body_size.
 const maxBodySchema = `{"type": "integer", "minimum": 1, "description": "Maximum body size in bytes. Larger bodies get 413, as do all bodies above 1 MiB."}`

@@ -56,7 +56,7 @@ The consumer's name is sent upstream in X-Consumer-Username. A token's alg must 
 its exp and nbf must be numbers if it has them. A request that repeats the header or the parameter gets 401.
 
 Algorithms other than HS256 and RS256 need feature ` + level.MoreJWTAlgorithms.String() + `. For HS384, HS512, PS256, PS384, PS512 and EdDSA,
-Envoy needs [an agent](extensions.md); without one it responds with 503 to the tokens of such consumers.`,
+Envoy needs [an agent](../operate/agent-plugins.md); without one it responds with 503 to the tokens of such consumers.`,
 		Example: `
 services:
   - name: shop

@@ -23,7 +23,7 @@ With policy local each data plane counts separately; with other policies they sh
 requests above conn pass immediately; API7 delays them.
 
 Envoy alone counts all callers of a route together, and each route of a service separately. For other keys, policies, status codes or messages, and
-for a global rule, it needs [an agent](extensions.md), and the routes of a service then share one counter.`,
+for a global rule, it needs [an agent](../operate/agent-plugins.md), and the routes of a service then share one counter.`,
 		Example: `
 services:
   - name: shop

@@ -32,7 +32,7 @@ func limitCount() Plugin {
 rejected_msg, or the body "local_rate_limited".
 
 With policy group or a Redis policy, all data planes share the count, in windows that begin with a caller's
-first request; Envoy needs an agent for such [shared limits](limits.md).
+first request; Envoy needs an agent for such [shared limits](../traffic/rate-limits.md).
 
 With policy local each data plane counts separately. Each route also has its own counter; on a service, its
 routes share one. On a consumer or a consumer group the limit applies to their requests to all routes, and

@@ -27,7 +27,7 @@ func openIDConnect() Plugin {
 			"provider in the Authorization header.\n\n" +
 			"Data planes verify tokens with the provider's public keys, which they fetch themselves. Without introspect\n" +
 			"they do not query the provider about a token, so a revoked token is accepted until it expires. The issuer and\n" +
-			"the URLs of keys and endpoints come from the discovery document if [the servers may read it](identity-providers.md).\n" +
+			"the URLs of keys and endpoints come from the discovery document if [the servers may read it](../traffic/authentication.md).\n" +
 			"Otherwise they are derived from `discovery`, with a warning. A client's own X-Access-Token, X-ID-Token,\n" +
 			"X-Raw-ID-Token, X-Refresh-Token and X-Userinfo are removed.\n\n" +
 			"With bearer_only, a request without a valid token gets 401, and one with a token for another audience gets\n" +
@@ -39,7 +39,7 @@ func openIDConnect() Plugin {
 			"token, whose claims are those of X-Userinfo, as cookies. Tokens larger than 3 KB do not fit in a cookie. A\n" +
 			"token in the Authorization header does not count as a login: use a separate route for such requests, with\n" +
 			"`vars: [[http_authorization, \"~~\", \"^Bearer \"]]` and bearer_only.\n\n" +
-			"For introspect, required_scopes and claim_schema, Envoy needs [an agent](extensions.md); without one it\n" +
+			"For introspect, required_scopes and claim_schema, Envoy needs [an agent](../operate/agent-plugins.md); without one it\n" +
 			"responds with 503.",
 		Example: `
 services:

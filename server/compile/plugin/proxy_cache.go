@@ -39,7 +39,7 @@ Below feature ` + level.APISIXOrder.String() + ` a hit would be served before a 
 and reports BYPASS. Restrictions in global rules do not prevent caching. In a global rule the plugin has no
 effect.
 
-Envoy needs [an agent](extensions.md) for this plugin; without one every request goes upstream.`,
+Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one every request goes upstream.`,
 		Example: `
 services:
   - name: shop

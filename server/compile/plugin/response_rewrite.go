@@ -27,7 +27,7 @@ a few µs.
 filters buffer the whole body, or each event of a text/event-stream, and abort a response if that is larger
 than 8 MiB. The upstream is asked for the whole body without compression; if it compresses anyway, the
 client gets 502. gRPC responses, empty bodies, and rejections by authentication, restrictions and other plugins
-in the agent pass unchanged. For filters, Envoy needs [an agent](extensions.md); without one it responds with 503.`,
+in the agent pass unchanged. For filters, Envoy needs [an agent](../operate/agent-plugins.md); without one it responds with 503.`,
 		Example: `
 services:
   - name: shop

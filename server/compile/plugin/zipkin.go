@@ -18,7 +18,7 @@ A request continues the trace in its B3 headers, and the upstream gets X-B3 head
 apisix.request and apisix.proxy, without the query, unless authentication or another plugin of the agent
 rejects it.
 
-Envoy needs [an agent](extensions.md) for this plugin; without one requests pass untraced.`,
+Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one requests pass untraced.`,
 		Example: `
 global_rules:
   zipkin: {endpoint: "http://127.0.0.1:9411/api/v2/spans", sample_ratio: 0.1}`,
