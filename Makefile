@@ -70,6 +70,26 @@ modules:
 release: ## Build dist/: the program for linux and darwin, Debian packages, checksums.
 	packaging/release.sh $(RELEASE_PLATFORMS)
 
+# The release whose Debian package `make production` upgrades: the last with settings in its units.
+OLD_PACKAGE := .tmp/packages/6b2267e
+
+.PHONY: production
+production: .tmp/debian $(OLD_PACKAGE) envoy-newest ## Run the production page on Debian hosts with systemd, in namespaces. Needs root on Linux.
+	@scripts/debian.sh systemd-nspawn:systemd-container ip:iproute2 nft:nftables
+	packaging/release.sh linux/$$($(GO) env GOARCH)
+	rm -rf .tmp/lab && mkdir -p .tmp/lab/old
+	cp dist/*.deb .tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy examples/cluster/certificates.sh .tmp/lab && cp $(OLD_PACKAGE)/dist/*.deb .tmp/lab/old
+	LAB_ROOT=$(CURDIR)/.tmp/debian LAB_FILES=$(CURDIR)/.tmp/lab \
+		$(GO) test -tags production -count 1 -vet off -timeout 20m -exec $(CURDIR)/test/e2e/manual/lab/enter -run TestHosts ./test/e2e/manual
+
+.tmp/debian:
+	@scripts/debian.sh mmdebstrap:mmdebstrap
+	rm -rf $@.new && mmdebstrap --quiet --variant=apt --include=systemd,passwd,procps,curl,age,ca-certificates,openssl bookworm $@.new && mv $@.new $@
+
+$(OLD_PACKAGE):
+	rm -rf $@.new && git clone --quiet --shared --no-checkout . $@.new && git -C $@.new checkout --quiet --detach $(@F)
+	$@.new/packaging/release.sh linux/$$($(GO) env GOARCH) && mv $@.new $@
+
 # .ci/run sets PACKAGES to rerun one package of these three targets.
 .PHONY: unit
 unit: ## Run all tests that need no other software: the README's `go test ./...`.
@@ -428,12 +448,12 @@ lint: $(GOLANGCI) ## Check formatting, vet, staticcheck, the house rules, and go
 		if [[ -n "$$unformatted" ]]; then echo "gofmt would change:"; echo "$$unformatted"; exit 1; fi
 	scripts/vet.sh
 	$(GO) vet ./...
-	$(GO) vet -tags e2e ./test/...
+	$(GO) vet -tags e2e,production ./test/...
 	$(GO) vet -tags failpoints $(call constrained_by,failpoints)
 	$(GO) -C bench vet ./...
 	$(GO) -C ingress vet -tags cluster ./...
 	$(STATICCHECK) ./...
-	$(STATICCHECK) -tags e2e ./test/...
+	$(STATICCHECK) -tags e2e,production ./test/...
 	staticcheck="$$($(GO) tool -modfile=tools/go.mod -n staticcheck)"; cd ingress && "$$staticcheck" -tags cluster ./...
 	$(GOLANGCI) run
 	cd ingress && ../$(GOLANGCI) run

@@ -37,7 +37,7 @@ const devReady = "export MUSTER_ADDR"
 
 // pages returns the pages whose commands need a set-up or rules.
 func pages() []page {
-	return slices.Concat(startPages(), trafficPages(), operatePages(), []page{clusterPage(), apiPage()})
+	return slices.Concat(hostPages(), trafficPages(), operatePages(), []page{clusterPage(), apiPage()})
 }
 
 // inClone moves to the repository, with this machine's Go settings and caches.
@@ -90,7 +90,9 @@ func (p page) follow(s *shell, c command) {
 	if i := slices.IndexFunc(p.rules, func(r rule) bool { return r.applies(c) }); i >= 0 {
 		r = p.rules[i]
 	}
-	if r.envoy && !s.hasEnvoy {
+	if c.hosts() != nil {
+		r.skip = "needs hosts with systemd; make production runs it"
+	} else if r.envoy && !s.hasEnvoy {
 		r.skip = "needs Envoy; make e2e runs it"
 	}
 	var n, code int
@@ -123,20 +125,32 @@ func (p page) follow(s *shell, c command) {
 	}
 }
 
+// followAll follows some pages in one shell.
+func followAll(t *testing.T, pages ...page) {
+	t.Helper()
+	s := startShell(t)
+	for _, p := range pages {
+		if p.setup != nil {
+			p.setup(s)
+		}
+		for _, c := range p.commands(t) {
+			p.follow(s, c)
+		}
+	}
+}
+
+func TestQuickStartThenTour(t *testing.T) {
+	t.Parallel()
+	followAll(t, firstSteps()...)
+}
+
 func TestCommandsRunAsPrinted(t *testing.T) {
+	t.Parallel()
 	for _, p := range pages() {
-		t.Run(filepath.Base(p.file), func(t *testing.T) {
+		t.Run(strings.TrimPrefix(p.file, "docs/"), func(t *testing.T) {
 			t.Parallel()
-			commands := p.commands(t)
-			if len(commands) == 0 {
-				return
-			}
-			s := startShell(t)
-			if p.setup != nil {
-				p.setup(s)
-			}
-			for _, c := range commands {
-				p.follow(s, c)
+			if len(p.commands(t)) > 0 {
+				followAll(t, p)
 			}
 		})
 	}
@@ -148,9 +162,10 @@ func TestEveryCommandIsTested(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	tested := slices.Concat(firstSteps(), pages(), []page{{file: "docs/explanation/layouts.md"}}) // test/examples runs the last
 	for _, file := range files {
 		file = strings.TrimPrefix(file, repo+"/")
-		if strings.Contains(read(t, file), "\n<!-- Generated") || slices.ContainsFunc(pages(), func(p page) bool { return p.file == file }) {
+		if strings.Contains(read(t, file), "\n<!-- Generated") || slices.ContainsFunc(tested, func(p page) bool { return p.file == file }) {
 			continue
 		}
 		if commands := (page{file: file}).commands(t); len(commands) > 0 {

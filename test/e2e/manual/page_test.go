@@ -54,6 +54,14 @@ func parse(page string) ([]command, error) {
 	return commands, nil
 }
 
+// hosts returns the hosts that a command names in a comment such as "# on a, b"; nil if it has none.
+func (c command) hosts() []string {
+	if _, list, ok := strings.Cut(c.text, "  # on "); ok {
+		return strings.Split(list, ", ")
+	}
+	return nil
+}
+
 // incomplete reports whether a command continues on the next line.
 func incomplete(text string) bool {
 	first, _, _ := strings.Cut(text, "\n")

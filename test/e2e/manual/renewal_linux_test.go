@@ -18,7 +18,7 @@ func TestCluster_RenewsCertificates(t *testing.T) {
 	}
 	s.must("export MUSTER_CERTIFICATE_LIFETIME=20s")
 	for _, c := range p.commands(t) {
-		if c.section == "## Creating a cluster" {
+		if c.section == byHand {
 			p.follow(s, c)
 		}
 	}

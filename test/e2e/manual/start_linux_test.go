@@ -1,5 +1,7 @@
 package manual
 
+const byHand = "## A cluster without systemd"
+
 func clusterPage() page {
 	return page{"docs/operate/servers.md", nil, []rule{
 		{match: "muster cluster peers", until: `[ "$(muster cluster peers | grep -cE ' yes +READY ')" = 3 ]`},
@@ -8,16 +10,19 @@ func clusterPage() page {
 	}}
 }
 
-func startPages() []page {
+// firstSteps are the pages that a new user follows one after another, in the same shell.
+func firstSteps() []page {
 	return []page{
-		{"README.md", inClone, []rule{
+		{"README.md", func(s *shell) { inClone(s); s.must("set -m") }, []rule{
 			{match: "git clone", skip: "needs the network; the test runs in the clone"},
 			{match: "go test ./...", skip: "runs this test"},
-			{match: "make release", skip: "cross-compiles for four platforms, which takes many minutes"},
-			{match: "docker build", skip: "needs Docker and the network"},
 			{match: "go run ./cmd/muster dev", terminal: devReady},
 		}},
-		{"docs/start/tour.md", nil, []rule{
+		{"docs/start/install.md", nil, []rule{
+			{match: "make release", skip: "cross-compiles for four platforms, which takes many minutes"},
+			{match: "docker build", skip: "needs Docker and the network"},
+		}},
+		{"docs/start/tour.md", afterQuickStart, []rule{
 			{match: "muster dev --servers", until: "grep -q '" + devReady + "' cluster.log"},
 			{match: "muster dev --gateways", until: "grep -q '" + devReady + "' fleet.log"},
 			{match: "muster dev", terminal: devReady},
@@ -30,3 +35,12 @@ func startPages() []page {
 		}},
 	}
 }
+
+// afterQuickStart presses Ctrl-C in the terminal of muster dev, and leaves the clone, to which the tour would write.
+func afterQuickStart(s *shell) {
+	s.must("job=$!; kill -INT -- -$job; wait; set +m; cd")
+	s.until("! kill -0 -- -$job")
+}
+
+// hostPages have only commands for hosts, which the production suite runs.
+func hostPages() []page { return []page{{file: "docs/start/production.md"}} }
