@@ -1,5 +1,66 @@
 package manual
 
+import "os/exec"
+
+// trafficPages returns the pages about a group's configuration. Most of them assume muster dev.
 func trafficPages() []page {
-	return []page{}
+	return []page{
+		{"docs/traffic/routes.md", withDev, []rule{{match: "muster upstream status", poll: true}}},
+		{"docs/traffic/https.md", withDevAndOpenSSL, nil},
+		{"docs/traffic/authentication.md", withDevAndOpenSSL, nil},
+		{"docs/traffic/rate-limits.md", withDev, nil},
+		{"docs/traffic/observability.md", withDev, []rule{
+			{match: "tail", poll: true},
+			{match: "curl -s http://127.0.0.1:7085/metrics", poll: true},
+		}},
+		{"docs/traffic/load-balancer.md", withDev, nil},
+		{"docs/traffic/grpc.md", withDevInClone, []rule{
+			{match: "go run ./test/grpcclients/healthserver", until: "(: < /dev/tcp/127.0.0.1/50051)"},
+			{match: "GRPC_XDS_BOOTSTRAP", poll: true}, // a call can time out on a busy machine
+		}},
+		{"docs/change/files.md", withDev, nil},
+		{"docs/change/rollouts.md", withStagingAndProduction, nil},
+		{"docs/moving/from-apisix.md", withDev, nil},
+		{"docs/moving/from-kong.md", withDev, nil},
+		{"docs/moving/from-ingress-nginx.md", nil, nil},
+		{"docs/moving/convert.md", nil, ifInstalled("jq")},
+		{"docs/reference/apisix-api.md", withDev, nil},
+	}
+}
+
+// ifInstalled skips the commands of a program that this machine lacks.
+func ifInstalled(program string) []rule {
+	if _, err := exec.LookPath(program); err != nil {
+		return []rule{{match: program, skip: program + " is not installed"}}
+	}
+	return nil
+}
+
+// startDevWith starts muster dev, and waits until its gateways serve the first revision.
+func startDevWith(s *shell, gateways string) {
+	s.must("export MUSTER_ADDR=127.0.0.1:7443 MUSTER_API_KEY=manual")
+	s.must("muster dev --api-key manual --gateways " + gateways + " > dev.log &")
+	s.until("grep -q '" + devReady + "' dev.log")
+	s.until(`[ "$(muster dp status | grep -c '^gateway-.* SYNCED ')" = ` + gateways + " ]")
+}
+
+func withDev(s *shell) { startDevWith(s, "1") }
+
+func withDevInClone(s *shell) {
+	withDev(s)
+	inClone(s)
+}
+
+func withDevAndOpenSSL(s *shell) {
+	if _, err := exec.LookPath("openssl"); err != nil {
+		s.t.Skip("openssl is not installed")
+	}
+	withDev(s)
+}
+
+// withStagingAndProduction starts two gateways, and adds two groups whose shops differ in a limit.
+func withStagingAndProduction(s *shell) {
+	startDevWith(s, "2")
+	s.must("muster group create production && muster apply -g production examples/shop.yaml")
+	s.must("muster group create staging && sed 's/count: 100/count: 50/' examples/shop.yaml | muster apply -g staging -")
 }
