@@ -1,19 +1,12 @@
-# Three muster servers with TLS on every port, and an embedded gateway.
+# Three muster servers with TLS on every port, and an embedded gateway. They get their certificates
+# from the cluster's built-in CA, for join tokens.
 #
-# As root, because only the containers may read the files:
+#   ./create.sh             # once: creates the cluster, and prints how to reach it
+#   docker compose up -d    # afterwards
 #
-#   ./prepare.sh              # certificates and an API key
-#   docker compose up -d --build
-#   export MUSTER_ADDR=https://localhost:7443,https://localhost:7444,https://localhost:7445
-#   export MUSTER_API_KEY=$(cat tls/admin.key)
-#   muster --ca-file tls/ca.pem cluster peers
-#   muster --ca-file tls/ca.pem group create default
-#
-# --bootstrap and --join apply only while a data directory is new: the server joins the
-# existing cluster, or one server creates a new one if all report that there is none.
-# A real installation puts each server on a separate machine.
+# A real installation puts each server on a separate machine; see docs/start/production.md.
 
-x-server: &server
+x-muster: &muster
   build: ../..
   image: muster
   restart: unless-stopped
@@ -23,96 +16,46 @@ x-server: &server
   security_opt: ["no-new-privileges:true"]
   ulimits: {nofile: 65536, core: 0}
 
+# create.sh sets the variables. They matter only while a volume is empty.
+x-settings: &settings
+  MUSTER_DATA_DIR: /data
+  MUSTER_ADMIN_ADDR: 0.0.0.0:7443
+  MUSTER_XDS_ADDR: 0.0.0.0:7943
+  MUSTER_RAFT_ADDR: 0.0.0.0:7100
+  MUSTER_FIRST_API_KEY_FILE: /data/first-api-key
+  MUSTER_BOOTSTRAP: ${BOOTSTRAP-false}
+  MUSTER_SERVERS: ${SERVERS-muster-1:7100,muster-2:7100,muster-3:7100}
+  MUSTER_JOIN_TOKEN: ${SERVER_TOKEN-}
+
 services:
   muster-1:
-    <<: *server
-    command:
-      - server
-      - --server-id=muster-1
-      - --data-dir=/data
-      - --bootstrap
-      - --join=muster-1:7100,muster-2:7100,muster-3:7100
-      - --admin-addr=0.0.0.0:7443
-      - --xds-addr=0.0.0.0:7943
-      - --raft-addr=0.0.0.0:7100
-      - --raft-advertise=muster-1:7100
-      - --api-keys-file=/tls/api-keys.json
-      - --trust-domain=example.org
-      - --admin-tls-cert-file=/tls/server.pem
-      - --admin-tls-key-file=/tls/server.key
-      - --xds-tls-cert-file=/tls/server.pem
-      - --xds-tls-key-file=/tls/server.key
-      - --xds-tls-client-ca-file=/tls/ca.pem
-      - --raft-tls-cert-file=/tls/server.pem
-      - --raft-tls-key-file=/tls/server.key
-      - --raft-tls-ca-file=/tls/ca.pem
-    ports: ["7443:7443", "7943:7943"]
-    volumes: [./tls/muster-1:/tls:ro, muster-1:/data]
+    <<: *muster
+    command: [server, --server-id=muster-1, "--raft-advertise=muster-1:7100"]
+    environment: *settings
+    ports: ["7443:7443"]
+    volumes: [muster-1:/data]
 
   muster-2:
-    <<: *server
-    command:
-      - server
-      - --server-id=muster-2
-      - --data-dir=/data
-      - --bootstrap
-      - --join=muster-1:7100,muster-2:7100,muster-3:7100
-      - --admin-addr=0.0.0.0:7443
-      - --xds-addr=0.0.0.0:7943
-      - --raft-addr=0.0.0.0:7100
-      - --raft-advertise=muster-2:7100
-      - --api-keys-file=/tls/api-keys.json
-      - --trust-domain=example.org
-      - --admin-tls-cert-file=/tls/server.pem
-      - --admin-tls-key-file=/tls/server.key
-      - --xds-tls-cert-file=/tls/server.pem
-      - --xds-tls-key-file=/tls/server.key
-      - --xds-tls-client-ca-file=/tls/ca.pem
-      - --raft-tls-cert-file=/tls/server.pem
-      - --raft-tls-key-file=/tls/server.key
-      - --raft-tls-ca-file=/tls/ca.pem
-    ports: ["7444:7443", "7944:7943"]
-    volumes: [./tls/muster-2:/tls:ro, muster-2:/data]
+    <<: *muster
+    command: [server, --server-id=muster-2, "--raft-advertise=muster-2:7100"]
+    environment: *settings
+    ports: ["7444:7443"]
+    volumes: [muster-2:/data]
 
   muster-3:
-    <<: *server
-    command:
-      - server
-      - --server-id=muster-3
-      - --data-dir=/data
-      - --bootstrap
-      - --join=muster-1:7100,muster-2:7100,muster-3:7100
-      - --admin-addr=0.0.0.0:7443
-      - --xds-addr=0.0.0.0:7943
-      - --raft-addr=0.0.0.0:7100
-      - --raft-advertise=muster-3:7100
-      - --api-keys-file=/tls/api-keys.json
-      - --trust-domain=example.org
-      - --admin-tls-cert-file=/tls/server.pem
-      - --admin-tls-key-file=/tls/server.key
-      - --xds-tls-cert-file=/tls/server.pem
-      - --xds-tls-key-file=/tls/server.key
-      - --xds-tls-client-ca-file=/tls/ca.pem
-      - --raft-tls-cert-file=/tls/server.pem
-      - --raft-tls-key-file=/tls/server.key
-      - --raft-tls-ca-file=/tls/ca.pem
-    ports: ["7445:7443", "7945:7943"]
-    volumes: [./tls/muster-3:/tls:ro, muster-3:/data]
+    <<: *muster
+    command: [server, --server-id=muster-3, "--raft-advertise=muster-3:7100"]
+    environment: *settings
+    ports: ["7445:7443"]
+    volumes: [muster-3:/data]
 
   gateway:
-    <<: *server
-    command:
-      - gateway
-      - --group=default
-      - --node-id=gateway-1
-      - --servers=muster-1:7943,muster-2:7943,muster-3:7943
-      - --cache-dir=/data
-      - --xds-ca-file=/tls/ca.pem
-      - --xds-cert-file=/tls/dp.pem
-      - --xds-key-file=/tls/dp.key
-      - --status-addr=0.0.0.0:7085
+    <<: *muster
+    command: [gateway, --node-id=gateway-1, --data-dir=/data]
+    environment:
+      MUSTER_JOIN_TOKEN: ${GATEWAY_TOKEN-}
     ports: ["9080:9080", "9443:9443"]
-    volumes: [./tls/gateway-1:/tls:ro, gateway:/data]
+    volumes: [gateway:/data]
 
 volumes:
   muster-1:

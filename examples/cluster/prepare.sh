@@ -1,5 +1,5 @@
 #!/bin/sh
-# Creates what compose.yaml mounts: for each container a directory under tls/ with its own
+# Creates what compose.own-ca.yaml mounts: for each container a directory under tls/ with its own
 # certificate and key, and for the servers the hashed API key. The key itself is in
 # tls/admin.key, the CA in tls/. It needs openssl and muster on the PATH. Run it
 # again to renew the certificates; nothing needs a restart. The containers run as user 65532.

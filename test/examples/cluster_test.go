@@ -44,8 +44,9 @@ const examples = "../../examples"
 // compose is what a test needs of a compose file.
 type compose struct {
 	Services map[string]struct {
-		Command []string `yaml:"command"`
-		Volumes []string `yaml:"volumes"`
+		Command     []string          `yaml:"command"`
+		Environment map[string]string `yaml:"environment"`
+		Volumes     []string          `yaml:"volumes"`
 	} `yaml:"services"`
 }
 
@@ -93,7 +94,7 @@ func (l *lab) here(service, data string, args []string) []string {
 				arg = strings.ReplaceAll(arg, at, l.ports[at])
 			}
 		}
-		arg = strings.ReplaceAll(arg, "/tls/", filepath.Join(l.tls, service)+"/")
+		arg = strings.ReplaceAll(arg, "=/tls/", "="+filepath.Join(l.tls, service)+"/")
 		out[i] = strings.ReplaceAll(arg, "=/data", "="+data)
 	}
 	return out
@@ -215,7 +216,7 @@ func TestTheComposeFileMakesAClusterWithTLSOnEveryPortAndItsCertificatesAreRenew
 	l := &lab{t: t, tls: filepath.Join(t.TempDir(), "tls"), ports: map[string]string{}}
 	l.prepare()
 	var file compose
-	data, err := os.ReadFile(filepath.Join(examples, "cluster", "compose.yaml"))
+	data, err := os.ReadFile(filepath.Join(examples, "cluster", "compose.own-ca.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,8 +259,8 @@ func TestTheComposeFileMakesAClusterWithTLSOnEveryPortAndItsCertificatesAreRenew
 	l.must("group", "create", "default")
 	gateway := l.here("gateway-1", t.TempDir(), file.Services["gateway"].Command)
 	for i, arg := range gateway {
-		if strings.HasPrefix(arg, "--status-addr=") {
-			gateway[i] = "--status-addr="
+		if strings.HasPrefix(arg, "--ops-addr=") {
+			gateway[i] = "--ops-addr="
 		}
 	}
 	l.start(append(gateway, "--http-addr=127.0.0.1:0", "--https-addr=127.0.0.1:0", "--log-level=error"))

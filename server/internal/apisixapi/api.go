@@ -205,7 +205,7 @@ func absent(r *http.Request) error {
 		"/api/services":                  templates,
 		"/api/tokens":                    "tokens are API keys; use `muster api-key create` or /v1/api-keys",
 		"/api/login":                     "there are no passwords; send an API key in X-API-KEY",
-		"/api/users":                     "users come from an identity provider; see docs/traffic/authentication.md",
+		"/api/users":                     "users come from an identity provider; see docs/operate/access.md",
 	} {
 		if strings.HasPrefix(r.URL.Path+"/", prefix+"/") {
 			// a7 tolerates both statuses, and prints the message of a 400 only.

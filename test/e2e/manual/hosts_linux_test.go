@@ -1,0 +1,270 @@
+//go:build production
+
+package manual
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// lab is a reader with root on the hosts of lab/enter, in which make production runs these tests.
+type lab struct {
+	*testing.T
+	// printed has the secrets that the pages abbreviate, by their prefix.
+	printed map[string]string
+}
+
+var secret = regexp.MustCompile(`\b(age1|mjt-|mst-)[\w-]{20,}`)
+
+func newLab(t *testing.T) *lab {
+	t.Helper()
+	if _, err := exec.LookPath("on"); err != nil {
+		t.Fatal("there is no laboratory: run this test with make production")
+	}
+	return &lab{t, map[string]string{}}
+}
+
+// try runs a command on a host and returns what it printed.
+func (l *lab) try(host, text string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "on", host, text)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (l *lab) must(host, text string) string {
+	l.Helper()
+	out, err := l.try(host, text)
+	if err != nil {
+		l.fail(host, text, out, err)
+	}
+	return strings.TrimSpace(out)
+}
+
+func (l *lab) fail(host, text, out string, err error) {
+	l.Helper()
+	journal, _ := l.try(host, "journalctl --lines 30 --unit 'muster*'")
+	l.Fatalf("on %s: %s: %v\n%s\n%s", host, text, err, out, journal)
+}
+
+// refused runs a command that must fail with a message.
+func (l *lab) refused(host, text, message string) {
+	l.Helper()
+	if out, err := l.try(host, text); err == nil || !strings.Contains(out, message) {
+		l.Errorf("on %s: %s: %v, want a failure with %q\n%s", host, text, err, message, out)
+	}
+}
+
+// until repeats a command until it succeeds, and prints the lines of want if there are any.
+func (l *lab) until(host, text string, want ...string) {
+	l.Helper()
+	for deadline := time.Now().Add(90 * time.Second); ; time.Sleep(500 * time.Millisecond) {
+		out, err := l.try(host, text)
+		if err == nil && (command{output: want}).shows(out) {
+			return
+		}
+		if time.Now().After(deadline) {
+			l.fail(host, text, out+"\nwant:\n"+strings.Join(want, "\n"), err)
+		}
+	}
+}
+
+// prepare boots a host with the package and Envoy, behind a firewall that admits only some TCP ports.
+func (l *lab) prepare(host, ports string) {
+	l.Helper()
+	l.must(host, "cp /mnt/muster_*.deb . && ln -s /mnt/envoy /usr/local/bin/envoy")
+	rules := fmt.Sprintf("table inet lab { chain in { type filter hook input priority 0; policy drop; iif lo accept; ct state established accept; tcp dport {%s} accept; }; }", ports)
+	if out, err := exec.CommandContext(l.Context(), "ip", "netns", "exec", host, "nft", rules).CombinedOutput(); err != nil {
+		l.Fatalf("firewall of %s: %v: %s", host, err, out)
+	}
+	l.Cleanup(func() { _, _ = l.try(host, "systemctl kill --signal KILL 'muster*'; systemctl stop 'muster*'") }) // leaves the CPU to the next test
+}
+
+// followOnHosts runs the commands of a page that name their hosts, and returns how many there are.
+func (l *lab) followOnHosts(file string) (n int) {
+	l.Helper()
+	for _, c := range (page{file: file}).commands(l.T) {
+		text := c.text
+		for prefix, value := range l.printed {
+			text = strings.ReplaceAll(text, prefix+"...", value)
+		}
+		for _, host := range c.hosts() {
+			if slices.ContainsFunc([]string{"muster doctor", "muster cluster peers", "muster dp status"}, func(s string) bool { return strings.HasPrefix(text, s) }) {
+				l.until(host, text, c.output...) // they show a state that takes some seconds to settle
+				continue
+			}
+			out := l.must(host, text)
+			if !c.shows(out) {
+				l.Fatalf("on %s: %s printed\n%s\nbut %s shows\n%s", host, c.text, out, file, strings.Join(c.output, "\n"))
+			}
+			for _, m := range secret.FindAllStringSubmatch(out, -1) {
+				if strings.Contains(text, "api-key create") {
+					m[1] = "tenant"
+				}
+				l.printed[m[1]] = m[0]
+			}
+		}
+		n += min(len(c.hosts()), 1)
+	}
+	return n
+}
+
+// portsOf returns the ports that the production page says to open on the hosts whose row begins with a name.
+func portsOf(t *testing.T, host string) string {
+	t.Helper()
+	row := regexp.MustCompile("(?m)^\\| `" + host + "`.*\\| (.*) \\|$").FindStringSubmatch(read(t, "docs/start/production.md"))
+	if row == nil {
+		t.Fatalf("the table of hosts has no row for %s", host)
+	}
+	return strings.Join(regexp.MustCompile(`\d+`).FindAllString(row[1], -1), ", ")
+}
+
+// publish makes the data plane gw-1 respond with a body, by the tenant's key and a server.
+func (l *lab) publish(server, body string) {
+	l.Helper()
+	l.until("workstation", fmt.Sprintf(`echo 'routes: [{name: probe, uris: [/probe], plugins: {mocking: {response_example: %s}}}]' |
+		MUSTER_API_KEY=%s muster apply --addr https://%s:7443 --ca-file ca.pem -g shop -f -`, body, l.printed["tenant"], server))
+	l.until("workstation", "curl -fsS -m 5 http://gw-1/probe", body)
+}
+
+// copy copies a file between two hosts.
+func (l *lab) copy(from, file, to, as string) {
+	l.Helper()
+	script := `set -o pipefail; on "$0" "cat $1" | on "$2" "cat >$3"`
+	if out, err := exec.CommandContext(l.Context(), "bash", "-c", script, from, file, to, as).CombinedOutput(); err != nil {
+		l.Fatalf("copy %s from %s to %s: %v: %s", file, from, to, err, out)
+	}
+}
+
+func TestHosts_Production(t *testing.T) {
+	const file = "docs/start/production.md"
+	l := newLab(t)
+	for host, like := range map[string]string{"a": "a", "b": "a", "c": "a", "d": "a", "north": "north", "gw-1": "gw-1"} {
+		l.prepare(host, portsOf(t, like))
+	}
+	l.must("workstation", "dpkg -i /mnt/muster_*.deb")
+	if n, all := l.followOnHosts(file), len((page{file: file}).commands(t)); n != all || n > 12 {
+		t.Errorf("%s has %d commands, of which %d name their hosts; want at most 12, all with hosts", file, all, n)
+	}
+	l.until("a", "! muster doctor | grep -E '^(WARN|FAIL)'")
+	l.until("a", "muster dp status -g shop | grep 'gw-1 .*SYNCED.*north'")
+	l.must("workstation", "curl -fsS http://gw-1:9902/readyz")
+	l.copy("a", "/var/lib/muster/tls/ca.pem", "workstation", "ca.pem")
+	l.must("workstation", "curl -fsSL --cacert ca.pem https://b:7443/ | grep -i '<html'")
+	l.publish("c", "first")
+	l.refused("workstation", "MUSTER_API_KEY="+l.printed["tenant"]+" muster group create other --addr https://a:7443 --ca-file ca.pem", "shop-team")
+	for _, host := range []string{"a", "b", "north", "gw-1"} {
+		l.must(host, "! journalctl --unit 'muster*' | grep -E 'm[sj]t-[[:alnum:]_-]{20}' && ! find /etc/muster* -type f -perm /077 | grep .")
+	}
+
+	t.Log("repeating a command changes nothing, and other settings are refused")
+	const pid = "systemctl show --property MainPID muster"
+	before := l.must("a", pid)
+	l.must("a", "muster setup server --bootstrap --backup-store /var/lib/muster/backups --backup-recipient "+l.printed["age1"])
+	l.refused("a", "muster setup server --bootstrap", "edit /etc/muster/server.yaml")
+	if after := l.must("a", pid); after != before {
+		t.Errorf("the server was restarted: %s, then %s", before, after)
+	}
+	l.must("a", "! grep bootstrap /etc/muster/server.yaml && systemctl restart muster && systemctl is-enabled muster")
+	l.until("a", "muster group list")
+
+	t.Log("a lost server is replaced")
+	l.must("a", "systemctl stop muster")
+	l.followOnHosts("docs/operate/servers.md")
+	l.publish("d", "second")
+}
+
+func TestHosts_AFailedSetupSaysWhyAndCanBeRepeated(t *testing.T) {
+	l := newLab(t)
+	l.prepare("single", portsOf(t, "a"))
+	l.prepare("edge", "80")
+	l.refused("edge", "dpkg-deb -x muster_*.deb x && x/usr/bin/muster setup gateway --join-token mjt-"+strings.Repeat("A", 67), "Debian package")
+	l.must("single", "dpkg -i muster_*.deb")
+	l.must("edge", "dpkg -i muster_*.deb")
+	l.refused("single", "runuser -u nobody -- muster setup server --bootstrap", "as root")
+	l.refused("single", "muster setup server --bootstrap --servers single,edge", "each server would create its own CA")
+	l.must("single", "! systemctl is-enabled muster && muster setup server --bootstrap && muster group create shop")
+	token := func(flags string) string {
+		return l.must("single", "muster join-token create --for data-plane -g shop "+flags+" 2>/dev/null")
+	}
+	l.refused("edge", "muster setup agent --envoy missing --join-token "+token(""), "installing Envoy")
+	l.refused("edge", "sleep 2; muster setup gateway --join-token "+token("--ttl 1s"), "expired")
+	l.must("edge", "MUSTER_JOIN_TOKEN="+token("")+" muster setup gateway --http-addr :80")
+	l.must("single", "curl -s -o /dev/null -w '%{http_code}' http://edge/ | grep 404")
+}
+
+func TestHosts_TheUnitsWorkTogetherAsShipped(t *testing.T) {
+	l := newLab(t)
+	l.prepare("plain", "1")
+	const muster = "muster --addr https://127.0.0.1:7443 --ca-file /var/lib/muster/tls/ca.pem --api-key-file /var/lib/muster/first-api-key "
+	l.must("plain", "dpkg -i muster_*.deb && systemctl start muster")
+	l.until("plain", muster+"ca status && "+muster+"group create shop")
+	l.must("plain", "echo MUSTER_JOIN_TOKEN=$("+muster+"join-token create --for data-plane -g shop) >/etc/default/muster-agent && systemctl start muster-agent")
+	l.until("plain", muster+"dp status -g shop | grep SYNCED")
+	l.must("plain", "! journalctl --unit muster | grep mst- && systemctl stop 'muster*' && dpkg --purge muster && test -d /var/lib/muster/raft && ! ls /etc/muster*/*")
+}
+
+// upgrade installs the new package without a terminal, so that a question fails, and restarts some units.
+func (l *lab) upgrade(host, units string) {
+	l.Helper()
+	l.must(host, "dpkg -i muster_*.deb && dpkg -i muster_*.deb && systemctl restart "+units)
+}
+
+func TestHosts_UpgradeKeepsThePackagesServer(t *testing.T) {
+	l := newLab(t)
+	l.prepare("old-1", "1")
+	l.must("old-1", "dpkg -i /mnt/old/*.deb && systemctl enable --now muster")
+	const key = `export MUSTER_API_KEY=$(journalctl --unit muster | grep -oE 'mst-\S+'); `
+	l.until("old-1", key+"muster group create shop")
+	l.upgrade("old-1", "muster")
+	l.until("old-1", key+"muster group list | grep shop && muster doctor | grep 'first API key'")
+}
+
+func TestHosts_UpgradeKeepsAnAgentWithoutItsToken(t *testing.T) {
+	l := newLab(t)
+	l.prepare("core", portsOf(t, "a"))
+	l.prepare("old-2", "80")
+	l.must("core", "dpkg -i muster_*.deb && muster setup server --bootstrap && muster group create shop && muster group update shop --level 4")
+	token := l.must("core", "muster join-token create --for data-plane -g shop --uses 1 2>/dev/null")
+	l.must("old-2", `dpkg -i /mnt/old/*.deb && printf 'MUSTER_JOIN_TOKEN=%s\nAGENT_FLAGS=--http-port 80 -- --concurrency 1\n' `+token+` >/etc/default/muster-agent &&
+		systemctl enable --now muster-agent`)
+	l.until("core", "muster dp status -g shop | grep '^old-2 .*SYNCED'")
+	l.upgrade("old-2", "muster-agent")
+	l.until("core", `echo 'routes: [{name: probe, uris: [/probe], plugins: {mocking: {response_example: new}}}]' | muster apply -g shop -f - >/dev/null 2>&1 &&
+		curl -fsS http://old-2/probe`, "new")
+}
+
+func TestHosts_UpgradeKeepsUnitsWithCertificateFiles(t *testing.T) {
+	l := newLab(t)
+	l.prepare("old-3", "1")
+	// The old units name these hosts. The relay gets another port than the server, in a drop-in of the administrator.
+	l.must("old-3", `set -e
+		dpkg -i /mnt/old/*.deb
+		cp /etc/hosts hosts && echo 127.0.0.1 a.example.org b.example.org c.example.org >>hosts && mount --bind hosts /etc/hosts
+		cd /etc/muster
+		certificates() { sh /mnt/certificates.sh "$1" . "${@:2}"; }
+		certificates ca example.org
+		certificates server a {a,b,c}.example.org && certificates relay old-3 old-3 && certificates dataplane default old-3
+		for type in pem key; do mv server-a.$type server.$type; mv relay-old-3.$type relay.$type; mv dp-default-old-3.$type dp.$type; done
+		muster api-key create ops --role admin --all-groups --api-keys-file api-keys.json >~/key
+		grep -v ^join: /usr/share/doc/muster/examples/cluster-server.yaml >server.yaml
+		chown -R muster .
+		mkdir /etc/systemd/system/muster-relay.service.d
+		{ printf '[Service]\nExecStart=\n'; sed -n '/^ExecStart/,/[^\\]$/p' /lib/systemd/system/muster-relay.service | sed s/0.0.0.0:7943/0.0.0.0:7960/
+		} >/etc/systemd/system/muster-relay.service.d/override.conf
+		systemctl enable --now muster muster-relay muster-gateway`)
+	const muster = "muster --addr https://a.example.org:7443 --ca-file /etc/muster/ca.pem --api-key-file key "
+	const served = muster + "dp status >status; grep '^old-3 .*SYNCED' status && grep '^old-3 .*CONNECTED' status && systemctl is-active muster-relay"
+	l.until("old-3", muster+"group create default --label site=north")
+	l.until("old-3", served)
+	l.upgrade("old-3", "muster muster-relay muster-gateway")
+	l.until("old-3", served+" && test $(grep -c 0.5 status) = 2")
+}
