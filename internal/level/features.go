@@ -182,12 +182,14 @@ const (
 	// TrustInRestores: A restore keeps the cluster's own API keys, tokens and revocations apart from the backup's, and revokes the
 	// certificates of a [reused group ID](backup.md#a-group-id-that-was-reused).
 	TrustInRestores Feature = 4
-	// MinEpoch: `muster snapshot restore --min-epoch`.
+	// MinEpoch: `muster backup restore --min-epoch`.
 	MinEpoch Feature = 4
 	// Diagnostics: `muster doctor`, and the servers' part of a debug bundle.
 	Diagnostics Feature = 4
 	// Inspection: Tracing requests, and reading the state of upstreams and of single data planes.
 	Inspection Feature = 4
+	// Search: Searching the objects of a group.
+	Search Feature = 4
 	// ForgetByState: `muster dp forget` without ids.
 	ForgetByState Feature = 4
 )

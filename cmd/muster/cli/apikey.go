@@ -39,13 +39,27 @@ type apiKeyInfo struct {
 	UsedAt    *time.Time        `json:"used_at,omitempty"`
 	InFile    bool              `json:"in_file,omitempty"` // only there, not in the cluster
 	Key       string            `json:"key,omitempty"`
+	createdAt time.Time
+}
+
+// lastUsed is for people. Servers keep only the hour of a use, which may begin before the key was created.
+func (i apiKeyInfo) lastUsed(now time.Time) string {
+	if i.UsedAt == nil {
+		return "-"
+	}
+	ago := min(now.Sub(*i.UsedAt), now.Sub(i.createdAt))
+	if ago < time.Hour {
+		return "<1h ago"
+	}
+	return cmdline.ShortDuration(ago.Truncate(time.Hour)) + " ago"
 }
 
 func infoOfKey(k *musterv1.ApiKey) apiKeyInfo {
 	g := k.GetGrant()
 	info := apiKeyInfo{
 		Name: k.GetName(), Role: auth.Role(g.GetRole()).String(), AllGroups: g.GetAllGroups(), Groups: g.GetGroups(), Labels: g.GetLabels(),
-		Allow: each(g.GetRules(), func(r *musterv1.Rule) string { return r.GetVerb() + ":" + r.GetKind() }),
+		createdAt: k.GetCreatedAt().AsTime(),
+		Allow:     each(g.GetRules(), func(r *musterv1.Rule) string { return r.GetVerb() + ":" + r.GetKind() }),
 	}
 	for _, t := range []struct {
 		from *timestamppb.Timestamp
@@ -308,20 +322,17 @@ files.`,
 		return a.Print(infos, func(t *cmdline.Table) {
 			t.Header("NAME", "ROLE", "GROUPS", "EXPIRES", "LAST USED", "KEPT IN")
 			for _, i := range infos {
-				expires, used, kept := "never", "-", "cluster"
+				expires, kept := "never", "cluster"
 				if i.ExpiresAt != nil {
 					expires = "in " + cmdline.ShortDuration(i.ExpiresAt.Sub(a.Env.Now()))
 					if !i.ExpiresAt.After(a.Env.Now()) {
 						expires = "expired"
 					}
 				}
-				if i.UsedAt != nil {
-					used = a.Env.Ago(timestamppb.New(*i.UsedAt))
-				}
 				if i.InFile {
 					kept = "file"
 				}
-				t.Row(i.Name, i.roles(), i.groups(), expires, used, kept)
+				t.Row(i.Name, i.roles(), i.groups(), expires, i.lastUsed(a.Env.Now()), kept)
 			}
 		})
 	}

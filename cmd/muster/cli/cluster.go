@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
 
@@ -60,7 +61,7 @@ outdated list.`,
 			t.Header("ID", "ADDRESS", "ROLE", "VOTE", "STATE", "APPLIED", "CONTACT", "VERSION", "ADMIN")
 			for _, p := range resp.GetPeers() {
 				t.Row(p.GetId(), p.GetAddress(), peerRole(p), peerVote(p), peerState(t, p),
-					peerApplied(p), contact(p.GetLastContact()), cmdline.OrDash(p.GetVersion()), cmdline.OrDash(p.GetAdminAddress()))
+					peerApplied(p), contact(p.GetLastContact()), cmdline.OrDash(p.GetVersion()), cmdline.OrDash(peerAdmin(p)))
 			}
 		})
 	})
@@ -79,6 +80,16 @@ func explainPeers(a *cmdline.App, peers []*musterv1.Peer) {
 			a.Say("%s: its disk is low, so it leaves leadership to servers that have room", p.GetId())
 		}
 	}
+}
+
+// peerAdmin returns a server's admin address, with the host of its Raft address if it listens on all.
+func peerAdmin(p *musterv1.Peer) string {
+	host, port, err := net.SplitHostPort(p.GetAdminAddress())
+	raftHost, _, _ := net.SplitHostPort(p.GetAddress())
+	if err != nil || raftHost == "" || host != "" && !net.ParseIP(host).IsUnspecified() {
+		return p.GetAdminAddress()
+	}
+	return net.JoinHostPort(raftHost, port)
 }
 
 func peerRole(p *musterv1.Peer) string {

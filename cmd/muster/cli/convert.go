@@ -32,19 +32,24 @@ reason. A route that cannot be converted, or that would lose access control, sta
 responds with 503 until you fix it. The last line counts the objects that are exact, changed
 and closed. With --strict, any note makes the exit code 2; the output is still written.`,
 		Example: `  muster convert kong.yaml > muster.yaml
-  muster convert manifests/ -o muster.yaml --report report.json --strict
+  muster convert manifests/ --output-file muster.yaml --report report.json --strict
   muster convert kong.yaml | muster diff -f -`,
 		Args: cobra.ArbitraryArgs,
 	}
 	files.add(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "input format, instead of detecting it: "+strings.Join(convert.Formats(), ", "))
-	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
+	cmd.Flags().StringVar(&output, "output-file", "", "file to write, in YAML (default: standard output)")
+	cmd.Flags().StringVarP(&output, "output", "o", "", "the old name of --output-file")
+	_ = cmd.Flags().MarkHidden("output")
 	cmd.Flags().StringVar(&reportFile, "report", "", "file to write the outcome of each object to, as JSON")
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 2 unless everything is converted exactly")
 	_ = cmd.MarkFlagFilename("report", "json")
-	_ = cmd.MarkFlagFilename("output", "yaml", "yml")
+	_ = cmd.MarkFlagFilename("output-file", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("output") && slices.Contains([]string{"json", "yaml", "table"}, output) {
+			defer a.Say("Warning: for convert, -o names a file, here ./%s, and not a format. Without it, YAML goes to standard output.", output)
+		}
 		texts, err := readTexts(a.Env, append(files.names, args...))
 		if err != nil {
 			return err

@@ -51,8 +51,9 @@ const watchInterval = 2 * time.Second
 func dpStatusCommand(a *cmdline.App) *cobra.Command {
 	var s dpStatus
 	cmd := &cobra.Command{
-		Use:   "status [ID ...]",
-		Short: "Show the sync status of each data plane: what it has acknowledged or refused",
+		Use:     "status [ID ...]",
+		Aliases: []string{"list"},
+		Short:   "Show the sync status of each data plane: what it has acknowledged or refused",
 		Long: `Show the data planes of a group: SYNCED (acknowledged everything), STALE (connected,
 behind), NACKED (refused something), OFFLINE (not connected: stopped cleanly, lost without
 notice, or rejected when it tries to connect). An Envoy and its agent are one row. The table

@@ -17,12 +17,14 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
 func getCommand(a *cmdline.App) *cobra.Command {
-	var revision string
+	var revision, search string
+	var part scopeFlags
 	var reveal bool
 	cmd := &cobra.Command{
 		Use:   "get [KIND [ID] | KIND/ID]",
@@ -30,7 +32,8 @@ func getCommand(a *cmdline.App) *cobra.Command {
 		Long: `Show all resources of a group, those of one kind, or a single one by its id or name. The
 id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for them.`,
 		Example: `  muster get -g edge
-  muster get routes
+  muster get routes --selector team=a
+  muster get --search "shop.example.com key-auth"
   muster get service shop -o yaml
   muster get route/orders --revision r41`,
 		Args:              cobra.MaximumNArgs(2),
@@ -38,11 +41,17 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 	}
 	cmd.Flags().StringVar(&revision, "revision", "", "read this revision instead of the current one")
 	cmd.Flags().BoolVar(&reveal, "reveal-secrets", false, "show private keys and credentials; needs a key with write access")
+	cmd.Flags().StringSliceVar(&part.selector, "selector", nil, "list only objects with these labels, such as team=a")
+	cmd.Flags().StringVar(&search, "search", "", "list only objects that have each of these words in their id, name, description, hosts, paths, nodes, plugin names or labels")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at uint64
-		var err error
+		err := part.parse()
+		if err != nil {
+			return err
+		}
+		filtered := search != "" || part.Limits()
 		if revision != "" {
 			if at, err = parseRev(revision); err != nil {
 				return err
@@ -56,6 +65,8 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 		key, one, err := keyArgs(args)
 		if err != nil {
 			return err
+		} else if one && filtered {
+			return cmdline.Usagef("--selector and --search filter a list: name a kind or nothing, not %s", key)
 		} else if one {
 			return getOne(cmd.Context(), a, c, key, at, reveal)
 		}
@@ -63,14 +74,25 @@ id of a credential is USERNAME/ID. Secrets are shown as *** unless you ask for t
 		if err != nil {
 			return err
 		}
-		stored, _, err := c.List(cmd.Context(), at, reveal, kinds...)
+		if search != "" { // which an older server would ignore
+			if err := c.requireServer(cmd.Context(), level.Search, "--search"); err != nil {
+				return err
+			}
+		}
+		stored, _, err := c.pages(cmd.Context(), &musterv1.ListResourcesRequest{
+			Group: c.Group, Settings: true, Kinds: kinds, Revision: at, PageSize: listPage, RevealSecrets: reveal, Search: search,
+		})
 		if err != nil {
 			return err
 		}
+		stored = slices.DeleteFunc(stored, func(sr *musterv1.StoredResource) bool { return !part.Owns(sr.GetResource()) })
 		if len(stored) == 0 {
 			what := "no resources"
 			if len(kinds) == 1 {
 				what = "no " + resource.KindPlural(kinds[0])
+			}
+			if filtered {
+				what += " that match"
 			}
 			a.Say("Group %s has %s.", c.Group, what)
 		}

@@ -1,38 +1,61 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 func historyCommand(a *cmdline.App) *cobra.Command {
 	var limit uint32
 	cmd := &cobra.Command{
-		Use:     "history",
-		Short:   "List a group's revisions, newest first",
-		Example: "  muster history -g edge\n  muster history --limit 5 -o json",
-		Args:    cmdline.NoArgs,
+		Use:   "history [KIND ID | KIND/ID]",
+		Short: "List a group's revisions, newest first",
+		Long: `List a group's revisions, newest first, or only those that changed one object. An object
+that no longer exists is found by its id only.`,
+		Example:           "  muster history -g edge\n  muster history route/orders\n  muster history --limit 5 -o json",
+		Args:              cobra.MaximumNArgs(2),
+		ValidArgsFunction: completeResources(a),
 	}
 	cmd.Flags().Uint32Var(&limit, "limit", 0, "maximum number of revisions (default: all that are retained)")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
-	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		resp, err := c.ListRevisions(cmd.Context(), &musterv1.ListRevisionsRequest{Group: c.Group, Limit: limit})
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
+		key, one, err := keyArgs(args)
+		if err != nil {
+			return err
+		}
+		req := &musterv1.ListRevisionsRequest{Group: c.Group, Limit: limit}
+		if one {
+			req.Limit = 0
+		} else if len(args) > 0 {
+			return &cmdline.UsageError{Err: fmt.Errorf("%q is not an object, such as route/orders", args[0]), Try: "muster history --help"}
+		}
+		resp, err := c.ListRevisions(cmd.Context(), req)
 		if err != nil {
 			return c.noGroup(err)
 		}
-		return a.Print(cmdline.Messages(resp.GetRevisions()), func(t *cmdline.Table) {
+		shown := resp.GetRevisions()
+		if one {
+			if shown, err = c.revisionsOf(cmd.Context(), key, shown, int(limit)); err != nil {
+				return err
+			}
+		}
+		return a.Print(cmdline.Messages(shown), func(t *cmdline.Table) {
 			named := c.rolloutNamer(cmd.Context())
 			t.Header("REVISION", "WHEN", "AUTHOR", "CHANGES", "MESSAGE")
-			for _, r := range resp.GetRevisions() {
+			for _, r := range shown {
 				msg := r.GetMessage()
 				if r.GetRollbackTo() != 0 {
 					msg = fmt.Sprintf("(rollback to %s) %s", rev(r.GetRollbackTo()), msg)
@@ -42,7 +65,7 @@ func historyCommand(a *cmdline.App) *cobra.Command {
 				}
 				t.Row(rev(r.GetRevision()), a.Env.Ago(r.GetCommittedAt()), cmdline.OrDash(r.GetAuthor()), summary(r.GetChanges()), msg)
 			}
-			if n := len(resp.GetRevisions()); n > 0 && n != int(limit) && resp.GetRevisions()[n-1].GetRevision() > 1 {
+			if n := len(resp.GetRevisions()); n > 0 && n != int(req.GetLimit()) && resp.GetRevisions()[n-1].GetRevision() > 1 {
 				a.Say("Revisions before %s are no longer retained; see --history-limit of muster group update.", rev(resp.GetRevisions()[n-1].GetRevision()))
 			}
 			if n := missingBetween(resp.GetRevisions()); n > 0 {
@@ -51,6 +74,28 @@ func historyCommand(a *cmdline.App) *cobra.Command {
 		})
 	})
 	return cmd
+}
+
+// revisionsOf returns up to limit (0: all) of the revisions that changed an object, each with only that change.
+func (c *client) revisionsOf(ctx context.Context, key resource.Key, all []*musterv1.Revision, limit int) (of []*musterv1.Revision, err error) {
+	found, missing := c.find(ctx, key, 0, false)
+	if missing == nil {
+		key = resource.KeyOf(found.GetResource())
+	} else if status.Code(missing) != codes.NotFound {
+		return nil, missing
+	}
+	want := key.Proto()
+	for _, r := range all {
+		i := slices.IndexFunc(r.GetChanges(), func(change *musterv1.ResourceChange) bool { return proto.Equal(change.GetKey(), want) })
+		if i >= 0 && (limit == 0 || len(of) < limit) {
+			r.Changes = r.GetChanges()[i : i+1]
+			of = append(of, r)
+		}
+	}
+	if len(of) == 0 && missing != nil {
+		return nil, c.noResource(missing, key)
+	}
+	return of, nil
 }
 
 // missingBetween returns how many revisions a list, newest first, lacks between its first and last.

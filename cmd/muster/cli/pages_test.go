@@ -123,6 +123,8 @@ The settings of a group, such as the proxies in front of its gateways, are an [o
 	b.WriteString("\n## Old names\n\nThese names still work, as flags, keys and variables, but `--help` does not list them. If both names are given as flags, the last wins;\n" +
 		"in a file or in the environment they must not differ.\n\n| Command | Old name | Name |\n| --- | --- | --- |\n" + old.String() +
 		"| bootstrap, join-token create | `--xds-address` | `--servers` |\n" +
-		"| bootstrap | `--xds-*-file`, `--http-port`, `--https-port`, `--listen-address` | as for an agent |\n")
+		"| bootstrap | `--xds-*-file`, `--http-port`, `--https-port`, `--listen-address` | as for an agent |\n" +
+		"| convert | `-o`, `--output` | `--output-file` |\n" +
+		"| backup | `muster snapshot` | `muster backup` |\n")
 	return b.String()
 }

@@ -75,7 +75,9 @@ Start here:  muster dev`,
 	add("fleet", dpCommand(a), traceCommand(a), upstreamCommand(a), waitCommand(a), bootstrapCommand(a))
 	add("cluster", doctorCommand(a), debugCommand(a), clusterCommand(a), snapshotCommand(a), fallbackStoreCommand(a), apiKeyCommand(a), authCommand(a), joinTokenCommand(a), certificateCommand(a), caCommand(a), auditCommand(a))
 	add("local", lintCommand(a), convertCommand(a), explainCommand(a), pluginCommand(a), contextCommand(a), loginCommand(a), logoutCommand(a), versionCommand(a))
-	root.AddCommand(chartCommand(a))
+	oldBackup := snapshotCommand(a)
+	oldBackup.Use, oldBackup.Hidden = "snapshot", true
+	root.AddCommand(chartCommand(a), oldBackup)
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(cmdline.NewName(name))
 	})

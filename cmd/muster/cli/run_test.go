@@ -111,6 +111,11 @@ func TestServer_RunsWithAGatewayAndStops(t *testing.T) {
 	if code, _, stderr := run(t, dir, vars, "group", "create", "default"); code != 0 {
 		t.Fatalf("group create: %d\n%s", code, stderr)
 	}
+	for format, want := range map[string]string{"table": "Group default:\nThe health", "json": `"group": "default"`} {
+		if code, out, stderr := run(t, dir, vars, "upstream", "status", "-A", "-o", format); code != 0 || !strings.Contains(out, want) {
+			t.Errorf("upstream status -A: %d\n%s%s", code, out, stderr)
+		}
+	}
 	file := filepath.Join(dir, "a.yaml")
 	err = os.WriteFile(file, []byte("services:\n- id: a\n  name: a\n  upstream: {nodes: [{host: 127.0.0.1, port: 1, weight: 1}]}\n  routes: [{id: a, name: a, uris: [/a]}]\n"), 0o600)
 	if err != nil {

@@ -30,12 +30,12 @@ const snapshotChunk = 256 << 10
 
 func snapshotCommand(a *cmdline.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "snapshot",
+		Use:   "backup",
 		Short: "Back up and restore the whole cluster",
-		Long: `Back up the whole cluster to one file, and restore it. A snapshot has all groups with their
+		Long: `Back up the whole cluster to one file, a snapshot, and restore it. It has all groups with their
 history, private keys and credentials, the hashes of API keys, and the key of the cluster's
 CA: encrypt it when you save it. It does not include the servers' own settings, certificates
-and key files.`,
+and key files. Servers with the setting backup_store save such files on a schedule.`,
 		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -56,9 +56,9 @@ restore it, on any machine. Without one it contains every secret in plaintext.
 
 Saving needs a quorum. With --stale the responding server saves what it has stored, which
 may lack acknowledged writes and contain unacknowledged ones. The file is marked as stale.`,
-		Example: `  muster snapshot save muster.snap
-  muster snapshot save /backup/muster-$(date +%F).snap --recipient age1...
-  muster snapshot save - --passphrase-file phrase.txt > muster.snap`,
+		Example: `  muster backup save muster.snap
+  muster backup save /backup/muster-$(date +%F).snap --recipient age1...
+  muster backup save - --passphrase-file phrase.txt > muster.snap`,
 		Args: cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
@@ -68,7 +68,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
 		if name == "-" && a.Env.StdoutTTY {
-			return &cmdline.UsageError{Err: errors.New("will not write a snapshot to a terminal"), Try: "muster snapshot save FILE"}
+			return &cmdline.UsageError{Err: errors.New("will not write a snapshot to a terminal"), Try: "muster backup save FILE"}
 		}
 		keys, err := givenKeys()
 		if err != nil {
@@ -101,7 +101,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 		path := a.Env.Path(name)
 		if !overwrite {
 			if _, err := os.Lstat(path); err == nil {
-				return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "muster snapshot save " + cmdline.ShellQuote(name) + " --overwrite"}
+				return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "muster backup save " + cmdline.ShellQuote(name) + " --overwrite"}
 			}
 		}
 		info, err := c.saveFile(cmd.Context(), path, keys)
@@ -186,7 +186,7 @@ func snapshotInspectCommand(a *cmdline.App) *cobra.Command {
 		Short: "Check a snapshot file and list its contents",
 		Long: `Check a whole snapshot file, or stdin with -, and list its groups with their revisions and
 last changes. It needs no server. The exit code is 2 if the file is corrupt.`,
-		Example: "  muster snapshot inspect muster.snap\n  muster snapshot inspect muster.snap --identity-file backup.key",
+		Example: "  muster backup inspect muster.snap\n  muster backup inspect muster.snap --identity-file backup.key",
 		Args:    cmdline.ExactArgs("FILE"),
 	}
 	compile := cmd.Flags().Bool("compile", false, "compile every group with this version, list the objects that it would not serve, and exit with 7 if there are any")
@@ -250,8 +250,8 @@ or a new one.
 
 The original cluster keeps its current CA, API keys, join tokens and revocations. A new one
 adds those of the snapshot to its own, and cannot know what was revoked after the snapshot.`,
-		Example: `  muster snapshot restore muster.snap
-  muster snapshot restore - --yes --passphrase-file phrase.txt < muster.snap`,
+		Example: `  muster backup restore muster.snap
+  muster backup restore - --yes --passphrase-file phrase.txt < muster.snap`,
 		Args: cmdline.ExactArgs("FILE"),
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
@@ -261,7 +261,7 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := args[0]
 		if name == "-" && !yes {
-			return &cmdline.UsageError{Err: errors.New("cannot both read the snapshot and ask on stdin"), Try: "muster snapshot restore - --yes"}
+			return &cmdline.UsageError{Err: errors.New("cannot both read the snapshot and ask on stdin"), Try: "muster backup restore - --yes"}
 		}
 		keys, err := givenKeys()
 		if err != nil {
@@ -300,7 +300,7 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 			}
 		}
 		action := fmt.Sprintf("replace the whole state of the cluster at %s (epoch %d, %s) with %s", c.Target, now.GetEpoch(), cmdline.Plural(int(now.GetGroups()), "group"), describeSnapshot(snapshotInfo(kept)))
-		if err := a.Confirm(yes, action, "restore", "muster snapshot restore "+cmdline.ShellQuote(name)); err != nil {
+		if err := a.Confirm(yes, action, "restore", "muster backup restore "+cmdline.ShellQuote(name)); err != nil {
 			return err
 		}
 		if _, err := file.(io.Seeker).Seek(0, io.SeekStart); err != nil {

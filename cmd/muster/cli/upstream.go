@@ -1,10 +1,14 @@
 package cli
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -30,12 +34,18 @@ no address, with the data planes that report each. Embedded gateways and agents 
 Envoy report this. Other data planes are counted as unknown. Nothing is known about the nodes
 of an upstream without health checks.`,
 		Example: `  muster upstream status -g edge
+  muster upstream status -A
   muster upstream status -o json | jq '.down[].address'`,
 		Args: cmdline.NoArgs,
 	}
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
+	all := cmd.Flags().BoolP("all-groups", "A", false, "show the upstream nodes of every group; JSON is then a list of group and status")
+	cmd.MarkFlagsMutuallyExclusive("all-groups", "group")
 	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
+		if *all {
+			return c.showAllUpstreams(cmd.Context())
+		}
 		resp, err := musterv1.NewInspectServiceClient(c.Servers).GetUpstreamStatus(cmd.Context(), &musterv1.GetUpstreamStatusRequest{Group: c.Group})
 		if err != nil {
 			return c.inspectError(cmd.Context(), err, "muster upstream status")
@@ -43,6 +53,44 @@ of an upstream without health checks.`,
 		return a.Print(resp, func(t *cmdline.Table) { upstreamStatusTable(a.Env, t, resp) })
 	})
 	return cmd
+}
+
+func (c *client) showAllUpstreams(ctx context.Context) error {
+	groups, err := c.ListGroups(ctx, &musterv1.ListGroupsRequest{})
+	if err != nil {
+		return err
+	}
+	type row struct {
+		Group  string          `json:"group"`
+		Status json.RawMessage `json:"status"`
+		resp   *musterv1.GetUpstreamStatusResponse
+	}
+	rows := make([]row, 0, len(groups.GetGroups()))
+	for _, g := range groups.GetGroups() {
+		resp, err := musterv1.NewInspectServiceClient(c.Servers).GetUpstreamStatus(ctx, &musterv1.GetUpstreamStatusRequest{Group: g.GetId()})
+		if status.Code(err) == codes.NotFound { // deleted meanwhile
+			continue
+		} else if err != nil {
+			return c.inspectError(ctx, err, "muster upstream status")
+		}
+		text, err := cmdline.MessageJSON(resp)
+		if err != nil {
+			return err
+		}
+		rows = append(rows, row{g.GetId(), text, resp})
+	}
+	if len(rows) == 0 {
+		c.App.Say("There is no group that you may read.")
+	}
+	return c.App.Print(rows, func(t *cmdline.Table) {
+		for i, r := range rows {
+			if i > 0 {
+				t.Text("")
+			}
+			t.Text("Group %s:", r.Group)
+			upstreamStatusTable(c.App.Env, t, r.resp)
+		}
+	})
 }
 
 func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUpstreamStatusResponse) {

@@ -100,6 +100,11 @@ func metaSchema() *Schema {
 func (s *Plugins) Check(plugin string, where resource.Where, config *structpb.Struct) resource.Problems {
 	c, faults := s.checked(plugin, where, config)
 	if refused, _ := faults.Warnings(); len(refused) > 0 {
+		if c.schema != nil && slices.ContainsFunc(refused, func(p resource.Problem) bool { return p.Code == resource.CodeRequired }) {
+			// The missing field may be there, misspelled.
+			typos, _ := c.schema.unused("", structpb.NewStructValue(c.Struct)).Warnings()
+			return append(faults, typos...)
+		}
 		return faults
 	}
 	if why := s.withoutEffect(plugin); why != "" {

@@ -92,9 +92,9 @@ var routes = []route{
 // grpcOnly holds the methods without a route, and why. The OpenAPI document lists them.
 var grpcOnly = map[string]string{
 	"AdminService.CommitInParts":     "it exists for transactions above the limit of one request",
-	"ClusterService.SaveSnapshot":    "it streams a binary file; use `muster snapshot save`",
-	"ClusterService.InspectSnapshot": "it streams a binary file; use `muster snapshot inspect`",
-	"ClusterService.RestoreSnapshot": "it streams a binary file; use `muster snapshot restore`",
+	"ClusterService.SaveSnapshot":    "it streams a binary file; use `muster backup save`",
+	"ClusterService.InspectSnapshot": "it streams a binary file; use `muster backup inspect`",
+	"ClusterService.RestoreSnapshot": "it streams a binary file; use `muster backup restore`",
 }
 
 // keyless is the only method that needs no credentials.

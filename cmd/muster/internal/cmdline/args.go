@@ -17,16 +17,43 @@ func NoArgs(cmd *cobra.Command, args []string) error {
 	}
 	if cmd.HasSubCommands() {
 		err := fmt.Errorf("unknown command %q for %q", args[0], cmd.CommandPath())
-		if cmd.SuggestionsMinimumDistance <= 0 {
-			cmd.SuggestionsMinimumDistance = 2
+		if near := suggestions(cmd, args[0]); len(near) > 0 {
+			err = fmt.Errorf(`%w (did you mean "%s"?)`, err, strings.Join(near, `" or "`))
 		}
-		try := cmd.CommandPath() + " --help"
-		if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-			err = fmt.Errorf("%w (did you mean %q?)", err, near[0])
-		}
-		return &UsageError{Err: err, Try: try}
+		return &UsageError{Err: err, Try: cmd.CommandPath() + " --help"}
 	}
 	return &UsageError{Err: fmt.Errorf("unexpected argument %q", args[0]), Try: cmd.CommandPath() + " --help"}
+}
+
+// synonyms are words that users try for the same subcommand.
+var synonyms = [][]string{
+	{"list", "ls", "status"},
+	{"show", "get", "describe", "inspect", "print"},
+	{"create", "add", "new", "save"},
+	{"delete", "remove", "rm", "revoke", "forget"},
+}
+
+// suggestions returns the commands below cmd that an unknown word may mean: those of that name one level
+// further down, else a synonym, else a similar name.
+func suggestions(cmd *cobra.Command, word string) (near []string) {
+	for _, child := range cmd.Commands() {
+		for _, below := range child.Commands() {
+			if child.IsAvailableCommand() && below.IsAvailableCommand() && below.Name() == word {
+				near = append(near, child.Name()+" "+word)
+			}
+		}
+	}
+	if len(near) > 0 {
+		return near
+	}
+	for _, child := range cmd.Commands() {
+		if child.IsAvailableCommand() && slices.ContainsFunc(synonyms, func(s []string) bool { return slices.Contains(s, word) && slices.Contains(s, child.Name()) }) {
+			return []string{child.Name()}
+		}
+	}
+	cmd.SuggestionsMinimumDistance = 2
+	near = cmd.SuggestionsFor(word)
+	return near[:min(len(near), 1)]
 }
 
 // ExactArgs requires the named arguments.
