@@ -31,7 +31,7 @@ func (r *runner) certificates(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Level 2 has a connection manager for each certificate, like release 4413781. A sample takes seconds.
+	// Level 2 has a connection manager for each certificate. A sample takes seconds.
 	before, err := r.withCertificates(ctx, few, "2", 1)
 	if err != nil || r.smoke {
 		return err

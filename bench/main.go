@@ -65,7 +65,6 @@ func runCommand(ctx context.Context, args []string) error {
 	nginx := fs.String("nginx", "", "an nginx binary, for proxies and requests; without it proxies leaves nginx out")
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")
 	muster := fs.String("muster", "", "a muster binary, for B17, plugins and routes; without it B17 is left out")
-	earlier := fs.String("earlier", "", "the binary of an earlier release, which routes measures beside -muster")
 	tlsModes := fs.String("tls", "plain", "plain, mtls or both")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -82,7 +81,7 @@ func runCommand(ctx context.Context, args []string) error {
 	for _, mode := range []struct{ name, suffix string }{{"plain", ""}, {"mtls", " (mutual TLS)"}} {
 		if *tlsModes == "both" || *tlsModes == mode.name {
 			rep.suffix = mode.suffix
-			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, earlier: *earlier, nginx: *nginx, caddy: *caddy, report: rep}
+			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, nginx: *nginx, caddy: *caddy, report: rep}
 			all = errors.Join(all, r.run(ctx, names))
 		}
 	}
@@ -94,7 +93,7 @@ func runCommand(ctx context.Context, args []string) error {
 		}
 	}
 	for _, g := range rep.gates {
-		fmt.Printf("%s target: %s; measured %s\n", g.id, g.target(), number(g.got))
+		fmt.Println(g.outcome())
 	}
 	if *smoke {
 		for _, g := range rep.failed(1.5) {

@@ -25,13 +25,14 @@ func TestReport_ReplacesOnlyItsTable(t *testing.T) {
 | Latency | 2 ms (1–3) | 4 ms |
 | Latency (mutual TLS) | 5 ms |  |
 
-**Missed targets:** ms (mutual TLS) ≤ 4.
-
 Today.
 <!-- end -->
 ` + other
 	if err != nil || got != want {
 		t.Errorf("got %v\n%s", err, got)
+	}
+	if got := r.gates[0].outcome() + "\n" + r.gates[2].outcome(); got != "B8 target: held ≤ 2; measured 1\nB8 target: ms (mutual TLS) ≤ 4; measured 5, MISSED" {
+		t.Errorf("the targets are printed as\n%s", got)
 	}
 	if _, err := replaceTable(other, "B8", ""); err == nil {
 		t.Error("a table without a place in the page was accepted")

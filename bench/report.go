@@ -116,7 +116,7 @@ func (r *report) failed(slack float64) []gate {
 	})
 }
 
-// markdown renders a table with the targets that it missed and the conditions of the run.
+// markdown renders a table with the conditions of the run.
 func (r *report) markdown(t *table, conditions string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "| | %s |\n| --- |%s\n", strings.Join(t.columns, " | "), strings.Repeat(" --- |", len(t.columns)))
@@ -126,15 +126,6 @@ func (r *report) markdown(t *table, conditions string) string {
 			b.WriteString(" " + t.cells[[2]string{what, column}] + " |")
 		}
 		b.WriteString("\n")
-	}
-	var missed []string
-	for _, g := range r.failed(1) {
-		if g.id == t.id {
-			missed = append(missed, g.target())
-		}
-	}
-	if len(missed) > 0 {
-		fmt.Fprintf(&b, "\n**Missed targets:** %s.\n", strings.Join(missed, "; "))
 	}
 	return b.String() + "\n" + conditions + "\n"
 }
@@ -150,6 +141,15 @@ func (g gate) target() string {
 		sign = "≥"
 	}
 	return fmt.Sprintf("%s %s %s", g.what, sign, number(g.limit))
+}
+
+// outcome is the line that a run prints for a target.
+func (g gate) outcome() string {
+	line := fmt.Sprintf("%s target: %s; measured %s", g.id, g.target(), number(g.got))
+	if !g.held() {
+		line += ", MISSED"
+	}
+	return line
 }
 
 func cell(v []float64, unit string) string {

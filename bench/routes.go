@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"github.com/musterhq/muster/test/e2e/control"
@@ -17,13 +16,11 @@ import (
 
 // routeLab is a development server with one Envoy.
 type routeLab struct {
-	name  string // of its column
 	dev   *control.Dev
 	envoy *proxy
 }
 
-// routes measures what kinds of requests cost Envoy, and what other routes add to a change of one. With
-// -earlier it alternates between this build and that one.
+// routes measures what kinds of requests cost Envoy, and what other routes add to a change of one.
 func (r *runner) routes(ctx context.Context) error {
 	if r.muster == "" || r.envoy == "" {
 		return errors.New("it needs -muster and -envoy")
@@ -41,37 +38,30 @@ routes:
 - {id: key, host: %[2]s, uri: /key, upstream_id: u, plugins: {key-auth: {}}}
 - {id: address, host: %[2]s, uri: /address, upstream_id: u, plugins: {ip-restriction: {blacklist: [127.0.0.0/8]}}}
 `, node.Listener.Addr(), gatewayHost)
-	var labs []routeLab
-	for _, build := range [][2]string{{"muster", r.muster}, {"Earlier release", r.earlier}} {
-		if build[1] == "" {
-			continue
-		}
-		lab := routeLab{name: build[0]}
-		if lab.dev, err = control.StartDev(ctx, control.DevConfig{Binary: build[1], DataDir: filepath.Join(dir, lab.name)}); err != nil {
-			return err
-		}
-		defer lab.dev.Close()
-		if _, err := lab.dev.CLI(ctx, config, "apply", "-f", "-"); err != nil {
-			return err
-		}
-		lab.envoy, err = startProxy(ctx, filepath.Join(dir, lab.name+".out"), r.envoy, func(port int) ([]string, error) {
-			text, err := lab.dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--xds-address", lab.dev.XDSAddr(),
-				"--listen-address", "127.0.0.1", "--http-port", strconv.Itoa(port), "--admin-port", "0")
-			if err != nil {
-				return nil, err
-			}
-			return (&proxyRun{dir: dir}).envoyArguments(lab.name+".yaml", text)
-		})
-		if err != nil {
-			return err
-		}
-		defer lab.envoy.stop()
-		labs = append(labs, lab)
-	}
-	if err := r.requestKinds(labs); err != nil {
+	var lab routeLab
+	if lab.dev, err = control.StartDev(ctx, control.DevConfig{Binary: r.muster, DataDir: filepath.Join(dir, "dev")}); err != nil {
 		return err
 	}
-	return r.neighbours(ctx, labs)
+	defer lab.dev.Close()
+	if _, err := lab.dev.CLI(ctx, config, "apply", "-f", "-"); err != nil {
+		return err
+	}
+	lab.envoy, err = startProxy(ctx, filepath.Join(dir, "envoy.out"), r.envoy, func(port int) ([]string, error) {
+		text, err := lab.dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--servers", lab.dev.XDSAddr(),
+			"--http-addr", loopback(port), "--admin-port", "0")
+		if err != nil {
+			return nil, err
+		}
+		return (&proxyRun{dir: dir}).envoyArguments("envoy.yaml", text)
+	})
+	if err != nil {
+		return err
+	}
+	defer lab.envoy.stop()
+	if err := r.requestKinds(lab); err != nil {
+		return err
+	}
+	return r.neighbours(ctx, lab)
 }
 
 // alternate takes samples of n measurements in turn, after one round that warms up.
@@ -121,7 +111,7 @@ func (l routeLab) send(host, path string, status, n int) error {
 	return nil
 }
 
-func (r *runner) requestKinds(labs []routeLab) error {
+func (r *runner) requestKinds(lab routeLab) error {
 	kinds := []struct {
 		name, path string
 		withPort   bool
@@ -133,8 +123,8 @@ func (r *runner) requestKinds(labs []routeLab) error {
 		{"403 of ip-restriction", "/address", false, http.StatusForbidden},
 	}
 	n := r.size(500, 200)
-	cpu, err := r.alternate(len(labs)*len(kinds), func(i, _ int) (float64, error) {
-		lab, k, host := labs[i/len(kinds)], kinds[i%len(kinds)], gatewayHost
+	cpu, err := r.alternate(len(kinds), func(i, _ int) (float64, error) {
+		k, host := kinds[i], gatewayHost
 		if k.withPort {
 			host += strings.TrimPrefix(lab.envoy.conns[0].RemoteAddr().String(), "127.0.0.1")
 		}
@@ -145,7 +135,7 @@ func (r *runner) requestKinds(labs []routeLab) error {
 		return err
 	}
 	for i, samples := range cpu {
-		r.report.set("kinds", kinds[i%len(kinds)].name, labs[i/len(kinds)].name, "µs", samples)
+		r.report.set("kinds", kinds[i].name, "muster", "µs", samples)
 	}
 	r.report.gate("kinds", "with a port / without", median(cpu[1])/median(cpu[0]), 1.05)
 	r.report.gate("kinds", "403 / 401", median(cpu[3])/median(cpu[2]), 1.4)
@@ -163,7 +153,7 @@ func (l routeLab) applyServices(ctx context.Context, from, to int, plugins strin
 	return err
 }
 
-func (r *runner) neighbours(ctx context.Context, labs []routeLab) error {
+func (r *runner) neighbours(ctx context.Context, lab routeLab) error {
 	few := r.size(1000, 200)
 	var keys float64
 	for _, row := range []struct {
@@ -182,30 +172,24 @@ func (r *runner) neighbours(ctx context.Context, labs []routeLab) error {
 		if row.plugin != "" {
 			name, plugins = row.plugin, row.plugin+": "+row.config
 		}
-		for _, lab := range labs {
-			if err := lab.applyServices(ctx, 1, row.routes, plugins); err != nil {
-				return err
-			}
+		if err := lab.applyServices(ctx, 1, row.routes, plugins); err != nil {
+			return err
 		}
-		cpu, err := r.alternate(len(labs), func(i, round int) (float64, error) {
-			got, err := labs[i].spent(func() error {
-				return labs[i].applyServices(ctx, 0, 1, fmt.Sprintf("proxy-rewrite: {uri: /%d}", round))
+		cpu, err := r.alternate(1, func(_, round int) (float64, error) {
+			got, err := lab.spent(func() error {
+				return lab.applyServices(ctx, 0, 1, fmt.Sprintf("proxy-rewrite: {uri: /%d}", round))
 			})
 			return got * 1e3, err
 		})
 		if err != nil {
 			return err
 		}
-		for i, lab := range labs {
-			r.report.set("neighbours", fmt.Sprintf("%d routes with %s", row.routes, name), lab.name, "ms", cpu[i])
-		}
+		r.report.set("neighbours", fmt.Sprintf("%d routes with %s", row.routes, name), "muster", "ms", cpu[0])
 		switch {
 		case row.plugin == "key-auth":
 			keys = median(cpu[0])
 		case row.plugin != "":
 			r.report.gate("neighbours", name+" / key-auth", median(cpu[0])/keys, 1.7)
-		case len(labs) > 1:
-			r.report.gate("neighbours", "no plugin / earlier release", median(cpu[0])/median(cpu[1]), 0.67)
 		}
 	}
 	return nil

@@ -17,7 +17,6 @@ type runner struct {
 	samples int
 	envoy   string // a binary, for B16
 	muster  string // a binary, for B17
-	earlier string // that of an earlier release, for routes
 	nginx   string // binaries, for proxies
 	caddy   string
 	report  *report
@@ -455,7 +454,6 @@ func (r *runner) slowReader(ctx context.Context) error {
 	extra := float64((after.RSS-before.RSS)-(control.RSS-baseline.RSS)) / float64(max(1, stalled)) / 1024
 	r.report.row("B14", fmt.Sprintf("p99 staleness of the others, %d of %d streams stalled", stalled, streams), "ms",
 		[]float64{bad.P99 * 1e3}, []float64{good.P99 * 1e3}, nil)
-	r.report.row("B14", "Added RSS per stalled stream", "KB", []float64{extra}, nil, nil)
 	if r.smoke { // the p99 of so few pushes is the slowest one
 		r.report.gate("B14", "median staleness with / without stalled streams", bad.P50/good.P50, 1.1)
 	} else {
