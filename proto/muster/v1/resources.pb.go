@@ -1250,12 +1250,12 @@ type Listener struct {
 	// Example: {team: platform}
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The IP address to listen on. A data plane's own listen address
-	// (`muster bootstrap envoy --listen-address`) applies to listeners without one.
+	// (the host of its `--http-addr`) applies to listeners without one.
 	//
 	// Default: all addresses
 	// Example: 10.0.0.1
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
-	// The port. Required, and unique per address. A data plane's `--http-port` and `--https-port`
+	// The port. Required, and unique per address. A data plane's `--http-addr` and `--https-addr`
 	// take precedence over the ports of `http` and `https`.
 	//
 	// Values: 1 to 65535

@@ -25,7 +25,7 @@ import (
 )
 
 // ServersHelp describes --servers of all but a server.
-const ServersHelp = "xDS addresses of servers or relays, separated by commas; the default port is " + cmdline.XDSPort
+const ServersHelp = "host:port of the xDS ports of servers or relays, separated by commas"
 
 // planeFlags are the flags that agent and gateway share.
 type planeFlags struct {
@@ -75,7 +75,7 @@ func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, s
 	if err != nil {
 		return p, err
 	}
-	servers = cmdline.WithPort(servers, cmdline.XDSPort)
+	warnOfMissingPorts(p.log, servers)
 	p.group, p.servers = t.Group, servers
 	if p.nodeID, err = NodeID(f.nodeID, kind, 0); err != nil {
 		return p, err
@@ -113,6 +113,15 @@ func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, s
 	}
 	p.keeper.RequireGroup(p.group)
 	return p, nil
+}
+
+// warnOfMissingPorts logs addresses without a port. They must keep gRPC's default, on which a load balancer may listen.
+func warnOfMissingPorts(log *slog.Logger, servers []string) {
+	for i, completed := range cmdline.WithPort(servers, cmdline.XDSPort) {
+		if completed != servers[i] {
+			log.Warn("an address in servers has no port, so 443 is used", "address", servers[i], "usual", completed)
+		}
+	}
 }
 
 func (f *planeFlags) joining(dir string) joining {

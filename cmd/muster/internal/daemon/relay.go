@@ -88,7 +88,7 @@ over the environment, and the environment over the file.`,
 
 func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg relay.Config, keeper *join.Keeper, err error) {
 	cfg = relay.Config{
-		ID: v["relay_id"], Upstream: cmdline.WithPort(v.list("servers"), cmdline.XDSPort), NoCompression: !v.bool("compression"),
+		ID: v["relay_id"], Upstream: v.list("servers"), NoCompression: !v.bool("compression"),
 		Groups: v.list("groups"), Addr: v["xds_addr"], OpsAddr: v["ops_addr"], Profiles: v.bool("ops_profiles"), TrustDomain: v["trust_domain"],
 		TLS:      auth.TLSFiles{CertFile: v.file(a.Env, "xds_tls_cert_file"), KeyFile: v.file(a.Env, "xds_tls_key_file"), ClientCAFile: v.file(a.Env, "xds_tls_client_ca_file")},
 		Insecure: v.bool("insecure"), DataDir: v.file(a.Env, "data_dir"), GRPCClients: v.bool("grpc_clients"),
@@ -109,6 +109,7 @@ func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg rela
 	if cfg.Logger, err = a.NewLogger(v["log_level"], v["log_format"]); err != nil {
 		return cfg, nil, err
 	}
+	warnOfMissingPorts(cfg.Logger, cfg.Upstream)
 	if cfg.Labels, err = cmdline.ParseSelector(v.list("selector")); err != nil {
 		return cfg, nil, err
 	}

@@ -80,6 +80,9 @@ func (r role) complete(given settings, hostname string, addressTowards func(stri
 		}
 	}
 	if r.name != "server" {
+		if servers := s.text("servers"); servers != "" {
+			s["servers"] = strings.Join(cmdline.WithPort(strings.Split(servers, ","), cmdline.XDSPort), ",")
+		}
 		return s, nil
 	}
 	host, port, err := net.SplitHostPort(s.text("raft_addr"))

@@ -108,7 +108,7 @@ function StartCommands({ note, connection }: { note: string; connection: Argumen
       <h3>Embedded gateway</h3>
       <Command
         label="Command for the embedded gateway"
-        text={command("gateway", ...connection, ["--cache-dir", "muster-gateway"])}
+        text={command("gateway", ...connection, ["--data-dir", "muster-gateway"])}
       />
     </div>
   );
