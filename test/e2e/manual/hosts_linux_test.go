@@ -51,7 +51,7 @@ func (l *lab) must(host, text string) string {
 
 func (l *lab) fail(host, text, out string, err error) {
 	l.Helper()
-	journal, _ := l.try(host, "journalctl --lines 30 --unit 'muster*'")
+	journal, _ := l.try(host, "journalctl --lines 15 --unit 'muster*'")
 	l.Fatalf("on %s: %s: %v\n%s\n%s", host, text, err, out, journal)
 }
 
@@ -66,7 +66,7 @@ func (l *lab) refused(host, text, message string) {
 // until repeats a command until it succeeds, and prints the lines of want if there are any.
 func (l *lab) until(host, text string, want ...string) {
 	l.Helper()
-	for deadline := time.Now().Add(90 * time.Second); ; time.Sleep(500 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(500 * time.Millisecond) {
 		out, err := l.try(host, text)
 		if err == nil && (command{output: want}).shows(out) {
 			return

@@ -114,7 +114,7 @@ func (r role) start(ctx context.Context, a *cmdline.App, s settings, bootstrap b
 		if errors.Is(err, errExited) && !r.hasData() {
 			err = errors.Join(err, systemctl(ctx, "disable", "--now", r.unit)) // it would restart for ever
 		}
-		log, _ := exec.CommandContext(ctx, "journalctl", "--output=cat", "--lines="+logLines, "--since=@"+strconv.FormatInt(since.Unix(), 10), "_SYSTEMD_UNIT="+r.unit+".service").Output()
+		log, _ := exec.CommandContext(ctx, "journalctl", "--output=cat", "--lines="+logLines, "--since="+since.UTC().Format("2006-01-02 15:04:05.000000 UTC"), "_SYSTEMD_UNIT="+r.unit+".service").Output()
 		return &cmdline.Failure{Err: fmt.Errorf("the %s %w\n%s", r.name, err, bytes.TrimSpace(log)), Code: cmdline.ExitUnavailable, Try: "journalctl -u " + r.unit + "; docs/start/production.md has the ports to open"}
 	}
 	return nil
