@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. What each means, and what to do, is in
-# docs/on-call/troubleshooting.md, "Alerts". Give each cluster a scrape job of its own.
+# docs/on-call/alerts.md. Give each cluster a scrape job of its own.
 groups:
   - name: muster servers
     rules:

@@ -10,7 +10,7 @@ import (
 )
 
 func TestMetrics_AreDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../docs/operate/relays.md")
+	doc, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,11 +27,11 @@ func TestMetrics_AreDocumented(t *testing.T) {
 		if m := name.FindStringSubmatch(d.String()); m != nil {
 			there++
 			if !strings.Contains(string(doc), "| `"+m[1]+"` |") {
-				t.Errorf("docs/operate/relays.md lacks %s", m[1])
+				t.Errorf("docs/reference/metrics.md lacks %s", m[1])
 			}
 		}
 	}
 	if n := strings.Count(string(doc), "| `muster_relay_"); n != there {
-		t.Errorf("docs/operate/relays.md tells of %d metrics, a relay has %d", n, there)
+		t.Errorf("docs/reference/metrics.md tells of %d metrics, a relay has %d", n, there)
 	}
 }

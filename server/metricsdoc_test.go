@@ -15,6 +15,8 @@ import (
 var (
 	descName = regexp.MustCompile(`fqName: "(muster_[a-z0-9_]+)", help: "((?:[^"\\]|\\.)*)"`)
 	docName  = regexp.MustCompile("(?m)^\\| `(muster_[a-z0-9_]+)`")
+
+	notOfServers = regexp.MustCompile(`^muster_(relay|agent)_`) // package relay checks its own
 )
 
 func TestMetrics_MatchDocumentation(t *testing.T) {
@@ -42,7 +44,9 @@ func TestMetrics_MatchDocumentation(t *testing.T) {
 	}
 	documented := map[string]bool{}
 	for _, m := range docName.FindAllSubmatch(doc, -1) {
-		documented[string(m[1])] = true
+		if !notOfServers.Match(m[1]) {
+			documented[string(m[1])] = true
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(there)) {
 		if !documented[name] {

@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
@@ -19,7 +18,7 @@ func TestEveryAlertIsOfDocumentedMetricsAndExplained(t *testing.T) {
 		}
 		return text
 	}
-	metrics := slices.Concat(read("../../docs/reference/metrics.md"), read("../../docs/operate/relays.md"), read("../../docs/operate/data-planes.md"))
+	metrics := read("../../docs/reference/metrics.md")
 	var rules struct {
 		Groups []struct {
 			Rules []struct{ Alert, Expr string }
@@ -29,7 +28,7 @@ func TestEveryAlertIsOfDocumentedMetricsAndExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	explained := map[string]bool{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `(Muster[A-Za-z]+)` \\|").FindAllSubmatch(read("../../docs/on-call/troubleshooting.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `(Muster[A-Za-z]+)` \\|").FindAllSubmatch(read("../../docs/on-call/alerts.md"), -1) {
 		explained[string(m[1])] = true
 	}
 	for _, g := range rules.Groups {
@@ -40,7 +39,7 @@ func TestEveryAlertIsOfDocumentedMetricsAndExplained(t *testing.T) {
 				}
 			}
 			if !explained[r.Alert] {
-				t.Errorf("docs/on-call/troubleshooting.md does not say what %s means", r.Alert)
+				t.Errorf("docs/on-call/alerts.md does not say what %s means", r.Alert)
 			}
 			delete(explained, r.Alert)
 		}

@@ -46,9 +46,9 @@ func dashboardQueries(t *testing.T) (queries []string) {
 	return queries
 }
 
-// The tests of the server and the relay check that these pages list exactly what is exported.
+// The tests of the server and the relay check that this page lists exactly what is exported.
 func TestDashboards_UseDocumentedMetrics(t *testing.T) {
-	documented := readText(t, "../../docs/reference/metrics.md") + readText(t, "../../docs/operate/relays.md")
+	documented := readText(t, "../../docs/reference/metrics.md")
 	for _, query := range dashboardQueries(t) {
 		for _, metric := range regexp.MustCompile(`muster_\w+`).FindAllString(query, -1) {
 			if !strings.Contains(documented, "\n| `"+strings.TrimSuffix(metric, "_bucket")+"` |") {

@@ -403,7 +403,7 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 	}
 }
 
-// The runbook of docs/on-call/troubleshooting.md, "Recovering from quorum loss".
+// The runbook of docs/on-call/recovery.md, "Recovering from quorum loss".
 func TestCluster_RecoveryFromPeersFile(t *testing.T) {
 	t.Parallel()
 	c := &testCluster{t: t, dir: t.TempDir(), vars: map[string]string{}, members: map[string]member{}}

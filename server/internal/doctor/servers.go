@@ -40,7 +40,7 @@ func (f *Facts) checkQuorum(out *findings) string {
 	case voters == 0:
 		out.add(failure, "", "Check its join setting; muster cluster peers shows its attempts.", "the responding server is not in a cluster")
 	case leader == "" || spare < 0:
-		out.add(failure, "", "Start the missing servers. If they are lost, see \"Recovering from quorum loss\" in docs/on-call/troubleshooting.md.",
+		out.add(failure, "", "Start the missing servers. If they are lost, see \"Recovering from quorum loss\" in docs/on-call/recovery.md.",
 			"no quorum or no leader, so writes fail: %s", state)
 	case up < voters && spare == 0:
 		out.add(warning, "", "Start or replace the missing servers before you restart another one.", "one more failure stops writes: %s", state)
@@ -60,7 +60,7 @@ func (f *Facts) checkServers(out *findings) string {
 			}
 			out.add(failure, "", action, "server %s is unreachable at %s", id, s.GetAddress())
 		case !s.GetReady():
-			out.add(failure, "", "Read its log; docs/on-call/troubleshooting.md explains servers that are behind or differ.",
+			out.add(failure, "", "Read its log; docs/on-call/recovery.md explains servers that are behind or differ.",
 				"server %s is not ready: %s", id, cmp.Or(s.GetNotReadyReason(), "it is catching up"))
 		case s.Report == nil:
 			out.add(warning, "", "Upgrade it if it is older than the others; otherwise read its log.",

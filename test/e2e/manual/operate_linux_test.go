@@ -3,29 +3,69 @@ package manual
 import "filippo.io/age"
 
 func operatePages() []page {
+	const needsKubernetes = "needs a Kubernetes cluster; see ingress/test"
 	return []page{
-		{"docs/operate/access.md", withServer, []rule{
+		{"docs/operate/access.md", withShop, []rule{
 			{match: "## Single sign-on", skip: "needs an identity provider and a browser; see TestLogin in cmd/muster/cli"},
 			{match: "muster audit --result refused --follow", terminal: "sign-in"},
 		}},
-		{"docs/operate/backup.md", withBackupKey, []rule{
+		{"docs/operate/backup.md", withOldCluster, []rule{
 			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
-			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
+			{match: "muster dp status", until: "muster dp status -g shop | grep 'gw-1 .*SYNCED'"},
+			{match: "muster ca retire", until: "muster get -g shop && muster dp status -g shop | grep 'gw-1 .*SYNCED'"},
 		}},
 		{"docs/operate/ca.md", withBuiltInCA, nil},
+		{"docs/operate/certificates.md", withShop, nil},
+		{"docs/operate/data-planes.md", withShop, []rule{
+			{match: "muster agent", envoy: true, terminal: "started", until: "curl -f http://127.0.0.1:9902/readyz"},
+			{match: "curl", envoy: true},
+			{match: "muster gateway", terminal: "gateway", until: "muster dp status -g shop | grep 'gateway-.*SYNCED'"},
+		}},
+		{"docs/operate/helm.md", nil, []rule{
+			{match: "## Recovery", skip: needsKubernetes},
+			{match: "docker build", skip: "needs Docker and a registry"},
+			{match: "helm", skip: needsKubernetes},
+			{match: "kubectl", skip: needsKubernetes},
+			{match: "curl", skip: needsKubernetes},
+		}},
+		{"docs/operate/kubernetes.md", withServer, []rule{
+			{match: "kubectl", skip: needsKubernetes},
+			{match: "muster ingress", skip: needsKubernetes},
+		}},
+		{"docs/operate/relays.md", withShop, []rule{
+			{match: "muster relay", terminal: "relay started"},
+			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
+		}},
 		{"docs/reference/compatibility.md", withOldGroup, []rule{
 			{match: "systemctl", skip: "needs systemd"},
 		}},
+		{"docs/on-call/recovery.md", withShop, nil},
 		{"docs/on-call/troubleshooting.md", withServer, nil},
 	}
 }
 
+// defineFirstServer defines a shell function that starts a server in a new directory, and saves its
+// first key and its CA in a context, as muster setup --bootstrap does. Further arguments are flags.
+const defineFirstServer = `first_server() {
+	local dir=$1; shift
+	command muster server --server-id a --data-dir "$dir" --bootstrap "$@" > "$dir.log" 2>&1 &
+	server=$!
+	until grep -oE -m 1 'mst-[A-Za-z0-9_-]{32}' "$dir.log" > "$dir.key" && [ -s "$dir/tls/ca.pem" ]; do sleep 0.1; done
+	cp "$dir/tls/ca.pem" .
+	muster context set default --addr https://127.0.0.1:7443 --ca-file ca.pem --api-key-file "$dir.key"
+	until muster ca status; do sleep 0.1; done
+}`
+
 // withBuiltInCA starts a server that creates a CA.
 func withBuiltInCA(s *shell) {
-	s.must("export MUSTER_API_KEY=$(muster api-key create first --role admin --all-groups --api-keys-file api-keys.json)")
-	s.must("export MUSTER_ADDR=https://127.0.0.1:7443 MUSTER_CA_FILE=ca.pem")
-	s.must("muster server --server-id a --data-dir a --api-keys-file api-keys.json --bootstrap 2> a.log &")
-	s.until("cp a/tls/ca.pem . && muster ca status")
+	s.must(defineFirstServer)
+	s.must("first_server a && export MUSTER_CA_FILE=ca.pem")
+}
+
+// withShop starts a server with a CA, a group shop and one denied call in its audit log.
+func withShop(s *shell) {
+	s.must(defineFirstServer)
+	s.must("first_server a && muster group create shop && muster apply -g shop -f examples/shop.yaml && ! MUSTER_API_KEY=wrong muster get")
 }
 
 func withOldGroup(s *shell) {
@@ -33,11 +73,21 @@ func withOldGroup(s *shell) {
 	s.must("muster group update shop --level 2")
 }
 
-func withBackupKey(s *shell) {
-	withServer(s)
+// withOldCluster starts a server and a gateway, and creates a backup key. muster setup needs the package
+// and systemd, so a function stands in for it: it kills the server and starts an empty one at its address.
+func withOldCluster(s *shell) {
+	withShop(s)
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.must("(umask 077; echo " + key.String() + " > backup.key; echo " + key.Recipient().String() + " > backup.pub)")
+	s.must(`muster gateway --node-id gw-1 --data-dir gw-1 --join-token "$(muster join-token create --for data-plane -g shop)" > gw-1.log 2>&1 &`)
+	s.until("muster dp status -g shop | grep 'gw-1 .*SYNCED'")
+	s.must(`muster() {
+	if [ "$1 $2" != "setup --bootstrap" ]; then command muster "$@"; return; fi
+	kill -KILL $server; wait $server
+	shift 2
+	first_server new "${@/#\/var\/lib\/muster/new}"
+}`)
 }
