@@ -12,6 +12,7 @@ func operatePages() []page {
 		{"docs/operate/backup.md", withOldCluster, []rule{
 			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
 			{match: "muster dp status", until: "muster dp status -g shop | grep 'gw-1 .*SYNCED'"},
+			{match: "muster ca status", until: `muster join-token revoke "$(grep -oP '"id": *"\K[^"]+' token.json)"`},
 			{match: "muster ca retire", until: "muster get -g shop && muster dp status -g shop | grep 'gw-1 .*SYNCED'"},
 		}},
 		{"docs/operate/ca.md", withBuiltInCA, nil},
@@ -45,15 +46,15 @@ func operatePages() []page {
 }
 
 // defineFirstServer defines a shell function that starts a server in a new directory, and saves its
-// first key and its CA in a context, as muster setup --bootstrap does. Further arguments are flags.
+// first key and its CA in a context, as muster setup server does. Further arguments are flags.
 const defineFirstServer = `first_server() {
 	local dir=$1; shift
 	command muster server --server-id a --data-dir "$dir" --bootstrap "$@" > "$dir.log" 2>&1 &
 	server=$!
 	until grep -oE -m 1 'mst-[A-Za-z0-9_-]{32}' "$dir.log" > "$dir.key" && [ -s "$dir/tls/ca.pem" ]; do sleep 0.1; done
-	cp "$dir/tls/ca.pem" .
-	muster context set default --addr https://127.0.0.1:7443 --ca-file ca.pem --api-key-file "$dir.key"
+	muster context set local --addr https://127.0.0.1:7443 --ca-file "$dir/tls/ca.pem" --api-key-file "$dir.key"
 	until muster ca status; do sleep 0.1; done
+	cp "$dir/tls/ca.pem" .
 }`
 
 // withBuiltInCA starts a server that creates a CA.
@@ -74,7 +75,7 @@ func withOldGroup(s *shell) {
 }
 
 // withOldCluster starts a server and a gateway, and creates a backup key. muster setup needs the package
-// and systemd, so a function stands in for it: it kills the server and starts an empty one at its address.
+// and systemd, so a function stands in for it: it replaces the server with an empty one, and creates a token.
 func withOldCluster(s *shell) {
 	withShop(s)
 	key, err := age.GenerateX25519Identity()
@@ -85,9 +86,10 @@ func withOldCluster(s *shell) {
 	s.must(`muster gateway --node-id gw-1 --data-dir gw-1 --join-token "$(muster join-token create --for data-plane -g shop)" > gw-1.log 2>&1 &`)
 	s.until("muster dp status -g shop | grep 'gw-1 .*SYNCED'")
 	s.must(`muster() {
-	if [ "$1 $2" != "setup --bootstrap" ]; then command muster "$@"; return; fi
+	if [ "$1 $2 $3" != "setup server --bootstrap" ]; then command muster "$@"; return; fi
 	kill -KILL $server; wait $server
-	shift 2
+	shift 3
 	first_server new "${@/#\/var\/lib\/muster/new}"
+	muster join-token create --for server -o json > token.json
 }`)
 }
