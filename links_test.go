@@ -21,17 +21,17 @@ var (
 )
 
 // TestLinksResolve checks the relative links and anchors in Markdown files, and the pages of docs/
-// that code, alert rules, scripts and the chart refer to.
+// that code, the console, alert rules, scripts and the chart refer to.
 func TestLinksResolve(t *testing.T) {
 	err := filepath.WalkDir(".", func(file string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && slices.Contains([]string{".git", ".tmp", "dist", "node_modules", "testdata"}, d.Name()) {
+		if d.IsDir() && slices.Contains([]string{".git", ".tmp", "bin", "dist", "node_modules", "testdata"}, d.Name()) {
 			return fs.SkipDir
 		}
 		ext := filepath.Ext(file)
-		if d.IsDir() || !slices.Contains([]string{".md", ".go", ".proto", ".yaml", ".yml", ".sh", ".service", ".tpl", ".txt"}, ext) {
+		if !d.Type().IsRegular() || !slices.Contains([]string{"", ".md", ".go", ".proto", ".yaml", ".yml", ".json", ".sh", ".service", ".tpl", ".txt", ".ts", ".tsx"}, ext) {
 			return nil
 		}
 		text, err := os.ReadFile(file)

@@ -145,7 +145,7 @@ func (s *Store) record(v verdict, st *state.State) {
 	}
 	switch {
 	case v.outvoted:
-		err := fmt.Errorf("%w: at log index %d, its state (epoch %d) differs from that of the servers %q, so it does not serve until the leader has replaced it; see A server's state differs in docs/on-call/recovery.md",
+		err := fmt.Errorf("%w: at log index %d, its state (epoch %d) differs from that of the servers %q, so it does not serve until the leader has replaced it; see docs/on-call/recovery.md#a-servers-state-differs",
 			ErrNotReady, st.Index(), st.Epoch(), v.differing)
 		if s.diverged.Swap(&err) == nil {
 			s.logger.Error("this server's state differs from the cluster's; it stops serving until the leader has replaced it",

@@ -143,7 +143,7 @@ func (o *ownCertificate) obtain() (err error) {
 // cluster, and cannot trust them with a CA of its own.
 var errSeparateCAs = errors.New("with both bootstrap and servers, each server would create its own CA and refuse the others: " +
 	"start the first with bootstrap and without servers, then the others with servers and a join_token from muster join-token create --for server; " +
-	"or give all of them the same authority_cert_file and authority_key_file (docs/operate/servers.md)")
+	"or give all of them the same authority_cert_file and authority_key_file (docs/operate/servers.md#the-same-settings-on-every-server)")
 
 // isOtherServer reports whether a raft address may be another server's.
 func (o *ownCertificate) isOtherServer(addr string) bool {

@@ -318,7 +318,7 @@ func (p *plane) message(g *group, now time.Time, opts ListOptions) *musterv1.Dat
 	}
 	m.Warnings = p.warn(g)
 	if has := p.newest(); !g.versionExists(has) && !slices.ContainsFunc(m.Warnings, isAheadWarning) {
-		m.Warnings = append(m.Warnings[:len(m.Warnings):len(m.Warnings)], fmt.Sprintf("%s: it has version %s, the newest here is %s, and it rejects older versions; see Data planes that are ahead in docs/on-call/recovery.md",
+		m.Warnings = append(m.Warnings[:len(m.Warnings):len(m.Warnings)], fmt.Sprintf("%s: it has version %s, the newest here is %s, and it rejects older versions; see docs/on-call/recovery.md#data-planes-that-are-ahead",
 			aheadOfCluster, has, g.current))
 	}
 	if p.live() {

@@ -112,7 +112,7 @@ func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUp
 	}
 	t.Text("\nData planes: %d reporting, %d unknown, %d offline", resp.GetReporting(), resp.GetUnknown(), resp.GetOffline())
 	if resp.GetUnknown() > 0 {
-		t.Text("Unknown: %s (see Upstream nodes that are down in docs/on-call/troubleshooting.md)", someOf(resp.GetUnknownIds(), resp.GetUnknown()))
+		t.Text("Unknown: %s (see docs/on-call/troubleshooting.md#upstream-nodes-that-are-down)", someOf(resp.GetUnknownIds(), resp.GetUnknown()))
 	}
 	t.Text("Upstreams: %d with health checks, %d without (their nodes may be down unnoticed)", resp.GetCheckedUpstreams(), resp.GetUncheckedUpstreams())
 }

@@ -168,7 +168,7 @@ type Group struct {
 	// configuration for many keys. Only at level 4.
 	KeyShards *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
 	// Set by the server: when the group's creation was requested. Present only if `created_at` had to be later
-	// because the servers' [clocks](../operate/certificates.md#clocks) differed.
+	// because the servers' [clocks](../../join/DESIGN.md#clocks) differed.
 	RequestedAt   *timestamppb.Timestamp `protobuf:"bytes,43,opt,name=requested_at,json=requestedAt,proto3" json:"requested_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -23,7 +23,7 @@ func fileLogger() Plugin {
 	return Plugin{
 		Name: FileLogger,
 		Text: "Writes a JSON line for each request to a file, in addition to the [access log](../traffic/observability.md).\n\n" +
-			"The file is in the data plane's log directory: see [logs.md](../traffic/observability.md#files). Data planes without one write to\n" +
+			"The file is in the data plane's log directory: see [the manual](../traffic/observability.md#log-files). Data planes without one write to\n" +
 			"stdout.\n\n" +
 			"Adding the first use of a path with a `log_format`, or removing the last, drains the connections of all data\n" +
 			"planes. Adding more routes with the same path and format does not.",

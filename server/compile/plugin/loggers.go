@@ -46,7 +46,7 @@ const loggerFields = entryFields + `,
 // storeLogger completes a plugin of which name, texts and own checks are given. schema has its own fields.
 func storeLogger(p Plugin, schema string) Plugin {
 	p.Phase = Outermost
-	p.Text += "\n\n[logs.md](../traffic/observability.md#log-stores) describes entries, batches and losses. Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one requests pass unlogged."
+	p.Text += "\n\n[The manual](../traffic/observability.md#log-stores) describes entries, batches and losses. Envoy needs [an agent](../operate/agent-plugins.md) for this plugin; without one requests pass unlogged."
 	p.Schemas = onRequests(schema).on(`{"type": "object", "properties": {`+entryFields+`,
 		"max_pending_entries": {"type": "integer", "minimum": 1, "maximum": 10000000, "default": 8192, "description": "Maximum number of entries that a logger buffers for its store. Further entries are dropped."}
 	}}`, resource.WhereMetadata)

@@ -69,7 +69,7 @@ func udpLogger() Plugin {
 		Text: `Sends a log entry for each request over UDP, in batches.
 
 Each datagram is a JSON array. A batch is sent before it exceeds the size of a datagram, and a longer entry is
-[truncated](../traffic/observability.md#batching-and-delivery).`,
+[truncated](logs.md#batching-and-delivery).`,
 		Example: `
 global_rules:
   udp-logger: {host: logstash.internal, port: 5044, batch_max_size: 1}`,

@@ -28,7 +28,7 @@ func openTelemetry() Plugin {
 	return Plugin{
 		Name: OpenTelemetry,
 		Text: "Sends a span for all or a sample of requests to an OpenTelemetry collector.\n\n" +
-			"`plugin_metadata` configures the collector: without it nothing is traced. [logs.md](../traffic/observability.md#traces) describes\n" +
+			"`plugin_metadata` configures the collector: without it nothing is traced. [The manual](../traffic/observability.md#traces) describes\n" +
 			"the spans.\n\n" +
 			"Adding the first use in a group or removing the last drains the connections of all data planes, and so does\n" +
 			"changing the metadata or the plugin in a global rule. Adding more routes does not.",

@@ -12,7 +12,7 @@ func prometheus() Plugin {
 		Name: "prometheus",
 		Text: `Exports Prometheus metrics for requests, bytes and latency by route, service, consumer and node.
 
-[logs.md](../traffic/observability.md#metrics) lists the metrics and where to scrape them.`,
+[The manual](../traffic/observability.md#metrics) lists the metrics and where to scrape them.`,
 		Example: `
 global_rules:
   prometheus: {}`,

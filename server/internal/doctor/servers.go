@@ -40,7 +40,7 @@ func (f *Facts) checkQuorum(out *findings) string {
 	case voters == 0:
 		out.add(failure, "", "Check its setting servers; muster cluster peers shows its attempts.", "the responding server is not in a cluster")
 	case leader == "" || spare < 0:
-		out.add(failure, "", "Start the missing servers. If they are lost, see \"Recovering from quorum loss\" in docs/on-call/recovery.md.",
+		out.add(failure, "", "Start the missing servers. If they are lost, see docs/on-call/recovery.md#recovering-from-quorum-loss.",
 			"no quorum or no leader, so writes fail: %s", state)
 	case up < voters && spare == 0:
 		out.add(warning, "", "Start or replace the missing servers before you restart another one.", "one more failure stops writes: %s", state)

@@ -83,7 +83,7 @@ func (s *Session) Request(now time.Time, r *Request) error {
 // Tick tells the session the time; see Deadline.
 func (s *Session) Tick(now time.Time) error {
 	if s.catchUp.waiting() && !now.Before(s.catchUp.deadline) {
-		return status.Errorf(codes.Unavailable, "this server is at version %s and the data plane has %s: it must not go back; if the control plane was rebuilt, raise its epoch (see Data planes that are ahead in docs/on-call/recovery.md)",
+		return status.Errorf(codes.Unavailable, "this server is at version %s and the data plane has %s: it must not go back; if the control plane was rebuilt, raise its epoch (see docs/on-call/recovery.md#data-planes-that-are-ahead)",
 			s.newest.Version(), s.catchUp.to)
 	}
 	for _, t := range s.types {

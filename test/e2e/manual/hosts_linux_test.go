@@ -180,6 +180,33 @@ func TestHosts_Production(t *testing.T) {
 	l.must("a", "systemctl stop muster")
 	l.followOnHosts("docs/operate/servers.md")
 	l.publish("d", "second")
+
+	t.Log("all servers are lost, and a scheduled backup is restored on a new one")
+	l.must("d", "echo 'backup_interval: 10s' >>/etc/muster/server.yaml && systemctl restart muster && touch published")
+	l.until("d", `cp "$(find /var/lib/muster/backups -name '*.snap' -newer published | head -1)" muster.snap`)
+	for _, host := range []string{"b", "c", "d"} {
+		l.must(host, "systemctl stop muster && rm -r /var/lib/muster")
+	}
+	l.until("workstation", "curl -fsS -m 5 http://gw-1/probe", "second")
+	l.copy("workstation", "backup.key", "d", "backup.key")
+	l.must("d", "chmod 0600 backup.key && age-keygen -y backup.key >backup.pub")
+	for _, c := range (page{file: "docs/operate/backup.md"}).commands(t) {
+		if c.section != "## Restoring on new servers" {
+			continue
+		}
+		if strings.HasPrefix(c.text, "muster ca retire") {
+			l.until("d", c.text)
+		} else if _, join, ok := strings.Cut(l.must("d", c.text), "other servers:\n"); ok {
+			l.printed["join"] = join
+		}
+		if strings.HasPrefix(c.text, "muster dp status") {
+			l.until("d", c.text+" | grep 'gw-1 .*SYNCED'")
+			l.must("b", l.printed["join"])
+			l.must("c", l.printed["join"])
+			l.until("d", "muster doctor | grep '3 of 3 voters'")
+		}
+	}
+	l.publish("b", "third")
 }
 
 func TestHosts_AFailedSetupSaysWhyAndCanBeRepeated(t *testing.T) {

@@ -273,7 +273,7 @@ func keepFirstKey(a *cmdline.App, keysFile, secretFile, secret string) error {
 	} else {
 		a.Say("The first API key, shown once and stored only as a hash in %s:\n  %s", keysFile, secret)
 	}
-	a.Say("It administers the whole cluster and never expires. Replace it: docs/operate/access.md")
+	a.Say("It administers the whole cluster and never expires. Replace it: docs/operate/access.md#the-first-admin-key")
 	return nil
 }
 
