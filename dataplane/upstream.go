@@ -108,7 +108,6 @@ func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
 	calls := []grpc.CallOption{grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)}
 	options := []grpc.DialOption{
 		grpc.WithDefaultCallOptions(calls...),
-		grpc.WithDisableServiceConfig(),
 		// Fixed, as in Envoy: for dynamic windows grpc-go sends a ping with each burst of
 		// data, which the server has to answer.
 		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connWindow),

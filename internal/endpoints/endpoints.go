@@ -34,6 +34,8 @@ func (e Endpoint) Target() string {
 
 // Dial returns a client of the endpoint. The authority, and so the name that TLS verifies, is the target's.
 func (e Endpoint) Dial(opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+	// gRPC would wait for a TXT lookup, even for a name from /etc/hosts while DNS does not respond.
+	opts = append(slices.Clip(opts), grpc.WithDisableServiceConfig())
 	target, address := e.split()
 	if address == "" {
 		return grpc.NewClient(target, opts...)

@@ -139,7 +139,6 @@ func (c *Conn) dialOptions() []grpc.DialOption {
 		grpc.WithTransportCredentials(creds),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage)),
 		grpc.WithDisableRetry(), // Retry is the one place that retries
-		grpc.WithDisableServiceConfig(),
 		grpc.WithUserAgent(c.cfg.UserAgent),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
