@@ -195,6 +195,7 @@ func TestHosts_Production(t *testing.T) {
 			continue
 		}
 		if strings.HasPrefix(c.text, "muster ca retire") {
+			l.must("d", `muster join-token revoke "$(muster ca status 2>&1 | grep -oP 'join-token/\K\w+')"`)
 			l.until("d", c.text)
 		} else if _, join, ok := strings.Cut(l.must("d", c.text), "other servers:\n"); ok {
 			l.printed["join"] = join
