@@ -194,7 +194,7 @@ func (c Config) validate() error {
 		return c.TLS.validate()
 	}
 	if !c.Insecure {
-		return errors.New("raftstore: raft_addr needs the three raft_tls files, or insecure on a loopback address")
+		return errors.New("raftstore: raft_addr needs servers_ca_file, servers_cert_file and servers_key_file, or insecure on a loopback address")
 	}
 	if ip := net.ParseIP(host); (ip == nil || !ip.IsLoopback()) && host != "localhost" {
 		return fmt.Errorf("raftstore: insecure needs a loopback address for raft_addr, not %q", host)

@@ -278,7 +278,7 @@ func (s *Store) bootstrap() error {
 	}
 	if s.wire != nil && len(s.cfg.Join) > 0 {
 		if len(s.peersToAsk()) == 0 {
-			return fmt.Errorf("join lists only this server (%s), so it cannot check whether a cluster already exists: list the other servers too, or omit join to create a cluster immediately", s.trans.LocalAddr())
+			return fmt.Errorf("servers lists only this server (%s), so it cannot check whether a cluster already exists: list the other servers too, or omit servers to create a cluster immediately", s.trans.LocalAddr())
 		}
 		return nil // they are asked first; see join
 	}

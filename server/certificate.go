@@ -87,6 +87,9 @@ func (c Config) withCertificate() (Config, *ownCertificate, error) {
 		return c, nil, err
 	}
 	o.use(o.identity)
+	if o.made == nil && c.JoinToken != "" && len(c.Join) == 0 {
+		c.Bootstrap = false // a certificate from an earlier attempt to join must not lead to a second cluster
+	}
 	identity, authorities := join.Files(o.dir)
 	c.AdminTLS = auth.TLSFiles{CertFile: identity, KeyFile: identity}
 	c.XDSTLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
@@ -299,8 +302,14 @@ func (o *ownCertificate) start(logged *musterv1.ClusterAuthority) error {
 	token, err := join.ParseToken(o.cfg.JoinToken)
 	hasToken := err == nil
 	if logged == nil {
-		if hasToken && len(o.cfg.Join) == 0 {
+		switch {
+		case hasToken && len(o.cfg.Join) == 0:
 			o.cfg.Logger.Warn("this server has a join token but no servers to join: set servers to the raft addresses of the cluster, or run muster cluster join")
+		case !o.cfg.Bootstrap && len(o.cfg.Join) == 0:
+			o.cfg.Logger.Warn("this server has no cluster: set servers to join one, or bootstrap to create one")
+		case !hasToken && o.made == nil && o.cfg.Bootstrap && len(o.cfg.Join) > 0:
+			// The certificate may also be the cluster's, on a server that has lost only its store.
+			o.cfg.Logger.Warn("if the other servers refuse this one's certificate, it is from a CA of its own: delete the directory and start again", "dir", o.dir)
 		}
 		if o.made != nil || expired || hasToken && !o.presents(token.Authority[:]) {
 			return o.obtain()

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"path/filepath"
 	"runtime/pprof"
 	"slices"
 	"sync"
@@ -74,6 +73,7 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 	})
 	if !f.Tenant {
 		f.ManualBackup = lastManualBackup(s.store.State())
+		f.RelayStates = s.fleet.AllRelayStates()
 		f.FirstKey = slices.ContainsFunc(slices.Collect(s.store.State().APIKeys()), isFirstKey)
 	}
 	f.Now = time.Now()
@@ -135,21 +135,6 @@ func (s *Server) lookUpSecrets(ctx context.Context) error {
 		s.secretsTerm.Store(st.Term)
 	}
 	return err
-}
-
-// isFirstKey reports whether a key is valid for ever and looks like the one that a server creates at its
-// first start. Key files have no other mark of it.
-func isFirstKey(k *musterv1.ApiKey) bool {
-	first := auth.Key{Name: auth.FirstKeyName, Role: auth.RoleAdmin}.Proto()
-	return k.GetName() == first.GetName() && k.GetInFiles() && !k.GetRevoked() && k.GetExpiresAt() == nil && proto.Equal(k.GetGrant(), first.GetGrant())
-}
-
-// acceptsOwnFirstKey reports whether the key file in the data directory has a first key that the cluster lacks.
-func (s *Server) acceptsOwnFirstKey() bool {
-	return s.cfg.Keys != nil && filepath.Dir(s.cfg.KeysFile) == filepath.Clean(s.cfg.DataDir) && slices.ContainsFunc(s.cfg.Keys.All(), func(k auth.Key) bool {
-		_, stored := s.store.State().APIKey(k.Hash)
-		return !stored && isFirstKey(k.Proto())
-	})
 }
 
 // lastManualBackup returns the zero time if the audit log has none.

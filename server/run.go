@@ -182,7 +182,7 @@ func (s *Server) followFiles(parts *children) (running []*child) {
 	if s.cfg.KeysFile != "" {
 		running = append(running, parts.start("API key reload", func(ctx context.Context) error {
 			return s.cfg.Keys.Follow(ctx, s.cfg.KeysFile, reloadInterval, s.cfg.Logger)
-		}))
+		}), parts.start("API key expiry", s.expireOwnKeys))
 	}
 	if s.people != nil {
 		running = append(running, parts.start("identity provider", func(ctx context.Context) error { return s.people.Run(ctx, reloadInterval) }))

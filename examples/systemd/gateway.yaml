@@ -1,5 +1,8 @@
 # /etc/muster/gateway.yaml. "muster gateway --help" lists every setting.
 
+# The default is gateway-HOSTNAME. A host that has joined must keep its ID.
+#node_id: NAME
+
 # From: muster join-token create --for data-plane -g GROUP
 join_token: ""
 

@@ -1,5 +1,8 @@
 # /etc/muster/relay.yaml. "muster relay --help" lists every setting.
 
+# The default is relay-HOSTNAME. A host that has joined must keep its ID.
+#relay_id: NAME
+
 # From: muster join-token create --for relay
 join_token: ""
 

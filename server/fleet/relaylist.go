@@ -87,6 +87,15 @@ func (r *Registry) relayReports(agents bool) (all []relayReport) {
 	return all
 }
 
+// AllRelayStates returns what each server knows of its relays, without agents, whether or not they serve a group.
+// Do not modify them.
+func (r *Registry) AllRelayStates() (all []*musterv1.RelayState) {
+	for _, report := range r.relayReports(false) {
+		all = append(all, report.RelayState)
+	}
+	return all
+}
+
 // Relays returns the relays and agents of all servers that serve a group, by id.
 func (r *Registry) Relays(groupID string) []*musterv1.Relay { return r.RelayLister()(groupID) }
 
@@ -116,7 +125,7 @@ func (r *Registry) serving(groupID string, reports []relayReport, rejected rejec
 		x := &musterv1.Relay{
 			Id: s.GetId(), Server: s.server, Relay: s.GetRelay(), Connected: s.GetConnected(), Version: s.GetVersion(), Level: s.GetLevel(),
 			Address: s.GetAddress(), ConnectedAt: s.GetConnectedAt(), LastSeen: s.GetLastSeen(),
-			ServedEpoch: v.GetEpoch(), ServedRevision: v.GetRevision(), Agent: s.GetAgent(), Certificate: s.GetCertificate(), Loopback: s.GetLoopback(),
+			ServedEpoch: v.GetEpoch(), ServedRevision: v.GetRevision(), Agent: s.GetAgent(), Certificate: s.GetCertificate(),
 		}
 		if !x.GetConnected() {
 			x.OfflineReason = rejected.reason(holderOf(s.RelayState), s.GetStopped(), s.GetLastSeen().AsTime())

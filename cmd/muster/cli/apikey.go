@@ -509,6 +509,10 @@ and track their last use, and they can be rotated and revoked. The file is not m
 			return err
 		}
 		for _, k := range keys {
+			if !k.Expires.IsZero() && k.Expires.Before(a.Env.Now()) {
+				a.Say("Key %q is skipped: it has expired or was revoked.", k.Name)
+				continue
+			}
 			key := k.Proto()
 			key.Sha256 = k.Hash[:]
 			_, err := c.Access.CreateApiKey(cmd.Context(), &musterv1.CreateApiKeyRequest{Key: key})

@@ -225,6 +225,13 @@ func TestServer_JoinsWhenATokenIsAddedLater(t *testing.T) {
 	_, said, _ := background(t, m.dir, nil, append(b, "--join-token", token)...)
 	said.await(t, "ready=true")
 
-	_, said, _ = background(t, m.dir, nil, serverArgs("--server-id", "c", "--data-dir", "c", "--bootstrap=false", "--raft-addr", m.freeAddr(), "--join-token", token)...)
-	said.await(t, "no servers to join")
+	c := serverArgs("--server-id", "c", "--data-dir", "c", "--raft-addr", m.freeAddr(), "--join-token", token)
+	for _, bootstrap := range []string{"--bootstrap=false", "--bootstrap"} {
+		_, said, stop := background(t, m.dir, nil, append(c, bootstrap)...)
+		said.await(t, "no servers to join")
+		said.await(t, "admin on")
+		if stop(); strings.Contains(said.String(), "bootstrapped") {
+			t.Errorf("with %s, a server with a token has created a cluster", bootstrap)
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/testwait"
 )
 
 func TestServer_BootstrapsWhenItListsOnlyItself(t *testing.T) {
@@ -23,7 +24,7 @@ func TestFirstKey_InAFileUntilItIsReplaced(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	m.says(cmdline.ExitInvalid, "first_api_key_file", serverArgs("--first-api-key-file", "missing/key")...)
-	_, said, _ := background(t, m.dir, nil, serverArgs("--first-api-key-file", "a/key")...)
+	_, said, stop := background(t, m.dir, nil, serverArgs("--first-api-key-file", "a/key")...)
 	addr := said.await(t, `Console: (https://127\.0\.0\.1:\d+)/console/`)[1]
 	key, err := os.ReadFile(filepath.Join(m.dir, "a", "key"))
 	m.must(err)
@@ -36,14 +37,27 @@ func TestFirstKey_InAFileUntilItIsReplaced(t *testing.T) {
 	m.vars["HOME"] = m.dir
 	m.says(0, "saved", "context", "set", "prod", "--addr", addr, "--ca-file", "a/tls/ca.pem", "--api-key-file", "a/key")
 	m.soon("signing", "ca", "status")
-	m.says(0, "the first API key still works", "doctor")
+	m.soon("the first API key still works", "doctor")
 	m.says(0, "", "api-key", "create", "other", "--role", "admin", "--all-groups")
 	m.says(0, "", "api-key", "rotate", "other", "--overlap", "0")
 	m.says(0, "admin", "auth", "whoami")
+	m.says(0, "", "api-key", "rotate", "admin")
+	m.soon("the first API key still works", "doctor") // for another day
 	m.says(0, `Context "prod" has the new key`, "api-key", "rotate", "admin", "--overlap", "0")
-	m.says(0, "no key from a server's first start is valid", "doctor")
+	m.soon("no key from a server's first start is valid", "doctor")
 	m.vars["MUSTER_API_KEY"] = string(key)
 	m.says(cmdline.ExitDenied, "", "group", "list")
+
+	// The key stays invalid when the server loses its store.
+	testwait.Until(t, "the key file marks the key", func() bool {
+		text, _ := os.ReadFile(filepath.Join(m.dir, "a", "api-keys.json"))
+		return strings.Contains(string(text), "expires_at")
+	})
+	stop()
+	m.must(os.RemoveAll(filepath.Join(m.dir, "a", "raft")))
+	said, _ = m.server("--bootstrap=false", "--raft-addr", m.freeAddr())
+	said.await(t, "this server has no cluster")
+	m.says(cmdline.ExitDenied, "", "cluster", "status")
 }
 
 func TestFirstKey_OfOneServerIsReportedUntilItIsRevoked(t *testing.T) {
@@ -54,7 +68,7 @@ func TestFirstKey_OfOneServerIsReportedUntilItIsRevoked(t *testing.T) {
 	m.soon("the first API key of server a still works", "doctor")
 	m.vars["MUSTER_API_KEY"] = strings.TrimSpace(m.says(0, "", "api-key", "create", "ops", "--role", "admin", "--all-groups"))
 	m.says(0, "", "api-key", "revoke", "admin")
-	m.says(0, "no key from a server's first start is valid", "doctor")
+	m.soon("no key from a server's first start is valid", "doctor")
 }
 
 func TestDoctor_WarnsOfARelayOnLoopback(t *testing.T) {
@@ -62,9 +76,8 @@ func TestDoctor_WarnsOfARelayOnLoopback(t *testing.T) {
 	m := newMachine(t)
 	m.server()
 	m.soon("signing", "ca", "status")
-	m.says(0, "", "group", "create", "shop")
 	token := m.says(0, "Only this machine can use it", "join-token", "create", "--for", "relay")
-	m.says(0, "muster setup agent --join-token TOKEN", "join-token", "create", "--for", "data-plane", "-g", "shop", "--xds-address", "north:7943")
+	m.says(0, "muster setup relay --join-token TOKEN", "join-token", "create", "--for", "relay", "--servers", "north")
 	background(t, m.dir, nil, "relay", "--relay-id", "north", "--data-dir", "north", "--xds-addr", "127.0.0.1:0", "--join-token", strings.TrimSpace(token))
 	m.soon("relay north listens only on a loopback address", "doctor")
 }

@@ -2400,9 +2400,7 @@ type Relay struct {
 	// Its last known certificate.
 	Certificate *ClientCertificate `protobuf:"bytes,16,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// The id of the group. Set in lists of all groups, which include relays only with facets or compact.
-	Group string `protobuf:"bytes,20,opt,name=group,proto3" json:"group,omitempty"`
-	// Whether it is not an agent and its xDS port is on a loopback address, which other machines cannot reach.
-	Loopback      bool `protobuf:"varint,21,opt,name=loopback,proto3" json:"loopback,omitempty"`
+	Group         string `protobuf:"bytes,20,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2554,13 +2552,6 @@ func (x *Relay) GetGroup() string {
 		return x.Group
 	}
 	return ""
-}
-
-func (x *Relay) GetLoopback() bool {
-	if x != nil {
-		return x.Loopback
-	}
-	return false
 }
 
 type WaitRequest struct {
@@ -3134,7 +3125,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\vall_offline\x18\x04 \x01(\bR\n" +
 	"allOffline\"3\n" +
 	"\x17ForgetDataPlaneResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\rR\aremoved\"\x88\x05\n" +
+	"\aremoved\x18\x01 \x01(\rR\aremoved\"\xec\x04\n" +
 	"\x05Relay\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x14\n" +
@@ -3154,8 +3145,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x05agent\x18\x0e \x01(\bR\x05agent\x12?\n" +
 	"\x0eoffline_reason\x18\x0f \x01(\x0e2\x18.muster.v1.OfflineReasonR\rofflineReason\x12>\n" +
 	"\vcertificate\x18\x10 \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12\x14\n" +
-	"\x05group\x18\x14 \x01(\tR\x05group\x12\x1a\n" +
-	"\bloopback\x18\x15 \x01(\bR\bloopback\"\xda\x01\n" +
+	"\x05group\x18\x14 \x01(\tR\x05group\"\xda\x01\n" +
 	"\vWaitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12#\n" +

@@ -46,6 +46,8 @@ type Facts struct {
 	FleetError string
 	// Relays has each relay once for each of its groups, by group.
 	Relays map[string][]*musterv1.Relay
+	// RelayStates has the relays of all groups and of none. It is empty for a tenant.
+	RelayStates []*musterv1.RelayState
 	// Rollouts has the running rollout and the ended ones in the history, by group.
 	Rollouts map[string][]*musterv1.Rollout
 	// Expirations leaves out those in the servers' reports.

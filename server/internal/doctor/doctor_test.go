@@ -130,18 +130,18 @@ func TestDiagnose(t *testing.T) {
 			"WARNING clocks: the clock of server b is 3 seconds ahead of that of the responding server",
 		}},
 		{"first keys", func(f *doctor.Facts) { f.FirstKey, f.Servers[1].Report.FirstApiKey = true, true }, []string{
-			"WARNING api-keys: the first API key still works: it administers the whole cluster, never expires, and may be in a log or a file",
-			"WARNING api-keys: the first API key of server b still works there: it administers the whole cluster, never expires, and may be in a log or a file",
+			"WARNING api-keys: the first API key still works: it administers the whole cluster, and may be in a log or a file",
+			"WARNING api-keys: the first API key of server b still works there: it administers the whole cluster, and may be in a log or a file",
 		}},
 		{"a tenant is not told of first keys", func(f *doctor.Facts) { f.FirstKey, f.Tenant = true, true }, nil},
 		{"relays on loopback", func(f *doctor.Facts) {
 			f.Fleet.DataPlanes[0].Relay = "site"
-			f.Relays = map[string][]*musterv1.Relay{"shop": {
+			f.RelayStates = []*musterv1.RelayState{
 				{Id: "idle", Connected: true, Loopback: true, Level: 4},
 				{Id: "open", Connected: true, Level: 4},
 				{Id: "above", Connected: true, Loopback: true, Level: 4},
 				{Id: "site", Relay: "above", Connected: true, Loopback: true, Level: 4},
-			}}
+			}
 		}, []string{"WARNING addresses: relay idle listens only on a loopback address, so other machines cannot connect to it"}},
 		{"a slow response is no skew", func(f *doctor.Facts) { f.Servers[1].Asked = in(-9 * time.Second).AsTime() }, nil},
 		{"backups fail", func(f *doctor.Facts) {

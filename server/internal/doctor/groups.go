@@ -174,11 +174,9 @@ func (f *Facts) unreachableRelays() []string {
 	for _, dp := range f.Fleet.GetDataPlanes() {
 		used[dp.GetRelay()] = used[dp.GetRelay()] || connected(dp)
 	}
-	for _, list := range f.Relays {
-		for _, r := range list {
-			if r.GetConnected() {
-				loopback[r.GetId()], used[r.GetRelay()] = loopback[r.GetId()] || r.GetLoopback(), true
-			}
+	for _, r := range f.RelayStates {
+		if r.GetConnected() {
+			loopback[r.GetId()], used[r.GetRelay()] = loopback[r.GetId()] || r.GetLoopback(), true
 		}
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(loopback)), func(id string) bool { return !loopback[id] || used[id] })

@@ -56,7 +56,7 @@ func (f *Facts) checkServers(out *findings) string {
 		case !s.GetReachable():
 			action := "Start it or check the network."
 			if slices.ContainsFunc(f.Servers, Server.leads) { // a removal needs a quorum
-				action += " If it is gone for good, run muster cluster remove " + id + "."
+				action += " If it is gone for good, run muster cluster remove " + id + ", and see docs/operate/servers.md#replacing-a-server."
 			}
 			out.add(failure, "", action, "server %s is unreachable at %s", id, s.GetAddress())
 		case !s.GetReady():
@@ -116,12 +116,12 @@ func (f *Facts) checkClocks(out *findings) string {
 func (f *Facts) checkFirstKey(out *findings) string {
 	if f.FirstKey {
 		out.add(warning, "", "Replace it with muster api-key rotate admin --overlap 0.",
-			"the first API key still works: it administers the whole cluster, never expires, and may be in a log or a file")
+			"the first API key still works: it administers the whole cluster, and may be in a log or a file")
 	}
 	for _, s := range f.Servers {
 		if s.Report.GetFirstApiKey() {
 			out.add(warning, "", "Create another admin key, and run muster api-key revoke admin with --addr set to that server.",
-				"the first API key of server %s still works there: it administers the whole cluster, never expires, and may be in a log or a file", s.GetId())
+				"the first API key of server %s still works there: it administers the whole cluster, and may be in a log or a file", s.GetId())
 		}
 	}
 	return "no key from a server's first start is valid"

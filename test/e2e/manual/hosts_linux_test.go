@@ -162,7 +162,7 @@ func TestHosts_Production(t *testing.T) {
 	l.publish("c", "first")
 	l.refused("workstation", "MUSTER_API_KEY="+l.printed["tenant"]+" muster group create other --addr https://a:7443 --ca-file ca.pem", "shop-team")
 	for _, host := range []string{"a", "b", "north", "gw-1"} {
-		l.must(host, "! journalctl --unit 'muster*' | grep -E 'm[sj]t-[[:alnum:]_-]{20}' && ! find /etc/muster* -type f -perm /077 | grep .")
+		l.must(host, "! { journalctl --unit 'muster*'; cat /etc/muster*/*; } | grep -E 'm[sj]t-[[:alnum:]_-]{20}' && ! find /etc/muster* -type f -perm /077 | grep .")
 	}
 
 	t.Log("repeating a command changes nothing, and other settings are refused")
@@ -195,7 +195,6 @@ func TestHosts_Production(t *testing.T) {
 			continue
 		}
 		if strings.HasPrefix(c.text, "muster ca retire") {
-			l.must("d", `muster join-token revoke "$(muster ca status 2>&1 | grep -oP 'join-token/\K\w+')"`)
 			l.until("d", c.text)
 		} else if _, join, ok := strings.Cut(l.must("d", c.text), "other servers:\n"); ok {
 			l.printed["join"] = join
@@ -225,6 +224,9 @@ func TestHosts_AFailedSetupSaysWhyAndCanBeRepeated(t *testing.T) {
 	}
 	l.refused("edge", "muster setup agent --envoy missing --join-token "+token(""), "installing Envoy")
 	l.refused("edge", "sleep 2; muster setup gateway --join-token "+token("--ttl 1s"), "expired")
+	l.must("edge", "touch /etc/default/muster-agent")
+	l.refused("edge", "muster setup agent --join-token "+token(""), "would take precedence")
+	l.refused("edge", "muster setup gateway --http-addr 192.0.2.1:80 --join-token "+token(""), "cannot assign requested address")
 	l.must("edge", "MUSTER_JOIN_TOKEN="+token("")+" muster setup gateway --http-addr :80")
 	l.must("single", "curl -s -o /dev/null -w '%{http_code}' http://edge/ | grep 404")
 }
@@ -266,6 +268,7 @@ func TestHosts_UpgradeKeepsAnAgentWithoutItsToken(t *testing.T) {
 		systemctl enable --now muster-agent`)
 	l.until("core", "muster dp status -g shop | grep '^old-2 .*SYNCED'")
 	l.upgrade("old-2", "muster-agent")
+	l.refused("old-2", "muster setup agent --join-token "+token, "does not read /etc/muster-agent/agent.yaml")
 	l.until("core", `echo 'routes: [{name: probe, uris: [/probe], plugins: {mocking: {response_example: new}}}]' | muster apply -g shop -f - >/dev/null 2>&1 &&
 		curl -fsS http://old-2/probe`, "new")
 }

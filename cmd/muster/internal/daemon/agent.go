@@ -48,7 +48,7 @@ those of "muster bootstrap envoy".
 
 Each flag can also be set in a file (--config); a flag takes precedence.`,
 		Example: `  muster agent --join-token "$(cat token)" --data-dir /var/lib/muster-agent --envoy /usr/bin/envoy -- --concurrency 2
-  muster agent --config /etc/muster/agent.yaml
+  muster agent --config /etc/muster-agent/agent.yaml
   muster agent -g edge --servers a:7943,b:7943 --data-dir /var/lib/muster-agent --node-id gw-1 \
       --servers-ca-file ca.pem --servers-cert-file dp.pem --servers-key-file dp.key
   muster bootstrap envoy -g edge --node-id gw-1 --servers 127.0.0.1:7943 \

@@ -58,7 +58,7 @@ daemon's flags, and the source of each. Keys and certificates are in files that 
 refer to; a join token is not shown.`,
 		Example: `  muster config print > server.yaml
   muster config print --resolved --config server.yaml
-  muster config print agent --resolved --config /etc/muster/agent.yaml -o json`,
+  muster config print agent --resolved --config /etc/muster-agent/agent.yaml -o json`,
 	})
 	for _, name := range Names() {
 		all.AddCommand(configPrintCommand(a, name, &cobra.Command{Use: name, Short: "Print the settings of muster " + name, Hidden: true}))

@@ -133,7 +133,7 @@ func devBanner(a *cmdline.App, i dev.Info) {
 		key = `"$(cat ` + cmdline.ShellQuote(i.APIKeyFile) + `)"`
 	}
 	fmt.Fprintf(w, "\nIn another terminal:\n\n  export MUSTER_ADDR=%s MUSTER_API_KEY=%s\n", strings.Join(i.AdminAddrs, ","), key)
-	envoy := fmt.Sprintf("bootstrap envoy --http-port %d --https-port %d > envoy.yaml", i.FreeHTTPPort, i.FreeHTTPSPort)
+	envoy := fmt.Sprintf("bootstrap envoy --http-addr :%d --https-addr :%d > envoy.yaml", i.FreeHTTPPort, i.FreeHTTPSPort)
 	commands := []string{"get", "dp status", "apply -f examples/shop.yaml --wait", "history", envoy}
 	if !strings.HasSuffix(i.EchoAddr, ":7180") { // where the example expects the echo upstream
 		commands = slices.Delete(commands, 2, 3)

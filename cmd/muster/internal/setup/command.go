@@ -12,22 +12,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/daemon"
-	"github.com/musterhq/muster/internal/profile"
-	"github.com/musterhq/muster/internal/sleep"
-	"github.com/musterhq/muster/join"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
-
-// contextName is the CLI context for the server on this host.
-const contextName = "local"
 
 // Command returns `muster setup`.
 func Command(a *cmdline.App) *cobra.Command {
@@ -38,8 +29,8 @@ func Command(a *cmdline.App) *cobra.Command {
 it is ready. Run it as root on a host with the Debian package. Every flag of the daemon is
 accepted and becomes a setting. The ID defaults to the host name.
 
-Repeating a command changes nothing. Once the host has joined a cluster, change its settings
-in the file.`,
+After a failure, run it again, with other flags if necessary. After a success, repeating it
+changes nothing, and settings are changed in the file.`,
 		Example: `  muster setup server --bootstrap
   muster setup server --join-token TOKEN
   muster setup agent --join-token TOKEN --http-addr :80 --https-addr :443`,
@@ -64,6 +55,9 @@ func (r role) command(a *cmdline.App) *cobra.Command {
 			}
 			return cmdline.NoArgs(cmd, args)
 		},
+	}
+	if r.name == "server" {
+		cmd.Example = "  muster setup server --bootstrap\n" + cmd.Example
 	}
 	of.Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Name != "config" {
@@ -106,10 +100,42 @@ func (r role) setUp(ctx context.Context, a *cmdline.App, given settings) error {
 			return &cmdline.UsageError{Err: err, Try: "installing Envoy as /usr/local/bin/envoy (docs/start/install.md#envoy), or muster setup gateway"}
 		}
 	}
-	bootstrap := given.text("bootstrap") == "true"
-	if err := r.start(ctx, a, s, bootstrap); err != nil {
+	old, err := os.ReadFile(r.file())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitDenied, Try: "the same command as root"}
+	}
+	if err := r.checkUnit(ctx); err != nil {
 		return err
 	}
+	done, err := r.plan(old, s, r.hasData)
+	if err != nil {
+		return err
+	}
+	if done {
+		if err := r.start(ctx, "start", s.text("ops_addr")); err != nil {
+			return err
+		}
+		a.Say("This host is already set up, and its %s is ready.", r.name)
+		return nil
+	}
+	if err := r.keepOld(a, old); err != nil {
+		return err
+	}
+	if err := r.write(unfinished(s)); err != nil {
+		return err
+	}
+	a.Say("Wrote %s.", r.file())
+	if err := r.start(ctx, "restart", s.text("ops_addr")); err != nil {
+		return err
+	}
+	if err := r.sayNext(ctx, a, given, s, hostname); err != nil {
+		return err
+	}
+	return r.write(r.finished(s))
+}
+
+// sayNext reports that the daemon is ready, and prepares and prints the next step.
+func (r role) sayNext(ctx context.Context, a *cmdline.App, given, s settings, hostname string) error {
 	switch id := s.text(r.idKey); r.name {
 	case "server":
 		a.Say("Server %s is ready at %s. Its console is https://%s/console/", id, s.text("raft_advertise"), s.advertised("admin_addr"))
@@ -120,14 +146,18 @@ func (r role) setUp(ctx context.Context, a *cmdline.App, given settings) error {
 		a.Say("Data plane %s is ready. Next, check it with: muster dp status -g GROUP", id)
 		return nil
 	}
-	if err := saveContext(a, s); err != nil || !bootstrap {
+	if err := saveContext(a, s); err != nil {
 		return err
+	}
+	if !s.bootstraps() {
+		a.Say("It gets its vote in about five seconds.")
+		return nil
 	}
 	token, err := serverToken(ctx, a, s)
 	if err != nil {
 		return err
 	}
-	a.Say("Next, within an hour, on each of the other servers:")
+	a.Say("Next, within an hour, on two more servers:")
 	_, err = fmt.Fprintln(a.Env.Stdout, "  "+joinCommand(given, s, token))
 	return err
 }
@@ -141,58 +171,4 @@ func addressTowards(ctx context.Context, peer string) (string, error) {
 	defer conn.Close()
 	host, _, err := net.SplitHostPort(conn.LocalAddr().String())
 	return host, err
-}
-
-// saveContext points the user's commands at the server, and moves the first API key there if the server has written one.
-func saveContext(a *cmdline.App, s settings) error {
-	all, err := a.Env.Profile().LoadContexts()
-	if err != nil {
-		return err
-	}
-	if all.Find(contextName) == nil {
-		all.Contexts = append(all.Contexts, profile.Context{Name: contextName})
-	}
-	c := all.Find(contextName)
-	all.Current, c.Addr = contextName, "https://"+s.advertised("admin_addr")
-	_, c.CAFile = join.Files(filepath.Join(s.text("data_dir"), "tls"))
-	key, err := a.Env.Profile().ReadKey(s.text("first_api_key_file"))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	c.APIKey = cmp.Or(key, c.APIKey)
-	if err := a.Env.Profile().SaveContexts(all); err != nil || key == "" {
-		return err
-	}
-	a.Say("Commands of this user now use it, with the first API key (context %q).", contextName)
-	return os.Remove(s.text("first_api_key_file"))
-}
-
-// serverToken creates a join token for servers with the context that saveContext wrote.
-func serverToken(ctx context.Context, a *cmdline.App, s settings) (string, error) {
-	env := a.Env.Profile()
-	env.Getenv = func(key string) string {
-		if strings.HasPrefix(key, "MUSTER_") { // these may name another cluster
-			return ""
-		}
-		return a.Env.Getenv(key)
-	}
-	t, err := env.Target(profile.Flags{ContextName: contextName}, false)
-	if err != nil {
-		return "", err
-	}
-	c, err := a.Dial(ctx, cmdline.Target{Target: t})
-	if err != nil {
-		return "", err
-	}
-	defer c.Close()
-	req := &musterv1.CreateJoinTokenRequest{
-		Role: musterv1.JoinRole_JOIN_ROLE_SERVER, Ttl: durationpb.New(time.Hour), Servers: []string{cmp.Or(s.text("xds_advertise"), s.advertised("xds_addr"))},
-	}
-	// A new cluster is ready a moment before it has stored its CA.
-	for attempt := 0; ; attempt++ {
-		resp, err := c.JoinTokens.CreateJoinToken(ctx, req)
-		if err == nil || attempt == 20 || !sleep.For(ctx, pollInterval) {
-			return resp.GetToken(), err
-		}
-	}
 }

@@ -50,18 +50,24 @@ func (s settings) text(key string) string {
 	return text
 }
 
+func (s settings) bootstraps() bool { return s.text("bootstrap") == "true" }
+
 // complete returns the given settings with the defaults for a host. addressTowards returns the host's own
 // IP address on the route to a host:port.
 func (r role) complete(given settings, hostname string, addressTowards func(string) (string, error)) (settings, error) {
 	if _, ok := given["data_dir"]; ok {
 		return nil, cmdline.Usagef("the unit %s can write only to %s: mount the disk there instead of setting --data-dir", r.unit, r.dataDir())
 	}
+	for key := range given {
+		if r.name == "server" && (slices.Contains([]string{"insecure", "spiffe_socket", "api_keys_file"}, key) || strings.HasSuffix(key, "_cert_file") && key != "authority_cert_file") {
+			return nil, cmdline.Usagef("muster setup uses the built-in CA and the first API key: to set %s, write %s yourself", key, r.file())
+		}
+	}
 	s := maps.Clone(r.defaults)
 	s["data_dir"], s[r.idKey] = r.dataDir(), hostname
 	maps.Copy(s, given)
-	delete(s, "bootstrap")
 
-	if creates := given.text("bootstrap") == "true"; creates == (s.text("join_token") != "") {
+	if s.bootstraps() == (s.text("join_token") != "") {
 		if r.name == "server" {
 			return nil, &cmdline.UsageError{Err: errors.New("set either --bootstrap, on the first server, or --join-token"), Try: "muster setup --help"}
 		}
@@ -139,14 +145,7 @@ func joinCommand(given, all settings, token string) string {
 		if slices.Contains([]string{"bootstrap", "server_id", "raft_advertise", "xds_advertise", "tls_hosts"}, key) || strings.HasSuffix(key, "_addr") && host != "" {
 			continue // of the first server only
 		}
-		words = append(words, "--"+strings.ReplaceAll(key, "_", "-")+"="+shellQuoted(given.text(key)))
+		words = append(words, "--"+strings.ReplaceAll(key, "_", "-")+"="+cmdline.ShellQuote(given.text(key)))
 	}
 	return strings.Join(words, " ")
-}
-
-func shellQuoted(word string) string {
-	if strings.Trim(strings.ToLower(word), "abcdefghijklmnopqrstuvwxyz0123456789-_./:,") == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

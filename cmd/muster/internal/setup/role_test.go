@@ -40,14 +40,42 @@ func TestComplete_Server(t *testing.T) {
 		"half a token":      {settings{"join_token": "mjt-abc"}, "incomplete"},
 		"a local token":     {settings{"join_token": token("127.0.0.1:7943")}, "only loopback addresses"},
 		"no route":          {settings{"join_token": token("nowhere:7943")}, "find this host's address"},
+		"own certificates":  {settings{"bootstrap": "true", "admin_tls_cert_file": "/a.pem"}, "write /etc/muster/server.yaml yourself"},
 		"another directory": {settings{"bootstrap": "true", "data_dir": "/srv"}, "mount the disk there"},
 	} {
 		s, err := roles()[0].complete(c.given, "b", routes)
 		if got := s.text("raft_advertise") + " " + s.text("servers"); got != c.want && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
 		}
-		if _, kept := s["bootstrap"]; kept {
-			t.Errorf("%s: bootstrap stays in the file", name)
+		if text := string(roles()[0].finished(s)); strings.Contains(text, "bootstrap") || strings.Contains(text, join.TokenPrefix) {
+			t.Errorf("%s: bootstrap or the token stays in the file:\n%s", name, text)
+		}
+	}
+}
+
+func TestPlan(t *testing.T) {
+	r := roles()[0]
+	first, joined := settings{"bootstrap": "true"}, settings{"join_token": token("a:7943")}
+	otherToken := settings{"join_token": join.Token{Secret: [18]byte{1}}.String()}
+	for name, c := range map[string]struct {
+		old     []byte
+		dataIn  string
+		s       settings
+		outcome string
+	}{
+		"a new host":                     {nil, "", first, "write"},
+		"the data was moved away":        {r.finished(first), "", joined, "write"},
+		"a repetition":                   {r.finished(joined), r.dataDir(), joined, "done"},
+		"another token":                  {r.finished(joined), r.dataDir(), otherToken, "refuse"},
+		"a failed attempt":               {unfinished(joined), r.dataDir(), otherToken, "write"},
+		"an interrupted bootstrap":       {unfinished(first), r.dataDir(), first, "write"},
+		"joining after a bootstrap":      {unfinished(first), r.dataDir(), joined, "refuse"},
+		"a bootstrap after joining":      {r.finished(joined), r.dataDir(), first, "refuse"},
+		"a server with another data_dir": {[]byte("data_dir: /srv/muster"), "/srv/muster", first, "refuse"},
+	} {
+		done, err := r.plan(c.old, c.s, func(dir string) bool { return dir == c.dataIn })
+		if (err != nil) != (c.outcome == "refuse") || done != (c.outcome == "done") {
+			t.Errorf("%s: got %t, %v; want %s", name, done, err, c.outcome)
 		}
 	}
 }
