@@ -40,7 +40,7 @@ func TestFirstKey_InAFileUntilItIsReplaced(t *testing.T) {
 	m.soon("the first API key still works", "doctor")
 	m.says(0, "", "api-key", "create", "other", "--role", "admin", "--all-groups")
 	m.says(0, "", "api-key", "rotate", "other", "--overlap", "0")
-	m.says(0, "admin", "auth", "whoami")
+	m.says(0, "", "group", "list") // the context's key is untouched
 	m.says(0, "", "api-key", "rotate", "admin")
 	m.soon("the first API key still works", "doctor") // for another day
 	m.says(0, `Context "prod" has the new key`, "api-key", "rotate", "admin", "--overlap", "0")

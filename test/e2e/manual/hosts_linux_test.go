@@ -196,7 +196,7 @@ func TestHosts_Production(t *testing.T) {
 		}
 		if strings.HasPrefix(c.text, "muster ca retire") {
 			l.until("d", c.text)
-		} else if _, join, ok := strings.Cut(l.must("d", c.text), "other servers:\n"); ok {
+		} else if _, join, ok := strings.Cut(l.must("d", c.text), "more servers:\n"); ok {
 			l.printed["join"] = join
 		}
 		if strings.HasPrefix(c.text, "muster dp status") {
@@ -207,6 +207,7 @@ func TestHosts_Production(t *testing.T) {
 		}
 	}
 	l.publish("b", "third")
+	l.until("workstation", "MUSTER_API_KEY="+l.printed["mst-"]+" muster doctor --addr https://c:7443 --ca-file ca.pem | grep '^OK *api-keys'")
 }
 
 func TestHosts_AFailedSetupSaysWhyAndCanBeRepeated(t *testing.T) {
