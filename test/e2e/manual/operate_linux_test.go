@@ -7,8 +7,11 @@ func operatePages() []page {
 	return []page{
 		{"docs/operate/access.md", withShop, []rule{
 			{match: "## Single sign-on", skip: "needs an identity provider and a browser; see TestLogin in cmd/muster/cli"},
+			// The page's servers do not exist, so the test changes the addresses and keeps the rest.
+			{match: "muster context set prod", until: "muster context set prod --addr https://127.0.0.1:7443"},
 			{match: "muster audit --result refused --follow", terminal: "sign-in"},
 		}},
+		{"docs/operate/agent-plugins.md", withDev, nil},
 		{"docs/operate/backup.md", withOldCluster, []rule{
 			{match: "age-keygen", skip: "needs age; the test creates the same files with its library"},
 			{match: "muster dp status", until: "muster dp status -g shop | grep 'gw-1 .*SYNCED'"},
@@ -36,6 +39,9 @@ func operatePages() []page {
 		{"docs/operate/relays.md", withShop, []rule{
 			{match: "muster relay", terminal: "relay started"},
 			{match: "muster fallback-store drill", skip: "needs an S3 bucket; see fallbackstore_test.go in cmd/muster/cli"},
+		}},
+		{"docs/operate/secrets.md", func(s *shell) { s.must(defineFirstServer) }, []rule{
+			{match: "echo", until: "first_server a --secrets-file secrets.yaml && muster group create shop"},
 		}},
 		{"docs/reference/compatibility.md", withOldGroup, []rule{
 			{match: "systemctl", skip: "needs systemd"},
