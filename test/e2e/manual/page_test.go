@@ -17,7 +17,7 @@ type command struct {
 
 var (
 	fence   = regexp.MustCompile("^ *```(.*)$")
-	heredoc = regexp.MustCompile(`<<'(\w+)'$`)
+	heredoc = regexp.MustCompile(`<<'?(\w+)'?$`)
 )
 
 // parse returns the commands in the sh and console blocks of a page. Every block must name its
