@@ -187,7 +187,9 @@ func (c *checker) listener(l *musterv1.Listener) {
 	} else {
 		c.oneOf("protocol", l.GetProtocol(), "http", "https", "tcp", "tls")
 	}
-	if id := l.GetId(); id == "http" || id == "https" {
+	if id := l.GetId(); id == "https" && l.GetProtocol() == "" {
+		c.add("protocol", CodeConflict, "the listener https has the protocol https", "add `protocol: https`")
+	} else if id == "http" || id == "https" {
 		c.conflict("protocol", cmp.Or(l.GetProtocol(), "http") != id, "the listener "+id+" has the protocol "+id)
 	}
 	c.ids("ssl_ids", l.GetSslIds())

@@ -271,11 +271,19 @@ func (t *transaction) checkReferences(e *Entry) {
 	for _, ref := range resource.References(e.Resource) {
 		switch target := t.edit.get(ref.To); {
 		case target == nil:
-			t.problem(e.Key, ref.Path, resource.CodeReference, named(ref.To)+" does not exist", "create the "+resource.KindName(ref.To.Kind)+" first, or in the same transaction")
+			t.problem(e.Key, ref.Path, resource.CodeReference, named(ref.To)+" does not exist", howToCreate(ref.To))
 		case ref.To.Kind == musterv1.Kind_KIND_SSL && !isClientCert(target) && e.Resource.GetListener() == nil:
 			t.problem(e.Key, ref.Path, resource.CodeReference, named(ref.To)+" is not of type client", "refer to an ssl of type client")
 		}
 	}
+}
+
+// howToCreate returns the hint for a reference to a missing object. The default listeners are not objects.
+func howToCreate(key resource.Key) string {
+	if fields := map[string]string{"http": "port: 9080", "https": "port: 9443, protocol: https"}[key.ID]; fields != "" && key.Kind == musterv1.Kind_KIND_LISTENER {
+		return "to refer to a default listener, declare it: `listeners: [{id: " + key.ID + ", " + fields + "}]`"
+	}
+	return "create the " + resource.KindName(key.Kind) + " first, or in the same transaction"
 }
 
 // checkReferrers reports objects that still refer to a removed one, or to a certificate that is
