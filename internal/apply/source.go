@@ -103,7 +103,7 @@ func (r Reader) Read(args []string) (*Source, error) {
 	}
 	invalid = s.tolerate(invalid)
 	unread, _ := problems.Warnings()
-	problems, s.Warnings = InOrder(append(problems, invalid...)).Warnings()
+	problems, s.Warnings = InOrder(slices.Concat(problems, invalid, s.lateRedirects())).Warnings()
 	if r.SkipInvalid {
 		s.skipped = problems
 		return s, s.checkUnread(unread)
