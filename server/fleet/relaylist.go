@@ -149,8 +149,15 @@ func (g *group) completeRelays(out []*musterv1.Relay, now time.Time) []*musterv1
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, p := range g.all() {
-		if p.live() && len(p.hops) > 0 {
-			if x := byKind[kind{p.hops[len(p.hops)-1].relay, p.agent}]; x != nil {
+		last := len(p.hops) - 1
+		if !p.live() || last < 0 {
+			continue
+		}
+		if x := byKind[kind{p.hops[last].relay, p.agent}]; x != nil {
+			x.DataPlanes++
+		}
+		if p.agent && last > 0 { // an agent is part of its data plane, which so belongs to the agent's relay
+			if x := byKind[kind{p.hops[last-1].relay, false}]; x != nil {
 				x.DataPlanes++
 			}
 		}

@@ -270,3 +270,25 @@ func TestRelays_MovedToOtherServer(t *testing.T) {
 		}
 	}
 }
+
+func TestRelays_CountDataPlanesBehindAgents(t *testing.T) {
+	r, _ := newRegistry(t)
+	r.Published("g", rev(1))
+	served := []*musterv1.RelayedVersion{{Group: "g", Epoch: 1, Revision: 1}}
+	number, _ := r.RelayJoined("region", "test", "127.0.0.1:1")
+	r.RelayReported("region", number, &musterv1.RelayReport{Number: 1, Relays: []*musterv1.RelayState{
+		{Id: "region", Connected: true, Groups: served},
+		{Id: "site", Relay: "region", Connected: true, Groups: served},
+		{Id: "envoy", Relay: "site", Agent: true, Connected: true, Groups: served},
+	}, DataPlanes: []*musterv1.DataPlane{
+		{Id: "envoy", Group: "g", State: synced, Agent: true, Hops: []*musterv1.RelayHop{{Relay: "site"}, {Relay: "envoy"}}},
+		{Id: "gateway", Group: "g", State: synced, Hops: []*musterv1.RelayHop{{Relay: "site"}}},
+	}}, anything)
+	got := map[string]uint32{}
+	for _, x := range r.Relays("g") {
+		got[x.GetId()] = x.GetDataPlanes()
+	}
+	if fmt.Sprint(got) != "map[envoy:1 region:0 site:2]" {
+		t.Errorf("data planes by relay: %v", got)
+	}
+}
