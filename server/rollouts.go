@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/internal/rollout"
 )
@@ -32,9 +34,12 @@ type rollouts struct {
 // rolloutWatch is the leader's state of one rollout.
 type rolloutWatch struct {
 	id      uint64
+	epoch   uint64 // the group's
+	started time.Time
 	renamed map[string]string // see changedRoutes
 	mu      sync.Mutex
 	judge   *rollout.Judge // nil when the watch has ended
+	ended   time.Time
 	lastSaw *musterv1.RolloutProgress
 }
 
@@ -64,7 +69,8 @@ func (r *rollouts) AddTraffic(t *musterv1.RolloutTraffic) {
 // progressHere returns this server's last observation of a group's rollout, which may be empty.
 func (r *rollouts) progressHere(group string) *musterv1.RolloutProgress {
 	w := r.watchOf(group)
-	if w == nil {
+	g, found := r.s.store.State().Group(group)
+	if w == nil || !found || g.Epoch() != w.epoch || g.Rollout() != nil && !w.isOf(g) {
 		return &musterv1.RolloutProgress{}
 	}
 	w.mu.Lock()
@@ -89,9 +95,8 @@ func (r *rollouts) run(ctx context.Context) error {
 		watches := map[string]*rolloutWatch{}
 		for g := range r.s.store.State().Groups() {
 			w := r.watchOf(g.ID())
-			if g.Rollout() != nil && r.s.leads() && r.s.Ready() == nil && !w.watches(g.Rollout()) {
-				changed, renamed := changedRoutes(g)
-				w = &rolloutWatch{id: g.Rollout().GetId(), renamed: renamed, judge: rollout.NewJudge(g.Rollout(), changed), lastSaw: &musterv1.RolloutProgress{}}
+			if g.Rollout() != nil && r.s.leads() && r.s.Ready() == nil && !w.watches(g) {
+				w = newRolloutWatch(g, w)
 				running.Go(func() { r.watch(ctx, g.ID(), w) })
 			}
 			if w != nil {
@@ -104,8 +109,30 @@ func (r *rollouts) run(ctx context.Context) error {
 	})
 }
 
-func (w *rolloutWatch) watches(r *musterv1.Rollout) bool {
-	if w == nil || w.id != r.GetId() {
+// newRolloutWatch returns a watch of the group's running rollout. previous is the group's last watch, or nil.
+func newRolloutWatch(g *state.Group, previous *rolloutWatch) *rolloutWatch {
+	r := g.Rollout()
+	changed, renamed := changedRoutes(g)
+	w := &rolloutWatch{
+		id: r.GetId(), epoch: g.Epoch(), started: r.GetStartedAt().AsTime(),
+		renamed: renamed, judge: rollout.NewJudge(r, changed), lastSaw: &musterv1.RolloutProgress{},
+	}
+	if previous != nil && previous.id == w.id && !previous.isOf(g) {
+		previous.mu.Lock()
+		defer previous.mu.Unlock()
+		w.judge.SameIDRanAt(cmp.Or(previous.ended, time.Now()))
+	}
+	return w
+}
+
+// isOf reports whether the watch is of the group's running rollout. Ids alone repeat after a restore, and in a group
+// that was created again.
+func (w *rolloutWatch) isOf(g *state.Group) bool {
+	return g.Rollout().GetId() == w.id && g.Epoch() == w.epoch && g.Rollout().GetStartedAt().AsTime().Equal(w.started)
+}
+
+func (w *rolloutWatch) watches(g *state.Group) bool {
+	if w == nil || !w.isOf(g) {
 		return false
 	}
 	w.mu.Lock()
@@ -130,7 +157,7 @@ func (r *rollouts) watch(ctx context.Context, group string, w *rolloutWatch) {
 		}
 		r.s.present.Refresh(ctx)
 		g, found := r.s.store.State().Group(group)
-		if !found || g.Rollout().GetId() != w.id || !r.s.leads() {
+		if !found || !w.isOf(g) || !r.s.leads() {
 			stop()
 			return
 		}
@@ -148,7 +175,8 @@ func (r *rollouts) watch(ctx context.Context, group string, w *rolloutWatch) {
 		w.mu.Lock()
 		w.lastSaw = v.Progress
 		w.mu.Unlock()
-		if v.Transition == nil {
+		// The rollout may have been replaced while the webhook was asked.
+		if current, found := r.s.store.State().Group(group); v.Transition == nil || !found || !w.isOf(current) {
 			return
 		}
 		log := r.s.cfg.Logger.With("group", group, "rollout", w.id, "action", v.Transition.GetAction().String(), "reason", v.Progress.GetStatus())
@@ -160,5 +188,5 @@ func (r *rollouts) watch(ctx context.Context, group string, w *rolloutWatch) {
 	})
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.judge = nil
+	w.judge, w.ended = nil, time.Now()
 }

@@ -17,6 +17,8 @@ const (
 	// pointEvery and maxPoints shape the chart.
 	pointEvery = 5 * time.Second
 	maxPoints  = 120
+	// countsDelay is how long the first request counts take at most, from an Envoy through its agent and a relay.
+	countsDelay = 20 * time.Second
 )
 
 // Judge watches one rollout. Its observations are in memory only: a new leader makes a new Judge, which
@@ -34,6 +36,9 @@ type Judge struct {
 	canaries canaries
 	acked    time.Time       // since when the cohort has had the candidate; zero before
 	dropped  map[string]bool // the members that went offline during the hold
+	// mixedUntil is until when counts may be of another rollout with this id; zero if none are.
+	mixedUntil time.Time
+	counting   time.Time // since when the whole cohort's counts have been on their way
 
 	open   *musterv1.RolloutPoint
 	points []*musterv1.RolloutPoint
@@ -66,6 +71,27 @@ func (j *Judge) Add(t *musterv1.RolloutTraffic) {
 	}
 }
 
+// SameIDRanAt says that another rollout with this id still ran at some time, as is possible after a restore. Reports
+// carry only the id, so the counts can revert the rollout but not pass a step until that one's have all arrived.
+func (j *Judge) SameIDRanAt(at time.Time) {
+	if until := at.Add(countsDelay); until.After(j.mixedUntil) {
+		j.mixedUntil = until
+	}
+}
+
+// dropMixedCounts starts the counts afresh when they can no longer be of another rollout. A member that is still in
+// another epoch may be serving one.
+func (j *Judge) dropMixedCounts(r *musterv1.Rollout, planes []*musterv1.DataPlane, now time.Time) {
+	if slices.ContainsFunc(planes, func(dp *musterv1.DataPlane) bool {
+		return dp.GetEpoch() != r.GetEpoch() && dp.GetRevision() >= r.GetId() && connected(dp) && member(r.GetCohort(), dp)
+	}) {
+		j.SameIDRanAt(now)
+	}
+	if !j.mixedUntil.IsZero() && !now.Before(j.mixedUntil) {
+		j.whole, j.mixedUntil, j.counting = newSides(), time.Time{}, now
+	}
+}
+
 // Verdict is what to do now.
 type Verdict struct {
 	// Progress is never nil. Its status is the reason for the transition.
@@ -89,6 +115,7 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 		}
 	}
 	j.restartHold(plan, c)
+	j.dropMixedCounts(r, planes, now)
 	p.Gates, p.Points = j.gates(plan, now), j.chart(now, pointEvery)
 	act := func(action musterv1.RolloutAction, cohort []string, format string, args ...any) Verdict {
 		p.Status = fmt.Sprintf(format, args...)
@@ -190,7 +217,7 @@ func (j *Judge) waitingFor(r *musterv1.Rollout, c *census, now time.Time) string
 	p, step := c.progress, r.GetPlan().GetSteps()[r.GetStep()]
 	complete := p.GetAcked() > 0 && int(p.GetAcked()) == c.remaining()
 	if complete && j.acked.IsZero() {
-		j.acked = now
+		j.acked, j.counting = now, now
 	}
 	left := step.GetHold().AsDuration() - min(now.Sub(j.acked), now.Sub(r.GetStepStartedAt().AsTime()))
 	switch {
@@ -205,7 +232,12 @@ func (j *Judge) waitingFor(r *musterv1.Rollout, c *census, now time.Time) string
 		return "waiting for approval"
 	case left > 0:
 		return "holding for " + left.Round(time.Second).String()
+	case !j.mixedUntil.IsZero():
+		return "waiting for request counts that cannot be from an earlier rollout with this number"
 	case isQuiet(p) && !r.GetPlan().GetProceedWhenQuiet():
+		if now.Sub(j.counting) < countsDelay {
+			return "waiting for request counts"
+		}
 		return "too little traffic: " + j.whyQuiet(r.GetPlan(), p) + "; approve the step to proceed"
 	}
 	return ""

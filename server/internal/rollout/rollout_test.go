@@ -431,3 +431,33 @@ func TestJudge_TheChartOfAQuickRevertHasItsRequests(t *testing.T) {
 		t.Errorf("%v with the points %v", action, points)
 	}
 }
+
+func TestJudge_WaitsForCountsBeforeSuggestingApproval(t *testing.T) {
+	w := start(t, 7, "5%:1s")
+	for _, want := range []string{"waiting for request counts", "too little traffic"} {
+		if got := w.run(15*time.Second, nil); got != 0 || !strings.HasPrefix(w.last.Progress.GetStatus(), want) {
+			t.Errorf("got %v (%s), want %s", got, w.last.Progress.GetStatus(), want)
+		}
+	}
+}
+
+func TestJudge_DoesNotPassOnTheCountsOfAnotherRolloutWithItsID(t *testing.T) {
+	for name, prepare := range map[string]func(*world){
+		"it has just ended": func(w *world) { w.judge.SameIDRanAt(w.now) },
+		"a member still serves it": func(w *world) {
+			dp := w.canaries()[0]
+			dp.Epoch, dp.Revision = 0, 7
+			w.judge.Decide(w.rollout, 1, w.planes, w.now)
+			dp.Epoch = 1
+		},
+	} {
+		w := start(t, 7, "5%:1s")
+		prepare(w)
+		if w.run(10*time.Second, steady(nil)) != 0 || w.run(time.Minute, nil) != 0 {
+			t.Errorf("%s: %s", name, w.last.Progress.GetStatus())
+		}
+		if w.run(time.Minute, steady(nil)) != finish {
+			t.Errorf("%s, with its own counts: %s", name, w.last.Progress.GetStatus())
+		}
+	}
+}
