@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -77,6 +78,9 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 		}
 	}
 	for _, t := range f.Fleet.GetTurnedAway() {
+		if f.admittedSince(t) {
+			continue
+		}
 		strangers.add(cmp.Or(t.GetId(), t.GetAddress()), problem{warning, "", "refused at the xDS port within the last hour", "muster dp status -A has the reasons."})
 	}
 	f.offlineRelays().report(out, "relay")
@@ -87,6 +91,29 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 			"%s connected, but the group requires %d", count(int(s.GetConnected()), "data plane"), s.GetMinDataPlanes())
 	}
 	return count(live, "data plane") + " connected, none lost"
+}
+
+// longestRetry exceeds the pause between the attempts of a refused client. gRPC's is the longest, up to 144 seconds.
+const longestRetry = 3 * time.Minute
+
+// admittedSince reports whether a client that is known only by its address has connected after its last refusal.
+// Several clients may share the address, so the refusals must also have ceased.
+func (f *Facts) admittedSince(t *musterv1.TurnedAway) bool {
+	last := t.GetLastAt().AsTime()
+	if t.GetId() != "" || f.Now.Sub(last) < longestRetry {
+		return false
+	}
+	since := func(address string, at time.Time) bool {
+		host, err := netip.ParseAddrPort(address)
+		return err == nil && host.Addr().String() == t.GetAddress() && at.After(last)
+	}
+	for _, relays := range f.Relays { // with the agents
+		if slices.ContainsFunc(relays, func(r *musterv1.Relay) bool { return since(r.GetAddress(), r.GetConnectedAt().AsTime()) }) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(f.RelayStates, func(r *musterv1.RelayState) bool { return since(r.GetAddress(), r.GetConnectedAt().AsTime()) }) ||
+		slices.ContainsFunc(f.Fleet.GetDataPlanes(), func(dp *musterv1.DataPlane) bool { return since(dp.GetAddress(), dp.GetConnectedAt().AsTime()) })
 }
 
 // offlineRelays has each relay once, however many groups it serves.
