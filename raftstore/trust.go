@@ -87,9 +87,11 @@ func trustWarnings(backup, current, restored *state.State, now time.Time) (warni
 	case current.Authority() == nil:
 		warn("The backup has a built-in CA, which servers with certificate files do not use. Data planes with certificates of that CA cannot connect to such servers.")
 	case rotation.Satisfies(ca, rotation.Fingerprint(current.Authority().GetCertificate())):
-		warn("The backup's CA now signs all certificates, and this cluster's own CA stays trusted. Copy tls/ca.pem from a server to CLI users, then run muster ca retire.")
+		warn("The backup's CA now signs all certificates, and this cluster's own CA stays trusted. CA files of the backup's cluster work again. " +
+			"CLI users who have only this cluster's CA need tls/ca.pem from a server before you run muster ca retire.")
 	default:
-		warn("The backup's CA replaces this cluster's, whose certificates and join tokens no longer work. Copy tls/ca.pem from the server to CLI users.")
+		warn("The backup's CA replaces this cluster's, whose certificates and join tokens no longer work. CA files of the backup's cluster work again. " +
+			"CLI users who have only this cluster's CA need tls/ca.pem from the server.")
 	}
 	for _, r := range addedRevocations(backup, current, restored) {
 		warn("The id of the backup's group %s was given to another group. Certificates for its join tokens created since %s are revoked. "+
@@ -125,7 +127,7 @@ func trustWarnings(backup, current, restored *state.State, now time.Time) (warni
 		}
 	}
 	if slices.Sort(keys); len(keys) > 0 {
-		warn("API keys of the backup that this cluster no longer accepts were not restored: %s.", strings.Join(slices.Compact(keys), ", "))
+		warn("API keys that were revoked or replaced after the backup stay invalid: %s. Newer keys with the same names are not affected.", strings.Join(slices.Compact(keys), ", "))
 	}
 	if tokens > 0 {
 		warn("Join tokens of the backup that this cluster no longer accepts were not restored: %d.", tokens)

@@ -74,7 +74,7 @@ func TestServer_AuditLogsWhoDidWhatAndNoSecret(t *testing.T) {
 	}
 	if want := []string{
 		"ann sign-in  ok", "ann create-group g ok", "ann commit g ok created consumer/joe", "ann reveal g ok objects consumer/joe",
-		"vi sign-in  ok", "vi reveal g refused vi has role viewer, which may not read secrets of consumers: role secrets-reader may",
+		"vi sign-in  ok", "vi reveal g refused vi has role viewer, which may not read secrets of consumers; that requires role secrets-reader",
 		"ann transfer-leader  failed",
 	}; len(got) != len(want) || !strings.HasPrefix(strings.Join(got, "\n"), strings.Join(want, "\n")) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

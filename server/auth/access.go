@@ -212,7 +212,7 @@ func (id Identity) refusal(there *musterv1.Grant, a Action, everywhere bool) str
 	if everywhere {
 		needed += " for all groups"
 	}
-	return fmt.Sprintf("%s has %s, which may not %s: %s may", id.Name, held, a, needed)
+	return fmt.Sprintf("%s has %s, which may not %s; that requires %s", id.Name, held, a, needed)
 }
 
 // Allows reports whether the caller may do something in a group.

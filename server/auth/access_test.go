@@ -210,11 +210,11 @@ func TestAuthenticator_EveryMethodRoleAndGroup(t *testing.T) {
 				own := strings.HasSuffix(group, "shop")
 				switch {
 				case cells[2] == "-":
-					if status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "role "+cells[1]+" for all groups may") {
+					if status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "that requires role "+cells[1]+" for all groups") {
 						t.Errorf("%s of shop calls %s: %v", role, cells[0], err)
 					}
 				case rank(role) < rank(cells[2]):
-					if status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "role "+cells[2]+" may") {
+					if status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "that requires role "+cells[2]) {
 						t.Errorf("%s of shop calls %s for %s: %v", role, cells[0], group, err)
 					}
 				case named && !own: // the method goes on with a group that does not exist

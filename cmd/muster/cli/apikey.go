@@ -247,6 +247,9 @@ manage API keys. Groups outside a key's scope are invisible to its holder.`,
 			if info.AllGroups {
 				of = "all groups"
 			}
+			if len(info.Allow) > 0 {
+				of += " and allowed " + strings.Join(info.Allow, ",")
+			}
 			a.Say("Key %q, %s of %s, is stored as a hash in %s.", key.GetName(), info.Role, of, kept)
 		})
 	}
@@ -386,7 +389,7 @@ func apiKeyRotateCommand(a *cmdline.App) *cobra.Command {
 		Long: `Create a key with the same name and permissions as the old one, and print it. The old key
 remains valid for an overlap period, so that its users can switch. The new key has the same
 lifetime as the old one. If you rotate the key that your context holds, the context gets the
-new one.`,
+new one. If several valid keys have the name, all of them are replaced.`,
 		Example: "  muster api-key rotate shop-ci --overlap 2d",
 		Args:    cmdline.ExactArgs("NAME"),
 	}
@@ -398,6 +401,7 @@ new one.`,
 			return err
 		}
 		own := contextHolds(cmd.Context(), a, c, args[0]) // before the old key stops working
+		old := validKeys(cmd.Context(), c, args[0])
 		secret := auth.GenerateKey()
 		hash := sha256.Sum256([]byte(secret))
 		resp, err := c.Access.RotateApiKey(cmd.Context(), &musterv1.RotateApiKeyRequest{
@@ -413,14 +417,30 @@ new one.`,
 		}
 		return a.Print(info, func(t *cmdline.Table) {
 			t.Text("%s", secret)
-			if both == 0 {
+			switch {
+			case old > 1 && both == 0:
+				a.Say("The %d old keys named %q are no longer valid.", old, args[0])
+			case old > 1:
+				a.Say("The %d old keys named %q remain valid for at most %s.", old, args[0], cmdline.ShortDuration(both))
+			case both == 0:
 				a.Say("The old key %q is no longer valid.", args[0])
-				return
+			default:
+				a.Say("The old key %q remains valid for another %s.", args[0], cmdline.ShortDuration(both))
 			}
-			a.Say("The old key %q remains valid for another %s.", args[0], cmdline.ShortDuration(both))
 		})
 	})
 	return cmd
+}
+
+// validKeys counts the cluster's valid keys with a name. It is only for a message, so it returns 0 on an error.
+func validKeys(ctx context.Context, c *client, name string) (n int) {
+	resp, _ := c.Access.ListApiKeys(ctx, &musterv1.ListApiKeysRequest{})
+	for _, k := range resp.GetKeys() {
+		if k.GetName() == name && !k.GetRevoked() && (k.ExpiresAt == nil || k.GetExpiresAt().AsTime().After(c.App.Env.Now())) {
+			n++
+		}
+	}
+	return n
 }
 
 // parseOverlap is parseDays that also accepts zero.

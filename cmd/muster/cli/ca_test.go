@@ -156,7 +156,8 @@ func TestSnapshotRestore_NewServersKeepTheFleet(t *testing.T) {
 	m.secondServer(raft)
 	m.write("new.pem", m.read("a/tls/ca.pem"))
 	m.vars["MUSTER_CA_FILE"] = "new.pem"
-	m.says(0, "cannot know", "snapshot", "restore", "b.snap", "--yes", "--min-epoch", "7")
+	m.says(0, "CA files of the backup's cluster work again. CLI users who have only this cluster's CA need tls/ca.pem from a server before you run muster ca retire.\n"+
+		"This cluster does not have the backup's history, so it cannot know", "snapshot", "restore", "b.snap", "--yes", "--min-epoch", "7")
 	m.soon(`"epoch": 7`, "cluster", "status", "-o", "json")
 	m.change(1)
 	m.awaitDependents()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -126,6 +127,15 @@ func deleteArgs(args []string) ([]resource.Key, error) {
 		if _, kindErr := resource.ParseKind(args[0]); kindErr == nil {
 			return []resource.Key{key}, nil
 		}
+	}
+	if _, err := resource.ParseKind(args[0]); err == nil && len(args) > 2 {
+		named := each(args[1:], func(id string) string {
+			if _, err := resource.ParseKey(id); err != nil {
+				id = args[0] + "/" + id
+			}
+			return cmdline.ShellQuote(id)
+		})
+		return nil, cmdline.Usagef("to delete several objects, write each as KIND/ID: %s", strings.Join(named, " "))
 	}
 	keys := make([]resource.Key, len(args))
 	for i, arg := range args {

@@ -18,7 +18,7 @@ var revisionArg = regexp.MustCompile(`^r[0-9]+$`)
 
 func diffCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
-	var del bool
+	var del, exitZero bool
 	var part scopeFlags
 	cmd := &cobra.Command{
 		Use:   "diff FILE|DIR|- ... | diff rN [rM]",
@@ -27,7 +27,8 @@ func diffCommand(a *cmdline.App) *cobra.Command {
 that makes exactly this change. With one revision, show what changed since; with two,
 what changed between them. r0 is the empty group.
 
-Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
+Exit code 0 means no difference, 1 a difference, more than 1 an error. With --exit-zero a
+difference gives 0 too, so that a CI job fails only on errors.`,
 		Example: `  muster diff shop.yaml
   muster diff --delete config/ -g edge
   muster diff --delete team-a/ -g edge --selector team=a
@@ -37,10 +38,11 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 	}
 	files.add(cmd)
 	cmd.Flags().BoolVar(&del, "delete", false, "include the deletions that sync would make")
+	cmd.Flags().BoolVar(&exitZero, "exit-zero", false, "exit with 0 instead of 1 if there are differences")
 	part.add(cmd)
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	compare := func(args []string) error {
 		revisions := len(args) > 0 && revisionArg.MatchString(args[0])
 		switch {
 		case revisions && (len(files.names) > 0 || del):
@@ -57,6 +59,12 @@ Exit code 0 means no difference, 1 a difference, more than 1 an error.`,
 		}
 		files.names = append(files.names, args...)
 		return diffFiles(a, cmd, &files, &part, del)
+	}
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if err := compare(args); !exitZero || !errors.Is(err, cmdline.ErrDifferent) {
+			return err
+		}
+		return nil
 	}
 	return cmd
 }

@@ -126,6 +126,26 @@ func TestRollout_ARestoreRevertsIt(t *testing.T) {
 	s.serves("aaba")
 }
 
+func TestRollout_AfterARestoreANumberStartsAfresh(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	s.muster("api-key", "create", "ci", "--role", "viewer", "--all-groups")
+	s.muster("backup", "save", "before.snap")
+	s.muster("api-key", "rotate", "ci", "--overlap", "0")
+	s.muster("apply", "b.yaml", "--rollout", "site=1:0s;quiet=proceed", "--wait")
+
+	out := newLines()
+	code := Run(t.Context(), []string{"backup", "restore", "before.snap", "--yes"}, testEnv(s.dir, s.vars, out, out))
+	if _, notes, _ := strings.Cut(out.String(), "the epoch is now"); code != 0 || !strings.Contains(notes, "stay invalid: ci. Newer keys with the same names") {
+		t.Errorf("the result must precede the notes; exit code %d: %s", code, out)
+	}
+	s.muster("apply", "c.yaml", "--rollout", "site=1:approve")
+	if _, status, _ := run(t, s.dir, s.vars, "rollout", "status"); !strings.Contains(status, "2, running") || strings.Contains(status, "passed") {
+		t.Errorf("the second rollout 2:\n%s", status)
+	}
+	s.shows("rollout status", "waiting for approval")
+}
+
 func TestRollout_AWebhookDecides(t *testing.T) {
 	t.Parallel()
 	var code, calls atomic.Int32

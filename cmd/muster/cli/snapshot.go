@@ -310,20 +310,25 @@ adds those of the snapshot to its own, and cannot know what was revoked after th
 		if err != nil {
 			return err
 		}
-		info, err := c.restore(cmd.Context(), plain, minEpoch)
+		resp, err := c.restore(cmd.Context(), plain, minEpoch)
 		if err != nil {
 			return err
 		}
-		return a.Print(info, func(t *cmdline.Table) {
+		info := resp.GetInfo()
+		err = a.Print(info, func(t *cmdline.Table) {
 			t.Text("restored %s, %s; the epoch is now %d", cmdline.Plural(int(info.GetGroups()), "group"), cmdline.Plural(int(info.GetResources()), "resource"), info.GetEpoch())
 		})
+		for _, warning := range resp.GetWarnings() {
+			a.Say("%s", warning)
+		}
+		return err
 	}
 	return cmd
 }
 
 // restore streams a snapshot to the server, without retries: a second restore would undo writes
 // after the first.
-func (c *client) restore(ctx context.Context, r io.Reader, minEpoch uint64) (*musterv1.SnapshotInfo, error) {
+func (c *client) restore(ctx context.Context, r io.Reader, minEpoch uint64) (*musterv1.RestoreSnapshotResponse, error) {
 	stream, err := c.Cluster.RestoreSnapshot(ctx)
 	if err != nil {
 		return nil, c.Servers.Unavailable(err)
@@ -348,13 +353,7 @@ func (c *client) restore(ctx context.Context, r io.Reader, minEpoch uint64) (*mu
 		return nil, &cmdline.Failure{Err: fmt.Errorf("%s: the connection was lost, and it is unknown whether the snapshot was restored: %s", c.Target, cmdline.Message(err)),
 			Code: cmdline.ExitUnavailable, Try: "muster cluster status; a restore raises the epoch"}
 	}
-	if err != nil {
-		return nil, err
-	}
-	for _, warning := range resp.GetWarnings() {
-		c.App.Say("%s", warning)
-	}
-	return resp.GetInfo(), nil
+	return resp, err
 }
 
 func openSnapshot(env cmdline.Env, name string) (io.ReadCloser, error) {
