@@ -69,8 +69,10 @@ func (r *rollouts) AddTraffic(t *musterv1.RolloutTraffic) {
 // progressHere returns this server's last observation of a group's rollout, which may be empty.
 func (r *rollouts) progressHere(group string) *musterv1.RolloutProgress {
 	w := r.watchOf(group)
-	g, found := r.s.store.State().Group(group)
-	if w == nil || !found || g.Epoch() != w.epoch || g.Rollout() != nil && !w.isOf(g) {
+	if w == nil {
+		return &musterv1.RolloutProgress{}
+	}
+	if g, found := r.s.store.State().Group(group); !found || g.Epoch() != w.epoch || g.Rollout() != nil && !w.isOf(g) {
 		return &musterv1.RolloutProgress{}
 	}
 	w.mu.Lock()

@@ -53,7 +53,7 @@ func TestAdminPort_ServesGRPCAndHTTP(t *testing.T) {
 	base := "http://" + n.srv.AdminAddr().String()
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
-	for path, want := range map[string]int{"/healthz": 200, "/readyz": 200, "/metrics": 401, "/": 404} {
+	for path, want := range map[string]int{"/healthz": 200, "/readyz": 200, "/metrics": 401, "/": 200, "/other": 404} {
 		if resp := get(t, client, base+path); resp.StatusCode != want {
 			t.Errorf("GET %s = %d, want %d", path, resp.StatusCode, want)
 		}

@@ -16,13 +16,17 @@ muster() {
 	docker compose exec -T muster-1 /muster --addr https://muster-1:7443 --ca-file /data/tls/ca.pem --api-key-file /data/first-api-key "$@"
 }
 
+await() {
+	tries=60
+	until muster ca status >/dev/null 2>&1; do
+		tries=$((tries - 1))
+		[ $tries -gt 0 ] || { echo "muster-1 is not ready: see docker compose logs muster-1" >&2; exit 1; }
+		sleep 1
+	done
+}
+
 BOOTSTRAP=true SERVERS='' docker compose up -d --build muster-1
-tries=60
-until muster ca status >/dev/null 2>&1; do
-	tries=$((tries - 1))
-	[ $tries -gt 0 ] || { echo "muster-1 is not ready: see docker compose logs muster-1" >&2; exit 1; }
-	sleep 1
-done
+await
 muster get -g default >/dev/null 2>&1 || muster group create default
 SERVER_TOKEN=$(muster join-token create --for server --servers muster-1:7943)
 GATEWAY_TOKEN=$(muster join-token create --for data-plane -g default --servers muster-1:7943)
@@ -30,7 +34,9 @@ export SERVER_TOKEN GATEWAY_TOKEN
 mkdir -p tls
 muster ca bundle >tls/ca.pem
 
-# This also restarts muster-1 without bootstrap, so that it never creates a second cluster.
+# Restart muster-1 without bootstrap, so that it never creates a second cluster. Then the others join.
+docker compose up -d muster-1
+await
 docker compose up -d
 muster api-key rotate admin --overlap 0 >tls/admin.key.new
 mv tls/admin.key.new tls/admin.key

@@ -72,7 +72,7 @@ func (e *engine) up(name string, variables map[string]string) {
 	if name == "gateway" {
 		args = append(args, "--http-addr=127.0.0.1:0", "--https-addr=", "--ops-addr=")
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.WithoutCancel(e.t.Context()))
 	said, done := &output{}, make(chan int)
 	go func() { done <- cli.Run(ctx, args, (&lab{vars: env}).env(said, said)) }()
 	e.running[name] = container{env, func() {

@@ -195,7 +195,7 @@ func (c *call) flag(name string) (bool, error) {
 
 // absent is the error for a path that muster does not have.
 func absent(r *http.Request) error {
-	const secrets = "secret providers are configured on the servers; see docs/operate/secrets.md#secret-managers"
+	const secrets = "secret providers are configured on the servers; use secret managers (docs/operate/secrets.md#secret-managers)"
 	const templates = "service templates and publishing are not supported; write to /apisix/admin/services of each group, and use `muster history` and `muster rollback` for versions"
 	for prefix, alternative := range map[string]string{
 		"/apisix/admin/protos":           "protos are not supported, because there is no grpc-transcode; proxy gRPC with an upstream whose scheme is grpc",

@@ -32,7 +32,7 @@ func newLab(t *testing.T) *lab {
 
 // try runs a command on a host and returns what it printed.
 func (l *lab) try(host, text string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.Context()), 3*time.Minute) // cleanups use it too
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "on", host, text)
 	cmd.WaitDelay = time.Second
