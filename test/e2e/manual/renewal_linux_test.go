@@ -18,7 +18,7 @@ func TestCluster_RenewsCertificates(t *testing.T) {
 	}
 	s.must("export MUSTER_CERTIFICATE_LIFETIME=20s")
 	for _, c := range p.commands(t) {
-		if c.section == byHand {
+		if c.section == "## A cluster without systemd" {
 			p.follow(s, c)
 		}
 	}

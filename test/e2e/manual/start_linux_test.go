@@ -1,7 +1,5 @@
 package manual
 
-const byHand = "## A cluster without systemd"
-
 func clusterPage() page {
 	return page{"docs/operate/servers.md", nil, []rule{
 		{match: "muster cluster peers", until: `[ "$(muster cluster peers | grep -cE ' yes +READY ')" = 3 ]`},
