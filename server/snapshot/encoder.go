@@ -3,9 +3,11 @@ package snapshot
 import (
 	"container/list"
 	"math"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -47,8 +49,8 @@ type EncoderConfig struct {
 	TTL time.Duration
 }
 
-// Encoder encodes each response once for all streams. All methods are safe for
-// concurrent use.
+// Encoder encodes each response once for all streams. It keeps a response only while something else
+// refers to the set that the response leads to. All methods are safe for concurrent use.
 type Encoder struct {
 	maxBytes int64
 	maxFrame int
@@ -66,7 +68,7 @@ type Encoder struct {
 // from: sets of one lineage and revision are the same.
 type encodeKey struct {
 	typeURL string // types without resources share one empty set
-	to      *Set
+	to      weak.Pointer[Set]
 	from    uint64
 	crossed crossingKey // replaces from for a set of another lineage
 	first   bool        // it starts from nothing
@@ -85,11 +87,11 @@ const (
 )
 
 type entry struct {
-	key    encodeKey
-	once   sync.Once
-	frames []*Frame
-	size   int64
-	done   bool // guarded by Encoder.mu: counted in bytes
+	key     encodeKey
+	cleanup runtime.Cleanup // drops the entry after its set
+	once    sync.Once
+	frames  []*Frame
+	size    int64 // guarded by Encoder.mu; 0 until it is encoded
 }
 
 // maxEntries bounds the number of responses kept, however small they are.
@@ -132,7 +134,7 @@ func (e *Encoder) Stats() (hits, misses uint64) { return e.hits.Load(), e.misses
 // Delta returns the DeltaDiscoveryResponses that lead from one set to another, or from
 // nothing if from is nil. There is always one, even without changes.
 func (e *Encoder) Delta(typeURL string, from, to *Set, parts Parts) []*Frame {
-	key := encodeKey{typeURL: typeURL, to: to, parts: parts, first: from == nil}
+	key := encodeKey{typeURL: typeURL, parts: parts, first: from == nil}
 	switch {
 	case from == nil:
 	case from.lineage != to.lineage:
@@ -142,7 +144,7 @@ func (e *Encoder) Delta(typeURL string, from, to *Set, parts Parts) []*Frame {
 	default:
 		return e.delta(typeURL, from, to, parts) // rare: not worth keeping
 	}
-	return e.get(key, func() []*Frame { return e.delta(typeURL, from, to, parts) })
+	return e.get(to, key, func() []*Frame { return e.delta(typeURL, from, to, parts) })
 }
 
 func (e *Encoder) delta(typeURL string, from, to *Set, parts Parts) []*Frame {
@@ -170,7 +172,7 @@ func (e *Encoder) SotW(typeURL string, to *Set, wrapped bool) *Frame {
 	if wrapped {
 		f = formSotWWrapped
 	}
-	return e.get(encodeKey{typeURL: typeURL, to: to, first: true, parts: PartBoth, form: f}, func() []*Frame {
+	return e.get(to, encodeKey{typeURL: typeURL, first: true, parts: PartBoth, form: f}, func() []*Frame {
 		all := make([]*Resource, 0, to.Len())
 		for r := range to.All() {
 			all = append(all, r)
@@ -182,11 +184,11 @@ func (e *Encoder) SotW(typeURL string, to *Set, wrapped bool) *Frame {
 // Heartbeat returns responses that renew the TTL of every resource of the set: names and
 // versions without bodies. The state-of-the-world protocol has a single one.
 func (e *Encoder) Heartbeat(typeURL string, set *Set, delta bool) []*Frame {
-	key := encodeKey{typeURL: typeURL, to: set, first: true, form: formSotWHeartbeat}
+	key := encodeKey{typeURL: typeURL, first: true, form: formSotWHeartbeat}
 	if delta {
 		key.form = formHeartbeat
 	}
-	return e.get(key, func() []*Frame {
+	return e.get(set, key, func() []*Frame {
 		all := make([]*Resource, 0, set.Len())
 		for r := range set.All() {
 			all = append(all, r)
@@ -209,14 +211,15 @@ func (e *Encoder) EncodeHeartbeat(typeURL, version string, rs []*Resource, delta
 	return []*Frame{e.EncodeSotW(typeURL, version, bare, true)}
 }
 
-// get returns the frames of a key. The first caller encodes them, others wait for it.
-func (e *Encoder) get(key encodeKey, encode func() []*Frame) []*Frame {
+// get returns the frames of a key that lead to a set. The first caller encodes them, others wait for it.
+func (e *Encoder) get(to *Set, key encodeKey, encode func() []*Frame) []*Frame {
+	key.to = weak.Make(to)
 	e.mu.Lock()
 	el, ok := e.entries[key]
 	if ok {
 		e.recent.MoveToFront(el)
 	} else {
-		el = e.recent.PushFront(&entry{key: key})
+		el = e.recent.PushFront(&entry{key: key, cleanup: runtime.AddCleanup(to, e.forget, key)})
 		e.entries[key] = el
 	}
 	e.mu.Unlock()
@@ -227,30 +230,45 @@ func (e *Encoder) get(key encodeKey, encode func() []*Frame) []*Frame {
 	en.once.Do(func() {
 		e.misses.Add(1)
 		en.frames = encode()
-		for _, f := range en.frames {
-			en.size += int64(len(f.Bytes)) + int64(8*len(f.Upserts))
-		}
-		e.account(en)
+		e.account(el)
 	})
 	return en.frames
 }
 
 // account adds the size of an encoded entry, and drops the oldest entries above the bounds.
-func (e *Encoder) account(en *entry) {
+func (e *Encoder) account(el *list.Element) {
+	en := el.Value.(*entry)
+	var size int
+	for _, f := range en.frames {
+		size += len(f.Bytes) + 8*len(f.Upserts) + 16*(len(f.Removed)+len(f.Gone))
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if _, kept := e.entries[en.key]; !kept {
+	if e.entries[en.key] != el {
 		return
 	}
-	en.done = true
+	en.size = int64(size)
 	e.bytes += en.size
 	for e.recent.Len() > 1 && (e.bytes > e.maxBytes || len(e.entries) > maxEntries) {
-		last := e.recent.Remove(e.recent.Back()).(*entry)
-		delete(e.entries, last.key)
-		if last.done {
-			e.bytes -= last.size
-		}
+		e.drop(e.recent.Back())
 	}
+}
+
+// forget drops the entry of a key whose set no stream can ask for any more.
+func (e *Encoder) forget(key encodeKey) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if el, ok := e.entries[key]; ok {
+		e.drop(el)
+	}
+}
+
+// drop removes an entry. The caller holds e.mu.
+func (e *Encoder) drop(el *list.Element) {
+	en := e.recent.Remove(el).(*entry)
+	delete(e.entries, en.key)
+	e.bytes -= en.size
+	en.cleanup.Stop()
 }
 
 // Field numbers of DeltaDiscoveryResponse and DiscoveryResponse.

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
 )
@@ -114,6 +116,8 @@ func TestEncoder_MaxBytes(t *testing.T) {
 		s = s.Apply(wire.NewVersion(1, rev+1), []Upsert{put(clusters, fmt.Sprint("c", rev), strings.Repeat("x", 500))}, nil)
 		e.Delta(clusters, nil, s.Set(clusters, View{}), PartBoth)
 	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	if e.bytes > 20000+60000 || e.recent.Len() != len(e.entries) {
 		t.Errorf("%d bytes in %d entries, %d listed", e.bytes, len(e.entries), e.recent.Len())
 	}
@@ -124,6 +128,32 @@ func TestEncoder_MaxBytes(t *testing.T) {
 	if sum != e.bytes {
 		t.Errorf("%d bytes are counted, %d kept", e.bytes, sum)
 	}
+}
+
+func TestEncoder_KeepsOnlyResponsesOfSetsInUse(t *testing.T) {
+	e := NewEncoder(EncoderConfig{})
+	s := Empty("g", 1)
+	view := View{Roots: "/etc/roots.pem"} // a variant, which is derived again for each revision
+	var last *Frame
+	for rev := range uint64(200) {
+		before := s.Set(clusters, view)
+		s = s.Apply(wire.NewVersion(1, rev+1), []Upsert{put(clusters, "a", fmt.Sprint(rev))}, nil)
+		e.Delta(clusters, before, s.Set(clusters, view), PartBoth)
+		last = e.SotW(clusters, s.Set(clusters, view), false)
+	}
+	kept := func(want int) func() bool {
+		return func() bool {
+			runtime.GC()
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			return len(e.entries) == want && e.recent.Len() == want && (e.bytes > 0) == (want > 0)
+		}
+	}
+	testwait.Until(t, "only the two responses of the newest set are kept", kept(2))
+	if e.SotW(clusters, s.Set(clusters, view), false) != last {
+		t.Error("the response of a set in use was encoded again")
+	}
+	testwait.Until(t, "nothing of a deleted group is kept", kept(0))
 }
 
 func TestEncoder_SotWHoldsAllResources(t *testing.T) {
