@@ -94,7 +94,7 @@ var mayImport = map[string][]string{
 		"dataplane", "join", "manifest", "extension/limits/lease",
 	},
 	"cmd":      {"relay", "server", "raftstore", "dataplane", "join", "manifest", "extension", "client", "convert"},
-	"test":     {"cmd", "relay", "server", "raftstore", "dataplane", "join", "manifest"},
+	"test":     {"cmd", "relay", "server", "raftstore", "dataplane", "join", "manifest", "client"},
 	"examples": {"client", "dataplane"},
 }
 

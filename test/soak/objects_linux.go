@@ -1,0 +1,76 @@
+package main
+
+// In these files, # stands for a number that never repeats, and words in capitals for addresses and keys.
+
+// steadyFile stays throughout.
+const steadyFile = `
+global_rules: {prometheus: {}}
+routes:
+- {id: steady, uri: /steady, upstream: {nodes: {"BACKEND": 1}}}
+`
+
+// tenantFile has one object of most kinds, and the plugins that keep state by name.
+const tenantFile = `
+upstreams:
+- id: pods-#
+  nodes: {PODS}
+  checks: {active: {http_path: /, healthy: {interval: 10}, unhealthy: {interval: 10}}}
+plugin_configs:
+- id: plugins-#
+  plugins:
+    key-auth: {}
+    limit-count: {count: 100000, time_window: 5, key: remote_addr}
+    http-logger: {uri: "http://BACKEND/log-#", name: log-#, inactive_timeout: 1}
+consumer_groups:
+- {id: plan-#, plugins: {limit-count: {count: 100000, time_window: 5}}}
+consumers:
+- username: user-#
+  group_id: plan-#
+  credentials:
+  - {name: laptop-#, type: key-auth, config: {key: $secret://files/shop/key-#}}
+ssls:
+- {id: ssl-#, snis: [t#.test], cert: CERTIFICATE, key: PRIVATE}
+services:
+- id: service-#
+  name: service-#
+  hosts: [t#.test]
+  upstream_id: pods-#
+  routes:
+  - {id: private-#, name: private-#, uris: [/private/*], plugin_config_id: plugins-#}
+  - id: public-#
+    name: public-#
+    uris: [/public/*]
+    plugins:
+      api-breaker: {break_response_code: 503}
+      limit-req: {rate: 10000, burst: 1000, nodelay: true, key: remote_addr}
+      proxy-rewrite: {uri: /rewritten-#}
+`
+
+// listenerFile has the kinds that open ports.
+const listenerFile = `
+listeners:
+- {id: listener-#, port: HTTP_PORT}
+routes:
+- {id: own-#, uri: /own, listener_ids: [listener-#], upstream: {nodes: {"BACKEND": 1}}}
+services:
+- id: stream-#
+  name: stream-#
+  type: stream
+  upstream: {scheme: tcp, nodes: {"BACKEND": 1}}
+  stream_routes:
+  - {id: tcp-#, name: tcp-#, server_port: TCP_PORT}
+`
+
+// stagedFile is what a rollout adds.
+const stagedFile = `
+routes:
+- {id: staged-#, uri: /staged-#, upstream: {nodes: {"BACKEND": 1}}}
+`
+
+// reviewFile is the content of a short-lived group.
+const reviewFile = `
+ssls:
+- {id: ssl-#, snis: [t#.test], cert: CERTIFICATE, key: PRIVATE}
+routes:
+- {id: review-#, uri: /review, upstream: {nodes: {"BACKEND": 1}}}
+`

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/musterhq/muster/internal/sleep"
+)
+
+// request is a GET on a new connection.
+type request struct {
+	addr, path string
+	host       string         // default: addr
+	from       string         // the client's IP address; optional
+	key        string         // for key-auth; optional
+	roots      *x509.CertPool // nil for plain HTTP
+}
+
+func get(ctx context.Context, r request) error {
+	_, err := fetch(ctx, r)
+	return err
+}
+
+// fetch returns the body of a response with the status 200.
+func fetch(ctx context.Context, r request) ([]byte, error) {
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(r.from)}}
+	transport := &http.Transport{
+		DisableKeepAlives: true, DisableCompression: true,
+		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return dialer.DialContext(ctx, network, r.addr)
+		},
+		TLSClientConfig: &tls.Config{RootCAs: r.roots, MinVersion: tls.VersionTLS12},
+	}
+	url := "http://"
+	if r.roots != nil {
+		url = "https://"
+	}
+	url += cmp.Or(r.host, r.addr) + r.path
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	if r.key != "" {
+		req.Header.Set("apikey", r.key)
+	}
+	resp, err := (&http.Client{Transport: transport, Timeout: 30 * time.Second}).Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("GET %s at %s: %s", url, r.addr, resp.Status)
+	}
+	return io.ReadAll(resp.Body)
+}
+
+// trafficInterval is the pause between the steady requests to one data plane.
+const trafficInterval = 50 * time.Millisecond
+
+// traffic sends requests to the route that never changes.
+type traffic struct {
+	cancel  context.CancelFunc
+	senders sync.WaitGroup
+
+	mu     sync.Mutex
+	sent   int
+	failed []error
+}
+
+func startTraffic(ctx context.Context, planes []*process) *traffic {
+	t := &traffic{}
+	sending, cancel := context.WithCancel(ctx)
+	t.cancel = cancel
+	for _, p := range planes {
+		t.senders.Go(func() {
+			for sleep.For(sending, trafficInterval) {
+				err := get(ctx, request{addr: p.http, path: "/steady"})
+				t.mu.Lock()
+				if t.sent++; err != nil {
+					t.failed = append(t.failed, err)
+				}
+				t.mu.Unlock()
+			}
+		})
+	}
+	return t
+}
+
+// stop may be called more than once.
+func (t *traffic) stop() (sent int, failed []error) {
+	t.cancel()
+	t.senders.Wait()
+	return t.sent, t.failed
+}
