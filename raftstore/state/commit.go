@@ -96,7 +96,11 @@ func (g *Group) evaluate(cmd *musterv1.CommitCommand, author string, at *timesta
 		}
 	}
 	secrets := secretsOf(cmd)
-	tx := newTransaction(g.view, stamp{g.Revision() + 1, author, at.GetSeconds()})
+	revision := g.NextRevision()
+	if l := cmd.GetLevel(); l != 0 && !level.Level(l).Has(level.ThinnedHistory) {
+		revision = g.Revision() + 1 // that level's history has no gaps
+	}
+	tx := newTransaction(g.view, stamp{revision, author, at.GetSeconds()})
 	if reverts(cmd) && g.staging != nil {
 		tx.stableOnly, tx.aborted = g.deletedFromStable(changes), g.staging
 		changes, secrets = g.withStable(changes, secrets)
@@ -400,6 +404,12 @@ func (t *transaction) commit(g *Group, cmd *musterv1.CommitCommand, at *timestam
 	}
 	next.meta.Resources = uint64(t.view.Len())
 	next.bytes = g.bytesAfter(t.differ)
-	next.history = g.history.with(newRecord(info, t.view, cmd.GetMark()), g.meta.GetHistoryLimit())
+	kept, added := g.history, newRecord(info, t.view, cmd.GetMark())
+	if len(kept.records) == 0 {
+		kept.baseRev = t.stamp.revision - 1
+	} else if t.stamp.revision > g.Revision()+1 {
+		added.before = new(g.view)
+	}
+	next.history = kept.with(added, g.meta.GetHistoryLimit())
 	return next
 }

@@ -181,7 +181,7 @@ func (s *State) deleteGroup(c *musterv1.DeleteGroupCommand) (*State, Result) {
 	next.names, _, _ = s.names.Delete([]byte(g.meta.GetName()))
 	next.prefixes, _, _ = s.prefixes.Delete(prefixKey(g.meta))
 	if g.Revision() > 0 {
-		next.graves, _, _ = s.graves.Insert([]byte(g.ID()), g.Revision())
+		next.graves = s.withGrave(g)
 	}
 	next.requests = s.requests.forget(g.ID())
 	next.joining.readmitted = new(s.joining.readmittedWithout(g.ID()))

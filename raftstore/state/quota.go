@@ -72,9 +72,12 @@ func (e *Entry) size() uint64 {
 // limitsPerGroup reports whether audit records and join tokens are limited for each group, and not
 // only for the cluster. Older servers have no such rule, and cannot hold a state for which
 // this is true: one with a group of a higher level.
-func (s *State) limitsPerGroup() bool {
+func (s *State) limitsPerGroup() bool { return s.anyGroupHas(level.PerGroupLimits) }
+
+// anyGroupHas reports whether a group has a feature. Then every server has it.
+func (s *State) anyGroupHas(f level.Feature) bool {
 	for g := range s.Groups() {
-		if g.view.Level().Has(level.PerGroupLimits) {
+		if g.view.Level().Has(f) {
 			return true
 		}
 	}

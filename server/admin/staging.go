@@ -58,7 +58,7 @@ func (s *Service) transitionFor(g *state.Group, req *musterv1.CommitRequest) (_ 
 // start together with an error for checkStart.
 func (s *Service) chooseCohort(g *state.Group, plan *musterv1.RolloutPlan) (*musterv1.RolloutTransition, error) {
 	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{})
-	cohort, err := rollout.Start(g.Revision()+1, plan, planes)
+	cohort, err := rollout.Start(g.NextRevision(), plan, planes)
 	if err != nil {
 		err = &state.RolloutError{Group: g.ID(), Reason: err.Error()}
 	}

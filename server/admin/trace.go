@@ -95,7 +95,7 @@ func (s *inspector) traced(ctx context.Context, req *musterv1.TraceRequestReques
 		}
 		if e.compiled != nil {
 			g := e.outcome.Group
-			basis := traceBasis{revision: g.Revision() - 1}
+			basis := traceBasis{revision: e.before.Revision()}
 			if id := g.Rollout().GetId(); id > basis.revision {
 				basis.texts = []string{"Applying the changes would start a rollout. This is its candidate, which only the cohort gets at first."}
 			} else if id != 0 {

@@ -126,18 +126,23 @@ type register struct {
 	values   Values
 }
 
+// epochGap is what revisions skip for each new epoch. The model counts them without the gaps.
+const epochGap = 1_000_000
+
 func model(begin register) porcupine.Model {
+	begin.revision %= epochGap
 	return porcupine.Model{
 		Init: func() any { return begin },
 		Step: func(s, in, out any) (bool, any) {
 			now, op := s.(register), out.(Op)
+			op.Revision %= epochGap
 			switch op.Kind {
 			case Read:
 				return op.Revision == now.revision && op.Values[op.Slot] == now.values[op.Slot], now
 			case ReadAll:
 				return op.Revision == now.revision && op.Values == now.values, now
 			}
-			holds := op.Expected == nil || *op.Expected == now.revision
+			holds := op.Expected == nil || *op.Expected%epochGap == now.revision
 			next := now
 			next.revision++
 			next.values[op.Slot] = op.Value

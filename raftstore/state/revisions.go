@@ -1,0 +1,50 @@
+package state
+
+import (
+	"hash/crc32"
+
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/musterhq/muster/internal/level"
+)
+
+// A revision number must not stand for two contents of a group's id, because callers and data planes compare by it.
+// These limits are part of the state machine.
+const (
+	// epochGap is how many revisions a restore or recovery may have lost. Nobody knows the real number: the servers
+	// that had them may be gone.
+	epochGap = 1_000_000
+	// maxGraves bounds the deleted groups whose last revision is remembered.
+	maxGraves = 10_000
+)
+
+// NextRevision returns the number of the group's next revision. The first one of an epoch skips the numbers that lost
+// revisions may have had. The gap grows with the epoch, so that two restores of one backup differ too.
+func (g *Group) NextRevision() uint64 {
+	made := uint64(1)
+	if last, found := g.RevisionInfo(g.Revision()); found {
+		made = max(last.GetEpoch(), 1)
+	}
+	if made >= g.Epoch() || !g.view.Level().Has(level.UniqueRevisions) {
+		return g.Revision() + 1
+	}
+	epochs := 1 + (g.Epoch()-made-1)%epochGap // an operator may have chosen a huge epoch
+	return g.Revision() + 1 + epochs*epochGap
+}
+
+// withGrave returns the graves with that of a group of the state. At the limit it drops others, which the id selects:
+// their ages would have to be stored, and older servers would lose them.
+func (s *State) withGrave(g *Group) *iradix.Tree[uint64] {
+	graves, id := s.graves, []byte(g.ID())
+	// Dropping two shrinks a state that is above the limit.
+	for n := 0; n < 2 && graves.Len() >= maxGraves && s.anyGroupHas(level.BoundedGraves); n++ {
+		it := graves.Root().Iterator()
+		for range int(crc32.ChecksumIEEE(id)>>1) % graves.Len() {
+			it.Next()
+		}
+		dropped, _, _ := it.Next()
+		graves, _, _ = graves.Delete(dropped)
+	}
+	graves, _, _ = graves.Insert(id, g.Revision())
+	return graves
+}
