@@ -2,7 +2,9 @@ package state
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
@@ -31,7 +33,7 @@ type requests struct {
 type remembered struct {
 	seq    uint64
 	key    string
-	result Result
+	result []byte // encoded: decoded it would take many times the bytes that are counted
 	bytes  int
 }
 
@@ -98,13 +100,14 @@ func (r requests) get(key string) (Result, bool) {
 		return Result{}, false
 	}
 	if m, found := r.byKey.Get([]byte(key)); found {
-		return m.result, true
+		result, _ := decodeResult(m.result) // remember has encoded it
+		return result, true
 	}
 	return Result{}, false
 }
 
 func (r requests) remember(key string, result Result) requests {
-	m := &remembered{seq: r.next, key: key, result: result, bytes: len(key) + proto.Size(result.Group) + proto.Size(result.Commit)}
+	m := &remembered{seq: r.next, key: key, result: encodeResult(result), bytes: len(key) + proto.Size(result.Group) + proto.Size(result.Commit)}
 	byKey, bySeq := r.byKey.Txn(), r.bySeq.Txn()
 	byKey.Insert([]byte(key), m)
 	bySeq.Insert(sequenceKey(m.seq), m)
@@ -132,3 +135,49 @@ func (r requests) forget(group string) requests {
 }
 
 func sequenceKey(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }
+
+// encodeResult encodes a remembered answer: whether it is a CommitResponse or a Group, the former with its
+// length, and the group.
+func encodeResult(r Result) []byte {
+	if r.Commit == nil && r.Group == nil {
+		return []byte{'-'}
+	}
+	kind := byte('g')
+	if r.Commit != nil {
+		kind = 'c'
+	}
+	// Marshalling cannot fail: the messages came through the log.
+	body, _ := marshal.Marshal(r.Commit)
+	group, _ := marshal.Marshal(r.Group)
+	return slices.Concat(binary.AppendUvarint([]byte{kind}, uint64(len(body))), body, group)
+}
+
+func decodeResult(data []byte) (Result, error) {
+	bad := errors.New("contains a request whose response cannot be decoded")
+	if len(data) == 0 {
+		return Result{}, bad
+	}
+	if data[0] == '-' && len(data) == 1 {
+		return Result{}, nil
+	}
+	size, n := binary.Uvarint(data[1:])
+	if n <= 0 || uint64(len(data)-1-n) < size {
+		return Result{}, bad
+	}
+	body, group := data[1+n:1+n+int(size)], data[1+n+int(size):]
+	result := Result{Group: &musterv1.Group{}}
+	if err := proto.Unmarshal(group, result.Group); err != nil {
+		return Result{}, bad
+	}
+	switch data[0] {
+	case 'c':
+		result.Commit = &musterv1.CommitResponse{}
+		if err := proto.Unmarshal(body, result.Commit); err != nil {
+			return Result{}, bad
+		}
+	case 'g':
+	default:
+		return Result{}, bad
+	}
+	return result, nil
+}

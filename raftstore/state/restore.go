@@ -3,7 +3,6 @@ package state
 import (
 	"bytes"
 	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
@@ -409,41 +408,4 @@ func (b *builder) trailer(t *musterv1.SnapshotTrailer) error {
 	}
 	b.done = true
 	return nil
-}
-
-// encodeResult writes a remembered answer: its kind, then the body with its
-// length, then the group.
-func encodeResult(kind byte, body, group []byte) []byte {
-	out := binary.AppendUvarint([]byte{kind}, uint64(len(body)))
-	return append(append(out, body...), group...)
-}
-
-func decodeResult(data []byte) (Result, error) {
-	bad := errors.New("contains a request whose response cannot be decoded")
-	if len(data) == 0 {
-		return Result{}, bad
-	}
-	if data[0] == '-' && len(data) == 1 {
-		return Result{}, nil
-	}
-	size, n := binary.Uvarint(data[1:])
-	if n <= 0 || uint64(len(data)-1-n) < size {
-		return Result{}, bad
-	}
-	body, group := data[1+n:1+n+int(size)], data[1+n+int(size):]
-	result := Result{Group: &musterv1.Group{}}
-	if err := proto.Unmarshal(group, result.Group); err != nil {
-		return Result{}, bad
-	}
-	switch data[0] {
-	case 'c':
-		result.Commit = &musterv1.CommitResponse{}
-		if err := proto.Unmarshal(body, result.Commit); err != nil {
-			return Result{}, bad
-		}
-	case 'g':
-	default:
-		return Result{}, bad
-	}
-	return result, nil
 }

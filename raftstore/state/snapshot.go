@@ -151,7 +151,7 @@ func (s *State) records(needs level.Level, gaps bool) iter.Seq[*musterv1.Snapsho
 			return
 		}
 		s.requests.bySeq.Root().Walk(func(_ []byte, m *remembered) bool {
-			return !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Request{Request: m.record()}})
+			return !yield(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Request{Request: &musterv1.SnapshotRequest{RequestId: m.key, Result: m.result}}})
 		})
 	}
 }
@@ -216,23 +216,4 @@ func (g *Group) resourceRecord(key resource.Key, e *Entry) *musterv1.SnapshotRec
 		r.Stored = &musterv1.StoredResource{Resource: e.Resource, Revision: e.Revision, Author: e.Author, CreatedRevision: e.Created}
 	}
 	return &musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Resource{Resource: r}}
-}
-
-// record encodes a remembered request. The first byte of its result says whether that is a
-// CommitResponse or a Group.
-func (m *remembered) record() *musterv1.SnapshotRequest {
-	var result []byte
-	switch {
-	case m.result.Commit != nil:
-		// Marshalling cannot fail: the messages came through the log.
-		body, _ := marshal.Marshal(m.result.Commit)
-		group, _ := marshal.Marshal(m.result.Group)
-		result = encodeResult('c', body, group)
-	case m.result.Group != nil:
-		group, _ := marshal.Marshal(m.result.Group)
-		result = encodeResult('g', nil, group)
-	default:
-		result = []byte{'-'}
-	}
-	return &musterv1.SnapshotRequest{RequestId: m.key, Result: result}
 }
