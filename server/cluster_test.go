@@ -269,6 +269,16 @@ func TestCluster_RestoreRaisesEpoch(t *testing.T) {
 	if got := dp.names("type.googleapis.com/envoy.config.cluster.v3.Cluster"); got != "service/kept" {
 		t.Errorf("the data plane holds %q", got)
 	}
+
+	// New revisions do not take the numbers of lost ones.
+	for i := range 5 {
+		rev = n.commit("g", put(serviceOf(fmt.Sprintf("new-%d", i), 8080))).GetRevision()
+	}
+	n.until("g", "dp", synced, rev)
+	reviewed := &musterv1.CommitRequest{Group: "g", ExpectedRevision: ptr[uint64](6), Changes: []*musterv1.Change{put(serviceOf("reviewed", 8080))}}
+	if _, err := n.admin.Commit(n.ctx(), reviewed); status.Code(err) != codes.Aborted {
+		t.Errorf("a change that expects the lost r6: %v", err)
+	}
 }
 
 func (n *node) saveSnapshot() []byte {
@@ -363,5 +373,28 @@ func TestCluster_IsolatedServerServesNoOldState(t *testing.T) {
 	defer client.CloseIdleConnections()
 	if resp := get(t, client, "http://"+n.srv.OpsAddr().String()+"/readyz"); resp.StatusCode != http.StatusServiceUnavailable {
 		t.Fatalf("readyz = %d, want 503", resp.StatusCode)
+	}
+}
+
+func TestCluster_KeysApplyAtOnceAtTheFollowerThatChangedThem(t *testing.T) {
+	t.Parallel()
+	followers := startTrio(t).followers()
+	n, other := followers[0], followers[1]
+	use := func(at *node, key string) codes.Code {
+		_, err := at.admin.ListGroups(at.as(key), &musterv1.ListGroupsRequest{})
+		return status.Code(err)
+	}
+	for i := range 8 { // the brake holds back more refusals
+		key := fmt.Sprint("key-", i)
+		n.key(key, &musterv1.Grant{Role: musterv1.Role_ROLE_VIEWER, AllGroups: true})
+		if there, here := use(other, key), use(n, key); there != codes.OK || here != codes.OK {
+			t.Errorf("a new key gets %s here, and %s at the other follower", here, there)
+		}
+		if _, err := musterv1.NewAccessServiceClient(n.conn).RevokeApiKey(n.ctx(), &musterv1.RevokeApiKeyRequest{Name: key}); err != nil {
+			t.Fatal(err)
+		}
+		if code := use(n, key); code != codes.Unauthenticated {
+			t.Errorf("a revoked key gets %s", code)
+		}
 	}
 }

@@ -188,7 +188,7 @@ func New(cfg Config) (_ *Server, err error) {
 		RolloutWebhookHosts: cfg.RolloutWebhookHosts,
 		RolloutProgress:     s.rollouts.progress,
 	})
-	guard.Store = accessStore{s.store}
+	guard.Store, guard.Quota = accessStore{s.store}, s.admin.GetQuota
 	s.auth = auth.New(guard)
 	s.calls = newCallMetrics(s.metrics, cfg.Logger)
 	return s, nil

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/musterhq/muster/internal/weight"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -47,7 +48,7 @@ const (
 	ReasonGroupDropped       = "GROUP_DROPPED"
 	ReasonSecretsNotReadable = auth.ReasonSecretsNotReadable
 	ReasonKeyNotFound        = "API_KEY_NOT_FOUND"
-	ReasonQuotaExceeded      = "QUOTA_EXCEEDED"
+	ReasonQuotaExceeded      = weight.ReasonQuotaExceeded
 	ReasonRollout            = "ROLLOUT"
 	ReasonInternal           = "INTERNAL"
 )

@@ -15,6 +15,7 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
@@ -201,11 +202,17 @@ func author(ctx context.Context) string {
 	return id.Name
 }
 
-// apply commits a command. Refusals of the state machine are errors.
+// apply commits a command, and returns once this server has applied it: a revoked key must not work in the
+// caller's next request. Refusals of the state machine are errors.
 func (s *Service) apply(ctx context.Context, cmd *musterv1.Command) (state.Result, error) {
 	res, err := s.cfg.Store.Apply(ctx, cmd)
 	if err != nil {
 		return state.Result{}, err
+	}
+	if _, _, leader := s.cfg.Store.Leader(); !leader && res.Err == nil {
+		if err := s.cfg.Store.ReadIndex(ctx); err != nil {
+			return state.Result{}, fmt.Errorf("%w: the change is committed, but this server may not have applied it: %w", raftstore.ErrUnknown, err)
+		}
 	}
 	return res, res.Err
 }

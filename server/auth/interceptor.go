@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -38,6 +39,9 @@ type Config struct {
 	// Audit, if set, gets every call when it has ended, refused ones included, and HTTP requests, with
 	// the method HTTP, when it is decided about them.
 	Audit func(context.Context, Record)
+	// Quota, if set, returns a group's quota and what it uses. A large request that cannot fit is then refused
+	// before its objects are decoded.
+	Quota func(context.Context, *musterv1.GetQuotaRequest) (*musterv1.GetQuotaResponse, error)
 	// Now is the clock by which keys of the cluster expire. Default time.Now.
 	Now func() time.Time
 }
@@ -52,10 +56,11 @@ type Store interface {
 
 // Authenticator checks the callers of a gRPC server. Its methods may be called concurrently.
 type Authenticator struct {
-	cfg   Config
-	used  usedKeys
-	brake *brake
-	slots slots.Pool[slotOwner]
+	cfg    Config
+	used   usedKeys
+	brake  *brake
+	slots  slots.Pool[slotOwner]
+	newest catchUp
 }
 
 // New returns an Authenticator.
@@ -63,7 +68,7 @@ func New(cfg Config) *Authenticator {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Authenticator{cfg: cfg, brake: newBrake()}
+	return &Authenticator{cfg: cfg, brake: newBrake(), newest: catchUp{turn: make(chan struct{}, 1)}}
 }
 
 // Unary is a grpc.UnaryServerInterceptor.
@@ -73,6 +78,9 @@ func (a *Authenticator) Unary(ctx context.Context, req any, info *grpc.UnaryServ
 	defer c.end(&err)
 	if err := c.authorize(req); err != nil {
 		return nil, err
+	}
+	if weighed, ok := ctx.Value(scaleKey{}).(*scale); ok && weighed.refusal != nil {
+		return nil, weighed.refusal
 	}
 	resp, err = next(c.ctx, req)
 	return resp, c.unhide(err)
@@ -120,6 +128,10 @@ func (s *authorizedStream) RecvMsg(m any) error {
 	if err != nil {
 		return err
 	}
+	return cmp.Or(s.authorize(m), s.call.scale.refusal)
+}
+
+func (s *authorizedStream) authorize(m any) error {
 	if s.received {
 		return s.call.authorizeMore(m)
 	}
@@ -143,6 +155,7 @@ type call struct {
 
 	requested int    // the bytes of the messages that were read
 	slot      func() // frees the slot that the call holds; nil without one
+	scale     scale
 }
 
 func (a *Authenticator) begin(ctx context.Context, method string) *call {
@@ -168,13 +181,27 @@ func (a *Authenticator) identify(ctx context.Context, secret string) (Identity, 
 		return id, nil
 	}
 	if a.cfg.People == nil || strings.Count(secret, ".") != 2 {
-		return Identity{}, errWrongKey
+		return a.identifyNewKey(ctx, secret)
 	}
 	id, err := a.cfg.People(ctx, secret)
 	if err != nil {
 		return Identity{}, status.Error(codes.Unauthenticated, err.Error())
 	}
 	return id, nil
+}
+
+// identifyNewKey catches up before it refuses a key, which another server may have created a moment ago.
+func (a *Authenticator) identifyNewKey(ctx context.Context, secret string) (Identity, error) {
+	if a.cfg.Store == nil {
+		return Identity{}, errWrongKey
+	}
+	caughtUp := a.newest.wait(ctx, a.cfg.Store)
+	if id, ok := a.authenticate(secret); ok {
+		return id, nil
+	} else if !caughtUp {
+		return Identity{}, errUnknownKey
+	}
+	return Identity{}, errWrongKey
 }
 
 // authenticate returns the identity of an API key.
@@ -214,8 +241,9 @@ func (c *call) authorize(req any) error {
 }
 
 var (
-	errNoKey    = status.Error(codes.Unauthenticated, "no API key: send it as x-api-key")
-	errWrongKey = status.Error(codes.Unauthenticated, "the API key is not valid")
+	errNoKey      = status.Error(codes.Unauthenticated, "no API key: send it as x-api-key")
+	errWrongKey   = status.Error(codes.Unauthenticated, "the API key is not valid")
+	errUnknownKey = status.Error(codes.Unauthenticated, "the API key is not valid, or is new: this server cannot reach the leader")
 )
 
 // errPanicked is the outcome that a call keeps if its handler panics.

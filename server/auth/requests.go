@@ -43,7 +43,7 @@ func (a *Authenticator) bound(method string, next grpc.MethodHandler) grpc.Metho
 			return next(service, context.WithValue(ctx, keyErrKey{}, c.keyErr), func(any) error { return nil }, interceptor)
 		}
 		defer c.freeSlot()
-		return next(service, ctx, func(m any) error { return c.read(m, decode) }, interceptor)
+		return next(service, context.WithValue(ctx, scaleKey{}, &c.scale), func(m any) error { return c.read(m, decode) }, interceptor)
 	}
 }
 
@@ -61,9 +61,10 @@ func (c *call) read(m any, decode func(any) error) (err error) {
 			return err
 		}
 	}
-	err = decode(m)
 	if message, ok := m.(proto.Message); ok {
-		c.requested += proto.Size(message)
+		err = c.receive(message, decode)
+	} else {
+		err = decode(m)
 	}
 	if c.requested <= slots.Large {
 		c.freeSlot()

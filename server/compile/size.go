@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/protowalk"
+	requestweight "github.com/musterhq/muster/internal/weight"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -28,7 +29,7 @@ const (
 	routeOverhead     = 512 // of each Envoy route
 	partOverhead      = 256
 	originOverhead    = 24
-	valueOverhead     = 96 // of each JSON value in an object, which may be encoded in 4 bytes
+	valueOverhead     = requestweight.FreeValue // of each JSON value in an object
 	// hiddenOverhead stands for the time that a virtual host spends on a route that it leaves out.
 	hiddenOverhead = 16
 )

@@ -147,6 +147,9 @@ func (c *call) serve(ctx context.Context, routes []route) (reply, error) {
 		if c.body, err = httpapi.ReadBody(c.w, c.r); err != nil {
 			return reply{}, err
 		}
+		if err := httpapi.CheckQuota(c.conn, c.r, c.group, c.body); err != nil {
+			return reply{}, err
+		}
 		if err := json.Unmarshal(c.body, new(json.RawMessage)); err != nil {
 			return reply{}, invalid("the request body is not valid JSON: %v", err)
 		}

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/musterhq/muster/internal/weight"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -93,6 +94,9 @@ func (op *operation) read(w http.ResponseWriter, r *http.Request, path map[strin
 		err := Authenticate(op.conn, r)
 		if err == nil {
 			body, err = ReadBody(w, r)
+		}
+		if err == nil && weight.HasObjects(op.request.Descriptor()) {
+			err = CheckQuota(op.conn, r, path["group"], body)
 		}
 		if err != nil {
 			return nil, err

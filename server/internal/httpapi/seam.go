@@ -17,7 +17,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/protoadapt"
 
+	"github.com/musterhq/muster/internal/weight"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/internal/slots"
 )
 
 const (
@@ -88,6 +90,19 @@ func ReadBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		return nil, invalid("", fmt.Sprintf("the body is nested more than %d levels deep", MaxDepth))
 	}
 	return body, nil
+}
+
+// CheckQuota returns a gRPC status if a large body cannot fit the quota of a group, or the caller may not see the
+// group. Call it before decoding the body.
+func CheckQuota(conn grpc.ClientConnInterface, r *http.Request, group string, body []byte) error {
+	if len(body) <= slots.Large {
+		return nil
+	}
+	quota, err := musterv1.NewAccessServiceClient(conn).GetQuota(Outgoing(r), &musterv1.GetQuotaRequest{Group: group})
+	if err != nil || quota.GetQuota().GetCompiledBytes() == 0 { // the other quotas count what only decoding tells
+		return err
+	}
+	return weight.OfJSON(body).Check(group, quota)
 }
 
 // tooDeep reports whether JSON text exceeds MaxDepth. It does not check the syntax.
