@@ -136,6 +136,14 @@ func TestServer_LooksUpSecrets(t *testing.T) {
 	}
 	testwait.Until(t, "the data plane has the restored secret", func() bool { return strings.Contains(dp.text(), "canary-again") })
 
+	for _, emptied := range []string{"", " \n"} {
+		write("token", emptied)
+		if err := n.srv.admin.RefreshSecrets(t.Context()); err == nil || !strings.Contains(err.Error(), "it is empty") {
+			t.Errorf("an emptied secret is not reported: %v", err)
+		}
+		testwait.Until(t, "the data plane loses the emptied secret", func() bool { return !strings.Contains(dp.text(), "x-upstream-token") })
+	}
+
 	if err := filepath.WalkDir(cfg.DataDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err

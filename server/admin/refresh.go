@@ -65,6 +65,8 @@ func (s *Service) refreshGroup(ctx context.Context, g *state.Group, refs []strin
 	for _, ref := range refs {
 		old, known := secretOf(g, ref)
 		switch err := failed[ref]; {
+		case errors.Is(err, secrets.ErrNotFound) && known && strings.TrimSpace(old) == "":
+			// A release stored it as empty, for a field that allows that. It grants nothing that could end.
 		case errors.Is(err, secrets.ErrNotFound):
 			unusable[ref] = err
 			if known {

@@ -22,7 +22,7 @@ const (
 	concurrentReads = 32
 )
 
-// ErrNotFound matches the error for a secret of which a working manager says that it does not exist.
+// ErrNotFound matches the error for a secret of which a working manager says that it does not exist, or is empty.
 // An outage or a lack of permission is another error.
 var ErrNotFound = errors.New("the secret does not exist")
 
@@ -95,6 +95,8 @@ func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[
 					switch {
 					case err != nil:
 						failed[ref] = err
+					case strings.TrimSpace(secret) == "": // whoever empties a leaked key means to end it
+						failed[ref] = notFoundError("it is empty")
 					case len(secret) > maxSecret:
 						failed[ref] = fmt.Errorf("it is longer than %d bytes", maxSecret)
 					case !utf8.ValidString(secret):
