@@ -34,9 +34,11 @@ const (
 	// peerLostAfter is how long a server may be unreachable before its data planes count as
 	// offline.
 	peerLostAfter = 10 * time.Second
-	// rememberInterval is how often the data planes are saved on disk. Saving visits each of them, so
-	// a large fleet waits rememberPerPlane for each, up to rememberAtLatest.
+	// rememberInterval is how often the data planes are saved on disk, and rememberArrivals how often if
+	// one has connected, which a wait after a crash must know of. Saving visits each of them, so a large
+	// fleet waits rememberPerPlane for each, up to rememberAtLatest.
 	rememberInterval = 30 * time.Second
+	rememberArrivals = time.Second
 	rememberPerPlane = 3 * time.Millisecond
 	rememberAtLatest = 5 * time.Minute
 	// fleetFile has this server's data planes, in the data directory.
@@ -66,6 +68,7 @@ type presence struct {
 	// awaitGroups, if set, blocks while a starting server compiles its groups, and reports whether it
 	// has. Until then the fleet skips reports.
 	awaitGroups func(context.Context) bool
+	loaded      sync.Once
 
 	mu    sync.Mutex
 	peers map[string]*peerPresence // the other servers of the cluster
@@ -118,23 +121,26 @@ func (p *presence) answer(req *musterv1.PresenceRequest) *musterv1.PresenceRespo
 // run exchanges presence until ctx ends. It starts with the saved data planes, whose groups must
 // be published by then.
 func (p *presence) run(ctx context.Context) error {
-	p.load()
+	p.loaded.Do(p.load)
 	tick := time.NewTicker(presenceUrgent)
 	defer tick.Stop()
-	var exchanged, saveAt time.Time
-	var kept uint64
+	var exchanged, savedAt time.Time
+	var keptChanges, keptArrivals uint64
+	var pause time.Duration
 	for {
 		now := p.now()
 		if p.updatePeers() || now.Sub(exchanged) >= presenceInterval || p.fleet.Waiting() {
 			exchanged = now
 			p.exchange(ctx, true)
 		}
-		if !now.Before(saveAt) && p.fleet.Changes() != kept {
-			changes := p.fleet.Changes()
-			pause, ok := p.save()
-			saveAt = now.Add(pause)
-			if ok {
-				kept = changes
+		changes, arrivals := p.fleet.Changes(), p.fleet.Arrivals()
+		if since := now.Sub(savedAt); since >= pause && (arrivals != keptArrivals || changes != keptChanges && since >= rememberInterval) {
+			var ok bool
+			savedAt = now
+			if pause, ok = p.save(); ok {
+				keptChanges, keptArrivals = changes, arrivals
+			} else {
+				pause = max(pause, rememberInterval)
 			}
 		}
 		select {
@@ -178,6 +184,7 @@ func (p *presence) Refresh(ctx context.Context) {
 	if p.awaitGroups != nil && !p.awaitGroups(ctx) {
 		return
 	}
+	p.loaded.Do(p.load) // a wait must know the data planes of the last process
 	p.updatePeers()
 	p.exchange(ctx, false)
 }
@@ -319,7 +326,7 @@ func (p *presence) load() {
 	}
 }
 
-// save writes the data planes to disk, and returns how long to wait before the next time and whether
+// save writes the data planes to disk, and returns how long to wait at least before the next time and whether
 // it succeeded.
 func (p *presence) save() (pause time.Duration, ok bool) {
 	saved := p.fleet.Export()
@@ -330,5 +337,5 @@ func (p *presence) save() (pause time.Duration, ok bool) {
 	if err != nil {
 		p.logger.Warn("cannot save the data planes", "file", p.file, "error", err)
 	}
-	return min(max(time.Duration(len(saved.GetDataPlanes()))*rememberPerPlane, rememberInterval), rememberAtLatest), err == nil
+	return min(max(time.Duration(len(saved.GetDataPlanes()))*rememberPerPlane, rememberArrivals), rememberAtLatest), err == nil
 }

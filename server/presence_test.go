@@ -183,12 +183,12 @@ func TestPresence_SavesLargeFleetsLessOften(t *testing.T) {
 	for _, c := range []struct {
 		planes int
 		pause  time.Duration
-	}{{1, 30 * time.Second}, {12_000, 36 * time.Second}} {
+	}{{1, time.Second}, {12_000, 36 * time.Second}} {
 		for ; connected < c.planes; connected++ {
 			n.connect("a", "dp"+strconv.Itoa(connected))
 		}
 		if got, _ := n.at["a"].save(); got != c.pause {
-			t.Errorf("%d data planes: the next save is in %v, want %v", c.planes, got, c.pause)
+			t.Errorf("%d data planes: the next save is in %v at the earliest, want %v", c.planes, got, c.pause)
 		}
 	}
 }

@@ -77,6 +77,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.cfg.Logger.Warn("could not transfer leadership before shutdown", "error", err)
 	}
 	// 3. Close the ports: running calls finish, and data planes are sent to other servers.
+	s.fleet.Stopping()
 	s.closePorts(grace, p)
 	// 4. All streams have ended, so presence saves their final state.
 	present.stop()

@@ -34,6 +34,7 @@ func (r *Registry) Connected(s *xds.Stream) {
 	}
 	if !p.live() {
 		g.live++
+		r.arrivals.Add(1)
 	}
 	if !s.Proxyless && s.Sole() {
 		// This stream replaces an earlier one of the same type, whose connection may have
@@ -54,7 +55,7 @@ func (r *Registry) Connected(s *xds.Stream) {
 	// These came with a report; the data plane is connected here now.
 	p.hops, p.warnings, p.agent = nil, nil, false
 	p.self = selfReport{} // reported again for each stream
-	p.stopped, p.certificate = false, Presented(s.Certificate, now)
+	p.stopped, p.certificate, p.awaitedUntil = false, Presented(s.Certificate, now), time.Time{}
 	if len(p.streams) < streamLimit {
 		p.streams = append(p.streams, &stream{id: s.ID, typeURL: s.TypeURL})
 	}
@@ -81,6 +82,9 @@ func (r *Registry) Disconnected(s *xds.Stream, _ error) {
 			return p.updateAcked()
 		}
 		g.live--
+		if r.stopping.Load() {
+			p.awaitedUntil = now.Add(reconnectWithin)
+		}
 		g.unenroll(p)
 		g.boundOffline(now, r.cfg)
 		return true

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -68,6 +69,8 @@ type plane struct {
 	connected time.Time
 	seen      time.Time
 	ackedAt   time.Time // when acked last increased; zero when unknown
+	// awaitedUntil is when waits stop counting it, if it is offline.
+	awaitedUntil time.Time
 }
 
 // stream is a live stream. Most data planes have one, of ADS; gRPC has one per target, Envoy
@@ -110,7 +113,7 @@ func (p *plane) preferredTo(o *plane) bool {
 	if p.live() && !p.connected.Equal(o.connected) {
 		return p.connected.After(o.connected)
 	}
-	return p.seen.After(o.seen)
+	return cmp.Or(p.seen.Compare(o.seen), p.awaitedUntil.Compare(o.awaitedUntil)) > 0
 }
 
 // newest returns the newest version that the data plane is known to have.
@@ -310,6 +313,9 @@ func (p *plane) message(g *group, now time.Time, opts ListOptions) *musterv1.Dat
 		Stageable:      p.info.Stageable,
 	}
 	p.self.addTo(m, opts)
+	if p.awaited(now) {
+		m.AwaitedFor = durationpb.New(p.awaitedUntil.Sub(now))
+	}
 	if n := len(m.Hops); n > 0 {
 		m.Relay = m.Hops[n-1].Relay
 	}

@@ -30,12 +30,15 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 	from := reporter{server: server}
 	r.mu.Lock()
 	was, known := r.instances[server]
-	fresh := was != instance
+	fresh, heard := was != instance, r.heard[server]
 	r.instances[server], r.heard[server] = instance, r.cfg.Now()
 	r.mu.Unlock()
 	if fresh {
 		for _, g := range r.allGroups() {
 			g.mu.Lock()
+			if was != "" {
+				r.awaitRestarted(g, server, heard, r.cfg.Now())
+			}
 			g.removePeer(server)
 			g.mu.Unlock()
 		}
@@ -65,6 +68,8 @@ func (r *Registry) MergePeerReport(server, instance string, planes []*musterv1.D
 				continue
 			}
 			p := planeOf(m, m.GetState() != offline)
+			p.awaitReported(m, r.cfg.Now())
+			r.noteArrival(of[p.id], p)
 			of[p.id] = p
 			g.noteKind(p)
 			r.enrollReported(g, p, from, reported.numbers[m])
@@ -129,13 +134,20 @@ func (r *Registry) Waiting() bool { return r.waiting.Load() > 0 || r.upstreamWai
 // SetUpstreamWaiting records, at a relay, whether somebody waits at its upstream.
 func (r *Registry) SetUpstreamWaiting(is bool) { r.upstreamWaiting.Store(is) }
 
-// Export returns the data planes and relays below this server, to save them on disk.
+// Export returns the data planes and relays below this server, to save them on disk. It includes the data planes that
+// are connected to other servers, or awaited there: those servers may not start again before a wait.
 func (r *Registry) Export() *musterv1.RememberedFleet {
 	now := r.cfg.Now()
 	f := &musterv1.RememberedFleet{At: timestamppb.New(now), Relays: r.RelayStates()}
 	for _, g := range r.allGroups() {
 		g.mu.Lock()
-		for _, p := range g.local() {
+		local := g.local()
+		for id, p := range g.all() {
+			if !p.live() && !p.awaited(now) {
+				if p = local[id]; p == nil {
+					continue
+				}
+			}
 			m := p.message(g, now, ListOptions{})
 			m.Refusals, m.Lag, m.Warnings, m.FailingDependencies = nil, nil, nil, nil
 			if p.live() {
@@ -155,7 +167,7 @@ func (r *Registry) Changes() uint64 {
 }
 
 // Import adds the data planes and relays that an earlier process exported, as offline. It skips those
-// that have reconnected, and those of groups that are not published.
+// that have reconnected, and those of groups that are not published. Those that were connected or awaited are awaited.
 func (r *Registry) Import(f *musterv1.RememberedFleet) {
 	r.mu.Lock()
 	r.relays.gone = append(r.relays.gone, disconnected(f.GetRelays()...)...)
@@ -169,6 +181,9 @@ func (r *Registry) Import(f *musterv1.RememberedFleet) {
 		for _, m := range planes {
 			if g.planes[m.GetId()] == nil && g.isSameGroup(m) && !r.isForgotten(m) {
 				p := planeOf(m, false)
+				if m.GetState() != offline || m.GetAwaitedFor() != nil {
+					p.awaitedUntil = r.cfg.Now().Add(reconnectWithin)
+				}
 				g.planes[p.id] = p
 				g.noteKind(p)
 				r.markChanged(g, p)

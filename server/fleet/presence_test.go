@@ -152,7 +152,7 @@ func TestMergePeer_RestartInvalidatesReports(t *testing.T) {
 	p.a, _ = newRegistry(t, func(c *Config) { c.Server = "a" })
 	p.instance, p.since = "2", 0
 	p.report()
-	if list := p.b.List("g", ListOptions{}); len(list) != 0 {
+	if list := p.b.List("g", ListOptions{}); len(list) != 1 || list[0].GetState() != offline || p.b.Live("g") != 0 {
 		t.Fatalf("data planes = %v", list)
 	}
 }

@@ -66,6 +66,8 @@ type Registry struct {
 	lastRoster      atomic.Uint64
 	waiting         atomic.Int64 // calls of Wait
 	upstreamWaiting atomic.Bool  // somebody waits at a relay's upstream
+	arrivals        atomic.Uint64
+	stopping        atomic.Bool
 
 	mu        sync.RWMutex
 	groups    map[string]*group

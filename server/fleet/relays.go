@@ -82,6 +82,7 @@ func (r *Registry) RelayJoined(id, version, address string) (number uint64, repl
 // The registry takes over s.
 func (r *Registry) RelayConnected(s *musterv1.RelayState) (number uint64, replaced <-chan struct{}) {
 	now := r.cfg.Now()
+	r.awaitReturned(s, now)
 	s.Connected, s.ConnectedAt, s.LastSeen = true, timestamppb.New(now), timestamppb.New(now)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -185,6 +186,7 @@ func (r *Registry) mergePlanes(g *group, via *musterv1.RelayState, stream uint64
 			p.agent, p.info.Address, p.certificate = true, via.GetAddress(), via.GetCertificate()
 		}
 		p.hops = append([]hop{{relay: via.GetId()}}, p.hops...)
+		r.noteArrival(before, p)
 		if before != nil {
 			p.element, p.seq = before.element, before.seq
 			p.element.Value = p
@@ -337,6 +339,9 @@ func (r *Registry) expireRelays(now time.Time) {
 		for _, g := range r.allGroups() {
 			r.settle(g, &x, now)
 		}
+		if x.state.GetStopped() && !x.state.GetAgent() { // as long as after a crash
+			r.awaitBelow(x.state, now, relayLostAfter)
+		}
 	}
 }
 
@@ -372,6 +377,9 @@ func (r *Registry) settle(g *group, x *relay, now time.Time) {
 		}
 		if x.state.GetAgent() && x.state.GetStopped() {
 			p.stopped, p.seen = true, lastSeen
+		}
+		if p.live() && (x.stream != 0 && !x.state.GetAgent() || r.stopping.Load()) { // the relay or this server restarts
+			p.awaitedUntil = lastSeen.Add(reconnectWithin)
 		}
 		delete(of, id)
 		r.adopt(g, p, lastSeen)

@@ -136,8 +136,11 @@ func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (_ *
 	defer g.mu.Unlock()
 	resp := &musterv1.WaitResponse{Revision: spec.Version.Revision, MinDataPlanes: spec.Min}
 	var missing []*plane
+	var live uint32
 	for _, p := range g.all() {
-		if !p.live() {
+		if p.live() {
+			live++
+		} else if !p.awaited(now) || !p.acked.Less(spec.Version) {
 			if p.offlineReason(g, rejected) == reasonStopped {
 				resp.Stopped++
 			} else {
@@ -163,7 +166,7 @@ func (g *group) progress(spec WaitSpec, rejected rejections, now time.Time) (_ *
 			}
 		}
 	}
-	resp.Done = resp.Connected >= spec.Min && uint64(resp.Acked)*100 >= uint64(resp.Connected)*uint64(spec.Percent)
+	resp.Done = live >= spec.Min && uint64(resp.Acked)*100 >= uint64(resp.Connected)*uint64(spec.Percent)
 	for _, p := range missing {
 		resp.Missing = append(resp.Missing, p.message(g, now, ListOptions{}))
 	}

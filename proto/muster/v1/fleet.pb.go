@@ -339,7 +339,10 @@ type DataPlane struct {
 	Labels map[string]string `protobuf:"bytes,60,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Whether it gets the candidate of a rollout when it is in the cohort. That needs level 4 of everything on
 	// its way.
-	Stageable     bool `protobuf:"varint,61,opt,name=stageable,proto3" json:"stageable,omitempty"`
+	Stageable bool `protobuf:"varint,61,opt,name=stageable,proto3" json:"stageable,omitempty"`
+	// For how much longer waits count it although it is offline: its server or relay has restarted, and it has yet
+	// to reconnect.
+	AwaitedFor    *durationpb.Duration `protobuf:"bytes,62,opt,name=awaited_for,json=awaitedFor,proto3" json:"awaited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -582,6 +585,13 @@ func (x *DataPlane) GetStageable() bool {
 		return x.Stageable
 	}
 	return false
+}
+
+func (x *DataPlane) GetAwaitedFor() *durationpb.Duration {
+	if x != nil {
+		return x.AwaitedFor
+	}
+	return nil
 }
 
 // UpstreamHealth is what one data plane knows about the nodes of its upstreams.
@@ -2637,10 +2647,11 @@ func (x *WaitRequest) GetTimeout() *durationpb.Duration {
 }
 
 type WaitResponse struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Revision  uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Acked     uint32                 `protobuf:"varint,2,opt,name=acked,proto3" json:"acked,omitempty"`
-	Connected uint32                 `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Acked    uint32                 `protobuf:"varint,2,opt,name=acked,proto3" json:"acked,omitempty"`
+	// Includes those that lack the revision and are awaited after a restart.
+	Connected uint32 `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
 	// Set on the last message of a wait that was met.
 	Done bool `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
 	// Those that have not acknowledged, 20 at most.
@@ -2923,7 +2934,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x10authority_key_id\x18\x03 \x01(\fR\x0eauthorityKeyId\x12=\n" +
 	"\fpresented_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vpresentedAt\x12;\n" +
 	"\vadmitted_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"admittedAt\"\x94\n" +
+	"admittedAt\"\xd0\n" +
 	"\n" +
 	"\tDataPlane\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -2958,7 +2969,9 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\bhostname\x18\x1e \x01(\tR\bhostname\x12B\n" +
 	"\x0fupstream_health\x18\x1f \x01(\v2\x19.muster.v1.UpstreamHealthR\x0eupstreamHealth\x128\n" +
 	"\x06labels\x18< \x03(\v2 .muster.v1.DataPlane.LabelsEntryR\x06labels\x12\x1c\n" +
-	"\tstageable\x18= \x01(\bR\tstageable\x1a9\n" +
+	"\tstageable\x18= \x01(\bR\tstageable\x12:\n" +
+	"\vawaited_for\x18> \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"awaitedFor\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
@@ -3277,63 +3290,64 @@ var file_muster_v1_fleet_proto_depIdxs = []int32{
 	7,  // 15: muster.v1.DataPlane.failing_dependencies:type_name -> muster.v1.FailingDependency
 	5,  // 16: muster.v1.DataPlane.upstream_health:type_name -> muster.v1.UpstreamHealth
 	31, // 17: muster.v1.DataPlane.labels:type_name -> muster.v1.DataPlane.LabelsEntry
-	6,  // 18: muster.v1.UpstreamHealth.down:type_name -> muster.v1.DownNode
-	2,  // 19: muster.v1.DownNode.reason:type_name -> muster.v1.DownReason
-	34, // 20: muster.v1.DownNode.since:type_name -> google.protobuf.Timestamp
-	34, // 21: muster.v1.FailingDependency.since:type_name -> google.protobuf.Timestamp
-	35, // 22: muster.v1.RelayHop.lag:type_name -> google.protobuf.Duration
-	0,  // 23: muster.v1.TypeStatus.state:type_name -> muster.v1.DataPlaneState
-	36, // 24: muster.v1.Refusal.objects:type_name -> muster.v1.ResourceKey
-	34, // 25: muster.v1.Refusal.at:type_name -> google.protobuf.Timestamp
-	0,  // 26: muster.v1.ListDataPlanesRequest.states:type_name -> muster.v1.DataPlaneState
-	4,  // 27: muster.v1.ListDataPlanesResponse.data_planes:type_name -> muster.v1.DataPlane
-	26, // 28: muster.v1.ListDataPlanesResponse.relays:type_name -> muster.v1.Relay
-	23, // 29: muster.v1.ListDataPlanesResponse.turned_away:type_name -> muster.v1.TurnedAway
-	37, // 30: muster.v1.ListDataPlanesResponse.compile_reports:type_name -> muster.v1.CompileReport
-	22, // 31: muster.v1.ListDataPlanesResponse.shortfalls:type_name -> muster.v1.Shortfall
-	7,  // 32: muster.v1.ListDataPlanesResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
-	13, // 33: muster.v1.ListDataPlanesResponse.facets:type_name -> muster.v1.DataPlaneFacets
-	16, // 34: muster.v1.ListDataPlanesResponse.blocks:type_name -> muster.v1.DataPlaneBlock
-	14, // 35: muster.v1.DataPlaneFacets.states:type_name -> muster.v1.DataPlaneCounts
-	32, // 36: muster.v1.DataPlaneFacets.relays:type_name -> muster.v1.DataPlaneFacets.RelaysEntry
-	33, // 37: muster.v1.DataPlaneFacets.versions:type_name -> muster.v1.DataPlaneFacets.VersionsEntry
-	15, // 38: muster.v1.DataPlaneFacets.refusals:type_name -> muster.v1.RefusalCount
-	10, // 39: muster.v1.RefusalCount.refusal:type_name -> muster.v1.Refusal
-	38, // 40: muster.v1.GroupSummary.group:type_name -> muster.v1.Group
-	14, // 41: muster.v1.GroupSummary.data_planes:type_name -> muster.v1.DataPlaneCounts
-	15, // 42: muster.v1.GroupSummary.refusals:type_name -> muster.v1.RefusalCount
-	39, // 43: muster.v1.GroupSummary.last_change:type_name -> muster.v1.Revision
-	40, // 44: muster.v1.GroupSummary.rollout:type_name -> muster.v1.Rollout
-	17, // 45: muster.v1.ListGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
-	17, // 46: muster.v1.WatchGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
-	34, // 47: muster.v1.WatchGroupSummariesResponse.at:type_name -> google.protobuf.Timestamp
-	34, // 48: muster.v1.TurnedAway.first_at:type_name -> google.protobuf.Timestamp
-	34, // 49: muster.v1.TurnedAway.last_at:type_name -> google.protobuf.Timestamp
-	3,  // 50: muster.v1.TurnedAway.certificate:type_name -> muster.v1.ClientCertificate
-	34, // 51: muster.v1.Relay.connected_at:type_name -> google.protobuf.Timestamp
-	34, // 52: muster.v1.Relay.last_seen:type_name -> google.protobuf.Timestamp
-	35, // 53: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
-	1,  // 54: muster.v1.Relay.offline_reason:type_name -> muster.v1.OfflineReason
-	3,  // 55: muster.v1.Relay.certificate:type_name -> muster.v1.ClientCertificate
-	35, // 56: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
-	4,  // 57: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
-	30, // 58: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
-	34, // 59: muster.v1.Manifest.group_created_at:type_name -> google.protobuf.Timestamp
-	11, // 60: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
-	27, // 61: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
-	24, // 62: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
-	18, // 63: muster.v1.FleetService.ListGroupSummaries:input_type -> muster.v1.ListGroupSummariesRequest
-	20, // 64: muster.v1.FleetService.WatchGroupSummaries:input_type -> muster.v1.WatchGroupSummariesRequest
-	12, // 65: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
-	28, // 66: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
-	25, // 67: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
-	19, // 68: muster.v1.FleetService.ListGroupSummaries:output_type -> muster.v1.ListGroupSummariesResponse
-	21, // 69: muster.v1.FleetService.WatchGroupSummaries:output_type -> muster.v1.WatchGroupSummariesResponse
-	65, // [65:70] is the sub-list for method output_type
-	60, // [60:65] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	35, // 18: muster.v1.DataPlane.awaited_for:type_name -> google.protobuf.Duration
+	6,  // 19: muster.v1.UpstreamHealth.down:type_name -> muster.v1.DownNode
+	2,  // 20: muster.v1.DownNode.reason:type_name -> muster.v1.DownReason
+	34, // 21: muster.v1.DownNode.since:type_name -> google.protobuf.Timestamp
+	34, // 22: muster.v1.FailingDependency.since:type_name -> google.protobuf.Timestamp
+	35, // 23: muster.v1.RelayHop.lag:type_name -> google.protobuf.Duration
+	0,  // 24: muster.v1.TypeStatus.state:type_name -> muster.v1.DataPlaneState
+	36, // 25: muster.v1.Refusal.objects:type_name -> muster.v1.ResourceKey
+	34, // 26: muster.v1.Refusal.at:type_name -> google.protobuf.Timestamp
+	0,  // 27: muster.v1.ListDataPlanesRequest.states:type_name -> muster.v1.DataPlaneState
+	4,  // 28: muster.v1.ListDataPlanesResponse.data_planes:type_name -> muster.v1.DataPlane
+	26, // 29: muster.v1.ListDataPlanesResponse.relays:type_name -> muster.v1.Relay
+	23, // 30: muster.v1.ListDataPlanesResponse.turned_away:type_name -> muster.v1.TurnedAway
+	37, // 31: muster.v1.ListDataPlanesResponse.compile_reports:type_name -> muster.v1.CompileReport
+	22, // 32: muster.v1.ListDataPlanesResponse.shortfalls:type_name -> muster.v1.Shortfall
+	7,  // 33: muster.v1.ListDataPlanesResponse.failing_dependencies:type_name -> muster.v1.FailingDependency
+	13, // 34: muster.v1.ListDataPlanesResponse.facets:type_name -> muster.v1.DataPlaneFacets
+	16, // 35: muster.v1.ListDataPlanesResponse.blocks:type_name -> muster.v1.DataPlaneBlock
+	14, // 36: muster.v1.DataPlaneFacets.states:type_name -> muster.v1.DataPlaneCounts
+	32, // 37: muster.v1.DataPlaneFacets.relays:type_name -> muster.v1.DataPlaneFacets.RelaysEntry
+	33, // 38: muster.v1.DataPlaneFacets.versions:type_name -> muster.v1.DataPlaneFacets.VersionsEntry
+	15, // 39: muster.v1.DataPlaneFacets.refusals:type_name -> muster.v1.RefusalCount
+	10, // 40: muster.v1.RefusalCount.refusal:type_name -> muster.v1.Refusal
+	38, // 41: muster.v1.GroupSummary.group:type_name -> muster.v1.Group
+	14, // 42: muster.v1.GroupSummary.data_planes:type_name -> muster.v1.DataPlaneCounts
+	15, // 43: muster.v1.GroupSummary.refusals:type_name -> muster.v1.RefusalCount
+	39, // 44: muster.v1.GroupSummary.last_change:type_name -> muster.v1.Revision
+	40, // 45: muster.v1.GroupSummary.rollout:type_name -> muster.v1.Rollout
+	17, // 46: muster.v1.ListGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
+	17, // 47: muster.v1.WatchGroupSummariesResponse.summaries:type_name -> muster.v1.GroupSummary
+	34, // 48: muster.v1.WatchGroupSummariesResponse.at:type_name -> google.protobuf.Timestamp
+	34, // 49: muster.v1.TurnedAway.first_at:type_name -> google.protobuf.Timestamp
+	34, // 50: muster.v1.TurnedAway.last_at:type_name -> google.protobuf.Timestamp
+	3,  // 51: muster.v1.TurnedAway.certificate:type_name -> muster.v1.ClientCertificate
+	34, // 52: muster.v1.Relay.connected_at:type_name -> google.protobuf.Timestamp
+	34, // 53: muster.v1.Relay.last_seen:type_name -> google.protobuf.Timestamp
+	35, // 54: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
+	1,  // 55: muster.v1.Relay.offline_reason:type_name -> muster.v1.OfflineReason
+	3,  // 56: muster.v1.Relay.certificate:type_name -> muster.v1.ClientCertificate
+	35, // 57: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	4,  // 58: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
+	30, // 59: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
+	34, // 60: muster.v1.Manifest.group_created_at:type_name -> google.protobuf.Timestamp
+	11, // 61: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
+	27, // 62: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
+	24, // 63: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
+	18, // 64: muster.v1.FleetService.ListGroupSummaries:input_type -> muster.v1.ListGroupSummariesRequest
+	20, // 65: muster.v1.FleetService.WatchGroupSummaries:input_type -> muster.v1.WatchGroupSummariesRequest
+	12, // 66: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
+	28, // 67: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
+	25, // 68: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
+	19, // 69: muster.v1.FleetService.ListGroupSummaries:output_type -> muster.v1.ListGroupSummariesResponse
+	21, // 70: muster.v1.FleetService.WatchGroupSummaries:output_type -> muster.v1.WatchGroupSummariesResponse
+	66, // [66:71] is the sub-list for method output_type
+	61, // [61:66] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_fleet_proto_init() }
