@@ -59,6 +59,8 @@ type group struct {
 func (g *group) write(ctx context.Context, plan *translate.Plan, keys []resource.Key) error {
 	if g.listed {
 		keys = slices.AppendSeq(slices.Collect(maps.Keys(plan.Items)), maps.Keys(g.digests))
+		// These were planned and removed again while the group could not be written.
+		maps.DeleteFunc(g.namespaces, func(key resource.Key, _ string) bool { return plan.Items[key] == nil && g.digests[key] == "" })
 	}
 	for _, key := range keys {
 		if owners := plan.Owners(key); len(owners) > 0 {

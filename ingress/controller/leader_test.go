@@ -124,7 +124,10 @@ func (k *fakeKube) Resource(schema.GroupVersionResource) dynamic.NamespaceableRe
 
 func (k *fakeKube) Namespace(string) dynamic.ResourceInterface { return k }
 
-func (k *fakeKube) Patch(_ context.Context, name string, _ types.PatchType, data []byte, _ metav1.PatchOptions, _ ...string) (*unstructured.Unstructured, error) {
+func (k *fakeKube) Patch(_ context.Context, name string, _ types.PatchType, data []byte, _ metav1.PatchOptions, status ...string) (*unstructured.Unstructured, error) {
+	if len(status) == 0 { // the Service of a Gateway
+		return &unstructured.Unstructured{}, nil
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var patch []object
