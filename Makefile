@@ -380,6 +380,12 @@ chaos-check: chaos-tools ## Tell whether this machine can run the fault tests: r
 chaos-tools:
 	@scripts/debian.sh ip:iproute2 nft:nftables iptables:iptables
 
+SOAK_TIME ?= 10m
+
+.PHONY: soak
+soak: build envoy-newest ## Let names come and go for SOAK_TIME, and fail if a process grows. SOAK_FLAGS: see test/soak/README.md. Needs Linux.
+	$(GO) run ./test/soak -envoy $(CURDIR)/.tmp/envoy/$(firstword $(ENVOY_VERSIONS))/envoy -time $(SOAK_TIME) $(SOAK_FLAGS)
+
 KUBERNETES   := .tmp/kubernetes/$(KUBERNETES_VERSION)
 CLUSTER_TEST  = PATH="$(CURDIR)/bin:$(CURDIR)/$(KUBERNETES)/bin:$$PATH" $(GO) -C ingress test ./test -tags cluster -vet off -count 1 -timeout 40m
 

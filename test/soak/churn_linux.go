@@ -329,6 +329,7 @@ func startPod(ctx context.Context, host string) (*pod, error) {
 	}
 	p := &pod{addr: socket.Addr().String(), done: make(chan struct{})}
 	p.server = &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), ReadHeaderTimeout: time.Minute}
+	p.server.SetKeepAlivesEnabled(false) // the number of idle connections would depend on timing
 	go func() {
 		defer close(p.done)
 		_ = p.server.Serve(socket) // a failure shows as failed requests

@@ -76,7 +76,7 @@ func (r *result) growthOf(process int, what measure) (growth, bool) {
 	g := growth{middle: peak(middle), last: peak(last)}
 	for _, b := range bounds() {
 		if slices.Contains(b.roles, end.samples[process].role) {
-			g.bounded += b.cost[what] * (b.items(end.made) - b.items(middle[len(middle)-1].made))
+			g.bounded += b.step[what] + b.cost[what]*(b.items(end.made)-b.items(middle[len(middle)-1].made))
 		}
 	}
 	_, ok := end.samples[process].values[what]
