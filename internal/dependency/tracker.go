@@ -115,6 +115,15 @@ func (t *Tracker) Reset() {
 	t.prune(t.now())
 }
 
+// Forget removes the failures and the series of a deleted group.
+func (t *Tracker) Forget(group string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.groups, group)
+	t.failures.DeletePartialMatch(prometheus.Labels{"group": group})
+	t.prune(t.now())
+}
+
 // prune needs the lock.
 func (t *Tracker) prune(now time.Time) {
 	size := 0

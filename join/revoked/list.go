@@ -45,6 +45,27 @@ func (l *List) With(more ...*musterv1.Revocation) *List {
 	return next
 }
 
+// maxOfDeleted bounds the revocations of deleted groups. It is part of the servers' state machine.
+const maxOfDeleted = 10_000
+
+// Trimmed returns the list without the oldest revocations of groups that do not exist, above 10,000; l itself if
+// there are fewer. The others stay, because a restore may bring their group back.
+func (l *List) Trimmed(exists func(group string) bool) *List {
+	if len(l.All()) <= maxOfDeleted {
+		return l
+	}
+	orphans := slices.DeleteFunc(slices.Clone(l.sorted), func(r *musterv1.Revocation) bool { return r.GetGroup() == "" || exists(r.GetGroup()) })
+	if len(orphans) <= maxOfDeleted {
+		return l
+	}
+	slices.SortStableFunc(orphans, func(a, b *musterv1.Revocation) int { return a.GetAt().AsTime().Compare(b.GetAt().AsTime()) })
+	dropped := map[*musterv1.Revocation]bool{}
+	for _, r := range orphans[:len(orphans)-maxOfDeleted] {
+		dropped[r] = true
+	}
+	return &List{slices.DeleteFunc(slices.Clone(l.sorted), func(r *musterv1.Revocation) bool { return dropped[r] })}
+}
+
 // Covering returns the revocation of a holder who was admitted at a time; nil if there is none.
 func (l *List) Covering(role musterv1.JoinRole, group, id string, admitted time.Time) *musterv1.Revocation {
 	return l.covering(role, group, id, admitted, admitted)

@@ -2,6 +2,7 @@ package revoked
 
 import (
 	"slices"
+	"strconv"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -40,4 +41,22 @@ func TestList_CoversWhatAnyRevocationCovers(t *testing.T) {
 			t.Fatalf("covered by %v, want %v", got, want)
 		}
 	})
+}
+
+func TestTrimmed_DropsTheOldestOfDeletedGroups(t *testing.T) {
+	all := []*musterv1.Revocation{{Group: "live", At: &timestamppb.Timestamp{}}, {Role: musterv1.JoinRole_JOIN_ROLE_RELAY, Id: "north", At: &timestamppb.Timestamp{}}}
+	for i := range maxOfDeleted + 2 {
+		all = append(all, &musterv1.Revocation{Group: strconv.Itoa(i), At: &timestamppb.Timestamp{Seconds: int64(i)}})
+	}
+	exists := func(group string) bool { return group == "live" }
+	l := new(List).With(all...).Trimmed(exists)
+	for _, r := range all {
+		kept := l.Covering(r.GetRole(), r.GetGroup(), r.GetId(), r.GetAt().AsTime()) != nil
+		if want := r.GetGroup() != "0" && r.GetGroup() != "1"; kept != want {
+			t.Errorf("%v is kept: %t", r, kept)
+		}
+	}
+	if l.Trimmed(exists) != l {
+		t.Error("a list within the bound was copied")
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -182,6 +183,12 @@ func (s *State) deleteGroup(c *musterv1.DeleteGroupCommand) (*State, Result) {
 	next.prefixes, _, _ = s.prefixes.Delete(prefixKey(g.meta))
 	if g.Revision() > 0 {
 		next.graves = s.withGrave(g)
+	}
+	if s.anyGroupHas(level.BoundedGraves) {
+		next.joining.revoked = s.Revoked().Trimmed(func(id string) bool {
+			_, exists := next.groups.Get([]byte(id))
+			return exists
+		})
 	}
 	next.requests = s.requests.forget(g.ID())
 	next.joining.readmitted = new(s.joining.readmittedWithout(g.ID()))

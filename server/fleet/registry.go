@@ -208,6 +208,7 @@ func (r *Registry) Dropped(groupID string) {
 	g := r.groups[groupID]
 	delete(r.groups, groupID)
 	r.mu.Unlock()
+	r.dependencies.Forget(groupID)
 	if g != nil {
 		g.mu.Lock()
 		g.dropped = true

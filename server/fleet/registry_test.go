@@ -1,11 +1,13 @@
 package fleet
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -471,5 +473,17 @@ func TestConnected_ClearsRelay(t *testing.T) {
 	connect(r, 1, "a")
 	if p := one(t, r, "a"); p.GetRelay() != "" || len(p.GetHops()) > 0 {
 		t.Errorf("it is connected directly, and shown behind %s", p.GetRelay())
+	}
+}
+
+func TestDropped_EndsTheSeriesOfTheGroupsDependencies(t *testing.T) {
+	r, _ := newRegistry(t)
+	for _, group := range []string{"g", "h"} {
+		r.Dependencies().Report(group, "secret-manager", "vault/1", errors.New("sealed"))
+	}
+	r.Dropped("g")
+	series := make(chan prometheus.Metric, 4)
+	if r.Dependencies().Collect(series); len(series) != 2 {
+		t.Errorf("%d series, want the two of the other group", len(series))
 	}
 }
