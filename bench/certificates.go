@@ -164,11 +164,11 @@ func startMeasuredEnvoy(ctx context.Context, binary, dir string, dev *control.De
 		}
 	}
 	text, err := dev.CLI(ctx, "", "bootstrap", "envoy", "--node-id", "envoy", "--xds-address", dev.XDSAddr(), "--listen-address", "127.0.0.1",
-		"--http-port", strconv.Itoa(ports[0]), "--https-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2]))
+		"--http-port", strconv.Itoa(ports[0]), "--https-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2]),
+		"--stats-flush-interval", "299s") // flushes would blur the CPU time of a change
 	if err != nil {
 		return nil, err
 	}
-	text += "stats_flush_interval: 299s\n" // flushes would blur the CPU time of a change
 	p, err := e2eenvoy.Start(ctx, e2eenvoy.Config{Binary: e2eenvoy.Binary{Path: binary}, Bootstrap: []byte(text), Admin: loopback(ports[2]), Dir: dir, DrainSeconds: 3600})
 	return &measuredEnvoy{p, dev, loopback(ports[1])}, err
 }

@@ -99,7 +99,7 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 		Listener: r.ln, TLS: r.certs, TrustDomain: cfg.TrustDomain, Leases: r.leases, Traffic: r.traffic.Add,
 		Groups: r.groups, Fleet: r.fleet, Observer: secrets, Route: r.control.offeredRoute, Serves: func() error { return nil }, Ready: r.Ready,
 		Join: r.control.joinService(), Cluster: cfg.cluster(), Revoked: r.control.revoked.Load, CheckRevoked: r.control.checkRevoked,
-		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
+		Agent: cfg.Agent, Limits: cfg.Limits, Timing: cfg.Timing, Metrics: r.metrics.registry, Logger: cfg.Logger,
 	})
 	r.groups.reconnect = func(group string) {
 		r.xds.XDS().DisconnectGroup(group, "the group was deleted, and another group now has its name")

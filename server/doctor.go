@@ -48,12 +48,14 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 	if f.Fleet, err = d.fleet(ctx, f.Tenant); err != nil {
 		f.FleetError = status.Convert(err).Message()
 	}
+	f.SharedTLS = map[string]bool{}
 	visible, relaysOf := map[string]bool{}, s.fleet.RelayLister()
 	for g := range s.store.State().Groups() {
 		if !caller.Sees(g.Meta()) {
 			continue
 		}
 		visible[g.ID()], f.Relays[g.ID()] = true, relaysOf(g.ID())
+		f.SharedTLS[g.ID()] = s.pub.Compiled(g.ID()).SharesTLS()
 		f.SecretsUnchecked = f.SecretsUnchecked || !secretsChecked && refersToSecrets(g)
 		if r := g.Rollout(); r != nil {
 			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)

@@ -41,6 +41,7 @@ func (g *Gateway) Apply(ctx context.Context, u *dataplane.Update) error {
 	old := g.table.Load()
 	next := *old
 	next.rollout = g.rolloutOf(u.State)
+	next.consumers = sync.OnceValue(func() map[string]bool { return g.consumersOf(&next) })
 	c := &change{g: g, u: u, old: old, next: &next, assignments: map[string]*assignment{}}
 	c.secrets()
 	c.extensions()
@@ -199,6 +200,9 @@ func (c *change) removeUnused() {
 			c.changeDomains(name, func(txn *domainsTxn) { removeAll(txn, rc.inline) })
 		}
 		delete(c.next.routeConfigs, name)
+		if d := c.next.domains[name]; d != nil && d.any == nil && d.exact.Len()+d.suffix.Len()+d.prefix.Len() == 0 {
+			delete(c.next.domains, name)
+		}
 	}
 }
 

@@ -2,8 +2,10 @@ package gateway
 
 import (
 	"container/list"
+	"crypto/sha256"
 	"errors"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -105,6 +107,10 @@ func (w *wildcardDescriptors) withCapacity(capacity int) *wildcardDescriptors {
 
 // bucket returns the bucket of a combination of values.
 func (w *wildcardDescriptors) bucket(key string) *bucket {
+	if len(key) >= sha256.Size { // clients choose the length, and capacity counts only the buckets
+		sum := sha256.Sum256([]byte(key))
+		key = string(sum[:])
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if e, ok := w.buckets[key]; ok {
@@ -117,6 +123,7 @@ func (w *wildcardDescriptors) bucket(key string) *bucket {
 		delete(w.buckets, oldest.Value.(wildcardBucket).key)
 	}
 	b := w.model.like()
+	key = strings.Clone(key)
 	w.buckets[key] = w.recent.PushFront(wildcardBucket{key, b})
 	return b
 }

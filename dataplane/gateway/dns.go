@@ -50,6 +50,7 @@ func (d *dnsConfig) lookup(ctx context.Context, r resolver, name string) ([]neti
 // resolveNames keeps the addresses of the cluster's names until it is closed.
 func (c *cluster) resolveNames() {
 	known := map[string][]netip.Addr{} // by name; kept when a lookup fails
+	failing := map[string]bool{}       // names whose failure is in the log
 	first := true
 	for {
 		c.mu.Lock()
@@ -60,7 +61,7 @@ func (c *cluster) resolveNames() {
 			if e.resolvable == "" {
 				continue
 			}
-			changed = c.refreshName(e.resolvable, known) || changed
+			changed = c.refreshName(e.resolvable, known, failing) || changed
 		}
 		if c.ctx.Err() == nil && changed {
 			c.useResolved(endpoints, known)
@@ -76,12 +77,13 @@ func (c *cluster) resolveNames() {
 }
 
 // refreshName looks a name up and reports whether its addresses changed.
-func (c *cluster) refreshName(name string, known map[string][]netip.Addr) bool {
+func (c *cluster) refreshName(name string, known map[string][]netip.Addr, failing map[string]bool) bool {
 	ctx, cancel := context.WithTimeout(c.ctx, dnsRefresh)
 	defer cancel()
 	addrs, err := c.cfg.dns.lookup(ctx, c.gw.resolver, name)
-	if err != nil {
-		if c.ctx.Err() == nil {
+	logged := failing[name]
+	if failing[name] = err != nil; err != nil {
+		if c.ctx.Err() == nil && !logged {
 			c.gw.log.Warn("name not resolved", "cluster", c.cfg.name, "name", name, "error", err)
 		}
 		return false

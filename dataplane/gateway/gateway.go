@@ -23,6 +23,7 @@ import (
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/builtin"
 	"github.com/musterhq/muster/internal/expiry"
+	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/internal/traffic"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -47,6 +48,11 @@ type Config struct {
 	// ShutdownDelay is how long the gateway keeps accepting connections after Run's context has
 	// ended, while /status/ready fails. DrainTimeout begins after it.
 	ShutdownDelay time.Duration
+	// MetricsIdleTime is how long a series of request metrics is kept without a request, if its consumer is
+	// not one of the group. Other series end with their route, consumer or node. Default: 1 h.
+	MetricsIdleTime time.Duration
+	// MetricsMaxSeries bounds the counters of request metrics, and their histograms. Default: 50,000.
+	MetricsMaxSeries int
 
 	// The fields of dataplane.Config of the same name.
 	Servers        []string
@@ -128,9 +134,10 @@ func New(cfg Config) (*Gateway, error) {
 		cfg.DrainTimeout = 10 * time.Second
 	}
 	g := &Gateway{
-		cfg: cfg, log: cfg.Logger, metrics: newMetrics(), filterTypes: filterTypes(), now: time.Now, resolver: net.DefaultResolver,
+		cfg: cfg, log: cfg.Logger, filterTypes: filterTypes(), now: time.Now, resolver: net.DefaultResolver,
 		dnsRefresh: dnsRefresh, finishTimeout: finishTimeout, localAddress: localAddress(), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
 	}
+	g.metrics = newMetrics(cmp.Or(cfg.MetricsIdleTime, node.MetricsIdleTime), cmp.Or(cfg.MetricsMaxSeries, node.MetricsMaxSeries), g.log)
 	g.lines = newLineWriter(cfg.AccessLog, g.log)
 	g.checker = newChecker(g.filterTypes)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -175,6 +182,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	defer stop(nil)
 	group, serving := errgroup.WithContext(serving)
 	group.Go(func() error { return g.traffic.Run(g.ctx) })
+	group.Go(func() error { g.sweepMetrics(g.ctx); return nil })
 	if g.cfg.StatusAddr != "" {
 		group.Go(func() error { return g.serveStatus(g.ctx) }) // until the last request has ended
 	}

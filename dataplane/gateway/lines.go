@@ -4,9 +4,11 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"sync"
 	"time"
+	"weak"
 )
 
 // lineWriter writes lines in the background, so that no request waits for whoever reads them.
@@ -93,30 +95,34 @@ func (l *lineWriter) close() {
 	l.flush()
 }
 
-// writers write to files and collectors. They outlive the listeners.
+// writers write to files and collectors. Each lasts while a listener or a request refers to it, or the timer of
+// its last lines does.
 type writers struct {
 	mu  sync.Mutex
-	all map[any]*lineWriter // by what tells their targets apart
+	all map[any]weak.Pointer[lineWriter] // by what tells their targets apart
 }
 
 // get returns the writer of a target, which is out if there is none yet.
 func (w *writers) get(target any, out io.Writer, log *slog.Logger) *lineWriter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if l := w.all[target].Value(); l != nil {
+		return l
+	}
 	if w.all == nil {
-		w.all = map[any]*lineWriter{}
+		w.all = map[any]weak.Pointer[lineWriter]{}
 	}
-	if w.all[target] == nil {
-		w.all[target] = newLineWriter(out, log)
-	}
-	return w.all[target]
+	maps.DeleteFunc(w.all, func(_ any, l weak.Pointer[lineWriter]) bool { return l.Value() == nil })
+	l := newLineWriter(out, log)
+	w.all[target] = weak.Make(l)
+	return l
 }
 
 func (w *writers) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, l := range w.all {
-		l.close()
+		l.Value().close()
 	}
 }
 

@@ -6,77 +6,30 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	celv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/filters/cel/v3"
 	statsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stats/v3"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/musterhq/muster/wire"
 )
-
-// metrics are what stats loggers count. They outlive the listeners.
-type metrics struct {
-	registry *prometheus.Registry
-
-	mu      sync.Mutex
-	metrics map[string]*metric // by name
-}
-
-type metric struct {
-	labels    []string
-	counter   *prometheus.CounterVec // or
-	histogram *prometheus.HistogramVec
-}
-
-func newMetrics() *metrics {
-	return &metrics{registry: prometheus.NewRegistry(), metrics: map[string]*metric{}}
-}
-
-// Envoy's default buckets.
-var latencyBuckets = []float64{0.5, 1, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10000, 30000, 60000, 300000, 600000, 1800000, 3600000}
-
-// get returns the metric of a name with these labels, which may be there already.
-func (m *metrics) get(name string, labels []string, histogram bool) (*metric, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if had := m.metrics[name]; had != nil {
-		if !slices.Equal(had.labels, labels) || histogram != (had.histogram != nil) {
-			return nil, fmt.Errorf("metric %s: it already exists with other labels; restart to reset it", name)
-		}
-		return had, nil
-	}
-	made := &metric{labels: labels}
-	var err error
-	if histogram {
-		made.histogram = prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: name, Buckets: latencyBuckets}, labels)
-		err = m.registry.Register(made.histogram)
-	} else {
-		made.counter = prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: name}, labels)
-		err = m.registry.Register(made.counter)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("metric %s: %w", name, err)
-	}
-	m.metrics[name] = made
-	return made, nil
-}
 
 // newStatsLog compiles a stats logger.
 func (g *Gateway) newStatsLog(m *statsv3.Config) (func(x *exchange), error) {
 	var all []func(x *exchange)
 	add := func(stat *statsv3.Config_Stat, value logNumber, histogram bool) error {
 		labels, values := make([]string, len(stat.GetTags())), make([]format, len(stat.GetTags()))
+		var formats string
 		for i, tag := range stat.GetTags() {
 			var err error
 			if values[i], err = newFormat(tag.GetValueFormat()); err != nil {
 				return err
 			}
 			labels[i] = tag.GetName()
+			formats += tag.GetValueFormat() + "\n"
 		}
 		//lint:ignore SA1019 older Envoys know nothing else
-		to, err := g.metrics.get("envoy_"+m.GetStatPrefix()+"_"+stat.GetName(), labels, histogram)
+		to, err := g.metrics.get("envoy_"+m.GetStatPrefix()+"_"+stat.GetName(), labels, formats, histogram)
 		if err != nil {
 			return err
 		}
@@ -87,13 +40,9 @@ func (g *Gateway) newStatsLog(m *statsv3.Config) (func(x *exchange), error) {
 			}
 			texts := make([]string, len(values))
 			for i := range values {
-				texts[i] = values[i].eval(x, x.w.Header())
+				texts[i] = strings.ToValidUTF8(values[i].eval(x, x.w.Header()), "?")
 			}
-			if histogram {
-				to.histogram.WithLabelValues(texts...).Observe(float64(n))
-			} else {
-				to.counter.WithLabelValues(texts...).Add(float64(n))
-			}
+			g.metrics.count(to, texts, float64(n), x.table, g.now())
 		})
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/musterhq/muster/dataplane"
@@ -45,7 +46,7 @@ func (g *Gateway) serveStatus(ctx context.Context) error {
 	mux.HandleFunc("GET /readyz", g.handleReady)
 	mux.HandleFunc("GET /livez", g.handleStatus)
 	mux.HandleFunc("GET /healthz", g.handleStatus)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(g.metrics.registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(prometheus.GathererFunc(g.gatherMetrics), promhttp.HandlerOpts{}))
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	stop := context.AfterFunc(ctx, func() { _ = srv.Close() })
 	defer stop()

@@ -20,6 +20,7 @@ type table struct {
 	extensions   *iradix.Tree[*extensionConfig]
 	secrets      *iradix.Tree[*secret]
 	rollout      rolloutSide
+	consumers    func() map[string]bool // their usernames, found on demand
 }
 
 func emptyTable() *table {
@@ -27,6 +28,7 @@ func emptyTable() *table {
 		listeners: map[string]*listenerConfig{}, streams: map[string]*streamConfig{}, routeConfigs: map[string]*routeConfig{},
 		vhosts: iradix.New[*virtualHost](), domains: map[string]*domains{},
 		clusters: iradix.New[*cluster](), extensions: iradix.New[*extensionConfig](), secrets: iradix.New[*secret](),
+		consumers: func() map[string]bool { return nil },
 	}
 }
 

@@ -80,13 +80,15 @@ type set struct {
 	mu sync.Mutex
 	// Objects with the same configuration share a logger, with its batches and connections.
 	loggers map[string]*logger
+	// queues counts those that are not yet closed, by plugin and name. The series of a name end with its last one.
+	queues map[[2]string]int
 }
 
 func newSet(h *extension.Host) *set {
 	hostname, _ := os.Hostname() // entries do without
 	labels := []string{"plugin", "name"}
 	s := &set{
-		from: origin{hostname, h.NodeID}, host: h, loggers: map[string]*logger{},
+		from: origin{hostname, h.NodeID}, host: h, loggers: map[string]*logger{}, queues: map[[2]string]int{},
 		sent:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_sent_total", Help: "Entries that a log store accepted."}, labels),
 		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "muster_logger_dropped_total", Help: "Entries that a logger dropped."}, append(labels, "reason")),
 		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "muster_logger_pending", Help: "Entries that are queued or being sent."}, labels),
@@ -119,6 +121,7 @@ func (s *set) open(plugin string, config []byte, to storeConfig, elsewhere ...st
 		}
 		l.queue = s.newQueue(plugin, l.batching, to.open(surroundings{&s.from, func(address string, err error) { s.host.ReportDependency(plugin, address, err) }}))
 		s.loggers[key] = l
+		s.queues[[2]string{plugin, l.Name}]++
 	}
 	l.users++
 	return l, nil
@@ -176,7 +179,25 @@ func (l *logger) Close() error {
 	defer s.mu.Unlock()
 	if l.users--; l.users == 0 {
 		delete(s.loggers, l.key)
-		s.closing.Go(l.queue.close)
+		s.closing.Go(func() {
+			l.queue.close()
+			s.release(l.queue.plugin, l.Name)
+		})
 	}
 	return nil
+}
+
+// release follows the close of a queue.
+func (s *set) release(plugin, name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := [2]string{plugin, name}
+	if s.queues[key]--; s.queues[key] > 0 {
+		return
+	}
+	delete(s.queues, key)
+	s.sent.DeleteLabelValues(plugin, name)
+	s.waiting.DeleteLabelValues(plugin, name)
+	s.dropped.DeleteLabelValues(plugin, name, bufferFull)
+	s.dropped.DeleteLabelValues(plugin, name, sendFailed)
 }

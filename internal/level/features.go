@@ -76,7 +76,7 @@ const (
 	// InvalidEscapes: Envoy responds with 400 to a path with an invalid percent-escape.
 	InvalidEscapes Feature = 4
 	// SharedTLS: The `ssl` objects of the listener `https` [share a connection manager](limits.md#many-certificates). With several
-	// of them, upgrade Envoys before 1.40 first, or pass them `--separate-ssls`.
+	// of them, upgrade Envoys before 1.40 first, run them below an agent of level 5, or pass them `--separate-ssls`.
 	SharedTLS Feature = 4
 )
 
@@ -211,6 +211,9 @@ const (
 	ClearedAuthHeaders Feature = 4
 	// StrictDegradation: `allow_degradation` of `forward-auth` applies only to real outages of the service.
 	StrictDegradation Feature = 4
+	// SafeSSLs: Agents give an Envoy before 1.40 [a connection manager for each `ssl`](limits.md#many-certificates), and relays
+	// report the Envoys that need that.
+	SafeSSLs Feature = 5
 	// LearnedAddresses: Gateways, agents and relays learn the servers' addresses from the servers.
 	LearnedAddresses Feature = 4
 )

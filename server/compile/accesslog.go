@@ -58,7 +58,7 @@ const nodeDuration = "%COMMON_DURATION(US_TX_BEG:US_RX_BEG:ms)%"
 
 // accessLogs are what the connection managers log to.
 func (t *txn) accessLogs(settings *musterv1.Settings) []*accesslogv3.AccessLog {
-	logs := append(append(metricLoggers(), agentLogger()), t.fileLoggers()...)
+	logs := append(append(metricLoggers(t.plugins.DisabledLabels(t.pluginMetadata(plugin.Prometheus))), agentLogger()), t.fileLoggers()...)
 	if log := settings.GetAccessLog(); log != nil && log.Enabled != nil && !log.GetEnabled() {
 		return logs
 	}

@@ -60,6 +60,18 @@ func sharesFilters(c *listenerv3.FilterChain) bool {
 	return len(c.GetFilters()) == 1 && c.GetFilters()[0].GetName() == wire.SharedFilters
 }
 
+// SharesTLS reports whether requests to a compiled listener https pass the internal listener of an Envoy that has one.
+func SharesTLS(https []byte) bool { return bytes.Contains(https, []byte(wire.SharedFilters)) }
+
+// SharesTLS is the same for the group's listener https. c may be nil.
+func (c *Compiled) SharesTLS() bool {
+	if c == nil {
+		return false
+	}
+	https := c.effective(Key{wire.ListenerType, ListenerHTTPS})
+	return https != nil && SharesTLS(https.Body)
+}
+
 // HTTPSForEnvoy converts the listener https for an Envoy. If the Envoy's bootstrap has
 // [wire.InternalTLSCluster], certificates share one connection manager in [wire.InternalTLS], which
 // is returned as internal unless it is not needed. Otherwise each gets its own. A listener that is
@@ -98,7 +110,7 @@ func HTTPSForEnvoy(base []byte, hasInternal bool) (https, internal []byte, err e
 func expanded(l *listenerv3.Listener) *listenerv3.Listener {
 	if proto.Size(l)+expansionOf(l) > maxListener {
 		l.FilterChains = []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{{
-			Name: "too many ssls for this Envoy's bootstrap: write it again with `muster bootstrap envoy`, without --separate-ssls",
+			Name: "too many ssls for this Envoy's bootstrap: write it again with `muster bootstrap envoy`, without --separate-ssls; below an agent, use Envoy 1.40",
 		}}}}
 	}
 	var filters []*listenerv3.Filter

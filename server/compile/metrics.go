@@ -7,7 +7,9 @@ import (
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	celv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/filters/cel/v3"
 	statsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stats/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/wire"
@@ -21,9 +23,18 @@ var metricLabels = map[string]string{
 	"node":     "%UPSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%",
 }
 
+// metricPrefix begins the names of request metrics.
+const metricPrefix = "apisix"
+
+// emptyLabel is the value of a disabled label, which no route has. Envoy refuses an empty format.
+const emptyLabel = "%METADATA(ROUTE:" + wire.AboutRoute + ":none)%"
+
+// disabledLabels has the labels that stay empty, by metric.
+type disabledLabels map[string][]string
+
 // metricLoggers count the requests that the plugin prometheus has marked. They stand in every
 // listener: adding them later would drain its connections.
-func metricLoggers() []*accesslogv3.AccessLog {
+func metricLoggers(disabled disabledLabels) []*accesslogv3.AccessLog {
 	marked := noted(wire.CountedMetadata, wire.Counted, &matcherv3.ValueMatcher{MatchPattern: &matcherv3.ValueMatcher_BoolMatch{BoolMatch: true}})
 	// Without a response of the node there is no time of it, and Envoy would log an error.
 	answered := &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_AndFilter{AndFilter: &accesslogv3.AndFilter{
@@ -34,13 +45,13 @@ func metricLoggers() []*accesslogv3.AccessLog {
 	return []*accesslogv3.AccessLog{
 		metricLogger(marked, &statsv3.Config{
 			Counters: []*statsv3.Config_Counter{
-				{Stat: metric("http_status", "code", "%RESPONSE_CODE%"), ValueFixed: wrapperspb.UInt64(1)},
-				{Stat: metric("bandwidth", "type", "ingress"), ValueFormat: "%BYTES_RECEIVED%"},
-				{Stat: metric("bandwidth", "type", "egress"), ValueFormat: "%BYTES_SENT%"},
+				{Stat: disabled.metric("http_status", "code", "%RESPONSE_CODE%"), ValueFixed: wrapperspb.UInt64(1)},
+				{Stat: disabled.metric("bandwidth", "type", "ingress"), ValueFormat: "%BYTES_RECEIVED%"},
+				{Stat: disabled.metric("bandwidth", "type", "egress"), ValueFormat: "%BYTES_SENT%"},
 			},
-			Histograms: []*statsv3.Config_Histogram{latency("request", "%DURATION%")},
+			Histograms: []*statsv3.Config_Histogram{disabled.latency("request", "%DURATION%")},
 		}),
-		metricLogger(answered, &statsv3.Config{Histograms: []*statsv3.Config_Histogram{latency("upstream", nodeDuration)}}),
+		metricLogger(answered, &statsv3.Config{Histograms: []*statsv3.Config_Histogram{disabled.latency("upstream", nodeDuration)}}),
 	}
 }
 
@@ -58,19 +69,45 @@ func noted(namespace, key string, value *matcherv3.ValueMatcher) *accesslogv3.Ac
 
 func metricLogger(filter *accesslogv3.AccessLogFilter, config *statsv3.Config) *accesslogv3.AccessLog {
 	//lint:ignore SA1019 older Envoys know nothing else
-	config.StatPrefix = "apisix"
+	config.StatPrefix = metricPrefix
 	return &accesslogv3.AccessLog{Name: "metrics", Filter: filter, ConfigType: &accesslogv3.AccessLog_TypedConfig{TypedConfig: packed(config)}}
 }
 
 // metric is a metric with one more label.
-func metric(name, label, value string) *statsv3.Config_Stat {
+func (d disabledLabels) metric(name, label, value string) *statsv3.Config_Stat {
 	tags := []*statsv3.Config_Tag{{Name: label, ValueFormat: value}}
-	for _, name := range slices.Sorted(maps.Keys(metricLabels)) {
-		tags = append(tags, &statsv3.Config_Tag{Name: name, ValueFormat: metricLabels[name]})
+	for _, label := range slices.Sorted(maps.Keys(metricLabels)) {
+		format := metricLabels[label]
+		if slices.Contains(d[name], label) {
+			format = emptyLabel
+		}
+		tags = append(tags, &statsv3.Config_Tag{Name: label, ValueFormat: format})
 	}
 	return &statsv3.Config_Stat{Name: name, Tags: tags}
 }
 
-func latency(kind, value string) *statsv3.Config_Histogram {
-	return &statsv3.Config_Histogram{Stat: metric("http_latency", "type", kind), Unit: statsv3.Config_Histogram_Milliseconds, ValueFormat: value}
+func (d disabledLabels) latency(kind, value string) *statsv3.Config_Histogram {
+	return &statsv3.Config_Histogram{Stat: d.metric("http_latency", "type", kind), Unit: statsv3.Config_Histogram_Milliseconds, ValueFormat: value}
+}
+
+// boundSeries gives the loggers of request metrics, and those of rollouts, a scope that evicts idle series. All
+// listeners share it, so that it has one limit and outlasts their changes. Rollouts get no limit, since their
+// gates must see every status.
+func boundSeries(m *hcmv3.HttpConnectionManager, limit uint32) {
+	for _, log := range m.GetAccessLog() {
+		config := &statsv3.Config{}
+		if log.GetTypedConfig().UnmarshalTo(config) != nil {
+			continue
+		}
+		//lint:ignore SA1019 older Envoys know nothing else
+		prefix := &config.StatPrefix
+		scope := &typev3.Scope{Prefix: *prefix, SharingName: *prefix, EnableEviction: true}
+		if *prefix == metricPrefix {
+			scope.MaxCounters, scope.MaxHistograms = wrapperspb.UInt32(limit), wrapperspb.UInt32(limit)
+		} else if *prefix != wire.TrafficPrefix {
+			continue
+		}
+		*prefix, config.StatsScope = "", scope // Envoy refuses both together
+		log.ConfigType = &accesslogv3.AccessLog_TypedConfig{TypedConfig: packed(config)}
+	}
 }

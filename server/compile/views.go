@@ -58,6 +58,9 @@ type ListenOptions struct {
 	LogDir string
 	// Traffic adds the loggers that count requests during rollouts.
 	Traffic bool
+	// MaxSeries bounds the counters and the histograms of request metrics, and lets the Envoy evict those that are
+	// idle. It needs Envoy 1.39.
+	MaxSeries uint32
 }
 
 // NoIPv6 is the refusal of an Envoy that shall listen on all addresses of a machine without
@@ -92,13 +95,14 @@ func ListenerFor(base []byte, opts ListenOptions) ([]byte, error) {
 	if port != 0 {
 		socket.PortSpecifier = &corev3.SocketAddress_PortValue{PortValue: port}
 	}
-	if opts.LogDir != "" || opts.Traffic {
+	if opts.LogDir != "" || opts.Traffic || opts.MaxSeries > 0 {
 		changeLoggers(l, opts)
 	}
 	return marshal(l), nil
 }
 
-// changeLoggers gives the loggers that are named after files these files, and adds those for rollouts.
+// changeLoggers gives the loggers that are named after files these files, adds those for rollouts, and
+// bounds the series of metrics.
 func changeLoggers(l *listenerv3.Listener, opts ListenOptions) {
 	done := map[string]*anypb.Any{} // equal connection managers are rewritten once
 	for _, chain := range l.GetFilterChains() {
@@ -110,9 +114,12 @@ func changeLoggers(l *listenerv3.Listener, opts ListenOptions) {
 			}
 			if done[string(config.GetValue())] == nil {
 				done[string(config.GetValue())] = config
-				if config.UnmarshalTo(m) == nil && (opts.LogDir != "" && logsToFiles(m, opts.LogDir) || opts.Traffic) {
+				if config.UnmarshalTo(m) == nil && (opts.LogDir != "" && logsToFiles(m, opts.LogDir) || opts.Traffic || opts.MaxSeries > 0) {
 					if opts.Traffic {
 						addTrafficLoggers(m)
+					}
+					if opts.MaxSeries > 0 {
+						boundSeries(m, opts.MaxSeries)
 					}
 					done[string(config.GetValue())] = packed(m)
 				}

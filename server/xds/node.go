@@ -64,8 +64,27 @@ func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	if c.View.Envoy && node.GetMetadata().GetFields()[wire.MetadataTraffic].GetBoolValue() {
 		c.View.Listen.Traffic, c.View.Draw = true, wire.Draw(node.GetId())
 	}
+	if c.View.Envoy {
+		if c.View.Listen.MaxSeries, err = maxSeriesOf(node); err != nil {
+			return c, err
+		}
+	}
 	c.View.Sources, err = sourcesOf(node, delta)
 	return c, err
+}
+
+// maxSeriesOf reads node.metadata["muster.max_series"]. It is 0 for an Envoy before 1.39, whose stats loggers have
+// no scope to configure, and always evict.
+func maxSeriesOf(n *corev3.Node) (uint32, error) {
+	value, ok := n.GetMetadata().GetFields()[wire.MetadataMaxSeries]
+	if !ok || node.EnvoyBefore(agentOf(n), 39) {
+		return 0, nil
+	}
+	limit := value.GetNumberValue()
+	if limit < 1 || limit != float64(uint32(limit)) {
+		return 0, status.Error(codes.InvalidArgument, "node metadata muster.max_series must be a whole number above 0")
+	}
+	return uint32(limit), nil
 }
 
 // metadata returns a string of the node's metadata; empty for none.

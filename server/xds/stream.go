@@ -199,6 +199,9 @@ func (st *stream) begin(b []byte) error {
 		return err
 	}
 	c.OnlyType = st.only
+	if st.srv.cfg.Agent && needsSeparateSSLs(node) {
+		c.View.InternalTLS = false
+	}
 	labels, err := labelsOf(node)
 	if err != nil {
 		return err
@@ -225,9 +228,7 @@ func (st *stream) begin(b []byte) error {
 		}
 		return err
 	}
-	if c.Family == session.Envoy && !node.GetMetadata().GetFields()[wire.MetadataAgent].GetBoolValue() {
-		info.Warnings = func() []string { return needAgent(feed.Current()) }
-	}
+	info.Warnings = envoyWarnings(node, c, feed)
 	if feed.Current() == nil {
 		feed.Close()
 		st.srv.metrics.refused(reasonNotReady)

@@ -73,6 +73,8 @@ type Config struct {
 	// CheckRevoked, if set, returns an error for a client certificate that is revoked. The port then
 	// refuses its calls and closes its connections.
 	CheckRevoked func(*x509.Certificate) error
+	// Agent is xds.Config.Agent.
+	Agent bool
 	// Ready is what the port's health service reports.
 	Ready   func() error
 	Limits  xds.Limits
@@ -99,7 +101,7 @@ func New(cfg Config) *Port {
 	p := &Port{cfg: cfg, open: holders{certs: map[net.Conn]*holder{}}}
 	p.xds = xds.NewServer(xds.Config{
 		Source: cfg.Groups, Observer: cfg.Observer, Authorize: p.authorizeDataPlane, Admit: admit, TurnedAway: p.turnedAway,
-		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: cfg.Metrics, Logger: cfg.Logger,
+		Agent: cfg.Agent, Limits: cfg.Limits, Timing: cfg.Timing, Metrics: cfg.Metrics, Logger: cfg.Logger,
 	})
 	p.relays = relayapi.New(relayapi.Config{
 		Authorize: p.authorizeRelay, Groups: cfg.Groups, Fleet: cfg.Fleet, Route: cfg.Route, Revoked: cfg.Revoked, Served: p.served, Logger: cfg.Logger,

@@ -79,6 +79,16 @@ type Envoy struct {
 	MaxHeapMB int
 	// SeparateSSLs gives each ssl its own connection manager, as without [wire.InternalTLSCluster].
 	SeparateSSLs bool
+	// SharedSSLs keeps an agent from doing the same for an Envoy before 1.40.
+	SharedSSLs bool
+	// MetricsIdleTime is how long Envoy keeps a series of request metrics without a request, at least;
+	// 0 is an hour. MetricsMaxSeries bounds their counters, and their histograms; 0 is 50,000.
+	MetricsIdleTime  time.Duration
+	MetricsMaxSeries int
+	// StatsFlushInterval is Envoy's stats_flush_interval; 0 leaves its default.
+	StatsFlushInterval time.Duration
+	// ConfigYAML is the --config-yaml that Envoy will merge into the bootstrap, if it is known.
+	ConfigYAML string
 }
 
 // What Envoy's guide for edge proxies advises.
@@ -124,6 +134,9 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	}
 	if e.AgentSocket != "" {
 		metadata[wire.MetadataAgent] = true
+	}
+	if e.SharedSSLs {
+		metadata[wire.MetadataSharedSSLs] = true
 	}
 	if e.PerType {
 		metadata[wire.MetadataCluster] = xdsCluster
@@ -207,6 +220,7 @@ func (e Envoy) message() (*bootstrapv3.Bootstrap, error) {
 	if err := e.reportTraffic(b); err != nil {
 		return nil, err
 	}
+	e.boundStats(b)
 	if e.TTLGuard {
 		guardByTTL(b)
 	}

@@ -25,10 +25,6 @@ import (
 // layer that comes later.
 const layerTimeout = 500 * time.Millisecond
 
-// evictAfter is how long the histograms of a rollout stay unused, at least, before Envoy 1.37 drops them. Until then
-// it exports each at every flush, even without requests. It must be a multiple of the flush interval.
-const evictAfter = time.Minute
-
 // reportTraffic adds what the gates of rollouts need: a runtime layer that switches the counting of requests, and a
 // sink that sends these counts, and no other statistics, to the xDS port. Envoy's default buckets include
 // wire.TrafficBounds.
@@ -76,7 +72,6 @@ func (e Envoy) reportTraffic(b *bootstrapv3.Bootstrap) error {
 	})
 	// At each flush the sink looks at every statistic, and most of those of a cluster are about its traffic.
 	b.DeferredStatOptions = &bootstrapv3.Bootstrap_DeferredStatOptions{EnableDeferredCreationStats: true}
-	b.StatsEviction = &bootstrapv3.Bootstrap_StatsEvictionInterval{StatsEvictionInterval: durationpb.New(evictAfter)}
 	source := proto.CloneOf(b.GetDynamicResources().GetCdsConfig())
 	source.InitialFetchTimeout = durationpb.New(layerTimeout)
 	b.LayeredRuntime.Layers = append(b.LayeredRuntime.Layers, &bootstrapv3.RuntimeLayer{

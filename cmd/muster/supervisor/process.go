@@ -1,14 +1,13 @@
 package supervisor
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -27,6 +26,7 @@ type process struct {
 	pid     int
 	epoch   int // counts hot restarts
 	program *program
+	own     []string // the operator's arguments
 	began   time.Time
 	done    chan struct{} // closed when it has exited
 	err     error         // how it exited; set before done is closed
@@ -34,6 +34,8 @@ type process struct {
 	dir    string // has its bootstrap and, in epoch 0, its baseIDFile
 	baseID string // inherited in a hot restart; empty in epoch 0
 	socket string // of its admin interface
+
+	lastBaseID string // what readBaseID returned at its exit; set before done is closed
 
 	temporary string // its own directory, for what cannot be created elsewhere; empty for none
 
@@ -70,29 +72,24 @@ func (p *process) stop() {
 
 // start runs s.program as the current process: by a hot restart if there is a parent.
 func (s *Supervisor) start(parent *process) (err error) {
-	p := &process{program: s.program, began: time.Now(), done: make(chan struct{})}
+	p := &process{program: s.program, own: s.cfg.Args, began: time.Now(), done: make(chan struct{})}
 	if parent != nil {
 		p.epoch = parent.epoch + 1
 		if p.baseID, err = parent.readBaseID(); err != nil {
 			return fmt.Errorf("start Envoy: %w", err)
 		}
+		clearInitializing(p.baseID)
 	}
 	defer func() {
 		if err != nil {
 			p.removeTemporary()
 		}
 	}()
-	args, err := s.prepare(p)
-	if err != nil {
+	if err := s.prepare(p); err != nil {
 		return fmt.Errorf("start Envoy: %w", err)
 	}
-	cmd := exec.Command(p.program.path(), args...)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = s.cfg.Output, s.cfg.Output, time.Second
-	// Envoy's configuration can read its environment, and has no use for the join token or the cache key.
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "MUSTER_") })
-	// Envoy must not get the signals of a terminal, which are for the supervisor.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	endWithSupervisor(cmd.SysProcAttr)
+	cmd := s.command(context.Background(), p) // stop ends it
+	cmd.Stdout, cmd.Stderr = s.cfg.Output, s.cfg.Output
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start Envoy: %w", err)
 	}
@@ -103,7 +100,7 @@ func (s *Supervisor) start(parent *process) (err error) {
 	go func() {
 		defer close(p.done)
 		p.err = cmd.Wait()
-		p.removeTemporary()
+		p.exited()
 		s.cfg.Logger.Info("Envoy exited", "pid", p.pid, "epoch", p.epoch)
 	}()
 	return nil
@@ -173,34 +170,47 @@ func (p *process) removeTemporary() {
 	}
 }
 
-// prepare writes the bootstrap of a process and returns its arguments.
-func (s *Supervisor) prepare(p *process) ([]string, error) {
+// prepare writes the bootstrap of a process.
+func (s *Supervisor) prepare(p *process) error {
 	if err := s.placeSocket(p); err != nil {
-		return nil, err
+		return err
 	}
 	text, err := s.cfg.Bootstrap(p.began)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := s.place(p, text); err != nil {
-		return nil, err
+	return s.place(p, text)
+}
+
+// command returns the command of a prepared process.
+func (s *Supervisor) command(ctx context.Context, p *process) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, p.program.path(), p.arguments(s.cfg.DrainTime)...)
+	cmd.WaitDelay = time.Second
+	// Envoy's configuration can read its environment, and has no use for the join token or the cache key.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "MUSTER_") })
+	// Envoy must not get the signals of a terminal, which are for the supervisor.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	endWithSupervisor(cmd.SysProcAttr)
+	return cmd
+}
+
+// exited cleans up after a process.
+func (p *process) exited() {
+	if p.dir != "" {
+		p.lastBaseID, _ = p.readBaseID() // empty if Envoy has not come so far
 	}
-	drain := int(math.Ceil(s.cfg.DrainTime.Seconds()))
-	args := []string{"-c", filepath.Join(p.dir, bootstrapFile), "--restart-epoch", strconv.Itoa(p.epoch),
-		"--drain-time-s", strconv.Itoa(drain), "--parent-shutdown-time-s", strconv.Itoa(drain + 5)}
-	if p.epoch == 0 {
-		args = append(args, "--use-dynamic-base-id", "--base-id-path", filepath.Join(p.dir, baseIDFile))
-	} else {
-		clearInitializing(p.baseID)
-		args = append(args, "--base-id", p.baseID)
+	p.removeTemporary()
+}
+
+// sharedMemory is the file that the Envoys of a base id share.
+func sharedMemory(baseID string) string { return "/dev/shm/envoy_shared_memory_" + baseID + "0" }
+
+// removeSharedMemory removes the file that Envoy leaves behind for each dynamic base id. The process and its
+// predecessors must have exited.
+func (p *process) removeSharedMemory() {
+	if p.lastBaseID != "" && p.dynamicBaseID() {
+		_ = os.Remove(sharedMemory(p.lastBaseID))
 	}
-	// The logger "misc" warns of each deprecated field in each resource, which operators cannot change.
-	// Envoy refuses a flag that is given twice.
-	const levels = "--component-log-level"
-	if !slices.ContainsFunc(s.cfg.Args, func(arg string) bool { return strings.HasPrefix(arg, levels) }) {
-		args = append(args, levels, "misc:error")
-	}
-	return append(args, s.cfg.Args...), nil
 }
 
 // clearInitializing resets the flag that a starting Envoy sets in the shared memory of its base id.
@@ -209,7 +219,7 @@ func (s *Supervisor) prepare(p *process) ([]string, error) {
 //
 // The flags are the last 64-bit word. If they cannot be reset, the hot restart fails and is reported.
 func clearInitializing(baseID string) {
-	f, err := os.OpenFile("/dev/shm/envoy_shared_memory_"+baseID+"0", os.O_RDWR|syscall.O_NOFOLLOW, 0)
+	f, err := os.OpenFile(sharedMemory(baseID), os.O_RDWR|syscall.O_NOFOLLOW, 0)
 	if err != nil {
 		return
 	}

@@ -30,7 +30,8 @@ type Config struct {
 	// fails, to a private temporary directory that is removed when that Envoy exits.
 	Bootstrap func(start time.Time) ([]byte, error)
 	Dir       string
-	// Args are further arguments of the program.
+	// Args are further arguments of the program. They replace the supervisor's --drain-time-s,
+	// --parent-shutdown-time-s, --component-log-level and base id.
 	Args []string
 	// Output gets what Envoy prints.
 	Output io.Writer
@@ -94,6 +95,7 @@ type Supervisor struct {
 	fallback        *program    // replaces program if that fails; nil for none
 	seen            os.FileInfo // the last file found at Path; each is tried once
 	pause           time.Duration
+	proven          bool // Envoy can start with cfg.Args
 }
 
 // standIn is the process that accepts connections while its successor starts. Its admin interface may
@@ -127,8 +129,11 @@ func (s *Supervisor) adminSocket() string { return *s.socket.Load() }
 func Run(ctx context.Context, cfg Config) error { return New(cfg).Run(ctx) }
 
 // Run runs Envoy until ctx ends, then drains and stops it. It returns an error only if the first
-// process cannot be started. It can be called once.
+// process cannot be started, or one that wraps ErrArguments while no Envoy runs. It can be called once.
 func (s *Supervisor) Run(ctx context.Context) (err error) {
+	if s.cfg.Args, err = ownArguments(s.cfg.Args); err != nil {
+		return err
+	}
 	if s.cfg.Path, err = exec.LookPath(s.cfg.Path); err == nil {
 		s.program, err = openProgram(s.cfg.Path)
 	}
@@ -163,6 +168,10 @@ func (s *Supervisor) Run(ctx context.Context) (err error) {
 			s.checkOverload(ctx)
 		}
 		if !s.current.running() && !s.rollBack(serving) {
+			s.stopAll()
+			if err := s.blameArguments(ctx); err != nil {
+				return err
+			}
 			s.restart(ctx)
 		}
 	}
@@ -172,7 +181,6 @@ func (s *Supervisor) Run(ctx context.Context) (err error) {
 
 // restart starts a new Envoy after a pause that grows with each early exit.
 func (s *Supervisor) restart(ctx context.Context) {
-	s.stopAll()
 	if time.Since(s.current.began) > settledAfter {
 		s.pause = minPause
 	}
@@ -193,6 +201,7 @@ func (s *Supervisor) restart(ctx context.Context) {
 func (s *Supervisor) stopAll() {
 	s.parent.stop()
 	s.current.stop()
+	s.current.removeSharedMemory()
 }
 
 var errStopping = errors.New("the agent is shutting down")

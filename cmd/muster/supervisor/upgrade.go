@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/wire"
 )
 
 // takeOverTime is how long the new process of a hot restart may take to initialize.
@@ -122,7 +123,7 @@ func (s *Supervisor) awaitTakeOver(ctx context.Context) error {
 			continue
 		}
 		for name := range s.parent.listeners {
-			if !active[name] {
+			if !active[name] && name != wire.InternalTLS { // which an Envoy before 1.40 does not get
 				return fmt.Errorf("it does not serve the listener %q", name)
 			}
 		}

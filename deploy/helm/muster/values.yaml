@@ -71,6 +71,10 @@ groupDefaults:
   preStopSeconds: 15
   # How long open requests may continue in a terminating pod, or after a change of their listener.
   drainSeconds: 60
+  # How long a series of request metrics is kept without a request, and how many counters and histograms
+  # (docs/reference/limits.md). With 0, an hour and 50,000.
+  metricsIdleSeconds: 0
+  metricsMaxSeries: 0
   resources:
     requests: {cpu: 250m, memory: 256Mi}
   # The ports in the pod or, with the host network, on the node. The Service always has 80 and 443.

@@ -48,6 +48,8 @@ type Facts struct {
 	Relays map[string][]*musterv1.Relay
 	// RelayStates has the relays of all groups and of none. It is empty for a tenant.
 	RelayStates []*musterv1.RelayState
+	// SharedTLS has the groups in which several ssls share a connection manager.
+	SharedTLS map[string]bool
 	// Rollouts has the running rollout and the ended ones in the history, by group.
 	Rollouts map[string][]*musterv1.Rollout
 	// Expirations leaves out those in the servers' reports.

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -73,8 +74,11 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 		if dp.GetState() == musterv1.DataPlaneState_DATA_PLANE_STATE_STALE && dp.GetLag().AsDuration() >= staleAfter {
 			planes.add(dp.GetId(), problem{failure, group, "without the current revision for more than " + span(staleAfter), show})
 		}
-		if len(dp.GetWarnings()) > 0 {
-			planes.add(dp.GetId(), problem{warning, group, "with a warning: " + dp.GetWarnings()[0], show})
+		if p, found := f.exposure(dp); found {
+			planes.add(dp.GetId(), p)
+		}
+		if i := slices.IndexFunc(dp.GetWarnings(), func(w string) bool { return w != node.ExposedToUploads }); i >= 0 {
+			planes.add(dp.GetId(), problem{warning, group, "with a warning: " + dp.GetWarnings()[i], show})
 		}
 	}
 	for _, t := range f.Fleet.GetTurnedAway() {
@@ -91,6 +95,25 @@ func (f *Facts) checkDataPlanes(out *findings) string {
 			"%s connected, but the group requires %d", count(int(s.GetConnected()), "data plane"), s.GetMinDataPlanes())
 	}
 	return count(live, "data plane") + " connected, none lost"
+}
+
+// exposure returns the problem of an Envoy whose heap clients can use up. The server or relay to which it is
+// connected knows its bootstrap, but older relays and agents do not tell.
+func (f *Facts) exposure(dp *musterv1.DataPlane) (p problem, found bool) {
+	group := dp.GetGroup()
+	if slices.Contains(dp.GetWarnings(), node.ExposedToUploads) {
+		return problem{
+			failure, group, "on an Envoy before 1.40 whose heap any client can use up with refused uploads",
+			"Upgrade to Envoy 1.40, run it below an agent without --shared-ssls, or write its bootstrap with --separate-ssls.",
+		}, true
+	}
+	silent := func(r *musterv1.Relay) bool {
+		return r.GetId() == dp.GetRelay() && r.GetConnected() && !level.Level(r.GetLevel()).Has(level.SafeSSLs)
+	}
+	return problem{
+		failure, group, "on an Envoy before 1.40 whose heap any client can use up with refused uploads, unless it has --separate-ssls",
+		"Upgrade to Envoy 1.40, or upgrade its agent or relay, which is too old to tell.",
+	}, f.SharedTLS[group] && node.KeepsRefusedUploads(dp.GetUserAgent()) && slices.ContainsFunc(f.Relays[group], silent)
 }
 
 // longestRetry exceeds the pause between the attempts of a refused client. gRPC's is the longest, up to 144 seconds.

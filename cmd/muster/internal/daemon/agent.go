@@ -42,9 +42,9 @@ that Envoy cannot run alone.
 
 With --envoy the agent also supervises Envoy: it restarts Envoy when it exits, and performs
 a hot restart when the binary is replaced. On SIGTERM it fails readiness, waits for
---shutdown-delay, and drains Envoy. Arguments after -- are passed to Envoy. Without --envoy,
-start an Envoy with the same --node-id yourself; the flags that configure Envoy are then
-those of "muster bootstrap envoy".
+--shutdown-delay, and drains Envoy. Arguments after -- are passed to Envoy; if it cannot
+start with them, the agent exits. Without --envoy, start an Envoy with the same --node-id
+yourself; the flags that configure Envoy are then those of "muster bootstrap envoy".
 
 Each flag can also be set in a file (--config); a flag takes precedence.`,
 		Example: `  muster agent --join-token "$(cat token)" --data-dir /var/lib/muster-agent --envoy /usr/bin/envoy -- --concurrency 2
@@ -164,6 +164,9 @@ func runAgent(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join
 	} else {
 		a.Say("Agent %s on %s, upstream %s. Ctrl-C stops it.", cfg.ID, r.Addr(), strings.Join(cfg.Upstream, ", "))
 		err = run(cmd.Context())
+	}
+	if errors.Is(err, supervisor.ErrArguments) {
+		return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: "other arguments after --, or in " + envoyArgsKey}
 	}
 	if err != nil {
 		return &cmdline.Failure{Err: err, Code: cmdline.ExitUnavailable}

@@ -78,6 +78,7 @@ func socketDir(dataDir string) (dir string, remove func(), err error) {
 // supervise returns the supervisor of an agent's Envoy.
 func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config, host *extension.Host) *supervisor.Supervisor {
 	e.Group, e.NodeID, e.Servers = cfg.Groups[0], cfg.ID, []string{cfg.Addr}
+	e.ConfigYAML, _ = supervisor.Argument(e.args, "--config-yaml")
 	if strings.Contains(e.path, "/") {
 		e.path = env.Path(e.path)
 	}

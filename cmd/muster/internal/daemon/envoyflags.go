@@ -2,16 +2,19 @@ package daemon
 
 import (
 	"errors"
+	"math"
 	"net"
 	"net/netip"
 	"path"
 	"runtime"
 	"strconv"
+	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/node"
 )
 
 // EnvoyFlags adds the flags that `bootstrap envoy` and `agent` share. adminHelp describes --admin-port.
@@ -32,7 +35,23 @@ func EnvoyFlags(fl *pflag.FlagSet, e *bootstrap.Envoy, adminHelp string) {
 	fl.BoolVar(&e.TTLGuard, "ttl-guard", runtime.GOOS == "linux", "keep routes away from admin and xDS ports on loopback, by the TTL of their packets; needs an Envoy on Linux")
 	fl.IntVar(&e.MaxConnections, "max-connections", bootstrap.DefaultMaxConnections, "maximum number of concurrent client connections")
 	fl.IntVar(&e.MaxHeapMB, "max-heap", bootstrap.DefaultMaxHeapMB, "megabytes of memory at which requests are refused; 0 is no limit")
-	fl.BoolVar(&e.SeparateSSLs, "separate-ssls", false, "give each ssl its own connection manager, with a copy of all API keys and local limits; for Envoys before 1.40 with few ssls")
+	fl.BoolVar(&e.SeparateSSLs, "separate-ssls", false, "give each ssl its own connection manager, with a copy of all API keys and local limits; an agent does so by itself for an Envoy before 1.40")
+	fl.BoolVar(&e.SharedSSLs, "shared-ssls", false, "below an agent, let the ssls share a connection manager even before Envoy 1.40, where clients can then use up the heap")
+	fl.DurationVar(&e.StatsFlushInterval, "stats-flush-interval", 0, "Envoy's stats_flush_interval, below 5m; 0s leaves its default of 5s")
+	metricsFlags(fl, &e.MetricsIdleTime, &e.MetricsMaxSeries, "how long a series of request metrics is kept without a request; it ends before twice that time")
+}
+
+// metricsFlags adds the bounds on request metrics, which Envoys and gateways share.
+func metricsFlags(fl *pflag.FlagSet, idle *time.Duration, maxSeries *int, idleHelp string) {
+	fl.DurationVar(idle, "metrics-idle-time", node.MetricsIdleTime, idleHelp)
+	fl.IntVar(maxSeries, "metrics-max-series", node.MetricsMaxSeries, "maximum number of counters, and of histograms, of request metrics")
+}
+
+func checkMetricsFlags(idle time.Duration, maxSeries int) error {
+	if idle <= 0 || maxSeries < 1 || maxSeries > math.MaxInt32 {
+		return cmdline.Usagef("--metrics-idle-time must be greater than 0, and --metrics-max-series between 1 and %d", math.MaxInt32)
+	}
+	return nil
 }
 
 // CheckEnvoyFlags validates the values of EnvoyFlags.
@@ -57,7 +76,13 @@ func CheckEnvoyFlags(fl *pflag.FlagSet, e bootstrap.Envoy) error {
 	if e.MaxConnections < 1 || e.MaxHeapMB < 0 {
 		return cmdline.Usagef("--max-connections must be greater than 0, and --max-heap must not be negative")
 	}
-	return nil
+	if e.SeparateSSLs && e.SharedSSLs {
+		return cmdline.Usagef("both --separate-ssls and --shared-ssls are set: use only one")
+	}
+	if flush := e.StatsFlushInterval; flush != 0 && (flush < time.Millisecond || flush >= 5*time.Minute) {
+		return cmdline.Usagef("--stats-flush-interval must be at least 1ms and below 5m")
+	}
+	return checkMetricsFlags(e.MetricsIdleTime, e.MetricsMaxSeries)
 }
 
 // listenFlag is the value of --http-addr or --https-addr. An Envoy's metadata has two ports and one address.

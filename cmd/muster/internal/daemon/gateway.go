@@ -53,6 +53,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
 	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the active configuration to the fallback store, as a backup gateway")
+	metricsFlags(fl, &cfg.MetricsIdleTime, &cfg.MetricsMaxSeries, "how long a series of request metrics is kept without a request, if its consumer is not one of the group")
 	LabelFlag(fl, &labels)
 	f.add(a, cmd, "gateway")
 	settings := boundSettings(fl, map[string]string{"data_dir": "cache_dir", "ops_addr": "status_addr"})
@@ -63,6 +64,9 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 			return err
 		}
 		if err := checkShutdownFlags(cfg.ShutdownDelay, cfg.DrainTimeout); err != nil {
+			return err
+		}
+		if err := checkMetricsFlags(cfg.MetricsIdleTime, cfg.MetricsMaxSeries); err != nil {
 			return err
 		}
 		if !cmd.Flags().Changed("servers") && f.joining(cfg.CacheDir).joins(a.Env) {

@@ -106,6 +106,12 @@ spec:
             {{- end }}
             - --shutdown-delay=5s
             - --drain-time={{ $drain }}s
+            {{- with $g.metricsIdleSeconds }}
+            - --metrics-idle-time={{ int . }}s
+            {{- end }}
+            {{- with $g.metricsMaxSeries }}
+            - --metrics-max-series={{ int . }}
+            {{- end }}
             - --log-format=json
             - --
             - --concurrency

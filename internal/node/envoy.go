@@ -1,0 +1,28 @@
+package node
+
+import (
+	"fmt"
+	"time"
+)
+
+// The defaults of request metrics, on Envoy and the embedded gateway.
+const (
+	// MetricsIdleTime is how long a series is kept without a request, unless it ends with its object.
+	MetricsIdleTime = time.Hour
+	// MetricsMaxSeries is how many counters are kept, and how many histograms.
+	MetricsMaxSeries = 50_000
+)
+
+// EnvoyBefore reports whether a user agent, such as `envoy/1.37.0`, is an Envoy older than 1.minor.
+func EnvoyBefore(userAgent string, minor int) bool {
+	var has int
+	_, err := fmt.Sscanf(userAgent, "envoy/1.%d", &has)
+	return err == nil && has < minor
+}
+
+// KeepsRefusedUploads reports whether a data plane holds the buffers of a refused upload for an hour
+// if the request came through its internal listener.
+func KeepsRefusedUploads(userAgent string) bool { return EnvoyBefore(userAgent, 40) }
+
+// ExposedToUploads is the warning for such a data plane while requests take that way. Relays pass it on as text.
+const ExposedToUploads = "any client can use up this Envoy's heap with refused uploads: upgrade to Envoy 1.40, run it below an agent without --shared-ssls, or write its bootstrap with --separate-ssls"
