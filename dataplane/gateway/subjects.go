@@ -3,7 +3,7 @@ package gateway
 import (
 	"strings"
 
-	"github.com/musterhq/muster/extension/settings"
+	pluginsettings "github.com/musterhq/muster/extension/settings"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -116,9 +116,9 @@ func (g *Gateway) consumersOf(t *table) map[string]bool {
 		}
 	}
 	t.extensions.Root().Walk(func(_ []byte, e *extensionConfig) bool { add(e.filter); return false })
-	const hmacKeys = wire.CredentialSecrets + settings.HMACKeys + "/"
+	const hmacKeys = wire.CredentialSecrets + pluginsettings.HMACKeys + "/"
 	t.secrets.Root().WalkPrefix([]byte(hmacKeys), func(name []byte, _ *secret) bool {
-		if key, found := g.plugins.Recent(settings.HMACKeys, string(name[len(hmacKeys):])).(*settings.HMACKey); found {
+		if key, found := g.plugins.Recent(pluginsettings.HMACKeys, string(name[len(hmacKeys):])).(*pluginsettings.HMACKey); found {
 			names[key.Consumer] = true
 		}
 		return false

@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ type supervised struct {
 	t                        *testing.T
 	site                     *site
 	program                  string
+	args                     []string // further ones for Envoy
 	http, stream, ops, admin string
 	held                     chan struct{}
 	release                  func()
@@ -97,7 +99,7 @@ func (s *supervised) start(flags ...string) {
 	args := append([]string{"agent", "--group", "default", "--node-id", "envoy", "--servers", s.site.XDSAddr(), "--data-dir", s.t.TempDir(),
 		"--envoy", s.program, "--listen-address", "127.0.0.1", "--http-port", portOf(s.http), "--admin-port", portOf(s.admin), "--ops-addr", s.ops}, flags...)
 	var err error
-	if s.Process, err = control.Start(muster, append(args, "--", "--concurrency", "1", "-l", "warn")...); err != nil {
+	if s.Process, err = control.Start(muster, slices.Concat(args, []string{"--", "--concurrency", "1", "-l", "warn"}, s.args)...); err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/internal/doctor"
 )
@@ -48,6 +49,16 @@ func unscheduled(f *doctor.Facts) {
 
 func offline(f *doctor.Facts, reason musterv1.OfflineReason) {
 	f.Fleet.DataPlanes[0].State, f.Fleet.DataPlanes[0].OfflineReason = musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE, reason
+}
+
+// envoyBelow makes the data plane an Envoy with an agent of a level.
+func envoyBelow(userAgent string, level uint32, sharedTLS bool) func(*doctor.Facts) {
+	return func(f *doctor.Facts) {
+		dp := f.Fleet.DataPlanes[0]
+		dp.UserAgent, dp.Relay = userAgent, dp.GetId()
+		f.Relays = map[string][]*musterv1.Relay{"shop": {{Id: dp.GetId(), Agent: true, Connected: true, Level: level}}}
+		f.SharedTLS = map[string]bool{"shop": sharedTLS}
+	}
 }
 
 func expiring(kind string, warning, end time.Duration) func(*doctor.Facts) {
@@ -107,6 +118,16 @@ func TestDiagnose(t *testing.T) {
 		want   []string
 	}{
 		{"healthy", func(*doctor.Facts) {}, nil},
+		{"an Envoy that is exposed to uploads", func(f *doctor.Facts) { f.Fleet.DataPlanes[0].Warnings = []string{node.ExposedToUploads, "other"} }, []string{
+			"FAILURE data-planes: 1 data plane (gw) on an Envoy before 1.40 whose heap any client can use up with refused uploads",
+			"WARNING data-planes: 1 data plane (gw) with a warning: other",
+		}},
+		{"an old Envoy below an agent that does not tell", envoyBelow("envoy/1.39.1", 4, true), []string{
+			"FAILURE data-planes: 1 data plane (gw) on an Envoy before 1.40 whose heap any client can use up with refused uploads, unless it has --separate-ssls",
+		}},
+		{"the same with one ssl", envoyBelow("envoy/1.39.1", 4, false), nil},
+		{"the same with a new agent", envoyBelow("envoy/1.39.1", 5, true), nil},
+		{"the same with a new Envoy", envoyBelow("envoy/1.40.0", 4, true), nil},
 		{"a server is down", func(f *doctor.Facts) { down(&f.Servers[1]) }, []string{
 			"FAILURE servers: server b is unreachable at b:7100", "WARNING quorum: one more failure stops writes: 2 of 3 voters reachable",
 		}},
