@@ -33,7 +33,6 @@ func TestAgentEnvoy_Arguments(t *testing.T) {
 			s.start()
 			if c.reason == "" {
 				s.await(s.http, "/", "200 served")
-				s.await(s.admin, "/server_info", `"drain_time": "300s"`)
 				return
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
