@@ -23,9 +23,6 @@ func prometheus() Plugin {
 
 [The manual](../traffic/observability.md#metrics) lists the metrics and where to scrape them.`,
 		Example: `
-plugin_metadata:
-  prometheus:
-    disabled_labels: {http_latency: [node, consumer]}
 global_rules:
   prometheus: {}`,
 		Phase: Outermost,
