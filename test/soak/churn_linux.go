@@ -27,7 +27,7 @@ import (
 
 const (
 	liveTenants     = 10
-	tenantsPerCycle = 12
+	tenantsPerCycle = 24
 	podsPerTenant   = 4
 	// rolloutHold is how long a rollout has traffic.
 	rolloutHold = 4 * time.Second

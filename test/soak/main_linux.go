@@ -17,8 +17,10 @@ import (
 )
 
 const (
-	// cycleTime is the shortest time between two samples.
-	cycleTime = 15 * time.Second
+	// metricsIdleTime is the lowered setting of the data planes. Envoy drops a series after once to twice that time,
+	// so a sample that follows the churn by restTime does not depend on timing.
+	metricsIdleTime = 5 * time.Second
+	restTime        = 2*metricsIdleTime + time.Second
 	// cycleLimit ends a run whose cycle hangs.
 	cycleLimit = 3 * time.Minute
 	// minCycles gives each third two samples.
@@ -91,12 +93,11 @@ func soak(ctx context.Context, s *site, o options) (*result, error) {
 	defer t.stop()
 	r := &result{}
 	for began := time.Now(); time.Since(began) < o.duration || len(r.cycles) < minCycles; r.took = time.Since(began) {
-		next := time.Now().Add(cycleTime)
 		step, cancel := context.WithTimeout(ctx, cycleLimit)
 		err := c.cycle(step, len(r.cycles))
 		var samples []sample
 		if err == nil {
-			sleep.For(step, time.Until(next))
+			sleep.For(step, restTime)
 			samples, err = s.sample(step)
 		}
 		if err == nil && o.keep != "" {

@@ -221,7 +221,7 @@ func (s *site) startRelay(ctx context.Context) error {
 func (s *site) planeFlags(role, token string) []string {
 	flags := []string{"-g", shop, "--node-id", role, "--label", "kind=" + role, "--join-token", token, "--drain-time", "2s"}
 	if idle := s.flag(role, "--metrics-idle-time"); idle != "" {
-		flags = append(flags, idle, "30s")
+		flags = append(flags, idle, metricsIdleTime.String())
 	}
 	return flags
 }
