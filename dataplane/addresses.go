@@ -29,12 +29,22 @@ func (u *Upstream) Addresses(ctx context.Context) []string {
 		for _, e := range u.lookup.Resolve(ctx, targets) {
 			out = append(out, e.String())
 		}
+		u.forgetOthers(out)
 		return out
 	})
 	if !ok {
 		return targets
 	}
 	return slices.Clone(addresses)
+}
+
+// forgetOthers drops what is known of servers that are neither among some addresses nor connected.
+func (u *Upstream) forgetOthers(addresses []string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	gone := func(server string, _ bool) bool { return u.conns[server] == nil && !slices.Contains(addresses, server) }
+	maps.DeleteFunc(u.plain, gone)
+	maps.DeleteFunc(u.calm, gone)
 }
 
 // Fingerprint changes with the servers and with the client certificate. Earlier failures then say nothing

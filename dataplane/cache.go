@@ -28,18 +28,18 @@ import (
 // kept in case the newest base is damaged: its journal ends where the newest base begins. A
 // floor file holds the highest version.
 //
-// It is used from the goroutine of Client.Run.
+// It is used from the operations of one disk.Files.
 type cache struct {
 	dir, prefix, group string
 	aead               cipher.AEAD
 	log                *slog.Logger
 	lock               *os.File // nil while the directory can only be read
 
-	// For WriteAhead: the check of a loaded state, and whether to sync the floor with each
-	// state.
+	// check refuses a loaded state. strict, for WriteAhead, syncs the floor with each state.
 	check  func(*State) error
 	strict bool
 
+	scanned    bool     // floor and generation were read from disk
 	floor      version  // of the newest that was written
 	floorLost  bool     // the floor is unreadable or missing
 	floorSlot  *os.File // the open floor file, once this process has replaced it
@@ -48,6 +48,7 @@ type cache struct {
 	journal    *os.File
 	frames     *frameWriter
 	baseBytes  int
+	saved      uint64 // the number of the client's last write that succeeded
 }
 
 // journalMin is the size below which a journal never leads to a new generation.
@@ -57,22 +58,20 @@ const journalMin = 1 << 20
 // files in CacheDir.
 var ErrCacheInUse = errors.New("dataplane: the cache is in use by another process")
 
-func openCache(dir, group string, key []byte, log *slog.Logger) (*cache, error) {
+// newCache does not touch the disk.
+func newCache(dir, group string, key []byte, log *slog.Logger) (*cache, error) {
 	aead, err := cacheAEAD(key)
 	if err != nil {
 		return nil, fmt.Errorf("dataplane: cache key: %w", err)
 	}
-	c := &cache{dir: dir, prefix: fileName(group), group: group, aead: aead, log: log}
-	if err := c.claim(); errors.Is(err, ErrCacheInUse) {
-		return nil, err
-	} else if err != nil { // a full or read-only disk can still be read
-		log.Error("cannot write to the cache directory; using its configuration without saving changes", "error", err)
-	}
-	return c, nil
+	return &cache{dir: dir, prefix: fileName(group), group: group, aead: aead, log: log}, nil
 }
 
 // claim creates the directory and locks the group's files.
 func (c *cache) claim() (err error) {
+	if c.lock != nil {
+		return nil
+	}
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return err
 	}
@@ -83,15 +82,16 @@ func (c *cache) claim() (err error) {
 	return nil
 }
 
-// claimLate claims a directory that could not be written at the start. Another process may have
+// claimLate claims a directory that could not be written or read at the start. Another process may have
 // written to it since.
 func (c *cache) claimLate() error {
-	if c.lock != nil {
+	if c.lock != nil && c.scanned {
 		return nil
 	}
 	if err := c.claim(); err != nil {
 		return err
 	}
+	c.scanned = true
 	c.readFloor()
 	c.generation = slices.Max(append(c.generations(), c.generation))
 	return nil
@@ -124,11 +124,10 @@ func LockDir(dir string) (release func(), err error) {
 // CachedGroup returns the id of a group from its files in CacheDir. group is the Config.Group
 // with which they were written. It returns false if they do not have the id.
 func CachedGroup(dir, group string, key []byte) (id string, ok bool) {
-	aead, err := cacheAEAD(key)
+	c, err := newCache(dir, group, key, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return "", false
 	}
-	c := &cache{dir: dir, prefix: fileName(group), group: group, aead: aead, log: slog.New(slog.DiscardHandler)}
 	s, ok := c.load()
 	if !ok || s.Manifest().GetGroup() == "" {
 		return "", false
@@ -156,10 +155,11 @@ func fileName(group string) string {
 // removeTemporary removes the files of interrupted writes.
 func (c *cache) removeTemporary() {
 	left, err := filepath.Glob(filepath.Join(escapeGlob(c.dir), escapeGlob(c.prefix)+".*.tmp*"))
+	hidden, _ := filepath.Glob(filepath.Join(escapeGlob(c.dir), "."+escapeGlob(c.prefix)+".*.tmp*")) // fails as the first does
 	if err != nil {
 		c.log.Warn("cannot list temporary cache files", "error", err)
 	}
-	for _, path := range left {
+	for _, path := range append(left, hidden...) {
 		if err := os.Remove(path); err != nil {
 			c.log.Warn("cannot remove a temporary cache file", "file", path, "error", err)
 		}
@@ -195,6 +195,7 @@ func (c *cache) journalPath(generation uint64) string {
 
 // load returns the newest valid configuration on disk.
 func (c *cache) load() (*State, bool) {
+	c.scanned = true
 	c.readFloor()
 	for _, generation := range c.generations() {
 		c.generation = max(c.generation, generation)

@@ -19,16 +19,16 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// disk is a cache directory with what its log said.
-type disk struct {
+// testDisk is a cache directory with what its log said.
+type testDisk struct {
 	*testing.T
 	dir string
 	log bytes.Buffer
 }
 
-func newDisk(t *testing.T) *disk { return &disk{T: t, dir: t.TempDir()} }
+func newDisk(t *testing.T) *testDisk { return &testDisk{T: t, dir: t.TempDir()} }
 
-func (d *disk) open(group string, key []byte) *cache {
+func (d *testDisk) open(group string, key []byte) *cache {
 	d.Helper()
 	d.log.Reset()
 	c, err := openCache(d.dir, group, key, slog.New(slog.NewTextHandler(&d.log, nil)))
@@ -39,14 +39,14 @@ func (d *disk) open(group string, key []byte) *cache {
 }
 
 // load opens the cache, loads and closes it.
-func (d *disk) load(group string, key []byte) (*State, bool) {
+func (d *testDisk) load(group string, key []byte) (*State, bool) {
 	d.Helper()
 	c := d.open(group, key)
 	defer d.shut(c)
 	return c.load()
 }
 
-func (d *disk) shut(c *cache) {
+func (d *testDisk) shut(c *cache) {
 	d.Helper()
 	if err := c.close(); err != nil {
 		d.Error(err)
@@ -54,7 +54,7 @@ func (d *disk) shut(c *cache) {
 }
 
 // step writes a change from one state to the next.
-func (d *disk) step(c *cache, from *State, revision uint64, entries ...string) *State {
+func (d *testDisk) step(c *cache, from *State, revision uint64, entries ...string) *State {
 	d.Helper()
 	r := response(ClusterType, entries...)
 	to := applyChange(from, r).at(1, revision)
@@ -70,7 +70,7 @@ func (d *disk) step(c *cache, from *State, revision uint64, entries ...string) *
 
 // history writes revisions 1 to n, which add r1 to rn, and begins a new generation
 // at each of the given revisions.
-func (d *disk) history(n int, rotate ...int) *State {
+func (d *testDisk) history(n int, rotate ...int) *State {
 	d.Helper()
 	c := d.open("g", nil)
 	defer d.shut(c)
@@ -84,7 +84,7 @@ func (d *disk) history(n int, rotate ...int) *State {
 	return s
 }
 
-func (d *disk) files(pattern string) []string {
+func (d *testDisk) files(pattern string) []string {
 	d.Helper()
 	out, err := filepath.Glob(filepath.Join(d.dir, pattern))
 	if err != nil {
@@ -94,7 +94,7 @@ func (d *disk) files(pattern string) []string {
 }
 
 // edit changes the bytes of a file.
-func (d *disk) edit(path string, f func([]byte) []byte) {
+func (d *testDisk) edit(path string, f func([]byte) []byte) {
 	d.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -567,4 +567,16 @@ func TestFloor_RefusesDamage(t *testing.T) {
 			}
 		}
 	}
+}
+
+// openCache claims a cache as a client does at its start.
+func openCache(dir, group string, key []byte, log *slog.Logger) (*cache, error) {
+	c, err := newCache(dir, group, key, log)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.claim(); errors.Is(err, ErrCacheInUse) {
+		return nil, err
+	}
+	return c, nil
 }

@@ -19,7 +19,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/quiet"
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/wire"
 )
@@ -31,12 +33,17 @@ type Client struct {
 	node     *corev3.Node
 	upstream *Upstream
 	log      *slog.Logger
+	disk     *disk.Disk
 
 	// Used from the goroutine of Run.
 	picker      *picker
-	fingerprint string  // of the upstream, before the last attempt
-	moves       int     // to a better server, since a stream last stayed
-	cache       *cache  // nil without CacheDir
+	fingerprint string // of the upstream, before the last attempt
+	moves       int    // to a better server, since a stream last stayed
+	cache       *cache // nil without CacheDir; only for the operations of files
+	files       *disk.Files
+	writes      uint64  // counts the states given to the cache
+	unread      bool    // the disk hung when the cache was to be read
+	floorLost   bool    // the floor on disk is not known
 	unsaved     unsaved // zero while the disk is up to date
 	floor       version // the highest version that was ever in service
 	// skippedTypes are types over which an upstream without Manifests ends streams, with the
@@ -53,6 +60,8 @@ type Client struct {
 	nextSearch  time.Time
 	storeWriter *storeWriter // nil unless the client writes to the fallback store
 	parts       sync.WaitGroup
+
+	failures quiet.Log // of attempts to get a configuration
 
 	started atomic.Bool
 	state   atomic.Pointer[State] // in service
@@ -101,7 +110,7 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{cfg: cfg, upstream: cfg.Upstream, log: cfg.Logger, retained: emptyState()}
+	c := &Client{cfg: cfg, upstream: cfg.Upstream, log: cfg.Logger, retained: emptyState(), disk: cmp.Or(cfg.Disk, disk.New(cfg.CacheDir))}
 	if c.upstream == nil {
 		c.upstream, err = NewUpstream(UpstreamConfig{
 			Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, Compress: cfg.Compress,
@@ -188,13 +197,23 @@ func (c *Client) Run(ctx context.Context) error {
 			return err
 		}
 		defer c.closeCache()
-		c.applyCached(ctx)
+		if err := c.applyCached(ctx); err != nil {
+			return err
+		}
 	}
 	if !c.Status().Configured {
 		c.startSearch(ctx, c.cfg.Timing.FallbackStore)
 	}
 	fresh, byName, moveTo := false, false, ""
 	for ctx.Err() == nil {
+		if c.unread && c.writes == 0 {
+			if err := c.applyCached(ctx); err != nil {
+				return err
+			}
+		}
+		if !c.waitWhilePaused(ctx) {
+			return nil
+		}
 		if s := c.unserved; s != nil {
 			c.unserved = nil
 			if !c.Status().Configured {
@@ -210,6 +229,9 @@ func (c *Client) Run(ctx context.Context) error {
 		kept, ok := c.waitToRetry(ctx, wait)
 		if !ok {
 			return nil
+		}
+		if kept == nil && c.paused() {
+			continue
 		}
 		if wait > 0 {
 			c.picker.set(c.upstream.Addresses(ctx))
@@ -248,7 +270,7 @@ func (c *Client) Run(ctx context.Context) error {
 		if c.skipType(result, time.Now()) {
 			continue
 		}
-		fresh = errors.Is(result.err, errIncomplete)
+		fresh = errors.Is(result.err, errIncomplete) || tookTooLong(result.err)
 		if !byName && status.Code(result.err) == codes.FailedPrecondition {
 			// The server no longer knows the relay's digest: not a failure.
 			byName, moveTo = true, server
@@ -258,6 +280,24 @@ func (c *Client) Run(ctx context.Context) error {
 		c.streamEnded(ctx, server, result)
 	}
 	return nil
+}
+
+func (c *Client) paused() bool { return c.cfg.Paused != nil && c.cfg.Paused() }
+
+// waitWhilePaused reports false if ctx ends.
+func (c *Client) waitWhilePaused(ctx context.Context) bool {
+	for c.paused() {
+		c.picker.reset()
+		if !sleep.For(ctx, min(time.Second, c.cfg.Timing.BackoffMax)) {
+			return false
+		}
+		select {
+		case <-c.saveDue():
+			c.saveAgain()
+		default:
+		}
+	}
+	return true
 }
 
 // resetIfChanged forgets all failures if the servers or the certificate have changed, and reports that.
@@ -322,6 +362,7 @@ func (c *Client) streamEnded(ctx context.Context, server string, r streamResult)
 	c.reached = r.lasted > 0
 	if r.lasted > 0 {
 		c.log.Warn("xDS stream ended", "server", server, "error", r.err, "after", r.lasted)
+		c.failures.Reset()
 	} else {
 		c.mu.Lock()
 		c.status.LastError = r.err
@@ -331,7 +372,7 @@ func (c *Client) streamEnded(ctx context.Context, server string, r streamResult)
 		if isServerError(r.err) {
 			message = "control plane refused the stream"
 		}
-		c.log.Warn(message, "server", server, "error", r.err)
+		c.failures.Warn(c.log, message, "server", server, "error", r.err)
 	}
 	if errors.Is(r.err, errBehind) && c.cache != nil {
 		c.log.Warn("the server has an older version than this data plane: it lags, or the control plane was rebuilt and needs a higher epoch", "server", server)
@@ -355,22 +396,28 @@ func isServerError(err error) bool {
 	return ok && st.Code() != codes.Unavailable && st.Code() != codes.Canceled && st.Code() != codes.DeadlineExceeded
 }
 
-// applyCached applies the last good configuration on disk.
-func (c *Client) applyCached(ctx context.Context) {
-	state, ok := c.cache.load()
-	c.floor = c.cache.floor
-	if !ok {
-		return
+// applyCached applies the last good configuration on disk. If the disk hangs, it sets unread.
+func (c *Client) applyCached(ctx context.Context) error {
+	found, err := c.readCache()
+	if errors.Is(err, disk.ErrHung) {
+		c.failures.Error(c.log, "cannot read the cache; starting without it", "error", err)
+		c.unread, c.floorLost = true, true
+		return nil
 	}
-	state = state.only(c.cfg.TypeURLs) // it may have had more types
-	if at := wire.NewVersion(state.Epoch(), state.Revision()); c.cfg.WriteAhead && (at.Less(c.floor) || c.cache.floorLost) {
+	c.unread, c.floor, c.floorLost = false, c.floor.Max(found.floor), found.floorLost
+	if found.state == nil {
+		return err
+	}
+	state := found.state.only(c.cfg.TypeURLs) // it may have had more types
+	if at := wire.NewVersion(state.Epoch(), state.Revision()); c.cfg.WriteAhead && (at.Less(c.floor) || c.floorLost) {
 		c.log.Error("cached configuration is not served until a server sends a newer one: it may be older than the last one served",
 			"epoch", at.Epoch, "revision", at.Revision, "newest_epoch", c.floor.Epoch, "newest_revision", c.floor.Revision)
 		c.state.Store(state)
-		return
+		return nil
 	}
 	c.floor = c.floor.Max(wire.NewVersion(state.Epoch(), state.Revision())) // should the handler fail now
 	c.applySaved(ctx, state, "disk")
+	return nil
 }
 
 // applySaved applies a whole configuration from disk or from the fallback store.
@@ -408,6 +455,9 @@ func (c *Client) applySaved(ctx context.Context, state *State, from string) {
 
 // checkCached checks a configuration on disk before it is served.
 func (c *Client) checkCached(s *State) error {
+	if err := checkEarlierGroup(c.certificate(), s.Manifest()); err != nil || !c.cfg.WriteAhead {
+		return err
+	}
 	return s.verify("", c.cfg.TypeURLs, c.cfg.ManifestKeys)
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -100,6 +101,12 @@ type Config struct {
 	// CacheKey, when set, encrypts the files in CacheDir. It is key material of at
 	// least 16 bytes.
 	CacheKey []byte
+	// Disk is for muster's own programs, whose clients share it with their other files. Leave it nil.
+	Disk *disk.Disk
+
+	// Paused, when set, reports whether the caller knows that asking for the group is of no use. Meanwhile
+	// the client opens no new stream and does not read the fallback store. It must not block.
+	Paused func() bool
 
 	// WriteAhead saves each update before the handler gets it, for handlers that never
 	// refuse. The handler gets nothing from disk that is older than the newest version it ever
@@ -138,7 +145,7 @@ type Config struct {
 }
 
 // Timing holds the client's timeouts. FirstResponse, Manifest and Incomplete are extended while
-// a message arrives with 16 KiB a second or more.
+// a message passes with 4 KiB a second or more.
 type Timing struct {
 	// BackoffMin and BackoffMax bound the jittered exponential wait between rounds
 	// of connection attempts. Defaults: 200 ms and 30 s.

@@ -128,6 +128,8 @@ func (n *aliasCache) forget() {
 	n.of = nil
 }
 
+var errInvalidAlias = errors.New("is invalid")
+
 // readAlias returns the alias of a name, or ErrNoObject.
 func (f *FallbackStore) readAlias(ctx context.Context, word string) (a alias, err error) {
 	b, err := f.cfg.Store.Get(ctx, aliasName(word))
@@ -146,7 +148,7 @@ func (f *FallbackStore) readAlias(ctx context.Context, word string) (a alias, er
 		err = json.Unmarshal(payload, &a)
 	}
 	if err != nil {
-		return alias{}, fmt.Errorf("the name %q in the fallback store is invalid: %w", word, noEOF(err))
+		return alias{}, fmt.Errorf("the name %q in the fallback store %w: %w", word, errInvalidAlias, noEOF(err))
 	}
 	return a, nil
 }

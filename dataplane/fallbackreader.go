@@ -11,6 +11,7 @@ import (
 
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/join"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -67,7 +68,7 @@ func (c *Client) searchStore(ctx context.Context) *State {
 		store.node = c.cfg.NodeID
 	}
 	s, err := store.newest(ctx, cmp.Or(id, c.cfg.Group), c.cfg.TypeURLs, wire.NewVersion(have.Epoch(), have.Revision()), func(k KeptSnapshot, reason error) {
-		c.log.Error("configuration in the fallback store refused", "object", k.Name, "reason", reason)
+		c.failures.Error(c.log, "configuration in the fallback store refused", "object", k.Name, "reason", reason)
 	})
 	if ctx.Err() != nil {
 		return nil // a server has answered, or the client stops
@@ -75,11 +76,11 @@ func (c *Client) searchStore(ctx context.Context) *State {
 	read := FallbackStoreRead{Took: time.Since(started), Err: err, Found: s != nil}
 	switch {
 	case err != nil:
-		c.log.Warn("cannot read the fallback store", "error", err)
+		c.failures.Warn(c.log, "cannot read the fallback store", "error", err)
 	case s != nil:
 		read.Epoch, read.Revision = s.Epoch(), s.Revision()
 	case !c.Status().Configured:
-		c.log.Warn("the fallback store has no usable configuration", "took", read.Took)
+		c.failures.Warn(c.log, "the fallback store has no usable configuration")
 	default:
 		c.log.Debug("the fallback store has nothing newer", "epoch", have.Epoch(), "revision", have.Revision())
 	}
@@ -90,7 +91,8 @@ func (c *Client) searchStore(ctx context.Context) *State {
 var errLaterGroup = errors.New("it belongs to a later group with the same id")
 
 // admit refuses a state of the fallback store whose group replaced the one in service, or the one of the
-// client's certificate. Only a server can tell whether a data plane belongs to the new group.
+// client's certificate. Only a server can tell whether a data plane belongs to the new group. It also
+// refuses one whose group was replaced by that of the certificate.
 func (c *Client) admit(s *State) error {
 	var created time.Time
 	if at := s.Manifest().GetGroupCreatedAt(); at != nil {
@@ -99,11 +101,26 @@ func (c *Client) admit(s *State) error {
 	if own := c.State().Manifest().GetGroupCreatedAt(); own != nil && own.AsTime().Before(created) {
 		return errLaterGroup
 	}
-	cert, _ := x509.ParseCertificate(c.upstream.certificate())
-	if cert == nil {
-		return nil
+	cert := c.certificate()
+	if err := checkEarlierGroup(cert, s.Manifest()); err != nil || cert == nil {
+		return err
 	}
 	return join.CheckRevoked(cert, nil, func(string) (string, time.Time) { return s.Manifest().GetGroup(), created })
+}
+
+// certificate returns that of the next connection; nil if there is none.
+func (c *Client) certificate() *x509.Certificate {
+	cert, _ := x509.ParseCertificate(c.upstream.certificate())
+	return cert
+}
+
+// checkEarlierGroup refuses a Manifest of a deleted group whose id the certificate's group has taken. Either may
+// be nil.
+func checkEarlierGroup(cert *x509.Certificate, m *musterv1.Manifest) error {
+	if m.GetGroupCreatedAt() == nil {
+		return nil
+	}
+	return join.CheckEarlierGroup(cert, m.GetGroup(), m.GetGroupCreatedAt().AsTime())
 }
 
 // searchResult returns the channel of the running search's result; nil without a search.
@@ -193,7 +210,7 @@ func (c *Client) applyFromStore(ctx context.Context, state *State) {
 	case at.Epoch < c.floor.Epoch:
 		refuse(errOlderEpoch.Error())
 		return
-	case c.cfg.WriteAhead && (at.Less(c.floor) || c.cache != nil && c.cache.floorLost):
+	case c.cfg.WriteAhead && (at.Less(c.floor) || c.floorLost):
 		refuse("it may be older than the last one served")
 		return
 	case at.Less(c.floor):

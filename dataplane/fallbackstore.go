@@ -59,7 +59,7 @@ type FallbackStoreConfig struct {
 	// Recheck is the longest time after which a writer looks at the store though its group has not
 	// changed, and writes what is missing. Default: 1 minute.
 	Recheck time.Duration
-	// Timeout bounds each request to the store, plus a second for each 16 KB of an object.
+	// Timeout bounds each request to the store, plus a second for each 4 KiB of an object.
 	// Default: 30 s.
 	Timeout time.Duration
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -24,10 +25,11 @@ type storeWriter struct {
 	wake    chan struct{}
 
 	// Used only by run.
-	named map[string]alias // as last written
-	known verdicts         // of the objects in the store
-	claim claim
-	newer string // the newer object that was logged last
+	named  map[string]alias // as last written
+	former []string         // of those, the names that the group no longer has, the oldest first
+	known  verdicts         // of the objects in the store
+	claim  claim
+	newer  string // the newer object that was logged last
 }
 
 // offer is a state to write.
@@ -67,6 +69,8 @@ const (
 	writeSpread = time.Second
 	// writeRetryMax is the longest wait after failures.
 	writeRetryMax = 5 * time.Minute
+	// formerNames is how many former names of a group lead to it.
+	formerNames = 8
 )
 
 func (sw *storeWriter) run(ctx context.Context) {
@@ -157,10 +161,21 @@ func (sw *storeWriter) writeNames(ctx context.Context, id string) error {
 			names[name] = alias{ID: id, Group: true, Labels: labels}
 		}
 	}
+	sw.former = slices.DeleteFunc(sw.former, func(word string) bool { return names[word].ID != "" })
 	for word := range sw.named {
-		if _, still := names[word]; !still {
-			names[word] = alias{ID: id} // a former name still leads to the group
+		if _, still := names[word]; !still && !slices.Contains(sw.former, word) {
+			sw.former = append(sw.former, word)
 		}
+	}
+	for len(sw.former) > formerNames {
+		if err := sw.store.removeAliasIf(ctx, sw.former[0], func(of string) bool { return of == id }); err != nil {
+			return err
+		}
+		delete(sw.named, sw.former[0])
+		sw.former = slices.Delete(sw.former, 0, 1)
+	}
+	for _, word := range sw.former {
+		names[word] = alias{ID: id} // a former name still leads to the group
 	}
 	for word, a := range names {
 		before := sw.named[word]

@@ -82,7 +82,7 @@ func writeFormatFiles(t *testing.T, dir string, base, journal *State) {
 			t.Fatal(err)
 		}
 	}
-	d := &disk{T: t, dir: filepath.Join(dir, "disk")}
+	d := &testDisk{T: t, dir: filepath.Join(dir, "disk")}
 	c := d.open("g", nil)
 	defer d.shut(c)
 	empty := emptyState()

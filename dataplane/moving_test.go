@@ -124,13 +124,13 @@ func TestClient_ReadsFallbackStoreWhileServersHang(t *testing.T) {
 }
 
 func TestClient_PrefersNewerFallbackStoreOverDisk(t *testing.T) {
-	for what, damage := range map[string]func(*disk){
-		"damaged": func(d *disk) {
+	for what, damage := range map[string]func(*testDisk){
+		"damaged": func(d *testDisk) {
 			for _, path := range append(d.files("id-of-g.*.base"), d.files("g.*.journal")...) {
 				d.edit(path, func(b []byte) []byte { return b[:len(b)/3] })
 			}
 		},
-		"of an older epoch": func(d *disk) {
+		"of an older epoch": func(d *testDisk) {
 			if err := os.WriteFile(d.dir+"/id-of-g.floor", []byte(`{"epoch":1,"revision":3}`), 0o600); err != nil {
 				d.Fatal(err)
 			}
@@ -144,7 +144,7 @@ func TestClient_PrefersNewerFallbackStoreOverDisk(t *testing.T) {
 				})
 			}
 		},
-		"older": func(*disk) {},
+		"older": func(*testDisk) {},
 	} {
 		t.Run(what, func(t *testing.T) {
 			ads := newFakeADS(t)

@@ -1,11 +1,14 @@
 package dataplane
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"time"
 
 	"github.com/musterhq/muster/internal/atomicfile"
+	"github.com/musterhq/muster/internal/disk"
 )
 
 // saveRetryMax is the longest wait before a failed write to disk is repeated.
@@ -18,20 +21,48 @@ type unsaved struct {
 	retry    *time.Timer
 }
 
-// useCache opens CacheDir. A directory that cannot be created is a mistake in the configuration,
-// unless the disk is at fault. A WriteAhead client goes on in any case: a relay starts clients
-// while it serves other groups.
+// useCache prepares the cache, without touching the disk.
 func (c *Client) useCache() (err error) {
+	if c.cache, err = newCache(c.cfg.CacheDir, c.cfg.Group, c.cfg.CacheKey, c.log); err != nil {
+		return err
+	}
+	c.cache.strict, c.cache.check = c.cfg.WriteAhead, c.checkCached
+	c.files = c.disk.Files()
+	return nil
+}
+
+// claimCache locks the group's files. A directory that cannot be created is a mistake in the configuration,
+// unless the disk is at fault. A relay goes on in any case: it starts clients while it serves other groups, and
+// a lock can only be that of its own last client of the group.
+func (c *Client) claimCache() error {
 	if err := os.MkdirAll(c.cfg.CacheDir, 0o700); err != nil && !c.cfg.WriteAhead && !atomicfile.IsDiskFault(err) {
 		return fmt.Errorf("dataplane: cache: %w", err)
 	}
-	if c.cache, err = openCache(c.cfg.CacheDir, c.cfg.Group, c.cfg.CacheKey, c.log); err != nil {
+	ofRelay := c.cfg.WriteAhead && c.cfg.Disk != nil
+	if err := c.cache.claim(); errors.Is(err, ErrCacheInUse) && !ofRelay {
 		return err
-	}
-	if c.cfg.WriteAhead {
-		c.cache.strict, c.cache.check = true, c.checkCached
+	} else if err != nil { // a full or read-only disk can still be read
+		c.log.Error("cannot write to the cache directory; using its configuration without saving changes", "error", err)
 	}
 	return nil
+}
+
+// cached is what the cache has at the start.
+type cached struct {
+	state     *State // nil if there is none
+	floor     version
+	floorLost bool
+}
+
+// readCache claims and loads the cache. The time of a large cache does not count as a hung disk.
+func (c *Client) readCache() (cached, error) {
+	if err := c.files.Do(c.claimCache); err != nil {
+		return cached{}, err
+	}
+	return disk.Read(c.files, disk.AtStart, func() (cached, error) {
+		state, _ := c.cache.load()
+		return cached{state, c.cache.floor, c.cache.floorLost}, nil
+	})
 }
 
 // persist saves a change of the configuration in service. A failure stops nothing: the write is
@@ -42,13 +73,10 @@ func (c *Client) persist(before, after *State, u *Update) {
 	}
 	after, gone := c.onDisk(after, u)
 	if gone {
-		c.cache.dropJournal() // the update does not include this removal: write everything
+		u = nil // the update does not include this removal
 	}
-	w := c.cache.write(before, after, u)
-	if w.Err != nil {
-		c.log.Error("cannot save the configuration on disk", "error", w.Err)
-	}
-	c.recordWrite(after, w)
+	c.writes++
+	c.write(before, after, u)
 }
 
 // saveDue returns a channel that says when to call saveAgain; nil while the disk is up to date. The
@@ -63,28 +91,69 @@ func (c *Client) saveDue() <-chan time.Time {
 // saveAgain repeats the write that failed last, if the disk is not up to date.
 func (c *Client) saveAgain() {
 	if s := c.unsaved.state; s != nil {
-		c.recordWrite(s, c.cache.write(nil, s, nil))
+		c.write(nil, s, nil)
 	}
+}
+
+// write makes an attempt at the client's newest write.
+func (c *Client) write(before, after *State, u *Update) {
+	started, number := time.Now(), c.writes
+	w, err := disk.Read(c.files, disk.Patience, func() (CacheWritten, error) {
+		w := c.cache.save(number, before, after, u)
+		return w, w.Err
+	})
+	w.Took, w.Err = time.Since(started), err
+	c.recordWrite(after, w)
+}
+
+// save is write for a client's numbered writes, of which a disk that hangs skips some and ends others late.
+// Without u it writes everything.
+func (c *cache) save(number uint64, before, after *State, u *Update) CacheWritten {
+	if c.saved == number {
+		return CacheWritten{}
+	}
+	if u == nil || c.saved != number-1 {
+		c.dropJournal()
+	}
+	w := c.write(before, after, u)
+	if w.Err == nil {
+		c.saved = number
+	}
+	return w
 }
 
 // recordWrite publishes the result of a write, and schedules the next attempt after a failure.
 func (c *Client) recordWrite(s *State, w CacheWritten) {
 	failures := c.unsaved.failures
 	c.unsaved = unsaved{}
-	if w.Err != nil {
+	switch {
+	case w.Err != nil:
 		c.unsaved = unsaved{s, failures + 1, time.NewTimer(min(c.cfg.Timing.Retry<<min(failures, 10), saveRetryMax))}
-	} else if failures > 0 {
+		if failures == 0 {
+			c.log.Error("cannot save the configuration on disk", "error", w.Err)
+		}
+	case failures > 0:
 		c.log.Info("the configuration is on disk again", "epoch", s.Epoch(), "revision", s.Revision(), "failures", failures)
 	}
+	c.floorLost = c.floorLost && w.Err != nil
 	c.mu.Lock()
 	c.status.Unsaved = w.Err
 	c.mu.Unlock()
 	c.cfg.Hooks.cacheWritten(w)
 }
 
+// closeCache makes a last attempt to save. If the disk hangs, that happens when it returns.
 func (c *Client) closeCache() {
 	c.saveAgain()
-	if err := c.cache.close(); err != nil {
+	last, number := c.unsaved.state, c.writes
+	err := c.files.Close(func() error {
+		var w CacheWritten
+		if last != nil {
+			w = c.cache.save(number, nil, last, nil)
+		}
+		return cmp.Or(c.cache.close(), w.Err)
+	})
+	if err != nil {
 		c.log.Warn("cannot close the cache", "error", err)
 	}
 }

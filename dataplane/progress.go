@@ -3,16 +3,30 @@ package dataplane
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
+
+	"github.com/musterhq/muster/internal/pace"
+	"github.com/musterhq/muster/internal/slowlink"
 )
 
 // traffic counts the bytes of a connection. gRPC delivers whole messages only, and a response
 // of 4 MB may take minutes.
-type traffic struct{ in, out atomic.Int64 }
+type traffic struct {
+	out, both atomic.Int64
+	meter     slowlink.Meter // of both directions
+}
+
+func (t *traffic) add(n int) {
+	t.both.Add(int64(n))
+	t.meter.Add(n)
+}
 
 // counting are credentials that count the bytes of their connections. Unlike a dialer they see
 // every connection. If DialOptions set other credentials, nothing is counted and no wait is
@@ -23,6 +37,7 @@ type counting struct {
 }
 
 func (c counting) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	slowlink.LimitUnsent(raw)
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	if err != nil {
 		return nil, nil, err
@@ -41,30 +56,28 @@ type countedConn struct {
 
 func (c countedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.to.in.Add(int64(n))
+	c.to.add(n)
 	return n, err
 }
 
 func (c countedConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.to.out.Add(int64(n))
+	c.to.add(n)
 	return n, err
 }
 
-// The traffic that extends a wait. Pings, and small changes of the other groups on a relay's
-// connection, are less. mostWaits ends a silent stream on a busy connection: a response of 4 MB
-// takes that long at leastRate.
+// The traffic that extends a wait; leastBytes is for very short ones.
 const (
-	leastRate  = 16 << 10 // bytes a second
+	leastRate  = pace.LeastRate
 	leastBytes = 1 << 10
-	mostWaits  = 16
 )
 
 // progress decides whether to extend a wait.
 type progress struct {
 	passed *atomic.Int64
 	seen   int64
-	waits  int
+	waited time.Duration
 }
 
 func newProgress(passed *atomic.Int64) *progress {
@@ -72,15 +85,15 @@ func newProgress(passed *atomic.Int64) *progress {
 }
 
 // reset starts a new count.
-func (p *progress) reset() { p.seen, p.waits = p.passed.Load(), 0 }
+func (p *progress) reset() { p.seen, p.waited = p.passed.Load(), 0 }
 
 // enough reports whether the traffic during a wait justifies another one.
 func (p *progress) enough(waited time.Duration) bool {
 	now := p.passed.Load()
 	n := now - p.seen
 	p.seen = now
-	p.waits++
-	return p.waits < mostWaits && n >= max(leastBytes, int64(leastRate*waited.Seconds()))
+	p.waited += waited
+	return p.waited < pace.MostExtension && n >= max(leastBytes, int64(leastRate*waited.Seconds()))
 }
 
 // send sends requests. It fails if the server does not read them, and returns early with a
@@ -115,4 +128,22 @@ func (c *Client) send(w openStream, requests ...*discoveryv3.DeltaDiscoveryReque
 			}
 		}
 	}
+}
+
+// BusyAt returns when the connection to a server last carried data at the rate that extends timeouts, for
+// callers of Use; zero if it never has.
+func (u *Upstream) BusyAt(server string) time.Time {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if c := u.conns[server]; c != nil {
+		return c.traffic.meter.Busy()
+	}
+	return time.Time{}
+}
+
+// tookTooLong reports whether a server ended a stream while the first request was on its way, as those
+// before level 5 do on a slow link. A fresh stream has a short one.
+func tookTooLong(err error) bool {
+	st := status.Convert(err)
+	return st.Code() == codes.DeadlineExceeded && strings.HasPrefix(st.Message(), "no request came")
 }

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/musterhq/muster/internal/pace"
 	"github.com/musterhq/muster/internal/testwait"
 )
 
@@ -225,7 +226,7 @@ func TestProgress_PingsDoNotExtendTimeouts(t *testing.T) {
 	for passed.Add(1 << 20); p.enough(time.Second); passed.Add(1 << 20) {
 		waits++
 	}
-	if waits != mostWaits-1 {
+	if waits != int(pace.MostExtension/time.Second)-1 {
 		t.Errorf("a mute stream on a busy connection is left after %d waits", waits)
 	}
 }

@@ -80,9 +80,13 @@ func (c *Client) startReports(ctx context.Context, tasks *sync.WaitGroup, conn g
 		}
 		tasks.Go(func() { reportChanges(ctx, connected, nil, current, service.ReportCertificate) })
 	}
-	if c.cfg.FailingDependencies != nil {
+	if c.cfg.FailingDependencies != nil || c.cache != nil && kindOf(c.cfg.TypeURLs) != kindRelay { // a relay reports its disk once
 		current := func() *musterv1.ReportDependenciesRequest {
-			return &musterv1.ReportDependenciesRequest{Group: group, Node: node, Failing: c.cfg.FailingDependencies()}
+			failing := c.disk.Failing()
+			if c.cfg.FailingDependencies != nil {
+				failing = append(failing, c.cfg.FailingDependencies()...)
+			}
+			return &musterv1.ReportDependenciesRequest{Group: group, Node: node, Failing: failing}
 		}
 		none := &musterv1.ReportDependenciesRequest{Group: group, Node: node} // a new stream begins with none
 		tasks.Go(func() { reportChanges(ctx, connected, none, current, service.ReportDependencies) })

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -121,7 +122,7 @@ func TestClient_ReportsEachFactByItself(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute+time.Second)
 				defer cancel()
 				c.cfg.Group, c.cfg.NodeID = "g", "n"
-				client, conn := &Client{cfg: c.cfg, status: Status{Server: c.server}}, stalledCalls{calls: make(chan string, 100)}
+				client, conn := &Client{cfg: c.cfg, disk: disk.New(""), status: Status{Server: c.server}}, stalledCalls{calls: make(chan string, 100)}
 				var tasks sync.WaitGroup
 				client.startReports(ctx, &tasks, conn, "here")
 				time.Sleep(time.Minute)

@@ -1,6 +1,8 @@
 package dataplane
 
 import (
+	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -60,6 +62,8 @@ func (m applyMode) single() bool { return m == singleResponses || m == assumedSi
 type session struct {
 	cfg    *Config
 	byName bool // list a relay's resources by name: its server does not know their digest
+	// certificate is the client's; nil without one.
+	certificate *x509.Certificate
 
 	applied  *State  // in service
 	received *State  // everything that the upstream has sent
@@ -227,7 +231,7 @@ func (s *session) receiveManifest(h *pendingResponse, resp *discoveryv3.DeltaDis
 	if kindOf(s.cfg.TypeURLs) == kindRelay && s.cfg.Group != m.GetGroup() {
 		return step{leave: fmt.Errorf("%w: %q, not %q", errOtherGroup, m.GetGroup(), s.cfg.Group)}
 	}
-	if err := s.checkSignature(m); err != nil {
+	if err := cmp.Or(checkEarlierGroup(s.certificate, m), s.checkSignature(m)); err != nil {
 		return step{leave: err}
 	}
 	s.mode = wholeRevisions

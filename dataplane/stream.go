@@ -77,7 +77,7 @@ func (c *Client) stream(ctx context.Context, server string, fresh, byName bool) 
 	tasks.Go(func() { receiveAll(call.ctx, ads, responses) })
 	c.startReports(ctx, &tasks, conn, server)
 	s := newSession(c.currentConfig(time.Now()), c.State(), c.floor, fresh)
-	s.byName = byName
+	s.byName, s.certificate = byName, c.certificate()
 	r = c.converse(ctx, openStream{ads, conn, &tasks}, responses, s, server)
 	if errors.Is(context.Cause(run), context.Canceled) { // not after a failure
 		call.sayGoodbye(ads, responses)
@@ -150,6 +150,7 @@ func (c *Client) converse(ctx context.Context, w openStream, responses <-chan re
 	if len(requests) > 0 {
 		requests[0].Node = c.nodeAt(s.floor.Max(wire.NewVersion(s.applied.Epoch(), s.applied.Revision())))
 	}
+	p := newProgress(&w.conn.traffic.both) // with the requests, which may still be on their way when send returns
 	if r.fromStore, r.err = c.send(w, requests...); r.fromStore != nil || r.err != nil {
 		r.err = streamError(ctx, r.err, responses, answered)
 		return r
@@ -160,7 +161,7 @@ func (c *Client) converse(ctx context.Context, w openStream, responses <-chan re
 			r.lasted = max(time.Since(first), 1)
 		}
 	}()
-	wait, p := s.wait(), newProgress(&w.conn.traffic.in)
+	wait := s.wait()
 	silence := time.NewTimer(wait)
 	defer silence.Stop()
 	var better chan string // nil until the search begins
@@ -191,7 +192,7 @@ func (c *Client) converse(ctx context.Context, w openStream, responses <-chan re
 			continue
 		case <-silence.C:
 			if s.expectsResponse() && p.enough(wait) {
-				silence.Reset(wait) // a response is arriving
+				silence.Reset(wait) // a message is on its way
 				continue
 			}
 			next = s.timedOut()

@@ -84,10 +84,12 @@ type sharedConn struct {
 	traffic traffic
 }
 
-// The flow control windows of a stream and of a connection, in bytes.
+// The flow control windows of a stream and of a connection, in bytes. The latter is small for slow links:
+// it bounds what pings and other streams wait behind, and its updates show a server that is sending that the
+// client is alive.
 const (
 	streamWindow = 16 << 20
-	connWindow   = 24 << 20
+	connWindow   = 512 << 10
 )
 
 // NewUpstream returns an Upstream. It connects when a client first uses a server.

@@ -131,6 +131,9 @@ type Subject struct {
 	// Admitted is when the join token of the first certificate was created. Renewals keep it, so that
 	// none escapes a revocation. It stands in the serialNumber of the certificate's subject.
 	Admitted time.Time
+	// GroupCreated tells Group from earlier groups of its id; zero if that is not known. It stands in the
+	// organizationalUnit of the certificate's subject.
+	GroupCreated time.Time
 }
 
 // Name returns `data-plane/gw-1`; for a subject without an id, `all`.
@@ -182,6 +185,9 @@ func (a *Authority) Issue(to Subject, key crypto.PublicKey, now time.Time, lifet
 	if !to.Admitted.IsZero() {
 		template.Subject.SerialNumber = to.Admitted.UTC().Format(time.RFC3339Nano)
 	}
+	if !to.GroupCreated.IsZero() {
+		template.Subject.OrganizationalUnit = []string{groupCreatedPrefix + to.GroupCreated.UTC().Format(time.RFC3339Nano)}
+	}
 	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
 		for _, h := range to.Hosts {
 			if ip := net.ParseIP(h); ip != nil {
@@ -223,6 +229,7 @@ func subjectOf(cert *x509.Certificate) (Subject, error) {
 		return s, fmt.Errorf("the certificate's URI %q is not a muster identity", cert.URIs[0])
 	}
 	s.Admitted, _ = admission(cert)
+	s.GroupCreated = groupCreated(cert)
 	s.Hosts = cert.DNSNames
 	for _, ip := range cert.IPAddresses {
 		s.Hosts = append(s.Hosts, ip.String())

@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/musterhq/muster/internal/disk"
+	"github.com/musterhq/muster/internal/quiet"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -48,7 +50,11 @@ type Keeper struct {
 	current  atomic.Pointer[Identity]
 	servers  atomic.Pointer[[]string]
 	streams  streams
-	unsaved  atomic.Bool // Dir lacks something that is in use; written with mu held
+	disk     *disk.Disk
+	files    *disk.Files // those in Dir
+	running  atomic.Bool // Run has begun, so the process has other work than waiting for the disk
+	stored   bool        // at the start, Dir had the certificate that the token gave
+	failures quiet.Log
 
 	group    string // see RequireGroup
 	newToken bool   // the token has neither given the current certificate nor been refused
@@ -88,13 +94,17 @@ func NewKeeper(ctx context.Context, cfg KeeperConfig) (*Keeper, error) {
 func OpenKeeper(cfg KeeperConfig) (*Keeper, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	k := &Keeper{cfg: cfg, changed: make(chan struct{}), streams: streams{open: map[*stream]bool{}, opened: make(chan struct{}, 1)}}
+	k.disk = disk.New(filepath.Dir(cfg.Dir))
+	k.files = k.disk.Files()
 	if cfg.Token != "" && cfg.Source == nil {
 		token, err := ParseToken(cfg.Token)
 		if err != nil {
 			return nil, err
 		}
-		k.token = &token
-		k.newToken = !k.traded()
+		stored, _ := os.ReadFile(filepath.Join(cfg.Dir, tokenFile)) // without it the token counts as new
+		hash := token.Hash()
+		k.token, k.stored = &token, bytes.Equal(stored, hash[:])
+		k.newToken = !k.stored
 		if len(cfg.Servers) == 0 {
 			cfg.Servers = token.Servers
 		}
@@ -122,9 +132,7 @@ func OpenKeeper(cfg KeeperConfig) (*Keeper, error) {
 func (k *Keeper) traded() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	stored, _ := os.ReadFile(filepath.Join(k.cfg.Dir, tokenFile)) // without it the token counts as new
-	hash := k.token.Hash()
-	return k.gave || bytes.Equal(stored, hash[:])
+	return k.gave || k.stored
 }
 
 // Try makes one short attempt to get a certificate, if that may change the process's identity: when there
@@ -200,7 +208,7 @@ func (k *Keeper) TLS() (*tls.Config, error) {
 	return id.client(), nil
 }
 
-// use saves an identity and the cluster, and puts the identity to use even if that fails: a full disk must
+// use saves an identity and the cluster, and puts the identity to use even if that fails: a full or hung disk must
 // not disconnect the process. k.mu must be held.
 func (k *Keeper) use(id *Identity) error {
 	err := k.save(id)
@@ -222,15 +230,21 @@ func isUnsaved(err error) bool {
 
 // save writes the files that differ. k.mu must be held.
 func (k *Keeper) save(id *Identity) error {
-	err := id.Save(k.cfg.Dir)
-	if err == nil && k.cfg.Source == nil {
-		err = k.cluster.save(k.cfg.Dir)
+	cluster, gave, limit := k.cluster, k.gave, disk.AtStart
+	if k.running.Load() {
+		limit = disk.Patience
 	}
-	if err == nil && k.gave { // last: it says that the token's certificate is on disk
-		hash := k.token.Hash()
-		err = replace(filepath.Join(k.cfg.Dir, tokenFile), hash[:])
-	}
-	k.unsaved.Store(err != nil)
+	err := k.files.Within(limit, func() error {
+		err := id.Save(k.cfg.Dir)
+		if err == nil && k.cfg.Source == nil {
+			err = cluster.save(k.cfg.Dir)
+		}
+		if err == nil && gave { // last: it says that the token's certificate is on disk
+			hash := k.token.Hash()
+			err = replace(filepath.Join(k.cfg.Dir, tokenFile), hash[:])
+		}
+		return err
+	})
 	if err != nil {
 		return unsavedError{err}
 	}
@@ -239,7 +253,10 @@ func (k *Keeper) save(id *Identity) error {
 
 // Unsaved reports whether the directory lacks the certificate, the CAs or the servers in use, which a restart
 // would lose. It does not wait for the disk.
-func (k *Keeper) Unsaved() bool { return k.unsaved.Load() }
+func (k *Keeper) Unsaved() bool { return k.files.Err() != nil }
+
+// Disk returns the disk of the directory, for muster's own programs, which keep their other files beside it.
+func (k *Keeper) Disk() *disk.Disk { return k.disk }
 
 // inMemory logs a failure to save, and returns any other.
 func (k *Keeper) inMemory(err error) error {
@@ -257,7 +274,7 @@ const saveInterval = 5 * time.Second
 func (k *Keeper) saveAgain() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.unsaved.Load() && k.save(k.Identity()) == nil {
+	if k.Unsaved() && k.save(k.Identity()) == nil {
 		k.cfg.Logger.Info("the certificate is saved")
 	}
 }
@@ -281,6 +298,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	defer cancel()
+	k.running.Store(true)
 	if k.cfg.Source != nil {
 		parts.Go(func() { k.follow(ctx) })
 	} else {
@@ -325,11 +343,12 @@ func (k *Keeper) report(ctx context.Context, err error) {
 	switch id := k.Identity(); {
 	case ctx.Err() != nil:
 	case err == nil:
+		k.failures.Reset()
 		k.cfg.Logger.Info("certificate renewed", "expires", id.Expires())
 	case id.expired():
-		k.cfg.Logger.Error("there is no valid certificate; no changes arrive until a new one is issued", "error", err)
+		k.failures.Error(k.cfg.Logger, "there is no valid certificate; no changes arrive until a new one is issued", "error", err)
 	default:
-		k.cfg.Logger.Warn("the certificate could not be renewed yet", "expires", id.Expires(), "error", err)
+		k.failures.Warn(k.cfg.Logger, "the certificate could not be renewed yet", "expires", id.Expires(), "error", err)
 	}
 }
 

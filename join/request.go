@@ -25,8 +25,12 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// callTimeout limits one call, so that the next server gets its turn.
-const callTimeout = 5 * time.Second
+const (
+	// callTimeout limits the wait for a server's handshake, so that the next server gets its turn.
+	callTimeout = 5 * time.Second
+	// answerTimeout limits the whole call, which may wait behind other traffic on a slow link.
+	answerTimeout = 15 * time.Second
+)
 
 // refusedError is a failure that repeating the request does not fix.
 type refusedError struct{ error }
@@ -150,12 +154,15 @@ func (k *Keeper) ask(ctx context.Context, config *tls.Config, firstRefusal bool,
 
 // callAt makes one call on a connection of its own.
 func callAt(ctx context.Context, server endpoints.Endpoint, config *tls.Config, call func(context.Context, grpc.ClientConnInterface) error) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
+	silent := time.AfterFunc(callTimeout, cancel)
+	defer silent.Stop()
 	var foreign atomic.Bool // gRPC keeps only the text of a handshake's error
 	verify := config.VerifyConnection
 	config = config.Clone()
 	config.VerifyConnection = func(cs tls.ConnectionState) error {
+		silent.Stop()
 		err := verify(cs)
 		foreign.Store(errors.Is(err, errOtherCluster))
 		return err
@@ -167,6 +174,9 @@ func callAt(ctx context.Context, server endpoints.Endpoint, config *tls.Config, 
 	defer conn.Close()
 	if err = call(ctx, conn); err != nil && foreign.Load() {
 		return errOtherCluster
+	}
+	if status.Code(err) == codes.Canceled {
+		return fmt.Errorf("no connection within %s: %w", callTimeout, context.DeadlineExceeded)
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/x509"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/musterhq/muster/join/revoked"
@@ -27,6 +28,32 @@ func groupExisted(cert *x509.Certificate) (by time.Time, own bool) {
 	}
 	// Earlier versions stated no admission. NotBefore is dated back, and cut to seconds.
 	return cert.NotBefore.Add(clockSkew + time.Second), len(cert.URIs) == 1 && cert.Issuer.CommonName == authorityName(cert.URIs[0].Host)
+}
+
+const groupCreatedPrefix = "group created "
+
+// groupCreated returns the Subject.GroupCreated of a certificate.
+func groupCreated(cert *x509.Certificate) time.Time {
+	for _, unit := range cert.Subject.OrganizationalUnit {
+		text, ok := strings.CutPrefix(unit, groupCreatedPrefix)
+		if at, err := time.Parse(time.RFC3339Nano, text); ok && err == nil {
+			return at
+		}
+	}
+	return time.Time{}
+}
+
+// CheckEarlierGroup returns an error if a configuration is of a deleted group whose id the group of a
+// certificate has taken. The configuration's group has an id, and was created at a time, which is zero if
+// it is not known. cert may be nil.
+func CheckEarlierGroup(cert *x509.Certificate, id string, created time.Time) error {
+	if cert == nil || created.IsZero() {
+		return nil
+	}
+	if s, err := subjectOf(cert); err == nil && s.Group == id && created.Before(groupCreated(cert)) {
+		return fmt.Errorf("the configuration is of an earlier group %q than the certificate of %s; if that group was restored, it needs a new join token", id, s.Name())
+	}
+	return nil
 }
 
 // RevokedError says that a certificate is no longer accepted.

@@ -118,12 +118,16 @@ type Config struct {
 	KeepInSecondHome bool
 	// Deprecated: use RebalanceAfter.
 	DisperseAfter time.Duration
+
+	// releaseAfter is how long the relay keeps a group that is neither listed nor used.
+	releaseAfter time.Duration
 }
 
 func (c Config) withDefaults() Config {
 	c.FallbackStore = cmp.Or(c.FallbackStore, c.SecondHome)
 	c.WriteFallbackStore = c.WriteFallbackStore || c.KeepInSecondHome
 	c.RebalanceAfter = cmp.Or(c.RebalanceAfter, c.DisperseAfter, time.Minute)
+	c.releaseAfter = cmp.Or(c.releaseAfter, 30*time.Second)
 	if c.Keeper != nil {
 		c.CurrentUpstream, c.DialOptions = c.Keeper.Servers, append(slices.Clip(c.DialOptions), c.Keeper.DialOption())
 	}

@@ -18,8 +18,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/endpoints"
+	"github.com/musterhq/muster/internal/quiet"
 	"github.com/musterhq/muster/internal/sleep"
+	"github.com/musterhq/muster/internal/slowlink"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -68,10 +71,11 @@ type control struct {
 	server atomic.Pointer[string]
 	// revoked is all that any upstream has revoked.
 	revoked     atomic.Pointer[revoked.List]
-	revokedFile savedFile
+	revokedFile *disk.Files
 
 	// Only the goroutine of run uses these.
 
+	failed   quiet.Log
 	servers  []string
 	next     uint32 // index of the server to try next, modulo their number
 	failures int    // in a row
@@ -116,6 +120,7 @@ func (c *control) run(ctx context.Context) error {
 		}
 		if answered {
 			c.failures = 0
+			c.failed.Reset()
 			clear(notMuster)
 		} else {
 			c.failures++
@@ -139,7 +144,7 @@ func (c *control) run(ctx context.Context) error {
 			if target == server { // of a name's addresses one answer suffices: others may be unreachable
 				clear(notMuster)
 			}
-			c.log.Warn("cannot list groups upstream, retrying", "server", server, "error", err)
+			c.failed.Warn(c.log, "cannot list groups upstream, retrying", "server", server, "error", err)
 			c.groups.listFailed(err, c.failures >= len(c.servers))
 		}
 		if len(notMuster) >= len(c.upstream.Servers()) {
@@ -180,10 +185,11 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 		<-received
 	}()
 
-	giveUp := time.AfterFunc(answerTimeout, func() { cancel(errSilent) })
+	busy := func() time.Time { return c.upstream.BusyAt(server) }
+	giveUp := slowlink.AfterFunc(answerTimeout, busy, func() { cancel(errSilent) })
 	defer giveUp.Stop()
 	confirmTimeout := 5 * cmp.Or(c.cfg.Upstreaming.FirstResponse, answerTimeout) // a report has up to 1 MiB
-	unconfirmed := time.AfterFunc(confirmTimeout, func() { cancel(errUnconfirmed) })
+	unconfirmed := slowlink.AfterFunc(confirmTimeout, busy, func() { cancel(errUnconfirmed) })
 	defer unconfirmed.Stop()
 	stream, err := musterv1.NewRelayServiceClient(conn).Attend(ctx)
 	if err != nil {
@@ -237,7 +243,7 @@ func (c *control) connect(ctx context.Context, server string) (answered bool, er
 			}
 		}
 		if report := c.reports.due(answered, time.Now()); report != nil {
-			unconfirmed.Reset(confirmTimeout)
+			unconfirmed.Restart()
 			if err := stream.Send(&musterv1.AttendRequest{Request: &musterv1.AttendRequest_Report{Report: report}}); err != nil {
 				return answered, endOf(ctx, err, ended)
 			}

@@ -3,30 +3,28 @@ package relay
 import (
 	"cmp"
 	"context"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/sleep"
 )
 
 // diskRetry is the wait before a file that could not be written is written again.
 const diskRetry = 5 * time.Second
 
-// savedFile is the condition of a file that is a copy of something in memory. The zero value is up
-// to date.
-type savedFile struct {
-	mu     sync.Mutex // held during a write, so that an older copy never replaces a newer one
-	behind atomic.Bool
+// disk returns a disk for the data directory: the keeper's, whose files are there too.
+func (c Config) disk() *disk.Disk {
+	if c.Keeper != nil {
+		return c.Keeper.Disk()
+	}
+	return disk.New(c.DataDir)
 }
 
-// save calls write, which must save the current content. It returns only the first error of a
+// saveFile runs write, which must save what is current when it runs. It returns only the first error of a
 // series, so that repeated attempts do not fill the log.
-func (f *savedFile) save(write func() error) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	err := write()
-	if f.behind.Swap(err != nil) {
+func saveFile(f *disk.Files, write func() error) error {
+	before, err := f.Err(), f.Do(write)
+	if before != nil {
 		return nil
 	}
 	return err
@@ -37,30 +35,15 @@ func (f *savedFile) save(write func() error) error {
 func (r *Relay) repairDisk(ctx context.Context) error {
 	for live := true; live; {
 		live = sleep.For(ctx, cmp.Or(max(r.cfg.Upstreaming.Retry, 0), diskRetry))
-		if r.groups.file.behind.Load() {
+		if r.groups.file.Err() != nil {
 			r.groups.save()
 		}
-		if r.control.revokedFile.behind.Load() {
+		if r.control.revokedFile.Err() != nil {
 			r.control.saveRevoked()
 		}
 	}
 	return nil
 }
 
-// diskBehind reports whether the disk lacks anything that the relay serves by.
-func (r *Relay) diskBehind() bool {
-	return r.groups.file.behind.Load() || r.control.revokedFile.behind.Load() || r.groups.unsaved() ||
-		r.cfg.Keeper != nil && r.cfg.Keeper.Unsaved()
-}
-
-// unsaved reports whether the disk lacks the served revision of a group.
-func (s *subscriptions) unsaved() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, sub := range s.groups {
-		if sub.client.Status().Unsaved != nil || sub.grpc != nil && sub.grpc.client.Status().Unsaved != nil {
-			return true
-		}
-	}
-	return false
-}
+// diskBehind reports whether the disk hangs, or lacks anything that the relay serves by.
+func (r *Relay) diskBehind() bool { return len(r.groups.disk.Failing()) > 0 }

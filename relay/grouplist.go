@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/atomicfile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/wire"
 )
 
 // groupList is what a relay remembers about its upstream between starts.
@@ -23,6 +25,8 @@ type groupList struct {
 	// Foreign: the upstream is a generic xDS server.
 	Foreign bool        `json:"foreign,omitempty"`
 	Groups  []listGroup `json:"groups"`
+	// Deleted is subscriptions.deleted.
+	Deleted map[string]wire.Version `json:"deleted,omitempty"`
 }
 
 type listGroup struct {
@@ -71,6 +75,7 @@ func (s *subscriptions) restore() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.saved = l.Groups
+	maps.Copy(s.deleted, l.Deleted)
 	if l.Foreign {
 		s.kind.state = upstreamGeneric
 		defer s.addConfigured() // those that are new in the configuration
@@ -85,6 +90,9 @@ func (s *subscriptions) restore() {
 		}
 	}
 	s.addSaved(false)
+	if s.cfg.Agent && len(s.groups) == 0 {
+		s.addSaved(true) // like a gateway, it serves a deleted group from its disk
+	}
 }
 
 // addSaved subscribes to the saved groups that the configuration selects: those that the upstream
@@ -102,7 +110,7 @@ func (s *subscriptions) addSaved(unlisted bool) {
 
 // save writes the list of groups to disk.
 func (s *subscriptions) save() {
-	err := s.file.save(func() error {
+	err := saveFile(s.file, func() error {
 		if l, ok := s.current(); ok {
 			return writeList(s.cfg.DataDir, l)
 		}
@@ -121,7 +129,7 @@ func (s *subscriptions) current() (l groupList, ok bool) {
 	if s.kind.state == upstreamDoubtful {
 		return l, false
 	}
-	l.Foreign = s.kind.generic()
+	l.Foreign, l.Deleted = s.kind.generic(), maps.Clone(s.deleted)
 	for _, sub := range s.groups {
 		g := listed(sub.group)
 		g.GRPC, g.Unlisted = sub.grpc != nil, !sub.listed

@@ -20,7 +20,7 @@ import (
 const (
 	maxJoins    = 16
 	maxJoinSize = 8 << 10
-	joinTimeout = 5 * time.Second
+	joinTimeout = 15 * time.Second // as long as a caller's connection lasts
 )
 
 // joins passes requests for certificates upstream. The servers decide: the proof is in the request.
@@ -93,12 +93,17 @@ func (r *Relay) listenKept() (net.Listener, *auth.TLS, error) {
 
 // reloadCertificates follows the certificate of the xDS port until ctx ends.
 func (r *Relay) reloadCertificates(ctx context.Context) error {
-	if r.cfg.Keeper == nil {
-		return r.certs.Run(ctx, reloadInterval)
-	}
+	files := r.groups.disk.Files()
 	for {
-		changed := r.cfg.Keeper.Changed()
-		r.certs.Reload()
+		var changed <-chan struct{}
+		if r.cfg.Keeper != nil {
+			changed = r.cfg.Keeper.Changed()
+		}
+		if r.cfg.servesKeptCertificate() {
+			r.certs.Reload() // from memory
+		} else {
+			_ = files.Do(func() error { r.certs.Reload(); return nil }) // the disk's status shows a hang
+		}
 		select {
 		case <-ctx.Done():
 			return nil

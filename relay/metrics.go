@@ -73,7 +73,7 @@ func behindUpstream(c *control) prometheus.Collector {
 // behindOnDisk collects whether the disk lacks what is served.
 func behindOnDisk(r *Relay) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_relay_disk_behind", Help: "1 while the disk lacks a served revision, the list of groups, a revocation or the certificate in use.",
+		Name: "muster_relay_disk_behind", Help: "1 while the disk hangs, or lacks a served revision, the list of groups, a revocation or the certificate in use.",
 	}, func() float64 { return number(r.diskBehind()) })
 }
 
@@ -83,6 +83,16 @@ func (r *Relay) certificates() prometheus.Collector {
 		"xds":      r.certs.Certificate,
 		"upstream": func() *x509.Certificate { return expiry.Current(r.cfg.UpstreamTLS) },
 	})
+}
+
+// forget removes the series of a subscription that has ended.
+func (m *metrics) forget(group string) {
+	for _, vec := range []*prometheus.MetricVec{
+		m.connected.MetricVec, m.revision.MetricVec, m.epoch.MetricVec, m.updates.MetricVec, m.bytes.MetricVec,
+		m.fallback.writes.MetricVec, m.fallback.reads.MetricVec, m.fallback.revision.MetricVec,
+	} {
+		vec.DeletePartialMatch(prometheus.Labels{"group": group})
+	}
 }
 
 func (m *metrics) served(group string, v wire.Version) {

@@ -64,7 +64,9 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 	if errors.Is(err, dataplane.ErrCacheInUse) { // other errors: a read-only directory can still be read
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
-	r := &Relay{cfg: cfg, unlock: unlock, metrics: newMetrics(), fleet: fleet.New(fleet.Config{Server: cfg.ID, Now: time.Now})}
+	d := cfg.disk()
+	release := func() { _ = d.Files().Do(func() error { unlock(); return nil }) } // if the disk hangs, the end of the process does it
+	r := &Relay{cfg: cfg, unlock: release, metrics: newMetrics(), fleet: fleet.New(fleet.Config{Server: cfg.ID, Now: time.Now})}
 	defer func() {
 		if err != nil {
 			_ = r.Close()
@@ -83,10 +85,10 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 	r.metrics.registry.MustRegister(ops.Build(cfg.Version), ops.DataPlanes(r.fleet), r.certificates())
 	secrets := newSecretWatch(r.fleet)
 	r.groups = newSubscriptions(&subscriber{
-		cfg: &r.cfg, upstream: upstream, hub: xds.NewHub(), grpcHub: xds.NewHub(), fleet: r.fleet, metrics: r.metrics, secrets: secrets,
+		cfg: &r.cfg, upstream: upstream, hub: xds.NewHub(), grpcHub: xds.NewHub(), fleet: r.fleet, metrics: r.metrics, secrets: secrets, disk: d,
 	})
 	r.control = &control{
-		cfg: &r.cfg, upstream: upstream, groups: r.groups, log: cfg.Logger, instance: rand.Uint64(),
+		cfg: &r.cfg, upstream: upstream, groups: r.groups, log: cfg.Logger, instance: rand.Uint64(), revokedFile: d.Files(),
 		reports: reporter{id: cfg.ID, agent: cfg.Agent, version: cfg.Version, fleet: r.fleet, groups: r.groups, tls: cfg.UpstreamTLS, goodbye: newGoodbye(), failing: cfg.FailingDependencies, health: cfg.UpstreamHealth},
 	}
 	if addr, ok := r.ln.Addr().(*net.TCPAddr); ok && !cfg.Agent {
@@ -104,6 +106,7 @@ func open(cfg Config, mkdirAll func(string, os.FileMode) error) (_ *Relay, err e
 	r.groups.reconnect = func(group string) {
 		r.xds.XDS().DisconnectGroup(group, "the group was deleted, and another group now has its name")
 	}
+	r.groups.dismissRelays = func(group string) { r.xds.XDS().DisconnectRelays(group, "the group was deleted") }
 	return r, nil
 }
 
@@ -191,6 +194,8 @@ func (r *Relay) Run(ctx context.Context) error {
 	parts.Go(func() error { return r.control.run(following) })
 	parts.Go(func() error { return r.groups.fallBack(following) })
 	parts.Go(func() error { return r.repairDisk(following) })
+	parts.Go(func() error { return r.releaseGroups(following) })
+	parts.Go(func() error { return r.groups.cleanStore(following) })
 	parts.Go(func() error { return r.leases.Run(following) })
 	parts.Go(func() error { return r.traffic.Run(following) })
 	parts.Go(func() error { return r.rebalance(following) })

@@ -44,10 +44,11 @@ type reporter struct {
 	// The state of the current stream.
 
 	certificate *musterv1.ClientCertificate
-	checked     time.Time // when certificate was read
-	stopped     bool      // the last report announced the stop
-	number      uint64    // of the last report
-	pending     bool      // the upstream has not confirmed it yet
+	disk        []*musterv1.FailingDependency // of a relay; an agent reports it for its data plane
+	checked     time.Time                     // when certificate was read
+	stopped     bool                          // the last report announced the stop
+	number      uint64                        // of the last report
+	pending     bool                          // the upstream has not confirmed it yet
 	urgent      bool
 	batches     bool   // reports have batches; the upstream's first response decides
 	since       uint64 // the upstream has the fleet's changes up to here
@@ -118,7 +119,7 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 	renewed, stopping := false, r.goodbye.wanted.Load()
 	if now.Sub(r.checked) >= selfCheckInterval {
 		r.checked, renewed = now, r.renewed()
-		r.updateDependencies()
+		renewed = r.updateDependencies() || renewed
 		r.updateHealth()
 	}
 	if r.changed.IsZero() && (r.fleet.Changes() != r.since || published != r.served || renewed) {
@@ -138,14 +139,21 @@ func (r *reporter) due(answered bool, now time.Time) *musterv1.RelayReport {
 	}
 }
 
-// updateDependencies gives an agent's failing dependencies to its data plane, whose changes are reported.
-func (r *reporter) updateDependencies() {
-	if r.failing == nil {
-		return
+// updateDependencies gives an agent's failing dependencies to its data plane, whose changes are reported. It
+// reports whether those of a relay have changed.
+func (r *reporter) updateDependencies() (changed bool) {
+	failing := r.groups.disk.Failing()
+	if !r.agent {
+		changed, r.disk = len(failing) != len(r.disk), failing
+		return changed
+	}
+	if r.failing != nil {
+		failing = append(failing, r.failing()...)
 	}
 	for _, v := range r.groups.versions() {
-		r.fleet.SetFailingDependencies(v.GetGroup(), r.id, r.failing())
+		r.fleet.SetFailingDependencies(v.GetGroup(), r.id, failing)
 	}
+	return false
 }
 
 // updateHealth does the same for its upstream health.
@@ -173,7 +181,7 @@ func (r *reporter) renewed() bool {
 func (r *reporter) relays() []*musterv1.RelayState {
 	out := []*musterv1.RelayState{{
 		Id: r.id, Connected: true, Version: r.version, Level: uint32(level.Newest), Groups: r.groups.versions(),
-		Stopped: r.stopped, Certificate: r.certificate, Loopback: r.loopback,
+		Stopped: r.stopped, Certificate: r.certificate, Loopback: r.loopback, FailingDependencies: r.disk,
 	}}
 	for _, s := range r.fleet.RelayStates() {
 		if s.GetRelay() == "" {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
@@ -22,7 +23,7 @@ type reporting struct {
 
 func newReporting(accepts bool) *reporting {
 	r := &reporting{now: time.Unix(1000, 0)}
-	r.reporter = reporter{id: "relay", groups: &subscriptions{subscriber: &subscriber{}}, goodbye: newGoodbye(), fleet: fleet.New(fleet.Config{Now: func() time.Time { return r.now }})}
+	r.reporter = reporter{id: "relay", groups: &subscriptions{subscriber: &subscriber{disk: disk.New("")}}, goodbye: newGoodbye(), fleet: fleet.New(fleet.Config{Now: func() time.Time { return r.now }})}
 	r.fleet.Published("g", wire.NewVersion(1, 1))
 	for i := range 2 {
 		s := &xds.Stream{ID: uint64(i + 1), Group: "g", Node: fmt.Sprint("dp-", i)}

@@ -42,7 +42,7 @@ func (c *control) revoke(more []*musterv1.Revocation) {
 
 // saveRevoked writes the revocations to disk.
 func (c *control) saveRevoked() {
-	err := c.revokedFile.save(func() error {
+	err := saveFile(c.revokedFile, func() error {
 		data, err := protojson.Marshal(&musterv1.Revocations{Revocations: c.revoked.Load().All()})
 		if err != nil {
 			return err

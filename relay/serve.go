@@ -2,6 +2,8 @@ package relay
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -11,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/relayapi"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/server/xdsport"
 	"github.com/musterhq/muster/wire"
@@ -55,7 +58,7 @@ func (s *subscriptions) Find(ctx context.Context, name string, node *corev3.Node
 		}
 		switch {
 		case !found && known:
-			return "", status.Errorf(codes.NotFound, "this relay does not serve a group %q", name)
+			return "", relayapi.NoGroup(fmt.Sprintf("this relay does not serve a group %q", name), s.neverExisted(name))
 		case !found && !waiting:
 			return "", errUnknownGroups
 		case found && s.withholds(id, grpc):
@@ -78,11 +81,11 @@ func (s *subscriptions) Find(ctx context.Context, name string, node *corev3.Node
 
 // find returns the group that a data plane names, by id or name. A deleted group may have left its
 // id or name to another one, so the groups that the upstream lists go first. byID is for relays,
-// which know the id. known reports whether the answer is certain.
+// which know the id, and learn here that a group was deleted. known reports whether the answer is certain.
 func (s *subscriptions) find(word string, byID bool) (id string, found, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if sub := s.groups[word]; sub != nil && (sub.listed || byID) {
+	if sub := s.groups[word]; sub != nil && (sub.listed || byID && !sub.absent.Load()) {
 		return word, true, true
 	}
 	best := 0
@@ -103,6 +106,14 @@ func (s *subscriptions) find(word string, byID bool) (id string, found, known bo
 		}
 	}
 	return id, found, found || s.kind.known()
+}
+
+// neverExisted reports whether the upstream says that of a group that the relay has.
+func (s *subscriptions) neverExisted(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sub := s.groups[id]
+	return sub != nil && relayapi.NeverExisted(sub.client.Status().LastError)
 }
 
 // serves reports whether a group is served.
@@ -135,10 +146,11 @@ func (s *subscriptions) superseded(sub *subscription, grpc bool) bool {
 	return created != nil && !created.IsZero() && created.Before(sub.newest) && !s.cfg.Agent
 }
 
-// Pending returns the groups that Groups omits because they are superseded.
+// Pending returns the groups that Groups omits because they are superseded, here or upstream.
 func (s *subscriptions) Pending() (out []*musterv1.RelayedGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	out = slices.DeleteFunc(slices.Clone(s.pending), func(g *musterv1.RelayedGroup) bool { return s.groups[g.GetId()] != nil })
 	for id, sub := range s.groups {
 		if !sub.listed && s.superseded(sub, false) {
 			out = append(out, &musterv1.RelayedGroup{Id: id, CreatedAt: timestamppb.New(sub.newest)})
@@ -171,7 +183,7 @@ func (s *subscriptions) Groups() ([]*musterv1.RelayedGroup, error) {
 	}
 	out := make([]*musterv1.RelayedGroup, 0, len(s.groups))
 	for _, sub := range s.groups {
-		if sub.listed || !taken[sub.group.GetName()] && !s.superseded(sub, false) { // one group for each name
+		if sub.listed || !taken[sub.group.GetName()] && !s.superseded(sub, false) && !sub.absent.Load() { // one group for each name
 			g := sub.group
 			if sub.grpc != nil && !g.GetGrpcClients() {
 				g = proto.CloneOf(g)

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/fleet"
 	"github.com/musterhq/muster/server/snapshot"
@@ -28,10 +30,16 @@ type subscription struct {
 	// servedGroup is the GroupCreated of that version.
 	servedGroup atomic.Pointer[time.Time]
 
+	// absent: the upstream neither lists the group nor serves it, so the relay does not ask for it. It is written
+	// with subscriptions.mu held.
+	absent atomic.Bool
+
 	// These are guarded by subscriptions.mu.
 
 	group  *musterv1.RelayedGroup
 	listed bool // by the upstream
+	// unusedSince is since when the group is neither listed nor used; zero while it is.
+	unusedSince time.Time
 	// replaced: the upstream does not list the group any more, and another group has its id or name.
 	replaced bool
 	// newest is when the group was created that the upstream last named by this id, listed or pending.
@@ -61,6 +69,7 @@ type subscriber struct {
 	grpcHub  *xds.Hub // for gRPC's own xDS clients
 	fleet    *fleet.Registry
 	metrics  *metrics
+	disk     *disk.Disk
 	// run starts a part of the relay, which ends with its context.
 	run func(func(ctx context.Context) error)
 	// published counts publications: the reporter sees by it that there is news.
@@ -68,7 +77,9 @@ type subscriber struct {
 	secrets   *secretWatch
 }
 
-func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, grpc bool) (*subscription, error) {
+// subscribe follows a group. With main, its other subscription, it follows the resources for gRPC's own clients.
+func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, main *subscription) (*subscription, error) {
+	grpc := main != nil
 	id, hub, label := g.GetId(), s.hub, labelOf(g.GetId(), grpc)
 	if grpc {
 		hub = s.grpcHub
@@ -77,7 +88,7 @@ func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, grpc bool) 
 	sub := &subscription{id: id, group: g, done: make(chan struct{})}
 	cfg := dataplane.Config{
 		Upstream: s.upstream, Group: id, NodeID: s.cfg.ID, UserAgentVersion: s.cfg.Version,
-		CacheKey: s.cfg.CacheKey, WriteAhead: true,
+		CacheKey: s.cfg.CacheKey, WriteAhead: true, Disk: s.disk, Paused: cmp.Or(main, sub).absent.Load,
 		Logger: s.cfg.Logger, Timing: s.cfg.Upstreaming, Hooks: s.metrics.hooks(label),
 	}
 	silence, err := p.configure(&cfg, publication{s, sub, grpc}, s.cfg.Logger.With("carries", label))

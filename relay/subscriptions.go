@@ -9,9 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
+	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/relayapi"
+	"github.com/musterhq/muster/wire"
 )
 
 // Below these directories of the data directory the clients keep their groups: at a muster
@@ -25,35 +28,45 @@ type subscriptions struct {
 	log *slog.Logger
 	// reconnect asks the data planes of a group to connect again.
 	reconnect func(group string)
+	// dismissRelays ends the streams of the relays below for a group.
+	dismissRelays func(group string)
 	// unreachable is closed when every upstream has failed after the start.
 	unreachable chan struct{}
 
-	// file is the list of groups on disk. It is locked before mu: readers of the groups must
-	// not wait for a disk.
-	file savedFile
+	// file is the list of groups on disk, and others the files of groups without a subscription. Neither is used
+	// with mu held: readers of the groups must not wait for a disk.
+	file, others *disk.Files
+	// changing is held while subscriptions end, so that none begins for their groups. It is locked before mu.
+	changing sync.Mutex
 
 	mu      sync.Mutex
 	groups  map[string]*subscription // by id
 	kind    upstreamKind
 	listErr error // why no upstream has listed the groups
 	// saved is the list on disk as it was at the start.
-	saved    []listGroup
+	saved []listGroup
+	// pending are the upstream's pending groups.
+	pending []*musterv1.RelayedGroup
+	// deleted has the last versions of the deleted groups that the fallback store may still have.
+	deleted  map[string]wire.Version
 	watchers map[chan struct{}]struct{}
 }
 
 func newSubscriptions(s *subscriber) *subscriptions {
 	return &subscriptions{
-		subscriber: s, log: s.cfg.Logger,
+		subscriber: s, log: s.cfg.Logger, file: s.disk.Files(), others: s.disk.Files(), deleted: map[string]wire.Version{},
 		unreachable: make(chan struct{}), groups: map[string]*subscription{}, watchers: map[chan struct{}]struct{}{},
 	}
 }
 
 // list applies the list of groups of a muster upstream. It is complete unless that upstream is cut
-// off itself. The relay continues to follow and serve groups that are no longer listed.
+// off itself. Groups that are no longer listed stay until releaseGroups ends them.
 func (s *subscriptions) list(groups []*musterv1.RelayedGroup, complete bool) {
 	if s.isGeneric() && !complete {
 		return // an incomplete list does not replace what a generic upstream has sent
 	}
+	s.changing.Lock()
+	defer s.changing.Unlock()
 	if !s.leaveGeneric(groups) {
 		return
 	}
@@ -67,6 +80,7 @@ func (s *subscriptions) list(groups []*musterv1.RelayedGroup, complete bool) {
 func (s *subscriptions) notePending(groups []*musterv1.RelayedGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.pending = groups
 	for _, g := range groups {
 		if sub := s.groups[g.GetId()]; sub != nil {
 			sub.newest = g.GetCreatedAt().AsTime()
@@ -91,7 +105,7 @@ func (s *subscriptions) merge(groups []*musterv1.RelayedGroup, complete bool) (r
 	for id, sub := range s.groups {
 		if sub.listed && !ids[id] {
 			sub.listed = false
-			s.log.Warn("the upstream no longer lists a group; the relay serves it until the next restart", "carries", id)
+			s.log.Info("the upstream no longer lists a group; the relay serves it while data planes use it", "carries", id)
 		}
 		if !sub.listed && !sub.replaced && slices.ContainsFunc(groups, func(g *musterv1.RelayedGroup) bool {
 			return g.GetName() == id || g.GetName() == sub.group.GetName()
@@ -131,13 +145,18 @@ func (s *subscriptions) add(g *musterv1.RelayedGroup, listed bool) {
 	sub := s.groups[g.GetId()]
 	if sub == nil {
 		var err error
-		if sub, err = s.subscribe(g, s.protocol(g.GetId(), false), false); err != nil {
+		if sub, err = s.subscribe(g, s.protocol(g.GetId(), false), nil); err != nil {
 			s.log.Error("cannot follow a group", "carries", g.GetId(), "error", err)
 			return
 		}
 		s.groups[g.GetId()] = sub
 	}
 	sub.group, sub.listed, sub.replaced = g, listed, sub.replaced && !listed
+	if listed {
+		sub.absent.Store(false)
+		sub.unusedSince = time.Time{}
+		delete(s.deleted, g.GetId())
+	}
 	if at := g.GetCreatedAt(); at != nil {
 		s.fleet.Created(g.GetId(), at.AsTime())
 		sub.newest = at.AsTime()
@@ -173,7 +192,7 @@ func (s *subscriptions) addGRPC(id string) bool {
 		return false
 	}
 	var err error
-	if sub.grpc, err = s.subscribe(sub.group, s.protocol(id, true), true); err != nil {
+	if sub.grpc, err = s.subscribe(sub.group, s.protocol(id, true), sub); err != nil {
 		s.log.Error("cannot follow a group for gRPC clients", "carries", id, "error", err)
 		return false
 	}
@@ -234,7 +253,7 @@ func (s *subscriptions) leaveGeneric(groups []*musterv1.RelayedGroup) bool {
 		<-sub.done
 	}
 	if len(ended) > 0 {
-		if err := os.RemoveAll(filepath.Join(s.cfg.DataDir, genericDir)); err != nil {
+		if err := s.disk.Files().Close(func() error { return os.RemoveAll(filepath.Join(s.cfg.DataDir, genericDir)) }); err != nil {
 			s.log.Warn("cannot remove the other control plane's configuration from disk", "error", err)
 		}
 	}
@@ -332,7 +351,7 @@ func (s *subscriptions) ready() error {
 		return errNoGroup
 	}
 	for id, sub := range s.groups {
-		if sub.served.Load() == nil {
+		if sub.served.Load() == nil && !sub.absent.Load() {
 			return fmt.Errorf("group %s is not served yet", id)
 		}
 	}

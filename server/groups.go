@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"crypto/ed25519"
+	"fmt"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/grpc/codes"
@@ -14,6 +15,7 @@ import (
 	"github.com/musterhq/muster/server/relayapi"
 	"github.com/musterhq/muster/server/xds"
 	"github.com/musterhq/muster/server/xdsport"
+	"github.com/musterhq/muster/wire"
 )
 
 // servedGroups provides the groups of the store to the xDS port.
@@ -77,7 +79,7 @@ func (g servedGroups) Name(id string) string {
 }
 
 // Find implements xdsport.Groups.
-func (g servedGroups) Find(ctx context.Context, name string, _ *corev3.Node) (string, error) {
+func (g servedGroups) Find(ctx context.Context, name string, node *corev3.Node) (string, error) {
 	store := g.srv.store
 	group, ok := store.State().Group(name)
 	if !ok {
@@ -86,8 +88,11 @@ func (g servedGroups) Find(ctx context.Context, name string, _ *corev3.Node) (st
 			return "", status.Errorf(codes.Unavailable, "group %q is not known here, and the cluster cannot be asked for it: %v", name, err)
 		}
 		if group, ok = store.State().Group(name); !ok {
-			return "", status.Errorf(codes.NotFound, "there is no group %q", name)
+			return "", relayapi.NoGroup(fmt.Sprintf("there is no group %q", name), !store.State().WasDeleted(name))
 		}
+	}
+	if node.GetUserAgentName() == wire.RelayAgent && store.State().WasDeleted(name) { // a relay means the id, not another group's name
+		return "", relayapi.NoGroup(fmt.Sprintf("group %q was deleted", name), false)
 	}
 	if !g.srv.pub.WaitGroup(ctx, group.ID()) {
 		return "", status.Errorf(codes.Unavailable, "group %q is not served yet", name)

@@ -16,12 +16,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/builtin"
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/expiry"
 	"github.com/musterhq/muster/internal/traffic"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -59,6 +61,7 @@ type Config struct {
 	Metadata       map[string]any
 	TLS            *tls.Config
 	RenewTLS       func() (*tls.Config, error)
+	Disk           *disk.Disk
 	Insecure       bool
 	CacheDir       string
 	CacheKey       []byte
@@ -127,6 +130,7 @@ func New(cfg Config) (*Gateway, error) {
 	if cfg.DrainTimeout <= 0 {
 		cfg.DrainTimeout = 10 * time.Second
 	}
+	cfg.Disk = cmp.Or(cfg.Disk, disk.New(cfg.CacheDir))
 	g := &Gateway{
 		cfg: cfg, log: cfg.Logger, metrics: newMetrics(), filterTypes: filterTypes(), now: time.Now, resolver: net.DefaultResolver,
 		dnsRefresh: dnsRefresh, finishTimeout: finishTimeout, localAddress: localAddress(), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
@@ -139,7 +143,7 @@ func New(cfg Config) (*Gateway, error) {
 		Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, Order: cfg.Order, Upstream: cfg.Upstream, DialOptions: cfg.DialOptions,
 		Group: cfg.Group, NodeID: cfg.NodeID, Metadata: cfg.Metadata,
 		UserAgentName: "muster-gateway", UserAgentVersion: cfg.Version,
-		TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, CacheDir: cfg.CacheDir, CacheKey: cfg.CacheKey,
+		TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, CacheDir: cfg.CacheDir, CacheKey: cfg.CacheKey, Disk: cfg.Disk,
 		FallbackStore: cmp.Or(cfg.FallbackStore, cfg.SecondHome), WriteFallbackStore: cfg.WriteFallbackStore || cfg.KeepInSecondHome,
 		Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,
 		FailingDependencies: func() []*musterv1.FailingDependency { return g.plugins.FailingDependencies() },
@@ -152,6 +156,9 @@ func New(cfg Config) (*Gateway, error) {
 	g.metrics.registry.MustRegister(expiry.Ports(map[string]func() *x509.Certificate{
 		"upstream": func() *x509.Certificate { return cmp.Or(expiry.Current(cfg.RenewTLS), expiry.Leaf(cfg.TLS)) },
 	}))
+	g.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "muster_gateway_disk_behind", Help: "1 while the disk hangs, or lacks the configuration or the certificate in use.",
+	}, func() float64 { return float64(len(cfg.Disk.Failing())) }))
 	g.plugins = builtin.New(extension.Env{Group: cfg.Group, NodeID: cfg.NodeID, Logger: g.log, Metrics: g.metrics.registry, Control: client.Conn})
 	if cfg.LogDir != "" {
 		if g.logDir, err = os.OpenRoot(cfg.LogDir); err != nil {

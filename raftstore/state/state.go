@@ -29,6 +29,13 @@ type State struct {
 	requests requests
 }
 
+// WasDeleted reports whether a group with an id has been deleted, and none has the id now.
+func (s *State) WasDeleted(id string) bool {
+	_, deleted := s.graves.Get([]byte(id))
+	_, exists := s.groups.Get([]byte(id))
+	return deleted && !exists
+}
+
 // maxVersion bounds epochs and revisions from outside, so that counting up never overflows.
 const maxVersion = 1 << 62
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protopath"
 	"google.golang.org/protobuf/reflect/protorange"
 
+	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/wire"
@@ -50,6 +51,9 @@ func maskDependencies(g *state.Group, planes []*musterv1.DataPlane) {
 	for _, dp := range planes {
 		dp.FailingDependencies = slices.Clone(dp.GetFailingDependencies()) // the registry shares them
 		for i, d := range dp.FailingDependencies {
+			if d.GetKind() == disk.Kind {
+				continue // its address is a directory of the machine
+			}
 			if slices.ContainsFunc(strings.Split(d.GetAddress(), ","), hidden) ||
 				slices.ContainsFunc(addressInText.FindAllString(d.GetCause(), -1), func(word string) bool { return secret[hostOf(word)] }) {
 				// A cause can also have the IP address, or the names in a certificate.

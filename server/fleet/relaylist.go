@@ -127,7 +127,9 @@ func (r *Registry) serving(groupID string, reports []relayReport, rejected rejec
 			Address: s.GetAddress(), ConnectedAt: s.GetConnectedAt(), LastSeen: s.GetLastSeen(),
 			ServedEpoch: v.GetEpoch(), ServedRevision: v.GetRevision(), Agent: s.GetAgent(), Certificate: s.GetCertificate(),
 		}
-		if !x.GetConnected() {
+		if x.GetConnected() {
+			x.FailingDependencies = s.GetFailingDependencies()
+		} else {
 			x.OfflineReason = rejected.reason(holderOf(s.RelayState), s.GetStopped(), s.GetLastSeen().AsTime())
 		}
 		ids[x.GetId()], identities[identityOf(s.RelayState)] = true, true

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/dependency"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/xds"
 )
@@ -230,11 +231,12 @@ func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, a
 	for _, s := range reported[:min(len(reported), relayLimit)] {
 		served := len(s.GetGroups())
 		s.Groups = slices.DeleteFunc(s.GetGroups(), func(v *musterv1.RelayedVersion) bool { return !allowed(v.GetGroup(), "") })
-		s.Certificate = wellFormed(s.GetCertificate())
+		s.Certificate, s.FailingDependencies = wellFormed(s.GetCertificate()), dependency.Sanitize(s.GetFailingDependencies())
 		switch {
 		case !seenSelf && s.GetId() == self.GetId():
 			seenSelf = true
 			self.Groups, self.Level, self.Stopped, self.Loopback = s.GetGroups(), s.GetLevel(), s.GetStopped(), s.GetLoopback()
+			self.FailingDependencies = s.GetFailingDependencies()
 			if self.GetCertificate() != nil && s.GetCertificate() != nil {
 				self.Certificate = s.GetCertificate()
 			}
@@ -265,7 +267,8 @@ func (r *Registry) mergeRelays(number uint64, reported []*musterv1.RelayState, a
 // promptly.
 func sameStanding(a, b *musterv1.RelayState) bool {
 	return a.GetId() == b.GetId() && a.GetConnected() == b.GetConnected() && proto.Equal(a.GetCertificate(), b.GetCertificate()) &&
-		a.GetLevel() == b.GetLevel() && a.GetLoopback() == b.GetLoopback() && maps.Equal(groupsOf(a), groupsOf(b))
+		a.GetLevel() == b.GetLevel() && a.GetLoopback() == b.GetLoopback() && maps.Equal(groupsOf(a), groupsOf(b)) &&
+		slices.EqualFunc(a.GetFailingDependencies(), b.GetFailingDependencies(), func(x, y *musterv1.FailingDependency) bool { return proto.Equal(x, y) })
 }
 
 func groupsOf(s *musterv1.RelayState) map[string]bool {

@@ -120,8 +120,14 @@ func (s *Service) Join(ctx context.Context, req *musterv1.JoinRequest) (*musterv
 		s.audit(ctx, to, by, err)
 		return nil, err
 	}
-	if g, found := s.cfg.Store.State().Group(to.Group); found && to.Admitted.Before(g.Meta().GetCreatedAt().AsTime()) {
-		to.Admitted = g.Meta().GetCreatedAt().AsTime() // the clocks of servers differ
+	if g, found := s.cfg.Store.State().Group(to.Group); found {
+		created := g.Meta().GetCreatedAt().AsTime()
+		if to.Admitted.Before(created) {
+			to.Admitted = created // the clocks of servers differ
+		}
+		if to.GroupCreated.Before(created) { // a server that lags must not renew it for a deleted group
+			to.GroupCreated = created
+		}
 	}
 	if to.Role == musterv1.JoinRole_JOIN_ROLE_SERVER {
 		to.Hosts = req.GetHosts()

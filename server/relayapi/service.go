@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/slowlink"
 	"github.com/musterhq/muster/join/revoked"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -45,7 +46,7 @@ type pendingGroups interface {
 	Pending() []*musterv1.RelayedGroup
 }
 
-// Config configures a Service. All fields except Revoked, Served and Logger are required.
+// Config configures a Service. All fields except Revoked, Served, ReceivedAt and Logger are required.
 type Config struct {
 	// Authorize checks that the peer is the relay, and returns what the relay may do.
 	Authorize func(ctx context.Context, relay string) (auth.RelayScope, error)
@@ -57,7 +58,9 @@ type Config struct {
 	Revoked func() *revoked.List
 	// Served returns the version of a group that is served here.
 	Served func(group string) wire.Version
-	Logger *slog.Logger
+	// ReceivedAt returns when data last arrived on a call's connection at the rate that extends timeouts.
+	ReceivedAt func(context.Context) time.Time
+	Logger     *slog.Logger
 }
 
 // Limits of what a relay can ask for.
@@ -83,6 +86,9 @@ func New(cfg Config) *Service {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	if cfg.ReceivedAt == nil {
+		cfg.ReceivedAt = func(context.Context) time.Time { return time.Time{} }
+	}
 	s := &Service{cfg: cfg}
 	s.draining, s.drain = context.WithCancel(context.Background())
 	return s
@@ -106,16 +112,19 @@ func (s *Service) Attend(stream grpc.BidiStreamingServer[musterv1.AttendRequest,
 	go func() { ended <- receive(ctx, stream, requests) }()
 
 	c := &control{Service: s, stream: stream}
-	hello := time.NewTimer(helloTimeout)
+	late, expire := context.WithCancel(context.Background())
+	defer expire()
+	hello := slowlink.AfterFunc(helloTimeout, func() time.Time { return s.cfg.ReceivedAt(ctx) }, expire)
 	defer hello.Stop()
 	select {
 	case <-s.draining.Done():
 		return errStopping
-	case <-hello.C:
+	case <-late.Done():
 		return status.Error(codes.DeadlineExceeded, "no hello came on the new stream")
 	case err := <-ended:
 		return err
 	case req := <-requests:
+		hello.Stop()
 		if err := c.begin(req.GetHello()); err != nil {
 			return err
 		}

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/musterhq/muster/internal/slowlink"
 )
 
 // disconnectReason is why a connection ended. gRPC does not say, so it is inferred from what
@@ -35,9 +37,11 @@ type limitedConn struct {
 	sentAway atomic.Pointer[time.Time]
 	moved    atomic.Bool // it was closed because that data plane came back on it
 	once     sync.Once
+	in, out  slowlink.Meter
 }
 
 func newLimitedConn(c net.Conn, l *limited) *limitedConn {
+	slowlink.LimitUnsent(c)
 	return &limitedConn{Conn: c, l: l, began: time.Now()}
 }
 
@@ -46,6 +50,7 @@ func (c *limitedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
 		c.readAt.Store(int64(time.Since(c.began)))
+		c.in.Add(n)
 	}
 	c.noteError(err)
 	return n, err
@@ -54,6 +59,7 @@ func (c *limitedConn) Read(p []byte) (int, error) {
 // Write implements net.Conn.
 func (c *limitedConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
+	c.out.Add(n)
 	c.noteError(err)
 	return n, err
 }

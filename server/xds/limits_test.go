@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -403,5 +404,57 @@ func TestMetrics(t *testing.T) {
 	}
 	if _, err := reg.Gather(); err != nil {
 		t.Error(err)
+	}
+}
+
+// pacedConn writes 4 KiB at a time, with a pause.
+type pacedConn struct {
+	net.Conn
+	pause time.Duration
+}
+
+func (c pacedConn) Write(b []byte) (n int, err error) {
+	for part := range slices.Chunk(b, 4<<10) {
+		if len(b) > 1<<10 {
+			time.Sleep(c.pause)
+		}
+		written, err := c.Conn.Write(part)
+		if n += written; err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+func TestServer_WaitsForAFirstRequestThatKeepsArriving(t *testing.T) {
+	for name, c := range map[string]struct {
+		pause time.Duration
+		want  codes.Code
+	}{
+		"on a slow link": {20 * time.Millisecond, codes.OK},
+		"a trickle":      {1500 * time.Millisecond, codes.DeadlineExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := serve(t, Config{Limits: Limits{FirstMessage: 2 * time.Second}})
+			f.publish(wire.SecretType, map[string]string{"s": "x"})
+			cc, err := grpc.NewClient(f.addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithWriteBufferSize(0),
+				grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+					conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+					return pacedConn{conn, c.pause}, err
+				}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer cc.Close()
+			s := f.delta(cc)
+			send(t, s, &discoveryv3.DeltaDiscoveryRequest{
+				Node: testNode("far"), TypeUrl: wire.SecretType, ResourceNamesSubscribe: []string{"s"},
+				InitialResourceVersions: map[string]string{"s": strings.Repeat("v", 600<<10)}, // three seconds on the slow link
+			})
+			if _, err := s.Recv(); status.Code(err) != c.want {
+				t.Errorf("got %v, want %s", err, c.want)
+			}
+		})
 	}
 }

@@ -1,9 +1,15 @@
 package xds
 
 import (
+	"context"
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/musterhq/muster/internal/slowlink"
 )
 
 // Listener wraps a listener with the limits of connections: it closes those above a limit
@@ -75,4 +81,21 @@ func (l *limited) leave(from string) {
 	if l.open[from]--; l.open[from] == 0 {
 		delete(l.open, from)
 	}
+}
+
+// meters returns those of a call's connection; nil unless that is a TCP connection of Listener.
+func (s *Server) meters(ctx context.Context) (in, out *slowlink.Meter) {
+	if p, ok := peer.FromContext(ctx); ok {
+		socket, _ := s.sockets.Load(p.Addr.String())
+		if c, ok := socket.(*limitedConn); ok {
+			return &c.in, &c.out
+		}
+	}
+	return nil, nil
+}
+
+// ReceivedAt returns when data last arrived on a call's connection at the rate that extends timeouts.
+func (s *Server) ReceivedAt(ctx context.Context) time.Time {
+	in, _ := s.meters(ctx)
+	return in.Busy()
 }

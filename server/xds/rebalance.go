@@ -133,11 +133,16 @@ func (s *Server) socket(st *stream) *limitedConn {
 
 // DisconnectGroup ends the streams of a group's data planes, which then connect again: the name
 // by which they ask for the group may be another group's now. Relays, which ask by id, stay.
-func (s *Server) DisconnectGroup(group, why string) {
+func (s *Server) DisconnectGroup(group, why string) { s.disconnect(group, why, false) }
+
+// DisconnectRelays is DisconnectGroup for the streams of relays and agents.
+func (s *Server) DisconnectRelays(group, why string) { s.disconnect(group, why, true) }
+
+func (s *Server) disconnect(group, why string, relays bool) {
 	var streams []*stream
 	s.mu.Lock()
 	for key, n := range s.nodes {
-		if key.group == group && !key.relay {
+		if key.group == group && key.relay == relays {
 			streams = append(streams, n.stream)
 		}
 	}

@@ -123,10 +123,11 @@ func (s *Server) ServerOptions() []grpc.ServerOption {
 
 // What a data plane may send ahead on a stream and on a connection, in bytes. Only a
 // reconnecting client sends much. A message above the stream's window is let in whole once
-// it is read.
+// it is read. The connection's window is small for slow links: it bounds what a client's ping waits
+// behind, and its updates show a client that is sending that the server is alive.
 const (
 	streamWindow = 256 << 10
-	connWindow   = 1 << 20
+	connWindow   = 128 << 10
 )
 
 // readBuffer is the size of each connection's read buffer. An ACK has a hundred bytes, and

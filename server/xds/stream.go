@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/slowlink"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
 	"github.com/musterhq/muster/wire"
@@ -37,6 +38,8 @@ type stream struct {
 	abort  func(error)       // ends the stream with a status
 	key    nodeKey           // in Server.nodes; guarded by Server.mu
 	cert   *x509.Certificate // the peer's; nil without one
+	// inbound and outbound watch the connection; nil if it is not known.
+	inbound, outbound *slowlink.Meter
 	// started is when the data plane's process started, in Unix seconds; 0 when it does not say.
 	started float64
 	claims  *Stream // who the client says it is; nil before its first request
@@ -68,6 +71,7 @@ func (s *Server) serve(ss grpc.ServerStream, method string, delta bool, typeURL 
 	if p, ok := peer.FromContext(ss.Context()); ok {
 		st.conn, st.cert = p.Addr.String(), ClientCertificate(p.AuthInfo)
 	}
+	st.inbound, st.outbound = s.meters(ss.Context())
 	if err := s.admit(st); err != nil {
 		return err
 	}
@@ -103,7 +107,7 @@ func (st *stream) handleApart() error {
 
 // handle reads requests until the stream ends.
 func (st *stream) handle() error {
-	late := time.AfterFunc(positive(st.srv.cfg.Limits.FirstMessage), func() {
+	late := slowlink.AfterFunc(positive(st.srv.cfg.Limits.FirstMessage), st.inbound.Busy, func() {
 		st.srv.metrics.refused(reasonFirstMessage)
 		st.end(status.Error(codes.DeadlineExceeded, "no request came on the new stream"))
 	})
@@ -295,6 +299,7 @@ func (st *stream) request(r *session.Request) error {
 		st.srv.coldWaiting.Add(-1)
 	}
 	now := time.Now()
+	st.sess.Transferred(now, st.inbound.Busy(), st.outbound.Busy())
 	err := st.sess.Request(now, r)
 	if cold {
 		<-st.srv.cold
@@ -342,6 +347,7 @@ func (st *stream) step() (held bool) {
 		return true
 	}
 	now := time.Now()
+	st.sess.Transferred(now, st.inbound.Busy(), st.outbound.Busy())
 	current := st.feed.Current()
 	if current != nil {
 		st.newest.Store(current.Version().Revision)
@@ -434,7 +440,7 @@ func (st *stream) flush(wait bool) (done bool) {
 // meanwhile, so that nobody sees that an answer is overdue.
 func (st *stream) send(e *session.Effect, mayBlock bool) error {
 	if mayBlock {
-		overdue := time.AfterFunc(st.srv.cfg.Timing.Ack, func() {
+		overdue := slowlink.AfterFunc(st.srv.cfg.Timing.Ack, st.outbound.Busy, func() {
 			st.end(status.Errorf(codes.DeadlineExceeded, "the data plane does not read a response of %s", e.Sent.TypeURL))
 		})
 		defer overdue.Stop()

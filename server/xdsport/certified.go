@@ -1,6 +1,7 @@
 package xdsport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -44,7 +45,7 @@ func (p *Port) certified(ctx context.Context, method string) error {
 	return err
 }
 
-// admit refuses a snapshot to the holder of a certificate for an earlier group of the same id. It goes by
+// admit refuses a snapshot to the holder of a certificate for another group of the same id. It goes by
 // the snapshot itself: what CheckRevoked knows of groups may be older, and is checked only now and then.
 func admit(ctx context.Context, snap *snapshot.Snapshot) error {
 	from, _ := peer.FromContext(ctx) // every call has one
@@ -52,7 +53,8 @@ func admit(ctx context.Context, snap *snapshot.Snapshot) error {
 	if cert == nil {
 		return nil
 	}
-	if err := join.CheckRevoked(cert, nil, func(string) (string, time.Time) { return snap.Group(), snap.GroupCreated() }); err != nil {
+	later := join.CheckRevoked(cert, nil, func(string) (string, time.Time) { return snap.Group(), snap.GroupCreated() })
+	if err := cmp.Or(later, join.CheckEarlierGroup(cert, snap.Group(), snap.GroupCreated())); err != nil {
 		// Not PERMISSION_DENIED, which would list the data plane in the status of the new group.
 		return status.Error(codes.Unavailable, err.Error())
 	}

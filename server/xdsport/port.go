@@ -102,7 +102,8 @@ func New(cfg Config) *Port {
 		Limits: cfg.Limits, Timing: cfg.Timing, Metrics: cfg.Metrics, Logger: cfg.Logger,
 	})
 	p.relays = relayapi.New(relayapi.Config{
-		Authorize: p.authorizeRelay, Groups: cfg.Groups, Fleet: cfg.Fleet, Route: cfg.Route, Revoked: cfg.Revoked, Served: p.served, Logger: cfg.Logger,
+		Authorize: p.authorizeRelay, Groups: cfg.Groups, Fleet: cfg.Fleet, Route: cfg.Route, Revoked: cfg.Revoked, Served: p.served,
+		ReceivedAt: p.xds.ReceivedAt, Logger: cfg.Logger,
 	})
 	opts := p.xds.ServerOptions()
 	if cfg.TLS != nil {

@@ -8,12 +8,18 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/musterhq/muster/server/xds"
 )
 
 // turnedAway records a refused client. It passes the certificate on only if that proves the
 // client's id and group.
 func (p *Port) turnedAway(s *xds.Stream, err error) {
+	if s.Relay && status.Code(err) == codes.NotFound {
+		return // a relay may ask for a deleted group before its list of groups says so
+	}
 	who := *s
 	if failed, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(failed.UnverifiedCertificates) > 0 {
 		err = p.explainHandshake(&who, failed.UnverifiedCertificates, err)

@@ -269,10 +269,11 @@ func (e Envoy) servers() (*clusterv3.Cluster, error) {
 			ExplicitHttpConfig: &httpv3.HttpProtocolOptions_ExplicitHttpConfig{
 				ProtocolConfig: &httpv3.HttpProtocolOptions_ExplicitHttpConfig_Http2ProtocolOptions{
 					Http2ProtocolOptions: &corev3.Http2ProtocolOptions{
-						// Notices a server that went away without a word.
+						// Notices a server that went away without a word. Any frame restarts the timeout, and
+						// on a slow link frames are up to eight seconds apart.
 						ConnectionKeepalive: &corev3.KeepaliveSettings{
 							Interval: durationpb.New(30 * time.Second),
-							Timeout:  durationpb.New(5 * time.Second),
+							Timeout:  durationpb.New(10 * time.Second),
 						},
 					},
 				},
@@ -287,7 +288,8 @@ func (e Envoy) servers() (*clusterv3.Cluster, error) {
 		ClusterDiscoveryType: &clusterv3.Cluster_Type{Type: kind},
 		// A name such as localhost may have addresses of both kinds and a server at one.
 		DnsLookupFamily: clusterv3.Cluster_ALL,
-		ConnectTimeout:  durationpb.New(2 * time.Second),
+		// With the TLS handshake, which takes three round trips on a slow link.
+		ConnectTimeout: durationpb.New(5 * time.Second),
 		LoadAssignment: &endpointv3.ClusterLoadAssignment{
 			ClusterName: xdsCluster,
 			Endpoints:   []*endpointv3.LocalityLbEndpoints{{LbEndpoints: endpoints}},

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -32,6 +33,18 @@ func dependencyLines(env cmdline.Env, dps []*musterv1.DataPlane) []string {
 	var lines []string
 	for _, f := range order {
 		lines = append(lines, dependencyLine(env, f.oldest, several(f.ids)))
+	}
+	return lines
+}
+
+// relayDependencyLines describes what fails for each relay, once for all its groups.
+func relayDependencyLines(env cmdline.Env, relays []*musterv1.Relay) (lines []string) {
+	for _, r := range relays {
+		for _, d := range r.GetFailingDependencies() {
+			if line := dependencyLine(env, d, "relay "+r.GetId()); !slices.Contains(lines, line) {
+				lines = append(lines, line)
+			}
+		}
 	}
 	return lines
 }

@@ -149,7 +149,7 @@ func (c *client) showDataPlanes(ctx context.Context, s dpStatus) error {
 			}
 		}
 		remarkLines(t, dps, called)
-		for _, paragraph := range slices.Concat(dependencyLines(a.Env, dps), ofServers, faults) {
+		for _, paragraph := range slices.Concat(dependencyLines(a.Env, dps), relayDependencyLines(a.Env, relays), ofServers, faults) {
 			t.Text("\n%s", paragraph)
 		}
 		ofServers = nil

@@ -2399,6 +2399,8 @@ type Relay struct {
 	OfflineReason OfflineReason `protobuf:"varint,15,opt,name=offline_reason,json=offlineReason,proto3,enum=muster.v1.OfflineReason" json:"offline_reason,omitempty"`
 	// Its last known certificate.
 	Certificate *ClientCertificate `protobuf:"bytes,16,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// What fails for the relay itself, such as its disk, while it is connected.
+	FailingDependencies []*FailingDependency `protobuf:"bytes,17,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
 	// The id of the group. Set in lists of all groups, which include relays only with facets or compact.
 	Group         string `protobuf:"bytes,20,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2543,6 +2545,13 @@ func (x *Relay) GetOfflineReason() OfflineReason {
 func (x *Relay) GetCertificate() *ClientCertificate {
 	if x != nil {
 		return x.Certificate
+	}
+	return nil
+}
+
+func (x *Relay) GetFailingDependencies() []*FailingDependency {
+	if x != nil {
+		return x.FailingDependencies
 	}
 	return nil
 }
@@ -3125,7 +3134,7 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\vall_offline\x18\x04 \x01(\bR\n" +
 	"allOffline\"3\n" +
 	"\x17ForgetDataPlaneResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\rR\aremoved\"\xec\x04\n" +
+	"\aremoved\x18\x01 \x01(\rR\aremoved\"\xbd\x05\n" +
 	"\x05Relay\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x14\n" +
@@ -3144,7 +3153,8 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x05level\x18\r \x01(\rR\x05level\x12\x14\n" +
 	"\x05agent\x18\x0e \x01(\bR\x05agent\x12?\n" +
 	"\x0eoffline_reason\x18\x0f \x01(\x0e2\x18.muster.v1.OfflineReasonR\rofflineReason\x12>\n" +
-	"\vcertificate\x18\x10 \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12\x14\n" +
+	"\vcertificate\x18\x10 \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12O\n" +
+	"\x14failing_dependencies\x18\x11 \x03(\v2\x1c.muster.v1.FailingDependencyR\x13failingDependencies\x12\x14\n" +
 	"\x05group\x18\x14 \x01(\tR\x05group\"\xda\x01\n" +
 	"\vWaitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
@@ -3315,25 +3325,26 @@ var file_muster_v1_fleet_proto_depIdxs = []int32{
 	35, // 53: muster.v1.Relay.lag:type_name -> google.protobuf.Duration
 	1,  // 54: muster.v1.Relay.offline_reason:type_name -> muster.v1.OfflineReason
 	3,  // 55: muster.v1.Relay.certificate:type_name -> muster.v1.ClientCertificate
-	35, // 56: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
-	4,  // 57: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
-	30, // 58: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
-	34, // 59: muster.v1.Manifest.group_created_at:type_name -> google.protobuf.Timestamp
-	11, // 60: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
-	27, // 61: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
-	24, // 62: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
-	18, // 63: muster.v1.FleetService.ListGroupSummaries:input_type -> muster.v1.ListGroupSummariesRequest
-	20, // 64: muster.v1.FleetService.WatchGroupSummaries:input_type -> muster.v1.WatchGroupSummariesRequest
-	12, // 65: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
-	28, // 66: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
-	25, // 67: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
-	19, // 68: muster.v1.FleetService.ListGroupSummaries:output_type -> muster.v1.ListGroupSummariesResponse
-	21, // 69: muster.v1.FleetService.WatchGroupSummaries:output_type -> muster.v1.WatchGroupSummariesResponse
-	65, // [65:70] is the sub-list for method output_type
-	60, // [60:65] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	7,  // 56: muster.v1.Relay.failing_dependencies:type_name -> muster.v1.FailingDependency
+	35, // 57: muster.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	4,  // 58: muster.v1.WaitResponse.missing:type_name -> muster.v1.DataPlane
+	30, // 59: muster.v1.Manifest.types:type_name -> muster.v1.TypeDigest
+	34, // 60: muster.v1.Manifest.group_created_at:type_name -> google.protobuf.Timestamp
+	11, // 61: muster.v1.FleetService.ListDataPlanes:input_type -> muster.v1.ListDataPlanesRequest
+	27, // 62: muster.v1.FleetService.Wait:input_type -> muster.v1.WaitRequest
+	24, // 63: muster.v1.FleetService.ForgetDataPlane:input_type -> muster.v1.ForgetDataPlaneRequest
+	18, // 64: muster.v1.FleetService.ListGroupSummaries:input_type -> muster.v1.ListGroupSummariesRequest
+	20, // 65: muster.v1.FleetService.WatchGroupSummaries:input_type -> muster.v1.WatchGroupSummariesRequest
+	12, // 66: muster.v1.FleetService.ListDataPlanes:output_type -> muster.v1.ListDataPlanesResponse
+	28, // 67: muster.v1.FleetService.Wait:output_type -> muster.v1.WaitResponse
+	25, // 68: muster.v1.FleetService.ForgetDataPlane:output_type -> muster.v1.ForgetDataPlaneResponse
+	19, // 69: muster.v1.FleetService.ListGroupSummaries:output_type -> muster.v1.ListGroupSummariesResponse
+	21, // 70: muster.v1.FleetService.WatchGroupSummaries:output_type -> muster.v1.WatchGroupSummariesResponse
+	66, // [66:71] is the sub-list for method output_type
+	61, // [61:66] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_fleet_proto_init() }

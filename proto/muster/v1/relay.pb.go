@@ -864,9 +864,11 @@ type RelayState struct {
 	// Its last known certificate.
 	Certificate *ClientCertificate `protobuf:"bytes,13,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// Whether it is not an agent and its xDS port is on a loopback address.
-	Loopback      bool `protobuf:"varint,14,opt,name=loopback,proto3" json:"loopback,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Loopback bool `protobuf:"varint,14,opt,name=loopback,proto3" json:"loopback,omitempty"`
+	// What fails for the relay itself, such as its disk. An agent reports that for its data plane.
+	FailingDependencies []*FailingDependency `protobuf:"bytes,15,rep,name=failing_dependencies,json=failingDependencies,proto3" json:"failing_dependencies,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *RelayState) Reset() {
@@ -995,6 +997,13 @@ func (x *RelayState) GetLoopback() bool {
 		return x.Loopback
 	}
 	return false
+}
+
+func (x *RelayState) GetFailingDependencies() []*FailingDependency {
+	if x != nil {
+		return x.FailingDependencies
+	}
+	return nil
 }
 
 // RelayedVersion is the version of a group that a relay serves.
@@ -1435,7 +1444,7 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\fDataPlaneSet\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06roster\x18\x02 \x01(\x04R\x06roster\x12\x14\n" +
-	"\x05words\x18\x03 \x03(\x06R\x05words\"\xe7\x03\n" +
+	"\x05words\x18\x03 \x03(\x06R\x05words\"\xb8\x04\n" +
 	"\n" +
 	"RelayState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1452,7 +1461,8 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x05scope\x18\v \x01(\tR\x05scope\x12\x18\n" +
 	"\astopped\x18\f \x01(\bR\astopped\x12>\n" +
 	"\vcertificate\x18\r \x01(\v2\x1c.muster.v1.ClientCertificateR\vcertificate\x12\x1a\n" +
-	"\bloopback\x18\x0e \x01(\bR\bloopback\"X\n" +
+	"\bloopback\x18\x0e \x01(\bR\bloopback\x12O\n" +
+	"\x14failing_dependencies\x18\x0f \x03(\v2\x1c.muster.v1.FailingDependencyR\x13failingDependencies\"X\n" +
 	"\x0eRelayedVersion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
@@ -1559,30 +1569,31 @@ var file_muster_v1_relay_proto_depIdxs = []int32{
 	28, // 15: muster.v1.RelayState.last_seen:type_name -> google.protobuf.Timestamp
 	15, // 16: muster.v1.RelayState.groups:type_name -> muster.v1.RelayedVersion
 	22, // 17: muster.v1.RelayState.certificate:type_name -> muster.v1.ClientCertificate
-	18, // 18: muster.v1.AttendResponse.groups:type_name -> muster.v1.RelayedGroups
-	17, // 19: muster.v1.AttendResponse.route:type_name -> muster.v1.RelayRoute
-	29, // 20: muster.v1.AttendResponse.revocations:type_name -> muster.v1.Revocation
-	15, // 21: muster.v1.AttendResponse.newer:type_name -> muster.v1.RelayedVersion
-	13, // 22: muster.v1.AttendResponse.unknown:type_name -> muster.v1.DataPlaneSet
-	19, // 23: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
-	19, // 24: muster.v1.RelayedGroups.pending:type_name -> muster.v1.RelayedGroup
-	21, // 25: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
-	28, // 26: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
-	8,  // 27: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
-	0,  // 28: muster.v1.DataPlaneService.ReportCertificate:input_type -> muster.v1.ReportCertificateRequest
-	2,  // 29: muster.v1.DataPlaneService.ReportDependencies:input_type -> muster.v1.ReportDependenciesRequest
-	4,  // 30: muster.v1.DataPlaneService.ReportHealth:input_type -> muster.v1.ReportHealthRequest
-	6,  // 31: muster.v1.SourceService.Probe:input_type -> muster.v1.ProbeRequest
-	16, // 32: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
-	1,  // 33: muster.v1.DataPlaneService.ReportCertificate:output_type -> muster.v1.ReportCertificateResponse
-	3,  // 34: muster.v1.DataPlaneService.ReportDependencies:output_type -> muster.v1.ReportDependenciesResponse
-	5,  // 35: muster.v1.DataPlaneService.ReportHealth:output_type -> muster.v1.ReportHealthResponse
-	7,  // 36: muster.v1.SourceService.Probe:output_type -> muster.v1.ProbeResponse
-	32, // [32:37] is the sub-list for method output_type
-	27, // [27:32] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	23, // 18: muster.v1.RelayState.failing_dependencies:type_name -> muster.v1.FailingDependency
+	18, // 19: muster.v1.AttendResponse.groups:type_name -> muster.v1.RelayedGroups
+	17, // 20: muster.v1.AttendResponse.route:type_name -> muster.v1.RelayRoute
+	29, // 21: muster.v1.AttendResponse.revocations:type_name -> muster.v1.Revocation
+	15, // 22: muster.v1.AttendResponse.newer:type_name -> muster.v1.RelayedVersion
+	13, // 23: muster.v1.AttendResponse.unknown:type_name -> muster.v1.DataPlaneSet
+	19, // 24: muster.v1.RelayedGroups.groups:type_name -> muster.v1.RelayedGroup
+	19, // 25: muster.v1.RelayedGroups.pending:type_name -> muster.v1.RelayedGroup
+	21, // 26: muster.v1.RelayedGroup.labels:type_name -> muster.v1.RelayedGroup.LabelsEntry
+	28, // 27: muster.v1.RelayedGroup.created_at:type_name -> google.protobuf.Timestamp
+	8,  // 28: muster.v1.RelayService.Attend:input_type -> muster.v1.AttendRequest
+	0,  // 29: muster.v1.DataPlaneService.ReportCertificate:input_type -> muster.v1.ReportCertificateRequest
+	2,  // 30: muster.v1.DataPlaneService.ReportDependencies:input_type -> muster.v1.ReportDependenciesRequest
+	4,  // 31: muster.v1.DataPlaneService.ReportHealth:input_type -> muster.v1.ReportHealthRequest
+	6,  // 32: muster.v1.SourceService.Probe:input_type -> muster.v1.ProbeRequest
+	16, // 33: muster.v1.RelayService.Attend:output_type -> muster.v1.AttendResponse
+	1,  // 34: muster.v1.DataPlaneService.ReportCertificate:output_type -> muster.v1.ReportCertificateResponse
+	3,  // 35: muster.v1.DataPlaneService.ReportDependencies:output_type -> muster.v1.ReportDependenciesResponse
+	5,  // 36: muster.v1.DataPlaneService.ReportHealth:output_type -> muster.v1.ReportHealthResponse
+	7,  // 37: muster.v1.SourceService.Probe:output_type -> muster.v1.ProbeResponse
+	33, // [33:38] is the sub-list for method output_type
+	28, // [28:33] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_relay_proto_init() }

@@ -278,6 +278,18 @@ func (f *Facts) checkDependencies(out *findings) string {
 		}
 	}
 	failing.report(out, "data plane")
+	relays, named := affected{}, map[[3]string]bool{} // each once, however many groups it serves
+	for _, group := range slices.Sorted(maps.Keys(f.Relays)) {
+		for _, r := range f.Relays[group] {
+			for _, d := range r.GetFailingDependencies() {
+				if key := [3]string{r.GetId(), d.GetKind(), d.GetAddress()}; !named[key] {
+					named[key] = true
+					relays.add(r.GetId(), problem{warning, group, "cannot use " + d.GetKind() + " " + d.GetAddress(), action(group)})
+				}
+			}
+		}
+	}
+	relays.report(out, "relay")
 	return "no external service is reported as failing"
 }
 

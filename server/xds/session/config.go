@@ -26,7 +26,8 @@ type Config struct {
 	Placeholders               PlaceholderSecrets
 }
 
-// Timing says how long sessions wait. Zero fields mean the defaults.
+// Timing says how long sessions wait. Zero fields mean the defaults. Gate, Settle and Ack are extended
+// while the connection carries 4 KiB a second or more.
 type Timing struct {
 	// Gate bounds how long routes wait for the acknowledgement of the clusters that they may
 	// need. Envoy itself waits up to 15 s for endpoints. Default 5s.

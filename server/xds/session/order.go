@@ -72,7 +72,7 @@ func (s *Session) updateClustersReady(now time.Time) {
 	cds := s.find(wire.ClusterType)
 	if cds != nil && (cds.acked.snapshot == nil || cds.acked.snapshot != s.newest && !cds.acked.set.Same(s.newestSet(cds.typeURL))) {
 		to = cds.acked.snapshot
-		if cds.push.snapshot != nil && !now.Before(cds.push.began.Add(s.cfg.Timing.Gate)) {
+		if cds.push.snapshot != nil && !now.Before(s.answerDue(cds.push.began, s.cfg.Timing.Gate)) {
 			to = cds.push.snapshot // waited long enough
 		}
 	}
@@ -94,7 +94,7 @@ func (s *Session) updateExtensionsSent(now time.Time) {
 			set, of = t.push.set, t.push.snapshot
 		}
 		switch {
-		case len(t.inFlight) > 0 && !now.Before(t.inFlight[0].sent.Add(s.cfg.Timing.Gate)): // waited long enough
+		case len(t.inFlight) > 0 && !now.Before(s.answerDue(t.inFlight[0].sent, s.cfg.Timing.Gate)): // waited long enough
 		case of == nil, t.push.set != nil && len(t.queue) > 0:
 			return
 		case !set.Same(to.Set(t.typeURL, s.client.View)):
@@ -115,9 +115,9 @@ func (s *Session) gateDeadline(t *typeState) time.Time {
 	ready := s.order.clustersReady
 	switch {
 	case t.typeURL == wire.ClusterType && t.push.snapshot != nil && (ready == nil || ready.Version().Less(t.push.snapshot.Version())):
-		return t.push.began.Add(s.cfg.Timing.Gate)
+		return s.answerDue(t.push.began, s.cfg.Timing.Gate)
 	case t.typeURL == wire.ExtensionConfigType && ready != nil && s.order.extensionsSent != ready:
-		return t.inFlight[0].sent.Add(s.cfg.Timing.Gate)
+		return s.answerDue(t.inFlight[0].sent, s.cfg.Timing.Gate)
 	}
 	return time.Time{}
 }
@@ -129,7 +129,7 @@ func (s *Session) asksForRoutes() bool {
 
 // settling reports whether an Envoy that came back may not have asked for all its types yet.
 func (s *Session) settling(now time.Time) bool {
-	return s.client.Family == Envoy && s.order.returning && s.client.OnlyType == "" && now.Before(s.began.Add(s.cfg.Timing.Settle))
+	return s.client.Family == Envoy && s.order.returning && s.client.OnlyType == "" && now.Before(s.settleAt)
 }
 
 // settleDeadline returns when routes cease to wait for such an Envoy; zero when none waits.
@@ -137,7 +137,7 @@ func (s *Session) settleDeadline() time.Time {
 	if !s.asksForRoutes() {
 		return time.Time{}
 	}
-	end := s.began.Add(s.cfg.Timing.Settle)
+	end := s.settleAt
 	before := end.Add(-1)
 	if s.order.clustersReady == nil && (s.awaitsClusters(before) || s.awaitsEndpoints(before)) ||
 		s.order.clustersReady != nil && s.order.extensionsSent == nil && s.awaitsExtensions(before) {

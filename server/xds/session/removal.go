@@ -75,7 +75,7 @@ func (s *Session) takeUnused(now time.Time, t *typeState, routes wire.Version) (
 			continue
 		case s.client.Family != GRPC && !isKeyShard(t, name):
 			// A client that came back may not have asked yet for everything that it has.
-			l.removeAt = s.began.Add(s.cfg.Timing.Settle)
+			l.removeAt = s.settleAt
 		case l.removeAt.IsZero():
 			l.removeAt = now.Add(s.cfg.Timing.Linger)
 			t.acked.leftovers[name] = l

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/musterhq/muster/internal/pace"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/wire"
@@ -23,6 +24,11 @@ type Session struct {
 	encoder *snapshot.Encoder
 	ttl     time.Duration // of the resources sent; 0 for none
 	began   time.Time
+	// busyAt is when the connection last carried much in either direction; see Transferred.
+	busyAt time.Time
+	// settleAt is when a client that came back has had the time to ask for all its types.
+	settleAt time.Time
+	settled  bool
 
 	newest *snapshot.Snapshot
 	types  []*typeState // in the order of sending
@@ -46,10 +52,28 @@ var ErrNotReady = status.Error(codes.Unavailable, "the configuration of the gate
 // New returns the session of a stream that begins now, when snap is the group's newest.
 func New(cfg *Config, c Client, now time.Time, snap *snapshot.Snapshot) *Session {
 	s := &Session{cfg: cfg, client: c, encoder: cfg.Encoder, began: now, newest: snap, atomic: c.Family == Muster}
+	s.settleAt = now.Add(cfg.Timing.Settle)
 	if cfg.Timing.TTL > 0 && c.TTL && (c.Delta || c.Wrapped) {
 		s.encoder, s.ttl = cfg.TTLEncoder, cfg.Timing.TTL
 	}
 	return s
+}
+
+// Transferred tells the session when its connection last received and sent at pace.LeastRate. The waits for
+// the client count from then: its requests, or the responses that it has to answer, may be on a slow link.
+func (s *Session) Transferred(now, received, sent time.Time) {
+	if s.busyAt = sent; received.After(sent) {
+		s.busyAt = received
+	}
+	if !s.settled {
+		s.settleAt = pace.Deadline(s.began, s.cfg.Timing.Settle, received)
+		s.settled = !now.Before(s.settleAt)
+	}
+}
+
+// answerDue returns when the wait for the answer to a response ends.
+func (s *Session) answerDue(sent time.Time, timeout time.Duration) time.Time {
+	return pace.Deadline(sent, timeout, s.busyAt)
 }
 
 // Update tells the session of the group's newest snapshot.
@@ -87,7 +111,7 @@ func (s *Session) Tick(now time.Time) error {
 			s.newest.Version(), s.catchUp.to)
 	}
 	for _, t := range s.types {
-		if len(t.inFlight) > 0 && !now.Before(t.inFlight[0].sent.Add(s.cfg.Timing.Ack)) {
+		if len(t.inFlight) > 0 && !now.Before(s.answerDue(t.inFlight[0].sent, s.cfg.Timing.Ack)) {
 			return status.Errorf(codes.DeadlineExceeded, "no answer to a response of %s", t.typeURL)
 		}
 	}
@@ -104,7 +128,7 @@ func (s *Session) Deadline() time.Time {
 	}
 	for _, t := range s.types {
 		if len(t.inFlight) > 0 {
-			at(t.inFlight[0].sent.Add(s.cfg.Timing.Ack))
+			at(s.answerDue(t.inFlight[0].sent, s.cfg.Timing.Ack))
 		}
 	}
 	if s.catchUp.waiting() {

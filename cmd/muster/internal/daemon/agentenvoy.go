@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/sockets"
 	"github.com/musterhq/muster/cmd/muster/supervisor"
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/relay"
 )
@@ -64,14 +66,23 @@ func checkShutdownFlags(delay, drain time.Duration) error {
 }
 
 // socketDir returns the directory for an agent's Unix sockets: dataDir, or a temporary directory if the
-// path of dataDir is too long or its file system has no sockets.
+// path of dataDir is too long, or its file system has no sockets or is remote. A link then leads to admin.sock.
 func socketDir(dataDir string) (dir string, remove func(), err error) {
-	if dir, err = filepath.Abs(dataDir); err == nil && os.MkdirAll(dir, 0o700) == nil && sockets.Probe(dir) == nil {
+	link := filepath.Join(dataDir, "admin.sock")
+	if _, err := os.Readlink(link); err == nil {
+		if conn, err := net.Dial("unix", link); err == nil {
+			_ = conn.Close() // another agent runs here, and this one is about to be refused
+		} else {
+			_ = os.Remove(link) // Envoy replaces it if it can
+		}
+	}
+	if dir, err = filepath.Abs(dataDir); err == nil && os.MkdirAll(dir, 0o700) == nil && sockets.Probe(dir) == nil && !disk.Remote(dir) {
 		return dir, func() {}, nil
 	}
 	if dir, err = sockets.TempDir("muster-agent-", sockets.Probe); err != nil {
 		return "", nil, fmt.Errorf("--data-dir cannot hold sockets, and there is no temporary directory: %w", err)
 	}
+	_ = os.Symlink(filepath.Join(dir, "admin.sock"), link) // only for operators
 	return dir, func() { _ = os.RemoveAll(dir) }, nil
 }
 
@@ -85,8 +96,12 @@ func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config,
 	if e.requireRevision {
 		configured = r.HasRevision
 	}
+	dir := filepath.Clean(cfg.DataDir)
+	if disk.Remote(dir) {
+		dir = filepath.Dir(e.AdminSocket) // Envoy must be able to restart while the volume hangs
+	}
 	return supervisor.New(supervisor.Config{
-		Path: e.path, Args: e.args, Dir: filepath.Clean(cfg.DataDir), Output: env.Stdout, Logger: cfg.Logger,
+		Path: e.path, Args: e.args, Dir: dir, Output: env.Stdout, Logger: cfg.Logger,
 		Bootstrap:   func(start time.Time) ([]byte, error) { e.Started = start; return e.YAML() },
 		AdminSocket: e.AdminSocket, SetAdminSocket: func(path string) { e.AdminSocket = path },
 		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(), ReportDependency: host.ReportDependency,

@@ -3,8 +3,11 @@ package daemon
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +16,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/wire"
 )
@@ -78,6 +82,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 		cfg.Servers = p.servers
 		if p.keeper != nil {
 			cfg.CurrentServers, cfg.DialOptions = p.keeper.Servers, []grpc.DialOption{p.keeper.DialOption()}
+			cfg.Disk = p.keeper.Disk()
 		}
 		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, a.Version, p.log
 		cfg.AccessLog = a.Env.Stdout
@@ -106,7 +111,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 }
 
 // dataPlaneTLSFor returns a function that reads a data plane's or relay's certificate. It is
-// called for each connection, so that renewed files are used. nil if no file is named.
+// called for each connection, so that renewed files are used, unless their disk hangs. nil if no file is named.
 func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS) (func() (*tls.Config, error), error) {
 	if f == (bootstrap.TLS{}) {
 		return nil, nil
@@ -130,8 +135,24 @@ func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS) (func() (*tls.Config, err
 		}
 		return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{cert}}, nil
 	}
-	if _, err := read(); err != nil {
+	first, err := read()
+	if err != nil {
 		return nil, err
 	}
-	return read, nil
+	var last atomic.Pointer[tls.Config]
+	last.Store(first)
+	files := disk.New(filepath.Dir(certFile)).Files()
+	return func() (*tls.Config, error) {
+		err := files.Do(func() error {
+			config, err := read()
+			if err == nil {
+				last.Store(config)
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, disk.ErrHung) {
+			return nil, err
+		}
+		return last.Load().Clone(), nil
+	}, nil
 }
