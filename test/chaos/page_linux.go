@@ -32,6 +32,7 @@ var published = []struct{ row, fault string }{
 	{"17", "All certificates expired; CA and at-rest keys rotated"},
 	{"18", "Malicious requests"},
 	{"19", "Agents and gateways stopped and killed"},
+	{"20", "Slow links and hung disks at relays, agents and gateways"},
 	{"mix", "Two to four faults at once"},
 	{"handover", "Leadership transfer and graceful shutdown"},
 	{"dp", "Data planes that restart, are slow, reject changes or are cut off"},

@@ -24,7 +24,7 @@ type fault struct {
 }
 
 func allFaults() []fault {
-	return slices.Concat(processFaults(), networkFaults(), diskFaults(), codeFaults(), memberFaults(), planeFaults(), siteFaults(), trustFaults(), pairFaults())
+	return slices.Concat(processFaults(), networkFaults(), diskFaults(), codeFaults(), memberFaults(), planeFaults(), siteFaults(), edgeFaults(), trustFaults(), pairFaults())
 }
 
 // step is one fault of a schedule.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,8 @@ type site struct {
 	belowRelays bool
 	// token is for its next start, and startedWith the one that the process has.
 	token, startedWith string
+	// servers, if set, replace those of the token at its next start.
+	servers []string
 
 	// outages is odd from a kill until it serves again, and stops likewise for a graceful stop.
 	outages, stops atomic.Int64
@@ -146,6 +149,9 @@ func (s *sites) start(p *site) error {
 	args, readiness := []string{p.command, "--log-format", "json"}, "http://"+p.addr(1)+"/readyz"
 	if p.startedWith = p.token; p.token != "" {
 		args = append(args, "--join-token", p.token)
+	}
+	if len(p.servers) > 0 {
+		args, p.servers = append(args, "--servers", strings.Join(p.servers, ",")), nil
 	}
 	if !p.old && p.command != "relay" {
 		args = append(args, "--shutdown-delay", shutdownDelay.String(), "--label", "site="+p.id)
