@@ -166,6 +166,20 @@ func TestJoin_GivesACertificateForAToken(t *testing.T) {
 	}
 }
 
+func TestJoin_TheCertificateTellsItsGroupFromEarlierOnes(t *testing.T) {
+	c := start(t)
+	k := must(keeper(t, dataPlane, "x", c.token(t, dataPlane, proto.Uint32(1)), t.TempDir()))
+	for range 2 {
+		cert := must(k.TLS()).Certificates[0].Leaf
+		if join.CheckEarlierGroup(cert, "g", time.Unix(-1, 0)) == nil || join.CheckEarlierGroup(cert, "g", time.Now()) != nil {
+			t.Errorf("the certificate of %s does not date its group", cert.Subject)
+		}
+		if err := k.Renew(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestJoin_Refuses(t *testing.T) {
 	c, other := start(t), start(t)
 	used := c.token(t, dataPlane, proto.Uint32(1))
