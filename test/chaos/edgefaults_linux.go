@@ -130,13 +130,18 @@ func hangSite(command string) func(context.Context, *world, *rand.Rand) error {
 var slowLink = netlab.Shape{Delay: 300 * time.Millisecond, Rate: 32_000}
 
 // slowSite puts a slow link between a site and the first relay, and cuts it in the middle of a change that
-// takes longer than any single timeout.
+// takes many seconds.
 func slowSite(command string) func(context.Context, *world, *rand.Rand) error {
 	return func(ctx context.Context, w *world, random *rand.Rand) (err error) {
 		s, p := w.sites, w.sites.last(command)
 		relay, before := s.relays[0].xdsAddr(), []string{s.relays[0].xdsAddr(), s.relays[1].xdsAddr()}
 		if command == "relay" {
 			before = s.memberAddrs(xdsPort)
+		}
+		// The change must pass within 20 s: certificates last a minute here, and their connections end with them.
+		bytes := 13 * slowLink.Rate
+		if command == "gateway" {
+			bytes /= 2 // it does not compress
 		}
 		link, err := netlab.NewLink(netlab.HubIP+":0", relay, slowLink)
 		if err != nil {
@@ -149,7 +154,7 @@ func slowSite(command string) func(context.Context, *world, *rand.Rand) error {
 		if err := s.restart(ctx, p, false, func() error { p.servers = []string{link.Addr()}; return nil }); err != nil {
 			return err
 		}
-		if err := errors.Join(s.reaches(ctx, p, healLimit), s.ballast(ctx, 20*slowLink.Rate)); err != nil {
+		if err := errors.Join(s.reaches(ctx, p, healLimit), s.ballast(ctx, bytes)); err != nil {
 			return err
 		}
 		sleep.For(ctx, between(random, time.Second, 5*time.Second))
