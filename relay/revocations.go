@@ -33,7 +33,10 @@ func (c *control) restoreRevoked() {
 
 // revoke adds the upstream's revocations.
 func (c *control) revoke(more []*musterv1.Revocation) {
-	list := c.revoked.Load().With(more...)
+	list := c.revoked.Load().With(more...).Trimmed(func(group string) bool {
+		_, at := c.groups.created(group)
+		return !at.IsZero()
+	})
 	if c.revoked.Swap(list) == list {
 		return
 	}
