@@ -3,46 +3,75 @@ package weight
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
+	"strings"
 )
 
 // freeForm reports whether a field of an object, by its JSON or proto name, holds free-form values.
 func freeForm(name string) bool {
 	switch name {
-	case "plugins", "vars", "metadata", "discovery_args", "discoveryArgs", "resource":
+	case "plugins", "vars", "metadata", "discovery_args", "discoveryArgs":
 		return true
 	}
 	return false
 }
 
-// OfJSON weighs the body of an HTTP request. It ignores what follows a syntax error, where decoding stops too.
-func OfJSON(text []byte) (w Weight) {
+// place is where a JSON value is.
+type place struct {
+	free    bool // in a free-form field
+	deleted bool // in the key of a deletion, which stores nothing
+}
+
+// container is an open JSON object or array.
+type container struct {
+	object, atValue bool
+	own, next       place // of its values in general, and of the next one
+}
+
+// OfJSON weighs the body of an HTTP request, whose path may name a field. It ignores what follows a syntax error,
+// where decoding stops too.
+func OfJSON(path string, body []byte) Weight {
+	free := strings.Contains(path, "/plugin_metadata/") || strings.HasPrefix(path, "/apisix/") && slices.ContainsFunc(strings.Split(path, "/"), freeForm)
+	w := weighJSON(body, place{free: free})
+	if strings.HasSuffix(path, "/describe-changes") {
+		return w.half()
+	}
+	return w
+}
+
+func weighJSON(text []byte, top place) (w Weight) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
-	// open has the containers around the next token.
-	type container struct{ object, atValue, free, freeValue bool }
-	open := []container{{}}
+	open := []container{{own: top, next: top}}
 	for {
 		token, err := decoder.Token()
 		if err != nil {
 			return w
 		}
 		in := &open[len(open)-1]
-		if token == json.Delim('}') || token == json.Delim(']') {
+		content, isString := token.(string)
+		switch {
+		case token == json.Delim('}') || token == json.Delim(']'):
 			open = open[:len(open)-1]
 			continue
-		}
-		if name, isString := token.(string); isString && in.object && !in.atValue {
-			in.atValue, in.freeValue = true, freeForm(name)
+		case isString && in.object && !in.atValue:
+			in.atValue, in.next = true, in.own
+			if in.own.free {
+				w.Bytes += uint64(len(content))
+			} else if in.next.free, in.next.deleted = freeForm(content), in.own.deleted || content == "delete"; content == "put" {
+				w.Objects++
+			}
 			continue
+		case in.own.free:
+			w = w.Plus(Weight{Bytes: uint64(2 + len(content)), CompiledBytes: FreeValue})
+		case in.own.deleted:
+			w.CompiledBytes += typedValue
+		default:
+			w = w.Plus(Weight{Bytes: uint64(1 + len(content)), CompiledBytes: typedValue})
 		}
 		in.atValue = false
-		if in.free {
-			w.CompiledBytes += FreeValue
-		} else {
-			w.CompiledBytes += typedValue
-		}
 		if delim, opens := token.(json.Delim); opens {
-			open = append(open, container{object: delim == '{', free: in.free || in.freeValue})
+			open = append(open, container{object: delim == '{', own: in.next, next: in.next})
 		}
 	}
 }

@@ -48,10 +48,12 @@ func weigh(m protoreflect.MessageDescriptor, data []byte, depth int) (w Weight) 
 	for f := range fields(m, data) {
 		if f.message != nil && depth > 0 {
 			w = w.Plus(weigh(f.message, f.content, depth-1))
+		} else if f.repeated {
+			w.CompiledBytes += typedValue
 		}
 	}
-	if m.FullName() == diffType { // the group has only one of its two sides
-		return Weight{w.Objects / 2, w.Bytes / 2, w.CompiledBytes / 2}
+	if m.FullName() == diffType {
+		return w.half()
 	}
 	return w
 }
@@ -71,8 +73,9 @@ func WithoutObjects(request protoreflect.MessageDescriptor, data []byte) (rest [
 
 // field is one encoded field.
 type field struct {
-	number protowire.Number
-	whole  []byte
+	number   protowire.Number
+	whole    []byte
+	repeated bool
 	// message is the type of content; nil for a field that is no message.
 	message protoreflect.MessageDescriptor
 	content []byte
@@ -85,8 +88,9 @@ func fields(m protoreflect.MessageDescriptor, data []byte) iter.Seq[field] {
 			if size < 0 {
 				return
 			}
-			f := field{number: number, whole: data[:size]}
-			if known := m.Fields().ByNumber(number); known != nil && known.Message() != nil && kind == protowire.BytesType {
+			known := m.Fields().ByNumber(number)
+			f := field{number: number, whole: data[:size], repeated: known != nil && known.IsList()}
+			if known != nil && known.Message() != nil && kind == protowire.BytesType {
 				_, _, tag := protowire.ConsumeTag(data)
 				f.message = known.Message()
 				f.content, _ = protowire.ConsumeBytes(data[tag:])

@@ -16,7 +16,7 @@ const (
 	// FreeValue is what a value in a free-form field, such as a plugin's configuration, adds to the compiled size.
 	// It may be encoded in 4 bytes.
 	FreeValue = 96
-	// typedValue is less than what any other message or JSON value of a valid object adds.
+	// typedValue is less than what any other message, list element or JSON value of a valid object adds.
 	typedValue = 16
 
 	// ReasonQuotaExceeded is the reason in the ErrorInfo of a refusal by a quota.
@@ -32,6 +32,9 @@ type Weight struct {
 func (w Weight) Plus(o Weight) Weight {
 	return Weight{w.Objects + o.Objects, w.Bytes + o.Bytes, w.CompiledBytes + o.CompiledBytes}
 }
+
+// half returns the weight of a diff, of whose two sides the group has only one.
+func (w Weight) half() Weight { return Weight{w.Objects / 2, w.Bytes / 2, w.CompiledBytes / 2} }
 
 // Check returns a gRPC status if the request alone exceeds a quota of the group. A group that is above its quota
 // may keep its size. Objects can shrink when they are normalized, so a request that is less than a quarter too

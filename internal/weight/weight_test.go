@@ -65,9 +65,34 @@ func TestOfJSON(t *testing.T) {
 		`{"vars": [[], } [], []`:                       2*typedValue + FreeValue,
 		`]`:                                            0,
 	} {
-		if got := OfJSON([]byte(text)).CompiledBytes; got != want {
+		if got := OfJSON("/v1/groups/plugins/commit", []byte(text)).CompiledBytes; got != want {
 			t.Errorf("%s weighs %d, want %d", text, got, want)
 		}
+	}
+}
+
+func TestOfJSON_ByPath(t *testing.T) {
+	const commit = `{"changes": [{"put": {"route": {"id": "abc", "plugins": {"put": {}}}}}, {"delete": {"id": "long-name"}}]}`
+	for _, c := range []struct {
+		path, body string
+		want       Weight
+	}{
+		{"/v1/groups/g/commit", commit, Weight{Objects: 1, Bytes: 17, CompiledBytes: 10*typedValue + FreeValue}},
+		{"/v1/groups/g/describe-changes", `[[], [], []]`, Weight{Bytes: 2, CompiledBytes: 2 * typedValue}},
+		{"/apisix/admin/routes/1/plugins/cors", `[[]]`, Weight{Bytes: 4, CompiledBytes: 2 * FreeValue}},
+		{"/apisix/admin/plugin_metadata/syslog", `[[]]`, Weight{Bytes: 4, CompiledBytes: 2 * FreeValue}},
+	} {
+		if got := OfJSON(c.path, []byte(c.body)); got != c.want {
+			t.Errorf("%s weighs %+v, want %+v", c.path, got, c.want)
+		}
+	}
+}
+
+func TestOfMessage_CountsTheElementsOfLists(t *testing.T) {
+	r := &musterv1.CommitRequest{}
+	data := encoded(t, r, `{"changes": [{"put": {"route": {"hosts": [`+strings.Repeat(`"",`, 999)+`""]}}}]}`)
+	if w := OfMessage(r.ProtoReflect().Descriptor(), data); w.CompiledBytes < 1000*typedValue {
+		t.Errorf("1000 empty hosts weigh %+v", w)
 	}
 }
 

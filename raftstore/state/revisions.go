@@ -19,7 +19,7 @@ const (
 )
 
 // NextRevision returns the number of the group's next revision. The first one of an epoch skips the numbers that lost
-// revisions may have had. The gap grows with the epoch, so that two restores of one backup differ too.
+// revisions may have had. The gap grows with the epoch, so that two restores into one cluster differ too.
 func (g *Group) NextRevision() uint64 {
 	made := uint64(1)
 	if last, found := g.RevisionInfo(g.Revision()); found {
@@ -30,6 +30,15 @@ func (g *Group) NextRevision() uint64 {
 	}
 	epochs := 1 + (g.Epoch()-made-1)%epochGap // an operator may have chosen a huge epoch
 	return g.Revision() + 1 + epochs*epochGap
+}
+
+// RevisionsBetween returns how many revisions lie between two numbers, without the numbers that were skipped.
+func RevisionsBetween(older, newer uint64) uint64 { return (newer - older - 1) % epochGap }
+
+// Skipped reports whether the history shows that a number was skipped, so that it may be that of a lost revision.
+func (g *Group) Skipped(revision uint64) bool {
+	i, found := g.history.search(revision)
+	return !found && i > 0 && i < len(g.history.records) && RevisionsBetween(g.history.records[i-1].revision(), g.history.records[i].revision()) == 0
 }
 
 // withGrave returns the graves with that of a group of the state. At the limit it drops others, which the id selects:

@@ -57,6 +57,9 @@ func TestNextRevision_KeepsTheHistoryAcrossTheGap(t *testing.T) {
 	if _, found := group(t, s, "g").At(2); found {
 		t.Error("a skipped revision has content")
 	}
+	if g := group(t, s, "g"); !g.Skipped(2) || g.Skipped(1) || g.Skipped(g.Revision()) || RevisionsBetween(1, g.Revision()) != 0 {
+		t.Error("the skipped numbers count as revisions")
+	}
 	for _, s := range []*State{s, reloaded(t, s)} {
 		back := group(t, do(t, s, &musterv1.CommitCommand{Group: "g", RollbackTo: 1}), "g")
 		if got := descAt(t, back, back.Revision()); got != "saved" {

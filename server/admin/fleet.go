@@ -169,6 +169,8 @@ func (s *Service) Wait(req *musterv1.WaitRequest, stream grpc.ServerStreamingSer
 	target := fleet.Version{Epoch: g.Epoch(), Revision: g.Revision()}
 	if rev := req.GetRevision(); rev > target.Revision {
 		return toStatus(&state.InvalidError{Field: "revision", Reason: fmt.Sprintf("%d does not exist yet; the group is at %d", rev, target.Revision)})
+	} else if g.Skipped(rev) {
+		return toStatus(&state.InvalidError{Field: "revision", Reason: fmt.Sprintf("%d does not exist; it may have been lost in a restore", rev)})
 	} else if rev != 0 {
 		target.Revision = rev
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/secrets"
 )
 
@@ -65,8 +66,8 @@ func (s *Service) refreshGroup(ctx context.Context, g *state.Group, refs []strin
 	for _, ref := range refs {
 		old, known := secretOf(g, ref)
 		switch err := failed[ref]; {
-		case errors.Is(err, secrets.ErrNotFound) && known && strings.TrimSpace(old) == "":
-			// A release stored it as empty, for a field that allows that. It grants nothing that could end.
+		case errors.Is(err, secrets.ErrEmpty) && known && old == "" && !inCredential(g.View(), ref):
+			// A release stored it as empty, for a field such as a Redis password, and it has not changed.
 		case errors.Is(err, secrets.ErrNotFound):
 			unusable[ref] = err
 			if known {
@@ -89,6 +90,18 @@ func (s *Service) refreshGroup(ctx context.Context, g *state.Group, refs []strin
 		s.commitSecrets(ctx, g.ID(), changed, unusable)
 	}
 	return errors.Join(s.reportSecrets(g.ID(), managerDependency, refs, unreadable), s.reportSecrets(g.ID(), secretDependency, refs, unusable))
+}
+
+// inCredential reports whether a consumer or credential refers to a secret.
+func inCredential(v state.View, ref string) bool {
+	for _, kind := range []musterv1.Kind{musterv1.Kind_KIND_CONSUMER, musterv1.Kind_KIND_CREDENTIAL} {
+		for e := range v.All(kind) {
+			if slices.Contains(resource.SecretRefs(e.Resource), ref) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // lookUpAgain looks up secrets, and those that have just disappeared twice.

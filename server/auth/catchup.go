@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// catchUpTimeout bounds how long a server that is cut off delays the refusal of a key.
-const catchUpTimeout = time.Second
+// catchUpTimeout bounds how long a server that is cut off delays the refusal of a key. It covers an election.
+const catchUpTimeout = 2500 * time.Millisecond
 
 // catchUp lets callers with unknown keys share reads of the leader's index. Strangers so cause one at a time.
 type catchUp struct {

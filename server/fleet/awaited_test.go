@@ -57,6 +57,21 @@ func TestWait_AwaitsDataPlanesAfterARestart(t *testing.T) {
 			p.b.MergePeer("a", "2", nil)
 			return p.b
 		}, true},
+		"another server is lost": {func(p *pair, _ *dp) *Registry {
+			p.report()
+			p.clock.advance(10 * time.Second)
+			p.b.PeerLost("a")
+			return p.b
+		}, true},
+		"another server is back after an hour": {func(p *pair, _ *dp) *Registry {
+			saved := p.a.Export()
+			p.clock.advance(time.Second)
+			p.report()
+			p.b.PeerLost("a")
+			p.a, p.instance, p.since = restarted(p, saved), "2", 0
+			p.report()
+			return p.b
+		}, true},
 		"its relay stops": {func(p *pair, d *dp) *Registry {
 			d.disconnect()
 			below(p, true)

@@ -113,7 +113,10 @@ func (p *plane) preferredTo(o *plane) bool {
 	if p.live() && !p.connected.Equal(o.connected) {
 		return p.connected.After(o.connected)
 	}
-	return cmp.Or(p.seen.Compare(o.seen), p.awaitedUntil.Compare(o.awaitedUntil)) > 0
+	if !p.live() && !p.stopped && !o.stopped && p.connected.Equal(o.connected) && !p.awaitedUntil.Equal(o.awaitedUntil) {
+		return p.awaitedUntil.After(o.awaitedUntil) // servers differ in when they last saw one connection
+	}
+	return p.seen.After(o.seen)
 }
 
 // newest returns the newest version that the data plane is known to have.

@@ -119,6 +119,9 @@ func (r *Registry) PeerLost(server string) {
 	for _, g := range r.allGroups() {
 		g.mu.Lock()
 		for _, p := range g.remote[server] {
+			if p.live() {
+				p.awaitedUntil = heard.Add(reconnectWithin)
+			}
 			r.adopt(g, p, heard)
 		}
 		delete(g.remote, server)

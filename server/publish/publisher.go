@@ -216,7 +216,7 @@ func Uncommitted(g *state.Group) bool {
 		return false
 	}
 	for r := range g.Revisions() {
-		if r.GetLevel() == 0 || r.GetRevision() == 1 {
+		if r.GetLevel() == 0 || state.RevisionsBetween(0, r.GetRevision()) == 0 {
 			return false
 		}
 	}

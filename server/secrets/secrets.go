@@ -26,6 +26,9 @@ const (
 // An outage or a lack of permission is another error.
 var ErrNotFound = errors.New("the secret does not exist")
 
+// ErrEmpty is the error for a secret that has nothing but white space. It matches ErrNotFound.
+var ErrEmpty error = notFoundError("it is empty")
+
 type notFoundError string
 
 func (e notFoundError) Error() string      { return string(e) }
@@ -96,7 +99,7 @@ func (m Managers) Lookup(ctx context.Context, group string, refs []string) (map[
 					case err != nil:
 						failed[ref] = err
 					case strings.TrimSpace(secret) == "": // whoever empties a leaked key means to end it
-						failed[ref] = notFoundError("it is empty")
+						failed[ref] = ErrEmpty
 					case len(secret) > maxSecret:
 						failed[ref] = fmt.Errorf("it is longer than %d bytes", maxSecret)
 					case !utf8.ValidString(secret):

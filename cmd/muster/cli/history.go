@@ -14,6 +14,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -65,7 +66,7 @@ that no longer exists is found by its id only.`,
 				}
 				t.Row(rev(r.GetRevision()), a.Env.Ago(r.GetCommittedAt()), cmdline.OrDash(r.GetAuthor()), summary(r.GetChanges()), msg)
 			}
-			if n := len(resp.GetRevisions()); n > 0 && n != int(req.GetLimit()) && resp.GetRevisions()[n-1].GetRevision() > 1 {
+			if n := len(resp.GetRevisions()); n > 0 && n != int(req.GetLimit()) && state.RevisionsBetween(0, resp.GetRevisions()[n-1].GetRevision()) > 0 {
 				a.Say("Revisions before %s are no longer retained; see --history-limit of muster group update.", rev(resp.GetRevisions()[n-1].GetRevision()))
 			}
 			if n := missingBetween(resp.GetRevisions()); n > 0 {
@@ -99,11 +100,11 @@ func (c *client) revisionsOf(ctx context.Context, key resource.Key, all []*muste
 }
 
 // missingBetween returns how many revisions a list, newest first, lacks between its first and last.
-func missingBetween(revisions []*musterv1.Revision) int {
-	if len(revisions) == 0 {
-		return 0
+func missingBetween(revisions []*musterv1.Revision) (n int) {
+	for i := 1; i < len(revisions); i++ {
+		n += int(state.RevisionsBetween(revisions[i].GetRevision(), revisions[i-1].GetRevision()))
 	}
-	return int(revisions[0].GetRevision()-revisions[len(revisions)-1].GetRevision()) + 1 - len(revisions)
+	return n
 }
 
 // completeRevisions completes the latest revisions, with a summary of each.

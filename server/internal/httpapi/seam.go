@@ -99,10 +99,10 @@ func CheckQuota(conn grpc.ClientConnInterface, r *http.Request, group string, bo
 		return nil
 	}
 	quota, err := musterv1.NewAccessServiceClient(conn).GetQuota(Outgoing(r), &musterv1.GetQuotaRequest{Group: group})
-	if err != nil || quota.GetQuota().GetCompiledBytes() == 0 { // the other quotas count what only decoding tells
+	if err != nil || quota.GetQuota() == nil {
 		return err
 	}
-	return weight.OfJSON(body).Check(group, quota)
+	return weight.OfJSON(r.URL.Path, body).Check(group, quota)
 }
 
 // tooDeep reports whether JSON text exceeds MaxDepth. It does not check the syntax.
