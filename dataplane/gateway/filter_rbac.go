@@ -23,7 +23,8 @@ envoy.extensions.filters.http.rbac.v3.RBACPerRoute: rbac
 envoy.config.rbac.v3.RBAC: action policies
 envoy.config.rbac.v3.Action: name action
 envoy.config.rbac.v3.Policy: permissions principals
-envoy.config.rbac.v3.Permission: any and_rules or_rules not_rule header metadata
+envoy.config.rbac.v3.Permission: any and_rules or_rules not_rule header metadata sourced_metadata
+envoy.config.rbac.v3.SourcedMetadata: metadata_matcher metadata_source
 envoy.config.rbac.v3.Permission.Set: rules
 envoy.config.rbac.v3.Principal: any and_ids or_ids not_id remote_ip direct_remote_ip filter_state
 envoy.config.rbac.v3.Principal.Set: ids
@@ -124,18 +125,30 @@ func newPermission(m *rbacconfigv3.Permission) (condition, error) {
 		return match.matches, err
 	case *rbacconfigv3.Permission_Metadata:
 		//lint:ignore SA1019 Envoy 1.37 knows no other matcher of metadata
-		return newMetadataMatch(rule.Metadata)
+		return newMetadataMatch(rule.Metadata, rbacconfigv3.MetadataSource_DYNAMIC)
+	case *rbacconfigv3.Permission_SourcedMetadata:
+		return newMetadataMatch(rule.SourcedMetadata.GetMetadataMatcher(), rule.SourcedMetadata.GetMetadataSource())
 	}
 	return nil, fmt.Errorf("permission %T: %w", m.GetRule(), errRBACRule)
 }
 
-// newMetadataMatch compiles a matcher of what an RBAC filter has noted.
-func newMetadataMatch(m *matcherv3.MetadataMatcher) (condition, error) {
+// newMetadataMatch compiles a matcher of what an RBAC filter has noted, or of the route's metadata.
+func newMetadataMatch(m *matcherv3.MetadataMatcher, source rbacconfigv3.MetadataSource) (condition, error) {
 	if len(m.GetPath()) != 1 || m.GetValue().GetStringMatch() == nil {
 		return nil, fmt.Errorf("metadata: %w", errRBACRule)
 	}
 	match, err := newStringMatch(m.GetValue().GetStringMatch())
-	at := m.GetFilter() + "/" + m.GetPath()[0].GetKey()
+	filter, key := m.GetFilter(), m.GetPath()[0].GetKey()
+	if source == rbacconfigv3.MetadataSource_ROUTE {
+		return func(x *exchange) bool {
+			if x.route == nil {
+				return false
+			}
+			value := x.route.metadata[filter].GetFields()[key]
+			return value != nil && match(value.GetStringValue())
+		}, err
+	}
+	at := filter + "/" + key
 	return func(x *exchange) bool {
 		text, ok := x.metadata[at]
 		return ok && match(text)

@@ -28,6 +28,12 @@ const (
 	// RefusedSecondRealIP: A change is rejected if a route's `real-ip` reads `X-Forwarded-For` while that of a global rule reads another
 	// header, whose value the route would get. Stored routes are served as before.
 	RefusedSecondRealIP Feature = 5
+	// RefusedPlainHTTP: A host whose `ssl` requires [client certificates](../traffic/https.md#client-certificates) responds to plain HTTP
+	// with 403, except for ACME challenges and redirects to HTTPS. `client.allow_plain_http` opts out.
+	RefusedPlainHTTP Feature = 5
+	// ProxylessRouting: [Proxyless gRPC](../traffic/grpc.md) clients follow `traffic-split`, `fault-injection` and `limit-conn`, and get the
+	// routes with path parameters or conditions on `uri`.
+	ProxylessRouting Feature = 5
 	// APISIXOrder: Plugins run in [APISIX's order](../operate/agent-plugins.md#execution-order). A route with both `hmac-auth` and
 	// `multi-auth` responds with 503.
 	APISIXOrder Feature = 4

@@ -83,6 +83,7 @@ type backend struct {
 	reportDependency    func(group, kind, address string, err error)
 	resetDependencies   func()
 	failingDependencies func() map[string][]*musterv1.FailingDependency // of all servers, by group
+	hasGRPCClients      func(group string) bool
 
 	// These have no fallback and may be nil. A call then omits their data, or is unimplemented.
 	atRest        keyRotator
@@ -118,6 +119,7 @@ func newBackend(cfg Config) backend {
 	if r, ok := cfg.Fleet.(*fleet.Registry); ok {
 		b.summarize, b.relayLister, b.forgetOffline = r.Summarize, r.RelayLister, r.ForgetOffline
 		b.reportDependency, b.resetDependencies, b.failingDependencies = r.Dependencies().Report, r.Dependencies().Reset, r.ServerDependencies
+		b.hasGRPCClients = r.HasGRPCClients
 	}
 	return b
 }
@@ -148,5 +150,6 @@ func fallbacks(cfg Config) backend {
 		reportDependency:    func(_, _, _ string, _ error) {},
 		resetDependencies:   func() {},
 		failingDependencies: func() map[string][]*musterv1.FailingDependency { return nil },
+		hasGRPCClients:      func(string) bool { return false },
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -129,7 +130,8 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 		if compiled.LeftShards() && e.before.View().Level().Has(level.KeptKeyShards) && !e.commit.GetKeyShards() {
 			return nil, errLeavesShards
 		}
-		for _, v := range violationsOf(compiled.Warnings(), e.commit.GetChanges()) {
+		proxyless := compiled.ProxylessWarnings(ctx, after.Group.View(), keysOf(after.Changes), s.backend.hasGRPCClients(before.ID()))
+		for _, v := range violationsOf(slices.Concat(compiled.Warnings(), proxyless), e.commit.GetChanges()) {
 			e.warnings = append(e.warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
 		}
 	}

@@ -61,6 +61,16 @@ func generalFixes() []fix {
 		feature: level.StrictBearer, compiled: true,
 		field: func(r *musterv1.Resource) string { return pluginWith(r, "openid-connect", "bearer_only") },
 		fault: "a client with a valid token can send the upstream another one, which is not verified, in Authorization",
+	}, {
+		feature: level.RefusedPlainHTTP, compiled: true,
+		field: func(r *musterv1.Resource) string {
+			if s := r.GetSsl(); s.GetClient() == nil || len(s.GetSnis()) == 0 || s.Status != nil && s.GetStatus() == 0 {
+				return ""
+			}
+			return "client"
+		},
+		fault: "its hosts are served over plain HTTP without a client certificate, unless their routes have client-cert-auth or only listeners with TLS; from " +
+			level.RefusedPlainHTTP.String() + " such requests get 403, unless client.allow_plain_http is true",
 	}}
 }
 

@@ -74,10 +74,6 @@ func checkShape(req *musterv1.CommitRequest) error {
 // checkReferences checks that the changed objects fit those that they refer to, and those
 // that refer to them.
 func (s *Service) checkReferences(after state.View, diff []state.Change) resource.Problems {
-	keys := make([]resource.Key, len(diff))
-	for i, c := range diff {
-		keys[i] = c.Key
-	}
 	lookup := func(k resource.Key) (*musterv1.Resource, bool) {
 		e, ok := after.Get(k)
 		if !ok {
@@ -85,7 +81,15 @@ func (s *Service) checkReferences(after state.View, diff []state.Change) resourc
 		}
 		return e.Resource, true
 	}
-	return resource.Mismatches(lookup, append(keys, referrers(after, diff)...))
+	return resource.Mismatches(lookup, append(keysOf(diff), referrers(after, diff)...))
+}
+
+func keysOf(diff []state.Change) []resource.Key {
+	keys := make([]resource.Key, len(diff))
+	for i, c := range diff {
+		keys[i] = c.Key
+	}
+	return keys
 }
 
 // referrers returns the routes of services that changed their type: their references may be

@@ -56,7 +56,7 @@ func withdrawalWarnings(g *state.Group, changes []*musterv1.Change, planes func(
 // checkedOnConnect returns the field of a per-connection guard that may now admit fewer clients, or "", and
 // whether the change makes Envoy drain the connections.
 func checkedOnConnect(g *state.Group, changes []*musterv1.Change, before, after *musterv1.Resource) (field string, drains bool) {
-	if was, is := before.GetSsl().GetClient(), after.GetSsl().GetClient(); is != nil && !proto.Equal(was, is) {
+	if was, is := before.GetSsl().GetClient(), after.GetSsl().GetClient(); is != nil && !sameHandshake(was, is) {
 		if was != nil {
 			return "client", g.View().Level().Has(level.ClientCADrains)
 		}
@@ -72,6 +72,11 @@ func checkedOnConnect(g *state.Group, changes []*musterv1.Change, before, after 
 		return "plugins." + ipRestriction, was == nil
 	}
 	return "", false
+}
+
+// sameHandshake reports whether two settings verify clients alike.
+func sameHandshake(was, is *musterv1.SslClient) bool {
+	return was != nil && proto.Equal(&musterv1.SslClient{Ca: was.GetCa(), Depth: was.Depth}, &musterv1.SslClient{Ca: is.GetCa(), Depth: is.Depth})
 }
 
 const ipRestriction = "ip-restriction"

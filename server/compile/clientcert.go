@@ -13,6 +13,7 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -32,7 +33,7 @@ const clientCertificatesType = "type.googleapis.com/envoy.extensions.filters.htt
 // clientCertificates configures the filter of that name. A request may name another host than
 // the handshake did. If the request's host demands client certificates, the handshake must
 // have been with the same certificate object.
-func clientCertificates(owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
+func clientCertificates(at level.Level, owners map[string]resource.Key, demanding map[string][]string, m *meter) Resource {
 	config := &rbacv3.RBAC{}
 	var origins []resource.Key
 	for _, id := range slices.Sorted(maps.Keys(demanding)) {
@@ -41,17 +42,17 @@ func clientCertificates(owners map[string]resource.Key, demanding map[string][]s
 		}
 		var rules []*rbacconfigv3.Permission
 		for _, name := range demanding[id] {
-			rules = append(rules, hostIn(name, owners))
+			if at.Has(level.RefusedPlainHTTP) {
+				rules = append(rules, withoutOthers(hostsLike([]string{name})[0], name, owners))
+			} else {
+				rules = append(rules, hostIn(name, owners))
+			}
 			m.planMessage(owners[name], rules[len(rules)-1])
 			origins = append(origins, owners[name])
 		}
 		config.Rules.Policies[sslSecret(id)] = &rbacconfigv3.Policy{
 			Permissions: rules,
-			Principals: []*rbacconfigv3.Principal{{Identifier: &rbacconfigv3.Principal_NotId{NotId: &rbacconfigv3.Principal{
-				Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
-					Key: FilterChainKey, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: exactly(sslSecret(id))},
-				}},
-			}}}},
+			Principals:  []*rbacconfigv3.Principal{notInState(FilterChainKey, exactly(sslSecret(id)))},
 		}
 	}
 	return Resource{
@@ -64,9 +65,11 @@ func clientCertificates(owners map[string]resource.Key, demanding map[string][]s
 // hostIn matches requests for the hosts of a server name, except those of a more specific
 // name of another certificate object.
 func hostIn(name string, owners map[string]resource.Key) *rbacconfigv3.Permission {
-	in := &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Header{Header: &routev3.HeaderMatcher{
-		Name: ":authority", HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: hostOf(name)},
-	}}}
+	return withoutOthers(headerRule(":authority", hostOf(name)), name, owners)
+}
+
+// withoutOthers takes from a rule for a server name the more specific names of other certificate objects.
+func withoutOthers(in *rbacconfigv3.Permission, name string, owners map[string]resource.Key) *rbacconfigv3.Permission {
 	suffix, wildcard := strings.CutPrefix(name, "*")
 	if !wildcard {
 		return in
@@ -80,10 +83,32 @@ func hostIn(name string, owners map[string]resource.Key) *rbacconfigv3.Permissio
 	if len(others) == 0 {
 		return in
 	}
-	not := &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_NotRule{NotRule: &rbacconfigv3.Permission{
-		Rule: &rbacconfigv3.Permission_OrRules{OrRules: &rbacconfigv3.Permission_Set{Rules: others}},
+	return allRules(in, notRule(anyRule(others)))
+}
+
+func headerRule(name string, match *matcherv3.StringMatcher) *rbacconfigv3.Permission {
+	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_Header{Header: &routev3.HeaderMatcher{
+		Name: name, HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: match},
 	}}}
-	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_AndRules{AndRules: &rbacconfigv3.Permission_Set{
-		Rules: []*rbacconfigv3.Permission{in, not},
+}
+
+func anyRule(rules []*rbacconfigv3.Permission) *rbacconfigv3.Permission {
+	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_OrRules{OrRules: &rbacconfigv3.Permission_Set{Rules: rules}}}
+}
+
+func allRules(rules ...*rbacconfigv3.Permission) *rbacconfigv3.Permission {
+	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_AndRules{AndRules: &rbacconfigv3.Permission_Set{Rules: rules}}}
+}
+
+func notRule(rule *rbacconfigv3.Permission) *rbacconfigv3.Permission {
+	return &rbacconfigv3.Permission{Rule: &rbacconfigv3.Permission_NotRule{NotRule: rule}}
+}
+
+// notInState matches the connections whose filter state has no such value.
+func notInState(key string, value *matcherv3.StringMatcher) *rbacconfigv3.Principal {
+	return &rbacconfigv3.Principal{Identifier: &rbacconfigv3.Principal_NotId{NotId: &rbacconfigv3.Principal{
+		Identifier: &rbacconfigv3.Principal_FilterState{FilterState: &matcherv3.FilterStateMatcher{
+			Key: key, Matcher: &matcherv3.FilterStateMatcher_StringMatch{StringMatch: value},
+		}},
 	}}}
 }

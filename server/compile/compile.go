@@ -113,10 +113,12 @@ type fixed struct {
 
 // Empty is the compilation to begin with. It holds no xDS resource, not even those that every
 // group has.
-func Empty() *Compiled {
+func Empty() *Compiled { return emptyWith(&fixed{plugin.Set(), notFound()}) }
+
+func emptyWith(f *fixed) *Compiled {
 	return &Compiled{
 		findings: &findings{},
-		fixed:    &fixed{plugin.Set(), notFound()},
+		fixed:    f,
 		tree:     newTree(),
 		routes:   iradix.New[placedRoute](),
 		owned:    iradix.New[[]Key](),

@@ -42,7 +42,7 @@ func (t *txn) offersOf(l *musterv1.Listener, group []offer) []offer {
 			}
 			// The filter client-certificates knows the names of the group only, so a client could
 			// shake hands for one name and ask for the other.
-			if !proto.Equal(s.GetClient(), other.ssl.GetClient()) {
+			if !proto.Equal(verification(s), verification(other.ssl)) {
 				return refuse(other.ssl.GetId(), id, " differ in their client certificate settings", "give them the same `client`, or use a separate listener for each")
 			}
 		}

@@ -7,6 +7,7 @@ import (
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	faultv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/fault/v3"
 	routerv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
@@ -36,8 +37,10 @@ type Proxyless struct {
 
 // grpcService is a compiled service.
 type grpcService struct {
-	name     string
-	warnings resource.Problems
+	name string
+	// hasFaults says whether its Listener needs the filter for faults.
+	hasFaults bool
+	warnings  resource.Problems
 }
 
 // EmptyProxyless is the compilation of a group that has never been compiled.
@@ -81,6 +84,9 @@ func (t *grpcTxn) compile(changes []state.Change) {
 	if !t.from.started {
 		t.fixed()
 	}
+	if t.from.started && t.from.level != uint32(t.view.Level()) { // any service may depend on the level
+		changes = slices.Concat(changes, allOf(t.view))
+	}
 	rules := false
 	for _, c := range changes {
 		rules = rules || c.Key.Kind == musterv1.Kind_KIND_GLOBAL_RULE
@@ -93,7 +99,7 @@ func (t *grpcTxn) compile(changes []state.Change) {
 		t.alias(name)
 	}
 	if rules {
-		t.rules = t.globalRules()
+		t.rules = sortedProblems(t.grpcRules().warnings)
 	}
 }
 
@@ -171,6 +177,8 @@ func (t *grpcTxn) object(key resource.Key) {
 		for e := range t.view.Referrers(key) {
 			if id := e.Served().GetService().GetId() + e.Served().GetRoute().GetServiceId(); id != "" {
 				t.dirty[id] = struct{}{}
+			} else if e.Key.Kind == musterv1.Kind_KIND_PLUGIN_CONFIG { // by its traffic-split
+				t.object(e.Key)
 			}
 		}
 	case musterv1.Kind_KIND_XDS_RESOURCE:
@@ -203,10 +211,10 @@ func (t *grpcTxn) service(id string) {
 		}
 		return
 	}
-	c := &grpcCompiler{plugins: t.plugins, view: t.view, service: e, obstacles: t.routeObstacles, meter: t.meter}
+	c := t.grpcCompiler(e)
 	resources := c.compile()
 	name := e.Served().GetService().GetName()
-	t.services.Insert([]byte(id), &grpcService{name, sortedProblems(c.warnings)})
+	t.services.Insert([]byte(id), &grpcService{name, c.hasFaults, sortedProblems(c.warnings)})
 	t.named.Insert(namedKey(name, id), id)
 	t.names[name] = struct{}{}
 	t.hold(key, append(resources, c.clusters[key]...))
@@ -234,7 +242,8 @@ func (t *grpcTxn) alias(name string) {
 	}
 	service := resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}
 	e, _ := t.view.Get(service)
-	t.put(Resource{Key: key, Origins: []resource.Key{service}, Body: marshal(grpcListener(name, grpcPrefix+serviceCluster(id), e.Revision))})
+	compiled, _ := t.services.Get([]byte(id))
+	t.put(Resource{Key: key, Origins: []resource.Key{service}, Body: marshal(grpcListener(name, grpcPrefix+serviceCluster(id), e.Revision, compiled.hasFaults))})
 }
 
 // askable matches names that clients may ask for. They are like ids.
@@ -255,13 +264,17 @@ func firstNamed(root *iradix.Node[string], name string) (id string, found bool) 
 // marker, a revision, makes a Listener differ from a deleted one of the same name: grpc-js
 // takes an equal one for unchanged and never uses it. It stands in stat_prefix, which grpc-js
 // compares and does not use.
-func grpcListener(name, routes string, marker uint64) *listenerv3.Listener {
+func grpcListener(name, routes string, marker uint64, faults bool) *listenerv3.Listener {
+	filters := []*hcmv3.HttpFilter{grpcRouter()}
+	if faults {
+		filters = slices.Insert(filters, 0, &hcmv3.HttpFilter{Name: grpcFaultFilter, ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: packed(&faultv3.HTTPFault{})}})
+	}
 	return &listenerv3.Listener{
 		Name: name,
 		ApiListener: &listenerv3.ApiListener{ApiListener: packed(&hcmv3.HttpConnectionManager{
 			StatPrefix:     utoa(marker),
 			RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{Rds: &hcmv3.Rds{ConfigSource: ads(), RouteConfigName: routes}},
-			HttpFilters:    []*hcmv3.HttpFilter{grpcRouter()},
+			HttpFilters:    filters,
 		})},
 	}
 }

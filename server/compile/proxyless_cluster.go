@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net"
@@ -12,6 +13,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	aggregatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/clusters/aggregate/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -28,6 +30,11 @@ type grpcUpstream struct {
 	// owner is the route or service that it stands in; nil for that of no call.
 	owner   *state.Entry
 	origins []resource.Key
+	// at is the object that defines it, at path.
+	at   resource.Key
+	path string
+	// most is how many calls a client may have at once, 0 for any number.
+	most uint32
 
 	// action is how a route goes to it.
 	action   *routev3.RouteAction
@@ -36,13 +43,13 @@ type grpcUpstream struct {
 }
 
 func (u *grpcUpstream) warn(path, message, hint string) {
-	u.warnings = append(u.warnings, resource.Problem{Object: u.owner.Key, Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint})
+	u.warnings = append(u.warnings, resource.Problem{Object: u.at, Path: strings.TrimPrefix(u.path+"."+path, "."), Code: resource.CodeUnsupported, Message: message, Hint: hint})
 }
 
 // compile returns the upstream's clusters and endpoints.
 func (u *grpcUpstream) compile() []Resource {
 	u.refuse()
-	u.timeout("upstream.timeout", u.GetTimeout())
+	u.timeout("timeout", u.GetTimeout())
 	hashes := u.hashes()
 	assignment, names := u.assignment(len(hashes) > 0)
 	u.action = &routev3.RouteAction{HashPolicy: hashes, RetryPolicy: u.retries(), MaxStreamDuration: u.limit}
@@ -55,7 +62,10 @@ func (u *grpcUpstream) compile() []Resource {
 		out = append(out, Resource{Key: Key{wire.ClusterType, cluster.GetName()}, Origins: u.origins, Body: marshal(cluster)})
 		weighted = append(weighted, &routev3.WeightedCluster_ClusterWeight{Name: cluster.GetName(), Weight: wrapperspb.UInt32(weight)})
 	}
-	if len(names) == 0 || len(assignment.GetEndpoints()) > 0 {
+	if u.owner != nil && len(names)+len(assignment.GetEndpoints()) == 0 {
+		add(withoutNodes(u.name), 1)
+		out = append(out, Resource{Key: Key{wire.EndpointType, u.name}, Origins: u.origins, Body: marshal(assignment)})
+	} else if len(names) == 0 || len(assignment.GetEndpoints()) > 0 {
 		cluster := &clusterv3.Cluster{
 			Name:                 u.name,
 			ClusterDiscoveryType: &clusterv3.Cluster_Type{Type: clusterv3.Cluster_EDS},
@@ -70,6 +80,9 @@ func (u *grpcUpstream) compile() []Resource {
 	for _, n := range names {
 		add(u.named(n), weight(n))
 	}
+	if u.most > 0 && len(weighted) > 1 {
+		u.warn("nodes", "gRPC clients apply limit-conn to each node with a DNS name separately", "use IP addresses, or one name")
+	}
 	if len(weighted) == 1 {
 		u.action.ClusterSpecifier = &routev3.RouteAction_Cluster{Cluster: weighted[0].GetName()}
 	} else {
@@ -78,34 +91,43 @@ func (u *grpcUpstream) compile() []Resource {
 	return out
 }
 
+// withoutNodes is the cluster of an upstream that has no node to call. grpc-java acknowledges an empty assignment and goes on
+// calling the nodes that it had, but it follows a cluster to another type. A route to another cluster would strand the calls
+// that wait for a node.
+func withoutNodes(name string) *clusterv3.Cluster {
+	return &clusterv3.Cluster{Name: name, ClusterDiscoveryType: &clusterv3.Cluster_ClusterType{ClusterType: &clusterv3.Cluster_CustomClusterType{
+		Name: "envoy.clusters.aggregate", TypedConfig: packed(&aggregatev3.ClusterConfig{Clusters: []string{grpcNone}}),
+	}}}
+}
+
 // refuse warns of settings that gRPC does not have.
 func (u *grpcUpstream) refuse() {
 	switch u.GetScheme() {
 	case "", "http":
 		if u.owner != nil {
-			u.warn("upstream.scheme", "a proxyless gRPC client uses HTTP/2 to the nodes, while gateways use HTTP/1.1", "set it to grpc")
+			u.warn("scheme", "a proxyless gRPC client uses HTTP/2 to the nodes, while gateways use HTTP/1.1", "set it to grpc")
 		}
 	case "https", "grpcs":
-		u.warn("upstream.scheme", "a proxyless gRPC client's channel credentials determine whether it uses TLS and what it verifies", "")
+		u.warn("scheme", "a proxyless gRPC client's channel credentials determine whether it uses TLS and what it verifies", "")
 	}
 	if t := u.GetTls(); t.GetClientCert() != "" || t.GetClientCertId() != "" {
-		u.warn("upstream.tls", "a proxyless gRPC client presents the certificate from its channel credentials", "")
+		u.warn("tls", "a proxyless gRPC client presents the certificate from its channel credentials", "")
 	}
 	if h := u.GetPassHost(); h == "node" || h == "rewrite" {
-		u.warn("upstream.pass_host", "a proxyless gRPC client sends the authority of its channel", "")
+		u.warn("pass_host", "a proxyless gRPC client sends the authority of its channel", "")
 	}
 	if len(u.GetRetryStatuses()) > 0 {
-		u.warn("upstream.retry_statuses", "gRPC does not retry on HTTP status codes", "")
+		u.warn("retry_statuses", "gRPC does not retry on HTTP status codes", "")
 	}
 	if u.KeepalivePool != nil {
-		u.warn("upstream.keepalive_pool", "gRPC keeps one connection to each node", "")
+		u.warn("keepalive_pool", "gRPC keeps one connection to each node", "")
 	}
 	if u.GetChecks().GetActive() != nil {
-		u.warn("upstream.checks.active", "a proxyless gRPC client does not probe nodes: it avoids those that it cannot connect to", "")
+		u.warn("checks.active", "a proxyless gRPC client does not probe nodes: it avoids those that it cannot connect to", "")
 	}
 	if u.GetType() == "least_conn" {
 		// LEAST_REQUEST is refused by grpc-js and by C-core.
-		u.warn("upstream.type", "gRPC clients have no common least_conn policy: they use round robin", "")
+		u.warn("type", "gRPC clients have no common least_conn policy: they use round robin", "")
 	}
 }
 
@@ -117,14 +139,14 @@ func (u *grpcUpstream) hashes() []*routev3.RouteAction_HashPolicy {
 	policies := (&upstream{Upstream: u.Upstream}).hashPolicy()
 	for _, p := range policies {
 		if h := p.GetHeader(); u.GetHashOn() == "consumer" || h == nil || strings.HasPrefix(h.GetHeaderName(), ":") || hiddenHeader(h.GetHeaderName()) {
-			u.warn("upstream.key", "gRPC clients can hash request headers only: they use round robin", "use hash_on header")
+			u.warn("key", "gRPC clients can hash request headers only: they use round robin", "use hash_on header")
 			return nil
 		}
 	}
 	return policies
 }
 
-// breakers lifts gRPC's limit of 1024 concurrent calls to a cluster.
+// breakers lifts gRPC's limit of 1024 concurrent calls to a cluster, unless limit-conn sets one.
 //
 // The number holds the revision that created the owner, so that a cluster that
 // was deleted and made again is another one: see grpcListener. Of what grpc-js
@@ -134,7 +156,7 @@ func (u *grpcUpstream) breakers() *clusterv3.CircuitBreakers {
 	if u.owner != nil {
 		most += uint32(u.owner.Created % unlimited)
 	}
-	return &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRequests: wrapperspb.UInt32(most)}}}
+	return &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRequests: wrapperspb.UInt32(cmp.Or(u.most, most))}}}
 }
 
 // outliers is gRPC's nearest to passive checks: a node whose calls all failed for some time
@@ -152,7 +174,7 @@ func (u *grpcUpstream) outliers() *clusterv3.OutlierDetection {
 	if failures == 0 {
 		return nil
 	}
-	u.warn("upstream.checks.passive", fmt.Sprintf("gRPC clients eject a node temporarily when all of its calls (at least %d) fail within 10 s", failures), "")
+	u.warn("checks.passive", fmt.Sprintf("gRPC clients eject a node temporarily when all of its calls (at least %d) fail within 10 s", failures), "")
 	return &clusterv3.OutlierDetection{
 		Interval:         durationpb.New(10 * time.Second),
 		BaseEjectionTime: durationpb.New(30 * time.Second),
@@ -205,11 +227,11 @@ func (u *grpcUpstream) assignment(hashing bool) (*endpointv3.ClusterLoadAssignme
 			}
 			switch {
 			case taken[at]:
-				u.warn("upstream.nodes", at+" is listed twice: gRPC clients use only the first", "")
+				u.warn("nodes", at+" is listed twice: gRPC clients use only the first", "")
 			case !isIP && i > 0:
-				u.warn("upstream.nodes", at+" is omitted: among nodes with DNS names, gRPC clients get only those of the highest priority", "use IP addresses")
+				u.warn("nodes", at+" is omitted: among nodes with DNS names, gRPC clients get only those of the highest priority", "use IP addresses")
 			case isIP && len(names) > 0 && i > 0:
-				u.warn("upstream.nodes", at+" is omitted: when there are nodes with DNS names, gRPC clients get only the highest priority", "use IP addresses")
+				u.warn("nodes", at+" is omitted: when there are nodes with DNS names, gRPC clients get only the highest priority", "use IP addresses")
 			case isIP:
 				nodes = append(nodes, n)
 			default:
@@ -227,7 +249,7 @@ func (u *grpcUpstream) assignment(hashing bool) (*endpointv3.ClusterLoadAssignme
 		out.Endpoints = append(out.Endpoints, localitiesOf(nodes, sch, level, hashing)...)
 	}
 	if len(names) > 0 && hashing {
-		u.warn("upstream.nodes", "gRPC clients do not hash over nodes with DNS names", "use IP addresses")
+		u.warn("nodes", "gRPC clients do not hash over nodes with DNS names", "use IP addresses")
 	}
 	return out, names
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -27,12 +28,31 @@ const (
 	maxGRPCRegex = 1000
 )
 
-// grpcMatch collects the conditions of one route. Each of any is a choice of which at least one
+const regexTooLarge = "the regular expression is too large for gRPC clients"
+
+// grpcWhen are conditions on a call that must all hold.
+type grpcWhen struct {
+	headers []*routev3.HeaderMatcher
+	paths   []pathCondition
+}
+
+func (w grpcWhen) and(more grpcWhen) grpcWhen {
+	return grpcWhen{slices.Concat(w.headers, more.headers), slices.Concat(w.paths, more.paths)}
+}
+
+// grpcMatch collects the conditions at a field of an object. Each of any is a choice of which at least one
 // list of header matchers must hold.
 type grpcMatch struct {
-	c   *grpcCompiler
-	key resource.Key
-	any [][][]*routev3.HeaderMatcher
+	c     *grpcCompiler
+	key   resource.Key
+	field string
+	// subject is what has the conditions, for messages.
+	subject string
+	// guards is set if the conditions select the calls to refuse. One that clients cannot judge then counts as met.
+	guards bool
+
+	any   [][][]*routev3.HeaderMatcher
+	paths []pathCondition
 	// negated counts the negated conditions on headers.
 	negated int
 	// never is set when no call can fulfil the conditions, or one of them cannot be
@@ -40,33 +60,39 @@ type grpcMatch struct {
 	never bool
 }
 
-// conditions returns the conditions of a route as alternatives, each a list of
-// header matchers that must all hold; false when the route must be left out.
-func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route, all *conditions) ([][]*routev3.HeaderMatcher, bool) {
-	route := &grpcMatch{c: c, key: key}
+// conditions returns the conditions of a route as alternatives; none when the route must be left out.
+func (c *grpcCompiler) conditions(key resource.Key, r *musterv1.Route, all *conditions) []grpcWhen {
+	route := &grpcMatch{c: c, key: key, field: "vars", subject: "route"}
 	if methods := r.GetMethods(); len(methods) > 0 && !slices.Contains(methods, "POST") {
-		route.leaveOut("methods", "gRPC calls use POST, so the route matches none")
+		route.matchesNone("methods", "gRPC calls use POST")
 	}
 	if len(r.GetRemoteAddrs()) > 0 {
-		route.leaveOut("remote_addrs", "a proxyless gRPC client does not know its own remote address: the route is omitted")
+		route.leaveOut("remote_addrs", "a proxyless gRPC client does not know its own remote address")
 	}
 	if len(listenersOf(c.service.Served().GetService(), r)) > 0 {
-		route.leaveOut("listener_ids", "a proxyless gRPC client does not connect through a listener: the route is omitted")
+		route.leaveOut("listener_ids", "a proxyless gRPC client does not connect through a listener")
 	}
-	var alternatives [][]*routev3.HeaderMatcher
-	for _, one := range all.each() {
-		m := *route
-		for _, v := range one.vars {
-			m.one(v)
+	return route.each(all)
+}
+
+// each returns the alternatives of conditions.
+func (m *grpcMatch) each(all *conditions) (out []grpcWhen) {
+	for _, choice := range all.each() {
+		one := *m
+		for _, v := range choice.vars {
+			one.one(v)
 		}
-		if !m.never && m.negated > maxNegated {
-			m.leaveOut("vars", fmt.Sprintf("more than %d negated conditions would become too many routes for gRPC clients: the route is omitted", maxNegated))
+		if !one.never && one.negated > maxNegated {
+			one.leaveOut(m.field, fmt.Sprintf("more than %d negated conditions would become too many routes for gRPC clients", maxNegated))
+			one.any = nil
 		}
-		if !m.never {
-			alternatives = append(alternatives, m.alternatives()...)
+		if !one.never {
+			for _, headers := range one.alternatives() {
+				out = append(out, grpcWhen{headers, one.paths})
+			}
 		}
 	}
-	return alternatives, alternatives != nil
+	return out
 }
 
 func (m *grpcMatch) alternatives() [][]*routev3.HeaderMatcher {
@@ -83,34 +109,51 @@ func (m *grpcMatch) alternatives() [][]*routev3.HeaderMatcher {
 	return alternatives
 }
 
-func (m *grpcMatch) leaveOut(path, message string) {
+// cannot warns of a condition that clients cannot judge, and reports whether it counts as met.
+func (m *grpcMatch) cannot(path, why string) bool {
+	if m.guards {
+		m.c.warn(m.key, path, why+": for their calls the condition counts as met", "")
+	} else {
+		m.c.warn(m.key, path, why+": the "+m.subject+" is omitted", "")
+	}
+	return m.guards
+}
+
+func (m *grpcMatch) leaveOut(path, why string) { m.never = !m.cannot(path, why) || m.never }
+
+func (m *grpcMatch) matchesNone(path, why string) {
 	m.never = true
-	m.c.warn(m.key, path, message, "")
+	m.c.warn(m.key, path, why+", so the "+m.subject+" matches none", "")
 }
 
 // one adds one comparison.
 func (m *grpcMatch) one(v resource.Condition) {
-	path := "vars" + v.Path
+	path := m.field + v.Path
 	value, negated, _ := comparisonOf(v) // it was compiled
 	variable := catalog.VariableNamed(v.Var)
 	header := variable.Header()
 	switch {
 	case variable.Name == "remote_addr":
-		m.leaveOut(path, "a proxyless gRPC client does not know its own remote address: the route is omitted")
+		m.leaveOut(path, "a proxyless gRPC client does not know its own remote address")
 	case header == ":method":
 		if value.matches("POST") == negated {
-			m.leaveOut(path, "gRPC calls use POST, so the route matches none")
+			m.matchesNone(path, "gRPC calls use POST")
 		}
 	case strings.HasPrefix(v.Var, "arg_"):
 		// A call has no query, and what is missing is unequal to everything. A query
 		// matcher must not be sent either: with one grpc-js hangs calls.
 		if !negated {
-			m.leaveOut(path, "gRPC calls have no query string, so the route matches none")
+			m.matchesNone(path, "gRPC calls have no query string")
 		}
+	case (variable.Name == "uri" || variable.Name == "request_uri") && m.c.view.Level().Has(level.ProxylessRouting):
+		m.paths = append(m.paths, pathCondition{value, negated, m, path})
+	case variable.Name == "cookie_" && m.guards && !negated: // a call without cookies surely does not meet it
+		m.cannot(path, fmt.Sprintf("gRPC clients cannot match the variable %q, only whether a call has cookies", v.Var))
+		m.any = append(m.any, [][]*routev3.HeaderMatcher{{{Name: "cookie", HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true}}}})
 	case header == "" || header == wire.HostHeader || strings.HasPrefix(header, ":"):
-		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the variable %q: the route is omitted", v.Var))
+		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the variable %q", v.Var))
 	case hiddenHeader(header):
-		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the header %s, which is binary or reserved by gRPC: the route is omitted", header))
+		m.leaveOut(path, fmt.Sprintf("gRPC clients cannot match the header %s, which is binary or reserved by gRPC", header))
 	default:
 		m.header(path, header, value, negated)
 	}
@@ -133,7 +176,7 @@ func (m *grpcMatch) header(path, name string, value matcher, negated bool) {
 	} else {
 		regex, ok := value.grpcRegex()
 		if !ok {
-			m.leaveOut(path, "the regular expression is too large for gRPC clients: the route is omitted")
+			m.leaveOut(path, regexTooLarge)
 			return
 		}
 		//lint:ignore SA1019 older clients refuse string_match
@@ -161,14 +204,17 @@ func (m *grpcMatch) header(path, name string, value matcher, negated bool) {
 	m.any = append(m.any, choice)
 }
 
-// grpcRegex is a regex of the whole value, written plainly and in a group of its
-// own: grpc-js puts ^ and $ around it as it is, so that an alternative at the top
-// would lose one of them. It is false for one that RE2 might find too large.
+// grpcRegex is plainRegex for the whole value.
 func (m matcher) grpcRegex() (string, bool) {
-	regex := containing(m.regex)
 	if m.values != nil {
-		regex = alternatives(m.values)
+		return plainRegex(alternatives(m.values))
 	}
+	return plainRegex(containing(m.regex))
+}
+
+// plainRegex writes a regex plainly and in a group of its own: grpc-js puts ^ and $ around it as it is, so that an
+// alternative at the top would lose one of them. It is false for one that RE2 might find too large.
+func plainRegex(regex string) (string, bool) {
 	re, err := syntax.Parse(regex, syntax.Perl)
 	if err != nil {
 		return "", false // unreachable: it was validated

@@ -11,9 +11,9 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -37,6 +37,20 @@ type grpcCompiler struct {
 	// nil for one that cannot be.
 	actions map[string]*routev3.RouteAction
 	meter   *meter
+	// hasFaults is set once a route has a fault.
+	hasFaults bool
+	// closed is set if the plugins of the route being compiled cannot be expressed.
+	closed bool
+}
+
+// grpcCompiler begins the compilation of a service.
+func (t *txn) grpcCompiler(service *state.Entry) *grpcCompiler {
+	c := &grpcCompiler{
+		plugins: t.plugins, view: t.view, service: service, obstacles: t.routeObstacles, meter: t.meter,
+		actions: map[string]*routev3.RouteAction{}, clusters: map[resource.Key][]Resource{},
+	}
+	c.refusePlugins(service)
+	return c
 }
 
 // grpcRoute is a compiled route and what it is sorted by.
@@ -54,8 +68,6 @@ func (c *grpcCompiler) warn(object resource.Key, path, message, hint string) {
 func (c *grpcCompiler) compile() []Resource {
 	s := c.service.Served().GetService()
 	name := grpcPrefix + serviceCluster(s.GetId())
-	c.actions, c.clusters = map[string]*routev3.RouteAction{}, map[resource.Key][]Resource{}
-	c.refusePlugins(s.GetPlugins(), c.service.Key)
 	origins := []resource.Key{c.service.Key}
 	var routes []grpcRoute
 	for e := range c.view.RoutesOf(s.GetId()) {
@@ -80,7 +92,7 @@ func (c *grpcCompiler) compile() []Resource {
 		}}
 	}
 	return []Resource{
-		{Key: Key{wire.ListenerType, s.GetId()}, Origins: origins[:1], Body: marshal(grpcListener(s.GetId(), name, c.service.Created))},
+		{Key: Key{wire.ListenerType, s.GetId()}, Origins: origins[:1], Body: marshal(grpcListener(s.GetId(), name, c.service.Created, c.hasFaults))},
 		{Key: Key{wire.RouteConfigurationType, name}, Origins: origins, Body: marshal(&routev3.RouteConfiguration{Name: name, VirtualHosts: []*routev3.VirtualHost{host}})},
 	}
 }
@@ -89,89 +101,124 @@ func (c *grpcCompiler) compile() []Resource {
 func (c *grpcCompiler) route(e *state.Entry) []grpcRoute {
 	r, s := e.Served().GetRoute(), c.service.Served().GetService()
 	all, problems := conditionsOf(r)
-	output, wrong := c.plugins.Compile(e.Key, pluginsOf(c.view, s, r))
+	configs := pluginsOf(c.view, s, r)
+	output, wrong := c.plugins.Compile(e.Key, configs)
 	obstacles := c.obstacles(s, r)
 	if len(obstacles) > 0 && obstacles[0].Object == e.Key {
 		all.n = unknownConditions
 	}
 	problems, _ = slices.Concat(obstacles, problems, wrong).Warnings()
-	c.refusePlugins(r.GetPlugins(), e.Key)
+	c.refusePlugins(e)
 	if shared, found := c.view.Get(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetPluginConfigId()}); found {
-		c.refusePlugins(shared.Served().GetPluginConfig().GetPlugins(), shared.Key)
+		c.refusePlugins(shared)
 	}
 	if len(r.GetHosts()) > 0 {
 		c.warn(e.Key, "hosts", "a proxyless gRPC client ignores hosts: it addresses the service by name", "")
 	}
-	alternatives, ok := c.conditions(e.Key, r, all)
-	if !ok {
+	whens := c.conditions(e.Key, r, all)
+	if len(whens) == 0 {
 		return nil
 	}
-	action := c.action(e)
-	switch {
-	case len(problems) == 0 && action != nil:
-		c.timeouts(e.Key, action, r)
-	case len(problems) == 0 && output.Answered():
-		return nil // gateways respond themselves, and the route needs no upstream
-	default:
-		c.warn(e.Key, "", "the route or its upstream cannot be compiled: its calls fail with UNAVAILABLE", "")
-		action = &routev3.RouteAction{ClusterSpecifier: &routev3.RouteAction_Cluster{Cluster: grpcNone}}
+	c.closed = false
+	targets, faults := c.targets(e, configs, output.Splits), c.faults(e.Key, configs)
+	none := func(message string) *routev3.RouteAction {
+		c.warn(e.Key, "", message+": its calls fail with UNAVAILABLE", "")
+		return &routev3.RouteAction{ClusterSpecifier: &routev3.RouteAction_Cluster{Cluster: grpcNone}}
 	}
-	var out []grpcRoute
+	const broken = "the route or its upstream cannot be compiled"
+	switch ways := len(targets) * len(faults); {
+	case len(problems) > 0:
+		targets, faults = []grpcTarget{{action: none(broken)}}, []grpcFault{{}}
+	case c.closed || ways > 1 && ways*len(whens) > maxGRPCRoutes:
+		targets, faults = []grpcTarget{{action: none("the conditions of its plugins are invalid, or have too many alternatives for gRPC clients")}}, []grpcFault{{}}
+	}
+	for i, t := range targets {
+		switch {
+		case t.action == nil && output.Answered():
+			return nil // gateways respond themselves, and the route needs no upstream
+		case t.action == nil:
+			targets[i].action = none(broken)
+		case t.action.GetCluster() != grpcNone:
+			c.timeouts(e.Key, t.action, r)
+		}
+	}
+	return c.place(e, all.n, whens, faults, targets)
+}
+
+// place makes the routes for each URI of a route with n conditions.
+func (c *grpcCompiler) place(e *state.Entry, n int, whens []grpcWhen, faults []grpcFault, targets []grpcTarget) (out []grpcRoute) {
+	r, s := e.Served().GetRoute(), c.service.Served().GetService()
+	// A client calls what the node serves: the path after the rewrite.
+	prefixed, stripped := s, ""
+	if s.StripPathPrefix == nil || s.GetStripPathPrefix() {
+		prefixed, stripped = nil, trimmedPrefix(s)
+	}
 	seen := map[string]bool{}
 	for _, uri := range r.GetUris() {
-		// A client calls what the node serves: the path after the rewrite.
-		var prefixed *musterv1.Service
-		if s.StripPathPrefix != nil && !s.GetStripPathPrefix() {
-			prefixed = s
-		}
 		p, priority := coveringPattern(prefixed, uri, r.GetPriority())
-		if p.parameters != "" {
+		if p.parameters != "" && (!c.view.Level().Has(level.ProxylessRouting) || len(p.regex()) > maxGRPCRegex) {
 			c.warn(e.Key, "uris", "gRPC clients cannot match path parameters: the URI "+uri+" is omitted", "")
 			continue
 		}
-		order := orderOf(p, priority, all.n, r.GetId())
+		order := orderOf(p, priority, n, r.GetId())
 		if seen[order] {
 			continue
 		}
 		seen[order] = true
-		for i, headers := range alternatives {
-			m := &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{Prefix: p.literal}, Headers: headers}
-			if p.exact {
-				m.PathSpecifier = &routev3.RouteMatch_Path{Path: p.literal}
+		for _, when := range whens {
+			for _, f := range faults {
+				for _, t := range targets {
+					all := when.and(t.when).and(f.when)
+					for _, m := range pathMatches(p, stripped, all.paths) {
+						m.Headers, m.RuntimeFraction = all.headers, t.fraction
+						route := &routev3.Route{Name: r.GetId(), Match: m, Action: &routev3.Route_Route{Route: t.action}, TypedPerFilterConfig: f.filters}
+						c.meter.planMessage(e.Key, route)
+						out = append(out, grpcRoute{order, len(out), route})
+					}
+				}
 			}
-			out = append(out, grpcRoute{order, i, &routev3.Route{Name: r.GetId(), Match: m, Action: &routev3.Route_Route{Route: action}}})
-			c.meter.planMessage(e.Key, out[len(out)-1].route)
 		}
 	}
 	return out
 }
 
-// refusePlugins warns of plugins: they run in gateways only.
-func (c *grpcCompiler) refusePlugins(plugins map[string]*structpb.Struct, object resource.Key) {
-	for _, name := range plugin.Enabled(plugins) {
-		c.warn(object, "plugins."+name, "a proxyless gRPC client bypasses the gateway, so the plugin has no effect on its calls", "")
-	}
-}
-
-// globalRules warns of the plugins of all global rules.
-func (t *grpcTxn) globalRules() resource.Problems {
+// grpcRules returns a compiler with the warnings about the plugins of all global rules.
+func (t *txn) grpcRules() *grpcCompiler {
 	c := &grpcCompiler{}
 	for e := range t.view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
-		c.refusePlugins(e.Served().GetGlobalRule().GetPlugins(), e.Key)
+		c.refusePlugins(e)
 	}
-	return sortedProblems(c.warnings)
+	return c
 }
 
-// action compiles the route's upstream, or the service's once for all its routes.
-func (c *grpcCompiler) action(e *state.Entry) *routev3.RouteAction {
-	u := &grpcUpstream{name: grpcPrefix + routeCluster(e.Key.ID), owner: e, origins: []resource.Key{e.Key, c.service.Key}}
-	// A shared upstream is compiled as if it stood in the service or route.
+// action compiles the route's upstream, or the service's once for all its routes. limit bounds the route's concurrent
+// calls unless it is 0.
+func (c *grpcCompiler) action(e *state.Entry, limit uint32) *routev3.RouteAction {
 	r, s := e.Served().GetRoute(), c.service.Served().GetService()
-	if u.Upstream, _ = upstreamOf(c.view, r.GetUpstream(), r.GetUpstreamId()); u.Upstream == nil {
-		u = &grpcUpstream{name: grpcPrefix + serviceCluster(c.service.Key.ID), owner: c.service, origins: []resource.Key{c.service.Key}}
-		if u.Upstream, _ = upstreamOf(c.view, s.GetUpstream(), s.GetUpstreamId()); u.Upstream == nil {
-			return nil
-		}
+	u := &grpcUpstream{name: grpcPrefix + routeCluster(e.Key.ID), owner: e, origins: []resource.Key{e.Key, c.service.Key}, most: limit}
+	// A shared upstream is compiled as if it stood in the service or route.
+	holder := e.Key
+	if u.Upstream, u.at = upstreamOf(c.view, r.GetUpstream(), r.GetUpstreamId()); u.Upstream == nil {
+		holder = c.service.Key
+		u.Upstream, u.at = upstreamOf(c.view, s.GetUpstream(), s.GetUpstreamId())
+	}
+	if u.at.ID == "" {
+		u.at, u.path = holder, "upstream"
+	}
+	switch {
+	case limit > 0: // a client counts by cluster; the name has the marker that breakers has no room for
+		u.name += "/limit/" + utoa(e.Created)
+	case holder != e.Key:
+		u.name, u.owner, u.origins = grpcPrefix+serviceCluster(holder.ID), c.service, []resource.Key{holder}
+	}
+	return c.actionOf(u)
+}
+
+// actionOf compiles an upstream unless that is done. The result is the caller's own, and nil if there is no such upstream
+// or it cannot be compiled.
+func (c *grpcCompiler) actionOf(u *grpcUpstream) *routev3.RouteAction {
+	if u.Upstream == nil {
+		return nil
 	}
 	action, done := c.actions[u.name]
 	if !done {
@@ -193,7 +240,7 @@ func (c *grpcCompiler) action(e *state.Entry) *routev3.RouteAction {
 
 // timeouts sets the route's own.
 func (c *grpcCompiler) timeouts(key resource.Key, action *routev3.RouteAction, r *musterv1.Route) {
-	u := &grpcUpstream{owner: &state.Entry{Key: key}}
+	u := &grpcUpstream{at: key}
 	u.timeout("timeout", r.GetTimeout())
 	c.warnings = append(c.warnings, u.warnings...)
 	if u.limit != nil {
@@ -229,7 +276,7 @@ func (u *grpcUpstream) retries() *routev3.RetryPolicy {
 		return nil // a policy of 0 retries is refused by some clients, and fails calls in grpc-java
 	}
 	if n > most {
-		u.warn("upstream.retries", fmt.Sprintf("gRPC retries at most %d times", most), "")
+		u.warn("retries", fmt.Sprintf("gRPC retries at most %d times", most), "")
 	}
 	return &routev3.RetryPolicy{RetryOn: "unavailable", NumRetries: wrapperspb.UInt32(min(uint32(n), most))}
 }

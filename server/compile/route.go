@@ -269,6 +269,7 @@ func (c *routeCompiler) answers(route *routev3.Route, list []plugin.Answer, orig
 		c.expect(route)
 		one := proto.CloneOf(route)
 		one.Match.Headers = append(one.Match.Headers, a.Match...)
+		c.markRedirect(one, a)
 		if a.Filters != nil {
 			one.TypedPerFilterConfig = a.Filters
 			delete(one.GetMetadata().GetFilterMetadata(), wire.CSRF) // its script needs no entry in the filters
@@ -532,6 +533,7 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 				route.TypedPerFilterConfig = map[string]*anypb.Any{}
 			}
 			route.TypedPerFilterConfig[wire.PathFilter] = packed(&routev3.FilterConfig{Config: &anypb.Any{}})
+			c.markRewrite(route, p)
 		}
 	}()
 	strip := ""

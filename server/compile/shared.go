@@ -56,7 +56,7 @@ func (t *txn) compileShared() {
 	t.checkUnique()
 	t.chooseKeyForm()
 	now, before := t.parts.Root(), t.from.parts.Root()
-	if t.ruleSet || len(t.stale) > 0 && (!slices.Equal(t.common(now), t.common(before)) || realIPFormat(now) != realIPFormat(before)) {
+	if t.ruleSet || t.listener && t.view.Level().Has(level.RefusedPlainHTTP) || len(t.stale) > 0 && (!slices.Equal(t.common(now), t.common(before)) || realIPFormat(now) != realIPFormat(before)) {
 		t.globalRules()
 	}
 	for name, prefix := range map[string]string{plugin.FileLogger: loggerParts, plugin.OpenTelemetry: traceParts, plugin.ProxiesPart: proxyParts} {
@@ -118,6 +118,7 @@ func (t *txn) globalRules() {
 		private = append(private, output.PrivateHeaders...)
 		t.share(e.Key, append(output.Parts, t.establishedByRule(e.Key, e.Served().GetGlobalRule())...))
 	}
+	plugin.AddFilters(perFilter, t.plainHTTPRefusals())
 	if format := realIPFormat(t.parts.Root()); format != "" {
 		toUpstream = slices.Insert(toUpstream, 1, headerOption(realIP, format, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 	}
@@ -262,7 +263,7 @@ func (t *txn) offers() []offer {
 			demanding[s.GetId()] = append(demanding[s.GetId()], name)
 		}
 	}
-	t.put(clientCertificates(taken, demanding, t.meter))
+	t.put(clientCertificates(t.view.Level(), taken, demanding, t.meter))
 	return out
 }
 

@@ -7,6 +7,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/musterhq/muster/internal/level"
@@ -141,10 +142,19 @@ func chainOf(at level.Level, s *musterv1.Ssl, snis []string) *listenerv3.FilterC
 // socket's name has a digest of the client CA, so that a change of it makes Envoy drain the connections.
 func socketOf(at level.Level, s *musterv1.Ssl, context *tlsv3.DownstreamTlsContext) *corev3.TransportSocket {
 	name := "tls"
-	if client := s.GetClient(); at.Has(level.ClientCADrains) && client.GetCa() != "" {
+	if client := verification(s); at.Has(level.ClientCADrains) && client.GetCa() != "" {
 		name += "/" + shortDigest(client)
 	}
 	return &corev3.TransportSocket{Name: name, ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: packed(context)}}
+}
+
+// verification is what a handshake checks of the client, nil for nothing.
+func verification(s *musterv1.Ssl) *musterv1.SslClient {
+	client := proto.CloneOf(s.GetClient())
+	if client != nil {
+		client.AllowPlainHttp = nil
+	}
+	return client
 }
 
 // tlsOf is how data planes end TLS with the certificates of an ssl.

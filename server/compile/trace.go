@@ -188,6 +188,9 @@ func (t *requestTrace) routed() error {
 	closed := slices.IndexFunc(t.faults, func(f fault) bool { return f.effect == closedRoute && f.object.ID == route.GetId() })
 	nowhere := first.GetRoute().GetCluster() == missingCluster
 	switch {
+	case t.refusesPlainHTTP(first.Route):
+		t.respond(403, "the host's ssl requires client certificates, so it is not served over plain HTTP; see client.allow_plain_http")
+		return nil
 	case nowhere && route == nil:
 		if t.noRoute(first.Route); first.RefusesUpgrade {
 			t.out.Status = 403

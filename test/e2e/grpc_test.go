@@ -40,6 +40,12 @@ func newMesh(t *testing.T) *site {
 // startHealth runs a gRPC server that names itself in every answer.
 func startHealth(t *testing.T, name string) *musterv1.Node {
 	t.Helper()
+	return startSlowHealth(t, name, 0)
+}
+
+// startSlowHealth is startHealth for a server that takes some time for each call.
+func startSlowHealth(t *testing.T, name string, delay time.Duration) *musterv1.Node {
+	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -48,6 +54,7 @@ func startHealth(t *testing.T, name string) *musterv1.Node {
 		if err := grpc.SetHeader(ctx, metadata.Pairs("x-backend", name)); err != nil {
 			return nil, err
 		}
+		time.Sleep(delay)
 		return next(ctx, req)
 	}))
 	healthpb.RegisterHealthServer(server, health.NewServer())

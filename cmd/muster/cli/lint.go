@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -77,7 +78,9 @@ func compileAlone(objects []*musterv1.Resource) (problems, warnings resource.Pro
 		return nil, nil, fmt.Errorf("lint: %w", result.Err)
 	}
 	commit := &musterv1.CommitCommand{Group: id, Secrets: map[string]string{}}
+	var keys []resource.Key
 	for _, r := range objects {
+		keys = append(keys, resource.KeyOf(r))
 		commit.Changes = append(commit.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
 		if at := openid.DocumentURL(r); at != "" { // the servers may be able to read it
 			commit.Secrets[at] = openid.Placeholder
@@ -89,5 +92,5 @@ func compileAlone(objects []*musterv1.Resource) (problems, warnings resource.Pro
 	}
 	group, _ := st.Group(id)
 	compiled, _, refused := compile.Full(group.View())
-	return slices.Concat(problems, refused), slices.Clone(compiled.Warnings()), nil
+	return slices.Concat(problems, refused), slices.Concat(compiled.Warnings(), compiled.ProxylessWarnings(context.Background(), group.View(), keys, false)), nil
 }

@@ -3029,8 +3029,14 @@ type SslClient struct {
 	// Refused: the certificate is requested before the path is known. Serve such paths under
 	// another host name.
 	SkipMtlsUriRegex []string `protobuf:"bytes,3,rep,name=skip_mtls_uri_regex,json=skipMtlsUriRegex,proto3" json:"skip_mtls_uri_regex,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Whether the names are also served over plain HTTP, where no client has a certificate.
+	// Otherwise such requests get 403, except ACME challenges and redirects to HTTPS.
+	//
+	// Default: false
+	// Example: true
+	AllowPlainHttp *bool `protobuf:"varint,4,opt,name=allow_plain_http,json=allowPlainHttp,proto3,oneof" json:"allow_plain_http,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SslClient) Reset() {
@@ -3082,6 +3088,13 @@ func (x *SslClient) GetSkipMtlsUriRegex() []string {
 		return x.SkipMtlsUriRegex
 	}
 	return nil
+}
+
+func (x *SslClient) GetAllowPlainHttp() bool {
+	if x != nil && x.AllowPlainHttp != nil {
+		return *x.AllowPlainHttp
+	}
+	return false
 }
 
 // PluginConfig is a set of plugins that several routes share: they refer to it with
@@ -4122,12 +4135,14 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
-	"\a_status\"o\n" +
+	"\a_status\"\xb3\x01\n" +
 	"\tSslClient\x12\x0e\n" +
 	"\x02ca\x18\x01 \x01(\tR\x02ca\x12\x19\n" +
 	"\x05depth\x18\x02 \x01(\x05H\x00R\x05depth\x88\x01\x01\x12-\n" +
-	"\x13skip_mtls_uri_regex\x18\x03 \x03(\tR\x10skipMtlsUriRegexB\b\n" +
-	"\x06_depth\"\x95\x03\n" +
+	"\x13skip_mtls_uri_regex\x18\x03 \x03(\tR\x10skipMtlsUriRegex\x12-\n" +
+	"\x10allow_plain_http\x18\x04 \x01(\bH\x01R\x0eallowPlainHttp\x88\x01\x01B\b\n" +
+	"\x06_depthB\x13\n" +
+	"\x11_allow_plain_http\"\x95\x03\n" +
 	"\fPluginConfig\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +

@@ -1,0 +1,30 @@
+package compile
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// The merged regex takes exactly the paths that have the prefix and in which Go's regexp finds the user's.
+func TestBeginningWith_MatchesLikeBoth(t *testing.T) {
+	part := rapid.SampledFrom([]string{"a", "ab", "/", "B", ".", ".*", "[ab]+", "(a|b/)*", "(?i:b)", "(a?)*", "a{2}", "^", "$", `\b`, "|", "(?i)", "[^/]"})
+	text := rapid.StringMatching(`[abAB/]{0,3}`)
+	rapid.Check(t, func(rt *rapid.T) {
+		regex := strings.Join(rapid.SliceOfN(part, 0, 5).Draw(rt, "regex"), "")
+		stripped, prefix := rapid.SampledFrom([]string{"", "/a"}).Draw(rt, "stripped"), "/"+text.Draw(rt, "prefix")
+		merged, ok := beginningWith(stripped, prefix, regex)
+		if !ok {
+			rt.Skip("too large")
+		}
+		whole, own := regexp.MustCompile("^"+merged+"$"), regexp.MustCompile(regex)
+		for range 20 {
+			path := rapid.SampledFrom([]string{prefix, "/"}).Draw(rt, "start") + text.Draw(rt, "rest")
+			if got, want := whole.MatchString(path), strings.HasPrefix(path, prefix) && own.MatchString(stripped+path); got != want {
+				rt.Fatalf("%s on %s: %v, want %v", merged, path, got, want)
+			}
+		}
+	})
+}
