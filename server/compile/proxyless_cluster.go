@@ -13,7 +13,6 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	aggregatev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/clusters/aggregate/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -22,6 +21,9 @@ import (
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
+
+// waitForNone ends the wait-for-ready calls to an upstream without nodes. A call stays with its cluster, so new nodes do not reach it.
+const waitForNone = 10 * time.Second
 
 // grpcUpstream compiles an upstream into clusters for gRPC clients.
 type grpcUpstream struct {
@@ -62,10 +64,7 @@ func (u *grpcUpstream) compile() []Resource {
 		out = append(out, Resource{Key: Key{wire.ClusterType, cluster.GetName()}, Origins: u.origins, Body: marshal(cluster)})
 		weighted = append(weighted, &routev3.WeightedCluster_ClusterWeight{Name: cluster.GetName(), Weight: wrapperspb.UInt32(weight)})
 	}
-	if u.owner != nil && len(names)+len(assignment.GetEndpoints()) == 0 {
-		add(withoutNodes(u.name), 1)
-		out = append(out, Resource{Key: Key{wire.EndpointType, u.name}, Origins: u.origins, Body: marshal(assignment)})
-	} else if len(names) == 0 || len(assignment.GetEndpoints()) > 0 {
+	if len(names) == 0 || len(assignment.GetEndpoints()) > 0 {
 		cluster := &clusterv3.Cluster{
 			Name:                 u.name,
 			ClusterDiscoveryType: &clusterv3.Cluster_Type{Type: clusterv3.Cluster_EDS},
@@ -83,21 +82,20 @@ func (u *grpcUpstream) compile() []Resource {
 	if u.most > 0 && len(weighted) > 1 {
 		u.warn("nodes", "gRPC clients apply limit-conn to each node with a DNS name separately", "use IP addresses, or one name")
 	}
-	if len(weighted) == 1 {
+	switch {
+	case len(names)+len(assignment.GetEndpoints()) == 0:
+		// grpc-java acknowledges an empty assignment and goes on calling the nodes that the cluster had, so the routes
+		// move to one that never has any.
+		u.action = &routev3.RouteAction{
+			ClusterSpecifier:  &routev3.RouteAction_Cluster{Cluster: grpcNone},
+			MaxStreamDuration: &routev3.RouteAction_MaxStreamDuration{MaxStreamDuration: durationpb.New(waitForNone)},
+		}
+	case len(weighted) == 1:
 		u.action.ClusterSpecifier = &routev3.RouteAction_Cluster{Cluster: weighted[0].GetName()}
-	} else {
+	default:
 		u.action.ClusterSpecifier = &routev3.RouteAction_WeightedClusters{WeightedClusters: &routev3.WeightedCluster{Clusters: weighted}}
 	}
 	return out
-}
-
-// withoutNodes is the cluster of an upstream that has no node to call. grpc-java acknowledges an empty assignment and goes on
-// calling the nodes that it had, but it follows a cluster to another type. A route to another cluster would strand the calls
-// that wait for a node.
-func withoutNodes(name string) *clusterv3.Cluster {
-	return &clusterv3.Cluster{Name: name, ClusterDiscoveryType: &clusterv3.Cluster_ClusterType{ClusterType: &clusterv3.Cluster_CustomClusterType{
-		Name: "envoy.clusters.aggregate", TypedConfig: packed(&aggregatev3.ClusterConfig{Clusters: []string{grpcNone}}),
-	}}}
 }
 
 // refuse warns of settings that gRPC does not have.
