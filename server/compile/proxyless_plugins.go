@@ -182,6 +182,7 @@ func (c *grpcCompiler) limit(configs []plugin.Configured, split bool) uint32 {
 	case split:
 		warn("", "a proxyless gRPC client cannot count the calls to several upstreams together, so with traffic-split the limit has no effect on them")
 	default:
+		warn("", "among proxyless gRPC clients, grpc-java does not enforce the limit")
 		if cmp.Or(fields["policy"].GetStringValue(), "local") != "local" {
 			warn(".policy", "each proxyless gRPC client counts only its own calls")
 		}

@@ -172,6 +172,10 @@ func TestGRPCClients_Routing(t *testing.T) {
 		slow := startSlowHealth(t, "slow", time.Second)
 		m.sync(with(fmt.Sprintf(`uris: ["/*"], upstream: {scheme: grpc, nodes: [{host: 127.0.0.1, port: %d}]},
   plugins: {limit-conn: {conn: 5, burst: 0, default_conn_delay: 1, key: remote_addr}}`, slow.GetPort())))
+		if c.Name == "java" { // it accepts the limit and does not enforce it, which apply says
+			m.all("a limit", "slow")
+			return
+		}
 		m.expect("a limit", 200, func(got map[string]int) bool { return got["slow"] >= 5 && got["unavailable"] >= 150 })
 	})
 }
