@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net"
@@ -21,6 +22,9 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
+// waitForNone ends the wait-for-ready calls to an upstream without nodes. A call stays with its cluster, so new nodes do not reach it.
+const waitForNone = 10 * time.Second
+
 // grpcUpstream compiles an upstream into clusters for gRPC clients.
 type grpcUpstream struct {
 	*musterv1.Upstream
@@ -28,6 +32,11 @@ type grpcUpstream struct {
 	// owner is the route or service that it stands in; nil for that of no call.
 	owner   *state.Entry
 	origins []resource.Key
+	// at is the object that defines it, at path.
+	at   resource.Key
+	path string
+	// most is how many calls a client may have at once, 0 for any number.
+	most uint32
 
 	// action is how a route goes to it.
 	action   *routev3.RouteAction
@@ -36,13 +45,13 @@ type grpcUpstream struct {
 }
 
 func (u *grpcUpstream) warn(path, message, hint string) {
-	u.warnings = append(u.warnings, resource.Problem{Object: u.owner.Key, Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint})
+	u.warnings = append(u.warnings, resource.Problem{Object: u.at, Path: strings.TrimPrefix(u.path+"."+path, "."), Code: resource.CodeUnsupported, Message: message, Hint: hint})
 }
 
 // compile returns the upstream's clusters and endpoints.
 func (u *grpcUpstream) compile() []Resource {
 	u.refuse()
-	u.timeout("upstream.timeout", u.GetTimeout())
+	u.timeout("timeout", u.GetTimeout())
 	hashes := u.hashes()
 	assignment, names := u.assignment(len(hashes) > 0)
 	u.action = &routev3.RouteAction{HashPolicy: hashes, RetryPolicy: u.retries(), MaxStreamDuration: u.limit}
@@ -70,9 +79,20 @@ func (u *grpcUpstream) compile() []Resource {
 	for _, n := range names {
 		add(u.named(n), weight(n))
 	}
-	if len(weighted) == 1 {
+	if u.most > 0 && len(weighted) > 1 {
+		u.warn("nodes", "gRPC clients apply limit-conn to each node with a DNS name separately", "use IP addresses, or one name")
+	}
+	switch {
+	case len(names)+len(assignment.GetEndpoints()) == 0:
+		// grpc-java acknowledges an empty assignment and goes on calling the nodes that the cluster had, so the routes
+		// move to one that never has any.
+		u.action = &routev3.RouteAction{
+			ClusterSpecifier:  &routev3.RouteAction_Cluster{Cluster: grpcNone},
+			MaxStreamDuration: &routev3.RouteAction_MaxStreamDuration{MaxStreamDuration: durationpb.New(waitForNone)},
+		}
+	case len(weighted) == 1:
 		u.action.ClusterSpecifier = &routev3.RouteAction_Cluster{Cluster: weighted[0].GetName()}
-	} else {
+	default:
 		u.action.ClusterSpecifier = &routev3.RouteAction_WeightedClusters{WeightedClusters: &routev3.WeightedCluster{Clusters: weighted}}
 	}
 	return out
@@ -83,29 +103,29 @@ func (u *grpcUpstream) refuse() {
 	switch u.GetScheme() {
 	case "", "http":
 		if u.owner != nil {
-			u.warn("upstream.scheme", "a proxyless gRPC client uses HTTP/2 to the nodes, while gateways use HTTP/1.1", "set it to grpc")
+			u.warn("scheme", "a proxyless gRPC client uses HTTP/2 to the nodes, while gateways use HTTP/1.1", "set it to grpc")
 		}
 	case "https", "grpcs":
-		u.warn("upstream.scheme", "a proxyless gRPC client's channel credentials determine whether it uses TLS and what it verifies", "")
+		u.warn("scheme", "a proxyless gRPC client's channel credentials determine whether it uses TLS and what it verifies", "")
 	}
 	if t := u.GetTls(); t.GetClientCert() != "" || t.GetClientCertId() != "" {
-		u.warn("upstream.tls", "a proxyless gRPC client presents the certificate from its channel credentials", "")
+		u.warn("tls", "a proxyless gRPC client presents the certificate from its channel credentials", "")
 	}
 	if h := u.GetPassHost(); h == "node" || h == "rewrite" {
-		u.warn("upstream.pass_host", "a proxyless gRPC client sends the authority of its channel", "")
+		u.warn("pass_host", "a proxyless gRPC client sends the authority of its channel", "")
 	}
 	if len(u.GetRetryStatuses()) > 0 {
-		u.warn("upstream.retry_statuses", "gRPC does not retry on HTTP status codes", "")
+		u.warn("retry_statuses", "gRPC does not retry on HTTP status codes", "")
 	}
 	if u.KeepalivePool != nil {
-		u.warn("upstream.keepalive_pool", "gRPC keeps one connection to each node", "")
+		u.warn("keepalive_pool", "gRPC keeps one connection to each node", "")
 	}
 	if u.GetChecks().GetActive() != nil {
-		u.warn("upstream.checks.active", "a proxyless gRPC client does not probe nodes: it avoids those that it cannot connect to", "")
+		u.warn("checks.active", "a proxyless gRPC client does not probe nodes: it avoids those that it cannot connect to", "")
 	}
 	if u.GetType() == "least_conn" {
 		// LEAST_REQUEST is refused by grpc-js and by C-core.
-		u.warn("upstream.type", "gRPC clients have no common least_conn policy: they use round robin", "")
+		u.warn("type", "gRPC clients have no common least_conn policy: they use round robin", "")
 	}
 }
 
@@ -117,14 +137,14 @@ func (u *grpcUpstream) hashes() []*routev3.RouteAction_HashPolicy {
 	policies := (&upstream{Upstream: u.Upstream}).hashPolicy()
 	for _, p := range policies {
 		if h := p.GetHeader(); u.GetHashOn() == "consumer" || h == nil || strings.HasPrefix(h.GetHeaderName(), ":") || hiddenHeader(h.GetHeaderName()) {
-			u.warn("upstream.key", "gRPC clients can hash request headers only: they use round robin", "use hash_on header")
+			u.warn("key", "gRPC clients can hash request headers only: they use round robin", "use hash_on header")
 			return nil
 		}
 	}
 	return policies
 }
 
-// breakers lifts gRPC's limit of 1024 concurrent calls to a cluster.
+// breakers lifts gRPC's limit of 1024 concurrent calls to a cluster, unless limit-conn sets one.
 //
 // The number holds the revision that created the owner, so that a cluster that
 // was deleted and made again is another one: see grpcListener. Of what grpc-js
@@ -134,7 +154,7 @@ func (u *grpcUpstream) breakers() *clusterv3.CircuitBreakers {
 	if u.owner != nil {
 		most += uint32(u.owner.Created % unlimited)
 	}
-	return &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRequests: wrapperspb.UInt32(most)}}}
+	return &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRequests: wrapperspb.UInt32(cmp.Or(u.most, most))}}}
 }
 
 // outliers is gRPC's nearest to passive checks: a node whose calls all failed for some time
@@ -152,7 +172,7 @@ func (u *grpcUpstream) outliers() *clusterv3.OutlierDetection {
 	if failures == 0 {
 		return nil
 	}
-	u.warn("upstream.checks.passive", fmt.Sprintf("gRPC clients eject a node temporarily when all of its calls (at least %d) fail within 10 s", failures), "")
+	u.warn("checks.passive", fmt.Sprintf("gRPC clients eject a node temporarily when all of its calls (at least %d) fail within 10 s", failures), "")
 	return &clusterv3.OutlierDetection{
 		Interval:         durationpb.New(10 * time.Second),
 		BaseEjectionTime: durationpb.New(30 * time.Second),
@@ -205,11 +225,11 @@ func (u *grpcUpstream) assignment(hashing bool) (*endpointv3.ClusterLoadAssignme
 			}
 			switch {
 			case taken[at]:
-				u.warn("upstream.nodes", at+" is listed twice: gRPC clients use only the first", "")
+				u.warn("nodes", at+" is listed twice: gRPC clients use only the first", "")
 			case !isIP && i > 0:
-				u.warn("upstream.nodes", at+" is omitted: among nodes with DNS names, gRPC clients get only those of the highest priority", "use IP addresses")
+				u.warn("nodes", at+" is omitted: among nodes with DNS names, gRPC clients get only those of the highest priority", "use IP addresses")
 			case isIP && len(names) > 0 && i > 0:
-				u.warn("upstream.nodes", at+" is omitted: when there are nodes with DNS names, gRPC clients get only the highest priority", "use IP addresses")
+				u.warn("nodes", at+" is omitted: when there are nodes with DNS names, gRPC clients get only the highest priority", "use IP addresses")
 			case isIP:
 				nodes = append(nodes, n)
 			default:
@@ -227,7 +247,7 @@ func (u *grpcUpstream) assignment(hashing bool) (*endpointv3.ClusterLoadAssignme
 		out.Endpoints = append(out.Endpoints, localitiesOf(nodes, sch, level, hashing)...)
 	}
 	if len(names) > 0 && hashing {
-		u.warn("upstream.nodes", "gRPC clients do not hash over nodes with DNS names", "use IP addresses")
+		u.warn("nodes", "gRPC clients do not hash over nodes with DNS names", "use IP addresses")
 	}
 	return out, names
 }
