@@ -1,7 +1,6 @@
 package main
 
-// bound is a limit from docs/reference/limits.md that no setting lowers. Until it is reached, each item may cost
-// what is given here.
+// bound is a stated limit that no setting lowers. Until it is reached, each item may cost what is given here.
 type bound struct {
 	name  string
 	roles []string
@@ -59,6 +58,21 @@ func bounds() []bound {
 		{
 			name: "the journal of a cache, and the Raft log", roles: []string{serverRole, relayRole, agentRole, gatewayRole},
 			step: map[measure]float64{disk: 0.5e6},
+		},
+		{
+			// They end after 75 s, so a sample has those of one cycle more or less.
+			name: "the series of removed loggers", roles: []string{agentRole, gatewayRole},
+			step: map[measure]float64{series: 4 * tenantsPerCycle},
+		},
+		{
+			// Likewise, after 30 s.
+			name: "deleted groups at a relay", roles: []string{relayRole},
+			step: map[measure]float64{descriptors: 2 * 3, series: 2 * 12},
+		},
+		{
+			// Snapshots and renewals have periods of their own, and are most of these logs.
+			name: "three lines in a cycle", roles: []string{serverRole, relayRole},
+			step: map[measure]float64{logRate: 30},
 		},
 	}
 }
