@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
@@ -38,6 +39,8 @@ type cache struct {
 	// check refuses a loaded state. strict, for WriteAhead, syncs the floor with each state.
 	check  func(*State) error
 	strict bool
+	// unread is set by a client that has started without the cache, because the disk hung.
+	unread atomic.Bool
 
 	scanned    bool     // floor and generation were read from disk
 	floor      version  // of the newest that was written
@@ -91,10 +94,24 @@ func (c *cache) claimLate() error {
 	if err := c.claim(); err != nil {
 		return err
 	}
-	c.scanned = true
-	c.readFloor()
-	c.generation = slices.Max(append(c.generations(), c.generation))
+	c.load() // for the floor, and the generation to keep
 	return nil
+}
+
+// aheadError refuses a write that would replace a newer configuration, which the client has not seen.
+type aheadError struct{ floor version }
+
+func (e aheadError) Error() string {
+	return fmt.Sprintf("the cache has the newer version %s, and keeps it until a server has caught up", e.floor)
+}
+
+// prepare claims the directory for a new generation with a state.
+func (c *cache) prepare(s *State) error {
+	err := c.claimLate()
+	if err == nil && c.unread.Load() && (version{Epoch: s.Epoch(), Revision: s.Revision()}).Less(c.floor) {
+		return aheadError{c.floor}
+	}
+	return err
 }
 
 // lockedFile opens a file and locks it. It fails with ErrCacheInUse when another process
@@ -202,6 +219,9 @@ func (c *cache) load() (*State, bool) {
 		s, err := c.loadGeneration(generation)
 		if err != nil {
 			c.log.Error("cached configuration refused", "file", c.basePath(generation), "reason", err)
+			if errors.Is(err, errEarlierGroup) {
+				c.discardFloor()
+			}
 			continue
 		}
 		if s.Epoch() == c.floor.Epoch && s.Revision() < c.floor.Revision {
@@ -317,7 +337,7 @@ func (c *cache) write(before, after *State, u *Update) CacheWritten {
 	var w CacheWritten
 	if c.frames == nil || c.frames.n > max(journalMin, c.baseBytes) {
 		w.Full = true
-		if w.Err = c.claimLate(); w.Err == nil {
+		if w.Err = c.prepare(after); w.Err == nil {
 			w.Bytes, w.Err = c.rotate(after)
 		}
 	} else {

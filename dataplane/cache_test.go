@@ -16,6 +16,7 @@ import (
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -579,4 +580,49 @@ func openCache(dir, group string, key []byte, log *slog.Logger) (*cache, error) 
 		return nil, err
 	}
 	return c, nil
+}
+
+func TestCache_KeepsANewerStateThatTheClientHasNotRead(t *testing.T) {
+	d := newDisk(t)
+	d.history(5)
+	cfg := Config{CacheDir: d.dir, Group: "g"}
+	c := &Client{cfg: cfg, log: slog.New(slog.DiscardHandler), disk: disk.New(d.dir)}
+	if err := c.useCache(); err != nil {
+		t.Fatal(err)
+	}
+	c.cache.check = nil
+	c.cache.unread.Store(true)
+	c.writes++
+	c.write(nil, emptyState().at(1, 3), nil)
+	if s, ok := d.loadUnlocked(); !ok || s.Revision() != 5 || c.floor.Revision != 5 || c.Status().Unsaved == nil {
+		t.Errorf("after an older state: floor %s, unsaved: %v", c.floor, c.Status().Unsaved)
+	}
+	c.writes++
+	c.write(nil, emptyState().at(1, 6), nil)
+	if s, ok := d.loadUnlocked(); !ok || s.Revision() != 6 || len(c.cache.generations()) != 2 {
+		t.Errorf("after a newer state: generations %v, unsaved: %v", c.cache.generations(), c.Status().Unsaved)
+	}
+	c.closeCache()
+}
+
+// loadUnlocked loads a cache that is in use.
+func (d *testDisk) loadUnlocked() (*State, bool) {
+	return (&cache{dir: d.dir, prefix: "g", group: "g", log: slog.New(slog.DiscardHandler)}).load()
+}
+
+func TestCache_DiscardsTheFloorOfAnEarlierGroup(t *testing.T) {
+	d := newDisk(t)
+	d.history(5)
+	c := d.open("g", nil)
+	c.check = func(*State) error { return errEarlierGroup }
+	if _, ok := c.load(); ok || c.floor != (version{}) {
+		t.Errorf("loaded: %t, floor %s", ok, c.floor)
+	}
+	d.step(c, emptyState(), 1)
+	d.shut(c)
+	c = d.open("g", nil)
+	defer d.shut(c)
+	if s, ok := c.load(); !ok || s.Revision() != 1 || c.floor.Revision != 1 {
+		t.Errorf("after a restart, loaded: %t, floor %s", ok, c.floor)
+	}
 }

@@ -57,7 +57,10 @@ func PruneCache(dir string, keep []string) error {
 	for prefix, names := range files {
 		err = errors.Join(err, removeLocked(dir, prefix+".lock", names))
 	}
-	return err
+	if len(files) == 0 {
+		return err
+	}
+	return errors.Join(err, atomicfile.SyncDir(dir))
 }
 
 // removeLocked removes files, and then the lock that it holds meanwhile.
@@ -72,5 +75,5 @@ func removeLocked(dir, lockName string, names []string) error {
 			return err
 		}
 	}
-	return atomicfile.SyncDir(dir)
+	return nil
 }

@@ -42,7 +42,6 @@ type Client struct {
 	cache       *cache // nil without CacheDir; only for the operations of files
 	files       *disk.Files
 	writes      uint64  // counts the states given to the cache
-	unread      bool    // the disk hung when the cache was to be read
 	floorLost   bool    // the floor on disk is not known
 	unsaved     unsaved // zero while the disk is up to date
 	floor       version // the highest version that was ever in service
@@ -206,7 +205,7 @@ func (c *Client) Run(ctx context.Context) error {
 	}
 	fresh, byName, moveTo := false, false, ""
 	for ctx.Err() == nil {
-		if c.unread && c.writes == 0 {
+		if c.cache != nil && c.cache.unread.Load() && c.writes == 0 {
 			if err := c.applyCached(ctx); err != nil {
 				return err
 			}
@@ -401,10 +400,12 @@ func (c *Client) applyCached(ctx context.Context) error {
 	found, err := c.readCache()
 	if errors.Is(err, disk.ErrHung) {
 		c.failures.Error(c.log, "cannot read the cache; starting without it", "error", err)
-		c.unread, c.floorLost = true, true
+		c.cache.unread.Store(true)
+		c.floorLost = true
 		return nil
 	}
-	c.unread, c.floor, c.floorLost = false, c.floor.Max(found.floor), found.floorLost
+	c.cache.unread.Store(false)
+	c.floor, c.floorLost = c.floor.Max(found.floor), found.floorLost
 	if found.state == nil {
 		return err
 	}

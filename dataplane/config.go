@@ -107,6 +107,8 @@ type Config struct {
 	// Paused, when set, reports whether the caller knows that asking for the group is of no use. Meanwhile
 	// the client opens no new stream and does not read the fallback store. It must not block.
 	Paused func() bool
+	// Impatient makes Run wait three seconds, not a minute, for a CacheDir that hangs at its start.
+	Impatient bool
 
 	// WriteAhead saves each update before the handler gets it, for handlers that never
 	// refuse. The handler gets nothing from disk that is older than the newest version it ever

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -88,7 +89,10 @@ func (c *Client) searchStore(ctx context.Context) *State {
 	return s
 }
 
-var errLaterGroup = errors.New("it belongs to a later group with the same id")
+var (
+	errLaterGroup   = errors.New("it belongs to a later group with the same id")
+	errEarlierGroup = errors.New("another group")
+)
 
 // admit refuses a state of the fallback store whose group replaced the one in service, or the one of the
 // client's certificate. Only a server can tell whether a data plane belongs to the new group. It also
@@ -120,7 +124,10 @@ func checkEarlierGroup(cert *x509.Certificate, m *musterv1.Manifest) error {
 	if m.GetGroupCreatedAt() == nil {
 		return nil
 	}
-	return join.CheckEarlierGroup(cert, m.GetGroup(), m.GetGroupCreatedAt().AsTime())
+	if err := join.CheckEarlierGroup(cert, m.GetGroup(), m.GetGroupCreatedAt().AsTime()); err != nil {
+		return fmt.Errorf("%w: %w", errEarlierGroup, err)
+	}
+	return nil
 }
 
 // searchResult returns the channel of the running search's result; nil without a search.

@@ -110,3 +110,15 @@ func (c *cache) closeFloor() {
 		c.floorSlot = nil
 	}
 }
+
+// discardFloor forgets the floor of another group, whose versions do not compare with those to come.
+func (c *cache) discardFloor() {
+	c.closeFloor()
+	c.floor, c.floorLost = version{}, false
+	if c.lock == nil {
+		return // claimLate comes here again
+	}
+	if err := os.Remove(c.path("floor")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		c.log.Warn("cannot remove the cache floor", "file", c.path("floor"), "error", err)
+	}
+}

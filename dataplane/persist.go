@@ -56,7 +56,11 @@ type cached struct {
 
 // readCache claims and loads the cache. The time of a large cache does not count as a hung disk.
 func (c *Client) readCache() (cached, error) {
-	if err := c.files.Do(c.claimCache); err != nil {
+	limit := disk.AtStart
+	if c.cfg.Impatient || c.cache.unread.Load() {
+		limit = disk.Patience
+	}
+	if err := c.files.Within(limit, c.claimCache); err != nil {
 		return cached{}, err
 	}
 	return disk.Read(c.files, disk.AtStart, func() (cached, error) {
@@ -103,6 +107,9 @@ func (c *Client) write(before, after *State, u *Update) {
 		return w, w.Err
 	})
 	w.Took, w.Err = time.Since(started), err
+	if ahead, ok := errors.AsType[aheadError](err); ok {
+		c.floor = c.floor.Max(ahead.floor)
+	}
 	c.recordWrite(after, w)
 }
 

@@ -119,14 +119,16 @@ type Config struct {
 	// Deprecated: use RebalanceAfter.
 	DisperseAfter time.Duration
 
-	// releaseAfter is how long the relay keeps a group that is neither listed nor used.
-	releaseAfter time.Duration
+	// releaseAfter is how long the relay keeps a deleted group that is not used, and keepUnlisted any other
+	// that is neither listed nor used.
+	releaseAfter, keepUnlisted time.Duration
 }
 
 func (c Config) withDefaults() Config {
 	c.FallbackStore = cmp.Or(c.FallbackStore, c.SecondHome)
 	c.WriteFallbackStore = c.WriteFallbackStore || c.KeepInSecondHome
 	c.RebalanceAfter = cmp.Or(c.RebalanceAfter, c.DisperseAfter, time.Minute)
+	c.keepUnlisted = cmp.Or(c.keepUnlisted, 7*24*time.Hour)
 	c.releaseAfter = cmp.Or(c.releaseAfter, 30*time.Second)
 	if c.Keeper != nil {
 		c.CurrentUpstream, c.DialOptions = c.Keeper.Servers, append(slices.Clip(c.DialOptions), c.Keeper.DialOption())

@@ -27,6 +27,8 @@ type groupList struct {
 	Groups  []listGroup `json:"groups"`
 	// Deleted is subscriptions.deleted.
 	Deleted map[string]wire.Version `json:"deleted,omitempty"`
+	// Graves is subscriptions.graves.
+	Graves []grave `json:"graves,omitempty"`
 }
 
 type listGroup struct {
@@ -39,6 +41,8 @@ type listGroup struct {
 	GRPC bool `json:"grpc,omitempty"`
 	// Unlisted: the upstream did not list it the last time.
 	Unlisted bool `json:"unlisted,omitempty"`
+	// UnusedHours is subscription.unused.
+	UnusedHours int64 `json:"unused_hours,omitempty"`
 }
 
 func (g listGroup) message() *musterv1.RelayedGroup {
@@ -64,8 +68,8 @@ const (
 	beforeFile = "groups.json.before"
 )
 
-// restore subscribes to the groups that the disk remembers, except those that the upstream listed no
-// more: they wait for fallBack.
+// restore subscribes to the groups that the disk remembers, except the deleted ones:
+// they wait for fallBack.
 func (s *subscriptions) restore() {
 	l, err := readList(s.cfg.DataDir)
 	if err != nil {
@@ -74,7 +78,7 @@ func (s *subscriptions) restore() {
 	defer s.save() // groups that were not on it
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.saved = l.Groups
+	s.saved, s.graves = l.Groups, l.Graves
 	maps.Copy(s.deleted, l.Deleted)
 	if l.Foreign {
 		s.kind.state = upstreamGeneric
@@ -95,12 +99,15 @@ func (s *subscriptions) restore() {
 	}
 }
 
-// addSaved subscribes to the saved groups that the configuration selects: those that the upstream
-// listed last, or all. The lock must be held.
-func (s *subscriptions) addSaved(unlisted bool) {
+// addSaved subscribes to the saved groups that the configuration selects, with or without the deleted ones.
+// The lock must be held.
+func (s *subscriptions) addSaved(deleted bool) {
 	for _, g := range s.saved {
-		if m := g.message(); s.wants(m) && (unlisted || !g.Unlisted) {
+		if m := g.message(); s.wants(m) && (deleted || !slices.Contains(s.graves, graveOf(g.ID))) {
 			s.add(m, !g.Unlisted)
+			if sub := s.groups[g.ID]; sub != nil {
+				sub.unused = time.Duration(g.UnusedHours) * time.Hour
+			}
 			if g.GRPC {
 				s.addGRPC(g.ID)
 			}
@@ -129,10 +136,10 @@ func (s *subscriptions) current() (l groupList, ok bool) {
 	if s.kind.state == upstreamDoubtful {
 		return l, false
 	}
-	l.Foreign, l.Deleted = s.kind.generic(), maps.Clone(s.deleted)
+	l.Foreign, l.Deleted, l.Graves = s.kind.generic(), maps.Clone(s.deleted), slices.Clone(s.graves)
 	for _, sub := range s.groups {
 		g := listed(sub.group)
-		g.GRPC, g.Unlisted = sub.grpc != nil, !sub.listed
+		g.GRPC, g.Unlisted, g.UnusedHours = sub.grpc != nil, !sub.listed, int64(sub.unused/time.Hour)
 		l.Groups = append(l.Groups, g)
 	}
 	for _, g := range s.saved {

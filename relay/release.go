@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"hash/fnv"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/quiet"
 	"github.com/musterhq/muster/internal/sleep"
 	"github.com/musterhq/muster/server/relayapi"
@@ -21,29 +23,50 @@ import (
 const (
 	// releaseChecks is how often within Config.releaseAfter the relay looks at its unlisted groups.
 	releaseChecks = 30
-	// mostDeleted bounds the groups that wait for their removal from a fallback store that fails.
+	// mostDeleted bounds the graves, and the groups that wait for their removal from a fallback store that fails.
 	mostDeleted = 10_000
+	// askOneIn is the share of the time in which the relay asks for an unlisted group that is refused.
+	askOneIn = 10
 )
+
+// grave is the hash of a deleted group's id, so that the disk keeps nothing of a tenant that has left.
+type grave uint64
+
+func graveOf(id string) grave {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(id)) // never fails
+	return grave(h.Sum64())
+}
+
+// wasDeleted reports whether the relay knows that the group with an id was deleted.
+func (s *subscriptions) wasDeleted(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(s.graves, graveOf(id))
+}
 
 // releaseGroups lets go of the groups that the upstream does not list and no data plane uses, until ctx ends.
 // The time counts only while the relay has a route to a server.
 func (r *Relay) releaseGroups(ctx context.Context) error {
-	s, attended := r.groups, time.Now()
+	s, attended, saved := r.groups, time.Now(), time.Now()
+	interval := r.cfg.releaseAfter / releaseChecks
 	leftovers := true // the disk may have files of groups without a subscription
 	var failures quiet.Log
-	for sleep.For(ctx, r.cfg.releaseAfter/releaseChecks) {
+	for sleep.For(ctx, interval) {
 		if r.control.Route().GetCutOff() || !s.mayRelease() {
 			attended = time.Now()
 			continue
 		}
-		if absent := s.noteAbsent(); len(absent) > 0 {
-			for _, id := range absent {
-				s.dismissRelays(id)
-			}
+		deleted := s.noteRefusals()
+		for _, id := range deleted {
+			s.dismissRelays(id)
+		}
+		if len(deleted) > 0 || time.Since(saved) >= time.Hour { // for listGroup.UnusedHours
 			s.save()
+			saved = time.Now()
 		}
 		settled := time.Since(attended) >= r.cfg.releaseAfter
-		if leftovers = s.releaseUnused(settled) || leftovers; !leftovers || !settled {
+		if leftovers = s.releaseUnused(interval) || leftovers; !leftovers || !settled {
 			continue
 		}
 		err := s.removeLeftovers()
@@ -71,29 +94,47 @@ func (s *subscriptions) listsAny() bool {
 	return false
 }
 
-// noteAbsent returns the unlisted groups that the upstream has begun to refuse. It still serves one that was
-// only renamed or labelled differently.
-func (s *subscriptions) noteAbsent() (ids []string) {
+// answered notes why an upstream did not open a stream. Servers keep no record of a group that was deleted
+// without a revision, and there is nothing to lose of one.
+func (s *subscription) answered(err error) {
+	code, served := status.Code(err), s.served.Load()
+	switch {
+	case relayapi.Deleted(err), code == codes.NotFound && served != nil && served.Revision == 0:
+		s.sawDeletion.Store(true)
+	case code == codes.NotFound, code == codes.PermissionDenied:
+		s.sawRefusal.Store(true)
+	}
+}
+
+// paused reports whether not to ask for the group now. A turn is long enough to ask every upstream.
+func (s *subscription) paused(turn time.Duration) bool {
+	at := s.refusedAt.Load()
+	return s.deleted.Load() || at != nil && time.Since(*at)/turn%askOneIn != 0
+}
+
+// noteRefusals acts on the answers for unlisted groups, and returns those that have turned out to be deleted.
+func (s *subscriptions) noteRefusals() (deleted []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, sub := range s.groups {
-		if sub.listed || sub.absent.Load() {
-			continue
+		refusal, deletion := sub.sawRefusal.Swap(false), sub.sawDeletion.Swap(false)
+		switch {
+		case sub.listed || sub.deleted.Load():
+		case deletion:
+			sub.deleted.Store(true)
+			deleted = append(deleted, id)
+			s.graves = append(s.graves[max(0, len(s.graves)+1-mostDeleted):], graveOf(id))
+			if s.cfg.WriteFallbackStore && len(s.deleted) < mostDeleted {
+				s.deleted[id] = sub.lastServed()
+			}
+			s.wake()
+		case sub.client.Status().Server != "":
+			sub.refusedAt.Store(nil)
+		case refusal:
+			sub.refusedAt.CompareAndSwap(nil, new(time.Now()))
 		}
-		refusal := sub.client.Status().LastError
-		code := status.Code(refusal)
-		if code != codes.NotFound && code != codes.PermissionDenied {
-			continue
-		}
-		sub.absent.Store(true)
-		ids = append(ids, id)
-		// While a control plane is being rebuilt, new machines need the fallback store.
-		if code == codes.NotFound && !relayapi.NeverExisted(refusal) && s.cfg.WriteFallbackStore && len(s.deleted) < mostDeleted {
-			s.deleted[id] = sub.lastServed()
-		}
-		s.wake()
 	}
-	return ids
+	return deleted
 }
 
 // lastServed returns the highest version of either set of resources. The lock must be held.
@@ -107,21 +148,21 @@ func (s *subscription) lastServed() (last wire.Version) {
 	return last
 }
 
-// inUse reports whether a data plane needs an unlisted group. Below another relay that is so only while changes
-// can come. An agent is its data plane's cache, until another group has taken the place. The lock must be held.
+// inUse reports whether a data plane needs an unlisted group. Below another relay that is so only until it
+// is deleted. An agent is its data plane's cache, until another group has taken the place. The lock must be held.
 func (s *subscriptions) inUse(sub *subscription) bool {
 	if s.cfg.Agent && !s.listsAny() {
 		return true
 	}
-	return s.fleet.LiveHere(sub.id) > 0 || !sub.absent.Load() && s.fleet.Live(sub.id) > 0
+	return s.fleet.LiveHere(sub.id) > 0 || !sub.deleted.Load() && s.fleet.Live(sub.id) > 0
 }
 
-// releaseUnused notes which groups are unused, and with release ends the subscriptions of those that have been
+// releaseUnused adds to the time for which groups are unused, and ends the subscriptions of those that have been
 // for long. It reports whether there were any.
-func (s *subscriptions) releaseUnused(release bool) bool {
+func (s *subscriptions) releaseUnused(passed time.Duration) bool {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	unused := s.takeUnused(release)
+	unused := s.takeUnused(passed)
 	for _, sub := range unused {
 		for _, one := range []*subscription{sub, sub.grpc} {
 			if one != nil {
@@ -141,16 +182,18 @@ func (s *subscriptions) releaseUnused(release bool) bool {
 }
 
 // takeUnused stops the subscriptions to release, and returns them.
-func (s *subscriptions) takeUnused(release bool) (unused []*subscription) {
+func (s *subscriptions) takeUnused(passed time.Duration) (unused []*subscription) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, sub := range s.groups {
-		switch {
+		keep := s.cfg.keepUnlisted
+		if sub.deleted.Load() {
+			keep = s.cfg.releaseAfter
+		}
+		switch sub.unused += passed; {
 		case sub.listed || s.inUse(sub):
-			sub.unusedSince = time.Time{}
-		case sub.unusedSince.IsZero():
-			sub.unusedSince = time.Now()
-		case release && time.Since(sub.unusedSince) >= s.cfg.releaseAfter:
+			sub.unused = 0
+		case sub.unused > keep:
 			sub.stop()
 			if sub.grpc != nil {
 				sub.grpc.stop()
@@ -172,7 +215,7 @@ func (s *subscriptions) removeLeftovers() error {
 	s.saved = slices.DeleteFunc(s.saved, func(g listGroup) bool { return selects || s.wants(g.message()) })
 	s.mu.Unlock()
 	s.save()
-	return s.others.Do(func() error {
+	return s.others.Within(disk.AtStart, func() error {
 		s.mu.Lock()
 		keep := slices.Collect(maps.Keys(s.groups))
 		for _, g := range s.saved {

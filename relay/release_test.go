@@ -9,16 +9,21 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/relayapi"
+	"github.com/musterhq/muster/wire"
 )
 
 const soon = 300 * time.Millisecond
@@ -102,7 +107,9 @@ func TestRelay_LeavesTheStoreAloneAfterARebuild(t *testing.T) {
 	c.group("tenant", nil)
 	c.service("tenant", "s", 80)
 	store, l := storeAt(t, s3(t)), newLink(t, c.addr())
-	r := newRelay(t, "r", []string{l.addr()}, releasesSoon, func(cfg *Config) { cfg.FallbackStore, cfg.WriteFallbackStore = store, true })
+	r := newRelay(t, "r", []string{l.addr()}, releasesSoon, func(cfg *Config) {
+		cfg.FallbackStore, cfg.WriteFallbackStore, cfg.keepUnlisted = store, true, 2*soon
+	})
 	stored := func() bool {
 		kept, _ := store.Snapshots(t.Context(), "tenant")
 		return len(kept) > 0
@@ -114,6 +121,83 @@ func TestRelay_LeavesTheStoreAloneAfterARebuild(t *testing.T) {
 	if !stored() {
 		t.Error("the fallback store has lost the group")
 	}
+}
+
+func TestRelay_KeepsAGroupThatIsNotKnownToBeDeleted(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	c.group("tenant", nil)
+	c.service("tenant", "s", 80)
+	dir, l := t.TempDir(), newLink(t, c.addr())
+	start := func() *testRelay {
+		return newRelay(t, "r", []string{l.addr()}, releasesSoon, func(cfg *Config) { cfg.DataDir = dir })
+	}
+	r := start()
+	testwait.Until(t, "it serves", func() bool { return r.Ready() == nil })
+	l.to(newCentre(t).addr())
+	for range 2 {
+		testwait.Until(t, "it pauses", func() bool { all := r.groups.all(); return len(all) == 1 && all[0].paused(soon) })
+		time.Sleep(2 * soon)
+		below := newRelay(t, "below", []string{r.addr()})
+		p := newPlane(t, "p", "tenant", []string{below.addr()})
+		testwait.Until(t, "a relay below is served", p.has("s"))
+		_ = p.run.stop()
+		below.stop(t)
+		r.stop(t)
+		r = start()
+	}
+}
+
+func TestSubscription_AsksAgainUnlessDeleted(t *testing.T) {
+	for name, c := range map[string]struct {
+		err      error
+		revision uint64
+		deleted  bool
+	}{
+		"the mark":        {relayapi.NoGroup("", true), 3, true},
+		"no mark":         {relayapi.NoGroup("", false), 3, false},
+		"a released peer": {status.Error(codes.NotFound, ""), 3, false},
+		"no permission":   {status.Error(codes.PermissionDenied, ""), 3, false},
+		"an empty group":  {relayapi.NoGroup("", false), 0, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				sub := &subscription{client: &dataplane.Client{}}
+				sub.served.Store(new(wire.NewVersion(1, c.revision)))
+				s := &subscriptions{subscriber: &subscriber{cfg: &Config{}}, groups: map[string]*subscription{"g": sub}}
+				sub.answered(c.err)
+				s.noteRefusals()
+				time.Sleep(time.Minute)
+				if !sub.paused(time.Minute) || s.wasDeleted("g") != c.deleted {
+					t.Errorf("paused: %t, deleted: %t", sub.paused(time.Minute), s.wasDeleted("g"))
+				}
+				time.Sleep(9 * time.Minute)
+				if sub.paused(time.Minute) != c.deleted {
+					t.Errorf("paused in its next turn: %t", !c.deleted)
+				}
+			})
+		})
+	}
+}
+
+func TestRelay_LearnsOfADeletionThatItMissed(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	c.group("tenant", nil)
+	c.service("tenant", "s", 80)
+	regionDir, siteDir := t.TempDir(), t.TempDir()
+	start := func(id, upstream, dir string) *testRelay {
+		return newRelay(t, id, []string{upstream}, releasesSoon, func(cfg *Config) { cfg.DataDir = dir })
+	}
+	region := start("region", c.addr(), regionDir)
+	site := start("site", region.addr(), siteDir)
+	testwait.Until(t, "it serves", func() bool { return site.Ready() == nil })
+	site.stop(t)
+	c.deleteGroup("tenant")
+	testwait.Until(t, "the region has released it", func() bool { return !region.keeps(t, "tenant") })
+	region.stop(t)
+	site = start("site", start("region", c.addr(), regionDir).addr(), siteDir)
+	testwait.Until(t, "the site has released it", func() bool { return !site.keeps(t, "tenant") })
 }
 
 func TestRelay_RemovesLeftoversOnlyWithAnUpstream(t *testing.T) {
@@ -155,7 +239,7 @@ func TestAgent_KeepsItsDeletedGroup(t *testing.T) {
 	agent := start()
 	testwait.Until(t, "it serves", func() bool { return agent.Ready() == nil })
 	c.deleteGroup("edge")
-	testwait.Until(t, "it stops asking", func() bool { return agent.groups.all()[0].absent.Load() })
+	testwait.Until(t, "it stops asking", func() bool { return agent.groups.all()[0].deleted.Load() })
 	time.Sleep(3 * soon)
 	agent.stop(t)
 	testwait.Until(t, "it serves after a restart", newPlane(t, "p", "edge", []string{start().addr()}).has("s"))

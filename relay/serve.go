@@ -58,7 +58,7 @@ func (s *subscriptions) Find(ctx context.Context, name string, node *corev3.Node
 		}
 		switch {
 		case !found && known:
-			return "", relayapi.NoGroup(fmt.Sprintf("this relay does not serve a group %q", name), s.neverExisted(name))
+			return "", relayapi.NoGroup(fmt.Sprintf("this relay does not serve a group %q", name), s.wasDeleted(name))
 		case !found && !waiting:
 			return "", errUnknownGroups
 		case found && s.withholds(id, grpc):
@@ -85,7 +85,7 @@ func (s *subscriptions) Find(ctx context.Context, name string, node *corev3.Node
 func (s *subscriptions) find(word string, byID bool) (id string, found, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if sub := s.groups[word]; sub != nil && (sub.listed || byID && !sub.absent.Load()) {
+	if sub := s.groups[word]; sub != nil && (sub.listed || byID && !sub.deleted.Load()) {
 		return word, true, true
 	}
 	best := 0
@@ -106,14 +106,6 @@ func (s *subscriptions) find(word string, byID bool) (id string, found, known bo
 		}
 	}
 	return id, found, found || s.kind.known()
-}
-
-// neverExisted reports whether the upstream says that of a group that the relay has.
-func (s *subscriptions) neverExisted(id string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sub := s.groups[id]
-	return sub != nil && relayapi.NeverExisted(sub.client.Status().LastError)
 }
 
 // serves reports whether a group is served.
@@ -183,7 +175,7 @@ func (s *subscriptions) Groups() ([]*musterv1.RelayedGroup, error) {
 	}
 	out := make([]*musterv1.RelayedGroup, 0, len(s.groups))
 	for _, sub := range s.groups {
-		if sub.listed || !taken[sub.group.GetName()] && !s.superseded(sub, false) && !sub.absent.Load() { // one group for each name
+		if sub.listed || !taken[sub.group.GetName()] && !s.superseded(sub, false) && !sub.deleted.Load() { // one group for each name
 			g := sub.group
 			if sub.grpc != nil && !g.GetGrpcClients() {
 				g = proto.CloneOf(g)

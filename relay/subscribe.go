@@ -30,16 +30,19 @@ type subscription struct {
 	// servedGroup is the GroupCreated of that version.
 	servedGroup atomic.Pointer[time.Time]
 
-	// absent: the upstream neither lists the group nor serves it, so the relay does not ask for it. It is written
-	// with subscriptions.mu held.
-	absent atomic.Bool
+	// deleted: an upstream has said so of the unlisted group, so the relay does not ask for it. refusedAt is since
+	// when the upstreams refuse it otherwise; nil if they do not. Both are written with subscriptions.mu held.
+	deleted   atomic.Bool
+	refusedAt atomic.Pointer[time.Time]
+	// sawRefusal and sawDeletion are the answers since noteRefusals last looked.
+	sawRefusal, sawDeletion atomic.Bool
 
 	// These are guarded by subscriptions.mu.
 
 	group  *musterv1.RelayedGroup
 	listed bool // by the upstream
-	// unusedSince is since when the group is neither listed nor used; zero while it is.
-	unusedSince time.Time
+	// unused is for how long the group has been neither listed nor used, while the relay had a route.
+	unused time.Duration
 	// replaced: the upstream does not list the group any more, and another group has its id or name.
 	replaced bool
 	// newest is when the group was created that the upstream last named by this id, listed or pending.
@@ -78,7 +81,8 @@ type subscriber struct {
 }
 
 // subscribe follows a group. With main, its other subscription, it follows the resources for gRPC's own clients.
-func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, main *subscription) (*subscription, error) {
+// late says that the relay is past its start.
+func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, main *subscription, late bool) (*subscription, error) {
 	grpc := main != nil
 	id, hub, label := g.GetId(), s.hub, labelOf(g.GetId(), grpc)
 	if grpc {
@@ -88,8 +92,16 @@ func (s *subscriber) subscribe(g *musterv1.RelayedGroup, p protocol, main *subsc
 	sub := &subscription{id: id, group: g, done: make(chan struct{})}
 	cfg := dataplane.Config{
 		Upstream: s.upstream, Group: id, NodeID: s.cfg.ID, UserAgentVersion: s.cfg.Version,
-		CacheKey: s.cfg.CacheKey, WriteAhead: true, Disk: s.disk, Paused: cmp.Or(main, sub).absent.Load,
+		CacheKey: s.cfg.CacheKey, WriteAhead: true, Disk: s.disk, Impatient: late,
+		Paused: func() bool { return cmp.Or(main, sub).paused(s.cfg.releaseAfter) },
 		Logger: s.cfg.Logger, Timing: s.cfg.Upstreaming, Hooks: s.metrics.hooks(label),
+	}
+	unreachable := cfg.Hooks.Unreachable
+	cfg.Hooks.Unreachable = func(server string, err error) {
+		sub.answered(err)
+		if unreachable != nil {
+			unreachable(server, err)
+		}
 	}
 	silence, err := p.configure(&cfg, publication{s, sub, grpc}, s.cfg.Logger.With("carries", label))
 	if err != nil {

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/musterhq/muster/internal/disk"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -48,7 +47,9 @@ type subscriptions struct {
 	// pending are the upstream's pending groups.
 	pending []*musterv1.RelayedGroup
 	// deleted has the last versions of the deleted groups that the fallback store may still have.
-	deleted  map[string]wire.Version
+	deleted map[string]wire.Version
+	// graves are the deleted groups, oldest first, for restarts and for relays below that were away.
+	graves   []grave
 	watchers map[chan struct{}]struct{}
 }
 
@@ -145,16 +146,21 @@ func (s *subscriptions) add(g *musterv1.RelayedGroup, listed bool) {
 	sub := s.groups[g.GetId()]
 	if sub == nil {
 		var err error
-		if sub, err = s.subscribe(g, s.protocol(g.GetId(), false), nil); err != nil {
+		if sub, err = s.subscribe(g, s.protocol(g.GetId(), false), nil, s.kind.known()); err != nil {
 			s.log.Error("cannot follow a group", "carries", g.GetId(), "error", err)
 			return
 		}
 		s.groups[g.GetId()] = sub
+		sub.deleted.Store(slices.Contains(s.graves, graveOf(sub.id)))
 	}
 	sub.group, sub.listed, sub.replaced = g, listed, sub.replaced && !listed
 	if listed {
-		sub.absent.Store(false)
-		sub.unusedSince = time.Time{}
+		if sub.deleted.Swap(false) {
+			dug := graveOf(sub.id)
+			s.graves = slices.DeleteFunc(s.graves, func(other grave) bool { return other == dug })
+		}
+		sub.refusedAt.Store(nil)
+		sub.unused = 0
 		delete(s.deleted, g.GetId())
 	}
 	if at := g.GetCreatedAt(); at != nil {
@@ -192,7 +198,7 @@ func (s *subscriptions) addGRPC(id string) bool {
 		return false
 	}
 	var err error
-	if sub.grpc, err = s.subscribe(sub.group, s.protocol(id, true), sub); err != nil {
+	if sub.grpc, err = s.subscribe(sub.group, s.protocol(id, true), sub, s.kind.known()); err != nil {
 		s.log.Error("cannot follow a group for gRPC clients", "carries", id, "error", err)
 		return false
 	}
@@ -351,7 +357,7 @@ func (s *subscriptions) ready() error {
 		return errNoGroup
 	}
 	for id, sub := range s.groups {
-		if sub.served.Load() == nil && !sub.absent.Load() {
+		if sub.served.Load() == nil && sub.listed {
 			return fmt.Errorf("group %s is not served yet", id)
 		}
 	}

@@ -88,11 +88,11 @@ func (g servedGroups) Find(ctx context.Context, name string, node *corev3.Node) 
 			return "", status.Errorf(codes.Unavailable, "group %q is not known here, and the cluster cannot be asked for it: %v", name, err)
 		}
 		if group, ok = store.State().Group(name); !ok {
-			return "", relayapi.NoGroup(fmt.Sprintf("there is no group %q", name), !store.State().WasDeleted(name))
+			return "", relayapi.NoGroup(fmt.Sprintf("there is no group %q", name), store.State().WasDeleted(name))
 		}
 	}
 	if node.GetUserAgentName() == wire.RelayAgent && store.State().WasDeleted(name) { // a relay means the id, not another group's name
-		return "", relayapi.NoGroup(fmt.Sprintf("group %q was deleted", name), false)
+		return "", relayapi.NoGroup(fmt.Sprintf("group %q was deleted", name), true)
 	}
 	if !g.srv.pub.WaitGroup(ctx, group.ID()) {
 		return "", status.Errorf(codes.Unavailable, "group %q is not served yet", name)
