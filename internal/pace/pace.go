@@ -17,3 +17,12 @@ func Deadline(began time.Time, timeout time.Duration, busy time.Time) time.Time 
 	}
 	return began.Add(timeout)
 }
+
+// Cap limits busy, as given to Deadline, to the time that a backlog of bytes takes at LeastRate. Traffic after
+// that is not what the wait is for.
+func Cap(began, busy time.Time, backlog int) time.Time {
+	if end := began.Add(time.Duration(backlog) * (time.Second / LeastRate)); end.Before(busy) {
+		return end
+	}
+	return busy
+}

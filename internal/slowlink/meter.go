@@ -16,6 +16,10 @@ type Meter struct {
 	bytes int       // of the current sample
 	since time.Time // when that began
 	busy  time.Time
+	// shared is busy with the rate for each of the waiting.
+	shared  time.Time
+	waiting int
+	backlog int
 }
 
 // Add counts bytes that have just passed.
@@ -26,8 +30,12 @@ func (m *Meter) Add(n int) {
 		return
 	}
 	now := time.Now()
-	if now.Sub(m.since) <= time.Duration(m.bytes)*time.Second/pace.LeastRate {
+	took, most := now.Sub(m.since), time.Duration(m.bytes)*time.Second/pace.LeastRate
+	if took <= most {
 		m.busy = now
+	}
+	if took <= most/time.Duration(max(1, m.waiting)) {
+		m.shared = now
 	}
 	m.bytes, m.since = 0, now
 }
@@ -40,6 +48,34 @@ func (m *Meter) Busy() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.busy
+}
+
+// Await is AfterFunc for one of several waits that share the traffic: it is extended only while there is
+// pace.LeastRate for each. The caller must call stop, and may do so repeatedly.
+func (m *Meter) Await(timeout time.Duration, f func()) (stop func()) {
+	if m == nil {
+		m = &Meter{}
+	}
+	count := func(n int) time.Time {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.waiting += n
+		return m.shared
+	}
+	count(1)
+	t := AfterFunc(timeout, func() time.Time { return count(0) }, f)
+	return sync.OnceFunc(func() { t.Stop(); count(-1) })
+}
+
+// Backlog adds to the bytes that are sent and not answered, and returns their sum.
+func (m *Meter) Backlog(add int) int {
+	if m == nil {
+		return 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.backlog += add
+	return m.backlog
 }
 
 // Timer is like that of [time.AfterFunc], but its time begins anew while a connection is busy. It is safe

@@ -1,6 +1,7 @@
 package slowlink
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,6 +35,25 @@ func TestAfterFunc_WaitsWhileDataPasses(t *testing.T) {
 					t.Errorf("fired after %s, want %s to %s", got, c.least, c.most)
 				}
 			})
+		})
+	}
+}
+
+func TestAwait_NeedsTheRateForEachWait(t *testing.T) {
+	for waits, want := range map[int]int32{1: 0, 4: 0, 1000: 1000} {
+		synctest.Test(t, func(t *testing.T) {
+			var m Meter
+			var fired atomic.Int32
+			for range waits {
+				defer m.Await(10*time.Second, func() { fired.Add(1) })()
+			}
+			for range 60 {
+				m.Add(32_000)
+				time.Sleep(time.Second)
+			}
+			if got := fired.Load(); got != want {
+				t.Errorf("%d of %d waits have ended, want %d", got, waits, want)
+			}
 		})
 	}
 }

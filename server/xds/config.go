@@ -64,7 +64,7 @@ type Limits struct {
 	// times as many.
 	StreamsPerConnection int
 	// FirstMessage is how long a data plane may wait before it sends the first request of a
-	// stream. It is extended while data arrives with 4 KiB a second or more. Default 10s.
+	// stream. It is extended while data arrives with 4 KiB a second for each such stream. Default 10s.
 	FirstMessage time.Duration
 	// MessageSize bounds a request, in bytes: a reconnecting client sends the
 	// version of everything it holds. Default 64 MiB.

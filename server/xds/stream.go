@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/pace"
 	"github.com/musterhq/muster/internal/slowlink"
 	"github.com/musterhq/muster/server/snapshot"
 	"github.com/musterhq/muster/server/xds/session"
@@ -40,6 +41,8 @@ type stream struct {
 	cert   *x509.Certificate // the peer's; nil without one
 	// inbound and outbound watch the connection; nil if it is not known.
 	inbound, outbound *slowlink.Meter
+	// owed is the stream's part of the connection's backlog; -1 after its end.
+	owed atomic.Int64
 	// started is when the data plane's process started, in Unix seconds; 0 when it does not say.
 	started float64
 	claims  *Stream // who the client says it is; nil before its first request
@@ -76,6 +79,7 @@ func (s *Server) serve(ss grpc.ServerStream, method string, delta bool, typeURL 
 		return err
 	}
 	defer s.remove(st)
+	defer func() { st.outbound.Backlog(-int(st.owed.Swap(-1))) }()
 	if err := s.closeIfSentAway(st); err != nil {
 		return err
 	}
@@ -107,17 +111,17 @@ func (st *stream) handleApart() error {
 
 // handle reads requests until the stream ends.
 func (st *stream) handle() error {
-	late := slowlink.AfterFunc(positive(st.srv.cfg.Limits.FirstMessage), st.inbound.Busy, func() {
+	arrived := st.inbound.Await(positive(st.srv.cfg.Limits.FirstMessage), func() {
 		st.srv.metrics.refused(reasonFirstMessage)
 		st.end(status.Error(codes.DeadlineExceeded, "no request came on the new stream"))
 	})
-	defer late.Stop()
+	defer arrived()
 	var in incoming
 	for first := true; ; first = false {
 		err := st.ss.RecvMsg(&in)
 		if err == nil {
 			if first {
-				late.Stop()
+				arrived()
 				err = st.begin(in.buffer.ReadOnlyData())
 			} else {
 				err = st.next(in.buffer.ReadOnlyData())
@@ -300,7 +304,7 @@ func (st *stream) request(r *session.Request) error {
 		st.srv.coldWaiting.Add(-1)
 	}
 	now := time.Now()
-	st.sess.Transferred(now, st.inbound.Busy(), st.outbound.Busy())
+	st.sess.Transferred(now, st.inbound.Busy(), st.outbound.Busy(), st.outbound.Backlog(0))
 	err := st.sess.Request(now, r)
 	if cold {
 		<-st.srv.cold
@@ -348,7 +352,7 @@ func (st *stream) step() (held bool) {
 		return true
 	}
 	now := time.Now()
-	st.sess.Transferred(now, st.inbound.Busy(), st.outbound.Busy())
+	st.sess.Transferred(now, st.inbound.Busy(), st.outbound.Busy(), st.outbound.Backlog(0))
 	current := st.feed.Current()
 	if current != nil {
 		st.newest.Store(current.Version().Revision)
@@ -413,6 +417,9 @@ func (st *stream) flush(wait bool) (done bool) {
 		effects = st.sess.Effects()
 	}
 	ahead := st.sess.Unanswered()
+	if was := st.owed.Load(); was >= 0 && st.owed.CompareAndSwap(was, int64(ahead)) {
+		st.outbound.Backlog(ahead - int(was))
+	}
 	for i := range effects {
 		if f := effects[i].Frame; f != nil {
 			ahead -= len(f.Bytes)
@@ -441,7 +448,9 @@ func (st *stream) flush(wait bool) (done bool) {
 // meanwhile, so that nobody sees that an answer is overdue.
 func (st *stream) send(e *session.Effect, mayBlock bool) error {
 	if mayBlock {
-		overdue := slowlink.AfterFunc(st.srv.cfg.Timing.Ack, st.outbound.Busy, func() {
+		began, backlog := time.Now(), st.outbound.Backlog(0)
+		busy := func() time.Time { return pace.Cap(began, st.outbound.Busy(), max(backlog, st.outbound.Backlog(0))) }
+		overdue := slowlink.AfterFunc(st.srv.cfg.Timing.Ack, busy, func() {
 			st.end(status.Errorf(codes.DeadlineExceeded, "the data plane does not read a response of %s", e.Sent.TypeURL))
 		})
 		defer overdue.Stop()

@@ -26,6 +26,8 @@ type Session struct {
 	began   time.Time
 	// busyAt is when the connection last carried much in either direction; see Transferred.
 	busyAt time.Time
+	// backlog is the most that the connection has had unanswered since this session had nothing.
+	backlog int
 	// settleAt is when a client that came back has had the time to ask for all its types.
 	settleAt time.Time
 	settled  bool
@@ -61,7 +63,12 @@ func New(cfg *Config, c Client, now time.Time, snap *snapshot.Snapshot) *Session
 
 // Transferred tells the session when its connection last received and sent at pace.LeastRate. The waits for
 // the client count from then: its requests, or the responses that it has to answer, may be on a slow link.
-func (s *Session) Transferred(now, received, sent time.Time) {
+// backlog is what all its streams have unanswered, in bytes, which bounds how long an answer can take.
+func (s *Session) Transferred(now, received, sent time.Time, backlog int) {
+	if s.Unanswered() == 0 {
+		s.backlog = 0
+	}
+	s.backlog = max(s.backlog, backlog)
 	if s.busyAt = sent; received.After(sent) {
 		s.busyAt = received
 	}
@@ -73,7 +80,7 @@ func (s *Session) Transferred(now, received, sent time.Time) {
 
 // answerDue returns when the wait for the answer to a response ends.
 func (s *Session) answerDue(sent time.Time, timeout time.Duration) time.Time {
-	return pace.Deadline(sent, timeout, s.busyAt)
+	return pace.Deadline(sent, timeout, pace.Cap(sent, s.busyAt, s.backlog))
 }
 
 // Update tells the session of the group's newest snapshot.

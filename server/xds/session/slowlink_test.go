@@ -12,10 +12,14 @@ import (
 )
 
 func TestSession_WaitsForAnAnswerWhileTheLinkIsBusy(t *testing.T) {
-	for name, c := range map[string]struct{ busy, ends time.Duration }{
-		"an idle link":             {0, 5 * time.Minute},
-		"a long transfer":          {20 * time.Minute, 25 * time.Minute},
-		"a link that never pauses": {3 * time.Hour, 65 * time.Minute},
+	for name, c := range map[string]struct {
+		busy, ends time.Duration
+		backlog    int
+	}{
+		"an idle link":             {0, 5 * time.Minute, 64 << 20},
+		"a long transfer":          {20 * time.Minute, 25 * time.Minute, 64 << 20},
+		"a link that never pauses": {3 * time.Hour, 65 * time.Minute, 64 << 20},
+		"unrelated traffic":        {3 * time.Hour, 6 * time.Minute, 200 << 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			start := time.Unix(1000, 0)
@@ -28,7 +32,7 @@ func TestSession_WaitsForAnAnswerWhileTheLinkIsBusy(t *testing.T) {
 			}
 			var waited time.Duration
 			for ; waited < 2*time.Hour; waited += time.Minute {
-				s.Transferred(start.Add(waited), time.Time{}, start.Add(min(waited, c.busy)))
+				s.Transferred(start.Add(waited), time.Time{}, start.Add(min(waited, c.busy)), c.backlog)
 				if s.Tick(start.Add(waited)) != nil {
 					break
 				}
