@@ -3,6 +3,7 @@ package dataplane
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -64,6 +65,8 @@ type Client struct {
 
 	started atomic.Bool
 	state   atomic.Pointer[State] // in service
+	// lastCert is the last result of certificate, for operations of the disk, which must not wait for another.
+	lastCert atomic.Pointer[x509.Certificate]
 
 	mu     sync.Mutex
 	status Status // guarded by mu
@@ -221,6 +224,7 @@ func (c *Client) Run(ctx context.Context) error {
 		}
 		c.picker.set(c.upstream.Addresses(ctx))
 		c.resetIfChanged(ctx)
+		c.dropEarlierGroup(ctx)
 		_, wait := c.picker.next(time.Now())
 		if wait > 0 { // every server has failed
 			c.searchNow(ctx)
@@ -397,6 +401,7 @@ func isServerError(err error) bool {
 
 // applyCached applies the last good configuration on disk. If the disk hangs, it sets unread.
 func (c *Client) applyCached(ctx context.Context) error {
+	c.certificate() // for checkCached
 	found, err := c.readCache()
 	if errors.Is(err, disk.ErrHung) {
 		c.failures.Error(c.log, "cannot read the cache; starting without it", "error", err)
@@ -454,9 +459,40 @@ func (c *Client) applySaved(ctx context.Context, state *State, from string) {
 		"took", time.Since(started), "error", err)
 }
 
+// dropEarlierGroup takes a configuration out of service that a new certificate shows to be a deleted group's.
+// A relay's clients cannot go back, so it waits for the later group's configuration.
+func (c *Client) dropEarlierGroup(ctx context.Context) {
+	reason := checkEarlierGroup(c.certificate(), c.State().Manifest())
+	if reason == nil || c.cfg.WriteAhead {
+		return
+	}
+	c.failures.Error(c.log, "configuration taken out of service", "reason", reason)
+	s := newSession(&c.cfg, c.State(), version{}, false)
+	s.received, s.touched = emptyState(), touchedBy(emptyState())
+	s.touchAll()
+	u := s.update(c.cfg.Group)
+	u.Epoch, u.Revision, u.Cached, u.Whole, u.State = 0, 0, true, false, emptyState()
+	if err := c.callHandler(ctx, u); err != nil {
+		c.failures.Error(c.log, "cannot take the configuration out of service", "error", err)
+		return
+	}
+	c.state.Store(emptyState())
+	c.floor, c.retained, c.unsaved = version{}, emptyState(), unsaved{}
+	c.mu.Lock()
+	c.status = Status{Since: c.status.Since, LastError: c.status.LastError}
+	c.mu.Unlock()
+	if c.cache != nil {
+		c.writes++                    // a gap, so that the next write is whole
+		_ = c.files.Do(func() error { // the disk's status shows a hang
+			c.cache.discardFloor()
+			return nil
+		})
+	}
+}
+
 // checkCached checks a configuration on disk before it is served.
 func (c *Client) checkCached(s *State) error {
-	if err := checkEarlierGroup(c.certificate(), s.Manifest()); err != nil || !c.cfg.WriteAhead {
+	if err := checkEarlierGroup(c.lastCert.Load(), s.Manifest()); err != nil || !c.cfg.WriteAhead {
 		return err
 	}
 	return s.verify("", c.cfg.TypeURLs, c.cfg.ManifestKeys)

@@ -115,6 +115,7 @@ func (c *Client) admit(s *State) error {
 // certificate returns that of the next connection; nil if there is none.
 func (c *Client) certificate() *x509.Certificate {
 	cert, _ := x509.ParseCertificate(c.upstream.certificate())
+	c.lastCert.Store(cert)
 	return cert
 }
 

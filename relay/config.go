@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -41,6 +42,8 @@ type Config struct {
 	// the relay passes the CAs on. If TLS names the keeper's files, the port uses the keeper's certificate
 	// even while that cannot be saved. The caller runs the keeper.
 	Keeper *join.Keeper
+	// Disk is for muster's own programs, which use other files through it. Default: that of Keeper, or a new one.
+	Disk *disk.Disk
 	// NoCompression asks the upstream for plain messages instead of gzip.
 	NoCompression bool
 	// DialOptions are added to those of the connection upstream, for tests.

@@ -14,6 +14,9 @@ const diskRetry = 5 * time.Second
 
 // disk returns a disk for the data directory: the keeper's, whose files are there too.
 func (c Config) disk() *disk.Disk {
+	if c.Disk != nil {
+		return c.Disk
+	}
 	if c.Keeper != nil {
 		return c.Keeper.Disk()
 	}

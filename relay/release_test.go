@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -331,6 +332,17 @@ func TestDataPlane_RefusesAnEarlierGroupWithItsID(t *testing.T) {
 		testwait.Until(t, "the group's own data plane takes that of the "+name, same.has("first"))
 		_ = same.run.stop()
 	}
+
+	var issuedTo dataplane.Config
+	certified(created.Add(time.Nanosecond))(&issuedTo)
+	var current atomic.Pointer[tls.Config]
+	current.Store(&tls.Config{})
+	joining := newPlane(t, "new", "edge", []string{nobody}, func(cfg *dataplane.Config) {
+		cfg.FallbackStore, cfg.RenewTLS = store, func() (*tls.Config, error) { return current.Load(), nil }
+	})
+	testwait.Until(t, "without a certificate it takes that of the store", joining.has("first"))
+	current.Store(issuedTo.TLS)
+	testwait.Until(t, "the certificate ends that", func() bool { return !joining.Status().Configured && !joining.has("first")() })
 }
 
 // lockedLog keeps the log of a data plane.

@@ -357,7 +357,7 @@ func (s *subscriptions) ready() error {
 		return errNoGroup
 	}
 	for id, sub := range s.groups {
-		if sub.served.Load() == nil && sub.listed {
+		if sub.served.Load() == nil && !sub.deleted.Load() && sub.refusedAt.Load() == nil {
 			return fmt.Errorf("group %s is not served yet", id)
 		}
 	}

@@ -95,7 +95,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 		if err != nil {
 			return err
 		}
-		cfg.Upstream, cfg.Keeper = p.servers, p.keeper
+		cfg.Upstream, cfg.Keeper, cfg.Disk = p.servers, p.keeper, p.disk
 		cfg.Groups, cfg.ID, cfg.Version, cfg.Logger = []string{p.group}, p.nodeID, a.Version, p.log
 		cfg.UpstreamTLS, cfg.UpstreamInsecure, cfg.Insecure = p.tls, p.insecure, true
 		cfg.DataDir, cfg.CacheKey, cfg.ManifestKeys, cfg.FallbackStore = a.Env.Path(cfg.DataDir), p.cacheKey, p.manifestKeys, p.store

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -86,8 +85,8 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 		cfg.Servers = p.servers
 		if p.keeper != nil {
 			cfg.CurrentServers, cfg.DialOptions = p.keeper.Servers, []grpc.DialOption{p.keeper.DialOption()}
-			cfg.Disk = p.keeper.Disk()
 		}
+		cfg.Disk = p.disk
 		cfg.Group, cfg.NodeID, cfg.Version, cfg.Logger = p.group, p.nodeID, a.Version, p.log
 		cfg.AccessLog = a.Env.Stdout
 		if len(labels) > 0 {
@@ -116,7 +115,7 @@ Each flag can also be set in a file (--config); a flag takes precedence.`,
 
 // dataPlaneTLSFor returns a function that reads a data plane's or relay's certificate. It is
 // called for each connection, so that renewed files are used, unless their disk hangs. nil if no file is named.
-func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS) (func() (*tls.Config, error), error) {
+func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS, d *disk.Disk) (func() (*tls.Config, error), error) {
 	if f == (bootstrap.TLS{}) {
 		return nil, nil
 	}
@@ -145,7 +144,7 @@ func dataPlaneTLSFor(env cmdline.Env, f bootstrap.TLS) (func() (*tls.Config, err
 	}
 	var last atomic.Pointer[tls.Config]
 	last.Store(first)
-	files := disk.New(filepath.Dir(certFile)).Files()
+	files := d.Files()
 	return func() (*tls.Config, error) {
 		err := files.Do(func() error {
 			config, err := read()

@@ -17,6 +17,7 @@ import (
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -41,6 +42,7 @@ type planeSettings struct {
 	group, nodeID string
 	servers       []string
 	keeper        *join.Keeper // nil when the certificate comes as files
+	disk          *disk.Disk
 	log           *slog.Logger
 	tls           func() (*tls.Config, error)
 	insecure      bool
@@ -101,10 +103,11 @@ func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, s
 		return p, err
 	}
 	if p.keeper == nil {
-		p.tls, p.insecure, err = upstreamTLS(a.Env, f.tls, servers, a.Insecure)
+		p.disk = disk.New(a.Env.Path(dir))
+		p.tls, p.insecure, err = upstreamTLS(a.Env, p.disk, f.tls, servers, a.Insecure)
 		return p, err
 	}
-	p.tls, p.servers, p.group = p.keeper.TLS, upstreamOf(p.keeper), offline
+	p.tls, p.servers, p.group, p.disk = p.keeper.TLS, upstreamOf(p.keeper), offline, p.keeper.Disk()
 	if id := p.keeper.Identity(); id != nil {
 		p.group = id.Subject().Group
 	}

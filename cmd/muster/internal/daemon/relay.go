@@ -11,6 +11,7 @@ import (
 
 	"github.com/musterhq/muster/cmd/muster/bootstrap"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -124,8 +125,11 @@ func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg rela
 		cfg.Upstream, cfg.UpstreamTLS, cfg.TrustDomain = upstreamOf(keeper), keeper.TLS, keeper.Identity().TrustDomain()
 		cfg.TLS = auth.TLSFiles{CertFile: identity, KeyFile: identity, ClientCAFile: authorities}
 		cfg.Keeper, cfg.ForwardJoins = keeper, j.socket == ""
-	} else if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = upstreamTLS(a.Env, files, cfg.Upstream, cfg.Insecure); err != nil {
-		return cfg, nil, err
+	} else {
+		cfg.Disk = disk.New(cfg.DataDir)
+		if cfg.UpstreamTLS, cfg.UpstreamInsecure, err = upstreamTLS(a.Env, cfg.Disk, files, cfg.Upstream, cfg.Insecure); err != nil {
+			return cfg, nil, err
+		}
 	}
 	if cfg.ManifestKeys, err = readManifestKeys(a.Env, v["manifest_key_file"]); err != nil {
 		return cfg, nil, err
@@ -157,8 +161,8 @@ func runRelay(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join
 
 // upstreamTLS reads the certificate for a connection upstream. Without one the connection is in
 // plaintext, which needs a loopback address or insecure.
-func upstreamTLS(env cmdline.Env, files bootstrap.TLS, servers []string, insecure bool) (func() (*tls.Config, error), bool, error) {
-	config, err := dataPlaneTLSFor(env, files)
+func upstreamTLS(env cmdline.Env, d *disk.Disk, files bootstrap.TLS, servers []string, insecure bool) (func() (*tls.Config, error), bool, error) {
+	config, err := dataPlaneTLSFor(env, files, d)
 	if err != nil || config != nil {
 		return config, false, err
 	}
