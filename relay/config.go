@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/musterhq/muster/dataplane"
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/join"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/auth"
@@ -41,6 +42,8 @@ type Config struct {
 	// the relay passes the CAs on. If TLS names the keeper's files, the port uses the keeper's certificate
 	// even while that cannot be saved. The caller runs the keeper.
 	Keeper *join.Keeper
+	// Disk is for muster's own programs, which use other files through it. Default: that of Keeper, or a new one.
+	Disk *disk.Disk
 	// NoCompression asks the upstream for plain messages instead of gzip.
 	NoCompression bool
 	// DialOptions are added to those of the connection upstream, for tests.
@@ -119,14 +122,16 @@ type Config struct {
 	// Deprecated: use RebalanceAfter.
 	DisperseAfter time.Duration
 
-	// releaseAfter is how long the relay keeps a group that is neither listed nor used.
-	releaseAfter time.Duration
+	// releaseAfter is how long the relay keeps a deleted group that is not used, and keepUnlisted any other
+	// that is neither listed nor used.
+	releaseAfter, keepUnlisted time.Duration
 }
 
 func (c Config) withDefaults() Config {
 	c.FallbackStore = cmp.Or(c.FallbackStore, c.SecondHome)
 	c.WriteFallbackStore = c.WriteFallbackStore || c.KeepInSecondHome
 	c.RebalanceAfter = cmp.Or(c.RebalanceAfter, c.DisperseAfter, time.Minute)
+	c.keepUnlisted = cmp.Or(c.keepUnlisted, 7*24*time.Hour)
 	c.releaseAfter = cmp.Or(c.releaseAfter, 30*time.Second)
 	if c.Keeper != nil {
 		c.CurrentUpstream, c.DialOptions = c.Keeper.Servers, append(slices.Clip(c.DialOptions), c.Keeper.DialOption())
