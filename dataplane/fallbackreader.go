@@ -106,6 +106,9 @@ func (c *Client) admit(s *State) error {
 		return errLaterGroup
 	}
 	cert := c.certificate()
+	if cert == nil && !created.IsZero() && created.Before(c.cfg.FallbackStore.since) {
+		return fmt.Errorf("%w: it is of an earlier group with the id than the join token", errEarlierGroup)
+	}
 	if err := checkEarlierGroup(cert, s.Manifest()); err != nil || cert == nil {
 		return err
 	}

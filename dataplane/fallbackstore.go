@@ -79,6 +79,16 @@ type FallbackStore struct {
 	admit   func(*State) error // if set, newest skips the states that it refuses
 	// node is the id of a reader that takes part in rollouts; empty for the stable side.
 	node string
+	// since is the earliest creation time of a group that a reader takes.
+	since time.Time
+}
+
+// Since returns the store for a reader whose group was created at a time. It skips the configurations of earlier groups
+// with the same id, which a reader with a certificate of the built-in CA does anyway.
+func (f *FallbackStore) Since(created time.Time) *FallbackStore {
+	reader := *f
+	reader.since = created
+	return &reader
 }
 
 // writesAtOnce bounds the concurrent writes of a process with many groups.

@@ -4,10 +4,12 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/musterhq/muster/internal/rotation"
 )
@@ -34,13 +36,39 @@ func NewToken(authority *Authority, servers []string) Token {
 	return t
 }
 
+// The secret of a token for a group ends with the group's creation time, in Unix seconds, and two bytes of a hash
+// that tell it from a secret that is all random. Released programs accept no other room in a token.
+const (
+	createdAt = secretSize - 6
+	checkAt   = secretSize - 2
+)
+
+// ForGroup returns the token with the creation time of its group. 96 bits of its secret stay random.
+func (t Token) ForGroup(created time.Time) Token {
+	binary.BigEndian.PutUint32(t.Secret[createdAt:], uint32(created.Unix()))
+	check := sha256.Sum256(t.Secret[:checkAt])
+	copy(t.Secret[checkAt:], check[:])
+	return t
+}
+
+// GroupCreated returns the time that ForGroup was given, cut to seconds; zero for other tokens. With it a data plane
+// that has not joined yet tells its group from a deleted one with the same id.
+func (t Token) GroupCreated() time.Time {
+	created := time.Unix(int64(binary.BigEndian.Uint32(t.Secret[createdAt:])), 0)
+	// One of 65,536 random secrets has the right hash. A time in the future would then refuse every configuration.
+	if t.ForGroup(created).Secret != t.Secret || time.Until(created) > 24*time.Hour {
+		return time.Time{}
+	}
+	return created
+}
+
 // String returns the token as one word.
 func (t Token) String() string {
 	b := append(append([]byte{}, t.Secret[:]...), t.Authority[:]...)
 	return TokenPrefix + base64.RawURLEncoding.EncodeToString(append(b, strings.Join(t.Servers, ",")...))
 }
 
-// Hash is what the cluster keeps of the secret, whose 144 random bits need no slow hash.
+// Hash is what the cluster keeps of the secret, whose 96 or more random bits need no slow hash.
 func (t Token) Hash() [sha256.Size]byte { return sha256.Sum256(t.Secret[:]) }
 
 // ParseToken is the inverse of [Token.String].

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strconv"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 )
@@ -29,6 +30,17 @@ func TestToken_SurvivesBeingPasted(t *testing.T) {
 			t.Fatalf("%+v became %+v, %v", token, got, err)
 		}
 	})
+}
+
+func TestToken_TellsWhenItsGroupWasCreated(t *testing.T) {
+	plain, created := Token{Secret: [secretSize]byte([]byte("all of it's random"))}, time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC)
+	token, err := ParseToken(plain.ForGroup(created.Add(time.Millisecond)).String())
+	if err != nil || !token.GroupCreated().Equal(created) || string(token.Secret[:12]) != "all of it's " {
+		t.Errorf("%q has the time %s: %v", token.Secret, token.GroupCreated(), err)
+	}
+	if !plain.GroupCreated().IsZero() || !plain.ForGroup(time.Now().AddDate(1, 0, 0)).GroupCreated().IsZero() {
+		t.Error("a random secret is taken for a time")
+	}
 }
 
 // A token that was cut short may have lost addresses, but never a part of its secret or its pin.

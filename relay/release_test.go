@@ -333,6 +333,14 @@ func TestDataPlane_RefusesAnEarlierGroupWithItsID(t *testing.T) {
 		_ = same.run.stop()
 	}
 
+	// Before the first certificate, the join token has the time.
+	var log lockedLog
+	unjoined := newPlane(t, "new", "edge", []string{nobody}, func(cfg *dataplane.Config) { cfg.FallbackStore = store.Since(created.Add(time.Second)) }, log.of)
+	testwait.Until(t, "it refuses the store by its token", func() bool { return log.has("earlier group") })
+	if err := unjoined.run.stop(); err != nil || unjoined.Status().Configured {
+		t.Errorf("it took the configuration of the store: %v", err)
+	}
+
 	var issuedTo dataplane.Config
 	certified(created.Add(time.Nanosecond))(&issuedTo)
 	var current atomic.Pointer[tls.Config]

@@ -44,6 +44,9 @@ func (s *Service) CreateJoinToken(ctx context.Context, req *musterv1.CreateJoinT
 		return nil, toStatus(err)
 	}
 	token := join.NewToken(authority, req.GetServers())
+	if g, found := s.cfg.Store.State().Group(kept.GetGroup()); found && kept.GetRole() == musterv1.JoinRole_JOIN_ROLE_DATA_PLANE {
+		token = token.ForGroup(g.Meta().GetCreatedAt().AsTime())
+	}
 	hash := token.Hash()
 	kept.Sha256 = hash[:]
 	if st.Authority().GetVersion() != 0 { // all servers are at level 4 by then

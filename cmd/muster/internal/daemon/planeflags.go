@@ -91,6 +91,9 @@ func (f *planeFlags) settings(a *cmdline.App, cmd *cobra.Command, kind string, s
 	if p.store, err = f.store.open(a, p.manifestKeys, writesStore, a.Insecure); err != nil {
 		return p, err
 	}
+	if token, err := join.ParseToken(joinTokenOrEnv(a.Env, f.joinToken)); err == nil && p.store != nil { // the keeper reports a bad one
+		p.store = p.store.Since(token.GroupCreated())
+	}
 	j, offline := f.joining(dir), offlineGroup(a, cmd, kind, dir, p.store != nil)
 	j.canServe = offline != ""
 	if !j.canServe && p.store != nil && j.joins(a.Env) && !hasJoined(a.Env, dir) {
