@@ -18,6 +18,9 @@ func ownFields(kind musterv1.Kind) []string {
 	if kind == musterv1.Kind_KIND_UPSTREAM {
 		return ofUpstream
 	}
+	if kind == musterv1.Kind_KIND_SSL {
+		return []string{"client.allow_plain_http"}
+	}
 	fields := map[musterv1.Kind][]string{
 		musterv1.Kind_KIND_SERVICE:      {"listener_ids"},
 		musterv1.Kind_KIND_ROUTE:        {"listener_ids", "timeout.total"},
@@ -108,7 +111,7 @@ func keepField(to, from protoreflect.Message, sent object, path string) bool {
 		}
 		to.Set(fd, from.Get(fd))
 		return true
-	case name == "upstream" && !to.Has(fd): // its fields go with it
+	case (name == "upstream" || name == "client") && !to.Has(fd): // its fields go with it
 		return false
 	}
 	had := to.Has(fd)
