@@ -22,9 +22,6 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// waitForNone ends the wait-for-ready calls to an upstream without nodes. A call stays with its cluster, so new nodes do not reach it.
-const waitForNone = 10 * time.Second
-
 // grpcUpstream compiles an upstream into clusters for gRPC clients.
 type grpcUpstream struct {
 	*musterv1.Upstream
@@ -37,6 +34,8 @@ type grpcUpstream struct {
 	path string
 	// most is how many calls a client may have at once, 0 for any number.
 	most uint32
+	// marker is a revision that makes a cluster differ from a deleted one of the same name: see grpcListener.
+	marker uint64
 
 	// action is how a route goes to it.
 	action   *routev3.RouteAction
@@ -57,6 +56,10 @@ func (u *grpcUpstream) compile() []Resource {
 	u.action = &routev3.RouteAction{HashPolicy: hashes, RetryPolicy: u.retries(), MaxStreamDuration: u.limit}
 
 	breakers, outliers := u.breakers(), u.outliers()
+	if u.most > 0 { // the breakers have no room for the marker, so it is in the nanoseconds of a default
+		outliers = cmp.Or(outliers, &clusterv3.OutlierDetection{EnforcingSuccessRate: wrapperspb.UInt32(0)})
+		outliers.MaxEjectionTime = &durationpb.Duration{Seconds: 300, Nanos: int32(u.marker % 1e9)}
+	}
 	var out []Resource
 	var weighted []*routev3.WeightedCluster_ClusterWeight
 	add := func(cluster *clusterv3.Cluster, weight uint32) {
@@ -82,17 +85,9 @@ func (u *grpcUpstream) compile() []Resource {
 	if u.most > 0 && len(weighted) > 1 {
 		u.warn("nodes", "gRPC clients apply limit-conn to each node with a DNS name separately", "use IP addresses, or one name")
 	}
-	switch {
-	case len(names)+len(assignment.GetEndpoints()) == 0:
-		// grpc-java acknowledges an empty assignment and goes on calling the nodes that the cluster had, so the routes
-		// move to one that never has any.
-		u.action = &routev3.RouteAction{
-			ClusterSpecifier:  &routev3.RouteAction_Cluster{Cluster: grpcNone},
-			MaxStreamDuration: &routev3.RouteAction_MaxStreamDuration{MaxStreamDuration: durationpb.New(waitForNone)},
-		}
-	case len(weighted) == 1:
+	if len(weighted) == 1 {
 		u.action.ClusterSpecifier = &routev3.RouteAction_Cluster{Cluster: weighted[0].GetName()}
-	default:
+	} else {
 		u.action.ClusterSpecifier = &routev3.RouteAction_WeightedClusters{WeightedClusters: &routev3.WeightedCluster{Clusters: weighted}}
 	}
 	return out
@@ -146,15 +141,10 @@ func (u *grpcUpstream) hashes() []*routev3.RouteAction_HashPolicy {
 
 // breakers lifts gRPC's limit of 1024 concurrent calls to a cluster, unless limit-conn sets one.
 //
-// The number holds the revision that created the owner, so that a cluster that
-// was deleted and made again is another one: see grpcListener. Of what grpc-js
-// compares this is what matters least.
+// The number holds the marker: of what grpc-js compares this is what matters least.
 func (u *grpcUpstream) breakers() *clusterv3.CircuitBreakers {
-	most := uint32(unlimited)
-	if u.owner != nil {
-		most += uint32(u.owner.Created % unlimited)
-	}
-	return &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRequests: wrapperspb.UInt32(cmp.Or(u.most, most))}}}
+	most := cmp.Or(u.most, unlimited+uint32(u.marker%unlimited))
+	return &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRequests: wrapperspb.UInt32(most)}}}
 }
 
 // outliers is gRPC's nearest to passive checks: a node whose calls all failed for some time
@@ -245,6 +235,13 @@ func (u *grpcUpstream) assignment(hashing bool) (*endpointv3.ClusterLoadAssignme
 			level = out.Endpoints[n-1].Priority + 1
 		}
 		out.Endpoints = append(out.Endpoints, localitiesOf(nodes, sch, level, hashing)...)
+	}
+	if len(names)+len(out.Endpoints) == 0 && u.owner != nil {
+		// grpc-java acknowledges an empty assignment and goes on calling the nodes that it had. Nothing can listen on port 0.
+		out.Endpoints = []*endpointv3.LocalityLbEndpoints{{
+			Locality: &corev3.Locality{SubZone: "no-nodes"}, LoadBalancingWeight: wrapperspb.UInt32(1),
+			LbEndpoints: []*endpointv3.LbEndpoint{grpcEndpoint("127.0.0.1", 0)},
+		}}
 	}
 	if len(names) > 0 && hashing {
 		u.warn("nodes", "gRPC clients do not hash over nodes with DNS names", "use IP addresses")

@@ -1,8 +1,11 @@
 package compile_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 
 	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -21,14 +24,11 @@ services: [{id: s, upstream: {scheme: grpc, nodes: {"10.0.0.1:1": 1}}, routes: [
 	g.step(t, view, changes)
 	expect := func(node string) {
 		t.Helper()
-		var nodes []string
-		for key, r := range g.client {
-			if key.TypeURL == wire.EndpointType && strings.Contains(string(r.Body), "10.0.0.") {
-				nodes = append(nodes, string(r.Body))
+		routes := message(t, g.client[compile.Key{TypeURL: wire.RouteConfigurationType, Name: "grpc/service/s"}]).(*routev3.RouteConfiguration)
+		for _, r := range routes.GetVirtualHosts()[0].GetRoutes() {
+			if nodes := g.client[compile.Key{TypeURL: wire.EndpointType, Name: r.GetRoute().GetCluster()}].Body; !strings.Contains(string(nodes), node) {
+				t.Errorf("clients call the assignment %q, want one with %s", nodes, node)
 			}
-		}
-		if len(nodes) != 1 || !strings.Contains(nodes[0], node) {
-			t.Errorf("clients have the assignments %q, want one with %s", nodes, node)
 		}
 	}
 	expect("10.0.0.1")
@@ -66,6 +66,47 @@ services: [{id: s, hosts: ` + c.hosts + `, upstream_id: u, plugins: {key-auth: {
 		}
 		if strings.Join(got, ", ") != strings.Join(c.want, ", ") {
 			t.Errorf("%s: warnings at %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+// grpc-js drops a cluster that comes back as it was.
+func TestProxyless_RollbackRestoresNoClusterAsItWas(t *testing.T) {
+	const up = `upstream: {scheme: grpc, nodes: {"10.0.0.2:1": 1}}`
+	for _, fields := range []string{
+		up,
+		`plugins: {traffic-split: {rules: [{weighted_upstreams: [{` + up + `}, {weight: 0}]}]}}`,
+		`plugins: {limit-conn: {conn: 1, burst: 0, default_conn_delay: 1, key: remote_addr}}`,
+	} {
+		st, p, last := storeOfLevel(t, uint32(level.Newest)), compile.EmptyProxyless(), map[compile.Key]string{}
+		for _, now := range []string{"priority: 0", fields, "priority: 0", fields} {
+			var delta compile.Delta
+			p, delta = p.Next(st.commitYAML(`services: [{id: s, upstream: {scheme: grpc, nodes: {"10.0.0.1:1": 1}}, routes: [{id: r, uris: ["/*"], ` + now + `}]}]`))
+			for _, r := range delta.Upsert {
+				if r.TypeURL == wire.ClusterType && last[r.Key] == string(r.Body) {
+					t.Errorf("%s: %v came back as it was", fields, r.Key)
+				}
+				last[r.Key] = string(r.Body)
+			}
+		}
+	}
+}
+
+func TestProxylessWarnings_NameOmittedRoutesWithoutClients(t *testing.T) {
+	view, _ := storeOfLevel(t, uint32(level.Newest)).commitYAML(`
+listeners: [{id: http, port: 9080}]
+upstreams: [{id: u, scheme: grpc, nodes: {"10.0.0.1:1": 1}}]
+services: [{id: s, upstream_id: u, routes: [
+  {id: own, uris: ["/*"], upstream: {scheme: grpc, retries: 9, nodes: {"10.0.0.1:1": 1}}},
+  {id: address, uris: ["/*"], remote_addrs: [10.0.0.0/8]},
+  {id: listener, uris: ["/*"], listener_ids: [http]}]}]`)
+	for changed, want := range map[string]string{"route/own": "[]", "route/address": "[remote_addrs]", "route/listener": "[listener_ids]", "upstream/u": "[]"} {
+		var got []string
+		for _, w := range compile.Empty().ProxylessWarnings(t.Context(), view, []resource.Key{keyOf(t, changed)}, false) {
+			got = append(got, w.Path)
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("%s: warnings at %v, want %s", changed, got, want)
 		}
 	}
 }

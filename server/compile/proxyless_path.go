@@ -40,7 +40,7 @@ func pathMatches(p pattern, stripped string, conditions []pathCondition) []*rout
 		if !c.negated && regex != "" {
 			why = "gRPC clients can match a path with only one regular expression, and path parameters count as one"
 		} else if !c.negated {
-			if merged, ok := beginningWith(stripped, p.literal, c.regex); ok {
+			if merged := c.of.c.merge(stripped, p.literal, c.regex); merged != "" {
 				regex = merged
 				continue
 			}
@@ -72,6 +72,18 @@ func knownPaths(p pattern, stripped string, conditions []pathCondition) (paths [
 		}
 	}
 	return paths, true
+}
+
+// merge is beginningWith, once for all the combinations that a condition is in. It returns "" for false.
+func (c *grpcCompiler) merge(stripped, prefix, regex string) string {
+	key := [3]string{stripped, prefix, regex}
+	if _, done := c.merged[key]; !done {
+		c.merged[key] = ""
+		if merged, ok := beginningWith(stripped, prefix, regex); ok {
+			c.merged[key] = merged
+		}
+	}
+	return c.merged[key]
 }
 
 // beginningWith returns a regex for clients of the whole paths that begin with prefix and in which, behind stripped, regex

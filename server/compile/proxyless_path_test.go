@@ -28,3 +28,14 @@ func TestBeginningWith_MatchesLikeBoth(t *testing.T) {
 		}
 	})
 }
+
+func TestMerge_WorksOnceForACondition(t *testing.T) {
+	c := &grpcCompiler{merged: map[[3]string]string{}}
+	for regex, fits := range map[string]bool{"b$": true, "(?:[ab]?){900}": false} {
+		// AllocsPerRun does not count its first call.
+		var merged string
+		if n := testing.AllocsPerRun(1, func() { merged = c.merge("", "/ab", regex) }); n > 10 || (merged != "") != fits {
+			t.Errorf("%s: %q after %v allocations", regex, merged, n)
+		}
+	}
+}

@@ -125,13 +125,13 @@ func (c *grpcCompiler) shares(e *state.Entry, rule plugin.Split, when grpcWhen) 
 		left += uint64(to.Weight)
 	}
 	for _, to := range rule.To {
-		if to.Weight == 0 {
+		t := grpcTarget{when: when, action: c.splitAction(e, rule.Origin, to)}
+		if to.Weight == 0 { // its cluster stays for the next change of the weights
 			continue
 		}
 		if len(to.Add)+len(to.Remove) > 0 {
 			c.warn(rule.Origin, to.Path+".headers", "a proxyless gRPC client cannot change the headers of its calls", "")
 		}
-		t := grpcTarget{when: when, action: c.splitAction(e, rule.Origin, to)}
 		if weight := uint64(to.Weight); weight < left {
 			t.fraction = &corev3.RuntimeFractionalPercent{DefaultValue: &typev3.FractionalPercent{
 				Numerator: uint32(max(1, weight*1e6/left)), Denominator: typev3.FractionalPercent_MILLION,
@@ -144,7 +144,7 @@ func (c *grpcCompiler) shares(e *state.Entry, rule plugin.Split, when grpcWhen) 
 
 // splitAction compiles an upstream of traffic-split, once for all routes of the service.
 func (c *grpcCompiler) splitAction(e *state.Entry, origin resource.Key, to plugin.Share) *routev3.RouteAction {
-	u := &grpcUpstream{name: grpcPrefix + serviceCluster(c.service.Key.ID) + "/", owner: c.service, origins: []resource.Key{c.service.Key}}
+	u := &grpcUpstream{name: grpcPrefix + serviceCluster(c.service.Key.ID) + "/", owner: c.service, origins: []resource.Key{c.service.Key}, marker: c.pluginsRevision(e)}
 	switch {
 	case to.Upstream != nil:
 		u.Upstream, u.name, u.at, u.path = to.Upstream.Upstream, u.name+to.Upstream.Cluster, origin, to.Upstream.Path

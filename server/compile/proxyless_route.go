@@ -41,13 +41,17 @@ type grpcCompiler struct {
 	hasFaults bool
 	// closed is set if the plugins of the route being compiled cannot be expressed.
 	closed bool
+	// quiet leaves out the warnings about the settings of upstreams.
+	quiet bool
+	// merged holds the results of beginningWith by its arguments, "" for a failure.
+	merged map[[3]string]string
 }
 
 // grpcCompiler begins the compilation of a service.
 func (t *txn) grpcCompiler(service *state.Entry) *grpcCompiler {
 	c := &grpcCompiler{
 		plugins: t.plugins, view: t.view, service: service, obstacles: t.routeObstacles, meter: t.meter,
-		actions: map[string]*routev3.RouteAction{}, clusters: map[resource.Key][]Resource{},
+		actions: map[string]*routev3.RouteAction{}, clusters: map[resource.Key][]Resource{}, merged: map[[3]string]string{},
 	}
 	c.refusePlugins(service)
 	return c
@@ -76,6 +80,12 @@ func (c *grpcCompiler) compile() []Resource {
 			origins = append(origins, e.Key)
 			routes = append(routes, c.route(e)...)
 		}
+	}
+	// Unused upstreams keep their clusters, because a rollback would restore them as they were: see grpcListener.
+	c.quiet = true
+	c.action(c.service, 0)
+	for e := range c.view.RoutesOf(s.GetId()) {
+		c.action(e, 0)
 	}
 	host := &routev3.VirtualHost{Name: s.GetId(), Domains: []string{"*"}}
 	slices.SortFunc(routes, func(a, b grpcRoute) int {
@@ -168,6 +178,7 @@ func (c *grpcCompiler) place(e *state.Entry, n int, whens []grpcWhen, faults []g
 		for _, when := range whens {
 			for _, f := range faults {
 				for _, t := range targets {
+					c.meter.expect(e.Key, 0) // a combination may take long and yield no route
 					all := when.and(t.when).and(f.when)
 					for _, m := range pathMatches(p, stripped, all.paths) {
 						m.Headers, m.RuntimeFraction = all.headers, t.fraction
@@ -192,10 +203,10 @@ func (t *txn) grpcRules() *grpcCompiler {
 }
 
 // action compiles the route's upstream, or the service's once for all its routes. limit bounds the route's concurrent
-// calls unless it is 0.
+// calls unless it is 0. e may be the service itself.
 func (c *grpcCompiler) action(e *state.Entry, limit uint32) *routev3.RouteAction {
 	r, s := e.Served().GetRoute(), c.service.Served().GetService()
-	u := &grpcUpstream{name: grpcPrefix + routeCluster(e.Key.ID), owner: e, origins: []resource.Key{e.Key, c.service.Key}, most: limit}
+	u := &grpcUpstream{name: grpcPrefix + routeCluster(e.Key.ID), owner: e, origins: []resource.Key{e.Key, c.service.Key}, most: limit, marker: e.Revision}
 	// A shared upstream is compiled as if it stood in the service or route.
 	holder := e.Key
 	if u.Upstream, u.at = upstreamOf(c.view, r.GetUpstream(), r.GetUpstreamId()); u.Upstream == nil {
@@ -206,12 +217,21 @@ func (c *grpcCompiler) action(e *state.Entry, limit uint32) *routev3.RouteAction
 		u.at, u.path = holder, "upstream"
 	}
 	switch {
-	case limit > 0: // a client counts by cluster; the name has the marker that breakers has no room for
-		u.name += "/limit/" + utoa(e.Created)
-	case holder != e.Key:
-		u.name, u.owner, u.origins = grpcPrefix+serviceCluster(holder.ID), c.service, []resource.Key{holder}
+	case limit > 0: // a client counts by cluster, so the route has its own
+		u.marker = c.pluginsRevision(e)
+	case holder == c.service.Key:
+		u.name, u.owner, u.origins, u.marker = grpcPrefix+serviceCluster(holder.ID), c.service, []resource.Key{holder}, c.service.Created
 	}
 	return c.actionOf(u)
+}
+
+// pluginsRevision is the last revision that may have changed the plugins of a route.
+func (c *grpcCompiler) pluginsRevision(e *state.Entry) uint64 {
+	last := max(e.Revision, c.service.Revision)
+	if shared, found := c.view.Get(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: e.Served().GetRoute().GetPluginConfigId()}); found {
+		last = max(last, shared.Revision)
+	}
+	return last
 }
 
 // actionOf compiles an upstream unless that is done. The result is the caller's own, and nil if there is no such upstream
@@ -227,7 +247,9 @@ func (c *grpcCompiler) actionOf(u *grpcUpstream) *routev3.RouteAction {
 			clusters := u.compile()
 			c.meter.planResources(u.owner.Key, clusters)
 			c.clusters[u.owner.Key] = append(c.clusters[u.owner.Key], clusters...)
-			c.warnings = append(c.warnings, u.warnings...)
+			if !c.quiet {
+				c.warnings = append(c.warnings, u.warnings...)
+			}
 			action = u.action
 		}
 		c.actions[u.name] = action

@@ -210,15 +210,18 @@ func TestProxyless_SendsOnlyWhatChanged(t *testing.T) {
 		{"a route", grpcRoute("a", "a", "/x/*"), "", []string{"+RouteConfiguration grpc/service/a"}},
 		{"a route's own upstream", own, "", []string{
 			"+Cluster grpc/route/a", "+ClusterLoadAssignment grpc/route/a", "+RouteConfiguration grpc/service/a",
-			"-Cluster grpc/service/a", "-ClusterLoadAssignment grpc/service/a",
 		}},
 		{"a consumer", consumer(t, "alice"), "", nil},
 		{"a name", grpcService("b", "stock", "10.0.0.1"), "", []string{"+Listener stock"}},
-		{"another service of the name", grpcService("c", "stock", "10.0.0.1"), "", []string{"+Listener c", "+RouteConfiguration grpc/service/c"}},
+		{"another service of the name", grpcService("c", "stock", "10.0.0.1"), "", []string{
+			"+Cluster grpc/service/c", "+ClusterLoadAssignment grpc/service/c", "+Listener c", "+RouteConfiguration grpc/service/c",
+		}},
 		{"the first of the name away", nil, "service/b", []string{
 			"+Listener stock", "-Cluster grpc/service/b", "-ClusterLoadAssignment grpc/service/b", "-Listener b", "-RouteConfiguration grpc/service/b",
 		}},
-		{"a service whose id is the name", grpcService("stock", "", "10.0.0.1"), "", []string{"+Listener stock", "+RouteConfiguration grpc/service/stock"}},
+		{"a service whose id is the name", grpcService("stock", "", "10.0.0.1"), "", []string{
+			"+Cluster grpc/service/stock", "+ClusterLoadAssignment grpc/service/stock", "+Listener stock", "+RouteConfiguration grpc/service/stock",
+		}},
 	} {
 		t.Run(c.change, func(t *testing.T) {
 			var put []*musterv1.Resource

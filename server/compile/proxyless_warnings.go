@@ -22,14 +22,14 @@ func (c *Compiled) ProxylessWarnings(ctx context.Context, v state.View, changed 
 	routes := map[string]bool{}
 	for _, key := range changed {
 		t.changed[key] = struct{}{}
-		addRoutesOf(v, key, routes)
+		if hasClients || key.Kind != musterv1.Kind_KIND_UPSTREAM {
+			addRoutesOf(v, key, routes)
+		}
 	}
 	keep := func(route resource.Key, g *grpcCompiler) {
 		for _, w := range g.warnings {
-			if first, _, _ := strings.Cut(w.Path, "."); hasClients || first == "plugins" || first == "uris" || strings.HasPrefix(first, "vars") {
-				w.Warning = true
-				t.warn(route, resource.Problems{w})
-			}
+			w.Warning = true
+			t.warn(route, resource.Problems{w})
 		}
 		g.warnings = nil
 	}
@@ -43,6 +43,7 @@ func (c *Compiled) ProxylessWarnings(ctx context.Context, v state.View, changed 
 			}
 			if services[service.Key.ID] == nil {
 				services[service.Key.ID] = t.grpcCompiler(service)
+				services[service.Key.ID].quiet = !hasClients
 			}
 			services[service.Key.ID].route(e)
 			keep(e.Key, services[service.Key.ID])

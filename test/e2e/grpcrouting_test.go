@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,6 +102,46 @@ func TestGRPCClients_CallNoRemovedNode(t *testing.T) {
 			m.all("before "+step.what, "a")
 			m.sync(step.to)
 			m.expect(step.what, 20, func(got map[string]int) bool { return got["a"] == 0 && (step.remains == "" || got[step.remains] == 20) })
+		}
+	})
+}
+
+// TestGRPCClients_WaitForNewNodes empties an upstream for a while. Wait-for-ready calls that begin then reach its next node.
+func TestGRPCClients_WaitForNewNodes(t *testing.T) {
+	t.Parallel()
+	eachClient(t, func(t *testing.T, s *site, c grpcclient.Client) {
+		m := newGRPCMesh(t, s, c, func(cfg *grpcclient.Config) { cfg.Rate, cfg.WaitForReady = 20, true })
+		mark := m.run.Mark()
+		m.sync(strings.Replace(toA, "{$a}", "", 1))
+		for seen := -1; seen != m.run.Mark(); time.Sleep(2 * time.Second) { // until calls no longer end
+			seen = m.run.Mark()
+		}
+		m.sync(strings.Replace(toA, "$a", "$b", 1))
+		m.all("a new node", "b")
+		noneLost(t, m.run, mark, "an upstream without nodes")
+		if !slices.ContainsFunc(m.run.Since(mark), func(r grpcclient.Result) bool { return r.Backend == "b" && r.Millis > 1000 }) {
+			t.Error("no call has waited for the new node")
+		}
+	})
+}
+
+// TestGRPCClients_PluginIsRolledBack takes away and restores the clusters of plugins, which grpc-js drops if they are the same.
+func TestGRPCClients_PluginIsRolledBack(t *testing.T) {
+	t.Parallel()
+	const b = `upstream: {scheme: grpc, nodes: [{$b}]}`
+	with := func(fields string) string { return strings.Replace(toA, "id: all", "id: all, "+fields, 1) }
+	eachClient(t, func(t *testing.T, s *site, c grpcclient.Client) {
+		m := newGRPCMesh(t, s, c, func(cfg *grpcclient.Config) { cfg.Timeout = time.Second })
+		for _, file := range []string{
+			with(`plugins: {traffic-split: {rules: [{weighted_upstreams: [{` + b + `}, {weight: 0}]}]}}`),
+			with(b + `, plugins: {limit-conn: {conn: 1000, burst: 0, default_conn_delay: 1, key: remote_addr}}`),
+		} {
+			for range 2 {
+				m.sync(file)
+				m.all(file, "b")
+				m.sync(toA)
+				m.all("the rollback of "+file, "a")
+			}
 		}
 	})
 }

@@ -29,6 +29,8 @@ type Config struct {
 	Timeout time.Duration
 	// Header is sent with each call, key=value; may be empty.
 	Header string
+	// WaitForReady makes calls wait for a backend instead of failing.
+	WaitForReady bool
 	// CSDS is the loopback port of the client's own status service; 0 for none.
 	CSDS int
 	// Dir is the directory for the bootstrap.
@@ -71,6 +73,9 @@ func (c Client) Start(cfg Config) (*Run, error) {
 		fmt.Sprintf("--timeout=%g", cfg.Timeout.Seconds()))
 	if cfg.Header != "" {
 		args = append(args, "--header="+cfg.Header)
+	}
+	if cfg.WaitForReady {
+		args = append(args, "--wait-for-ready")
 	}
 	if cfg.CSDS != 0 {
 		args = append(args, fmt.Sprintf("--csds=%d", cfg.CSDS))
