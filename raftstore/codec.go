@@ -77,7 +77,8 @@ const (
 const NewestEntry = typeCommitGatewayFields
 
 // commandType returns the type of a command's entry, or 0 if the command is not set. From level 3 on, each level
-// has one type for all commands that need it. Its objects need none, because they come only after such an entry.
+// has one type for all commands that need it. Its objects need none, because they come only after such an entry,
+// except those of [level.SetAhead].
 func commandType(cmd *musterv1.Command) uint16 {
 	if l := commandLevel(cmd); l > level.Oldest {
 		return min(l, level.Newest).Release().Entry
@@ -119,6 +120,7 @@ func commandLevel(cmd *musterv1.Command) level.Level {
 		With(level.GroupLevels, commit.GetLevel() != 0).
 		With(level.MinDataPlanes, created.GetMinDataPlanes() > 0 || slices.Contains(change.GetFields(), state.FieldMinDataPlanes)).
 		With(level.Rollouts, created.GetRollout() != "" || commit.GetRollout() != nil || slices.Contains(change.GetFields(), state.FieldRollout)).
+		With(level.RefusedPlainHTTP, slices.ContainsFunc(commit.GetChanges(), func(c *musterv1.Change) bool { return level.SetAhead(c.GetPut()) })).
 		With(level.DeletedSecrets, len(commit.GetDeletedSecrets()) > 0).
 		With(level.GroupPreconditions, change.GetExpectedUpdatedAt() != nil).
 		With(level.CARotation, cmd.GetChangeJoining().GetAuthority().GetVersion() != 0).

@@ -418,6 +418,14 @@ func FuzzDecodeCommand(f *testing.F) {
 	})
 }
 
+func TestCodec_FieldSetAheadNeedsItsLevel(t *testing.T) {
+	ssl := &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s", Client: &musterv1.SslClient{AllowPlainHttp: new(true)}}}}
+	commit := &musterv1.CommitCommand{Group: "g", Changes: []*musterv1.Change{{Action: &musterv1.Change_Put{Put: ssl}}}}
+	if got := commandType(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}}); got != level.RefusedPlainHTTP.Level().Release().Entry {
+		t.Errorf("the entry has the type %d", got)
+	}
+}
+
 func TestCodec_DeletingASecretNeedsLevel4(t *testing.T) {
 	cmd := &musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: "g", DeletedSecrets: []string{"$env://A"}}}}
 	entry, err := encodeCommand(cmd)

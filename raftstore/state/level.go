@@ -76,7 +76,13 @@ func (s *State) contentLevel(l level.Level) level.Level {
 		if slices.ContainsFunc(g.history.records, func(r *record) bool { return r.info.GetLevel() != 0 }) {
 			most = level.Newest // the history may be from before the level was lowered
 		}
-		for r := range g.keptObjects() {
+		for r := range g.history.objects() {
+			if l.Has(level.RefusedPlainHTTP) {
+				break
+			}
+			l = l.With(level.RefusedPlainHTTP, level.SetAhead(r))
+		}
+		for r := range g.history.consecutive().objects() { // what a snapshot without [level.ThinnedHistory] would contain
 			if l >= most {
 				break
 			}
@@ -86,10 +92,9 @@ func (s *State) contentLevel(l level.Level) level.Level {
 	return l
 }
 
-// keptObjects yields the objects of the kept revisions that a snapshot without [level.ThinnedHistory] would contain.
-func (g *Group) keptObjects() iter.Seq[*musterv1.Resource] {
+// objects yields the objects of all revisions.
+func (h history) objects() iter.Seq[*musterv1.Resource] {
 	return func(yield func(*musterv1.Resource) bool) {
-		h := g.history.consecutive()
 		for e := range h.base.Entries() {
 			if !yield(e.Resource) {
 				return

@@ -105,6 +105,16 @@ func TestSnapshot_IsMarkedWithTheLevelOfItsContent(t *testing.T) {
 	}
 }
 
+func TestSnapshot_NeedsTheLevelOfAFieldSetAhead(t *testing.T) {
+	ssl := &musterv1.Resource{Kind: &musterv1.Resource_Ssl{Ssl: &musterv1.Ssl{Id: "s", Client: &musterv1.SslClient{AllowPlainHttp: new(true)}}}}
+	s := do(t, New(), &musterv1.Group{Id: "g", Level: 4})
+	for _, change := range []*musterv1.Change{{Action: &musterv1.Change_Put{Put: ssl}}, del("ssl/s")} {
+		if s = do(t, s, commit("g", change)); !s.Level().Has(level.RefusedPlainHTTP) {
+			t.Errorf("level %s after %v", s.Level(), change)
+		}
+	}
+}
+
 func TestRestore_DistinguishesNewerFromDamaged(t *testing.T) {
 	header := func(format uint32) []byte {
 		data, _ := proto.Marshal(&musterv1.SnapshotRecord{Record: &musterv1.SnapshotRecord_Header{Header: &musterv1.SnapshotHeader{Format: format, Epoch: 1}}})

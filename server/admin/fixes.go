@@ -64,13 +64,13 @@ func generalFixes() []fix {
 	}, {
 		feature: level.RefusedPlainHTTP, compiled: true,
 		field: func(r *musterv1.Resource) string {
-			if s := r.GetSsl(); s.GetClient() == nil || len(s.GetSnis()) == 0 || s.Status != nil && s.GetStatus() == 0 {
+			if !level.RefusesPlainHTTP(r.GetSsl()) {
 				return ""
 			}
 			return "client"
 		},
 		fault: "its hosts are served over plain HTTP without a client certificate, unless their routes have client-cert-auth or only listeners with TLS; from " +
-			level.RefusedPlainHTTP.String() + " such requests get 403, unless client.allow_plain_http is true",
+			level.RefusedPlainHTTP.String() + " such requests get 403, unless you set client.allow_plain_http first",
 	}}
 }
 

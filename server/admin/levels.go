@@ -79,7 +79,7 @@ func (s *Service) checkSizeForServers(ctx context.Context, cmd *musterv1.Command
 // is lowered.
 func checkGroupLevel(before, l level.Level, after state.Outcome) (problems resource.Problems) {
 	check := func(e *state.Entry, stored bool) {
-		if path := l.Lacks(e.Resource); path != "" {
+		if path := l.GroupLacks(e.Resource); path != "" {
 			needs, hint := level.Of(e.Resource, l), "remove it before you lower the level"
 			if !stored {
 				hint = fmt.Sprintf("upgrade the group's data planes, then run `muster group update %s --level %s`", after.Group.ID(), needs)

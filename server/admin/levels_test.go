@@ -156,6 +156,23 @@ func TestUpdateGroup_Level(t *testing.T) {
 	}
 }
 
+func TestCommit_AllowsPlainHTTPAheadOfTheLevel(t *testing.T) {
+	h := newHarness(t)
+	h.oldestServerAt(level.Fourth)
+	h.group("g")
+	ssl := certificateOf(t, "s", "server", "a.test")
+	ssl.GetSsl().Client = &musterv1.SslClient{Ca: ssl.GetSsl().GetCert(), AllowPlainHttp: new(true)}
+	_, err := h.admin.Commit(h.as(adminKey), &musterv1.CommitRequest{Group: "g", Changes: []*musterv1.Change{put(ssl)}})
+	wantText(t, err, "allow_plain_http", `server "old"`)
+	h.oldestServerAt(level.Newest)
+	h.commit(put(ssl))
+	for _, l := range []level.Level{level.Newest, level.Fourth} {
+		if _, err := h.setLevel(uint32(l), false); err != nil {
+			t.Errorf("level %s: %v", l, err)
+		}
+	}
+}
+
 // Level 1 is used as the group's level here, so that the test does not depend on what level 3 adds.
 func TestCheckGroupLevel(t *testing.T) {
 	h := newHarness(t)

@@ -288,6 +288,9 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if !maps.Equal(got.GetGroup().GetLabels(), resp.GetGroup().GetLabels()) {
 			c.warnOfSelectors(cmd.Context(), resp.GetGroup().GetId())
 		}
+		if !level.Level(got.GetGroup().GetLevel()).Has(level.RefusedPlainHTTP) && level.Level(f.level).Has(level.RefusedPlainHTTP) {
+			c.warnOfPlainHTTP(cmd.Context(), resp.GetGroup().GetId())
+		}
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
 			t.Text("group/%s updated", resp.GetGroup().GetId())
 		})
@@ -304,6 +307,17 @@ func (c *client) warnOfSelectors(ctx context.Context, group string) {
 	}
 	ids := each(relays, (*musterv1.Relay).GetId)
 	c.App.Say("Served by %s. A relay whose --selector no longer matches the labels drops the group when it restarts.", strings.Join(ids, ", "))
+}
+
+// warnOfPlainHTTP names the ssls whose hosts refuse plain HTTP with [level.RefusedPlainHTTP].
+func (c *client) warnOfPlainHTTP(ctx context.Context, group string) {
+	// The group is updated, so a failure only costs the warning.
+	ssls, _, _ := c.pages(ctx, &musterv1.ListResourcesRequest{Group: group, Kinds: []musterv1.Kind{musterv1.Kind_KIND_SSL}, PageSize: listPage})
+	for _, stored := range ssls {
+		if s := stored.GetResource().GetSsl(); level.RefusesPlainHTTP(s) {
+			c.App.Say("The hosts of ssl/%s now respond to plain HTTP with 403. To serve it, set client.allow_plain_http.", s.GetId())
+		}
+	}
 }
 
 func groupDeleteCommand(a *cmdline.App) *cobra.Command {
