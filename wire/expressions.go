@@ -104,8 +104,8 @@ const (
 	SpellingKey = "spelling" // the header that is read if that one is missing
 )
 
-// PlainHTTP is the part of a route's metadata, and the key in it, that says whether the route redirects to HTTPS or rewrites
-// the path of ACME challenges. The rules that refuse plain HTTP read it.
+// PlainHTTP is the part of a route's metadata, and the key in it, that says whether the route redirects to HTTPS or cannot
+// solve ACME challenges. The rules that refuse plain HTTP read it.
 const PlainHTTP = "plain-http"
 
 // Regular expressions of RouteAddressExpression. One of their three groups is the address: `192.0.2.7`,

@@ -570,3 +570,31 @@ func TestTranslate_OtherNamespacesLiftNoDemand(t *testing.T) {
 func hasSsl(plan *translate.Plan, sni string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(plan.Items)), func(item *translate.Item) bool { return slices.Contains(item.Resource.GetSsl().GetSnis(), sni) })
 }
+
+func TestTranslate_PlainHTTPBesideClientCertificates(t *testing.T) {
+	const gateway = `- {kind: Gateway, metadata: {namespace: a, name: web}, spec: {gatewayClassName: muster,
+    tls: {frontend: {default: {validation: {caCertificateRefs: [{group: '', kind: Secret, name: tls}]}}}},
+    listeners: [{name: a, port: 443, protocol: HTTPS, hostname: shop.test, tls: {certificateRefs: [{name: tls}]}}]}}
+`
+	for name, c := range map[string]struct {
+		objects string
+		allowed bool
+	}{
+		"a Gateway":                     {gateway, true},
+		"an Ingress without a redirect": {ingress("a/x", 1, "shop.test/", "tls=shop.test:tls", "auth-tls-secret=a/tls", "ssl-redirect=false"), false},
+	} {
+		for _, l := range []level.Level{level.Fourth, level.Newest} {
+			o := options()
+			o.Level = uint32(l)
+			var got []bool
+			for _, item := range translate.Translate(load(teams()+c.objects), o, nil).Items {
+				if s := item.Resource.GetSsl(); s.GetClient() != nil && s.Snis[0] == "shop.test" {
+					got = append(got, s.Client.GetAllowPlainHttp())
+				}
+			}
+			if want := c.allowed && l == level.Newest; !slices.Equal(got, []bool{want}) {
+				t.Errorf("%s at level %s: allow_plain_http %v, want %v", name, l, got, want)
+			}
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -75,6 +76,9 @@ func (t *translator) verifyClients(l *listener, config *gatewayv1.FrontendTLSCon
 		return
 	}
 	l.ssl.Client = &musterv1.SslClient{Depth: new(int32(10))}
+	if at := level.Level(t.options.Level); at == 0 || at.Has(level.RefusedPlainHTTP) { // the requirement is the listener's, and routes are bound to listeners
+		l.ssl.Client.AllowPlainHttp = new(true)
+	}
 	if l.ssl.Client.Ca, l.badCert = t.authorities(l.gateway.Key(), v.CACertificateRefs, "InvalidCACertificateKind"); l.badCert != nil {
 		l.refused = &fault{"NoValidCACertificate", l.badCert.message}
 	} else if v.Mode == gatewayv1.AllowInsecureFallback {

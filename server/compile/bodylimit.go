@@ -31,7 +31,7 @@ func unbuffered(route *routev3.Route) []*routev3.Route {
 }
 
 // tooLarge returns the routes that refuse a Content-Length above the limit without waiting for the body.
-func (c *routeCompiler) tooLarge(route *routev3.Route, o *plugin.Output) []*routev3.Route {
+func (c *routeCompiler) tooLarge(route *routev3.Route, p pattern, o *plugin.Output) []*routev3.Route {
 	if o.MaxBody == 0 {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (c *routeCompiler) tooLarge(route *routev3.Route, o *plugin.Output) []*rout
 		StringMatch: &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: plugin.AtMost(o.MaxBody)}}},
 	}}
 	refusal := plugin.Answer{Match: []*routev3.HeaderMatcher{above}, Status: 413, Body: "Payload Too Large"}
-	out := c.answers(route, []plugin.Answer{refusal}, o.Origins)
+	out := c.answers(route, p, []plugin.Answer{refusal}, o.Origins)
 	for _, r := range out {
 		removeBodyFilter(r)
 	}

@@ -43,7 +43,7 @@ func clientCertificates(at level.Level, owners map[string]resource.Key, demandin
 		var rules []*rbacconfigv3.Permission
 		for _, name := range demanding[id] {
 			if at.Has(level.RefusedPlainHTTP) {
-				rules = append(rules, withoutOthers(hostsLike([]string{name})[0], name, owners))
+				rules = append(rules, hostsExcept(name, othersBelow(name, owners)))
 			} else {
 				rules = append(rules, hostIn(name, owners))
 			}
@@ -65,25 +65,28 @@ func clientCertificates(at level.Level, owners map[string]resource.Key, demandin
 // hostIn matches requests for the hosts of a server name, except those of a more specific
 // name of another certificate object.
 func hostIn(name string, owners map[string]resource.Key) *rbacconfigv3.Permission {
-	return withoutOthers(headerRule(":authority", hostOf(name)), name, owners)
-}
-
-// withoutOthers takes from a rule for a server name the more specific names of other certificate objects.
-func withoutOthers(in *rbacconfigv3.Permission, name string, owners map[string]resource.Key) *rbacconfigv3.Permission {
-	suffix, wildcard := strings.CutPrefix(name, "*")
-	if !wildcard {
-		return in
-	}
+	in := headerRule(":authority", hostOf(name))
 	var others []*rbacconfigv3.Permission
-	for _, other := range slices.Sorted(maps.Keys(owners)) {
-		if other != name && strings.HasSuffix(other, suffix) && owners[other] != owners[name] {
-			others = append(others, hostIn(other, nil))
-		}
+	for _, other := range othersBelow(name, owners) {
+		others = append(others, hostIn(other, nil))
 	}
 	if len(others) == 0 {
 		return in
 	}
 	return allRules(in, notRule(anyRule(others)))
+}
+
+// othersBelow returns the more specific names that other certificate objects have below a server name.
+func othersBelow(name string, owners map[string]resource.Key) (others []string) {
+	if suffix, wildcard := strings.CutPrefix(name, "*"); wildcard {
+		for other, owner := range owners {
+			if strings.HasSuffix(other, suffix) && owner != owners[name] {
+				others = append(others, other)
+			}
+		}
+	}
+	slices.Sort(others)
+	return others
 }
 
 func headerRule(name string, match *matcherv3.StringMatcher) *rbacconfigv3.Permission {

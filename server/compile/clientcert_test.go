@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"testing"
@@ -41,6 +42,25 @@ func TestClientCertificates_MostSpecificServerName(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s: %v, want %v", host, got, want)
+		}
+	}
+}
+
+func TestSecuredNames_Hosts(t *testing.T) {
+	names := securedNames{"*.wild.test": true, "*.pub.wild.test": false, "in.pub.wild.test": true, "own.wild.test": false, "open.test": false}
+	for i := range 10 * namesPerRegex {
+		names[fmt.Sprintf("*.t%d.test", i)] = true
+	}
+	rules := names.hosts(&meter{})
+	if len(rules) != 12 {
+		t.Errorf("%d rules, want one for the wildcard with exceptions and 11 for the other names", len(rules))
+	}
+	for host, want := range map[string]bool{
+		"a.wild.test": true, "a.pub.wild.test": false, "a.pub.wild.test:80": false, "in.pub.wild.test": true, "own.wild.test": false,
+		"open.test": false, "a.t7.test": true, "t7.test": false, "a.wild.test:.pub.wild.test": true, "a.wild.test@a.pub.wild.test": true,
+	} {
+		if got := matches(anyRule(rules), host); got != want {
+			t.Errorf("%s: refused %v, want %v", host, got, want)
 		}
 	}
 }

@@ -34,8 +34,8 @@ const (
 	challengePath = `/\.well-known/acme-challenge/[\w-][\w.-]*`
 
 	// The values of wire.PlainHTTP in a route's metadata.
-	redirectsToHTTPS  = "redirect"
-	rewritesChallenge = "rewrite"
+	redirectsToHTTPS = "redirect"
+	noChallenges     = "no-challenges"
 
 	// namesPerRegex is how many hosts share a regular expression. Every request is compared with all of them.
 	namesPerRegex = 32
@@ -92,38 +92,45 @@ func (n securedNames) refuse(host string) bool {
 
 // hosts matches the requests that refuse reports.
 func (n securedNames) hosts(m *meter) (rules []*rbacconfigv3.Permission) {
-	var exact, wildcards, open []string
+	var secured []string
+	open := map[string][]string{} // by the wildcards above them
 	for _, name := range slices.Sorted(maps.Keys(n)) {
-		switch {
-		case !n[name]:
-			open = append(open, name)
-		case strings.HasPrefix(name, "*"):
-			wildcards = append(wildcards, name)
-		default:
-			exact = append(exact, name)
+		if n[name] {
+			secured = append(secured, name)
+			continue
+		}
+		for i := range len(name) + 1 {
+			if above := "*" + name[i:]; n[above] {
+				open[above] = append(open[above], name)
+			}
 		}
 	}
-	for _, name := range wildcards {
-		rule := anyRule(hostsLike([]string{name}))
-		if below := slices.DeleteFunc(slices.Clone(open), func(other string) bool { return !strings.HasSuffix(other, name[1:]) }); len(below) > 0 {
-			rule = allRules(rule, notRule(anyRule(hostsNamed(below, "", `(?::[0-9]*)?`))))
-		}
-		m.planMessage(resource.Key{Kind: musterv1.Kind_KIND_SSL}, rule)
-		rules = append(rules, rule)
+	for _, name := range slices.Sorted(maps.Keys(open)) {
+		rules = append(rules, hostsExcept(name, open[name]))
+		m.planMessage(resource.Key{Kind: musterv1.Kind_KIND_SSL}, rules[len(rules)-1])
 	}
-	return append(rules, hostsLike(exact)...)
+	return append(rules, hostsLike(slices.DeleteFunc(secured, func(name string) bool { return open[name] != nil }))...)
+}
+
+// hostsExcept is hostsLike for one name, without the well-formed Hosts of other names.
+func hostsExcept(name string, others []string) *rbacconfigv3.Permission {
+	rule := hostsLike([]string{name})[0]
+	if len(others) == 0 {
+		return rule
+	}
+	return allRules(rule, notRule(anyRule(hostsNamed(others, "", `[^:@]*`, `(?::[0-9]*)?`))))
 }
 
 // hostsLike matches every Host that an upstream may take for one of the names, also malformed ones, which routes
 // without a host serve.
 func hostsLike(names []string) []*rbacconfigv3.Permission {
-	return hostsNamed(names, `(?:.*@)?`, `\.*(?::.*)?`)
+	return hostsNamed(names, `(?:.*@)?`, ".*", `\.*(?::.*)?`)
 }
 
-// hostsNamed matches the Host by names, which may begin with `*`, between two regular expressions.
-func hostsNamed(names []string, before, after string) (rules []*rbacconfigv3.Permission) {
+// hostsNamed matches the Host by names between two regular expressions. A third replaces the `*` of wildcards.
+func hostsNamed(names []string, before, star, after string) (rules []*rbacconfigv3.Permission) {
 	for some := range slices.Chunk(names, namesPerRegex) {
-		regex := strings.ReplaceAll(alternatives(some), `\*`, ".*")
+		regex := strings.ReplaceAll(alternatives(some), `\*`, star)
 		rules = append(rules, headerRule(":authority", matching("(?i)"+before+"(?:"+regex+")"+after)))
 	}
 	return rules
@@ -140,7 +147,8 @@ func (t *txn) plainHTTPRefusals() map[string]*anypb.Any {
 	}
 	exempt := anyRule([]*rbacconfigv3.Permission{
 		markRule(redirectsToHTTPS),
-		allRules(headerRule(":path", matching(challengePath)), headerRule(":method", oneOf([]string{"GET", "HEAD"})), notRule(markRule(rewritesChallenge))),
+		allRules(headerRule(":path", matching(challengePath)), headerRule(":method", oneOf([]string{"GET", "HEAD"})),
+			notRule(headerRule("upgrade", matching(".*"))), notRule(markRule(noChallenges))),
 	})
 	policies := map[string]*rbacconfigv3.Policy{}
 	add := func(name string, names securedNames, state string, secure *matcherv3.StringMatcher) {
@@ -171,11 +179,11 @@ func (c *routeCompiler) markRedirect(route *routev3.Route, a plugin.Answer) {
 	}
 }
 
-// markRewrite is for a route that rewrites the path. If it takes challenges among other requests, they are not exempt:
-// they would reach another path of the upstream.
-func (c *routeCompiler) markRewrite(route *routev3.Route, p pattern) {
+// markNoChallenges is for a route that rewrites the path or responds itself. If it takes challenges among other requests,
+// they are not exempt: they would get the content of other paths.
+func (c *routeCompiler) markNoChallenges(route *routev3.Route, p pattern) {
 	if !p.exact && len(p.literal) < len(challengeDirectory) && strings.HasPrefix(challengeDirectory, p.literal) {
-		c.mark(route, rewritesChallenge)
+		c.mark(route, noChallenges)
 	}
 }
 
@@ -206,8 +214,9 @@ func (t *requestTrace) refusesPlainHTTP(route *routev3.Route) bool {
 	}
 	mark := route.GetMetadata().GetFilterMetadata()[wire.PlainHTTP].GetFields()[wire.PlainHTTP].GetStringValue()
 	challenge := (t.req.Method == "GET" || t.req.Method == "HEAD") && !strings.Contains(t.req.Target, "?") &&
+		!slices.ContainsFunc(t.req.Headers, func(h [2]string) bool { return strings.EqualFold(h[0], "upgrade") }) &&
 		regexp.MustCompile("^"+challengePath+"$").MatchString(t.match.Path)
-	if mark == redirectsToHTTPS || challenge && mark != rewritesChallenge {
+	if mark == redirectsToHTTPS || challenge && mark != noChallenges {
 		return false
 	}
 	group, own := securedNamesOf(t.view)

@@ -263,12 +263,13 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 }
 
 // answers are the routes that answer a route's requests in place of its upstream.
-func (c *routeCompiler) answers(route *routev3.Route, list []plugin.Answer, origins *plugin.Origins) []*routev3.Route {
+func (c *routeCompiler) answers(route *routev3.Route, p pattern, list []plugin.Answer, origins *plugin.Origins) []*routev3.Route {
 	var out []*routev3.Route
 	for _, a := range list {
 		c.expect(route)
 		one := proto.CloneOf(route)
 		one.Match.Headers = append(one.Match.Headers, a.Match...)
+		c.markNoChallenges(one, p)
 		c.markRedirect(one, a)
 		if a.Filters != nil {
 			one.TypedPerFilterConfig = a.Filters
@@ -453,6 +454,9 @@ func (c *routeCompiler) routes(list []alternative, p pattern, conditions *condit
 			if problem := c.match(route, p, conditions, r.Rewrite); problem != "" {
 				return nil, problem
 			}
+			if output.ReplacesBody {
+				c.markNoChallenges(route, p)
+			}
 			a.apply(route.Match)
 			route.Match.Headers = slices.Concat(route.Match.Headers, r.when)
 			c.expect(route)
@@ -460,7 +464,7 @@ func (c *routeCompiler) routes(list []alternative, p pattern, conditions *condit
 		}
 	}
 	last := routes[len(routes)-1]
-	before := append(c.tooLarge(last, output), c.answers(last, output.Answers, output.Origins)...)
+	before := append(c.tooLarge(last, p, output), c.answers(last, p, output.Answers, output.Origins)...)
 	if output.Answered() {
 		return before, ""
 	}
@@ -533,7 +537,7 @@ func (c *routeCompiler) match(route *routev3.Route, p pattern, conditions *condi
 				route.TypedPerFilterConfig = map[string]*anypb.Any{}
 			}
 			route.TypedPerFilterConfig[wire.PathFilter] = packed(&routev3.FilterConfig{Config: &anypb.Any{}})
-			c.markRewrite(route, p)
+			c.markNoChallenges(route, p)
 		}
 	}()
 	strip := ""

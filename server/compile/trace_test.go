@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/musterhq/muster/dataplane/gateway"
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/routing"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -133,6 +134,19 @@ xds_resources:
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestTrace_RefusesUpgradesAtChallenges(t *testing.T) {
+	view, _ := storeOfLevel(t, uint32(level.Newest)).commitYAML(`
+ssls: [{id: s, snis: [a.test], cert: x, key: x, client: {ca: x}}]
+routes: [{id: all, uris: ["/*"], enable_websocket: true, upstream: {nodes: [{host: 10.0.0.1, port: 80}]}}]`)
+	compiled, _, _ := compile.Full(view)
+	for header, refused := range map[string]bool{"Accept: */*": false, "Upgrade: websocket": true} {
+		resp := traceOf(t, view, compiled, &musterv1.TraceRequestRequest{Url: "http://a.test/.well-known/acme-challenge/t", Headers: []string{header, "Connection: upgrade"}})
+		if (resp.GetStatus() == 403) != refused {
+			t.Errorf("with %s: %v", header, resp)
+		}
 	}
 }
 

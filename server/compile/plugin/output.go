@@ -29,6 +29,8 @@ type Output struct {
 	// NewStatus reports whether all responses get another status. Without an upstream they are
 	// answers, too.
 	NewStatus bool
+	// ReplacesBody is set if clients get a body from the configuration in place of that of the upstream.
+	ReplacesBody bool
 	// Splits send some requests to other upstreams than the route's, the first whose
 	// conditions hold.
 	Splits []Split

@@ -107,7 +107,7 @@ func compileResponseRewrite(out *Output, config Config) {
 		changes["status"] = strconv.Itoa(int(status.GetNumberValue()))
 	}
 	if body, given, _ := newBody(config); given {
-		changes["body"] = scriptText(body)
+		changes["body"], out.ReplacesBody = scriptText(body), true
 		if out.global() || out.has("proxy-cache") { // a range of a hit has the status 206, which vars may not cover
 			out.mutate(requestIDFilter, addition(wire.ReplacedHeader, "1", corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 			out.PrivateHeaders = append(out.PrivateHeaders, wire.ReplacedHeader)
