@@ -36,7 +36,7 @@ func (l *Log) log(to *slog.Logger, level slog.Level, message string, args []any)
 	if l.repeats(fmt.Sprint(message, args)) {
 		level = slog.LevelDebug
 	}
-	to.Log(context.Background(), level, message, args...)
+	to.Log(context.Background(), level, message, args...) //nolint:sloglint // callers pass constants
 }
 
 func (l *Log) repeats(record string) bool {

@@ -213,7 +213,7 @@ func (t *requestTrace) refusesPlainHTTP(route *routev3.Route) bool {
 		return false
 	}
 	mark := route.GetMetadata().GetFilterMetadata()[wire.PlainHTTP].GetFields()[wire.PlainHTTP].GetStringValue()
-	challenge := (t.req.Method == "GET" || t.req.Method == "HEAD") && !strings.Contains(t.req.Target, "?") &&
+	challenge := slices.Contains([]string{"GET", "HEAD"}, t.req.Method) && !strings.Contains(t.req.Target, "?") &&
 		!slices.ContainsFunc(t.req.Headers, func(h [2]string) bool { return strings.EqualFold(h[0], "upgrade") }) &&
 		regexp.MustCompile("^"+challengePath+"$").MatchString(t.match.Path)
 	if mark == redirectsToHTTPS || challenge && mark != noChallenges {

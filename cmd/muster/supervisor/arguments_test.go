@@ -78,7 +78,7 @@ func TestProcess_RemovesTheSharedMemoryOfADynamicBaseID(t *testing.T) {
 	if err != nil {
 		t.Skip(err)
 	}
-	defer os.Remove(file.Name())
+	defer func() { _ = os.Remove(file.Name()) }()
 	defer file.Close()
 	id := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(file.Name()), "envoy_shared_memory_"), "0")
 	for _, own := range [][]string{{"--base-id", id}, nil} {
