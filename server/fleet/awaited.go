@@ -13,6 +13,10 @@ import (
 // reconnectWithin covers the longest backoff of Envoy and of muster's data planes, 30 s, and a connection.
 const reconnectWithin = 35 * time.Second
 
+// longestAbsence is how long a server or relay may have been away for its data planes to be awaited. After that, as
+// when an old copy of a disk is started, most of them are gone, and every wait would fail for nothing.
+const longestAbsence = 24 * time.Hour
+
 // Stopping records that this server is about to close its streams. Their data planes are then awaited.
 func (r *Registry) Stopping() { r.stopping.Store(true) }
 
@@ -52,6 +56,9 @@ func (r *Registry) awaitRestarted(g *group, server string, heard, now time.Time)
 // awaitBelow awaits the data planes that were lost with a relay, as it was last seen.
 func (r *Registry) awaitBelow(relay *musterv1.RelayState, now time.Time, within time.Duration) {
 	since := relay.GetLastSeen().AsTime()
+	if now.Sub(since) > longestAbsence {
+		return
+	}
 	if relay.GetStopped() { // it has reported them as lost a moment before
 		since = since.Add(-relayLostAfter)
 	}

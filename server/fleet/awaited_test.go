@@ -94,6 +94,17 @@ func TestWait_AwaitsDataPlanesAfterARestart(t *testing.T) {
 			p.clock.advance(relayLostAfter)
 			return p.b
 		}, false},
+		"its relay is back after days": {func(p *pair, _ *dp) *Registry {
+			below(p, false)
+			p.clock.advance(2 * longestAbsence)
+			p.b.RelayJoined("north", "", "")
+			return p.b
+		}, false},
+		"a start after days": {func(p *pair, _ *dp) *Registry {
+			saved := p.a.Export()
+			p.clock.advance(longestAbsence)
+			return restarted(p, saved)
+		}, false},
 		"it was lost before": {func(p *pair, d *dp) *Registry {
 			d.disconnect()
 			p.a.Stopping()

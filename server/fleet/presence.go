@@ -175,6 +175,7 @@ func (r *Registry) Import(f *musterv1.RememberedFleet) {
 	r.mu.Lock()
 	r.relays.gone = append(r.relays.gone, disconnected(f.GetRelays()...)...)
 	r.mu.Unlock()
+	recent := r.cfg.Now().Sub(f.GetAt().AsTime()) <= longestAbsence
 	for id, planes := range byGroup(f.GetDataPlanes()) {
 		g := r.find(id)
 		if g == nil {
@@ -184,7 +185,7 @@ func (r *Registry) Import(f *musterv1.RememberedFleet) {
 		for _, m := range planes {
 			if g.planes[m.GetId()] == nil && g.isSameGroup(m) && !r.isForgotten(m) {
 				p := planeOf(m, false)
-				if m.GetState() != offline || m.GetAwaitedFor() != nil {
+				if recent && (m.GetState() != offline || m.GetAwaitedFor() != nil) {
 					p.awaitedUntil = r.cfg.Now().Add(reconnectWithin)
 				}
 				g.planes[p.id] = p
