@@ -2,23 +2,15 @@ package supervisor
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
-	"github.com/musterhq/muster/cmd/muster/internal/sockets"
-)
-
-// The files of a process.
-const (
-	bootstrapFile = "envoy.yaml"
-	baseIDFile    = "envoy-base-id" // written by Envoy
+	"github.com/musterhq/muster/internal/disk"
 )
 
 // process is an Envoy that was started. A nil process is one that does not run.
@@ -31,9 +23,10 @@ type process struct {
 	done    chan struct{} // closed when it has exited
 	err     error         // how it exited; set before done is closed
 
-	dir    string // has its bootstrap and, in epoch 0, its baseIDFile
-	baseID string // inherited in a hot restart; empty in epoch 0
-	socket string // of its admin interface
+	dir    string     // has its bootstrap and, in epoch 0, its baseIDFile
+	baseID string     // inherited in a hot restart; empty in epoch 0
+	socket string     // of its admin interface
+	disk   *disk.Disk // that of dir
 
 	lastBaseID string // what readBaseID returned at its exit; set before done is closed
 
@@ -104,82 +97,6 @@ func (s *Supervisor) start(parent *process) (err error) {
 		s.cfg.Logger.Info("Envoy exited", "pid", p.pid, "epoch", p.epoch)
 	}()
 	return nil
-}
-
-// readBaseID returns the id that the process shares with its successors.
-func (p *process) readBaseID() (string, error) {
-	if p.epoch > 0 {
-		return p.baseID, nil
-	}
-	text, err := os.ReadFile(filepath.Join(p.dir, baseIDFile))
-	return strings.TrimSpace(string(text)), err
-}
-
-// writeFiles writes the files of a process to p.dir.
-func (p *process) writeFiles(bootstrap []byte) error {
-	err := os.WriteFile(filepath.Join(p.dir, bootstrapFile), bootstrap, 0o600)
-	if err == nil && p.epoch == 0 {
-		// Envoy does not notice when a full disk loses the id, so this checks that there is room for it.
-		err = os.WriteFile(filepath.Join(p.dir, baseIDFile), []byte("\n"), 0o600)
-	}
-	return err
-}
-
-// place writes the files of a process to Dir or, if that fails, to a temporary directory of its own.
-func (s *Supervisor) place(p *process, bootstrap []byte) error {
-	p.dir = s.cfg.Dir
-	cause := p.writeFiles(bootstrap)
-	if cause == nil {
-		return nil
-	}
-	if err := p.useTemporary(func(dir string) error { p.dir = dir; return p.writeFiles(bootstrap) }); err != nil {
-		return errors.Join(cause, err)
-	}
-	s.cfg.Logger.Warn("cannot write Envoy's bootstrap to the data directory; using a temporary one", "dir", p.dir, "error", cause)
-	return nil
-}
-
-// placeSocket chooses the admin socket of a process. Envoy exits if it cannot create it.
-func (s *Supervisor) placeSocket(p *process) error {
-	if p.socket = s.cfg.AdminSocket; s.cfg.SetAdminSocket == nil {
-		return nil
-	}
-	if cause := sockets.Probe(filepath.Dir(p.socket)); cause != nil {
-		if err := p.useTemporary(sockets.Probe); err != nil {
-			return errors.Join(cause, err)
-		}
-		p.socket = filepath.Join(p.temporary, filepath.Base(p.socket))
-		s.cfg.Logger.Warn("cannot create Envoy's admin socket; using a temporary one", "socket", p.socket, "error", cause)
-	}
-	s.cfg.SetAdminSocket(p.socket)
-	return nil
-}
-
-// useTemporary calls use with the temporary directory of a process, which it creates if necessary.
-func (p *process) useTemporary(use func(dir string) error) (err error) {
-	if p.temporary != "" {
-		return use(p.temporary)
-	}
-	p.temporary, err = sockets.TempDir("muster-envoy-", use)
-	return err
-}
-
-func (p *process) removeTemporary() {
-	if p.temporary != "" {
-		_ = os.RemoveAll(p.temporary)
-	}
-}
-
-// prepare writes the bootstrap of a process.
-func (s *Supervisor) prepare(p *process) error {
-	if err := s.placeSocket(p); err != nil {
-		return err
-	}
-	text, err := s.cfg.Bootstrap(p.began)
-	if err != nil {
-		return err
-	}
-	return s.place(p, text)
 }
 
 // command returns the command of a prepared process.

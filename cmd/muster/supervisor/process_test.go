@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -73,6 +74,59 @@ func TestStart_WithoutAWritableDirectory(t *testing.T) {
 			s.stopAll()
 			if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
 				t.Errorf("left behind: %v, %v", left, err)
+			}
+		})
+	}
+}
+
+func TestStart_WhileTheDiskHangs(t *testing.T) {
+	if _, err := os.Stat("/dev/shm"); err != nil {
+		t.Skip("this system has no /dev/shm")
+	}
+	// The supervisor writes the bootstrap before a start, and reads the base id after an exit.
+	for _, name := range []string{bootstrapFile, baseIDFile} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			file, pipe := filepath.Join(dir, "envoy"), filepath.Join(dir, name)
+			if err := os.WriteFile(file, []byte(reportingEnvoy), 0o755); err != nil {
+				t.Fatal(err)
+			}
+			var out output
+			s := New(Config{
+				Path: file, Dir: dir, Output: &out, Logger: slog.New(slog.DiscardHandler),
+				Bootstrap: func(time.Time) ([]byte, error) { return []byte("{}"), nil },
+			})
+			var err error
+			if s.program, err = openProgram(file); err != nil {
+				t.Fatal(err)
+			}
+			defer s.use(nil, nil)
+			if err := s.start(nil); err != nil {
+				t.Fatal(err)
+			}
+			defer s.stopAll()
+			out.process(t, " has base id ", 1)
+
+			// Opening a named pipe blocks until its other end is open.
+			if err := errors.Join(os.Remove(pipe), syscall.Mkfifo(pipe, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			defer func() {
+				end, err := os.OpenFile(pipe, os.O_RDWR, 0)
+				if err := errors.Join(err, os.Remove(pipe), end.Close()); err != nil {
+					t.Error(err)
+				}
+			}()
+			for n := 2; n <= 3; n++ {
+				s.stopAll()
+				if err := s.start(nil); err != nil {
+					t.Fatal(err)
+				}
+				out.process(t, " has base id ", n)
+				if got := filepath.Dir(s.current.dir); got != "/dev/shm" {
+					t.Errorf("start %d has its files in %s, want /dev/shm", n, got)
+				}
 			}
 		})
 	}

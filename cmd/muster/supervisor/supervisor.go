@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/sleep"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
@@ -27,7 +28,7 @@ type Config struct {
 	// from the running one.
 	Path string
 	// Bootstrap returns the configuration of an Envoy that starts. It is written to Dir or, if that
-	// fails, to a private temporary directory that is removed when that Envoy exits.
+	// fails or hangs, to a private temporary directory that is removed when that Envoy exits.
 	Bootstrap func(start time.Time) ([]byte, error)
 	Dir       string
 	// Args are further arguments of the program. They replace the supervisor's --drain-time-s,
@@ -79,6 +80,8 @@ const (
 type Supervisor struct {
 	cfg           Config
 	admin         admin
+	disk          *disk.Disk  // that of cfg.Dir
+	files         *disk.Files // its writes are in order, so a late one cannot overwrite the files of a later process
 	exits         prometheus.Counter
 	upgradeFailed prometheus.Gauge
 
@@ -110,7 +113,7 @@ func New(cfg Config) *Supervisor {
 	cfg.DrainTime = cmp.Or(cfg.DrainTime, DefaultDrainTime)
 	metrics := promauto.With(cfg.Metrics)
 	s := &Supervisor{
-		cfg: cfg, pause: minPause,
+		cfg: cfg, pause: minPause, disk: disk.New(cfg.Dir),
 		exits: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "muster_agent_envoy_exits_total", Help: "Envoy processes that exited or were stopped, other than by a shutdown or a successful hot restart.",
 		}),
@@ -118,6 +121,7 @@ func New(cfg Config) *Supervisor {
 			Name: "muster_agent_envoy_upgrade_failed", Help: "1 while the previous Envoy binary is used because the installed one failed.",
 		}),
 	}
+	s.files = s.disk.Files()
 	s.socket.Store(&cfg.AdminSocket)
 	s.admin = newAdmin(s.adminSocket)
 	return s

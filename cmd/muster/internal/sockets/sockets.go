@@ -20,9 +20,20 @@ func Probe(dir string) error {
 
 // TempDir creates a private temporary directory for which use, such as Probe, succeeds. The caller removes it.
 func TempDir(prefix string, use func(dir string) error) (string, error) {
+	return tempDir(prefix, use, os.TempDir(), memory) // the system's directory is often on the disk that has failed
+}
+
+// MemoryDir is TempDir for when a disk hangs: it prefers a directory that is on no disk.
+func MemoryDir(prefix string, use func(dir string) error) (string, error) {
+	return tempDir(prefix, use, memory, os.TempDir())
+}
+
+// memory is a file system in memory, which Envoy needs in any case.
+const memory = "/dev/shm"
+
+func tempDir(prefix string, use func(dir string) error, parents ...string) (string, error) {
 	var failed error
-	// The system's directory is often on the disk that has failed. Envoy needs /dev/shm in any case.
-	for _, parent := range []string{os.TempDir(), "/dev/shm"} {
+	for _, parent := range parents {
 		dir, err := os.MkdirTemp(parent, prefix)
 		if err == nil {
 			if err = use(dir); err == nil {
