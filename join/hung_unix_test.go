@@ -46,4 +46,5 @@ func TestKeeper_RenewsWhileTheDiskHangs(t *testing.T) {
 			t.Fatalf("the disk has returned, but lacks the newest certificate: %v", err)
 		}
 	}
+	_ = k.files.Within(disk.AtStart, func() error { return nil }) // waits for the rest of the save
 }

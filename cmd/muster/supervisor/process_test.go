@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/musterhq/muster/internal/disk"
 )
 
 // reportingEnvoy prints its epoch and base id, provided that it can read its bootstrap.
@@ -79,16 +81,29 @@ func TestStart_WithoutAWritableDirectory(t *testing.T) {
 	}
 }
 
+// hang makes opening a file block until the test ends, by replacing it with a named pipe.
+func hang(t *testing.T, file string) {
+	t.Helper()
+	if err := errors.Join(os.Remove(file), syscall.Mkfifo(file, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		end, err := os.OpenFile(file, os.O_RDWR, 0)
+		if err := errors.Join(err, os.Remove(file), end.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestStart_WhileTheDiskHangs(t *testing.T) {
 	if _, err := os.Stat("/dev/shm"); err != nil {
 		t.Skip("this system has no /dev/shm")
 	}
 	// The supervisor writes the bootstrap before a start, and reads the base id after an exit.
-	for _, name := range []string{bootstrapFile, baseIDFile} {
+	for name, hung := range map[string][]string{"writes": {bootstrapFile}, "reads too": {bootstrapFile, baseIDFile}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			dir := t.TempDir()
-			file, pipe := filepath.Join(dir, "envoy"), filepath.Join(dir, name)
+			file := filepath.Join(dir, "envoy")
 			if err := os.WriteFile(file, []byte(reportingEnvoy), 0o755); err != nil {
 				t.Fatal(err)
 			}
@@ -108,16 +123,10 @@ func TestStart_WhileTheDiskHangs(t *testing.T) {
 			defer s.stopAll()
 			out.process(t, " has base id ", 1)
 
-			// Opening a named pipe blocks until its other end is open.
-			if err := errors.Join(os.Remove(pipe), syscall.Mkfifo(pipe, 0o600)); err != nil {
-				t.Fatal(err)
+			t.Cleanup(func() { _ = s.files.Within(disk.AtStart, func() error { return nil }) }) // waits for the late write
+			for _, name := range hung {
+				hang(t, filepath.Join(dir, name))
 			}
-			defer func() {
-				end, err := os.OpenFile(pipe, os.O_RDWR, 0)
-				if err := errors.Join(err, os.Remove(pipe), end.Close()); err != nil {
-					t.Error(err)
-				}
-			}()
 			for n := 2; n <= 3; n++ {
 				s.stopAll()
 				if err := s.start(nil); err != nil {
