@@ -32,6 +32,8 @@ type process struct {
 
 	temporary string // its own directory, for what cannot be created elsewhere; empty for none
 
+	maxLogFiles int // see checkLogFiles; 0 before the first check
+
 	listeners map[string]bool // those that were active when a successor started
 	rescued   bool            // a successor has failed, and its own program was started in that one's place
 }
@@ -82,7 +84,7 @@ func (s *Supervisor) start(parent *process) (err error) {
 		return fmt.Errorf("start Envoy: %w", err)
 	}
 	cmd := s.command(context.Background(), p) // stop ends it
-	cmd.Stdout, cmd.Stderr = s.cfg.Output, s.cfg.Output
+	cmd.Stdout, cmd.Stderr = s.cfg.Output, s.stderr
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start Envoy: %w", err)
 	}

@@ -37,6 +37,8 @@ type Config struct {
 	// Output gets what Envoy prints.
 	Output io.Writer
 	Logger *slog.Logger
+	// LogDir is the directory of Envoy's log files; empty for none.
+	LogDir string
 
 	// AdminSocket is the Unix socket of the admin interface in the bootstrap. Without it Envoy is
 	// never ready, is not drained, and a hot restart fails only if the new process exits.
@@ -82,6 +84,9 @@ type Supervisor struct {
 	admin         admin
 	disk          *disk.Disk  // that of cfg.Dir
 	files         *disk.Files // its writes are in order, so a late one cannot overwrite the files of a later process
+	logDisk       *disk.Disk  // that of cfg.LogDir
+	logDir        *disk.Files
+	stderr        io.Writer // Envoy's main thread writes its log, and must not wait for a disk
 	exits         prometheus.Counter
 	upgradeFailed prometheus.Gauge
 
@@ -113,7 +118,10 @@ func New(cfg Config) *Supervisor {
 	cfg.DrainTime = cmp.Or(cfg.DrainTime, DefaultDrainTime)
 	metrics := promauto.With(cfg.Metrics)
 	s := &Supervisor{
-		cfg: cfg, pause: minPause, disk: disk.New(cfg.Dir),
+		cfg: cfg, pause: minPause, disk: disk.New(cfg.Dir), logDisk: disk.New(cfg.LogDir),
+		stderr: disk.NewLog(cfg.Output, func(lost int) {
+			cfg.Logger.Warn("part of Envoy's log was lost while its destination did not respond", "bytes", lost)
+		}),
 		exits: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "muster_agent_envoy_exits_total", Help: "Envoy processes that exited or were stopped, other than by a shutdown or a successful hot restart.",
 		}),
@@ -121,7 +129,7 @@ func New(cfg Config) *Supervisor {
 			Name: "muster_agent_envoy_upgrade_failed", Help: "1 while the previous Envoy binary is used because the installed one failed.",
 		}),
 	}
-	s.files = s.disk.Files()
+	s.files, s.logDir = s.disk.Files(), s.logDisk.Files()
 	s.socket.Store(&cfg.AdminSocket)
 	s.admin = newAdmin(s.adminSocket)
 	return s
@@ -170,6 +178,7 @@ func (s *Supervisor) Run(ctx context.Context) (err error) {
 			s.upgrade(serving)
 		case <-overload.C:
 			s.checkOverload(ctx)
+			s.checkLogFiles(serving)
 		}
 		if !s.current.running() && !s.rollBack(serving) {
 			s.stopAll()

@@ -57,10 +57,17 @@ func (s *Supervisor) use(next, fallback *program) {
 	s.program, s.fallback = next, fallback
 }
 
-// upgrade performs a hot restart if the program was replaced. If it leaves the current process
-// stopped, the caller must replace that.
+// upgrade performs a hot restart if the program was replaced.
 func (s *Supervisor) upgrade(ctx context.Context) {
-	if s.parent.running() || !s.replaced() {
+	if s.replaced() {
+		s.handOver(ctx, s.adopt)
+	}
+}
+
+// handOver performs a hot restart to s.program, if one is possible now and begin then returns true. If it leaves
+// the current process stopped, Run replaces the process.
+func (s *Supervisor) handOver(ctx context.Context, begin func() bool) {
+	if s.parent.running() {
 		return
 	}
 	old := s.current
@@ -76,7 +83,7 @@ func (s *Supervisor) upgrade(ctx context.Context) {
 			return
 		}
 	}
-	if !s.adopt() {
+	if !begin() {
 		return
 	}
 	next, err := s.program.hotRestartVersion(ctx)

@@ -1,12 +1,14 @@
 package cmdline
 
 import (
+	"io"
 	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/musterhq/muster/internal/disk"
 	"github.com/musterhq/muster/internal/profile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -68,20 +70,26 @@ func (a *App) CompleteGroups(cmd *cobra.Command, args []string, _ string) ([]str
 	})
 }
 
-// NewLogger makes the logger of a long-running command.
+// NewLogger makes the logger of a long-running command. A destination that hangs does not stop the command.
 func (a *App) NewLogger(level, format string) (*slog.Logger, error) {
 	if err := a.LogLevel.UnmarshalText([]byte(level)); err != nil {
 		return nil, Usagef("log level %q is not one of debug, info, warn, error", level)
 	}
 	opts := &slog.HandlerOptions{Level: &a.LogLevel}
+	var to func(io.Writer) *slog.Logger
 	switch strings.ToLower(format) {
 	case "text":
-		return slog.New(slog.NewTextHandler(a.Env.Stderr, opts)), nil
+		to = func(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, opts)) }
 	case "json":
 		a.UseJSONLog()
-		return slog.New(slog.NewJSONHandler(a.Env.Stderr, opts)), nil
+		to = func(w io.Writer) *slog.Logger { return slog.New(slog.NewJSONHandler(w, opts)) }
+	default:
+		return nil, Usagef("log format %q is not one of text, json", format)
 	}
-	return nil, Usagef("log format %q is not one of text, json", format)
+	direct := to(a.Env.Stderr)
+	return to(disk.NewLog(a.Env.Stderr, func(lost int) {
+		direct.Error("part of the log was lost while its destination did not respond", "bytes", lost)
+	})), nil
 }
 
 // UseJSONLog writes the command's own messages as log lines, at any log level, so that stderr is

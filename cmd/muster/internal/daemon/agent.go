@@ -128,7 +128,7 @@ func runAgent(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join
 		}
 		return envoy.UpstreamHealth()
 	}
-	cfg.FailingDependencies = func() []*musterv1.FailingDependency { return append(overloadOf(envoy), host.FailingDependencies()...) }
+	cfg.FailingDependencies = func() []*musterv1.FailingDependency { return append(failingOf(envoy), host.FailingDependencies()...) }
 	r, err := relay.New(cfg)
 	if err != nil {
 		return &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: cmd.CommandPath() + " --help"}

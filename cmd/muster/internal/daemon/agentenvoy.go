@@ -102,7 +102,7 @@ func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config,
 		dir = filepath.Dir(e.AdminSocket) // Envoy must be able to restart while the volume hangs
 	}
 	return supervisor.New(supervisor.Config{
-		Path: e.path, Args: e.args, Dir: dir, Output: env.Stdout, Logger: cfg.Logger,
+		Path: e.path, Args: e.args, Dir: dir, Output: env.Stdout, Logger: cfg.Logger, LogDir: e.LogDir,
 		Bootstrap:   func(start time.Time) ([]byte, error) { e.Started = start; return e.YAML() },
 		AdminSocket: e.AdminSocket, SetAdminSocket: func(path string) { e.AdminSocket = path },
 		Rejected: r.ListenerRejected, Configured: configured, Metrics: r.Metrics(), ReportDependency: host.ReportDependency,
@@ -110,16 +110,16 @@ func (e agentEnvoy) supervise(env cmdline.Env, r *relay.Relay, cfg relay.Config,
 	})
 }
 
-// overloadOf reports an Envoy that sheds load. envoy is nil if the agent runs none.
-func overloadOf(envoy *supervisor.Supervisor) []*musterv1.FailingDependency {
+// failingOf reports an Envoy that sheds load, and a hung disk of its log files. envoy is nil if the agent runs none.
+func failingOf(envoy *supervisor.Supervisor) []*musterv1.FailingDependency {
 	if envoy == nil {
 		return nil
 	}
-	o, overloaded := envoy.Overloaded()
-	if !overloaded {
-		return nil
+	failing := envoy.FailingLogDisk()
+	if o, overloaded := envoy.Overloaded(); overloaded {
+		failing = append(failing, &musterv1.FailingDependency{Kind: "envoy", Address: o.Resource, Since: timestamppb.New(o.Since), Cause: o.Cause})
 	}
-	return []*musterv1.FailingDependency{{Kind: "envoy", Address: o.Resource, Since: timestamppb.New(o.Since), Cause: o.Cause}}
+	return failing
 }
 
 // runWithEnvoy runs an agent and its Envoy until ctx ends or either fails. The agent stops last, because
