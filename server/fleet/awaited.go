@@ -32,7 +32,7 @@ func (r *Registry) noteArrival(before, p *plane) {
 
 // awaited reports whether a wait must count the data plane although it is offline.
 func (p *plane) awaited(now time.Time) bool {
-	return !p.live() && !p.stopped && now.Before(p.awaitedUntil)
+	return !p.live() && now.Before(p.awaitedUntil)
 }
 
 // awaitReported takes over for how long another server awaits a data plane. Their clocks may differ.
@@ -83,7 +83,20 @@ func (r *Registry) awaitBelow(relay *musterv1.RelayState, now time.Time, within 
 	}
 }
 
-// awaitReturned awaits the data planes of a relay that connects after it was gone.
+// awaitOfAgent awaits the data plane of an agent that has started again and does not report it yet. It does so even
+// after a clean stop, because an Envoy that the agent does not run has kept serving. The caller holds g.mu.
+func (r *Registry) awaitOfAgent(g *group, agent *musterv1.RelayState, now time.Time) {
+	last, back := g.find(agent.GetId()), agent.GetConnectedAt().AsTime()
+	until := back.Add(reconnectWithin)
+	if agent.GetStopped() || !now.Before(until) || last == nil || last.live() || !last.agent || last.awaited(now) || back.Sub(last.seen) > longestAbsence {
+		return
+	}
+	p := planeOf(last.message(g, now, ListOptions{Types: true}), false) // last may be another server's
+	p.awaitedUntil = until
+	r.adopt(g, p, p.seen)
+}
+
+// awaitReturned awaits the data planes of a relay that connects after it was gone. For agents see awaitOfAgent.
 func (r *Registry) awaitReturned(s *musterv1.RelayState, now time.Time) {
 	if s.GetAgent() {
 		return

@@ -31,6 +31,26 @@ func TestWait_AwaitsDataPlanesAfterARestart(t *testing.T) {
 		p.b.RelayReported("north", stream, &musterv1.RelayReport{DataPlanes: planes, Relays: []*musterv1.RelayState{self}}, anything)
 		p.b.RelayLeft("north", stream)
 	}
+	// agent reports to p.b as the agent of the data plane, and leaves if it has planes.
+	agent := func(p *pair, planes []*musterv1.DataPlane, stopped bool) {
+		stream, _ := p.b.RelayConnected(&musterv1.RelayState{Id: "dp", Agent: true})
+		self := &musterv1.RelayState{Id: "dp", Stopped: stopped, Groups: []*musterv1.RelayedVersion{{Group: "g"}}}
+		p.b.MergeRelayReport(stream, &musterv1.RelayReport{DataPlanes: planes, Relays: []*musterv1.RelayState{self}}, anything)
+		if planes != nil {
+			p.b.RelayLeft("dp", stream)
+		}
+	}
+	agentIsBack := func(stopped bool, away, since time.Duration) func(*pair, *dp) *Registry {
+		return func(p *pair, _ *dp) *Registry {
+			planes, _, _ := p.a.Presence(0)
+			agent(p, planes, stopped)
+			p.clock.advance(away)
+			p.b.expireRelays(p.clock.now())
+			agent(p, nil, false)
+			p.clock.advance(since)
+			return p.b
+		}
+	}
 	for name, c := range map[string]struct {
 		happen  func(p *pair, d *dp) *Registry
 		awaited bool
@@ -100,6 +120,11 @@ func TestWait_AwaitsDataPlanesAfterARestart(t *testing.T) {
 			p.b.RelayJoined("north", "", "")
 			return p.b
 		}, false},
+		"its agent is back at once":           {agentIsBack(false, 0, relayLostAfter+time.Second), true},
+		"its agent is back after a crash":     {agentIsBack(false, time.Hour, 0), true},
+		"its agent is back after a stop":      {agentIsBack(true, time.Hour, 0), true},
+		"its agent has been back for a while": {agentIsBack(true, time.Hour, relayLostAfter+time.Second), true},
+		"its agent is back after days":        {agentIsBack(true, 2*longestAbsence, 0), false},
 		"a start after days": {func(p *pair, _ *dp) *Registry {
 			saved := p.a.Export()
 			p.clock.advance(longestAbsence)

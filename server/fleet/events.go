@@ -82,7 +82,7 @@ func (r *Registry) Disconnected(s *xds.Stream, _ error) {
 			return p.updateAcked()
 		}
 		g.live--
-		if r.stopping.Load() {
+		if r.stopping.Load() && !p.stopped {
 			p.awaitedUntil = now.Add(reconnectWithin)
 		}
 		g.unenroll(p)

@@ -113,7 +113,7 @@ func (p *plane) preferredTo(o *plane) bool {
 	if p.live() && !p.connected.Equal(o.connected) {
 		return p.connected.After(o.connected)
 	}
-	if !p.live() && !p.stopped && !o.stopped && p.connected.Equal(o.connected) && !p.awaitedUntil.Equal(o.awaitedUntil) {
+	if !p.live() && p.stopped == o.stopped && p.connected.Equal(o.connected) && !p.awaitedUntil.Equal(o.awaitedUntil) {
 		return p.awaitedUntil.After(o.awaitedUntil) // servers differ in when they last saw one connection
 	}
 	return p.seen.After(o.seen)

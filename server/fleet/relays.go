@@ -201,7 +201,11 @@ func (r *Registry) mergePlanes(g *group, via *musterv1.RelayState, stream uint64
 			g.newlyOffline++
 		}
 	}
-	if p := of[via.GetId()]; via.GetAgent() && p != nil && !proto.Equal(p.certificate, via.GetCertificate()) {
+	switch p := of[via.GetId()]; {
+	case !via.GetAgent():
+	case p == nil:
+		r.awaitOfAgent(g, via, now)
+	case !proto.Equal(p.certificate, via.GetCertificate()):
 		p.certificate = via.GetCertificate()
 		r.markChanged(g, p)
 	}
@@ -357,7 +361,9 @@ func (r *Registry) followAgent(g *group, agent *musterv1.RelayState, seen, now t
 	}
 	p := planeOf(last.message(g, now, ListOptions{Types: true}), false) // last may be another server's
 	p.server, p.hops, p.certificate = r.cfg.Server, []hop{{relay: p.id}}, agent.GetCertificate()
-	p.stopped, p.seen = agent.GetStopped(), seen
+	if p.stopped, p.seen = agent.GetStopped(), seen; !p.stopped {
+		p.awaitedUntil = last.awaitedUntil
+	}
 	r.adopt(g, p, seen)
 }
 
@@ -381,7 +387,7 @@ func (r *Registry) settle(g *group, x *relay, now time.Time) {
 		if x.state.GetAgent() && x.state.GetStopped() {
 			p.stopped, p.seen = true, lastSeen
 		}
-		if p.live() && (x.stream != 0 && !x.state.GetAgent() || r.stopping.Load()) { // the relay or this server restarts
+		if p.live() && !p.stopped && (x.stream != 0 || r.stopping.Load()) { // the relay, the agent or this server restarts
 			p.awaitedUntil = lastSeen.Add(reconnectWithin)
 		}
 		delete(of, id)
