@@ -78,7 +78,9 @@ func (p *process) arguments(drainTime time.Duration) []string {
 	drain, _ := strconv.Atoi(byDefault("--drain-time-s", strconv.Itoa(int(math.Ceil(drainTime.Seconds()))))) // Envoy refuses what is no number
 	byDefault("--parent-shutdown-time-s", strconv.Itoa(drain+5))
 	// The logger "misc" warns of each deprecated field in each resource, which operators cannot change.
-	byDefault("--component-log-level", "misc:error")
+	if _, excludes := Argument(p.own, "--enable-fine-grain-logging"); !excludes {
+		byDefault("--component-log-level", "misc:error")
+	}
 	if p.epoch > 0 {
 		byDefault("--base-id", p.baseID)
 		return append(args, p.own...)

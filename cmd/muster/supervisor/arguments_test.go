@@ -20,6 +20,7 @@ func TestArguments_ReplaceTheDefaults(t *testing.T) {
 		{[]string{"--drain-time-s", "300", "--mode", "serve"}, 1, "--parent-shutdown-time-s 305 --component-log-level misc:error --base-id 7 --drain-time-s 300"},
 		{[]string{"--component-log-level http:debug", "--use-dynamic-base-id"}, 1, "--drain-time-s 60 --parent-shutdown-time-s 65 --base-id 7 --component-log-level http:debug"},
 		{[]string{"--base-id", "3", "--parent-shutdown-time-s", "90"}, 0, "--drain-time-s 60 --component-log-level misc:error --base-id-path envoy-base-id --base-id 3 --parent-shutdown-time-s 90"},
+		{[]string{"--enable-fine-grain-logging"}, 1, "--drain-time-s 60 --parent-shutdown-time-s 65 --base-id 7 --enable-fine-grain-logging"},
 		{[]string{"-c", "other.yaml"}, 0, ""},
 		{[]string{"--restart-epoch", "1"}, 0, ""},
 		{[]string{"--mode", "validate"}, 0, ""},
