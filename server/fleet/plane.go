@@ -152,7 +152,7 @@ func (p *plane) offlineReason(g *group, rejected rejections) musterv1.OfflineRea
 
 // startedUp reports whether the acknowledged version covers the whole configuration. A
 // starting Envoy acknowledges its clusters before it subscribes to listeners. gRPC and the
-// gateway subscribe to all they need first.
+// gateway acknowledge nothing before they have subscribed to all they need.
 func (p *plane) startedUp() bool {
 	envoy := isEnvoy(p.info.UserAgent)
 	enough := func(t typeState) bool { return !envoy || t.url == wire.ListenerType }

@@ -36,6 +36,8 @@ type Session struct {
 	types  []*typeState // in the order of sending
 	nonce  uint64       // of the newest response
 	synced wire.Version
+	// syncedWaits: the client has everything of its types, but may ask for more until settleAt.
+	syncedWaits bool
 
 	order   order
 	catchUp catchUp
@@ -143,6 +145,9 @@ func (s *Session) Deadline() time.Time {
 		return due // nothing is sent before that, whatever the time
 	}
 	at(s.settleDeadline())
+	if s.syncedWaits {
+		at(s.settleAt)
+	}
 	for _, t := range s.types {
 		if len(t.inFlight) > 0 {
 			at(s.gateDeadline(t))
@@ -325,7 +330,7 @@ func (s *Session) advance(now time.Time) error {
 			s.heartbeat(now, t)
 		}
 	}
-	s.reportSynced()
+	s.reportSynced(now)
 	return s.fault
 }
 
@@ -423,20 +428,3 @@ func needsADS(r *snapshot.Resource) bool {
 // wait for ever. Other clients may follow the references on streams of their own.
 var errNeedsADS = status.Error(codes.FailedPrecondition, "this group's resources refer to others, and a data plane without ADS must name its source: "+
 	"put the bootstrap's cluster for this server in node.metadata muster.xds_cluster, as muster bootstrap envoy --per-type does")
-
-// reportSynced reports the version up to which the client has everything.
-func (s *Session) reportSynced() {
-	if len(s.types) == 0 || s.synced == s.newest.Version() {
-		return
-	}
-	for _, t := range s.types {
-		if t.acked.snapshot != s.newest || t.busy() || len(t.requested) > 0 || s.mustRemove(t) {
-			return
-		}
-		if t.phase == phaseManifest && len(t.quarantine) > 0 {
-			return // it has refused the whole revision, and serves an earlier one
-		}
-	}
-	s.synced = s.newest.Version()
-	s.report(Effect{Synced: s.synced})
-}
