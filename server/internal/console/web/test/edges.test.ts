@@ -355,7 +355,7 @@ test("the settings follow a restore", async () => {
 });
 
 test("a revision that is used again after a restore is not overwritten", async () => {
-  await createGroup("reused");
+  await createGroup("reused", undefined, { level: 4 }); // later levels skip the numbers of lost revisions
   await processes.muster(["snapshot", "save", "reused.snap"]);
   await muster.apply("reused", service("a", "10.1.1.1"), "The first r2", "dev");
   await edit("reused");
