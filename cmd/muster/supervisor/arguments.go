@@ -110,7 +110,8 @@ func (s *Supervisor) blameArguments(ctx context.Context) error {
 	if _, err := s.initialize(ctx, nil); err != nil {
 		return nil //nolint:nilerr // something else is wrong, which may pass
 	}
-	if reason, err := s.initialize(ctx, s.cfg.Args); exitedItself(err) && !mayPass(reason) {
+	// A shortage that outlasts the backoff is taken as permanent: the agent or Envoy itself may hold the address.
+	if reason, err := s.initialize(ctx, s.cfg.Args); exitedItself(err) && (!mayPass(reason) || s.pause == maxPause) {
 		return fmt.Errorf("%w: %s", ErrArguments, reason)
 	}
 	return nil

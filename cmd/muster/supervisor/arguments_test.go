@@ -38,13 +38,17 @@ func TestArguments_ReplaceTheDefaults(t *testing.T) {
 }
 
 func TestRun_EndsOnlyIfTheArgumentsAreAtFault(t *testing.T) {
-	for _, c := range []struct{ name, script, reason string }{
-		{"an unknown flag", `[ -z "$own" ] && exit; printf 'PARSE ERROR: Argument: --own\n   No match\n\nBrief USAGE:' >&2; exit 1`, "Argument: --own: No match"},
-		{"a bad value", `[ -z "$own" ] && exit; printf '[log]\nbad value\n[log]\n' >&2; exit 1`, "bad value"},
-		{"a port that is in use", `[ -z "$own" ] && exit; echo 'cannot bind: Address already in use' >&2; exit 1`, ""},
-		{"a failure without them too", `exit 1`, ""},
-		{"a crash after the start", `[ -n "$trial" ]`, ""},
-		{"a failure that passes", `echo >>"$0.runs"; [ $(wc -l <"$0.runs") -gt 2 ]`, ""},
+	for _, c := range []struct {
+		name, script, reason string
+		pause                time.Duration // that the backoff has reached
+	}{
+		{"an unknown flag", `[ -z "$own" ] && exit; printf 'PARSE ERROR: Argument: --own\n   No match\n\nBrief USAGE:' >&2; exit 1`, "Argument: --own: No match", minPause},
+		{"a bad value", `[ -z "$own" ] && exit; printf '[log]\nbad value\n[log]\n' >&2; exit 1`, "bad value", minPause},
+		{"a port that is in use", `[ -z "$own" ] && exit; echo 'cannot bind: Address already in use' >&2; exit 1`, "", minPause},
+		{"a port that stays in use", `[ -z "$own" ] && exit; echo 'cannot bind: Address already in use' >&2; exit 1`, "already in use", maxPause},
+		{"a failure without them too", `exit 1`, "", minPause},
+		{"a crash after the start", `[ -n "$trial" ]`, "", minPause},
+		{"a failure that passes", `echo >>"$0.runs"; [ $(wc -l <"$0.runs") -gt 2 ]`, "", minPause},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -57,12 +61,12 @@ func TestRun_EndsOnlyIfTheArgumentsAreAtFault(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
 			ended := make(chan error, 1)
-			go func() {
-				ended <- Run(ctx, Config{
-					Path: file, Args: []string{"--own"}, Dir: dir, Output: &out, Logger: slog.New(slog.DiscardHandler),
-					Bootstrap: func(time.Time) ([]byte, error) { return []byte("{}"), nil },
-				})
-			}()
+			s := New(Config{
+				Path: file, Args: []string{"--own"}, Dir: dir, Output: &out, Logger: slog.New(slog.DiscardHandler),
+				Bootstrap: func(time.Time) ([]byte, error) { return []byte("{}"), nil },
+			})
+			s.pause = c.pause
+			go func() { ended <- s.Run(ctx) }()
 			if c.reason == "" {
 				out.process(t, "started as ", 2)
 				stop()
