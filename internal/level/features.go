@@ -31,6 +31,16 @@ const (
 	// RefusedPlainHTTP: A host whose `ssl` requires [client certificates](../traffic/https.md#client-certificates) responds to plain HTTP
 	// with 403, except for ACME challenges and redirects to HTTPS. `client.allow_plain_http` opts out.
 	RefusedPlainHTTP Feature = 5
+	// BindingPlans: During a rollout, a write that the group's plan covers is [refused](../change/rollouts.md#writes-during-a-rollout)
+	// instead of reaching all data planes, and the rollout's author can replace the rollout. A credential cannot be replaced
+	// together with its staged route.
+	BindingPlans Feature = 5
+	// RolloutDeadlines: A rollout that outlasts its plan by 24 hours is reverted. New routes do not wait for traffic, unless they
+	// can take the requests of others.
+	RolloutDeadlines Feature = 5
+	// RolloutBaselines: A timed first step begins by counting requests on the stable side, and each step is judged on its own
+	// data planes.
+	RolloutBaselines Feature = 5
 	// ProxylessRouting: [Proxyless gRPC](../traffic/grpc.md) clients follow `traffic-split`, `fault-injection` and `limit-conn`, and get the
 	// routes with path parameters or conditions on `uri`.
 	ProxylessRouting Feature = 5

@@ -76,8 +76,10 @@ func (x *CreateGroupRequest) GetRequestId() string {
 }
 
 type CreateGroupResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// What the rollout plan, if the request set one, will not stage.
+	Warnings      []*Warning `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -115,6 +117,13 @@ func (*CreateGroupResponse) Descriptor() ([]byte, []int) {
 func (x *CreateGroupResponse) GetGroup() *Group {
 	if x != nil {
 		return x.Group
+	}
+	return nil
+}
+
+func (x *CreateGroupResponse) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -433,8 +442,10 @@ func (x *UpdateGroupRequest) GetExpectedUpdatedAt() *timestamppb.Timestamp {
 }
 
 type UpdateGroupResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// What the rollout plan, if the request set one, will not stage.
+	Warnings      []*Warning `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -472,6 +483,13 @@ func (*UpdateGroupResponse) Descriptor() ([]byte, []int) {
 func (x *UpdateGroupResponse) GetGroup() *Group {
 	if x != nil {
 		return x.Group
+	}
+	return nil
+}
+
+func (x *UpdateGroupResponse) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -603,7 +621,13 @@ type CommitRequest struct {
 	// Consumers and credentials are never staged.
 	Rollout string `protobuf:"bytes,40,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// Abort the group's rollout, if it has one, and apply the changes to all data planes at once.
-	Now           bool `protobuf:"varint,41,opt,name=now,proto3" json:"now,omitempty"`
+	Now bool `protobuf:"varint,41,opt,name=now,proto3" json:"now,omitempty"`
+	// Commit only the changes that a rollout would not stage, such as deleted credentials. Send it after a refusal
+	// with the reason ROLLOUT whose metadata has `urgent`. Only in groups of level 5.
+	UrgentOnly bool `protobuf:"varint,42,opt,name=urgent_only,json=urgentOnly,proto3" json:"urgent_only,omitempty"`
+	// With dry_run: show the difference from the candidate of a running rollout, even if the rollout or the group's
+	// plan would refuse the transaction. Servers below level 5 ignore it.
+	CompareOnly   bool `protobuf:"varint,43,opt,name=compare_only,json=compareOnly,proto3" json:"compare_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -718,6 +742,20 @@ func (x *CommitRequest) GetRollout() string {
 func (x *CommitRequest) GetNow() bool {
 	if x != nil {
 		return x.Now
+	}
+	return false
+}
+
+func (x *CommitRequest) GetUrgentOnly() bool {
+	if x != nil {
+		return x.UrgentOnly
+	}
+	return false
+}
+
+func (x *CommitRequest) GetCompareOnly() bool {
+	if x != nil {
+		return x.CompareOnly
 	}
 	return false
 }
@@ -2045,9 +2083,10 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\x12CreateGroupRequest\x12&\n" +
 	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"=\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\"m\n" +
 	"\x13CreateGroupResponse\x12&\n" +
-	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\"=\n" +
+	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12.\n" +
+	"\bwarnings\x18\x02 \x03(\v2\x12.muster.v1.WarningR\bwarnings\"=\n" +
 	"\x0fGetGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\":\n" +
@@ -2070,15 +2109,16 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x14\n" +
 	"\x05force\x18\x04 \x01(\bR\x05force\x12J\n" +
-	"\x13expected_updated_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x11expectedUpdatedAt\"=\n" +
+	"\x13expected_updated_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x11expectedUpdatedAt\"m\n" +
 	"\x13UpdateGroupResponse\x12&\n" +
-	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\"_\n" +
+	"\x05group\x18\x01 \x01(\v2\x10.muster.v1.GroupR\x05group\x12.\n" +
+	"\bwarnings\x18\x02 \x03(\v2\x12.muster.v1.WarningR\bwarnings\"_\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13DeleteGroupResponse\"\xa6\x03\n" +
+	"\x13DeleteGroupResponse\"\xea\x03\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
 	"\achanges\x18\x02 \x03(\v2\x11.muster.v1.ChangeR\achanges\x120\n" +
@@ -2093,7 +2133,10 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"\amanager\x18\a \x01(\tR\amanager\x12\x12\n" +
 	"\x04lint\x18\x14 \x01(\bR\x04lint\x12\x18\n" +
 	"\arollout\x18( \x01(\tR\arollout\x12\x10\n" +
-	"\x03now\x18) \x01(\bR\x03nowB\x14\n" +
+	"\x03now\x18) \x01(\bR\x03now\x12\x1f\n" +
+	"\vurgent_only\x18* \x01(\bR\n" +
+	"urgentOnly\x12!\n" +
+	"\fcompare_only\x18+ \x01(\bR\vcompareOnlyB\x14\n" +
 	"\x12_expected_revision\"T\n" +
 	"\fPrecondition\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\x12\x1a\n" +
@@ -2276,59 +2319,61 @@ var file_muster_v1_admin_proto_goTypes = []any{
 var file_muster_v1_admin_proto_depIdxs = []int32{
 	31, // 0: muster.v1.CreateGroupRequest.group:type_name -> muster.v1.Group
 	31, // 1: muster.v1.CreateGroupResponse.group:type_name -> muster.v1.Group
-	31, // 2: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
-	31, // 3: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
-	31, // 4: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
-	32, // 5: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
-	31, // 6: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
-	33, // 7: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
-	11, // 8: muster.v1.CommitRequest.preconditions:type_name -> muster.v1.Precondition
-	34, // 9: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
-	10, // 10: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
-	14, // 11: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
-	35, // 12: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
-	15, // 13: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
-	34, // 14: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
-	36, // 15: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
-	37, // 16: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
-	36, // 17: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
-	29, // 18: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
-	38, // 19: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
-	30, // 20: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
-	35, // 21: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
-	35, // 22: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	28, // 23: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	0,  // 24: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	2,  // 25: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	4,  // 26: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	6,  // 27: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	8,  // 28: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	10, // 29: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	12, // 30: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	16, // 31: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	18, // 32: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	20, // 33: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	22, // 34: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	24, // 35: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	26, // 36: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	1,  // 37: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	3,  // 38: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	5,  // 39: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	7,  // 40: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	9,  // 41: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	14, // 42: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	13, // 43: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	17, // 44: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	19, // 45: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	21, // 46: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	23, // 47: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	25, // 48: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	27, // 49: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	37, // [37:50] is the sub-list for method output_type
-	24, // [24:37] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	15, // 2: muster.v1.CreateGroupResponse.warnings:type_name -> muster.v1.Warning
+	31, // 3: muster.v1.GetGroupResponse.group:type_name -> muster.v1.Group
+	31, // 4: muster.v1.ListGroupsResponse.groups:type_name -> muster.v1.Group
+	31, // 5: muster.v1.UpdateGroupRequest.group:type_name -> muster.v1.Group
+	32, // 6: muster.v1.UpdateGroupRequest.expected_updated_at:type_name -> google.protobuf.Timestamp
+	31, // 7: muster.v1.UpdateGroupResponse.group:type_name -> muster.v1.Group
+	15, // 8: muster.v1.UpdateGroupResponse.warnings:type_name -> muster.v1.Warning
+	33, // 9: muster.v1.CommitRequest.changes:type_name -> muster.v1.Change
+	11, // 10: muster.v1.CommitRequest.preconditions:type_name -> muster.v1.Precondition
+	34, // 11: muster.v1.Precondition.key:type_name -> muster.v1.ResourceKey
+	10, // 12: muster.v1.CommitInPartsRequest.part:type_name -> muster.v1.CommitRequest
+	14, // 13: muster.v1.CommitInPartsResponse.commit:type_name -> muster.v1.CommitResponse
+	35, // 14: muster.v1.CommitResponse.changes:type_name -> muster.v1.ResourceChange
+	15, // 15: muster.v1.CommitResponse.warnings:type_name -> muster.v1.Warning
+	34, // 16: muster.v1.GetResourceRequest.key:type_name -> muster.v1.ResourceKey
+	36, // 17: muster.v1.GetResourceResponse.resource:type_name -> muster.v1.StoredResource
+	37, // 18: muster.v1.ListResourcesRequest.kinds:type_name -> muster.v1.Kind
+	36, // 19: muster.v1.ListResourcesResponse.resources:type_name -> muster.v1.StoredResource
+	29, // 20: muster.v1.ListResourcesResponse.counts:type_name -> muster.v1.ListResourcesResponse.CountsEntry
+	38, // 21: muster.v1.ListRevisionsResponse.revisions:type_name -> muster.v1.Revision
+	30, // 22: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
+	35, // 23: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
+	35, // 24: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
+	28, // 25: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	0,  // 26: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	2,  // 27: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	4,  // 28: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	6,  // 29: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	8,  // 30: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	10, // 31: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	12, // 32: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	16, // 33: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	18, // 34: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	20, // 35: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	22, // 36: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	24, // 37: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	26, // 38: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	1,  // 39: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	3,  // 40: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	5,  // 41: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	7,  // 42: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	9,  // 43: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	14, // 44: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	13, // 45: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	17, // 46: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	19, // 47: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	21, // 48: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	23, // 49: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	25, // 50: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	27, // 51: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	39, // [39:52] is the sub-list for method output_type
+	26, // [26:39] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }

@@ -169,7 +169,10 @@ type Group struct {
 	KeyShards *bool `protobuf:"varint,42,opt,name=key_shards,json=keyShards,proto3,oneof" json:"key_shards,omitempty"`
 	// Set by the server: when the group's creation was requested. Present only if `created_at` had to be later
 	// because the servers' [clocks](../../join/DESIGN.md#clocks) differed.
-	RequestedAt   *timestamppb.Timestamp `protobuf:"bytes,43,opt,name=requested_at,json=requestedAt,proto3" json:"requested_at,omitempty"`
+	RequestedAt *timestamppb.Timestamp `protobuf:"bytes,43,opt,name=requested_at,json=requestedAt,proto3" json:"requested_at,omitempty"`
+	// The webhook that is [notified](../change/notifications.md) of rollouts and refusals. Only an update that names
+	// this field changes it. It needs servers of level 5.
+	Notifications *Notifications `protobuf:"bytes,44,opt,name=notifications,proto3" json:"notifications,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -358,6 +361,70 @@ func (x *Group) GetRequestedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Group) GetNotifications() *Notifications {
+	if x != nil {
+		return x.Notifications
+	}
+	return nil
+}
+
+// Notifications is where a group's events are sent. Reads mask both fields.
+type Notifications struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL that gets a POST for each event. Its host must be in the servers' `rollout_webhook_hosts`.
+	//
+	// Example: https://chat.example.com/hooks/abc123
+	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	// The key that signs the requests.
+	Secret        string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Notifications) Reset() {
+	*x = Notifications{}
+	mi := &file_muster_v1_group_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Notifications) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Notifications) ProtoMessage() {}
+
+func (x *Notifications) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_group_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Notifications.ProtoReflect.Descriptor instead.
+func (*Notifications) Descriptor() ([]byte, []int) {
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Notifications) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *Notifications) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
 // Quota limits what one group can use. 0 is no limit, except in `compiled_bytes`.
 type Quota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -388,7 +455,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_muster_v1_group_proto_msgTypes[1]
+	mi := &file_muster_v1_group_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -400,7 +467,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[1]
+	mi := &file_muster_v1_group_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -413,7 +480,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{1}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Quota) GetObjects() uint64 {
@@ -465,7 +532,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_muster_v1_group_proto_msgTypes[2]
+	mi := &file_muster_v1_group_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -477,7 +544,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[2]
+	mi := &file_muster_v1_group_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -490,7 +557,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Change) GetAction() isChange_Action {
@@ -552,7 +619,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_muster_v1_group_proto_msgTypes[3]
+	mi := &file_muster_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +631,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[3]
+	mi := &file_muster_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +644,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ResourceChange) GetKey() *ResourceKey {
@@ -632,7 +699,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_muster_v1_group_proto_msgTypes[4]
+	mi := &file_muster_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -644,7 +711,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[4]
+	mi := &file_muster_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -657,7 +724,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Revision) GetRevision() uint64 {
@@ -752,7 +819,7 @@ type StoredResource struct {
 
 func (x *StoredResource) Reset() {
 	*x = StoredResource{}
-	mi := &file_muster_v1_group_proto_msgTypes[5]
+	mi := &file_muster_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +831,7 @@ func (x *StoredResource) String() string {
 func (*StoredResource) ProtoMessage() {}
 
 func (x *StoredResource) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_group_proto_msgTypes[5]
+	mi := &file_muster_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +844,7 @@ func (x *StoredResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResource.ProtoReflect.Descriptor instead.
 func (*StoredResource) Descriptor() ([]byte, []int) {
-	return file_muster_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_muster_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StoredResource) GetResource() *Resource {
@@ -826,7 +893,7 @@ var File_muster_v1_group_proto protoreflect.FileDescriptor
 
 const file_muster_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xa9\a\n" +
+	"\x15muster/v1/group.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19muster/v1/resources.proto\x1a\x17muster/v1/rollout.proto\"\xe9\a\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -856,13 +923,17 @@ const file_muster_v1_group_proto_rawDesc = "" +
 	"\arollout\x18) \x01(\tR\arollout\x12\"\n" +
 	"\n" +
 	"key_shards\x18* \x01(\bH\x02R\tkeyShards\x88\x01\x01\x12=\n" +
-	"\frequested_at\x18+ \x01(\v2\x1a.google.protobuf.TimestampR\vrequestedAt\x1a9\n" +
+	"\frequested_at\x18+ \x01(\v2\x1a.google.protobuf.TimestampR\vrequestedAt\x12>\n" +
+	"\rnotifications\x18, \x01(\v2\x18.muster.v1.NotificationsR\rnotifications\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
 	"\f_data_planesB\r\n" +
 	"\v_managed_byB\r\n" +
-	"\v_key_shards\"\xaa\x02\n" +
+	"\v_key_shards\"9\n" +
+	"\rNotifications\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret\"\xaa\x02\n" +
 	"\x05Quota\x12\x1d\n" +
 	"\aobjects\x18\x01 \x01(\x04H\x00R\aobjects\x88\x01\x01\x12\x19\n" +
 	"\x05bytes\x18\x02 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x121\n" +
@@ -926,43 +997,45 @@ func file_muster_v1_group_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_muster_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_muster_v1_group_proto_goTypes = []any{
 	(ChangeResult)(0),             // 0: muster.v1.ChangeResult
 	(*Group)(nil),                 // 1: muster.v1.Group
-	(*Quota)(nil),                 // 2: muster.v1.Quota
-	(*Change)(nil),                // 3: muster.v1.Change
-	(*ResourceChange)(nil),        // 4: muster.v1.ResourceChange
-	(*Revision)(nil),              // 5: muster.v1.Revision
-	(*StoredResource)(nil),        // 6: muster.v1.StoredResource
-	nil,                           // 7: muster.v1.Group.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
-	(*Resource)(nil),              // 9: muster.v1.Resource
-	(*ResourceKey)(nil),           // 10: muster.v1.ResourceKey
-	(*RolloutEvent)(nil),          // 11: muster.v1.RolloutEvent
+	(*Notifications)(nil),         // 2: muster.v1.Notifications
+	(*Quota)(nil),                 // 3: muster.v1.Quota
+	(*Change)(nil),                // 4: muster.v1.Change
+	(*ResourceChange)(nil),        // 5: muster.v1.ResourceChange
+	(*Revision)(nil),              // 6: muster.v1.Revision
+	(*StoredResource)(nil),        // 7: muster.v1.StoredResource
+	nil,                           // 8: muster.v1.Group.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*Resource)(nil),              // 10: muster.v1.Resource
+	(*ResourceKey)(nil),           // 11: muster.v1.ResourceKey
+	(*RolloutEvent)(nil),          // 12: muster.v1.RolloutEvent
 }
 var file_muster_v1_group_proto_depIdxs = []int32{
-	7,  // 0: muster.v1.Group.labels:type_name -> muster.v1.Group.LabelsEntry
-	8,  // 1: muster.v1.Group.created_at:type_name -> google.protobuf.Timestamp
-	8,  // 2: muster.v1.Group.updated_at:type_name -> google.protobuf.Timestamp
-	8,  // 3: muster.v1.Group.changed_at:type_name -> google.protobuf.Timestamp
-	2,  // 4: muster.v1.Group.quota:type_name -> muster.v1.Quota
-	8,  // 5: muster.v1.Group.requested_at:type_name -> google.protobuf.Timestamp
-	9,  // 6: muster.v1.Change.put:type_name -> muster.v1.Resource
-	10, // 7: muster.v1.Change.delete:type_name -> muster.v1.ResourceKey
-	10, // 8: muster.v1.ResourceChange.key:type_name -> muster.v1.ResourceKey
-	0,  // 9: muster.v1.ResourceChange.result:type_name -> muster.v1.ChangeResult
-	9,  // 10: muster.v1.ResourceChange.before:type_name -> muster.v1.Resource
-	9,  // 11: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
-	8,  // 12: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
-	4,  // 13: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
-	11, // 14: muster.v1.Revision.rollout:type_name -> muster.v1.RolloutEvent
-	9,  // 15: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	8,  // 0: muster.v1.Group.labels:type_name -> muster.v1.Group.LabelsEntry
+	9,  // 1: muster.v1.Group.created_at:type_name -> google.protobuf.Timestamp
+	9,  // 2: muster.v1.Group.updated_at:type_name -> google.protobuf.Timestamp
+	9,  // 3: muster.v1.Group.changed_at:type_name -> google.protobuf.Timestamp
+	3,  // 4: muster.v1.Group.quota:type_name -> muster.v1.Quota
+	9,  // 5: muster.v1.Group.requested_at:type_name -> google.protobuf.Timestamp
+	2,  // 6: muster.v1.Group.notifications:type_name -> muster.v1.Notifications
+	10, // 7: muster.v1.Change.put:type_name -> muster.v1.Resource
+	11, // 8: muster.v1.Change.delete:type_name -> muster.v1.ResourceKey
+	11, // 9: muster.v1.ResourceChange.key:type_name -> muster.v1.ResourceKey
+	0,  // 10: muster.v1.ResourceChange.result:type_name -> muster.v1.ChangeResult
+	10, // 11: muster.v1.ResourceChange.before:type_name -> muster.v1.Resource
+	10, // 12: muster.v1.ResourceChange.after:type_name -> muster.v1.Resource
+	9,  // 13: muster.v1.Revision.committed_at:type_name -> google.protobuf.Timestamp
+	5,  // 14: muster.v1.Revision.changes:type_name -> muster.v1.ResourceChange
+	12, // 15: muster.v1.Revision.rollout:type_name -> muster.v1.RolloutEvent
+	10, // 16: muster.v1.StoredResource.resource:type_name -> muster.v1.Resource
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_group_proto_init() }
@@ -973,19 +1046,19 @@ func file_muster_v1_group_proto_init() {
 	file_muster_v1_resources_proto_init()
 	file_muster_v1_rollout_proto_init()
 	file_muster_v1_group_proto_msgTypes[0].OneofWrappers = []any{}
-	file_muster_v1_group_proto_msgTypes[1].OneofWrappers = []any{}
-	file_muster_v1_group_proto_msgTypes[2].OneofWrappers = []any{
+	file_muster_v1_group_proto_msgTypes[2].OneofWrappers = []any{}
+	file_muster_v1_group_proto_msgTypes[3].OneofWrappers = []any{
 		(*Change_Put)(nil),
 		(*Change_Delete)(nil),
 	}
-	file_muster_v1_group_proto_msgTypes[5].OneofWrappers = []any{}
+	file_muster_v1_group_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_group_proto_rawDesc), len(file_muster_v1_group_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -33,7 +33,7 @@ const (
 	RolloutState_ROLLOUT_STATE_PAUSED RolloutState = 2
 	// All data planes get the candidate.
 	RolloutState_ROLLOUT_STATE_FINISHED RolloutState = 3
-	// Somebody aborted it, and all data planes get the stable side.
+	// Somebody aborted or replaced it, and all data planes get the stable side.
 	RolloutState_ROLLOUT_STATE_ABORTED RolloutState = 4
 	// The servers aborted it.
 	RolloutState_ROLLOUT_STATE_REVERTED RolloutState = 5
@@ -103,21 +103,24 @@ const (
 	RolloutAction_ROLLOUT_ACTION_ABORT   RolloutAction = 8
 	// An abort by the servers.
 	RolloutAction_ROLLOUT_ACTION_REVERT RolloutAction = 9
+	// The servers make a timed step wait for an approval. Only in groups of level 5.
+	RolloutAction_ROLLOUT_ACTION_HOLD RolloutAction = 10
 )
 
 // Enum value maps for RolloutAction.
 var (
 	RolloutAction_name = map[int32]string{
-		0: "ROLLOUT_ACTION_UNSPECIFIED",
-		1: "ROLLOUT_ACTION_START",
-		2: "ROLLOUT_ACTION_ADVANCE",
-		3: "ROLLOUT_ACTION_EXTEND",
-		4: "ROLLOUT_ACTION_PAUSE",
-		5: "ROLLOUT_ACTION_RESUME",
-		6: "ROLLOUT_ACTION_APPROVE",
-		7: "ROLLOUT_ACTION_FINISH",
-		8: "ROLLOUT_ACTION_ABORT",
-		9: "ROLLOUT_ACTION_REVERT",
+		0:  "ROLLOUT_ACTION_UNSPECIFIED",
+		1:  "ROLLOUT_ACTION_START",
+		2:  "ROLLOUT_ACTION_ADVANCE",
+		3:  "ROLLOUT_ACTION_EXTEND",
+		4:  "ROLLOUT_ACTION_PAUSE",
+		5:  "ROLLOUT_ACTION_RESUME",
+		6:  "ROLLOUT_ACTION_APPROVE",
+		7:  "ROLLOUT_ACTION_FINISH",
+		8:  "ROLLOUT_ACTION_ABORT",
+		9:  "ROLLOUT_ACTION_REVERT",
+		10: "ROLLOUT_ACTION_HOLD",
 	}
 	RolloutAction_value = map[string]int32{
 		"ROLLOUT_ACTION_UNSPECIFIED": 0,
@@ -130,6 +133,7 @@ var (
 		"ROLLOUT_ACTION_FINISH":      7,
 		"ROLLOUT_ACTION_ABORT":       8,
 		"ROLLOUT_ACTION_REVERT":      9,
+		"ROLLOUT_ACTION_HOLD":        10,
 	}
 )
 
@@ -419,9 +423,11 @@ type RolloutProgress struct {
 	Ineligible uint32         `protobuf:"varint,8,opt,name=ineligible,proto3" json:"ineligible,omitempty"`
 	Gates      []*RolloutGate `protobuf:"bytes,9,rep,name=gates,proto3" json:"gates,omitempty"`
 	// The traffic of both sides over time, the oldest first; at most 120 points.
-	Points        []*RolloutPoint `protobuf:"bytes,10,rep,name=points,proto3" json:"points,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Points []*RolloutPoint `protobuf:"bytes,10,rep,name=points,proto3" json:"points,omitempty"`
+	// Whether the step cannot be expected to pass without an approval.
+	WaitsForApproval bool `protobuf:"varint,11,opt,name=waits_for_approval,json=waitsForApproval,proto3" json:"waits_for_approval,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RolloutProgress) Reset() {
@@ -524,16 +530,24 @@ func (x *RolloutProgress) GetPoints() []*RolloutPoint {
 	return nil
 }
 
+func (x *RolloutProgress) GetWaitsForApproval() bool {
+	if x != nil {
+		return x.WaitsForApproval
+	}
+	return false
+}
+
 // RolloutGate is the result of a gate during the current step.
 type RolloutGate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `errors`, `denied` or `latency`.
+	// `errors`, `denied`, `latency`, `refused` or `volume`.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// `pass`, `fail`, `off` or `too little traffic`.
+	// `pass`, `fail`, `off`, `too little traffic` or `needs approval`.
 	Result string `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
-	// The route that fails it, or `*` for all routes together.
+	// The route that decides it, or `*` for all routes together.
 	Route string `protobuf:"bytes,3,opt,name=route,proto3" json:"route,omitempty"`
-	// The share of requests that the gate counts as bad, from 0 to 1, and the requests, on each side.
+	// The share of requests that the gate counts as bad, from 0 to 1, and the requests, on each side. For `volume`,
+	// the share of the expected requests that is missing.
 	CohortShare    float64 `protobuf:"fixed64,4,opt,name=cohort_share,json=cohortShare,proto3" json:"cohort_share,omitempty"`
 	RestShare      float64 `protobuf:"fixed64,5,opt,name=rest_share,json=restShare,proto3" json:"rest_share,omitempty"`
 	CohortRequests uint64  `protobuf:"varint,6,opt,name=cohort_requests,json=cohortRequests,proto3" json:"cohort_requests,omitempty"`
@@ -693,7 +707,19 @@ type RouteTraffic struct {
 	Denied uint64 `protobuf:"varint,4,opt,name=denied,proto3" json:"denied,omitempty"`
 	// How many requests took up to 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 and 10000 ms, and longer. Each
 	// is counted once.
-	Latency       []uint64 `protobuf:"varint,5,rep,packed,name=latency,proto3" json:"latency,omitempty"`
+	Latency []uint64 `protobuf:"varint,5,rep,packed,name=latency,proto3" json:"latency,omitempty"`
+	// Requests with any other 4xx or its gRPC counterpart, and redirects. Programs below level 5 count neither,
+	// so classified is the number of requests among which they were counted.
+	Refused    uint64 `protobuf:"varint,6,opt,name=refused,proto3" json:"refused,omitempty"`
+	Redirected uint64 `protobuf:"varint,7,opt,name=redirected,proto3" json:"redirected,omitempty"`
+	Classified uint64 `protobuf:"varint,8,opt,name=classified,proto3" json:"classified,omitempty"`
+	// As latency, but only of successful requests.
+	SuccessLatency []uint64 `protobuf:"varint,9,rep,packed,name=success_latency,json=successLatency,proto3" json:"success_latency,omitempty"`
+	// For how many microseconds the data planes counted, summed over them. Only the entry without a route has it.
+	CountedMicros uint64 `protobuf:"varint,10,opt,name=counted_micros,json=countedMicros,proto3" json:"counted_micros,omitempty"`
+	// The step, counted from 1, that adds these data planes to the cohort, if it is the current or the next one.
+	// The first server, relay or agent that gets the report sets it.
+	Step          uint32 `protobuf:"varint,11,opt,name=step,proto3" json:"step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -763,6 +789,165 @@ func (x *RouteTraffic) GetLatency() []uint64 {
 	return nil
 }
 
+func (x *RouteTraffic) GetRefused() uint64 {
+	if x != nil {
+		return x.Refused
+	}
+	return 0
+}
+
+func (x *RouteTraffic) GetRedirected() uint64 {
+	if x != nil {
+		return x.Redirected
+	}
+	return 0
+}
+
+func (x *RouteTraffic) GetClassified() uint64 {
+	if x != nil {
+		return x.Classified
+	}
+	return 0
+}
+
+func (x *RouteTraffic) GetSuccessLatency() []uint64 {
+	if x != nil {
+		return x.SuccessLatency
+	}
+	return nil
+}
+
+func (x *RouteTraffic) GetCountedMicros() uint64 {
+	if x != nil {
+		return x.CountedMicros
+	}
+	return 0
+}
+
+func (x *RouteTraffic) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+// RolloutBaseline is the traffic before a step began, with which its gates compare.
+type RolloutBaseline struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of the data planes that the step adds, of those that earlier steps added, and of the others.
+	Joining       []*RouteTraffic `protobuf:"bytes,1,rep,name=joining,proto3" json:"joining,omitempty"`
+	Earlier       []*RouteTraffic `protobuf:"bytes,2,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	Rest          []*RouteTraffic `protobuf:"bytes,3,rep,name=rest,proto3" json:"rest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RolloutBaseline) Reset() {
+	*x = RolloutBaseline{}
+	mi := &file_muster_v1_rollout_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RolloutBaseline) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RolloutBaseline) ProtoMessage() {}
+
+func (x *RolloutBaseline) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_rollout_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RolloutBaseline.ProtoReflect.Descriptor instead.
+func (*RolloutBaseline) Descriptor() ([]byte, []int) {
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RolloutBaseline) GetJoining() []*RouteTraffic {
+	if x != nil {
+		return x.Joining
+	}
+	return nil
+}
+
+func (x *RolloutBaseline) GetEarlier() []*RouteTraffic {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
+func (x *RolloutBaseline) GetRest() []*RouteTraffic {
+	if x != nil {
+		return x.Rest
+	}
+	return nil
+}
+
+// RolloutSteps tells apart the data planes of the current and of the next step, so that their requests can be
+// counted separately.
+type RolloutSteps struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Hashes of their ids.
+	Current       []uint32 `protobuf:"fixed32,1,rep,packed,name=current,proto3" json:"current,omitempty"`
+	Next          []uint32 `protobuf:"fixed32,2,rep,packed,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RolloutSteps) Reset() {
+	*x = RolloutSteps{}
+	mi := &file_muster_v1_rollout_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RolloutSteps) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RolloutSteps) ProtoMessage() {}
+
+func (x *RolloutSteps) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_v1_rollout_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RolloutSteps.ProtoReflect.Descriptor instead.
+func (*RolloutSteps) Descriptor() ([]byte, []int) {
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RolloutSteps) GetCurrent() []uint32 {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *RolloutSteps) GetNext() []uint32 {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 // RolloutTraffic is the requests that data planes served during a rollout since their last report.
 type RolloutTraffic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -778,7 +963,7 @@ type RolloutTraffic struct {
 
 func (x *RolloutTraffic) Reset() {
 	*x = RolloutTraffic{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[8]
+	mi := &file_muster_v1_rollout_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +975,7 @@ func (x *RolloutTraffic) String() string {
 func (*RolloutTraffic) ProtoMessage() {}
 
 func (x *RolloutTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[8]
+	mi := &file_muster_v1_rollout_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +988,7 @@ func (x *RolloutTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutTraffic.ProtoReflect.Descriptor instead.
 func (*RolloutTraffic) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{8}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RolloutTraffic) GetGroup() string {
@@ -856,7 +1041,8 @@ type Rollout struct {
 	StepRevision uint64 `protobuf:"varint,10,opt,name=step_revision,json=stepRevision,proto3" json:"step_revision,omitempty"`
 	// Whether the step was approved.
 	Approved bool `protobuf:"varint,11,opt,name=approved,proto3" json:"approved,omitempty"`
-	// The ids of the data planes that get the candidate, sorted. It only grows. Empty once the rollout has ended.
+	// The ids of the data planes that get the candidate, sorted. It only grows. Empty while the traffic before the
+	// first step is counted, and once the rollout has ended.
 	Cohort []string `protobuf:"bytes,12,rep,name=cohort,proto3" json:"cohort,omitempty"`
 	// The objects that differ between the sides, in key order. Empty once the rollout has ended.
 	Staged []*ResourceKey `protobuf:"bytes,13,rep,name=staged,proto3" json:"staged,omitempty"`
@@ -864,14 +1050,23 @@ type Rollout struct {
 	EndedRevision uint64 `protobuf:"varint,14,opt,name=ended_revision,json=endedRevision,proto3" json:"ended_revision,omitempty"`
 	Reason        string `protobuf:"bytes,15,opt,name=reason,proto3" json:"reason,omitempty"`
 	// How many data planes were connected at the start. It sets the share of them that reports traffic.
-	DataPlanes    uint32 `protobuf:"varint,40,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	DataPlanes uint32 `protobuf:"varint,40,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"` // The other fields are set only in groups of level 5.
+	// When the rollout is reverted unless its step has passed. Absent while it is paused or waits for an approval.
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,41,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// What earlier waits have left of the plan's deadline.
+	Grace *durationpb.Duration `protobuf:"bytes,42,opt,name=grace,proto3" json:"grace,omitempty"`
+	// Why a timed step needs an approval; empty if it does not.
+	Held string `protobuf:"bytes,43,opt,name=held,proto3" json:"held,omitempty"`
+	// What the leader needs to judge the step. The API leaves both out.
+	Members       *RolloutSteps    `protobuf:"bytes,44,opt,name=members,proto3" json:"members,omitempty"`
+	Baseline      *RolloutBaseline `protobuf:"bytes,45,opt,name=baseline,proto3" json:"baseline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Rollout) Reset() {
 	*x = Rollout{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[9]
+	mi := &file_muster_v1_rollout_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +1078,7 @@ func (x *Rollout) String() string {
 func (*Rollout) ProtoMessage() {}
 
 func (x *Rollout) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[9]
+	mi := &file_muster_v1_rollout_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +1091,7 @@ func (x *Rollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
 func (*Rollout) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{9}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Rollout) GetId() uint64 {
@@ -1011,6 +1206,41 @@ func (x *Rollout) GetDataPlanes() uint32 {
 	return 0
 }
 
+func (x *Rollout) GetDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
+}
+
+func (x *Rollout) GetGrace() *durationpb.Duration {
+	if x != nil {
+		return x.Grace
+	}
+	return nil
+}
+
+func (x *Rollout) GetHeld() string {
+	if x != nil {
+		return x.Held
+	}
+	return ""
+}
+
+func (x *Rollout) GetMembers() *RolloutSteps {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *Rollout) GetBaseline() *RolloutBaseline {
+	if x != nil {
+		return x.Baseline
+	}
+	return nil
+}
+
 // RolloutPlan is the steps and gates of a rollout. It finishes after the last step.
 type RolloutPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1028,14 +1258,17 @@ type RolloutPlan struct {
 	Requests         uint32 `protobuf:"varint,7,opt,name=requests,proto3" json:"requests,omitempty"`
 	ProceedWhenQuiet bool   `protobuf:"varint,8,opt,name=proceed_when_quiet,json=proceedWhenQuiet,proto3" json:"proceed_when_quiet,omitempty"`
 	// A URL that is asked before each step passes.
-	Webhook       string `protobuf:"bytes,9,opt,name=webhook,proto3" json:"webhook,omitempty"`
+	Webhook string `protobuf:"bytes,9,opt,name=webhook,proto3" json:"webhook,omitempty"`
+	// By how much the steps together may outlast their holds before the rollout is reverted; absent for no limit.
+	// Only in groups of level 5.
+	Deadline      *durationpb.Duration `protobuf:"bytes,10,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RolloutPlan) Reset() {
 	*x = RolloutPlan{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[10]
+	mi := &file_muster_v1_rollout_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1280,7 @@ func (x *RolloutPlan) String() string {
 func (*RolloutPlan) ProtoMessage() {}
 
 func (x *RolloutPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[10]
+	mi := &file_muster_v1_rollout_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1293,7 @@ func (x *RolloutPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutPlan.ProtoReflect.Descriptor instead.
 func (*RolloutPlan) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{10}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RolloutPlan) GetText() string {
@@ -1126,6 +1359,13 @@ func (x *RolloutPlan) GetWebhook() string {
 	return ""
 }
 
+func (x *RolloutPlan) GetDeadline() *durationpb.Duration {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
+}
+
 // RolloutStep extends the cohort, and then waits.
 type RolloutStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1141,7 +1381,7 @@ type RolloutStep struct {
 
 func (x *RolloutStep) Reset() {
 	*x = RolloutStep{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[11]
+	mi := &file_muster_v1_rollout_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1393,7 @@ func (x *RolloutStep) String() string {
 func (*RolloutStep) ProtoMessage() {}
 
 func (x *RolloutStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[11]
+	mi := &file_muster_v1_rollout_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1406,7 @@ func (x *RolloutStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutStep.ProtoReflect.Descriptor instead.
 func (*RolloutStep) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{11}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RolloutStep) GetPercent() uint32 {
@@ -1202,7 +1442,8 @@ func (x *RolloutStep) GetApprove() bool {
 type RolloutTransition struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Action RolloutAction          `protobuf:"varint,1,opt,name=action,proto3,enum=muster.v1.RolloutAction" json:"action,omitempty"`
-	// The rollout and step that it was decided on; it is refused on others. Not for START.
+	// The rollout and step that it was decided on; it is refused on others. For START, the running rollout that it
+	// may replace, if any.
 	Id   uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
 	Step uint32 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
 	// For START.
@@ -1210,14 +1451,19 @@ type RolloutTransition struct {
 	// For START, ADVANCE and EXTEND: the ids that join the cohort.
 	Cohort []string `protobuf:"bytes,5,rep,name=cohort,proto3" json:"cohort,omitempty"`
 	// For START: Rollout.data_planes.
-	DataPlanes    uint32 `protobuf:"varint,40,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
+	DataPlanes uint32 `protobuf:"varint,40,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"` // The other fields are set only in groups of level 5.
+	// For START: objects that are not staged although their kind is.
+	Urgent []*ResourceKey `protobuf:"bytes,41,rep,name=urgent,proto3" json:"urgent,omitempty"`
+	// For START, ADVANCE and EXTEND: the fields of Rollout.
+	Members       *RolloutSteps    `protobuf:"bytes,42,opt,name=members,proto3" json:"members,omitempty"`
+	Baseline      *RolloutBaseline `protobuf:"bytes,43,opt,name=baseline,proto3" json:"baseline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RolloutTransition) Reset() {
 	*x = RolloutTransition{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[12]
+	mi := &file_muster_v1_rollout_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1475,7 @@ func (x *RolloutTransition) String() string {
 func (*RolloutTransition) ProtoMessage() {}
 
 func (x *RolloutTransition) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[12]
+	mi := &file_muster_v1_rollout_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1488,7 @@ func (x *RolloutTransition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutTransition.ProtoReflect.Descriptor instead.
 func (*RolloutTransition) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{12}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RolloutTransition) GetAction() RolloutAction {
@@ -1287,6 +1533,27 @@ func (x *RolloutTransition) GetDataPlanes() uint32 {
 	return 0
 }
 
+func (x *RolloutTransition) GetUrgent() []*ResourceKey {
+	if x != nil {
+		return x.Urgent
+	}
+	return nil
+}
+
+func (x *RolloutTransition) GetMembers() *RolloutSteps {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *RolloutTransition) GetBaseline() *RolloutBaseline {
+	if x != nil {
+		return x.Baseline
+	}
+	return nil
+}
+
 // RolloutEvent records a transition in the history.
 type RolloutEvent struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1294,14 +1561,16 @@ type RolloutEvent struct {
 	// The rollout after the transition, without its cohort and staged objects.
 	Rollout *Rollout `protobuf:"bytes,2,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// The size of the cohort.
-	CohortSize    uint32 `protobuf:"varint,3,opt,name=cohort_size,json=cohortSize,proto3" json:"cohort_size,omitempty"`
+	CohortSize uint32 `protobuf:"varint,3,opt,name=cohort_size,json=cohortSize,proto3" json:"cohort_size,omitempty"`
+	// For START: the rollout that it replaced and so ended, in the same form.
+	Replaced      *Rollout `protobuf:"bytes,4,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RolloutEvent) Reset() {
 	*x = RolloutEvent{}
-	mi := &file_muster_v1_rollout_proto_msgTypes[13]
+	mi := &file_muster_v1_rollout_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1582,7 @@ func (x *RolloutEvent) String() string {
 func (*RolloutEvent) ProtoMessage() {}
 
 func (x *RolloutEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_v1_rollout_proto_msgTypes[13]
+	mi := &file_muster_v1_rollout_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1595,7 @@ func (x *RolloutEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutEvent.ProtoReflect.Descriptor instead.
 func (*RolloutEvent) Descriptor() ([]byte, []int) {
-	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{13}
+	return file_muster_v1_rollout_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RolloutEvent) GetAction() RolloutAction {
@@ -1350,6 +1619,13 @@ func (x *RolloutEvent) GetCohortSize() uint32 {
 	return 0
 }
 
+func (x *RolloutEvent) GetReplaced() *Rollout {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
 var File_muster_v1_rollout_proto protoreflect.FileDescriptor
 
 const file_muster_v1_rollout_proto_rawDesc = "" +
@@ -1371,7 +1647,7 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"request_id\x18\x06 \x01(\tR\trequestIdB\a\n" +
 	"\x05_step\"3\n" +
 	"\x15ChangeRolloutResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xa8\x02\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xd6\x02\n" +
 	"\x0fRolloutProgress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\rR\x04step\x12\x16\n" +
@@ -1385,7 +1661,8 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"ineligible\x12,\n" +
 	"\x05gates\x18\t \x03(\v2\x16.muster.v1.RolloutGateR\x05gates\x12/\n" +
 	"\x06points\x18\n" +
-	" \x03(\v2\x17.muster.v1.RolloutPointR\x06points\"\xdf\x01\n" +
+	" \x03(\v2\x17.muster.v1.RolloutPointR\x06points\x12,\n" +
+	"\x12waits_for_approval\x18\v \x01(\bR\x10waitsForApproval\"\xdf\x01\n" +
 	"\vRolloutGate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06result\x18\x02 \x01(\tR\x06result\x12\x14\n" +
@@ -1398,18 +1675,36 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\fRolloutPoint\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12/\n" +
 	"\x06cohort\x18\x02 \x01(\v2\x17.muster.v1.RouteTrafficR\x06cohort\x12+\n" +
-	"\x04rest\x18\x03 \x01(\v2\x17.muster.v1.RouteTrafficR\x04rest\"\x8a\x01\n" +
+	"\x04rest\x18\x03 \x01(\v2\x17.muster.v1.RouteTrafficR\x04rest\"\xc8\x02\n" +
 	"\fRouteTraffic\x12\x14\n" +
 	"\x05route\x18\x01 \x01(\tR\x05route\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\x04R\brequests\x12\x16\n" +
 	"\x06errors\x18\x03 \x01(\x04R\x06errors\x12\x16\n" +
 	"\x06denied\x18\x04 \x01(\x04R\x06denied\x12\x18\n" +
-	"\alatency\x18\x05 \x03(\x04R\alatency\"\x94\x01\n" +
+	"\alatency\x18\x05 \x03(\x04R\alatency\x12\x18\n" +
+	"\arefused\x18\x06 \x01(\x04R\arefused\x12\x1e\n" +
+	"\n" +
+	"redirected\x18\a \x01(\x04R\n" +
+	"redirected\x12\x1e\n" +
+	"\n" +
+	"classified\x18\b \x01(\x04R\n" +
+	"classified\x12'\n" +
+	"\x0fsuccess_latency\x18\t \x03(\x04R\x0esuccessLatency\x12%\n" +
+	"\x0ecounted_micros\x18\n" +
+	" \x01(\x04R\rcountedMicros\x12\x12\n" +
+	"\x04step\x18\v \x01(\rR\x04step\"\xa4\x01\n" +
+	"\x0fRolloutBaseline\x121\n" +
+	"\ajoining\x18\x01 \x03(\v2\x17.muster.v1.RouteTrafficR\ajoining\x121\n" +
+	"\aearlier\x18\x02 \x03(\v2\x17.muster.v1.RouteTrafficR\aearlier\x12+\n" +
+	"\x04rest\x18\x03 \x03(\v2\x17.muster.v1.RouteTrafficR\x04rest\"<\n" +
+	"\fRolloutSteps\x12\x18\n" +
+	"\acurrent\x18\x01 \x03(\aR\acurrent\x12\x12\n" +
+	"\x04next\x18\x02 \x03(\aR\x04next\"\x94\x01\n" +
 	"\x0eRolloutTraffic\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12/\n" +
 	"\x06cohort\x18\x03 \x03(\v2\x17.muster.v1.RouteTrafficR\x06cohort\x12+\n" +
-	"\x04rest\x18\x04 \x03(\v2\x17.muster.v1.RouteTrafficR\x04rest\"\xb8\x04\n" +
+	"\x04rest\x18\x04 \x03(\v2\x17.muster.v1.RouteTrafficR\x04rest\"\xa0\x06\n" +
 	"\aRollout\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12-\n" +
@@ -1429,7 +1724,12 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x0eended_revision\x18\x0e \x01(\x04R\rendedRevision\x12\x16\n" +
 	"\x06reason\x18\x0f \x01(\tR\x06reason\x12\x1f\n" +
 	"\vdata_planes\x18( \x01(\rR\n" +
-	"dataPlanes\"\x91\x02\n" +
+	"dataPlanes\x126\n" +
+	"\bdeadline\x18) \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12/\n" +
+	"\x05grace\x18* \x01(\v2\x19.google.protobuf.DurationR\x05grace\x12\x12\n" +
+	"\x04held\x18+ \x01(\tR\x04held\x121\n" +
+	"\amembers\x18, \x01(\v2\x17.muster.v1.RolloutStepsR\amembers\x126\n" +
+	"\bbaseline\x18- \x01(\v2\x1a.muster.v1.RolloutBaselineR\bbaseline\"\xc8\x02\n" +
 	"\vRolloutPlan\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12,\n" +
 	"\x05steps\x18\x02 \x03(\v2\x16.muster.v1.RolloutStepR\x05steps\x12\x16\n" +
@@ -1439,7 +1739,9 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x04lost\x18\x06 \x01(\x01R\x04lost\x12\x1a\n" +
 	"\brequests\x18\a \x01(\rR\brequests\x12,\n" +
 	"\x12proceed_when_quiet\x18\b \x01(\bR\x10proceedWhenQuiet\x12\x18\n" +
-	"\awebhook\x18\t \x01(\tR\awebhook\"\xef\x01\n" +
+	"\awebhook\x18\t \x01(\tR\awebhook\x125\n" +
+	"\bdeadline\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\bdeadline\"\xef\x01\n" +
 	"\vRolloutStep\x12\x18\n" +
 	"\apercent\x18\x01 \x01(\rR\apercent\x12@\n" +
 	"\bselector\x18\x02 \x03(\v2$.muster.v1.RolloutStep.SelectorEntryR\bselector\x12-\n" +
@@ -1447,7 +1749,7 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\aapprove\x18\x04 \x01(\bR\aapprove\x1a;\n" +
 	"\rSelectorEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xce\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe9\x02\n" +
 	"\x11RolloutTransition\x120\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x18.muster.v1.RolloutActionR\x06action\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x12\n" +
@@ -1455,19 +1757,23 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x04plan\x18\x04 \x01(\v2\x16.muster.v1.RolloutPlanR\x04plan\x12\x16\n" +
 	"\x06cohort\x18\x05 \x03(\tR\x06cohort\x12\x1f\n" +
 	"\vdata_planes\x18( \x01(\rR\n" +
-	"dataPlanes\"\x8f\x01\n" +
+	"dataPlanes\x12.\n" +
+	"\x06urgent\x18) \x03(\v2\x16.muster.v1.ResourceKeyR\x06urgent\x121\n" +
+	"\amembers\x18* \x01(\v2\x17.muster.v1.RolloutStepsR\amembers\x126\n" +
+	"\bbaseline\x18+ \x01(\v2\x1a.muster.v1.RolloutBaselineR\bbaseline\"\xbf\x01\n" +
 	"\fRolloutEvent\x120\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x18.muster.v1.RolloutActionR\x06action\x12,\n" +
 	"\arollout\x18\x02 \x01(\v2\x12.muster.v1.RolloutR\arollout\x12\x1f\n" +
 	"\vcohort_size\x18\x03 \x01(\rR\n" +
-	"cohortSize*\xb5\x01\n" +
+	"cohortSize\x12.\n" +
+	"\breplaced\x18\x04 \x01(\v2\x12.muster.v1.RolloutR\breplaced*\xb5\x01\n" +
 	"\fRolloutState\x12\x1d\n" +
 	"\x19ROLLOUT_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ROLLOUT_STATE_RUNNING\x10\x01\x12\x18\n" +
 	"\x14ROLLOUT_STATE_PAUSED\x10\x02\x12\x1a\n" +
 	"\x16ROLLOUT_STATE_FINISHED\x10\x03\x12\x19\n" +
 	"\x15ROLLOUT_STATE_ABORTED\x10\x04\x12\x1a\n" +
-	"\x16ROLLOUT_STATE_REVERTED\x10\x05*\xa1\x02\n" +
+	"\x16ROLLOUT_STATE_REVERTED\x10\x05*\xba\x02\n" +
 	"\rRolloutAction\x12\x1e\n" +
 	"\x1aROLLOUT_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ROLLOUT_ACTION_START\x10\x01\x12\x1a\n" +
@@ -1478,7 +1784,9 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x16ROLLOUT_ACTION_APPROVE\x10\x06\x12\x19\n" +
 	"\x15ROLLOUT_ACTION_FINISH\x10\a\x12\x18\n" +
 	"\x14ROLLOUT_ACTION_ABORT\x10\b\x12\x19\n" +
-	"\x15ROLLOUT_ACTION_REVERT\x10\t2\xaf\x01\n" +
+	"\x15ROLLOUT_ACTION_REVERT\x10\t\x12\x17\n" +
+	"\x13ROLLOUT_ACTION_HOLD\x10\n" +
+	"2\xaf\x01\n" +
 	"\x0eRolloutService\x12I\n" +
 	"\n" +
 	"GetRollout\x12\x1c.muster.v1.GetRolloutRequest\x1a\x1d.muster.v1.GetRolloutResponse\x12R\n" +
@@ -1497,7 +1805,7 @@ func file_muster_v1_rollout_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_v1_rollout_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_muster_v1_rollout_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_muster_v1_rollout_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_muster_v1_rollout_proto_goTypes = []any{
 	(RolloutState)(0),             // 0: muster.v1.RolloutState
 	(RolloutAction)(0),            // 1: muster.v1.RolloutAction
@@ -1509,49 +1817,63 @@ var file_muster_v1_rollout_proto_goTypes = []any{
 	(*RolloutGate)(nil),           // 7: muster.v1.RolloutGate
 	(*RolloutPoint)(nil),          // 8: muster.v1.RolloutPoint
 	(*RouteTraffic)(nil),          // 9: muster.v1.RouteTraffic
-	(*RolloutTraffic)(nil),        // 10: muster.v1.RolloutTraffic
-	(*Rollout)(nil),               // 11: muster.v1.Rollout
-	(*RolloutPlan)(nil),           // 12: muster.v1.RolloutPlan
-	(*RolloutStep)(nil),           // 13: muster.v1.RolloutStep
-	(*RolloutTransition)(nil),     // 14: muster.v1.RolloutTransition
-	(*RolloutEvent)(nil),          // 15: muster.v1.RolloutEvent
-	nil,                           // 16: muster.v1.RolloutStep.SelectorEntry
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
-	(*ResourceKey)(nil),           // 18: muster.v1.ResourceKey
-	(*durationpb.Duration)(nil),   // 19: google.protobuf.Duration
+	(*RolloutBaseline)(nil),       // 10: muster.v1.RolloutBaseline
+	(*RolloutSteps)(nil),          // 11: muster.v1.RolloutSteps
+	(*RolloutTraffic)(nil),        // 12: muster.v1.RolloutTraffic
+	(*Rollout)(nil),               // 13: muster.v1.Rollout
+	(*RolloutPlan)(nil),           // 14: muster.v1.RolloutPlan
+	(*RolloutStep)(nil),           // 15: muster.v1.RolloutStep
+	(*RolloutTransition)(nil),     // 16: muster.v1.RolloutTransition
+	(*RolloutEvent)(nil),          // 17: muster.v1.RolloutEvent
+	nil,                           // 18: muster.v1.RolloutStep.SelectorEntry
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*ResourceKey)(nil),           // 20: muster.v1.ResourceKey
+	(*durationpb.Duration)(nil),   // 21: google.protobuf.Duration
 }
 var file_muster_v1_rollout_proto_depIdxs = []int32{
-	11, // 0: muster.v1.GetRolloutResponse.rollout:type_name -> muster.v1.Rollout
+	13, // 0: muster.v1.GetRolloutResponse.rollout:type_name -> muster.v1.Rollout
 	6,  // 1: muster.v1.GetRolloutResponse.progress:type_name -> muster.v1.RolloutProgress
 	1,  // 2: muster.v1.ChangeRolloutRequest.action:type_name -> muster.v1.RolloutAction
 	7,  // 3: muster.v1.RolloutProgress.gates:type_name -> muster.v1.RolloutGate
 	8,  // 4: muster.v1.RolloutProgress.points:type_name -> muster.v1.RolloutPoint
-	17, // 5: muster.v1.RolloutPoint.at:type_name -> google.protobuf.Timestamp
+	19, // 5: muster.v1.RolloutPoint.at:type_name -> google.protobuf.Timestamp
 	9,  // 6: muster.v1.RolloutPoint.cohort:type_name -> muster.v1.RouteTraffic
 	9,  // 7: muster.v1.RolloutPoint.rest:type_name -> muster.v1.RouteTraffic
-	9,  // 8: muster.v1.RolloutTraffic.cohort:type_name -> muster.v1.RouteTraffic
-	9,  // 9: muster.v1.RolloutTraffic.rest:type_name -> muster.v1.RouteTraffic
-	0,  // 10: muster.v1.Rollout.state:type_name -> muster.v1.RolloutState
-	12, // 11: muster.v1.Rollout.plan:type_name -> muster.v1.RolloutPlan
-	17, // 12: muster.v1.Rollout.started_at:type_name -> google.protobuf.Timestamp
-	17, // 13: muster.v1.Rollout.step_started_at:type_name -> google.protobuf.Timestamp
-	18, // 14: muster.v1.Rollout.staged:type_name -> muster.v1.ResourceKey
-	13, // 15: muster.v1.RolloutPlan.steps:type_name -> muster.v1.RolloutStep
-	16, // 16: muster.v1.RolloutStep.selector:type_name -> muster.v1.RolloutStep.SelectorEntry
-	19, // 17: muster.v1.RolloutStep.hold:type_name -> google.protobuf.Duration
-	1,  // 18: muster.v1.RolloutTransition.action:type_name -> muster.v1.RolloutAction
-	12, // 19: muster.v1.RolloutTransition.plan:type_name -> muster.v1.RolloutPlan
-	1,  // 20: muster.v1.RolloutEvent.action:type_name -> muster.v1.RolloutAction
-	11, // 21: muster.v1.RolloutEvent.rollout:type_name -> muster.v1.Rollout
-	2,  // 22: muster.v1.RolloutService.GetRollout:input_type -> muster.v1.GetRolloutRequest
-	4,  // 23: muster.v1.RolloutService.ChangeRollout:input_type -> muster.v1.ChangeRolloutRequest
-	3,  // 24: muster.v1.RolloutService.GetRollout:output_type -> muster.v1.GetRolloutResponse
-	5,  // 25: muster.v1.RolloutService.ChangeRollout:output_type -> muster.v1.ChangeRolloutResponse
-	24, // [24:26] is the sub-list for method output_type
-	22, // [22:24] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	9,  // 8: muster.v1.RolloutBaseline.joining:type_name -> muster.v1.RouteTraffic
+	9,  // 9: muster.v1.RolloutBaseline.earlier:type_name -> muster.v1.RouteTraffic
+	9,  // 10: muster.v1.RolloutBaseline.rest:type_name -> muster.v1.RouteTraffic
+	9,  // 11: muster.v1.RolloutTraffic.cohort:type_name -> muster.v1.RouteTraffic
+	9,  // 12: muster.v1.RolloutTraffic.rest:type_name -> muster.v1.RouteTraffic
+	0,  // 13: muster.v1.Rollout.state:type_name -> muster.v1.RolloutState
+	14, // 14: muster.v1.Rollout.plan:type_name -> muster.v1.RolloutPlan
+	19, // 15: muster.v1.Rollout.started_at:type_name -> google.protobuf.Timestamp
+	19, // 16: muster.v1.Rollout.step_started_at:type_name -> google.protobuf.Timestamp
+	20, // 17: muster.v1.Rollout.staged:type_name -> muster.v1.ResourceKey
+	19, // 18: muster.v1.Rollout.deadline:type_name -> google.protobuf.Timestamp
+	21, // 19: muster.v1.Rollout.grace:type_name -> google.protobuf.Duration
+	11, // 20: muster.v1.Rollout.members:type_name -> muster.v1.RolloutSteps
+	10, // 21: muster.v1.Rollout.baseline:type_name -> muster.v1.RolloutBaseline
+	15, // 22: muster.v1.RolloutPlan.steps:type_name -> muster.v1.RolloutStep
+	21, // 23: muster.v1.RolloutPlan.deadline:type_name -> google.protobuf.Duration
+	18, // 24: muster.v1.RolloutStep.selector:type_name -> muster.v1.RolloutStep.SelectorEntry
+	21, // 25: muster.v1.RolloutStep.hold:type_name -> google.protobuf.Duration
+	1,  // 26: muster.v1.RolloutTransition.action:type_name -> muster.v1.RolloutAction
+	14, // 27: muster.v1.RolloutTransition.plan:type_name -> muster.v1.RolloutPlan
+	20, // 28: muster.v1.RolloutTransition.urgent:type_name -> muster.v1.ResourceKey
+	11, // 29: muster.v1.RolloutTransition.members:type_name -> muster.v1.RolloutSteps
+	10, // 30: muster.v1.RolloutTransition.baseline:type_name -> muster.v1.RolloutBaseline
+	1,  // 31: muster.v1.RolloutEvent.action:type_name -> muster.v1.RolloutAction
+	13, // 32: muster.v1.RolloutEvent.rollout:type_name -> muster.v1.Rollout
+	13, // 33: muster.v1.RolloutEvent.replaced:type_name -> muster.v1.Rollout
+	2,  // 34: muster.v1.RolloutService.GetRollout:input_type -> muster.v1.GetRolloutRequest
+	4,  // 35: muster.v1.RolloutService.ChangeRollout:input_type -> muster.v1.ChangeRolloutRequest
+	3,  // 36: muster.v1.RolloutService.GetRollout:output_type -> muster.v1.GetRolloutResponse
+	5,  // 37: muster.v1.RolloutService.ChangeRollout:output_type -> muster.v1.ChangeRolloutResponse
+	36, // [36:38] is the sub-list for method output_type
+	34, // [34:36] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_rollout_proto_init() }
@@ -1567,7 +1889,7 @@ func file_muster_v1_rollout_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_v1_rollout_proto_rawDesc), len(file_muster_v1_rollout_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
