@@ -39,8 +39,11 @@ type Options struct {
 // Apply creates and updates objects in one transaction, and leaves the group's other objects alone. Only the
 // objects that differ are sent, and if none does, there is no new revision. The response has a change for
 // each object, also for unchanged ones. The field of a warning starts with its object: "ssl/shop: cert".
+//
+// In a group of level 5, urgent changes such as deleted credentials are committed even if a rollout refuses the others.
+// The error is then still ErrConflict.
 func (c *Client) Apply(ctx context.Context, group string, objects []*musterv1.Resource, opts Options) (*musterv1.CommitResponse, error) {
-	return c.converge(ctx, group, objects, opts, false)
+	return c.converge(ctx, group, objects, opts, applying)
 }
 
 // Sync is Apply that also deletes the group's other objects, in the same transaction. The group's settings
@@ -49,14 +52,14 @@ func (c *Client) Sync(ctx context.Context, group string, objects []*musterv1.Res
 	if len(objects) == 0 && !opts.AllowEmpty {
 		return nil, typed(ctx, status.Errorf(codes.InvalidArgument, "a sync without objects would empty group %s; set AllowEmpty if you mean it", group), nil)
 	}
-	return c.converge(ctx, group, objects, opts, true)
+	return c.converge(ctx, group, objects, opts, syncing)
 }
 
 // Diff returns what Sync would change, with the objects before and after and their secrets masked. Unchanged
 // objects are left out. To make exactly this change, pass the response's revision to Sync as
 // Options.ExpectedRevision. Like a dry run, it needs the permission to write.
 func (c *Client) Diff(ctx context.Context, group string, objects []*musterv1.Resource) (*musterv1.CommitResponse, error) {
-	resp, err := c.converge(ctx, group, objects, Options{DryRun: true}, true)
+	resp, err := c.converge(ctx, group, objects, Options{DryRun: true}, comparing)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +69,16 @@ func (c *Client) Diff(ctx context.Context, group string, objects []*musterv1.Res
 	return resp, nil
 }
 
-func (c *Client) converge(ctx context.Context, group string, objects []*musterv1.Resource, opts Options, prune bool) (*musterv1.CommitResponse, error) {
+// purpose is the method for which objects are compared with a group.
+type purpose int
+
+const (
+	applying purpose = iota
+	syncing
+	comparing
+)
+
+func (c *Client) converge(ctx context.Context, group string, objects []*musterv1.Resource, opts Options, why purpose) (*musterv1.CommitResponse, error) {
 	wanted, keys := make([]*musterv1.Resource, len(objects)), make(map[resource.Key]bool, len(objects))
 	for i, r := range objects {
 		if r.GetKind() == nil {
@@ -80,9 +92,9 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 		}
 		keys[key] = true
 	}
-	keep := func(key resource.Key) bool { return !prune || keys[key] }
+	keep := func(key resource.Key) bool { return why == applying || keys[key] }
 	for n := 1; ; n++ {
-		resp, err := c.compareAndCommit(ctx, group, wanted, keep, opts, prune, n == maxComparisons)
+		resp, err := c.compareAndCommit(ctx, group, wanted, keep, opts, why, n == maxComparisons)
 		e, _ := errors.AsType[*Error](err)
 		if e == nil || e.Reason != "REVISION_CONFLICT" || opts.ExpectedRevision != nil || n == maxComparisons {
 			return resp, err
@@ -90,7 +102,8 @@ func (c *Client) converge(ctx context.Context, group string, objects []*musterv1
 	}
 }
 
-func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*musterv1.Resource, keep func(resource.Key) bool, opts Options, prune, last bool) (*musterv1.CommitResponse, error) {
+func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*musterv1.Resource, keep func(resource.Key) bool, opts Options, why purpose, last bool) (*musterv1.CommitResponse, error) {
+	prune := why != applying
 	stored, err := c.List(ctx, plan.Digests(group, 0))
 	if err != nil {
 		return nil, err
@@ -110,6 +123,7 @@ func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*m
 	}
 	req := &musterv1.CommitRequest{
 		Group: group, Changes: p.Changes(), ExpectedRevision: &revision, Message: opts.Message, DryRun: opts.DryRun, Rollout: opts.Rollout, Now: opts.Now,
+		CompareOnly: why == comparing,
 	}
 	if last && !prune && !opts.Now { // other writers are faster: send all objects, and let the server compare
 		p = plan.New(wanted, nil, nil)
@@ -117,7 +131,7 @@ func (c *Client) compareAndCommit(ctx context.Context, group string, wanted []*m
 	}
 	resp, err := c.Commit(ctx, req)
 	if err != nil {
-		return nil, err
+		return nil, c.commitUrgent(ctx, req, err)
 	}
 	p.Complete(resp, opts.DryRun)
 	if resp.Rollout == 0 && !opts.Now && !opts.DryRun && rollout.GetEndedRevision() == 0 && (prune || plan.Stages(rollout, resp.GetChanges())) {

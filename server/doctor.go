@@ -60,10 +60,8 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		if r := g.Rollout(); r != nil {
 			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
 		}
-		for revision := range g.Revisions() {
-			if r := revision.GetRollout().GetRollout(); r.GetEndedRevision() != 0 {
-				f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
-			}
+		for r := range g.EndedRollouts() {
+			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
 		}
 		if cost := s.pub.Cost(g); cost != nil {
 			cost.DataPlanes = uint32(s.fleet.Live(g.ID()))

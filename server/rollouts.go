@@ -8,9 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/musterhq/muster/internal/level"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/fleet"
+	"github.com/musterhq/muster/server/internal/impact"
 	"github.com/musterhq/muster/server/internal/rollout"
 )
 
@@ -36,7 +38,6 @@ type rolloutWatch struct {
 	id      uint64
 	epoch   uint64 // the group's
 	started time.Time
-	renamed map[string]string // see changedRoutes
 	mu      sync.Mutex
 	judge   *rollout.Judge // nil when the watch has ended
 	ended   time.Time
@@ -50,14 +51,8 @@ func (r *rollouts) watchOf(group string) *rolloutWatch {
 }
 
 // AddTraffic counts the requests that data planes report. It ignores those of a rollout that this server does not run.
-// It may modify t.
 func (r *rollouts) AddTraffic(t *musterv1.RolloutTraffic) {
 	if w := r.watchOf(t.GetGroup()); w != nil {
-		for _, route := range t.GetRest() {
-			if name, found := w.renamed[route.GetRoute()]; found {
-				route.Route = name
-			}
-		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.judge != nil {
@@ -114,10 +109,9 @@ func (r *rollouts) run(ctx context.Context) error {
 // newRolloutWatch returns a watch of the group's running rollout. previous is the group's last watch, or nil.
 func newRolloutWatch(g *state.Group, previous *rolloutWatch) *rolloutWatch {
 	r := g.Rollout()
-	changed, renamed := changedRoutes(g)
 	w := &rolloutWatch{
 		id: r.GetId(), epoch: g.Epoch(), started: r.GetStartedAt().AsTime(),
-		renamed: renamed, judge: rollout.NewJudge(r, changed), lastSaw: &musterv1.RolloutProgress{},
+		judge: rollout.NewJudge(r, changeOf(g)), lastSaw: &musterv1.RolloutProgress{},
 	}
 	if previous != nil && previous.id == w.id && !previous.isOf(g) {
 		previous.mu.Lock()
@@ -125,6 +119,16 @@ func newRolloutWatch(g *state.Group, previous *rolloutWatch) *rolloutWatch {
 		w.judge.SameIDRanAt(cmp.Or(previous.ended, time.Now()))
 	}
 	return w
+}
+
+// changeOf returns what the group's rollout may do to requests.
+func changeOf(g *state.Group) impact.Traffic {
+	t := impact.Difference{Before: g.Stable().View(), After: g.View(), Changes: g.Staged()}.Traffic()
+	if !g.View().Level().Has(level.RolloutDeadlines) { // every change waits for traffic
+		t.Changed, t.Added = slices.Sorted(slices.Values(slices.Concat(t.Changed, t.Added))), nil
+		t.Wide = t.Wide || len(t.Changed)+len(t.Deleted) == 0
+	}
+	return t
 }
 
 // isOf reports whether the watch is of the group's running rollout. Ids alone repeat after a restore, and in a group

@@ -59,7 +59,7 @@ func (h *webhook) post(ctx context.Context, group string, r *musterv1.Rollout, p
 	if !h.hosts.Allows(url) {
 		return 0, errors.New("its host is not in the leader's rollout_webhook_hosts")
 	}
-	body, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(&musterv1.GetRolloutResponse{Rollout: r, Progress: p})
+	body, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(&musterv1.GetRolloutResponse{Rollout: rollout.Shown(r), Progress: p})
 	if err != nil {
 		return 0, err
 	}

@@ -5,7 +5,7 @@ package wire
 // that type pass it on, and serve the stable side.
 const (
 	// StagedType is the type of the resources that describe the candidate. [StagedRollout] is a
-	// muster.v1.Rollout with its id, cohort, start and number of data planes.
+	// muster.v1.Rollout with its id, cohort, start, number of data planes, step and members.
 	// Each other one has the [RelayedName] and the body of a
 	// resource of the candidate. If there is one for a type and name, the candidate has no stable
 	// resource of that type and name in any view.

@@ -12,6 +12,9 @@ const (
 	// TrafficType has no resources. A Manifest lists it during a rollout, with the rollout's id as its count, and
 	// the [Sample] of the Manifest's side as its digest.
 	TrafficType = TypePrefix + "muster.v1.RolloutTraffic"
+	// WatchedType has no resources. A Manifest lists it if some data planes count requests although they may be
+	// outside the sample. Its digest has the [Draw] of each, as 4 bytes in big-endian order.
+	WatchedType = TypePrefix + "muster.v1.RolloutWatched"
 	// RuntimeType is the type of Envoy's runtime layers.
 	RuntimeType = TypePrefix + "envoy.service.runtime.v3.Runtime"
 	// MetadataTraffic is true for an Envoy whose bootstrap has the layer [TrafficLayer], and a sink that

@@ -1,9 +1,12 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"net/http"
+	"slices"
 
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/traffic"
@@ -17,17 +20,29 @@ type rolloutSide struct {
 	candidate bool
 }
 
-// rolloutOf returns the side of a state, if the gateway is in the sample of that side.
+// rolloutOf returns the side of a state, if the gateway is in the sample of that side or is watched.
 func (g *Gateway) rolloutOf(s *dataplane.State) rolloutSide {
 	if s == nil {
 		return rolloutSide{}
 	}
+	var id uint64
+	counts := false
 	for _, t := range s.Manifest().GetTypes() {
-		if t.GetTypeUrl() == wire.TrafficType && wire.ParseSample(t.GetDigest()).Has(t.GetCount(), wire.Draw(g.cfg.NodeID)) {
-			return rolloutSide{t.GetCount(), s.Candidate()}
+		switch t.GetTypeUrl() {
+		case wire.TrafficType:
+			id = t.GetCount()
+			counts = counts || wire.ParseSample(t.GetDigest()).Has(id, wire.Draw(g.cfg.NodeID))
+		case wire.WatchedType:
+			own := binary.BigEndian.AppendUint32(nil, wire.Draw(g.cfg.NodeID))
+			for draw := range slices.Chunk(t.GetDigest(), len(own)) {
+				counts = counts || bytes.Equal(draw, own)
+			}
 		}
 	}
-	return rolloutSide{}
+	if !counts {
+		return rolloutSide{}
+	}
+	return rolloutSide{id, s.Candidate()}
 }
 
 // countForRollout counts a request for the side that routed it.

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	_ "github.com/musterhq/muster/resource/xdstypes" // what an xds_resource may hold
@@ -31,6 +33,17 @@ type Source struct {
 	stored func() []*musterv1.StoredResource
 	// skipped are the problems that --skip-invalid found so far.
 	skipped resource.Problems
+}
+
+// Clone returns a copy that can be restricted and applied without changing s.
+func (s *Source) Clone() *Source {
+	c := *s
+	c.Resources, c.Warnings, c.skipped = slices.Clone(s.Resources), slices.Clone(s.Warnings), slices.Clone(s.skipped)
+	c.places, c.foreign = maps.Clone(s.places), maps.Clone(s.foreign)
+	for i, r := range c.Resources {
+		c.Resources[i] = proto.CloneOf(r)
+	}
+	return &c
 }
 
 // Reader turns files into a [Source].

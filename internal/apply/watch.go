@@ -142,7 +142,14 @@ func (w *watcher) sync(ctx context.Context) error {
 		return ErrNotYet
 	}
 	maps.Copy(w.texts, src.texts)
-	revision, err := w.group.Sync(ctx, src, Attempt{MayDelete: mayDelete, Repair: w.synced && w.backoff == 0, Files: w.state})
+	outdated := false
+	revision, err := w.group.Sync(ctx, src, Attempt{
+		MayDelete: mayDelete, Repair: w.synced && w.backoff == 0, Files: w.state,
+		Outdated: func() bool { outdated = outdated || w.look(); return outdated },
+	})
+	if outdated {
+		return errFilesChanged
+	}
 	if err == nil {
 		w.revision, w.texts = revision, src.texts
 	}
@@ -182,4 +189,7 @@ type Attempt struct {
 	Repair bool
 	// Files identifies the state of watched files.
 	Files string
+	// Outdated reports whether watched files have changed since. A sync that waits should then return, with any error.
+	// It is nil without a watch.
+	Outdated func() bool
 }

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/musterhq/muster/internal/traffic/counts"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
@@ -22,11 +23,11 @@ const (
 	// maxRoutes and maxRouteID bound a side's sums. Other routes count as requests without a route.
 	maxRoutes  = 10_000
 	maxRouteID = wire.MaxTrafficRoute
-	// buckets is the length of RouteTraffic.latency.
-	buckets = 12
+	// maxStep is above every step of a plan.
+	maxStep = 32
 )
 
-// Collector sums traffic by group, side and route. Its methods are safe for concurrent use.
+// Collector sums traffic by group, side, step and route. Its methods are safe for concurrent use.
 type Collector struct {
 	send func(context.Context, *musterv1.RolloutTraffic) error
 	log  *slog.Logger
@@ -34,6 +35,9 @@ type Collector struct {
 
 	mu     sync.Mutex
 	groups map[string]*sums
+	// counted is the rollout of the last request that Count added, and countedAt its time.
+	counted   uint64
+	countedAt time.Time
 }
 
 // sums is the unsent traffic of one rollout.
@@ -42,7 +46,12 @@ type sums struct {
 	cohort, rest side
 }
 
-type side map[string]*musterv1.RouteTraffic
+type side map[key]*musterv1.RouteTraffic
+
+type key struct {
+	route string
+	step  uint32
+}
 
 // NewCollector returns a collector that passes its sums to send, one group at a time.
 func NewCollector(send func(context.Context, *musterv1.RolloutTraffic) error, log *slog.Logger) *Collector {
@@ -63,45 +72,54 @@ func (c *Collector) of(group string, rollout uint64) *sums {
 	return s
 }
 
-func (s side) of(route string) *musterv1.RouteTraffic {
-	if sum := s[route]; sum != nil {
+func (s side) of(route string, step uint32) *musterv1.RouteTraffic {
+	k := key{route, min(step, maxStep)}
+	if sum := s[k]; sum != nil {
 		return sum
 	}
 	if route != "" && (len(s) >= maxRoutes || len(route) > maxRouteID) {
-		return s.of("")
+		return s.of("", step)
 	}
-	route = strings.Clone(route)
-	s[route] = &musterv1.RouteTraffic{Route: route, Latency: make([]uint64, buckets)}
-	return s[route]
+	k.route = strings.Clone(route)
+	s[k] = &musterv1.RouteTraffic{Route: k.route, Step: k.step, Latency: make([]uint64, counts.Buckets), SuccessLatency: make([]uint64, counts.Buckets)}
+	return s[k]
 }
 
 func (s side) add(routes []*musterv1.RouteTraffic) {
 	for _, t := range routes {
-		sum := s.of(t.GetRoute())
-		sum.Requests += t.GetRequests()
-		sum.Errors += min(t.GetErrors(), t.GetRequests())
-		sum.Denied += min(t.GetDenied(), t.GetRequests())
-		for i, n := range t.GetLatency() {
-			sum.Latency[min(i, buckets-1)] += n
-		}
+		counts.Add(s.of(t.GetRoute(), t.GetStep()), t)
 	}
 }
 
 // count adds n requests with the same outcome and duration.
-func count(t *musterv1.RouteTraffic, o Outcome, milliseconds float64, n uint64) {
-	bounds := wire.TrafficBounds()
+func (s side) count(route string, o Outcome, milliseconds float64, n uint64) {
+	t, bounds := s.of(route, 0), wire.TrafficBounds()
 	bucket, _ := slices.BinarySearch(bounds[:], milliseconds)
 	t.Requests += n
+	t.Classified += n
 	t.Latency[bucket] += n
-	switch failed, denied := o.class(); {
+	switch o.class() {
+	case succeeded:
+		t.SuccessLatency[bucket] += n
 	case failed:
 		t.Errors += n
 	case denied:
 		t.Denied += n
+	case refused:
+		t.Refused += n
+	case redirected:
+		t.Redirected += n
 	}
 }
 
-// Count adds one request.
+// countedFor adds to the time that the counts cover. The leader needs it for rates, because reports come at no fixed times.
+func (s side) countedFor(d time.Duration) {
+	if d >= time.Microsecond {
+		s.of("", 0).CountedMicros += uint64(d.Microseconds())
+	}
+}
+
+// Count adds one request of this data plane.
 func (c *Collector) Count(group string, rollout uint64, candidate bool, route string, o Outcome, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,7 +131,12 @@ func (c *Collector) Count(group string, rollout uint64, candidate bool, route st
 	if candidate {
 		to = s.cohort
 	}
-	count(to.of(route), o, float64(took.Milliseconds()), 1)
+	to.count(route, o, float64(took.Milliseconds()), 1)
+	now := time.Now()
+	if c.counted == rollout {
+		to.countedFor(now.Sub(c.countedAt))
+	}
+	c.counted, c.countedAt = rollout, now
 }
 
 // Add adds a report. The caller must have checked that its group and rollout exist.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
 	metricsv1 "go.opentelemetry.io/proto/otlp/metrics/v1"
@@ -13,6 +14,9 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
+
+// defaultFlush is the time that an export covers unless its points state one, which is below maxFlush.
+const defaultFlush, maxFlush = 5 * time.Second, 5 * time.Minute
 
 // Sender returns the group and node that an Envoy's export names.
 func Sender(export *metricsv1.ResourceMetrics) (group, node string) {
@@ -22,7 +26,7 @@ func Sender(export *metricsv1.ResourceMetrics) (group, node string) {
 
 // FromEnvoy returns the requests in an Envoy's export, without a group and rollout.
 func FromEnvoy(export *metricsv1.ResourceMetrics) *musterv1.RolloutTraffic {
-	cohort, rest := side{}, side{}
+	cohort, rest, covered := side{}, side{}, defaultFlush
 	sides := map[string]side{wire.TrafficPrefix + "." + wire.TrafficCohort: cohort, wire.TrafficPrefix + "." + wire.TrafficRest: rest}
 	for _, scope := range export.GetScopeMetrics() {
 		for _, m := range scope.GetMetrics() {
@@ -30,8 +34,19 @@ func FromEnvoy(export *metricsv1.ResourceMetrics) *musterv1.RolloutTraffic {
 			if s := sides[m.GetName()]; s != nil && h.GetAggregationTemporality() == metricsv1.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA {
 				for _, point := range h.GetDataPoints() {
 					s.addPoint(point)
+					if from, to := point.GetStartTimeUnixNano(), point.GetTimeUnixNano(); from != 0 && from < to && to-from < uint64(maxFlush) {
+						covered = time.Duration(to - from)
+					}
 				}
 			}
+		}
+	}
+	if len(cohort) > 0 && len(rest) > 0 { // it changed sides at an unknown time
+		covered /= 2
+	}
+	for _, s := range sides {
+		if len(s) > 0 {
+			s.countedFor(covered)
 		}
 	}
 	return &musterv1.RolloutTraffic{Cohort: slices.Collect(maps.Values(cohort)), Rest: slices.Collect(maps.Values(rest))}
@@ -52,7 +67,7 @@ func (s side) addPoint(point *metricsv1.HistogramDataPoint) {
 			bound = bounds[i]
 		}
 		if n > 0 {
-			count(s.of(route), o, bound, n)
+			s.count(route, o, bound, n)
 		}
 	}
 }

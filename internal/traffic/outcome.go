@@ -17,26 +17,40 @@ type Outcome struct {
 	Truncated bool
 }
 
-// class reports whether the request counts as an error or as denied. A failed gRPC call has the HTTP status 200,
-// also when the data plane refuses it.
-func (o Outcome) class() (failed, denied bool) {
+// class is what happened to a request. Every outcome has exactly one.
+type class int
+
+const (
+	succeeded class = iota
+	failed
+	denied
+	refused
+	redirected
+)
+
+// class classifies the outcome. A failed gRPC call has the HTTP status 200, also when the data plane refuses it.
+func (o Outcome) class() class {
 	switch {
 	case o.Status == http.StatusSwitchingProtocols: // how the connection ends later says nothing
-		return false, false
+		return succeeded
 	case o.Status == 0, o.Status >= http.StatusInternalServerError, o.Truncated:
-		return true, false
+		return failed
 	case o.Status == http.StatusUnauthorized, o.Status == http.StatusForbidden, o.Status == http.StatusNotFound:
-		return false, true
-	case o.GRPCStatus == "":
-		return false, false
+		return denied
+	case o.Status >= http.StatusBadRequest:
+		return refused
+	case o.Status >= http.StatusMultipleChoices && o.Status != http.StatusNotModified:
+		return redirected
 	}
 	code, _ := strconv.ParseUint(o.GRPCStatus, 10, 32) // 0 if it is not a number
 	switch codes.Code(code) {
+	case codes.OK:
+		return succeeded
 	case codes.Unknown, codes.DeadlineExceeded, codes.Internal, codes.Unavailable, codes.DataLoss:
-		return true, false
+		return failed
 	case codes.Unauthenticated, codes.PermissionDenied, codes.NotFound, codes.Unimplemented: // the last is a data plane's 404
-		return false, true
+		return denied
 	default:
-		return false, false
+		return refused
 	}
 }

@@ -113,8 +113,11 @@ func TestFromEnvoy_CountsFailuresWithoutA5xx(t *testing.T) {
 		{"200", "", "-", "ok"},
 		{"200", "", "DC", "ok"},
 		{"200", "0", "-", "ok"},
-		{"200", "3", "-", "ok"},
-		{"429", "", "RL", "ok"},
+		{"304", "", "-", "ok"},
+		{"302", "", "-", "redirected"},
+		{"200", "3", "-", "refused"},
+		{"200", "8", "RL", "refused"},
+		{"429", "", "RL", "refused"},
 		{"101", "", "SI", "ok"},
 		{"0", "", "DC", "error"},
 		{"200", "", "UPE", "error"},
@@ -130,8 +133,13 @@ func TestFromEnvoy_CountsFailuresWithoutA5xx(t *testing.T) {
 			{"key": "grpc", "value": {"stringValue": %q}}, {"key": "flags", "value": {"stringValue": %q}}]}]}}]}]}`, c.code, c.grpc, c.flags), &export); err != nil {
 			t.Fatal(err)
 		}
-		if r := FromEnvoy(&export).GetRest()[0]; (r.GetErrors() == 1) != (c.want == "error") || (r.GetDenied() == 1) != (c.want == "denied") {
-			t.Errorf("%+v: got %v", c, r)
+		r := FromEnvoy(&export).GetRest()[0]
+		for class, n := range map[string]uint64{
+			"ok": slices.Max(r.GetSuccessLatency()), "error": r.GetErrors(), "denied": r.GetDenied(), "refused": r.GetRefused(), "redirected": r.GetRedirected(),
+		} {
+			if (n == 1) != (c.want == class) || r.GetCountedMicros() != 5e6 {
+				t.Errorf("%+v: got %v", c, r)
+			}
 		}
 	}
 }

@@ -3,12 +3,13 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/openid"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -24,6 +25,7 @@ const (
 	actionFinish  = musterv1.RolloutAction_ROLLOUT_ACTION_FINISH
 	actionAbort   = musterv1.RolloutAction_ROLLOUT_ACTION_ABORT
 	actionRevert  = musterv1.RolloutAction_ROLLOUT_ACTION_REVERT
+	actionHold    = musterv1.RolloutAction_ROLLOUT_ACTION_HOLD
 
 	running = musterv1.RolloutState_ROLLOUT_STATE_RUNNING
 	paused  = musterv1.RolloutState_ROLLOUT_STATE_PAUSED
@@ -59,6 +61,25 @@ func (g *Group) Stable() *Group {
 	return &Group{meta: g.meta, view: g.staging.stable, history: history{base: g.staging.stable, baseRev: g.Revision()}}
 }
 
+// Candidate returns the group as if its rollout had finished, without the revision that this would take.
+func (g *Group) Candidate() *Group {
+	if g.staging == nil {
+		return g
+	}
+	return &Group{meta: g.meta, view: g.view, history: g.history, bytes: g.bytes}
+}
+
+// EndedRollouts yields the ended rollouts of the history with the revisions that ended them, the newest first.
+func (g *Group) EndedRollouts() iter.Seq2[*musterv1.Rollout, *musterv1.Revision] {
+	return func(yield func(*musterv1.Rollout, *musterv1.Revision) bool) {
+		for info := range g.Revisions() {
+			if r := cmp.Or(info.GetRollout().GetReplaced(), info.GetRollout().GetRollout()); r.GetEndedRevision() != 0 && !yield(r, info) {
+				return
+			}
+		}
+	}
+}
+
 // Staged returns the changes that lead from the stable side to the candidate, in key order.
 func (g *Group) Staged() []Change {
 	var changes []Change
@@ -92,8 +113,9 @@ func (c Change) Urgent() bool {
 	return proto.Equal(before, after)
 }
 
-// stageable excludes new consumer groups too, because consumers on both sides may refer to them.
-func (c Change) stageable() bool {
+// Stageable reports whether a rollout stages the change. It excludes the urgent ones, and new consumer groups,
+// because consumers on both sides may refer to them.
+func (c Change) Stageable() bool {
 	return c.edited() && !c.Urgent() && (c.Key.Kind != musterv1.Kind_KIND_CONSUMER_GROUP || c.Before != nil)
 }
 
@@ -117,8 +139,7 @@ func (g *Group) unfinishedAt(revision uint64) uint64 {
 	if r := g.Rollout(); r != nil && revision >= r.GetId() {
 		return r.GetId()
 	}
-	for info := range g.Revisions() {
-		r := info.GetRollout().GetRollout()
+	for r := range g.EndedRollouts() {
 		if r.GetId() <= revision && revision < r.GetEndedRevision() && r.GetState() != musterv1.RolloutState_ROLLOUT_STATE_FINISHED {
 			return r.GetId()
 		}
@@ -136,10 +157,14 @@ func (g *Group) checkTransition(cmd *musterv1.CommitCommand) error {
 		return refuse("the level cannot change during a rollout")
 	case g.unfinishedAt(cmd.GetRollbackTo()) != 0:
 		id := g.unfinishedAt(cmd.GetRollbackTo())
-		return refuse("revision %d has the changes of rollout %d, which did not finish; roll back to revision %d, or apply them again", cmd.GetRollbackTo(), id, id-1)
+		before := id - 1
+		for g.unfinishedAt(before) != 0 { // those that it replaced
+			before = g.unfinishedAt(before) - 1
+		}
+		return refuse("revision %d has the changes of rollout %d, which did not finish; roll back to revision %d, or apply them again", cmd.GetRollbackTo(), id, before)
 	case t == nil:
 		return nil
-	case action < actionStart || action > actionRevert:
+	case action < actionStart || action > actionHold || action == actionHold && !g.view.Level().Has(level.RolloutDeadlines):
 		return &InvalidError{"rollout.action", "is missing or unknown"}
 	case action != actionAbort && (cmd.GetRollbackTo() != 0 || action != actionStart && len(cmd.GetChanges()) > 0):
 		return &InvalidError{"rollout.action", "cannot be combined with changes or a rollback"}
@@ -152,12 +177,11 @@ func (g *Group) checkTransition(cmd *musterv1.CommitCommand) error {
 	case t.GetId() != r.GetId() || t.GetStep() != r.GetStep():
 		return refuse("rollout %d is at step %d, not rollout %d at step %d", r.GetId(), r.GetStep()+1, t.GetId(), t.GetStep()+1)
 	}
-	step := r.GetPlan().GetSteps()[r.GetStep()]
 	passes := action == actionAdvance || action == actionFinish
 	switch {
 	case passes && r.GetState() == paused:
 		return refuse("rollout %d is paused", r.GetId())
-	case passes && step.GetApprove() && !r.GetApproved():
+	case passes && awaitsApproval(r):
 		return refuse("step %d of rollout %d is not approved", r.GetStep()+1, r.GetId())
 	case action == actionAdvance && int(r.GetStep())+1 == len(r.GetPlan().GetSteps()):
 		return refuse("rollout %d is at its last step", r.GetId())
@@ -230,125 +254,4 @@ func (v View) redoing(changes []Change, secrets map[string]string) (puts, delete
 	}
 	maps.Copy(needed, secrets)
 	return puts, deletes, needed
-}
-
-// stage sets what a finished transaction makes of the group's rollout.
-func (t *transaction) stage(g *Group, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) error {
-	t.staging = g.staging
-	switch action := cmd.GetRollout().GetAction(); {
-	case action == actionStart:
-		if err := t.start(g, cmd, at); err != nil {
-			return err
-		}
-	case action != 0:
-		t.transition(action, cmd, at)
-	case cmd.GetRollbackTo() != 0:
-		t.transition(actionAbort, cmd, at)
-	}
-	if t.staging == nil {
-		return nil
-	}
-	return t.mirror(g, secretsOf(cmd))
-}
-
-// start begins a rollout, unless the transaction has nothing to stage.
-func (t *transaction) start(g *Group, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) error {
-	s := &staging{staged: map[resource.Key]bool{}, stable: g.view, info: &musterv1.Rollout{
-		Id: t.stamp.revision, Epoch: g.Epoch(), State: running, Plan: cmd.GetRollout().GetPlan(), Author: t.stamp.author, StartedAt: at, Message: cmd.GetMessage(),
-		DataPlanes: cmd.GetRollout().GetDataPlanes(),
-	}}
-	for _, c := range t.differ {
-		if c.stageable() {
-			s.staged[c.Key], s.info.Staged = true, append(s.info.Staged, c.Key.Proto())
-		}
-	}
-	switch {
-	case len(s.staged) == 0:
-	case g.staging != nil:
-		return &RolloutError{g.ID(), fmt.Sprintf("rollout %d is still running; wait for it, abort it, or apply the change with --now", g.Rollout().GetId())}
-	default:
-		t.staging = s
-		t.transition(actionStart, cmd, at)
-	}
-	return nil
-}
-
-// started returns the id of the rollout that the transaction starts, or 0.
-func (t *transaction) started() uint64 {
-	if t.event.GetAction() != actionStart {
-		return 0
-	}
-	return t.stamp.revision
-}
-
-// transition changes or ends the rollout. A repeated pause, resume or approval changes nothing.
-func (t *transaction) transition(action musterv1.RolloutAction, cmd *musterv1.CommitCommand, at *timestamppb.Timestamp) {
-	r := proto.CloneOf(t.staging.info)
-	if action <= actionExtend {
-		r.StepRevision = t.stamp.revision
-		r.Cohort = slices.Compact(slices.Sorted(slices.Values(append(r.Cohort, cmd.GetRollout().GetCohort()...))))
-	}
-	switch action {
-	case actionStart:
-		r.StepStartedAt = at
-	case actionAdvance:
-		r.Step, r.StepStartedAt, r.Approved = r.GetStep()+1, at, false
-	case actionPause:
-		r.State = paused
-	case actionResume:
-		if r.GetState() == paused {
-			r.State, r.StepStartedAt = running, at
-		}
-	case actionApprove:
-		r.Approved = true
-	case actionFinish:
-		r.State = musterv1.RolloutState_ROLLOUT_STATE_FINISHED
-	case actionAbort:
-		r.State = musterv1.RolloutState_ROLLOUT_STATE_ABORTED
-	case actionRevert:
-		r.State = musterv1.RolloutState_ROLLOUT_STATE_REVERTED
-	}
-	if proto.Equal(r, t.staging.info) {
-		return
-	}
-	if action >= actionFinish {
-		r.EndedRevision, r.Reason, t.staging = t.stamp.revision, cmp.Or(cmd.GetMessage(), "requested by "+t.stamp.author), nil
-	} else {
-		t.staging = &staging{r, t.staging.staged, t.staging.stable}
-	}
-	t.event = &musterv1.RolloutEvent{Action: action, Rollout: proto.CloneOf(r), CohortSize: uint32(len(r.GetCohort()))}
-	t.event.Rollout.Cohort, t.event.Rollout.Staged = nil, nil
-}
-
-// mirror repeats the transaction's other changes, and its secrets, on the stable side. It refuses a
-// transaction that changes a staged object on either side.
-func (t *transaction) mirror(g *Group, secrets map[string]string) error {
-	s := t.staging
-	refuse := func(what string) error {
-		return &RolloutError{g.ID(), fmt.Sprintf("%s rollout %d; wait for it, abort it, or apply the change with --now", what, s.info.GetId())}
-	}
-	var both []Change
-	for _, c := range t.differ {
-		switch {
-		case !c.edited():
-		case !s.staged[c.Key]:
-			both = append(both, c)
-		case t.started() == 0:
-			return refuse(named(c.Key) + " is staged in")
-		}
-	}
-	puts, deletes, needed := t.view.redoing(both, secrets)
-	stable := newTransaction(s.stable, t.stamp)
-	if err := stable.run(g.ID(), append(puts, deletes...), needed); err != nil {
-		return refuse(fmt.Sprintf("%v on the stable side of", err))
-	}
-	for _, c := range stable.differ {
-		if c.edited() && s.staged[c.Key] {
-			return refuse(named(c.Key) + " would be deleted with its service, but is staged in")
-		}
-	}
-	if len(stable.differ) > 0 {
-		t.staging = &staging{s.info, s.staged, stable.view}
-	}
-	return nil
 }

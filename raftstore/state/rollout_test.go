@@ -25,6 +25,13 @@ func starting(changes ...*musterv1.Change) *musterv1.CommitCommand {
 	return c
 }
 
+// replacing is starting for a transaction that may replace the rollout that g has.
+func replacing(g *Group, changes ...*musterv1.Change) *musterv1.CommitCommand {
+	c := starting(changes...)
+	c.Rollout.Id = g.Rollout().GetId()
+	return c
+}
+
 // acting returns a transition of the rollout that g has.
 func acting(g *Group, action musterv1.RolloutAction, changes ...*musterv1.Change) *musterv1.CommitCommand {
 	c := commit("g", changes...)
@@ -185,6 +192,8 @@ func drawRolloutCommand(t *rapid.T, g *Group) *musterv1.CommitCommand {
 	switch rapid.IntRange(0, 9).Draw(t, "what") {
 	case 0, 1:
 		return starting(changes.Draw(t, "staged")...)
+	case 6:
+		return replacing(g, changes.Draw(t, "replacement")...)
 	case 2, 3, 4:
 		c := acting(g, musterv1.RolloutAction(rapid.Int32Range(int32(actionAdvance), int32(actionRevert)).Draw(t, "action")))
 		c.Rollout.Cohort = rapid.SliceOfN(rapid.SampledFrom([]string{"x", "y", "z"}), 0, 2).Draw(t, "cohort")
@@ -206,15 +215,20 @@ func checkSides(t *rapid.T, before, after *Group, c *musterv1.CommitCommand) {
 		return slices.ContainsFunc(after.Staged(), func(c Change) bool { return c.Key.String() == key && !isUrgent(key) })
 	}
 	unstaged := func(key string) bool { return !staged(key) }
-	action := c.GetRollout().GetAction()
+	action, now := c.GetRollout().GetAction(), after.Rollout()
+	replaced := action == actionStart && before.Rollout() != nil && now.GetId() != before.Rollout().GetId()
 	switch {
+	case replaced && now != nil && (now.GetStep() != 0 || now.GetApproved() || !slices.Equal(now.GetCohort(), []string{"canary"})):
+		t.Fatalf("new content does not begin at a first step: %v", now)
+	case replaced && after.unfinishedAt(before.Revision()) != before.Rollout().GetId():
+		t.Fatal("the history does not tell that the replaced rollout has ended")
 	case !maps.Equal(candidate.only(unstaged), stable.only(unstaged)):
 		t.Fatalf("the sides differ in more than the staged objects: %v and %v", candidate, stable)
 	case !maps.Equal(stable.only(staged), wasStable.only(staged)):
 		t.Fatalf("a staged object changed on the stable side: %v, then %v", wasStable, stable)
-	case before.Rollout() != nil && !maps.Equal(candidate.only(staged), wasCandidate.only(staged)):
+	case before.Rollout() != nil && !replaced && !maps.Equal(candidate.only(staged), wasCandidate.only(staged)):
 		t.Fatalf("a staged object changed: %v, then %v", wasCandidate, candidate)
-	case action == actionStart && before.Rollout() == nil && !maps.Equal(stable.only(func(k string) bool { return !isUrgent(k) }), wasStable.only(func(k string) bool { return !isUrgent(k) })):
+	case action == actionStart && (before.Rollout() == nil || replaced) && !maps.Equal(stable.only(func(k string) bool { return !isUrgent(k) }), wasStable.only(func(k string) bool { return !isUrgent(k) })):
 		t.Fatalf("the start changed the stable side: %v, then %v", wasStable, stable)
 	case (action >= actionFinish || c.GetRollbackTo() != 0) && after.Rollout() != nil:
 		t.Fatal("the rollout did not end")
@@ -224,7 +238,7 @@ func checkSides(t *rapid.T, before, after *Group, c *musterv1.CommitCommand) {
 		t.Fatalf("revision %d follows %d", after.Revision(), before.Revision())
 	}
 	for _, id := range before.Rollout().GetCohort() {
-		if after.Rollout() != nil && !slices.Contains(after.Rollout().GetCohort(), id) {
+		if now != nil && !replaced && !slices.Contains(now.GetCohort(), id) {
 			t.Fatalf("%s left the cohort", id)
 		}
 	}
@@ -233,7 +247,7 @@ func checkSides(t *rapid.T, before, after *Group, c *musterv1.CommitCommand) {
 func TestRollout_KeepsItsInvariantsInAnyOrder(t *testing.T) {
 	var first, second Digester
 	rapid.Check(t, func(t *rapid.T) {
-		s := do(discard{}, New(), &musterv1.Group{Id: "g", HistoryLimit: 6, Level: rapid.Uint32Range(2, 4).Draw(t, "level")},
+		s := do(discard{}, New(), &musterv1.Group{Id: "g", HistoryLimit: 6, Level: rapid.Uint32Range(2, 5).Draw(t, "level")},
 			commit("g", put(service("a", "")), put(service("b", "")), put(route("a", "a", "")), put(consumer("a")), put(credential("a", "k1"))))
 		restored := s // a second server, which starts over from snapshots
 		for range rapid.IntRange(10, 60).Draw(t, "steps") {
@@ -297,8 +311,10 @@ func TestRollout_NeverDelaysOrUndoesWhatIsUrgent(t *testing.T) {
 			changes := rapid.SliceOfN(rapid.Custom(drawWithSecret), 1, 3).Draw(t, "changes")
 			c, mustSucceed := commit("g", changes...), false
 			switch ref := "$env://" + rapid.SampledFrom([]string{"a", "b"}).Draw(t, "ref"); rapid.IntRange(0, 9).Draw(t, "what") {
-			case 0, 1:
+			case 0:
 				c = starting(changes...)
+			case 1, 8:
+				c = replacing(g, changes...)
 			case 2:
 				c, mustSucceed = acting(g, rapid.SampledFrom([]musterv1.RolloutAction{actionFinish, actionAbort, actionRevert}).Draw(t, "end")), g.Rollout() != nil
 			case 3:

@@ -134,7 +134,7 @@ func (s *Service) noteCommit(ctx context.Context, tx *transaction, resp *musterv
 
 // rolloutEventOf describes the start or abort of a rollout by a transaction; empty if there was none.
 func (s *Service) rolloutEventOf(ctx context.Context, tx *transaction, resp *musterv1.CommitResponse) string {
-	mayAbort := tx.forward.GetCommit().GetNow() || tx.forward.GetRollback() != nil
+	mayAbort := tx.forward.GetCommit().GetNow() || tx.forward.GetRollback() != nil || tx.during != 0
 	if resp.GetRevision() <= tx.seen || resp.GetRollout() == 0 && !mayAbort {
 		return ""
 	}
@@ -148,6 +148,9 @@ func (s *Service) rolloutEventOf(ctx context.Context, tx *transaction, resp *mus
 		return ""
 	case resp.GetRollout() != 0:
 		steps, _, _ := strings.Cut(r.GetPlan().GetText(), ";") // the options may have a webhook's URL
+		if id := r.GetReplaces(); id != 0 {
+			return fmt.Sprintf("replaced rollout %d by rollout %d with the plan %.100s", id, r.GetId(), steps)
+		}
 		return fmt.Sprintf("started rollout %d with the plan %.100s", r.GetId(), steps)
 	case r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_ABORTED:
 		return fmt.Sprintf("aborted rollout %d: %.100s", r.GetId(), r.GetReason())

@@ -15,7 +15,7 @@ import (
 
 // Commit implements AdminService.
 func (s *Service) Commit(ctx context.Context, req *musterv1.CommitRequest) (*musterv1.CommitResponse, error) {
-	tx, err := s.commitOf(req)
+	tx, err := s.commitOf(ctx, req)
 	if err == nil {
 		err = s.checkWriter(ctx, req)
 	}
@@ -61,10 +61,11 @@ func (s *Service) CommitInParts(stream musterv1.AdminService_CommitInPartsServer
 }
 
 // commitOf checks the shape of a request and returns its transaction.
-func (s *Service) commitOf(req *musterv1.CommitRequest) (*transaction, error) {
+func (s *Service) commitOf(ctx context.Context, req *musterv1.CommitRequest) (*transaction, error) {
 	if err := checkShape(req); err != nil {
 		return nil, err
 	}
+	by := author(ctx)
 	return &transaction{
 		group: req.GetGroup(), requestID: req.GetRequestId(), dryRun: req.GetDryRun(),
 		forward: &musterv1.WriteRequest{Write: &musterv1.WriteRequest_Commit{Commit: req}},
@@ -75,16 +76,19 @@ func (s *Service) commitOf(req *musterv1.CommitRequest) (*transaction, error) {
 			if err := checkPreconditions(g, req.GetPreconditions()); err != nil {
 				return draft{}, err
 			}
-			transition, startRefusal, err := s.transitionFor(g, req)
+			changes, warnings, err := s.prepareObjects(g, req.GetChanges())
 			if err != nil {
 				return draft{}, err
 			}
-			changes, warnings, err := s.prepareObjects(g, req.GetChanges())
+			d := draft{warnings: warnings, commit: &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase()}}
+			if err := s.stage(&d, g, req, by); err != nil {
+				return draft{}, err
+			}
 			planes := func() []*musterv1.DataPlane { return s.planesOf(g, fleet.ListOptions{}) }
-			warnings = append(warnings, fixWarnings(fixes(), g, changes, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes(), s.relaysOf(g) })...)
-			warnings = append(warnings, withdrawalWarnings(g, changes, planes)...)
-			commit := &musterv1.CommitCommand{ExpectedRevision: req.ExpectedRevision, Message: req.GetMessage(), Changes: changes, SeriesBase: req.GetSeriesBase(), Rollout: transition}
-			return draft{commit: commit, warnings: warnings, startRefusal: startRefusal}, err
+			changes = d.commit.GetChanges()
+			d.warnings = append(d.warnings, fixWarnings(fixes(), g, changes, func() ([]*musterv1.DataPlane, []*musterv1.Relay) { return planes(), s.relaysOf(g) })...)
+			d.warnings = append(d.warnings, withdrawalWarnings(g, changes, planes)...)
+			return d, nil
 		},
 	}, nil
 }
@@ -100,7 +104,7 @@ func (s *Service) Rollback(ctx context.Context, req *musterv1.RollbackRequest) (
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &musterv1.RollbackResponse{Revision: resp.GetRevision(), Epoch: resp.GetEpoch(), Changes: resp.GetChanges()}, nil
+	return &musterv1.RollbackResponse{Revision: resp.GetRevision(), Epoch: resp.GetEpoch(), Changes: resp.GetChanges(), Warnings: resp.GetWarnings()}, nil
 }
 
 func (s *Service) rollbackOf(req *musterv1.RollbackRequest) (*transaction, error) {

@@ -175,8 +175,8 @@ func unknownSide(g *state.Group, dp *musterv1.DataPlane) uint64 {
 	if r := g.Rollout(); getsCandidate(g, dp) && r.GetId() <= revision && revision < r.GetStepRevision() {
 		return r.GetId()
 	}
-	for info := range g.Revisions() {
-		if r := info.GetRollout().GetRollout(); r.GetId() <= revision && revision < r.GetEndedRevision() {
+	for r := range g.EndedRollouts() {
+		if r.GetId() <= revision && revision < r.GetEndedRevision() {
 			return r.GetId()
 		}
 	}

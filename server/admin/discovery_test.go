@@ -54,7 +54,7 @@ func (d *discoveryTest) apply(dryRun bool, fields map[string]any) string {
 		d.t.Fatal(err)
 	}
 	r := &musterv1.Resource{Kind: &musterv1.Resource_PluginConfig{PluginConfig: &musterv1.PluginConfig{Id: d.id, Plugins: map[string]*structpb.Struct{openid.Plugin: config}}}}
-	tx, err := d.svc.commitOf(&musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: []*musterv1.Change{put(r)}})
+	tx, err := d.svc.commitOf(d.t.Context(), &musterv1.CommitRequest{Group: "g", DryRun: dryRun, Changes: []*musterv1.Change{put(r)}})
 	if err != nil {
 		d.t.Fatal(err)
 	}

@@ -140,6 +140,7 @@ func classify(err error) mapped {
 		conflict *state.RevisionConflict
 		trimmed  *state.TrimmedError
 		rollout  *state.RolloutError
+		blocked  *blockedError
 		live     *dataPlanesError
 		older    *olderPlanesError
 		quota    *quotaError
@@ -189,6 +190,8 @@ func classify(err error) mapped {
 		return mapped{codes.FailedPrecondition, ReasonGroupNotEmpty, msg, nil, nil}
 	case errors.Is(err, errManaged):
 		return mapped{codes.FailedPrecondition, ReasonGroupManaged, msg, nil, nil}
+	case errors.As(err, &blocked):
+		return mapped{codes.FailedPrecondition, ReasonRollout, msg, blocked.metadata(), nil}
 	case errors.As(err, &rollout):
 		return mapped{codes.FailedPrecondition, ReasonRollout, msg, map[string]string{"group": rollout.Group}, nil}
 	case errors.As(err, &live):

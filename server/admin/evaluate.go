@@ -14,6 +14,7 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/internal/impact"
 )
 
 // errLeavesShards ends the stages of a transaction after which the group's API keys would not be in shards any more.
@@ -69,11 +70,26 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err := s.checkStable(ctx, e); err != nil {
 		return nil, err
 	}
+	e.warnings = append(e.warnings, guardWarnings(e)...)
 	if req := tx.forward.GetCommit(); req != nil {
 		e.warnings = append(e.warnings, rolloutWarnings(g, req, e.outcome)...)
 	}
 	e.warnings = append(e.warnings, s.openIDWarnings(tx, e.outcome.Group.View(), e.commit.GetChanges())...)
 	return e, nil
+}
+
+// guardWarnings names the objects that lose a guard. With an abort, that is against the side that most data planes serve.
+func guardWarnings(e *evaluation) (warnings []*musterv1.Warning) {
+	d := impact.Difference{Before: e.before.View(), After: e.outcome.Group.View(), Changes: e.outcome.Changes}
+	if e.before.Rollout() != nil && e.outcome.Group.Rollout() == nil {
+		d.Before, d.Changes = e.before.Stable().View(), e.outcome.Group.StableChanges(e.before)
+	}
+	if lost := d.LostGuards(); len(lost) > 0 {
+		for _, v := range violationsOf(lost, e.commit.GetChanges()) {
+			warnings = append(warnings, &musterv1.Warning{Field: v.field, Message: v.message, Hint: v.hint})
+		}
+	}
+	return warnings
 }
 
 // buildCommand sets the draft and the command, which every server must be able to read.
@@ -95,6 +111,9 @@ func (e *evaluation) applyCommand() (err error) {
 	e.outcome, err = state.Preview(e.before, e.commit, e.command.GetAuthor(), e.command.GetTime())
 	if problems, ok := errors.AsType[resource.Problems](err); ok {
 		return e.refuse(problems)
+	}
+	if conflict, ok := errors.AsType[*state.RolloutError](err); ok && e.tx.forward.GetCommit() != nil && e.before.View().Level().Has(level.BindingPlans) {
+		return divide(e.before, e.tx.forward.GetCommit(), e.commit.GetChanges()).refuse(0, "%s", conflict.Reason)
 	}
 	return err
 }

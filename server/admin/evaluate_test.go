@@ -124,7 +124,7 @@ func TestEvaluate_RunsTheStagesThatATransactionNeeds(t *testing.T) {
 			if c.request != nil {
 				c.request.Group = "g"
 				var err error
-				if tx, err = svc.commitOf(c.request); err != nil {
+				if tx, err = svc.commitOf(t.Context(), c.request); err != nil {
 					t.Fatal(err)
 				}
 			}

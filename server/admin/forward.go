@@ -39,7 +39,7 @@ func (s *Service) CommitForwarded(ctx context.Context, req *musterv1.WriteReques
 	var err error
 	switch w := req.GetWrite().(type) {
 	case *musterv1.WriteRequest_Commit:
-		if tx, err = s.commitOf(w.Commit); err == nil {
+		if tx, err = s.commitOf(ctx, w.Commit); err == nil {
 			err = s.checkServers(ctx, w.Commit.GetChanges())
 		}
 	case *musterv1.WriteRequest_SetLevel:

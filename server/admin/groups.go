@@ -35,10 +35,10 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 			return nil, toStatus(err)
 		}
 	}
-	if err := s.checkDefaultPlan(ctx, g.GetRollout()); err != nil {
-		return nil, toStatus(err)
-	}
 	l, err := s.levelOfNewGroup(ctx, g.GetLevel())
+	if err == nil {
+		err = s.checkDefaultPlan(ctx, g.GetRollout(), l)
+	}
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -111,7 +111,10 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	}
 	if err == nil && slices.Contains(fields, state.FieldRollout) {
 		if err = s.requireServers(ctx, level.Rollouts, "group."+state.FieldRollout); err == nil {
-			err = s.checkDefaultPlan(ctx, req.GetGroup().GetRollout())
+			var g *state.Group
+			if g, err = s.readGroup(ctx, req.GetGroup().GetId(), false); err == nil {
+				err = s.checkDefaultPlan(ctx, req.GetGroup().GetRollout(), g.View().Level())
+			}
 		}
 	}
 	if err == nil && req.GetExpectedUpdatedAt() != nil {

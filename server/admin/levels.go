@@ -154,6 +154,11 @@ func (s *Service) setLevel(ctx context.Context, req *musterv1.UpdateGroupRequest
 	if err := s.requireServers(ctx, level.GroupLevels, "a change of group.level"); err != nil {
 		return err
 	}
+	if l < g.View().Level() && g.Meta().GetRollout() != "" {
+		if _, err := s.parsePlan("group.rollout", g.Meta().GetRollout(), l); err != nil {
+			return err
+		}
+	}
 	if l > g.View().Level() && !req.GetForce() {
 		s.cfg.Refresh(ctx)
 		if older := olderThan(l, s.planesOf(g, fleet.ListOptions{}), s.relaysOf(g)); older != "" {

@@ -16,11 +16,15 @@ import (
 	"github.com/musterhq/muster/server/internal/rollout"
 )
 
-// parsePlan refuses a webhook that no administrator has allowed, because the leader calls it.
-func (s *Service) parsePlan(field, text string) (*musterv1.RolloutPlan, error) {
+// parsePlan refuses a webhook that no administrator has allowed, because the leader calls it, and a deadline that
+// a group of level l would not have.
+func (s *Service) parsePlan(field, text string, l level.Level) (*musterv1.RolloutPlan, error) {
 	plan, err := rollout.Parse(text)
 	if err != nil {
 		return nil, &state.InvalidError{Field: field, Reason: err.Error()}
+	}
+	if plan.GetDeadline() != nil && !l.Has(level.RolloutDeadlines) {
+		return nil, &state.InvalidError{Field: field, Reason: fmt.Sprintf("the plan's option deadline needs a group of %s", level.RolloutDeadlines)}
 	}
 	if hook := plan.GetWebhook(); hook != "" && !discovery.Hosts(s.cfg.RolloutWebhookHosts).Allows(hook) {
 		return nil, &state.InvalidError{Field: field, Reason: "the host of the webhook is not in the servers' rollout_webhook_hosts"}
@@ -29,11 +33,11 @@ func (s *Service) parsePlan(field, text string) (*musterv1.RolloutPlan, error) {
 }
 
 // checkDefaultPlan refuses a plan that does not parse, or that an older server would ignore.
-func (s *Service) checkDefaultPlan(ctx context.Context, plan string) error {
+func (s *Service) checkDefaultPlan(ctx context.Context, plan string, l level.Level) error {
 	if plan == "" {
 		return nil
 	}
-	if _, err := s.parsePlan("group.rollout", plan); err != nil {
+	if _, err := s.parsePlan("group.rollout", plan, l); err != nil {
 		return err
 	}
 	return s.requireServers(ctx, level.Rollouts, "group.rollout")
@@ -47,7 +51,7 @@ func (s *Service) GetRollout(ctx context.Context, req *musterv1.GetRolloutReques
 		return nil, toStatus(err)
 	}
 	r := rolloutOf(g, req.GetId())
-	resp := &musterv1.GetRolloutResponse{Rollout: r}
+	resp := &musterv1.GetRolloutResponse{Rollout: rollout.Shown(r)}
 	if r != nil && leader != "" && s.cfg.RolloutProgress != nil {
 		if p := s.cfg.RolloutProgress(ctx, g.ID()); p.GetId() == r.GetId() && p.GetStep() == r.GetStep() {
 			resp.Progress = p
@@ -61,8 +65,8 @@ func rolloutOf(g *state.Group, id uint64) *musterv1.Rollout {
 	if r := g.Rollout(); r != nil && (id == 0 || id == r.GetId()) {
 		return r
 	}
-	for revision := range g.Revisions() {
-		if r := revision.GetRollout().GetRollout(); r.GetEndedRevision() != 0 && (id == 0 || id == r.GetId()) {
+	for r := range g.EndedRollouts() {
+		if id == 0 || id == r.GetId() {
 			return r
 		}
 	}
@@ -73,7 +77,7 @@ func rolloutOf(g *state.Group, id uint64) *musterv1.Rollout {
 func briefRollout(g *state.Group) *musterv1.Rollout {
 	r := proto.CloneOf(g.Rollout())
 	if r != nil {
-		r.Cohort, r.Staged = nil, nil
+		r.Cohort, r.Staged, r.Members, r.Baseline = nil, nil, nil, nil
 	}
 	return r
 }

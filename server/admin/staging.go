@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/musterhq/muster/internal/level"
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -30,50 +31,83 @@ func (s *Service) checkRolloutRequest(ctx context.Context, req *musterv1.CommitR
 	return s.requireServers(ctx, level.Rollouts, "a rollout")
 }
 
-// transitionFor returns how a request changes the group's rollout; nil if it does not.
-func (s *Service) transitionFor(g *state.Group, req *musterv1.CommitRequest) (_ *musterv1.RolloutTransition, startRefusal, err error) {
+// comparesOnly reports whether a request, which may be nil, asks for a difference regardless of rollouts.
+func comparesOnly(req *musterv1.CommitRequest) bool {
+	return req.GetCompareOnly() && req.GetDryRun() && !req.GetNow()
+}
+
+// stage completes the draft of a request by an author with what it does to the group's rollout.
+func (s *Service) stage(d *draft, g *state.Group, req *musterv1.CommitRequest, by string) error {
 	plan, running := req.GetRollout(), g.Rollout()
+	binding := g.View().Level().Has(level.BindingPlans)
 	switch {
+	case req.GetUrgentOnly() && (!binding || req.GetNow()):
+		return &state.InvalidError{Field: "urgent_only", Reason: fmt.Sprintf("needs a group of %s, and cannot be combined with now", level.BindingPlans)}
+	case req.GetUrgentOnly():
+		d.commit.Changes, d.warnings = divide(g, req, d.commit.GetChanges()).urgentPart(), nil
+		return nil
 	case req.GetNow() && running != nil:
-		return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: running.GetId(), Step: running.GetStep()}, nil, nil
+		d.commit.Rollout = &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, Id: running.GetId(), Step: running.GetStep()}
+		return nil
 	case req.GetNow() || plan == noRollout:
-		return nil, nil, nil
+		return nil
 	case plan != "" && req.GetManager() != "":
-		return nil, nil, &state.InvalidError{Field: "rollout", Reason: "is not available to controllers, whose endpoint changes must not wait"}
-	case plan == "" && running == nil && req.GetManager() == "" && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
+		return &state.InvalidError{Field: "rollout", Reason: "is not available to controllers, whose endpoint changes must not wait"}
+	case req.GetManager() != "":
+		return nil
+	case binding && running != nil:
+		return s.stageDuringRollout(d, g, req, by)
+	case plan == "" && running == nil && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
 		plan = g.Meta().GetRollout()
 	}
 	if plan == "" {
-		return nil, nil, nil
+		return nil
 	}
-	parsed, err := s.parsePlan("rollout", plan)
-	if err != nil {
-		return nil, nil, err
+	if err := s.start(d, g, plan); err != nil || !binding {
+		return err
 	}
-	start, startRefusal := s.chooseCohort(g, parsed)
-	return start, startRefusal, nil
+	switch {
+	case comparesOnly(req):
+		d.startRefusal = nil
+	case d.startRefusal != nil && req.GetRollout() == "" && g.View().Len() == 0: // there is no traffic to protect yet
+		d.commit.Rollout, d.startRefusal = nil, nil
+	case d.startRefusal != nil || slices.ContainsFunc(req.GetChanges(), func(c *musterv1.Change) bool { return state.NeverStaged(kindOf(c)) }):
+		return divide(g, req, d.commit.GetChanges()).checkStart(d.startRefusal)
+	}
+	return nil
 }
 
-// chooseCohort returns the start of a rollout with its first cohort. If there is no cohort, it returns the
-// start together with an error for checkStart.
-func (s *Service) chooseCohort(g *state.Group, plan *musterv1.RolloutPlan) (*musterv1.RolloutTransition, error) {
-	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{})
-	cohort, err := rollout.Start(g.NextRevision(), plan, planes)
+// start adds the start of a rollout with its first cohort to a draft. If there is no cohort, it also adds an error
+// for checkStart.
+func (s *Service) start(d *draft, g *state.Group, text string) error {
+	l := g.View().Level()
+	plan, err := s.parsePlan("rollout", text, l)
 	if err != nil {
-		err = &state.RolloutError{Group: g.ID(), Reason: err.Error()}
+		return err
 	}
-	var connected uint32
+	planes := s.cfg.Fleet.List(g.ID(), fleet.ListOptions{})
+	t := &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: plan}
+	if t.Cohort, err = rollout.Start(g.NextRevision(), plan, planes); err != nil {
+		d.startRefusal = &state.RolloutError{Group: g.ID(), Reason: err.Error()}
+	}
 	for _, p := range planes {
 		if p.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
-			connected++
+			t.DataPlanes++
 		}
 	}
-	return &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: plan, Cohort: cohort, DataPlanes: connected}, err
+	if l.Has(level.RolloutDeadlines) {
+		rollout.SetDeadline(plan)
+	}
+	if l.Has(level.RolloutBaselines) {
+		rollout.CountApart(g.NextRevision(), t, planes)
+	}
+	d.commit.Rollout = t
+	return nil
 }
 
 // checkStart refuses a rollout without a cohort, but only if the transaction turns out to stage something.
 func (e *evaluation) checkStart() error {
-	if e.outcome.Answer.GetRollout() == 0 {
+	if e.outcome.Answer.GetRollout() == 0 || e.startRefusal == nil {
 		return nil
 	}
 	return e.startRefusal
@@ -110,8 +144,14 @@ func changeRolloutOf(req *musterv1.ChangeRolloutRequest) (*transaction, error) {
 func (s *Service) refreshForCohort(ctx context.Context, tx *transaction) {
 	req := tx.forward.GetCommit()
 	g, found := s.cfg.Store.State().Group(tx.group)
-	if !found || g.Rollout() != nil || req.GetNow() || req.GetManager() != "" || req.GetRollout() == noRollout {
+	if !found || req.GetNow() || req.GetManager() != "" || req.GetRollout() == noRollout || req.GetUrgentOnly() || comparesOnly(req) {
 		return
+	}
+	if g.Rollout() != nil { // only a replacement has a new cohort
+		staged := stagedKeys(g)
+		if !slices.ContainsFunc(req.GetChanges(), func(c *musterv1.Change) bool { return staged[plan.Key(c)] }) {
+			return
+		}
 	}
 	if req.GetRollout() != "" || g.Meta().GetRollout() != "" && slices.ContainsFunc(req.GetChanges(), stagedByDefault) {
 		s.cfg.Refresh(ctx)
@@ -125,12 +165,7 @@ func stagedByDefault(c *musterv1.Change) bool {
 	return !state.NeverStaged(kind) && kind != musterv1.Kind_KIND_SSL
 }
 
-func kindOf(c *musterv1.Change) musterv1.Kind {
-	if c.GetDelete() != nil {
-		return c.GetDelete().GetKind()
-	}
-	return resource.KeyOf(c.GetPut()).Kind
-}
+func kindOf(c *musterv1.Change) musterv1.Kind { return plan.Key(c).Kind }
 
 // rolloutWarnings says which changes are staged, or are not, although the caller may expect otherwise.
 func rolloutWarnings(before *state.Group, req *musterv1.CommitRequest, after state.Outcome) []*musterv1.Warning {
@@ -167,9 +202,10 @@ func unstagedWarnings(before *state.Group, req *musterv1.CommitRequest, after st
 	changed := func(c state.Change) bool { return c.Result() != musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED }
 	urgent := slices.ContainsFunc(after.Changes, func(c state.Change) bool { return changed(c) && c.Urgent() })
 	switch plan := req.GetRollout(); {
-	case plan == noRollout || req.GetNow():
+	case plan == noRollout || req.GetNow() || req.GetUrgentOnly():
 	case urgent && (plan != "" || after.Answer.GetRollout() != 0):
 		return []*musterv1.Warning{{Message: "consumers, credentials and renewed certificates are never staged: their changes reach all data planes at once"}}
+	case before.View().Level().Has(level.BindingPlans):
 	case plan == "" && before.Rollout() != nil && before.Meta().GetRollout() != "" && len(after.Changes) > 0 && slices.ContainsFunc(req.GetChanges(), stagedByDefault):
 		return []*musterv1.Warning{{
 			Message: fmt.Sprintf("rollout %d is running, so this change is not staged and reaches all data planes at once", before.Rollout().GetId()),

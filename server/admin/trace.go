@@ -82,7 +82,7 @@ type traceBasis struct {
 // which needs no quorum.
 func (s *inspector) traced(ctx context.Context, req *musterv1.TraceRequestRequest) (*state.Group, *compile.Compiled, traceBasis, error) {
 	if len(req.GetChanges()) > 0 {
-		tx, err := s.commitOf(&musterv1.CommitRequest{Group: req.GetGroup(), Changes: req.GetChanges(), DryRun: true})
+		tx, err := s.commitOf(ctx, &musterv1.CommitRequest{Group: req.GetGroup(), Changes: req.GetChanges(), DryRun: true, CompareOnly: true})
 		if err == nil {
 			err = s.checkServers(ctx, req.GetChanges())
 		}
@@ -96,10 +96,10 @@ func (s *inspector) traced(ctx context.Context, req *musterv1.TraceRequestReques
 		if e.compiled != nil {
 			g := e.outcome.Group
 			basis := traceBasis{revision: e.before.Revision()}
-			if id := g.Rollout().GetId(); id > basis.revision {
+			if tx.during != 0 {
+				basis.texts = []string{candidateNote(tx.during)}
+			} else if g.Rollout() != nil {
 				basis.texts = []string{"Applying the changes would start a rollout. This is its candidate, which only the cohort gets at first."}
-			} else if id != 0 {
-				basis.texts = []string{candidateNote(id)}
 			}
 			return g, e.compiled, basis, nil
 		}

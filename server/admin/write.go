@@ -31,8 +31,8 @@ type transaction struct {
 	secrets map[string]string
 	// documents holds the discovery documents that it has tried to read, by URL, with nil or the error.
 	documents map[string]error
-	// seen is the revision of the group that this server had when the call began.
-	seen uint64
+	// seen is the revision of the group that this server had when the call began, and during its rollout, or 0.
+	seen, during uint64
 	// forward is the request as another server gets it, without the author.
 	forward *musterv1.WriteRequest
 }
@@ -42,7 +42,7 @@ type draft struct {
 	commit   *musterv1.CommitCommand
 	warnings []*musterv1.Warning // about its objects
 	// startRefusal is why the rollout that the command requests cannot start; see checkStart.
-	startRefusal error
+	startRefusal *state.RolloutError
 }
 
 // write commits a transaction, or forwards it to the leader, which alone knows the pending
@@ -58,7 +58,7 @@ func (s *Service) write(ctx context.Context, tx *transaction) (*musterv1.CommitR
 		return nil, err
 	}
 	if g, err := s.groupOf(tx.group); err == nil {
-		tx.seen = g.Revision()
+		tx.seen, tx.during = g.Revision(), g.Rollout().GetId()
 	}
 	run := s.commit
 	if tx.dryRun {
@@ -226,6 +226,9 @@ func (s *Service) preview(ctx context.Context, tx *transaction) (*evaluation, er
 	g, err := s.readGroup(ctx, tx.group, false)
 	if err != nil {
 		return nil, err
+	}
+	if tx.during = g.Rollout().GetId(); comparesOnly(tx.forward.GetCommit()) {
+		g = g.Candidate()
 	}
 	evaluate := func() (*evaluation, error) {
 		turn, _, err := s.dryRuns.begin(ctx, g.ID())

@@ -162,6 +162,8 @@ func randomCommand(rng *rand.Rand, g *state.Group) *musterv1.Command {
 		return transition(start, 0, cohort, changes...)
 	case r != nil && n < 4:
 		return transition([]musterv1.RolloutAction{extend, extend, finish, abort}[n], r.GetId(), cohort)
+	case r != nil && n >= 6: // a replacement, whose cohort may come later
+		return transition(start, r.GetId(), cohort[:rng.IntN(2)], changes...)
 	case r != nil && n == 4:
 		return transition(abort, r.GetId(), nil, changes...)
 	}

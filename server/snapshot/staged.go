@@ -20,6 +20,11 @@ type cohort struct {
 
 	started    time.Time
 	dataPlanes int // of both sides, at the start
+
+	// steps has the step, from 1, of the members of the current and the next step, by wire.Draw. watched are
+	// some of both, which always count requests.
+	steps   map[uint32]uint32
+	watched []uint32
 }
 
 // For returns the side of the snapshot that a data plane gets: the candidate if its id is in the
@@ -99,9 +104,18 @@ func (s *Snapshot) NextStaged(v wire.Version, stable, candidate compile.Delta, r
 		}
 	}
 	// The state has only ids of valid UTF-8, so this cannot fail.
-	body, _ := proto.MarshalOptions{Deterministic: true}.Marshal(&musterv1.Rollout{Id: r.GetId(), Cohort: r.GetCohort(), StartedAt: r.GetStartedAt(), DataPlanes: r.GetDataPlanes()})
+	body, _ := proto.MarshalOptions{Deterministic: true}.Marshal(forRelays(r))
 	up = append(up, Upsert{Key: compile.Key{TypeURL: wire.StagedType, Name: wire.StagedRollout}, Body: body})
 	return s.apply(v, up, remove, touch)
+}
+
+// forRelays returns what servers and relays need to know of a rollout.
+func forRelays(r *musterv1.Rollout) *musterv1.Rollout {
+	m := &musterv1.Rollout{Id: r.GetId(), Cohort: r.GetCohort(), StartedAt: r.GetStartedAt(), DataPlanes: r.GetDataPlanes()}
+	if r.GetMembers() != nil {
+		m.Step, m.Members = r.GetStep(), r.GetMembers()
+	}
+	return m
 }
 
 // byView is the resources of one type and name; nil for a view without one of its own.
@@ -244,7 +258,9 @@ func (s *Snapshot) deriveCandidate(before *Snapshot, upsert []Upsert, remove []c
 			return
 		}
 		slices.Sort(m.GetCohort())
-		s.cohort, from, keys = &cohort{r, m.GetId(), m.GetCohort(), m.GetStartedAt().AsTime(), int(m.GetDataPlanes())}, s.fork(), s.stagedKeys()
+		s.cohort = &cohort{resource: r, rollout: m.GetId(), nodes: m.GetCohort(), started: m.GetStartedAt().AsTime(), dataPlanes: int(m.GetDataPlanes())}
+		s.cohort.steps, s.cohort.watched = stepsOf(&m)
+		from, keys = s.fork(), s.stagedKeys()
 	}
 	upsert, remove = nil, nil
 	for key := range keys {

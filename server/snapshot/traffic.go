@@ -1,9 +1,12 @@
 package snapshot
 
 import (
+	"encoding/binary"
+	"slices"
 	"sync"
 	"time"
 
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/wire"
 )
@@ -14,6 +17,42 @@ func (s *Snapshot) RolloutStarted() time.Time {
 		return time.Time{}
 	}
 	return s.cohort.started
+}
+
+// watchedPerStep is how many data planes of a step always count requests. A sample alone could miss a small step.
+const watchedPerStep = 20
+
+// stepsOf returns the fields steps and watched of a cohort.
+func stepsOf(r *musterv1.Rollout) (steps map[uint32]uint32, watched []uint32) {
+	steps = map[uint32]uint32{}
+	for ahead, draws := range [][]uint32{r.GetMembers().GetCurrent(), r.GetMembers().GetNext()} {
+		for _, draw := range draws {
+			steps[draw] = r.GetStep() + 1 + uint32(ahead)
+		}
+		watched = append(watched, draws[:min(len(draws), watchedPerStep)]...)
+	}
+	return steps, watched
+}
+
+// StepOf returns the RouteTraffic.step of a data plane's requests. s may be nil.
+func (s *Snapshot) StepOf(node string) uint32 {
+	if s == nil || s.cohort == nil {
+		return 0
+	}
+	return s.cohort.steps[wire.Draw(node)]
+}
+
+// counting returns the entries of a Manifest that tell which gateways count requests. The snapshot must have a rollout.
+func (s *Snapshot) counting() []*musterv1.TypeDigest {
+	types := []*musterv1.TypeDigest{{TypeUrl: wire.TrafficType, Count: s.cohort.rollout, Digest: s.sample().Bytes()}}
+	if s.sample() > 1 && len(s.cohort.watched) > 0 {
+		watched := &musterv1.TypeDigest{TypeUrl: wire.WatchedType}
+		for _, draw := range s.cohort.watched {
+			watched.Digest = binary.BigEndian.AppendUint32(watched.GetDigest(), draw)
+		}
+		types = append(types, watched)
+	}
+	return types
 }
 
 // sample returns which data planes of this side count requests. The snapshot must have a rollout.
@@ -27,7 +66,7 @@ func (s *Snapshot) sample() wire.Sample {
 // countsFor returns the side for which an Envoy counts requests; empty if it does not count.
 func (s *Snapshot) countsFor(draw uint32) string {
 	switch rollout, candidate := s.Side(); {
-	case rollout == 0 || !s.sample().Has(rollout, draw):
+	case rollout == 0 || !s.sample().Has(rollout, draw) && !slices.Contains(s.cohort.watched, draw):
 		return ""
 	case candidate:
 		return wire.TrafficCohort

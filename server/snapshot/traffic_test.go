@@ -43,3 +43,16 @@ func TestSet_TrafficLayerBesideRawRuntimeLayers(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshot_ASmallStepCountsInALargeFleet(t *testing.T) {
+	r := &musterv1.Rollout{Id: 2, Step: 1, DataPlanes: 100_000, Members: &musterv1.RolloutSteps{Current: []uint32{wire.Draw("a")}, Next: []uint32{wire.Draw("b")}}}
+	s := Empty("g", 1).NextStaged(wire.NewVersion(1, 2), compile.Delta{}, compile.Delta{}, r)
+	for node, step := range map[string]uint32{"a": 2, "b": 3, "c": 0} {
+		inManifest := slices.ContainsFunc(s.counting(), func(d *musterv1.TypeDigest) bool {
+			return d.GetTypeUrl() == wire.WatchedType && bytes.Contains(d.GetDigest(), wire.Sample(wire.Draw(node)).Bytes())
+		})
+		if counts := s.countsFor(wire.Draw(node)) != ""; s.StepOf(node) != step || counts != (step != 0) || inManifest != counts {
+			t.Errorf("%s has the step %d, counts as an Envoy: %t, and as a gateway: %t", node, s.StepOf(node), counts, inManifest)
+		}
+	}
+}

@@ -251,7 +251,7 @@ func (s *Snapshot) Manifest(view View) *musterv1.Manifest {
 		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: wire.CandidateType})
 	}
 	if rollout, _ := s.Side(); rollout != 0 && !view.Relay {
-		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: wire.TrafficType, Count: rollout, Digest: s.sample().Bytes()})
+		m.Types = append(m.Types, s.counting()...)
 	}
 	if s.sign != nil {
 		s.sign(m)

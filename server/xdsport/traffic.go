@@ -2,6 +2,7 @@ package xdsport
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -48,7 +49,7 @@ func (s trafficService) ReportTraffic(ctx context.Context, req *musterv1.ReportT
 		}
 	}
 	if rollout, _ := snap.Side(); rollout == t.GetId() {
-		s.add(snap, t, relay)
+		s.add(snap, t, req.GetNode(), relay)
 	}
 	return &musterv1.ReportTrafficResponse{}, nil
 }
@@ -69,7 +70,7 @@ func (s trafficService) Export(ctx context.Context, req *collectorv1.ExportMetri
 			return nil, err
 		}
 		if time.Since(snap.RolloutStarted()).Abs() > envoyFlush {
-			s.add(snap, t, false)
+			s.add(snap, t, node, false)
 		}
 	}
 	return &collectorv1.ExportMetricsServiceResponse{}, nil
@@ -94,8 +95,8 @@ func (s trafficService) snapshotFor(ctx context.Context, node *corev3.Node) (*sn
 }
 
 // add counts traffic for the snapshot's rollout, if it has one. A data plane outside the cohort cannot
-// report for the cohort.
-func (s trafficService) add(snap *snapshot.Snapshot, t *musterv1.RolloutTraffic, relay bool) {
+// report for the cohort, and none for another step than its own.
+func (s trafficService) add(snap *snapshot.Snapshot, t *musterv1.RolloutTraffic, node string, relay bool) {
 	rollout, candidate := snap.Side()
 	if rollout == 0 {
 		return
@@ -103,6 +104,12 @@ func (s trafficService) add(snap *snapshot.Snapshot, t *musterv1.RolloutTraffic,
 	checked := &musterv1.RolloutTraffic{Group: snap.Group(), Id: rollout, Rest: t.GetRest()}
 	if candidate || relay {
 		checked.Cohort = t.GetCohort()
+	}
+	if !relay {
+		step := snap.StepOf(node)
+		for _, route := range slices.Concat(checked.GetCohort(), checked.GetRest()) {
+			route.Step = step
+		}
 	}
 	s.port.cfg.Traffic(checked)
 }

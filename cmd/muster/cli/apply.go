@@ -57,19 +57,23 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 			return err
 		}
 		defer c.Close()
-		if err := part.Restrict(cmd.Context(), c, src, false); err != nil {
-			return err
-		}
 		opts := apply.Options{Request: w.request(), CheckBase: func(seen uint64) error { return w.checkBase(cmd.Context(), c, seen) }}
+		commit := (*apply.Source).Apply
 		if files.skipInvalid {
-			return c.applyValid(cmd.Context(), src, opts, &w)
+			commit = (*apply.Source).ApplyValid
 		}
-		done, err := src.Apply(cmd.Context(), c, opts)
-		for n := 1; w.comparesAgain(err, n); n++ {
-			done, err = src.Apply(cmd.Context(), c, opts)
-		}
-		if err != nil {
+		var done *apply.Result
+		if err := w.retrying(cmd.Context(), c, func() (err error) {
+			src := w.forAttempt(src)
+			if err = part.Restrict(cmd.Context(), c, src, false); err == nil {
+				done, err = commit(src, cmd.Context(), c, opts)
+			}
 			return err
+		}); err != nil {
+			return err
+		}
+		if files.skipInvalid {
+			return c.printValid(cmd.Context(), done, &w)
 		}
 		if err := printChanges(a, c.Group, done.Response, done.Names, w.dryRun); err != nil {
 			return err
@@ -79,12 +83,8 @@ cannot be read, or if an invalid resource may restrict access to all routes.`,
 	return cmd
 }
 
-// applyValid runs apply --skip-invalid. It prints what was done, what was closed and what was left out.
-func (c *client) applyValid(ctx context.Context, src *apply.Source, opts apply.Options, w *writeFlags) error {
-	done, err := src.ApplyValid(ctx, c, opts)
-	if err != nil {
-		return err
-	}
+// printValid ends apply --skip-invalid. It prints what was done, what was closed and what was left out.
+func (c *client) printValid(ctx context.Context, done *apply.Result, w *writeFlags) error {
 	cmdline.PrintProblems(c.App.Env.Stderr, done.Problems)
 	answer, err := cmdline.MessageJSON(done.Response)
 	if err != nil {

@@ -40,8 +40,7 @@ func (c *client) Transact(ctx context.Context, req *musterv1.CommitRequest, src 
 		return resp, nil
 	}
 	if info, _ := cmdline.Detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonRollout {
-		r, _ := c.RunningRollout(ctx) // only for the names
-		return nil, &cmdline.Failure{Err: errors.New(c.rolloutNamer(ctx)(r, status.Convert(err).Message())), Code: cmdline.ExitConflict}
+		return nil, c.blocked(ctx, req, err)
 	}
 	if src != nil {
 		err = explain(src, err, req.GetChanges())
@@ -193,6 +192,8 @@ type writeFlags struct {
 	wholeGroup bool
 	// staged is the last rollout on which a transaction depended, or 0. waitFor sets it.
 	staged uint64
+	// outdated, if set, reports whether to stop following that rollout, because the command has a newer change.
+	outdated func() bool
 }
 
 func (w *writeFlags) add(cmd *cobra.Command) {
@@ -208,7 +209,7 @@ func (w *writeFlags) add(cmd *cobra.Command) {
 func (w *writeFlags) addRollout(cmd *cobra.Command, withNow bool) {
 	fl := cmd.Flags()
 	fl.StringVar(&w.rollout, "rollout", "", "roll the change out in steps, such as 5%:2m,region=eu-1:approve,100%; or none (default: the group's plan)")
-	fl.Lookup("wait").Usage += ", after a rollout has finished"
+	fl.Lookup("wait").Usage += ", after a rollout has finished; also wait for a rollout that blocks the change"
 	if withNow {
 		fl.BoolVar(&w.now, "now", false, "abort a running rollout, and change all data planes at once")
 		cmd.MarkFlagsMutuallyExclusive("rollout", "now")
@@ -224,13 +225,6 @@ func (w *writeFlags) rolloutFlags() string {
 		return " --rollout " + cmdline.ShellQuote(w.rollout)
 	}
 	return ""
-}
-
-// comparesAgain reports whether to repeat a command after its nth attempt. A rollout's transitions are revisions,
-// and must not fail an emergency fix.
-func (w *writeFlags) comparesAgain(err error, n int) bool {
-	const attempts = 5
-	return w.now && w.expected == "" && n < attempts && errors.As(err, new(overtakenError))
 }
 
 // request returns a transaction without changes.

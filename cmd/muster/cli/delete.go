@@ -52,71 +52,75 @@ for confirmation.`,
 			return err
 		}
 		defer c.Close()
-		changes := make([]*musterv1.Change, len(keys))
-		for i, key := range keys {
-			found, err := c.find(ctx, key, 0, false)
-			if w.now && status.Code(err) == codes.NotFound {
-				found, err = c.findStable(ctx, key, err)
-			}
-			if err != nil {
-				return c.noResource(err, key)
-			}
-			changes[i] = &musterv1.Change{Action: &musterv1.Change_Delete{Delete: resource.KeyOf(found.GetResource()).Proto()}}
-		}
-		seen, err := c.revisionOf(ctx)
-		if err != nil {
-			return err
-		}
-		expected, err := w.base(seen)
-		if err != nil {
-			return err
-		}
-		// A dry run lists the cascaded deletions.
-		preview, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true, Rollout: w.rollout, Now: w.now}, nil)
-		if err != nil {
-			return explain(&apply.Source{}, err, changes)
-		}
-		called := apply.Names{}.LearnChanges(preview.GetChanges())
-		if w.dryRun {
-			return printChanges(a, c.Group, preview, called, true)
-		}
-		gone := 0
-		for _, ch := range preview.GetChanges() {
-			if ch.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_DELETED {
-				a.Say("  %s", called.Of(resource.KeyFromProto(ch.GetKey())))
-				gone++
-			}
-		}
-		try := "muster delete"
-		for _, arg := range args {
-			try += " " + cmdline.ShellQuote(arg)
-		}
-		action := fmt.Sprintf("delete %s from group %s", cmdline.Plural(gone, "resource"), c.Group)
-		if err := a.Confirm(yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+w.rolloutFlags()); err != nil {
-			return err
-		}
-		resp, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
-		if err != nil {
-			return explain(&apply.Source{}, err, changes)
-		}
-		if err := printChanges(a, c.Group, resp, called, false); err != nil {
-			return err
-		}
-		return w.waitFor(ctx, c, resp)
+		return w.retrying(ctx, c, func() error { return c.deleteObjects(ctx, keys, args, yes, &w) })
 	}
 	return cmd
+}
+
+// deleteObjects deletes the objects that args name, after a confirmation unless yes is set.
+func (c *client) deleteObjects(ctx context.Context, keys []resource.Key, args []string, yes bool, w *writeFlags) error {
+	changes := make([]*musterv1.Change, len(keys))
+	for i, key := range keys {
+		found, err := c.find(ctx, key, 0, false)
+		if w.now && status.Code(err) == codes.NotFound {
+			found, err = c.findStable(ctx, key, err)
+		}
+		if err != nil {
+			return c.noResource(err, key)
+		}
+		changes[i] = &musterv1.Change{Action: &musterv1.Change_Delete{Delete: resource.KeyOf(found.GetResource()).Proto()}}
+	}
+	seen, err := c.revisionOf(ctx)
+	if err != nil {
+		return err
+	}
+	expected, err := w.base(seen)
+	if err != nil {
+		return err
+	}
+	// A dry run lists the cascaded deletions.
+	preview, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, DryRun: true, CompareOnly: !w.dryRun, Rollout: w.rollout, Now: w.now}, nil)
+	if err != nil {
+		return explain(&apply.Source{}, err, changes)
+	}
+	called := apply.Names{}.LearnChanges(preview.GetChanges())
+	if w.dryRun {
+		return printChanges(c.App, c.Group, preview, called, true)
+	}
+	gone := 0
+	for _, ch := range preview.GetChanges() {
+		if ch.GetResult() == musterv1.ChangeResult_CHANGE_RESULT_DELETED {
+			c.App.Say("  %s", called.Of(resource.KeyFromProto(ch.GetKey())))
+			gone++
+		}
+	}
+	try := "muster delete"
+	for _, arg := range args {
+		try += " " + cmdline.ShellQuote(arg)
+	}
+	action := fmt.Sprintf("delete %s from group %s", cmdline.Plural(gone, "resource"), c.Group)
+	if err := c.App.Confirm(yes, action, c.Group, try+" -g "+cmdline.ShellQuote(c.Group)+w.rolloutFlags()); err != nil {
+		return err
+	}
+	resp, err := c.Transact(ctx, &musterv1.CommitRequest{Changes: changes, ExpectedRevision: expected, Message: w.message, Rollout: w.rollout, Now: w.now}, nil)
+	if err != nil {
+		return explain(&apply.Source{}, err, changes)
+	}
+	if err := printChanges(c.App, c.Group, resp, called, false); err != nil {
+		return err
+	}
+	return w.waitFor(ctx, c, resp)
 }
 
 // findStable finds an object that the running rollout deletes, and that the other data planes still serve. If
 // there is none, it returns notFound.
 func (c *client) findStable(ctx context.Context, key resource.Key, notFound error) (*musterv1.StoredResource, error) {
 	r, _ := c.RunningRollout(ctx)
-	if r.GetId() <= 1 {
-		return nil, notFound
-	}
 	staged := each(r.GetStaged(), resource.KeyFromProto)
-	if found, err := c.find(ctx, key, r.GetId()-1, false); err == nil && slices.Contains(staged, resource.KeyOf(found.GetResource())) {
-		return found, nil
+	for revision := range c.revisionsBefore(ctx, r) {
+		if found, err := c.find(ctx, key, revision, false); err == nil && slices.Contains(staged, resource.KeyOf(found.GetResource())) {
+			return found, nil
+		}
 	}
 	return nil, notFound
 }

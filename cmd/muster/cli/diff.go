@@ -128,7 +128,7 @@ func diffFiles(a *cmdline.App, cmd *cobra.Command, files *fileFlags, part *scope
 		return err
 	}
 	seen := d.Revision
-	resp, err := d.Commit(ctx, c, &musterv1.CommitRequest{DryRun: true})
+	resp, err := d.Commit(ctx, c, &musterv1.CommitRequest{DryRun: true, CompareOnly: true})
 	if err != nil {
 		return err
 	}

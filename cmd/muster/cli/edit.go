@@ -61,7 +61,10 @@ it is saved in a file.`,
 		}
 		var resp *musterv1.CommitResponse
 		if err == nil {
-			resp, err = applyEdited(cmd.Context(), a.Env, c, file, before, reveal, &w)
+			err = w.retrying(cmd.Context(), c, func() (err error) {
+				resp, err = applyEdited(cmd.Context(), a.Env, c, file, before, reveal, &w)
+				return err
+			})
 		}
 		if err != nil {
 			code, _ := cmdline.Classify(err)

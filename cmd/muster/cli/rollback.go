@@ -58,6 +58,7 @@ rewritten. The command shows the changes and asks for confirmation.`,
 			return c.conflict(ctx, c.noRevision(err), expected)
 		}
 		called := apply.Names{}.LearnChanges(preview.GetChanges())
+		c.warn(&apply.Source{}, rolledBack(preview), nil)
 		if w.dryRun {
 			return printChanges(a, c.Group, rolledBack(preview), called, true)
 		}
@@ -99,5 +100,5 @@ rewritten. The command shows the changes and asks for confirmation.`,
 
 // rolledBack converts the answer to a rollback into that to a commit.
 func rolledBack(r *musterv1.RollbackResponse) *musterv1.CommitResponse {
-	return &musterv1.CommitResponse{Revision: r.GetRevision(), Epoch: r.GetEpoch(), Changes: r.GetChanges()}
+	return &musterv1.CommitResponse{Revision: r.GetRevision(), Epoch: r.GetEpoch(), Changes: r.GetChanges(), Warnings: r.GetWarnings()}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strconv"
@@ -86,14 +87,43 @@ func (c *client) rolloutOf(ctx context.Context, resp *musterv1.CommitResponse, w
 func (c *client) StagedDeletions(ctx context.Context, r *musterv1.Rollout, candidate []*musterv1.StoredResource) ([]*musterv1.Resource, error) {
 	held := plan.ByKey(candidate)
 	keys := slices.DeleteFunc(each(r.GetStaged(), resource.KeyFromProto), func(key resource.Key) bool { return held[key] != nil })
-	before, err := c.Fetch(ctx, r.GetId()-1, keys)
-	if status.Code(err) == codes.OutOfRange {
+	var deleted []*musterv1.Resource
+	for revision := range c.revisionsBefore(ctx, r) {
+		if len(keys) == 0 {
+			break
+		}
+		stored, _, err := c.List(ctx, revision, false, slices.Compact(each(keys, func(key resource.Key) musterv1.Kind { return key.Kind }))...)
+		if status.Code(err) == codes.OutOfRange {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		before := plan.ByKey(stored)
+		keys = slices.DeleteFunc(keys, func(key resource.Key) bool {
+			if before[key] != nil {
+				deleted = append(deleted, before[key].GetResource())
+			}
+			return before[key] != nil
+		})
+	}
+	if len(keys) > 0 {
 		return nil, &cmdline.Failure{
 			Err:  fmt.Errorf("the history no longer has the objects that rollout %d deletes; nothing was changed", r.GetId()),
 			Code: cmdline.ExitConflict, Try: "muster rollout abort -g " + cmdline.ShellQuote(c.Group) + ", then repeat the command",
 		}
 	}
-	return each(keys, func(key resource.Key) *musterv1.Resource { return before[key].GetResource() }), err
+	return deleted, nil
+}
+
+// revisionsBefore yields the revision before a rollout, which may be nil, and before each that it replaced. The first
+// of them that has an object which the rollout deletes has its last form.
+func (c *client) revisionsBefore(ctx context.Context, r *musterv1.Rollout) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		for r.GetId() > 1 && yield(r.GetId()-1) && r.GetReplaces() != 0 {
+			resp, _ := c.getRollout(ctx, r.GetReplaces()) // the history may have dropped it
+			r = resp.GetRollout()
+		}
+	}
 }
 
 // sayRollout says that data planes at one revision differ, if they do. It gives up quickly, because its callers
@@ -139,7 +169,7 @@ ends, and exits with 8 if it was reverted or aborted.`,
 			return &cmdline.Failure{Err: fmt.Errorf("the history of group %s has no rollout", c.Group), Code: cmdline.ExitNotFound, Try: "muster apply FILE --rollout 5%:2m,100%"}
 		}
 		if *watch {
-			if resp, err = c.followRollout(cmd.Context(), resp.GetRollout().GetId()); err != nil {
+			if resp, err = c.followRollout(cmd.Context(), resp.GetRollout().GetId(), nil); err != nil {
 				return err
 			}
 		}
@@ -189,10 +219,16 @@ func rolloutActionCommand(a *cmdline.App, action musterv1.RolloutAction, help st
 	return cmd
 }
 
-// followRollout prints the progress of a rollout until it ends, in whichever way.
-func (c *client) followRollout(ctx context.Context, id uint64) (*musterv1.GetRolloutResponse, error) {
+// followRollout prints the progress of a rollout until it ends, in whichever way. It gives up when outdated, which
+// may be nil, returns true.
+func (c *client) followRollout(ctx context.Context, id uint64, outdated func() bool) (*musterv1.GetRolloutResponse, error) {
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
 	said := ""
 	last, err := c.API.WaitRollout(ctx, c.Group, id, func(resp *musterv1.GetRolloutResponse) {
+		if outdated != nil && outdated() {
+			giveUp()
+		}
 		r, status := resp.GetRollout(), resp.GetProgress().GetStatus()
 		// Counts and times change with every poll; the words before them say what the step waits for.
 		line := fmt.Sprintf("Step %d of %d, %s: ", r.GetStep()+1, len(r.GetPlan().GetSteps()), cmdline.Plural(int(resp.GetProgress().GetCohort()), "data plane"))
@@ -203,6 +239,11 @@ func (c *client) followRollout(ctx context.Context, id uint64) (*musterv1.GetRol
 	})
 	if last.GetRollout().GetEndedRevision() != 0 {
 		return last, nil
+	}
+	if last != nil && status.Code(err) == codes.NotFound {
+		if g, gone := c.GetGroup(ctx, &musterv1.GetGroupRequest{Group: c.Group}); gone == nil && g.GetGroup().GetEpoch() != last.GetRollout().GetEpoch() {
+			return nil, &cmdline.Failure{Err: fmt.Errorf("rollout %d was undone: the cluster was restored to a time before it", id), Code: cmdline.ExitReverted}
+		}
 	}
 	return nil, c.noGroup(err)
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/apply"
 	"github.com/musterhq/muster/internal/plan"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // syncing is one use of the sync command.
@@ -25,9 +27,9 @@ type syncing struct {
 	watch bool
 	write writeFlags
 	scope scopeFlags
-	// files is the state of the files at the last transaction, and reverted whether its rollout is known to have failed.
-	files    string
-	reverted bool
+	// files is the state of the files at the last transaction, and undone has their objects whose rollouts failed.
+	files  string
+	undone map[resource.Key]bool
 }
 
 func syncCommand(a *cmdline.App) *cobra.Command {
@@ -83,11 +85,18 @@ deleting only at startup, and only on a terminal.`,
 		if err != nil {
 			return err
 		}
-		for n := 1; ; n++ {
-			if _, err = s.Sync(cmd.Context(), src, apply.Attempt{MayDelete: true}); !s.write.comparesAgain(err, n) {
-				return err
-			}
+		if err := src.CheckDeclared(); err != nil {
+			return err
 		}
+		c, err := connect(a)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return s.write.retrying(cmd.Context(), c, func() error {
+			_, err := s.sync(cmd.Context(), c, s.write.forAttempt(src), apply.Attempt{MayDelete: true})
+			return err
+		})
 	}
 	return cmd
 }
@@ -112,6 +121,10 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 		return 0, err
 	}
 	defer c.Close()
+	return s.sync(ctx, c, src, how)
+}
+
+func (s *syncing) sync(ctx context.Context, c *client, src *apply.Source, how apply.Attempt) (uint64, error) {
 	if err := s.scope.Restrict(ctx, c, src, true); err != nil {
 		return 0, err
 	}
@@ -125,7 +138,7 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 	if how.Repair && len(d.Puts)+len(d.Deletions) == 0 {
 		return d.Revision, nil
 	}
-	if reverted, err := s.wasReverted(ctx, c, how.Files); reverted || err != nil {
+	if nothingLeft, err := s.leaveOutUndone(ctx, c, d, how.Files); nothingLeft || err != nil {
 		return d.Revision, err
 	}
 	if s.write.now {
@@ -150,7 +163,7 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 		return 0, err
 	}
 	if s.files != how.Files {
-		s.files, s.write.staged, s.reverted = how.Files, 0, false
+		s.files, s.write.staged, s.undone = how.Files, 0, nil
 	}
 	s.yes = true // a watch asks only at startup
 	s.scope.Remember(src.Resources)
@@ -163,26 +176,37 @@ func (s *syncing) Sync(ctx context.Context, src *apply.Source, how apply.Attempt
 	if err := printChanges(s.App, c.Group, resp, d.Names, s.write.dryRun); err != nil {
 		return 0, err
 	}
+	s.write.outdated = how.Outdated
 	return resp.GetRevision(), s.write.waitFor(ctx, c, resp)
 }
 
-// wasReverted reports whether the rollout of the files in this state failed. Repairs and retries would start it
-// again and again.
-func (s *syncing) wasReverted(ctx context.Context, c *client, files string) (bool, error) {
-	if s.write.staged == 0 || files != s.files {
+// leaveOutUndone removes the objects from a difference whose rollout failed with the files in this state, and reports
+// whether that leaves nothing. Repairs and retries would start that rollout again and again.
+func (s *syncing) leaveOutUndone(ctx context.Context, c *client, d *apply.Difference, files string) (bool, error) {
+	if files != s.files {
 		return false, nil
 	}
-	if !s.reverted {
+	if s.write.staged != 0 {
 		resp, err := c.getRollout(ctx, s.write.staged)
 		if err != nil {
 			return false, err
 		}
 		if r := resp.GetRollout(); r.GetEndedRevision() != 0 && c.outcome(ctx, r) != nil {
-			s.Say("Not syncing again until the files change: %s.", c.outcome(ctx, r))
-			s.reverted = true
+			s.Say("Not syncing again until the files change: %s. Objects that it did not stage are still repaired.", c.outcome(ctx, r))
+			if s.write.staged = 0; s.undone == nil {
+				s.undone = map[resource.Key]bool{}
+			}
+			for _, change := range d.Changes() {
+				s.undone[plan.Key(change)] = true
+			}
 		}
 	}
-	return s.reverted, nil
+	if len(s.undone) == 0 {
+		return false, nil
+	}
+	isUndone := func(change *musterv1.Change) bool { return s.undone[plan.Key(change)] }
+	d.Puts, d.Deletions = slices.DeleteFunc(d.Puts, isUndone), slices.DeleteFunc(d.Deletions, isUndone)
+	return len(d.Puts)+len(d.Deletions) == 0, nil
 }
 
 // declinedError is the refusal to confirm deletions.

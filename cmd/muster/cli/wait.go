@@ -154,7 +154,7 @@ func (w *writeFlags) waitFor(ctx context.Context, c *client, resp *musterv1.Comm
 	}
 	revision := resp.GetRevision()
 	if id != 0 {
-		ended, err := c.followRollout(ctx, id)
+		ended, err := c.followRollout(ctx, id, w.outdated)
 		if err == nil {
 			err = c.outcome(ctx, ended.GetRollout())
 		}

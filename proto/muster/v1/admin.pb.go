@@ -1811,10 +1811,12 @@ func (x *RollbackRequest) GetMessage() string {
 }
 
 type RollbackResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Changes       []*ResourceChange      `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Epoch    uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Changes  []*ResourceChange      `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
+	// As in CommitResponse, without fields.
+	Warnings      []*Warning `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1866,6 +1868,13 @@ func (x *RollbackResponse) GetEpoch() uint64 {
 func (x *RollbackResponse) GetChanges() []*ResourceChange {
 	if x != nil {
 		return x.Changes
+	}
+	return nil
+}
+
+func (x *RollbackResponse) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -2227,11 +2236,12 @@ const file_muster_v1_admin_proto_rawDesc = "" +
 	"request_id\x18\x04 \x01(\tR\trequestId\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x18\n" +
 	"\amessage\x18\x06 \x01(\tR\amessageB\x14\n" +
-	"\x12_expected_revision\"y\n" +
+	"\x12_expected_revision\"\xa9\x01\n" +
 	"\x10RollbackResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x123\n" +
-	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\"\x16\n" +
+	"\achanges\x18\x03 \x03(\v2\x19.muster.v1.ResourceChangeR\achanges\x12.\n" +
+	"\bwarnings\x18( \x03(\v2\x12.muster.v1.WarningR\bwarnings\"\x16\n" +
 	"\x14GetServerInfoRequest\"\xdf\x01\n" +
 	"\x15GetServerInfoResponse\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x18\n" +
@@ -2342,38 +2352,39 @@ var file_muster_v1_admin_proto_depIdxs = []int32{
 	30, // 22: muster.v1.ListRevisionsResponse.omitted_changes:type_name -> muster.v1.ListRevisionsResponse.OmittedChangesEntry
 	35, // 23: muster.v1.DiffRevisionsResponse.changes:type_name -> muster.v1.ResourceChange
 	35, // 24: muster.v1.RollbackResponse.changes:type_name -> muster.v1.ResourceChange
-	28, // 25: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
-	0,  // 26: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
-	2,  // 27: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
-	4,  // 28: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
-	6,  // 29: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
-	8,  // 30: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
-	10, // 31: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
-	12, // 32: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
-	16, // 33: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
-	18, // 34: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
-	20, // 35: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
-	22, // 36: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
-	24, // 37: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
-	26, // 38: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
-	1,  // 39: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
-	3,  // 40: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
-	5,  // 41: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
-	7,  // 42: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
-	9,  // 43: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
-	14, // 44: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
-	13, // 45: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
-	17, // 46: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
-	19, // 47: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
-	21, // 48: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
-	23, // 49: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
-	25, // 50: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
-	27, // 51: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
-	39, // [39:52] is the sub-list for method output_type
-	26, // [26:39] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	15, // 25: muster.v1.RollbackResponse.warnings:type_name -> muster.v1.Warning
+	28, // 26: muster.v1.GetServerInfoResponse.xds:type_name -> muster.v1.XDSPort
+	0,  // 27: muster.v1.AdminService.CreateGroup:input_type -> muster.v1.CreateGroupRequest
+	2,  // 28: muster.v1.AdminService.GetGroup:input_type -> muster.v1.GetGroupRequest
+	4,  // 29: muster.v1.AdminService.ListGroups:input_type -> muster.v1.ListGroupsRequest
+	6,  // 30: muster.v1.AdminService.UpdateGroup:input_type -> muster.v1.UpdateGroupRequest
+	8,  // 31: muster.v1.AdminService.DeleteGroup:input_type -> muster.v1.DeleteGroupRequest
+	10, // 32: muster.v1.AdminService.Commit:input_type -> muster.v1.CommitRequest
+	12, // 33: muster.v1.AdminService.CommitInParts:input_type -> muster.v1.CommitInPartsRequest
+	16, // 34: muster.v1.AdminService.GetResource:input_type -> muster.v1.GetResourceRequest
+	18, // 35: muster.v1.AdminService.ListResources:input_type -> muster.v1.ListResourcesRequest
+	20, // 36: muster.v1.AdminService.ListRevisions:input_type -> muster.v1.ListRevisionsRequest
+	22, // 37: muster.v1.AdminService.DiffRevisions:input_type -> muster.v1.DiffRevisionsRequest
+	24, // 38: muster.v1.AdminService.Rollback:input_type -> muster.v1.RollbackRequest
+	26, // 39: muster.v1.AdminService.GetServerInfo:input_type -> muster.v1.GetServerInfoRequest
+	1,  // 40: muster.v1.AdminService.CreateGroup:output_type -> muster.v1.CreateGroupResponse
+	3,  // 41: muster.v1.AdminService.GetGroup:output_type -> muster.v1.GetGroupResponse
+	5,  // 42: muster.v1.AdminService.ListGroups:output_type -> muster.v1.ListGroupsResponse
+	7,  // 43: muster.v1.AdminService.UpdateGroup:output_type -> muster.v1.UpdateGroupResponse
+	9,  // 44: muster.v1.AdminService.DeleteGroup:output_type -> muster.v1.DeleteGroupResponse
+	14, // 45: muster.v1.AdminService.Commit:output_type -> muster.v1.CommitResponse
+	13, // 46: muster.v1.AdminService.CommitInParts:output_type -> muster.v1.CommitInPartsResponse
+	17, // 47: muster.v1.AdminService.GetResource:output_type -> muster.v1.GetResourceResponse
+	19, // 48: muster.v1.AdminService.ListResources:output_type -> muster.v1.ListResourcesResponse
+	21, // 49: muster.v1.AdminService.ListRevisions:output_type -> muster.v1.ListRevisionsResponse
+	23, // 50: muster.v1.AdminService.DiffRevisions:output_type -> muster.v1.DiffRevisionsResponse
+	25, // 51: muster.v1.AdminService.Rollback:output_type -> muster.v1.RollbackResponse
+	27, // 52: muster.v1.AdminService.GetServerInfo:output_type -> muster.v1.GetServerInfoResponse
+	40, // [40:53] is the sub-list for method output_type
+	27, // [27:40] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_muster_v1_admin_proto_init() }

@@ -1058,8 +1058,10 @@ type Rollout struct {
 	// Why a timed step needs an approval; empty if it does not.
 	Held string `protobuf:"bytes,43,opt,name=held,proto3" json:"held,omitempty"`
 	// What the leader needs to judge the step. The API leaves both out.
-	Members       *RolloutSteps    `protobuf:"bytes,44,opt,name=members,proto3" json:"members,omitempty"`
-	Baseline      *RolloutBaseline `protobuf:"bytes,45,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	Members  *RolloutSteps    `protobuf:"bytes,44,opt,name=members,proto3" json:"members,omitempty"`
+	Baseline *RolloutBaseline `protobuf:"bytes,45,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	// The id of the rollout that it replaced, or 0.
+	Replaces      uint64 `protobuf:"varint,46,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1239,6 +1241,13 @@ func (x *Rollout) GetBaseline() *RolloutBaseline {
 		return x.Baseline
 	}
 	return nil
+}
+
+func (x *Rollout) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
 }
 
 // RolloutPlan is the steps and gates of a rollout. It finishes after the last step.
@@ -1704,7 +1713,7 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12/\n" +
 	"\x06cohort\x18\x03 \x03(\v2\x17.muster.v1.RouteTrafficR\x06cohort\x12+\n" +
-	"\x04rest\x18\x04 \x03(\v2\x17.muster.v1.RouteTrafficR\x04rest\"\xa0\x06\n" +
+	"\x04rest\x18\x04 \x03(\v2\x17.muster.v1.RouteTrafficR\x04rest\"\xbc\x06\n" +
 	"\aRollout\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12-\n" +
@@ -1729,7 +1738,8 @@ const file_muster_v1_rollout_proto_rawDesc = "" +
 	"\x05grace\x18* \x01(\v2\x19.google.protobuf.DurationR\x05grace\x12\x12\n" +
 	"\x04held\x18+ \x01(\tR\x04held\x121\n" +
 	"\amembers\x18, \x01(\v2\x17.muster.v1.RolloutStepsR\amembers\x126\n" +
-	"\bbaseline\x18- \x01(\v2\x1a.muster.v1.RolloutBaselineR\bbaseline\"\xc8\x02\n" +
+	"\bbaseline\x18- \x01(\v2\x1a.muster.v1.RolloutBaselineR\bbaseline\x12\x1a\n" +
+	"\breplaces\x18. \x01(\x04R\breplaces\"\xc8\x02\n" +
 	"\vRolloutPlan\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12,\n" +
 	"\x05steps\x18\x02 \x03(\v2\x16.muster.v1.RolloutStepR\x05steps\x12\x16\n" +

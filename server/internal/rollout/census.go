@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/wire"
 )
 
 const (
@@ -34,6 +36,9 @@ type canary struct {
 	drops   []time.Time // when it went offline, within dropWindow
 	stopped bool        // it announced its stop; kept if the fleet forgets it
 	missing time.Time   // since when it has lacked the candidate or been offline; zero if neither
+	acked   bool        // it has had the candidate
+	// unannounced is set if it may stop without notice, or is unknown; excused if its loss counts as such a stop.
+	unannounced, excused bool
 }
 
 // observe records the state of the member, which is nil if the fleet does not know it. It reports a new drop. A
@@ -41,6 +46,8 @@ type canary struct {
 func (m *canary) observe(dp *musterv1.DataPlane, now time.Time) (dropped bool) {
 	if dp != nil {
 		m.stopped = dp.GetOfflineReason() == musterv1.OfflineReason_OFFLINE_REASON_STOPPED
+		m.unannounced = isEnvoy(dp) && !dp.GetAgent() || strings.HasPrefix(dp.GetUserAgent(), "gRPC")
+		m.excused = m.excused && !connected(dp)
 	}
 	if offline := dp == nil || !connected(dp); offline != m.offline {
 		dropped = offline && now.Sub(m.changed) < steadyAfter
@@ -53,6 +60,9 @@ func (m *canary) observe(dp *musterv1.DataPlane, now time.Time) (dropped bool) {
 	return dropped
 }
 
+// mayHaveStopped reports whether a lost member may just have been stopped.
+func (m *canary) mayHaveStopped() bool { return m.offline && m.unannounced && len(m.drops) <= 1 }
+
 // overdue starts the clock of a member that lacks the candidate, and reports whether it has run out.
 func (m *canary) overdue(now time.Time) bool {
 	if m.missing.IsZero() {
@@ -61,15 +71,28 @@ func (m *canary) overdue(now time.Time) bool {
 	return now.Sub(m.missing) >= stuckAfter || m.offline && now.Sub(m.changed) >= lostAfter
 }
 
-// canaries are the members of a cohort by id.
-type canaries map[string]*canary
+// canaries is the history of a cohort.
+type canaries struct {
+	members map[string]*canary
+	churn   churn
+	// excused counts the members that left without notice and were not lost, and filled those that joined for others.
+	excused, filled int
+}
+
+func newCanaries() *canaries { return &canaries{members: map[string]*canary{}} }
 
 // census is the state of the cohort.
 type census struct {
 	progress *musterv1.RolloutProgress
 	lost     []string
-	dropped  []string // the members that have just gone offline without notice
+	dropped  []string // the members that have just gone offline, unless the rest does that as often
+	replaced []string // the last members that stopped, if that happens too often
 	refusal  string
+	// vacant counts the members that have left for good.
+	vacant int
+	// ownDraws are the data planes of the current step that take part, and ownLeft is set if there are any.
+	ownDraws []uint32
+	ownLeft  bool
 }
 
 // remaining returns how many members take part and are not lost.
@@ -84,10 +107,10 @@ func (c *census) tooMany(plan *musterv1.RolloutPlan, n int) bool {
 // Members that stopped cleanly or now get the stable side through an older relay do not take part, except that
 // their refusals count. One that keeps restarting is lost however it stops, because a liveness probe ends a
 // process cleanly.
-func (all canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, now time.Time) *census {
+func (all *canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, now time.Time) *census {
 	p := &musterv1.RolloutProgress{Id: r.GetId(), Step: r.GetStep()}
 	c := &census{progress: p}
-	members := map[string]*musterv1.DataPlane{}
+	known, own := map[string]*musterv1.DataPlane{}, drawn(r.GetMembers().GetCurrent())
 	for _, dp := range planes {
 		switch inCohort := member(r.GetCohort(), dp); {
 		case connected(dp) && !dp.GetStageable():
@@ -95,34 +118,87 @@ func (all canaries) count(r *musterv1.Rollout, planes []*musterv1.DataPlane, now
 		case connected(dp) && !inCohort:
 			p.Rest++
 		}
-		members[dp.GetId()] = dp
+		known[dp.GetId()] = dp
 	}
+	var stops []string
 	for _, id := range r.GetCohort() {
-		if all[id] == nil {
-			all[id] = &canary{}
+		if all.members[id] == nil {
+			all.members[id] = &canary{unannounced: true}
 		}
-		dp, m := members[id], all[id]
+		dp, m := known[id], all.members[id]
+		wasUp := !m.offline && m.acked
 		if m.observe(dp, now) && !m.stopped {
 			c.dropped = append(c.dropped, id)
 		}
+		if wasUp && m.stopped {
+			stops = append(stops, id)
+		}
 		c.refusal = cmp.Or(c.refusal, refusalOf(r, dp))
 		crashing := len(m.drops) >= maxDrops
-		if !m.offline && !dp.GetStageable() || m.stopped && !crashing {
-			m.missing = time.Time{}
+		if !m.offline && !dp.GetStageable() || (m.stopped || m.excused) && !crashing {
+			if m.missing = (time.Time{}); m.offline && now.Sub(m.changed) >= lostAfter {
+				c.vacant++
+			}
 			continue
 		}
 		p.Cohort++
 		if m.offline && len(p.GetOffline()) < maxNames {
 			p.Offline = append(p.Offline, id)
 		}
+		if own(&musterv1.DataPlane{Id: id}) {
+			c.ownDraws, c.ownLeft = append(c.ownDraws, wire.Draw(id)), true
+		}
 		switch {
 		case !crashing && !m.offline && dp.GetEpoch() == r.GetEpoch() && dp.GetRevision() >= r.GetStepRevision():
-			p.Acked, m.missing = p.GetAcked()+1, time.Time{}
+			p.Acked, m.missing, m.acked = p.GetAcked()+1, time.Time{}, true
 		case crashing || m.overdue(now):
 			c.lost = append(c.lost, id)
 		}
 	}
+	all.churn.observe(r.GetCohort(), planes, stops, int(p.GetCohort()), now)
+	if all.churn.suspect() {
+		c.dropped = append(c.dropped, stops...)
+	}
+	c.replaced = all.churn.replaced()
+	all.excuse(r, c, planes)
 	return c
+}
+
+// excuse takes a few lost members for a scale-in, if they could not have given notice and others can take their place.
+func (all *canaries) excuse(r *musterv1.Rollout, c *census, planes []*musterv1.DataPlane) {
+	tolerated := 1 + int(2*all.churn.rest*float64(c.progress.GetCohort()))
+	if !c.tooMany(r.GetPlan(), len(c.lost)) || r.GetPlan().GetLost() == 0 || all.excused+len(c.lost) > tolerated ||
+		unmatched(r.GetPlan().GetSteps()[r.GetStep()], planes) != "" ||
+		slices.ContainsFunc(c.lost, func(id string) bool { return !all.members[id].mayHaveStopped() }) {
+		return
+	}
+	for _, id := range c.lost {
+		all.members[id].excused = true
+	}
+	all.excused += len(c.lost)
+	c.dropped, c.lost = append(c.dropped, c.lost...), nil // they still lack the candidate in this census
+}
+
+// refill returns the data planes that join the cohort because it, or its step, has too few members.
+func (all *canaries) refill(r *musterv1.Rollout, c *census, planes []*musterv1.DataPlane) []string {
+	planned, vacant := r.GetMembers().GetCurrent(), c.vacant-all.filled
+	empty := c.remaining() == 0 || len(planned) > 0 && !c.ownLeft
+	if !empty && !c.tooMany(r.GetPlan(), vacant) {
+		return nil
+	}
+	// A rolling restart has already replaced the newcomers, so it does not stop them next.
+	preferred := all.churn.isNew
+	if countsBaseline(r) {
+		preferred = drawn(planned)
+	}
+	more := joining(r.GetId(), r.GetPlan().GetSteps()[r.GetStep()], r.GetCohort(), planes, preferred)
+	if !empty {
+		more = more[:min(len(more), vacant)]
+	}
+	if !countsBaseline(r) {
+		all.filled += len(more)
+	}
+	return more
 }
 
 // refusalOf describes a data plane's refusal of the candidate; empty if it has none. Refusals that were there

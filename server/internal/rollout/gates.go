@@ -1,113 +1,158 @@
 package rollout
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
-	"math"
 	"slices"
 
+	"github.com/musterhq/muster/internal/traffic/counts"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
-// The gates, and their results.
+// The gates, in the order of RolloutProgress.gates.
 const (
 	gateErrors  = "errors"
 	gateDenied  = "denied"
 	gateLatency = "latency"
-
-	pass  = "pass"
-	fail  = "fail"
-	off   = "off"
-	quiet = "too little traffic"
+	gateRefused = "refused"
+	gateVolume  = "volume"
 )
+
+// result is the state of a gate. A higher one takes precedence.
+type result int
 
 const (
-	// allRoutes is the sum of a side. It shows what no single route does, such as the 404s of a deleted one.
-	allRoutes = "*"
-	// certain is the confidence of a failure, in standard deviations. It is high because every route is tested
-	// again every second. An excess that is only likely makes the step wait for more traffic.
-	certain, likely = 4, 3
-	// The bounds are too narrow for small counts, so each confidence also needs so many bad requests. Otherwise
-	// one error on a rarely used route would fail a gate.
-	certainCount, likelyCount = 5, 3
-	// maxRoutes bounds the routes of a side, whose names data planes report. Others count only in the sum.
-	maxRoutes = 100_000
-	// buckets is the length of RouteTraffic.latency. Each bound is at least twice the one before.
-	buckets = 12
-	// fastBuckets are those up to 25 ms, which never count as slow.
-	fastBuckets = 3
+	off result = iota
+	passed
+	// undecided waits for more traffic.
+	undecided
+	// held waits for an approval, because the difference is clear but may be intended.
+	held
+	// guarded is held for a changed guard, which no deadline may revert.
+	guarded
+	failed
 )
 
-// side is the traffic of the cohort or of the rest, by route.
-type side map[string]*musterv1.RouteTraffic
+func (r result) String() string {
+	return [...]string{"off", "pass", "too little traffic", "needs approval", "needs approval", "fail"}[r]
+}
 
-func (s side) add(routes []*musterv1.RouteTraffic) {
-	for _, t := range routes {
-		for _, route := range []string{allRoutes, t.GetRoute()} {
-			if s[route] == nil && len(s) < maxRoutes {
-				s[route] = &musterv1.RouteTraffic{}
+// finding is the result of a gate, and the route that decides it.
+type finding struct {
+	gate, route string
+	result      result
+	contrast
+	// weight ranks findings with the same result.
+	weight float64
+	// why replaces the description of the shares.
+	why string
+}
+
+// worse returns the finding that takes precedence. Of two equal ones that is a route rather than a sum.
+func (f finding) worse(other finding) finding {
+	order := cmp.Or(cmp.Compare(other.result, f.result), cmp.Compare(other.weight, f.weight))
+	if other.result > passed && (order > 0 || order == 0 && isSum(f.route)) {
+		return other
+	}
+	return f
+}
+
+func (f finding) proto() *musterv1.RolloutGate {
+	return &musterv1.RolloutGate{
+		Name: f.gate, Result: f.result.String(), Route: f.route,
+		CohortShare: f.own.value(), RestShare: f.reference.value(), CohortRequests: f.own.all, RestRequests: f.reference.all,
+	}
+}
+
+func where(route string) string {
+	switch route {
+	case allRoutes, "":
+		return "all routes"
+	case changedRoutes:
+		return route
+	}
+	return "route " + route
+}
+
+func (f finding) String() string {
+	if f.why != "" {
+		return f.why
+	}
+	against := fmt.Sprintf("%.1f%% of %d in the rest", 100*f.reference.value(), f.reference.all)
+	if f.reference.all == 0 {
+		against = "and nothing to compare with"
+	} else if f.past {
+		against = fmt.Sprintf("%.1f%% of %d before", 100*f.reference.value(), f.reference.all)
+	}
+	verb := map[result]string{undecided: "is undecided", held: "found a difference", guarded: "found a difference after a change of guards", failed: "failed"}[f.result]
+	return fmt.Sprintf("gate %s %s on %s: %.1f%% of %d requests in the cohort, %s", f.gate, verb, where(f.route), 100*f.own.value(), f.own.all, against)
+}
+
+// measure is a share of requests that must not rise. A gate has one or more.
+type measure struct {
+	gate string
+	of   func(*musterv1.RouteTraffic) share
+	// intended is set if a rise can be the purpose of a change that touches no guard.
+	intended bool
+}
+
+func (m measure) isRefusal() bool { return m.gate == gateDenied || m.gate == gateRefused }
+
+func measures() []measure {
+	type traffic = *musterv1.RouteTraffic
+	return []measure{
+		{gate: gateErrors, of: func(t traffic) share { return share{t.GetErrors(), t.GetRequests()} }},
+		{gate: gateDenied, of: func(t traffic) share { return share{t.GetDenied(), t.GetRequests()} }},
+		{gate: gateLatency},
+		{gate: gateRefused, of: func(t traffic) share { return share{t.GetRefused(), t.GetClassified()} }},
+		{gate: gateRefused, intended: true, of: func(t traffic) share { return share{t.GetRedirected(), t.GetClassified()} }},
+		{gate: gateRefused, intended: true, of: func(t traffic) share { // several kinds, each below the margin
+			if t.GetClassified() != t.GetRequests() {
+				return share{}
 			}
-			if sum := s[route]; sum != nil {
-				addTraffic(sum, t)
-			}
-		}
+			return share{t.GetDenied() + t.GetRefused() + t.GetRedirected(), t.GetRequests()}
+		}},
 	}
 }
 
-func addTraffic(sum, t *musterv1.RouteTraffic) {
-	sum.Requests, sum.Errors, sum.Denied = sum.GetRequests()+t.GetRequests(), sum.GetErrors()+t.GetErrors(), sum.GetDenied()+t.GetDenied()
-	if sum.Latency == nil {
-		sum.Latency = make([]uint64, buckets)
+const (
+	// fastBuckets are those up to 25 ms, which never count as slow.
+	fastBuckets = 3
+	// fewRequests are too few to show what is usual.
+	fewRequests = 20
+	// Without anything to compare with, errors may be absoluteErrors times their margin, and refusals absoluteRefusals.
+	absoluteErrors, absoluteRefusals = 5, 0.5
+	// guardMargin is the part of the margin for refusals that applies where a guard changes.
+	guardMargin = 0.1
+)
+
+// slowness returns the measure of successful requests that take more than twice the usual 90th percentile.
+func (c comparison) slowness(p counterparts) func(*musterv1.RouteTraffic) share {
+	usually := percentile(p.reference, 0.9)
+	here, there := c.ownBefore[allRoutes], c.restBefore[allRoutes]
+	switch {
+	case slower(p.ownBefore, 0).all >= fewRequests:
+		usually = max(usually, percentile(p.ownBefore, 0.9))
+	case !p.past && min(slower(here, 0).all, slower(there, 0).all) >= fewRequests: // a distant site is slow on every route
+		usually = max(usually+max(0, percentile(here, 0.5)-percentile(there, 0.5)), percentile(here, 0.1))
 	}
-	for i, n := range t.GetLatency() {
-		sum.Latency[min(i, buckets-1)] += n
+	return func(t *musterv1.RouteTraffic) share {
+		return slower(t, min(max(usually+2, fastBuckets), counts.Buckets-1))
 	}
 }
 
-// requests returns those of some routes, or of all for nil.
-func (s side) requests(routes []string) (n uint64) {
-	if routes == nil {
-		return s[allRoutes].GetRequests()
+// percentile returns the bucket up to which a share of the successful requests lies.
+func percentile(t *musterv1.RouteTraffic, share float64) (bucket int) {
+	for slower(t, bucket+1).value() > 1-share {
+		bucket++
 	}
-	for _, route := range routes {
-		n += s[route].GetRequests()
-	}
-	return n
+	return bucket
 }
 
-// share is a number of bad requests among all.
-type share struct{ bad, all uint64 }
-
-func (s share) value() float64 { return math.Min(1, float64(s.bad)/math.Max(1, float64(s.all))) }
-
-// bound returns the Wilson score bound at z standard deviations, the lower one for a negative z.
-func (s share) bound(z float64) float64 {
-	p, n := s.value(), float64(s.all)
-	return (p + z*z/(2*n) + z*math.Sqrt(p*(1-p)/n+z*z/(4*n*n))) / (1 + z*z/n)
-}
-
-// exceeds returns by how much s is above another share at least, with a confidence of z standard deviations.
-func (s share) exceeds(other share, z float64) float64 { return s.bound(-z) - other.bound(z) }
-
-// shares returns what a gate counts as bad on both sides.
-func shares(gate string, cohort, rest *musterv1.RouteTraffic) (share, share) {
-	switch gate {
-	case gateErrors:
-		return share{cohort.GetErrors(), cohort.GetRequests()}, share{rest.GetErrors(), rest.GetRequests()}
-	case gateDenied:
-		return share{cohort.GetDenied(), cohort.GetRequests()}, share{rest.GetDenied(), rest.GetRequests()}
-	}
-	// A request is slow if it takes more than twice the bound of the rest's 90th percentile.
-	p90 := 0
-	for slower(rest, p90+1).value() > 0.1 {
-		p90++
-	}
-	first := min(max(p90+2, fastBuckets), buckets-1)
-	return slower(cohort, first), slower(rest, first)
-}
-
-// slower returns the share of requests in a bucket and those above.
+// slower returns the share of successful requests in a bucket and those above.
 func slower(t *musterv1.RouteTraffic, bucket int) (s share) {
-	for i, n := range t.GetLatency() {
+	for i, n := range t.GetSuccessLatency() {
 		if s.all += n; i >= bucket {
 			s.bad += n
 		}
@@ -115,77 +160,213 @@ func slower(t *musterv1.RouteTraffic, bucket int) (s share) {
 	return s
 }
 
-// sides is the traffic of a period.
-type sides struct{ cohort, rest side }
+// comparison is the traffic of a part of the cohort and of the rest, and that of both before the step.
+type comparison struct {
+	own, rest, ownBefore, restBefore side
+	// alone is set if the group has no rest.
+	alone bool
+	plan  *musterv1.RolloutPlan
+	scope *scope
+}
 
-func newSides() sides { return sides{side{}, side{}} }
-
-// evaluate compares the sides. A gate fails if the cohort certainly exceeds the rest by more than the plan allows,
-// on one route or on all together. It passes only with enough traffic on the changed routes, and if no excess is
-// even likely. changed is sorted; nil means all routes.
-func (s sides) evaluate(plan *musterv1.RolloutPlan, changed []string) []*musterv1.RolloutGate {
-	least := uint64(plan.GetRequests())
-	routes := slices.Sorted(maps.Keys(s.cohort))
-	var gates []*musterv1.RolloutGate
-	for _, g := range []struct {
-		name   string
-		margin float64
-	}{{gateErrors, plan.GetErrors()}, {gateDenied, plan.GetDenied()}, {gateLatency, plan.GetLatency()}} {
-		result := func(result, route string, c, r share) *musterv1.RolloutGate {
-			return &musterv1.RolloutGate{Name: g.name, Result: result, Route: route, CohortShare: c.value(), RestShare: r.value(), CohortRequests: c.all, RestRequests: r.all}
+// margin returns by how much a gate's share may rise; 0 if the gate is off.
+func (c comparison) margin(gate string) float64 {
+	switch gate {
+	case gateErrors:
+		return c.plan.GetErrors() / 100
+	case gateLatency:
+		return c.plan.GetLatency() / 100
+	case gateVolume:
+		if !hasGates(c.plan) {
+			return 0
 		}
-		c, r := shares(g.name, s.cohort[allRoutes], s.rest[allRoutes])
-		gate, worst := result(quiet, allRoutes, c, r), g.margin/100
-		if g.margin == 0 {
-			gates = append(gates, result(off, allRoutes, c, r))
-			continue
-		}
-		if s.enough(least, changed) && s.missed(changed) == "" {
-			gate.Result = pass
-		}
-		for _, route := range routes {
-			baseline := s.rest[route]
-			if baseline == nil && g.name == gateErrors { // a new route may be slow or guarded by design, but not broken
-				baseline = s.rest[allRoutes]
-			}
-			c, r := shares(g.name, s.cohort[route], baseline)
-			if c.bad < likelyCount || r.all == 0 {
-				continue
-			}
-			excess := c.exceeds(r, certain)
-			namesIt := excess == worst && gate.GetResult() == fail && gate.GetRoute() == allRoutes // the only busy route
-			if c.bad >= certainCount && (excess > worst || namesIt) {
-				gate, worst = result(fail, route, c, r), excess
-			}
-			// Among many rarely used routes, one always looks bad by chance.
-			_, isChanged := slices.BinarySearch(changed, route)
-			if gate.GetResult() == pass && (isChanged || c.all >= least) && c.exceeds(r, likely) > worst {
-				gate = result(quiet, route, c, r)
-			}
-		}
-		gates = append(gates, gate)
+		return volumeMargin
 	}
-	return gates
+	return c.plan.GetDenied() / 100
 }
 
-// enough reports whether the cohort had so many requests on the changed routes, and the rest on any.
-func (s sides) enough(least uint64, changed []string) bool {
-	return s.cohort.requests(changed) >= least && s.rest.requests(nil) >= least
+func hasGates(plan *musterv1.RolloutPlan) bool {
+	return plan.GetErrors()+plan.GetDenied()+plan.GetLatency() > 0
 }
 
-// unused returns the changed routes without a request in the cohort.
-func (s sides) unused(changed []string) []string {
-	return slices.DeleteFunc(slices.Clone(changed), func(route string) bool { return s.cohort[route].GetRequests() > 0 })
+// counterparts is the traffic of one route, and what it is compared with.
+type counterparts struct {
+	own, reference, ownBefore, restBefore *musterv1.RouteTraffic
+	past                                  bool
+	// borrowed is set for a new route, which is compared with those whose requests it takes.
+	borrowed bool
 }
 
-// missed returns a changed route that is so busy in the rest that chance does not explain why it is unused in the
-// cohort; empty if there is none. If it no longer matches, its 404s can be too few to fail the gate of all routes.
-func (s sides) missed(changed []string) string {
-	none := share{0, s.cohort.requests(nil)}
-	for _, route := range s.unused(changed) {
-		if (share{s.rest[route].GetRequests(), s.rest.requests(nil)}).exceeds(none, certain) > 0 {
-			return route
+func (p counterparts) by(of func(*musterv1.RouteTraffic) share) contrast {
+	return contrast{of(p.own), of(p.reference), p.past, of(p.ownBefore), of(p.restBefore)}
+}
+
+// counterpartsOf compares a route with the rest, or with a baseline if the rest has far fewer requests on it.
+func (c comparison) counterpartsOf(route string) counterparts {
+	routes, p := []string{route}, counterparts{own: c.own[route]}
+	if taken := c.scope.Takes[route]; len(taken) > 0 && c.rest[route] == nil && c.ownBefore[route] == nil {
+		routes, p.borrowed = taken, true
+	}
+	p.reference, p.ownBefore = c.rest.sum(routes), c.ownBefore.sum(routes)
+	p.restBefore = cmp.Or(c.restBefore.sum(routes), p.reference)
+	before := p.ownBefore
+	if before == nil && c.alone {
+		before = p.restBefore
+	}
+	if n := p.reference.GetRequests(); n < before.GetRequests() && (n == 0 || n < min(fewRequests, p.own.GetRequests()/4)) {
+		p.reference, p.past = before, true
+	}
+	return p
+}
+
+// evaluate returns the finding of each gate. A gate that passes here still needs enough traffic.
+func (c comparison) evaluate() []finding {
+	var gates []finding
+	routes := slices.Sorted(maps.Keys(c.own))
+	for _, m := range measures() {
+		if len(gates) == 0 || gates[len(gates)-1].gate != m.gate {
+			gates = append(gates, c.shown(m, allRoutes))
+		}
+		if gate := &gates[len(gates)-1]; gate.result != off {
+			for _, route := range routes {
+				*gate = gate.worse(c.judge(m, route))
+			}
 		}
 	}
-	return ""
+	return append(gates, c.volume())
+}
+
+// shown returns a measure of a route without a judgement.
+func (c comparison) shown(m measure, route string) finding {
+	return c.measured(m, route, c.counterpartsOf(route))
+}
+
+func (c comparison) measured(m measure, route string, p counterparts) finding {
+	if m.of == nil {
+		m.of = c.slowness(p)
+	}
+	f := finding{gate: m.gate, route: route, result: passed, contrast: p.by(m.of)}
+	if c.margin(m.gate) == 0 {
+		f.result = off
+	}
+	return f
+}
+
+// confidence returns the confidence at which a difference on a route makes a step wait.
+func (c comparison) confidence(route string) float64 {
+	switch {
+	case isSum(route):
+		return likely(1)
+	case c.scope.reached[route] || c.scope.isNew(route):
+		return likely(len(c.scope.reached) + len(c.scope.Added))
+	}
+	return likely(len(c.own))
+}
+
+// judge returns what a measure says of a route.
+func (c comparison) judge(m measure, route string) finding {
+	p := c.counterpartsOf(route)
+	f, margin, z := c.measured(m, route, p), c.margin(m.gate), c.confidence(route)
+	switch {
+	case f.own.all == 0:
+		return f
+	case p.ownBefore == nil && c.ownBefore.requests() > 0 && !c.scope.reaches(route) && !c.scope.isNew(route): // it may always have differed
+		return f
+	case p.reference.GetRequests() == 0:
+		return c.judgeAlone(m, f)
+	case f.reference.all == 0:
+		return f
+	case m.isRefusal() && c.scope.guarded(route):
+		plain := contrast{own: f.own, reference: f.reference, past: f.past} // a short baseline must not excuse these
+		for _, direction := range []contrast{f.contrast, f.others(), plain, plain.others()} {
+			f.result, f.weight = max(f.result, grade(direction, margin*guardMargin, z, guarded)), max(f.weight, direction.certainRise())
+			if f.result == passed && direction.outgrew(margin*guardMargin) {
+				f.result = undecided
+			}
+		}
+		return f
+	}
+	f.result, f.weight = grade(f.contrast, margin, z, failed), f.certainRise()
+	if f.result == passed && (c.scope.reached[route] || isSum(route)) && f.outgrew(margin) {
+		f.result = undecided
+	}
+	if f.result == passed {
+		return f
+	}
+	// Only a loss of successes reverts, so a repair never does.
+	lost := p.by(unsuccessful)
+	repairs := lost.others().likelyRose(0, z)
+	switch {
+	case repairs && (isSum(route) || lost.others().rise() > 0.75*f.rise()):
+		f.result = passed
+	case !repairs && m.gate == gateLatency:
+	case route == allRoutes && m.isRefusal() && lost.rise() < margin/2: // a new route refuses what had no route
+		f.result = passed
+	case repairs || lost.rise() < margin/2 || m.intended || p.borrowed && m.isRefusal():
+		f.result = min(f.result, held)
+	}
+	// Among many rarely used routes that the change does not name, one always looks bad by chance.
+	if f.result == undecided && !c.scope.reached[route] && !c.scope.isNew(route) && f.own.all < uint64(c.plan.GetRequests()) {
+		f.result = passed
+	}
+	return f
+}
+
+// grade returns clear for a certain rise above a margin, undecided for a likely one, and otherwise passed.
+func grade(c contrast, margin, z float64, clear result) result {
+	switch {
+	case c.certainRise() > margin:
+		return clear
+	case c.likelyRose(margin, z):
+		return undecided
+	}
+	return passed
+}
+
+// judgeAlone judges a route that only the cohort has requests for. A new route may be slow or guarded by design, but
+// not broken.
+func (c comparison) judgeAlone(m measure, f finding) finding {
+	margin, z, isNew := c.margin(m.gate), c.confidence(f.route), c.scope.isNew(f.route)
+	above := func(limit float64, clear result) finding {
+		if f.weight = f.own.bound(-certain); f.own.bad >= certainCount && f.weight > limit {
+			f.result = clear
+		} else if f.own.bad >= likelyCount && f.own.bound(-z) > limit {
+			f.result = undecided
+		}
+		return f
+	}
+	switch {
+	case !isNew && !c.scope.reaches(f.route):
+	case m.gate == gateErrors && c.rest.requests() > 0:
+		f.contrast = contrast{own: f.own, reference: m.of(c.rest[allRoutes])}
+		f.result, f.weight = grade(f.contrast, margin, z, failed), f.certainRise()
+	case m.gate == gateErrors:
+		return above(min(absoluteErrors*margin, (1+margin)/2), failed)
+	case isNew || !m.isRefusal() || f.route == "":
+	case c.scope.guarded(f.route): // nothing shows which refusals came or went
+		if c.alone && isSum(f.route) && f.own.all >= fewRequests {
+			f.result = guarded
+		}
+		return above(absoluteRefusals, guarded)
+	default:
+		return above(absoluteRefusals, held)
+	}
+	return f
+}
+
+// lacking says which requests are missing for the gates to pass; empty if none are.
+func (c comparison) lacking() string {
+	least, own := uint64(c.plan.GetRequests()), c.own.sum(c.scope.witnesses()).GetRequests()
+	if !c.scope.needsTraffic() || own >= least && (c.alone || max(c.rest.requests(), c.ownBefore.requests()) >= least) {
+		return ""
+	}
+	if c.alone {
+		return fmt.Sprintf("the changed routes had %d requests in the cohort, but need %d", own, least)
+	}
+	return fmt.Sprintf("the changed routes had %d requests in the cohort and the rest had %d, but each needs %d", own, c.rest.requests(), least)
+}
+
+// unused returns the changed and new routes without a request.
+func (c comparison) unused() []string {
+	return slices.DeleteFunc(slices.Concat(c.scope.Changed, c.scope.Added), func(route string) bool { return c.own[route].GetRequests() > 0 })
 }

@@ -6,68 +6,63 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
+	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/internal/impact"
 )
 
 const (
-	// The gates also judge each window by itself, because hours of good traffic would hide a failure that begins late.
-	window = time.Minute
-	// pointEvery and maxPoints shape the chart.
-	pointEvery = 5 * time.Second
-	maxPoints  = 120
 	// countsDelay is how long the first request counts take at most, from an Envoy through its agent and a relay.
 	countsDelay = 20 * time.Second
+	// baselineTime is how long requests are counted before a timed first step, unless it waits for those of Envoys.
+	baselineTime = 6500 * time.Millisecond
 )
 
 // Judge watches one rollout. Its observations are in memory only: a new leader makes a new Judge, which
-// begins the step's hold and gates again. It is not safe for concurrent use.
+// begins the step's hold and gates again, with the rollout's stored baseline. It is not safe for concurrent use.
 type Judge struct {
-	id      uint64
-	changed []string
+	id uint64
+	tally
+	// upcoming is the baseline of the last transition that it returned, with all routes.
+	upcoming *period
+	// started is set once the first step has a cohort.
+	started bool
 
-	step uint32
-	// whole is the traffic of the step, recent that of the window since opened, and closed the result of the last one.
-	whole, recent sides
-	opened        time.Time
-	closed        []*musterv1.RolloutGate
-
-	canaries canaries
+	canaries *canaries
 	acked    time.Time       // since when the cohort has had the candidate; zero before
 	dropped  map[string]bool // the members that went offline during the hold
 	// mixedUntil is until when counts may be of another rollout with this id; zero if none are.
 	mixedUntil time.Time
 	counting   time.Time // since when the whole cohort's counts have been on their way
-
-	open   *musterv1.RolloutPoint
-	points []*musterv1.RolloutPoint
 }
 
-// NewJudge returns the Judge of a rollout. changed lists the routes that it adds or changes, sorted, which
-// need traffic for the gates to pass; nil means that any route counts.
-func NewJudge(r *musterv1.Rollout, changed []string) *Judge {
-	return &Judge{id: r.GetId(), changed: changed, step: r.GetStep(), whole: newSides(), recent: newSides(), canaries: canaries{}, dropped: map[string]bool{}, open: newPoint()}
+// NewJudge returns the Judge of a rollout, given what its change may do to requests.
+func NewJudge(r *musterv1.Rollout, change impact.Traffic) *Judge {
+	j := &Judge{id: r.GetId(), started: !countsBaseline(r), canaries: newCanaries(), dropped: map[string]bool{}}
+	j.scope, j.open = newScope(change), newPoint()
+	j.begin(r, restored(r.GetBaseline()))
+	return j
 }
 
-func newPoint() *musterv1.RolloutPoint {
-	return &musterv1.RolloutPoint{Cohort: &musterv1.RouteTraffic{}, Rest: &musterv1.RouteTraffic{}}
+// countsBaseline reports whether a rollout has not given its candidate to anybody yet.
+func countsBaseline(r *musterv1.Rollout) bool {
+	return r.GetMembers() != nil && len(r.GetCohort()) == 0
+}
+
+// Shown returns a rollout, which may be nil, without the fields that only the leader needs.
+func Shown(r *musterv1.Rollout) *musterv1.Rollout {
+	if r.GetMembers() != nil {
+		r = proto.CloneOf(r)
+		r.Members, r.Baseline = nil, nil
+	}
+	return r
 }
 
 // Add counts traffic, unless it is of another rollout.
 func (j *Judge) Add(t *musterv1.RolloutTraffic) {
-	if t.GetId() != j.id {
-		return
-	}
-	for _, s := range []sides{j.whole, j.recent} {
-		s.cohort.add(t.GetCohort())
-		s.rest.add(t.GetRest())
-	}
-	for _, route := range t.GetCohort() {
-		addTraffic(j.open.GetCohort(), route)
-	}
-	for _, route := range t.GetRest() {
-		addTraffic(j.open.GetRest(), route)
+	if t.GetId() == j.id {
+		j.add(t)
 	}
 }
 
@@ -88,7 +83,8 @@ func (j *Judge) dropMixedCounts(r *musterv1.Rollout, planes []*musterv1.DataPlan
 		j.SameIDRanAt(now)
 	}
 	if !j.mixedUntil.IsZero() && !now.Before(j.mixedUntil) {
-		j.whole, j.mixedUntil, j.counting = newSides(), time.Time{}, now
+		j.begin(r, j.before)
+		j.mixedUntil, j.counting = time.Time{}, now
 	}
 }
 
@@ -102,74 +98,78 @@ type Verdict struct {
 	AskWebhook bool
 }
 
+// situation is what one decision is based on.
+type situation struct {
+	*census
+	rollout *musterv1.Rollout
+	planes  []*musterv1.DataPlane
+	now     time.Time
+	// worst is the gate that takes precedence, and own the traffic of the step's own data planes.
+	worst finding
+	own   comparison
+}
+
+func (s *situation) act(action musterv1.RolloutAction, format string, args ...any) Verdict {
+	s.progress.Status = fmt.Sprintf(format, args...)
+	return Verdict{Progress: s.progress, Transition: &musterv1.RolloutTransition{Action: action, Id: s.rollout.GetId(), Step: s.rollout.GetStep()}}
+}
+
+func (s *situation) wait(status string) Verdict {
+	s.progress.Status = status
+	return Verdict{Progress: s.progress}
+}
+
 // Decide returns the verdict on a running rollout, given the epoch and the data planes of its group.
 func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.DataPlane, now time.Time) Verdict {
-	plan := r.GetPlan()
-	step := plan.GetSteps()[r.GetStep()]
-	c := j.canaries.count(r, planes, now)
-	p := c.progress
-	if j.step != r.GetStep() {
-		j.step, j.whole.cohort, j.acked = r.GetStep(), side{}, time.Time{}
-		if step.GetPercent() != 100 && p.GetRest() > p.GetIneligible() { // otherwise there is no rest, and the last one is the baseline
-			j.whole.rest = side{}
+	s := j.observe(r, planes, now)
+	if reason := failure(s, epoch); reason != "" {
+		s.progress.Points = j.chart(now, time.Nanosecond) // with the requests that failed a gate
+		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, "%s", reason)
+	}
+	if s.worst.result == guarded && r.GetMembers() != nil && r.GetHeld() == "" && !r.GetApproved() && !r.GetPlan().GetSteps()[r.GetStep()].GetApprove() {
+		s.progress.WaitsForApproval = true
+		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_HOLD, "%s", s.worst)
+	}
+	v := j.proceed(s)
+	if j.overdue(s) && (v.Transition == nil || v.AskWebhook) {
+		if v.AskWebhook {
+			s.progress.Status = "waiting for the webhook"
 		}
+		return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, "step %d did not pass before the plan's deadline: %s",
+			r.GetStep()+1, strings.TrimSuffix(s.progress.GetStatus(), approveHint))
 	}
-	j.restartHold(plan, c)
-	j.dropMixedCounts(r, planes, now)
-	p.Gates, p.Points = j.gates(plan, now), j.chart(now, pointEvery)
-	act := func(action musterv1.RolloutAction, cohort []string, format string, args ...any) Verdict {
-		p.Status = fmt.Sprintf(format, args...)
-		return Verdict{Progress: p, Transition: &musterv1.RolloutTransition{Action: action, Id: r.GetId(), Step: r.GetStep(), Cohort: cohort}}
-	}
-	if reason := j.failure(r, epoch, c); reason != "" {
-		p.Points = j.chart(now, time.Nanosecond) // with the requests that failed a gate
-		return act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, nil, "%s", reason)
-	}
-	if c.remaining() == 0 && r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_RUNNING {
-		if more := joining(r.GetId(), step, r.GetCohort(), planes); len(more) > 0 {
-			j.acked = time.Time{}
-			return act(musterv1.RolloutAction_ROLLOUT_ACTION_EXTEND, more, "the cohort's data planes are gone; %d others join it", len(more))
-		}
-	}
-	if p.Status = j.waitingFor(r, c, now); p.GetStatus() != "" {
-		return Verdict{Progress: p}
-	}
-	how := "passed"
-	if r.GetApproved() {
-		how = "was approved"
-	}
-	if isQuiet(p) {
-		how += " with too little traffic for its gates"
-	} else if unused := j.whole.unused(j.changed); len(unused) > 0 {
-		how += fmt.Sprintf(", but %d of the %d changed routes had no requests in the cohort: %s", len(unused), len(j.changed), some(unused))
-	}
-	v := act(musterv1.RolloutAction_ROLLOUT_ACTION_FINISH, nil, "step %d %s", r.GetStep()+1, how)
-	if next := int(r.GetStep()) + 1; next < len(plan.GetSteps()) {
-		if why := unmatched(plan.GetSteps()[next], planes); why != "" { // the step would pass on the earlier cohort alone
-			p.Status = "waiting for the next step: " + why
-			return Verdict{Progress: p}
-		}
-		v.Transition.Action, v.Transition.Cohort = musterv1.RolloutAction_ROLLOUT_ACTION_ADVANCE, joining(r.GetId(), plan.GetSteps()[next], r.GetCohort(), planes)
-	}
-	v.AskWebhook = plan.GetWebhook() != ""
 	return v
 }
 
-// some joins the first few names.
-func some(names []string) string { return strings.Join(names[:min(len(names), 5)], ", ") }
+// overdue reports whether the deadline has passed. The count before the first step does not use it up.
+func (j *Judge) overdue(s *situation) bool {
+	deadline := s.rollout.GetDeadline()
+	return deadline != nil && s.now.After(deadline.AsTime()) && (j.started || s.now.Sub(deadline.AsTime()) > countsDelay)
+}
 
-// gates returns the results for the whole step, except where only the last window failed.
-func (j *Judge) gates(plan *musterv1.RolloutPlan, now time.Time) []*musterv1.RolloutGate {
-	if now.Sub(j.opened) >= window {
-		j.closed, j.recent, j.opened = j.recent.evaluate(plan, nil), newSides(), now
+func (j *Judge) observe(r *musterv1.Rollout, planes []*musterv1.DataPlane, now time.Time) *situation {
+	s := &situation{census: j.canaries.count(r, planes, now), rollout: r, planes: planes, now: now}
+	if j.step != r.GetStep()+1 || j.started == countsBaseline(r) {
+		before := restored(r.GetBaseline())
+		if j.upcoming != nil {
+			before = *j.upcoming
+		}
+		j.begin(r, before)
+		j.upcoming, j.started, j.acked = nil, true, time.Time{}
 	}
-	gates := j.whole.evaluate(plan, j.changed)
-	for i, g := range j.closed {
-		if g.GetResult() == fail && gates[i].GetResult() != fail {
-			gates[i] = g
+	j.apart = len(r.GetMembers().GetCurrent()) > 0 // a step without data planes of its own gets some when members leave
+	j.restartHold(r.GetPlan(), s.census)
+	j.dropMixedCounts(r, planes, now)
+	p := s.progress
+	var gates []finding
+	gates, s.own = j.findings(r.GetPlan(), p.GetRest() == p.GetIneligible(), s.ownLeft, now)
+	for _, f := range gates {
+		if p.Gates = append(p.Gates, f.proto()); f.result > s.worst.result {
+			s.worst = f
 		}
 	}
-	return gates
+	p.Points = j.chart(now, pointEvery)
+	return s
 }
 
 // restartHold begins the step's duration again if too many members went offline during it. A data plane that
@@ -185,86 +185,146 @@ func (j *Judge) restartHold(plan *musterv1.RolloutPlan, c *census) {
 }
 
 // failure returns why the rollout must be reverted; empty if it need not.
-func (j *Judge) failure(r *musterv1.Rollout, epoch uint64, c *census) string {
+func failure(s *situation, epoch uint64) string {
 	switch {
-	case epoch != r.GetEpoch():
+	case epoch != s.rollout.GetEpoch():
 		return "the cluster was restored or recovered"
-	case c.refusal != "":
-		return c.refusal
-	case c.tooMany(r.GetPlan(), len(c.lost)):
-		return fmt.Sprintf("%d of the cohort's %d data planes are lost, keep restarting or do not acknowledge: %s",
-			len(c.lost), c.progress.GetCohort(), some(c.lost))
-	}
-	for _, g := range c.progress.GetGates() {
-		if g.GetResult() == fail {
-			return describe(g, "failed")
-		}
+	case s.refusal != "":
+		return s.refusal
+	case s.tooMany(s.rollout.GetPlan(), len(s.lost)):
+		return fmt.Sprintf("%d of the cohort's %d data planes are lost, keep restarting or do not acknowledge: %s", len(s.lost), s.progress.GetCohort(), some(s.lost))
+	case len(s.replaced) > 0:
+		return "the cohort's data planes are lost, because they keep being stopped and replaced, unlike the rest: " + some(s.replaced)
+	case s.worst.result == failed:
+		return s.worst.String()
 	}
 	return ""
 }
 
-func describe(g *musterv1.RolloutGate, result string) string {
-	where := "route " + g.GetRoute()
-	if g.GetRoute() == allRoutes || g.GetRoute() == "" {
-		where = "all routes"
-	}
-	return fmt.Sprintf("gate %s %s on %s: %.1f%% of %d requests in the cohort, %.1f%% of %d in the rest",
-		g.GetName(), result, where, 100*g.GetCohortShare(), g.GetCohortRequests(), 100*g.GetRestShare(), g.GetRestRequests())
-}
-
-// waitingFor returns why the step has not passed; empty if it has.
-func (j *Judge) waitingFor(r *musterv1.Rollout, c *census, now time.Time) string {
-	p, step := c.progress, r.GetPlan().GetSteps()[r.GetStep()]
-	complete := p.GetAcked() > 0 && int(p.GetAcked()) == c.remaining()
-	if complete && j.acked.IsZero() {
-		j.acked, j.counting = now, now
-	}
-	left := step.GetHold().AsDuration() - min(now.Sub(j.acked), now.Sub(r.GetStepStartedAt().AsTime()))
+// proceed returns the verdict on a rollout that has not failed.
+func (j *Judge) proceed(s *situation) Verdict {
+	r := s.rollout
 	switch {
 	case r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED:
-		return "paused"
-	case c.remaining() == 0:
+		return s.wait("paused")
+	case !j.started && !r.GetApproved() && j.awaitsBaseline(s):
+		return s.wait("counting requests on the stable side, to compare with")
+	}
+	if more := j.canaries.refill(r, s.census, s.planes); len(more) > 0 {
+		return j.extend(s, more)
+	}
+	if status := j.waitingFor(s); status != "" {
+		return s.wait(status)
+	}
+	how := "passed"
+	if r.GetApproved() {
+		how = "was approved"
+	}
+	if unused := s.own.unused(); s.worst.result >= held {
+		how += " although " + s.worst.String()
+	} else if s.worst.result == undecided {
+		how += " with too little traffic for its gates"
+	} else if len(unused) > 0 {
+		how += fmt.Sprintf(", but %d of the %d changed routes had no requests in the cohort: %s", len(unused), len(j.scope.Changed)+len(j.scope.Added), some(unused))
+	}
+	v := s.act(musterv1.RolloutAction_ROLLOUT_ACTION_FINISH, "step %d %s", r.GetStep()+1, how)
+	if next := int(r.GetStep()) + 1; next < len(r.GetPlan().GetSteps()) {
+		step := r.GetPlan().GetSteps()[next]
+		if why := unmatched(step, s.planes); why != "" { // the step would pass on the earlier cohort alone
+			return s.wait("waiting for the next step: " + why)
+		}
+		t := v.Transition
+		t.Action, t.Cohort = musterv1.RolloutAction_ROLLOUT_ACTION_ADVANCE, joining(r.GetId(), step, r.GetCohort(), s.planes, drawn(r.GetMembers().GetNext()))
+		j.prepare(t, s, next, r.GetMembers().GetNext(), j.nextBaseline(r, len(t.GetCohort()) > 0))
+	}
+	v.AskWebhook = r.GetPlan().GetWebhook() != ""
+	return v
+}
+
+// awaitsBaseline reports whether the count before the first step goes on. Envoys report later than gateways.
+func (j *Judge) awaitsBaseline(s *situation) bool {
+	elapsed, planned := s.now.Sub(s.rollout.GetStepStartedAt().AsTime()), drawn(s.rollout.GetMembers().GetCurrent())
+	if elapsed < baselineTime || elapsed >= countsDelay {
+		return elapsed < baselineTime
+	}
+	reported := j.before.joining.requests() > 0 && (j.whole.rest.requests() > 0 || int(s.progress.GetRest()-s.progress.GetIneligible()) <= len(s.rollout.GetMembers().GetCurrent()))
+	return !reported && slices.ContainsFunc(s.planes, func(dp *musterv1.DataPlane) bool { return isEnvoy(dp) && planned(dp) })
+}
+
+// extend returns the transition that gives the first step its cohort, or replaces members that are gone.
+func (j *Judge) extend(s *situation, more []string) Verdict {
+	r := s.rollout
+	j.acked = time.Time{}
+	v := s.act(musterv1.RolloutAction_ROLLOUT_ACTION_EXTEND, "data planes of the cohort are gone; %d others join it", len(more))
+	t := v.Transition
+	switch t.Cohort = more; {
+	case !j.started:
+		s.progress.Status = fmt.Sprintf("step 1 begins after %d requests on the stable side", j.before.joining.requests()+j.whole.rest.requests())
+		j.prepare(t, s, 0, r.GetMembers().GetCurrent(), j.firstBaseline())
+	case r.GetMembers() != nil:
+		t.Members = members(r.GetId(), r.GetPlan(), int(r.GetStep()), r.GetCohort(), more, s.planes, r.GetMembers().GetNext())
+		if t.Members.Current = append(t.Members.Current, s.ownDraws...); !s.ownLeft { // the new members were part of the rest
+			j.before.rest, j.before.joining = merged(j.before.rest, j.before.joining), side{}
+			t.Baseline = j.scope.stored(j.before)
+		}
+	}
+	return v
+}
+
+// prepare completes a transition that begins a step, for which the planned data planes were counted in before.
+func (j *Judge) prepare(t *musterv1.RolloutTransition, s *situation, step int, planned []uint32, before period) {
+	r := s.rollout
+	if j.upcoming = &before; r.GetMembers() == nil {
+		return
+	}
+	t.Members = members(r.GetId(), r.GetPlan(), step, r.GetCohort(), t.GetCohort(), s.planes, nil)
+	if current := t.GetMembers().GetCurrent(); len(current) > 0 && !slices.Contains(planned, current[0]) && s.progress.GetRest() > uint32(len(current)) {
+		before.joining = side{} // other data planes have taken their place
+	}
+	t.Baseline = j.scope.stored(before)
+}
+
+// some joins the first few names.
+func some(names []string) string { return strings.Join(names[:min(len(names), 5)], ", ") }
+
+const approveHint = "; approve the step to proceed"
+
+// waitingFor returns why the step has not passed; empty if it has.
+func (j *Judge) waitingFor(s *situation) string {
+	r, p, step := s.rollout, s.progress, s.rollout.GetPlan().GetSteps()[s.rollout.GetStep()]
+	complete := p.GetAcked() > 0 && int(p.GetAcked()) == s.remaining()
+	if complete && j.acked.IsZero() {
+		j.acked, j.counting = s.now, s.now
+	}
+	left := step.GetHold().AsDuration() - min(s.now.Sub(j.acked), s.now.Sub(r.GetStepStartedAt().AsTime()))
+	early := s.now.Sub(j.counting) < countsDelay
+	approval := func(status string) string {
+		p.WaitsForApproval = true
+		return status
+	}
+	switch {
+	case s.remaining() == 0, j.apart && !s.ownLeft && unmatched(step, s.planes) != "":
 		return "waiting for a data plane that can take part"
 	case !complete:
 		return fmt.Sprintf("waiting for the cohort: %d of %d have acknowledged", p.GetAcked(), p.GetCohort())
 	case r.GetApproved():
+	case r.GetHeld() != "":
+		return approval("waiting for approval: " + r.GetHeld())
+	case s.worst.result == guarded, s.worst.result == held && (step.GetApprove() || left <= 0 || !early):
+		return approval("waiting for approval: " + s.worst.String())
 	case step.GetApprove():
-		return "waiting for approval"
+		return approval("waiting for approval")
 	case left > 0:
 		return "holding for " + left.Round(time.Second).String()
 	case !j.mixedUntil.IsZero():
 		return "waiting for request counts that cannot be from an earlier rollout with this number"
-	case isQuiet(p) && !r.GetPlan().GetProceedWhenQuiet():
-		if now.Sub(j.counting) < countsDelay {
+	case s.own.silent() && !early:
+		return approval(fmt.Sprintf("the step's data planes had %d requests before it, and none since", s.own.ownBefore.requests()) + approveHint)
+	case s.own.silent(), s.worst.result == undecided && !r.GetPlan().GetProceedWhenQuiet():
+		if early {
 			return "waiting for request counts"
 		}
-		return "too little traffic: " + j.whyQuiet(r.GetPlan(), p) + "; approve the step to proceed"
+		return approval("too little traffic: " + s.worst.String() + approveHint)
 	}
 	return ""
-}
-
-func undecided(g *musterv1.RolloutGate) bool { return g.GetResult() == quiet }
-
-func isQuiet(p *musterv1.RolloutProgress) bool { return slices.ContainsFunc(p.GetGates(), undecided) }
-
-// whyQuiet says what the first undecided gate lacks.
-func (j *Judge) whyQuiet(plan *musterv1.RolloutPlan, p *musterv1.RolloutProgress) string {
-	s := j.whole
-	if !s.enough(uint64(plan.GetRequests()), j.changed) {
-		return fmt.Sprintf("the changed routes had %d requests in the cohort and the rest had %d, but each needs %d",
-			s.cohort.requests(j.changed), s.rest.requests(nil), plan.GetRequests())
-	}
-	if route := s.missed(j.changed); route != "" {
-		return fmt.Sprintf("route %s had %d requests in the rest and none in the cohort", route, s.rest[route].GetRequests())
-	}
-	return describe(p.GetGates()[slices.IndexFunc(p.GetGates(), undecided)], "is undecided")
-}
-
-// chart closes the open point if it has reached an age, and returns the points, which are never modified.
-func (j *Judge) chart(now time.Time, age time.Duration) []*musterv1.RolloutPoint {
-	if n := len(j.points); n == 0 || now.Sub(j.points[n-1].GetAt().AsTime()) >= age {
-		j.open.At = timestamppb.New(now)
-		j.points, j.open = append(slices.Clone(j.points[max(0, n+1-maxPoints):]), j.open), newPoint()
-	}
-	return j.points
 }

@@ -18,7 +18,19 @@ const (
 	maxPlan  = 1024 // bytes
 	maxSteps = 20
 	maxHold  = 7 * 24 * time.Hour
+
+	defaultDeadline, maxDeadline = 24 * time.Hour, 365 * 24 * time.Hour
 )
+
+// SetDeadline gives a parsed plan the deadline that a rollout is started with. Until then it has one only if its text
+// does, and 0 for off.
+func SetDeadline(plan *musterv1.RolloutPlan) {
+	if plan.GetDeadline() == nil {
+		plan.Deadline = durationpb.New(defaultDeadline)
+	} else if plan.GetDeadline().AsDuration() == 0 {
+		plan.Deadline = nil
+	}
+}
 
 // Parse parses a plan such as `5%:2m,region=eu-1:approve,100%;errors=1%,quiet=proceed`.
 func Parse(text string) (*musterv1.RolloutPlan, error) {
@@ -113,13 +125,20 @@ func setOption(plan *musterv1.RolloutPlan, option string) error {
 		if plan.ProceedWhenQuiet = value == "proceed"; value != "proceed" && value != "wait" {
 			return errors.New("write proceed or wait")
 		}
+	case name == "deadline" && value == "off":
+		plan.Deadline = durationpb.New(0)
+	case name == "deadline":
+		d, err := time.ParseDuration(value)
+		if plan.Deadline = durationpb.New(d); err != nil || d < time.Second || d > maxDeadline {
+			return fmt.Errorf("write off, or a duration from 1s to %dh", int(maxDeadline.Hours()))
+		}
 	case name == "webhook":
 		u, err := url.Parse(value)
 		if plan.Webhook = value; err != nil || u.Host == "" || u.User != nil || u.Scheme != "https" && u.Scheme != "http" {
 			return errors.New("write an http or https URL without a password")
 		}
 	default:
-		return errors.New("the options are errors, denied, latency, lost, requests, quiet and webhook")
+		return errors.New("the options are errors, denied, latency, lost, requests, quiet, deadline and webhook")
 	}
 	return nil
 }

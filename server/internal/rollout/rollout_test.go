@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/internal/impact"
 	"github.com/musterhq/muster/server/internal/rollout"
 )
 
@@ -36,6 +37,7 @@ func TestParse(t *testing.T) {
 		"5%:1m;":                            "the options are",
 		"5%:1m;errors=NaN%":                 "write off, or a percentage",
 		"5%:1m;errors=2":                    "write off, or a percentage",
+		"5%:1m;deadline=0s":                 "write off, or a duration",
 		"5%:1m;quiet=yes":                   "write proceed or wait",
 		"5%:1m;webhook=https://a:b@ci.test": "without a password",
 	} {
@@ -89,7 +91,7 @@ func start(t *testing.T, id uint64, text string) *world {
 		Id: id, Epoch: 1, State: musterv1.RolloutState_ROLLOUT_STATE_RUNNING, Plan: plan, Cohort: cohort, StepRevision: id, StepStartedAt: timestamppb.New(w.now),
 		Staged: []*musterv1.ResourceKey{{Kind: musterv1.Kind_KIND_ROUTE, Id: "route-0"}},
 	}
-	w.judge = rollout.NewJudge(w.rollout, []string{"route-0"})
+	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"route-0"}, Added: []string{"new"}})
 	return w
 }
 
@@ -168,7 +170,8 @@ func TestJudge(t *testing.T) {
 		{"slow", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Latency = []uint64{5: r.GetRequests()} }), revert, "gate latency failed"},
 		{"slower, but fast", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Latency = []uint64{2: r.GetRequests()} }), finish, "passed"},
 		{"no traffic", plan, nil, nil, 0, "too little traffic"},
-		{"traffic only on other routes", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Route = "route-1" }), 0, "the changed routes had 0 requests"},
+		{"traffic only on other routes", plan, nil, steady(func(r *musterv1.RouteTraffic) { r.Route = "route-1" }), 0, "route route-0 had 0 requests in the cohort instead of"},
+		{"the changed route has no traffic", plan, nil, func(cohort bool, n int) []*musterv1.RouteTraffic { return steady(nil)(cohort, n)[1:] }, 0, "the changed routes had 0 requests"},
 		{"no traffic, and the plan proceeds", plan + ";quiet=proceed", nil, nil, finish, "passed with too little traffic"},
 		{"an approval is missing", "5%:approve", nil, steady(nil), 0, "waiting for approval"},
 		{"an approval ends the wait for traffic", "5%:1h", func(w *world) { w.rollout.Approved = true }, nil, finish, "was approved with too little traffic"},
@@ -213,17 +216,17 @@ func TestJudge_PassesOnlyWhatTheTrafficShows(t *testing.T) {
 		want         musterv1.RolloutAction
 		status       string
 	}{
-		{routes{of("a", 100, 25)}, routes{of("a", 100, 0)}, 0, "too little traffic: gate errors is undecided on all routes: 25.0% of 100 requests in the cohort, 0.0% of 100"},
+		{routes{of("a", 100, 25)}, routes{of("a", 100, 0)}, 0, "too little traffic: gate errors is undecided on route a: 25.0% of 100 requests in the cohort, 0.0% of 100"},
 		{routes{of("a", 1000, 250)}, routes{of("a", 1000, 0)}, revert, "gate errors failed"},
 		{routes{of("a", 500, 0), of("b", 3, 3)}, routes{of("a", 9500, 0), of("b", 57, 0)}, 0, "gate errors is undecided on route b"},
 		{routes{of("a", 500, 0), of("b", 5, 5)}, routes{of("a", 9500, 0), of("b", 95, 0)}, revert, "gate errors failed on route b"},
-		{routes{of("a", 500, 0), of("b", 1, 1)}, routes{of("a", 9500, 0), of("b", 1500, 15)}, finish, "step 1 passed"},
+		{routes{of("a", 500, 0), of("b", 1, 1)}, routes{of("a", 750_000, 0), of("b", 1500, 15)}, finish, "step 1 passed"},
 		{routes{of("a", 500, 0), of("b", 3, 0), of("other", 3, 3)}, routes{of("a", 9500, 0), of("b", 57, 0), of("other", 57, 0)}, finish, "step 1 passed"},
-		{routes{of("a", 950, 0), {Requests: 50, Denied: 50}}, routes{of("a", 19000, 0), of("b", 1000, 0)}, 0, "route b had 1000 requests in the rest and none in the cohort"},
+		{routes{of("a", 950, 0), {Requests: 50, Denied: 50}}, routes{of("a", 19000, 0), of("b", 1000, 0)}, 0, "route b had 0 requests in the cohort instead of about 50"},
 		{routes{of("a", 500, 0)}, routes{of("a", 9500, 0), of("b", 20, 0)}, finish, "passed, but 1 of the 2 changed routes had no requests in the cohort: b"},
 	} {
 		w := start(t, 7, "5%:10s")
-		w.judge = rollout.NewJudge(w.rollout, []string{"a", "b"})
+		w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Changed: []string{"a", "b"}})
 		w.judge.Add(&musterv1.RolloutTraffic{Id: 7, Cohort: c.cohort, Rest: c.rest})
 		if got := w.run(time.Minute, nil); got != c.want || !strings.Contains(w.last.Progress.GetStatus(), c.status) {
 			t.Errorf("got %v (%s), want %v (%s)", got, w.last.Progress.GetStatus(), c.want, c.status)
@@ -250,7 +253,7 @@ func TestJudge_AnApprovedStepStillAsksTheWebhook(t *testing.T) {
 func TestJudge_ANewLeaderHoldsAgain(t *testing.T) {
 	w := start(t, 7, "5%:1m")
 	w.run(59*time.Second, steady(nil))
-	w.judge = rollout.NewJudge(w.rollout, nil)
+	w.judge = rollout.NewJudge(w.rollout, impact.Traffic{Wide: true})
 	if got := w.run(59*time.Second, steady(nil)); got != 0 || w.run(5*time.Second, steady(nil)) != finish {
 		t.Errorf("got %v: %s", got, w.last.Progress.GetStatus())
 	}

@@ -1,0 +1,22 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/musterhq/muster/internal/failover"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// commitUrgent commits the urgent changes of a transaction that a rollout has refused, and says so in the refusal.
+func (c *Client) commitUrgent(ctx context.Context, req *musterv1.CommitRequest, refusal error) error {
+	urgent := failover.UrgentPart(req, refusal)
+	if urgent == nil {
+		return refusal
+	}
+	resp, err := c.Commit(ctx, urgent)
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("%w; its urgent changes were committed by themselves, as revision %d", refusal, resp.GetRevision())
+}

@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+)
+
+func TestRollout_ABlockedWriteWaitsButItsUrgentPartDoesNot(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	s.write("ann.yaml", withACredential)
+	s.muster("apply", "ann.yaml")
+	s.muster("group", "update", "default", "--rollout", "site=0:approve")
+	s.says(0, "apply b.yaml", "rollout 3 started")
+	s.says(1, "diff c.yaml", "b → c")
+
+	s.write("other.yaml", "routes: [{id: other, uris: [/other], plugins: {mocking: {response_example: x}}}]\n")
+	s.says(cmdline.ExitConflict, "apply other.yaml", "rollout 3 is still running")
+	s.says(cmdline.ExitConflict, "sync b.yaml other.yaml --yes", "consumer/ann deleted")
+	s.fails(cmdline.ExitNotFound, "get", "consumer/ann")
+
+	_, said, _ := background(t, s.dir, s.vars, "apply", "other.yaml", "--wait")
+	said.await(t, `Waiting for rollout 3 to end`)
+	s.muster("rollout", "abort")
+	said.await(t, `waiting for approval`)
+	s.shows("rollout status", "route/other")
+	s.serves("aaaa")
+}
+
+func TestRollout_AWatchReplacesItAndEndsItWhenFilesGoBack(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	commit := func(version string) {
+		s.write("live.yaml", "routes: [{name: shop, uris: [/], plugins: {mocking: {response_example: "+version+"}}}]\n")
+	}
+	commit("b")
+	background(t, s.dir, s.vars, strings.Fields("sync live.yaml --watch --wait --rollout site=0:approve,site=1:approve")...)
+	s.serves("baaa")
+	s.muster("rollout", "approve")
+	s.serves("bbaa")
+	commit("c")
+	s.serves("caaa")
+	s.says(0, "rollout status 2", "replaced by rollout")
+	commit("a")
+	s.serves("aaaa")
+	s.shows("rollout status", "aborted", "changed back")
+}
+
+func TestRollout_NowReachesWhatAReplacedOneDeleted(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	s.write("other.yaml", "routes: [{id: other, uris: [/other], plugins: {mocking: {response_example: x}}}]\n")
+	s.muster("apply", "other.yaml")
+	s.says(0, "sync b.yaml --yes"+oneCanary, "rollout 3 started")
+	s.says(0, "apply c.yaml"+oneCanary, "rollout 4 started")
+	s.says(cmdline.ExitConflict, "rollback --to r3 --yes", "roll back to revision 2")
+	s.says(0, "delete route/other --now --yes", "route/other deleted")
+	s.serves("aaaa")
+}
+
+func TestRollout_AWatchRepairsOtherObjectsAfterARevert(t *testing.T) {
+	t.Parallel()
+	s := startStaged(t, 1)
+	s.write("ann.yaml", withACredential)
+	_, said, _ := background(t, s.dir, s.vars, strings.Fields("sync b.yaml ann.yaml --watch"+oneCanary)...)
+	s.serves("baaa")
+	s.muster("rollout", "abort")
+	said.await(t, `Not syncing again`)
+	s.muster("delete", "consumer/ann", "--yes")
+	s.shows("get consumers", "ann")
+	s.shows("rollout status", "2, aborted")
+}

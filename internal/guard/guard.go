@@ -1,0 +1,109 @@
+package guard
+
+import (
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/musterhq/muster/internal/catalog"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// Set has the enabled guards of an object: plugins with their configurations, and fields with nil.
+type Set map[string]*structpb.Struct
+
+// Of returns the guards of an object, which may be nil. A route inherits those of its service and plugin config, which
+// get returns, but not those of the global rules.
+func Of(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource) Set {
+	s := Set{}
+	inherit := func(kind musterv1.Kind, id string) {
+		if id != "" {
+			s.addOwn(get(resource.Key{Kind: kind, ID: id}))
+		}
+	}
+	inherit(musterv1.Kind_KIND_SERVICE, r.GetRoute().GetServiceId()+r.GetStreamRoute().GetServiceId())
+	inherit(musterv1.Kind_KIND_PLUGIN_CONFIG, r.GetRoute().GetPluginConfigId())
+	s.addOwn(r)
+	return s
+}
+
+// Global returns the guards of global rules together.
+func Global(rules []*musterv1.Resource) Set {
+	all := Set{}
+	for _, r := range rules {
+		maps.Copy(all, Of(r, nil))
+	}
+	return all
+}
+
+func (s Set) addOwn(r *musterv1.Resource) {
+	route, service, stream := r.GetRoute(), r.GetService(), r.GetStreamRoute()
+	for _, field := range []struct {
+		name string
+		set  bool
+	}{
+		{"hosts", len(route.GetHosts())+len(service.GetHosts()) > 0},
+		{"listener_ids", len(route.GetListenerIds())+len(service.GetListenerIds()) > 0},
+		{"remote_addrs", len(route.GetRemoteAddrs()) > 0},
+		{"remote_addr", stream.GetRemoteAddr() != ""},
+		{"client.ca", r.GetSsl().GetClient().GetCa() != ""},
+	} {
+		if field.set {
+			s[field.name] = nil
+		}
+	}
+	consumer := r.GetConsumer()
+	for _, plugins := range []map[string]*structpb.Struct{
+		route.GetPlugins(), service.GetPlugins(), stream.GetPlugins(), r.GetPluginConfig().GetPlugins(),
+		r.GetGlobalRule().GetPlugins(), r.GetConsumerGroup().GetPlugins(), consumer.GetPlugins(),
+	} {
+		for name, config := range plugins {
+			switch {
+			case !isGuard(name), consumer != nil && catalog.PluginNamed(name).Is(catalog.Credential):
+			case config.GetFields()["_meta"].GetStructValue().GetFields()["disable"].GetBoolValue():
+				delete(s, name)
+			default:
+				s[name] = config
+			}
+		}
+	}
+}
+
+// isGuard reports whether a plugin decides who gets in. The two exceptions check only the form of a request.
+func isGuard(name string) bool {
+	return catalog.PluginNamed(name).Is(catalog.Guard) && name != "degraphql" && name != "request-validation"
+}
+
+// Plugins returns the set without its fields.
+func (s Set) Plugins() Set {
+	plugins := maps.Clone(s)
+	maps.DeleteFunc(plugins, func(_ string, config *structpb.Struct) bool { return config == nil })
+	return plugins
+}
+
+// Equal reports whether two sets have the same guards with the same configurations.
+func (s Set) Equal(other Set) bool {
+	return maps.EqualFunc(s, other, func(a, b *structpb.Struct) bool { return a == b || proto.Equal(a, b) })
+}
+
+// Without returns the names of the guards that none of the other sets has, sorted. A multi-auth stands in for the
+// plugins that it lists.
+func (s Set) Without(others ...Set) (names []string) {
+	for name := range s {
+		if !slices.ContainsFunc(others, func(other Set) bool { return other.Uses(name) }) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Uses reports whether the set has a guard, by itself or in its multi-auth.
+func (s Set) Uses(name string) bool {
+	_, has := s[name]
+	listed := s["multi-auth"].GetFields()["auth_plugins"].GetListValue().GetValues()
+	return has || slices.ContainsFunc(listed, func(v *structpb.Value) bool { return v.GetStructValue().GetFields()[name] != nil })
+}

@@ -1,0 +1,120 @@
+package overlap
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// maxTaken bounds the result of [Index.TakenBy].
+const maxTaken = 100
+
+// Index tells which routes may lose requests to another route. It ignores conditions and priorities, and so errs
+// towards reporting a route. The zero value is empty.
+type Index struct {
+	hosts  map[string][]pattern
+	sorted bool
+}
+
+// pattern is one path of a route.
+type pattern struct {
+	start   string // see literalStart
+	exact   bool
+	route   *musterv1.Route
+	leaving bool
+}
+
+func patternsOf(route *musterv1.Route, service *musterv1.Service) (patterns []pattern) {
+	if route.Status != nil && route.GetStatus() == 0 {
+		return nil
+	}
+	for _, uri := range route.GetUris() {
+		patterns = append(patterns, pattern{start: literalStart(service, uri), exact: !strings.ContainsAny(service.GetPathPrefix()+uri, ":*%"), route: route})
+	}
+	return patterns
+}
+
+// Add adds a route. If it is leaving its place, a wider route gets its requests too. service may be nil.
+func (x *Index) Add(route *musterv1.Route, service *musterv1.Service, leaving bool) {
+	if x.sorted = false; x.hosts == nil {
+		x.hosts = map[string][]pattern{}
+	}
+	for _, p := range patternsOf(route, service) {
+		p.leaving = leaving
+		for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
+			x.hosts[canonicalHost(host)] = append(x.hosts[canonicalHost(host)], p)
+		}
+	}
+}
+
+// TakenBy returns the ids of the other routes whose requests a route may take, sorted.
+func (x *Index) TakenBy(route *musterv1.Route, service *musterv1.Service) []string {
+	if !x.sorted {
+		for _, patterns := range x.hosts {
+			slices.SortFunc(patterns, func(a, b pattern) int { return strings.Compare(a.start, b.start) })
+		}
+		x.sorted = true
+	}
+	taken := map[string]bool{}
+	var ids []string
+	// take visits the patterns from a start on, while they match.
+	take := func(patterns []pattern, start string, matches func(pattern) bool, loses func(pattern) bool) {
+		i, _ := slices.BinarySearchFunc(patterns, start, func(p pattern, start string) int { return strings.Compare(p.start, start) })
+		for ; i < len(patterns) && len(ids) < maxTaken && matches(patterns[i]); i++ {
+			if other := patterns[i].route; loses(patterns[i]) && other.GetId() != route.GetId() && !taken[other.GetId()] && shareMethod(route, other) {
+				taken[other.GetId()], ids = true, append(ids, other.GetId())
+			}
+		}
+	}
+	hasParameter := slices.ContainsFunc(route.GetUris(), func(uri string) bool { return strings.ContainsAny(uri, ":%") })
+	for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
+		// The most specific host takes precedence, and then the longest path.
+		for i, wider := range hostAndWider(canonicalHost(host)) {
+			for _, own := range patternsOf(route, service) {
+				for n := len(own.start); n >= 0; n-- {
+					take(x.hosts[wider], own.start[:n],
+						func(p pattern) bool { return p.start == own.start[:n] }, func(p pattern) bool { return !p.exact || n == len(own.start) })
+				}
+				if !own.exact {
+					take(x.hosts[wider], own.start,
+						func(p pattern) bool { return strings.HasPrefix(p.start, own.start) }, func(p pattern) bool { return i > 0 || hasParameter || p.leaving })
+				}
+			}
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// hostAndWider returns a canonical host, and then the less specific ones that match all its requests.
+func hostAndWider(host string) []string {
+	hosts := []string{host}
+	for i := range host {
+		if wider := "*" + host[i:]; i > 0 && wider != host {
+			hosts = append(hosts, wider)
+		}
+	}
+	if host != "" {
+		hosts = append(hosts, "")
+	}
+	return hosts
+}
+
+func shareMethod(a, b *musterv1.Route) bool {
+	return len(a.GetMethods()) == 0 || len(b.GetMethods()) == 0 ||
+		slices.ContainsFunc(a.GetMethods(), func(method string) bool { return slices.Contains(b.GetMethods(), method) })
+}
+
+// SameRequests reports whether two forms of a route match the same requests with the same precedence.
+func SameRequests(a *musterv1.Route, ofA *musterv1.Service, b *musterv1.Route, ofB *musterv1.Service) bool {
+	matching := func(r *musterv1.Route, s *musterv1.Service) *musterv1.Route {
+		return &musterv1.Route{
+			Uris: append([]string{s.GetPathPrefix()}, r.GetUris()...), Hosts: firstOf(r.GetHosts(), s.GetHosts()), ListenerIds: firstOf(r.GetListenerIds(), s.GetListenerIds()),
+			Methods: r.GetMethods(), RemoteAddrs: r.GetRemoteAddrs(), Vars: r.GetVars(), Priority: r.Priority, Status: r.Status,
+		}
+	}
+	return proto.Equal(matching(a, ofA), matching(b, ofB))
+}

@@ -1,0 +1,206 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/musterhq/muster/internal/plan"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/impact"
+)
+
+// This file has the rules of [level.BindingPlans]: which changes must wait for a rollout, and which never do.
+
+// blockedError refuses a transaction that cannot be staged now.
+type blockedError struct {
+	*state.RolloutError
+	// waitFor is the rollout after which the transaction may succeed, or 0. urgent counts the changes that can be
+	// committed by themselves.
+	waitFor uint64
+	urgent  int
+}
+
+func (e *blockedError) Unwrap() error { return e.RolloutError }
+
+func (e *blockedError) metadata() map[string]string {
+	m := map[string]string{"group": e.Group}
+	if e.waitFor != 0 {
+		m["rollout"] = strconv.FormatUint(e.waitFor, 10)
+	}
+	if e.urgent > 0 {
+		m["urgent"] = strconv.Itoa(e.urgent)
+	}
+	return m
+}
+
+// division is the changes of a transaction, by how soon they must reach the data planes.
+type division struct {
+	group   *state.Group
+	changes []*musterv1.Change
+	// invalid is set if the state machine refuses the changes even without a rollout. The other fields are then empty.
+	invalid bool
+	// staged are the changed objects that the running rollout stages, and stageable the others that a rollout would.
+	staged, stageable []resource.Key
+	// urgent has the objects that no rollout stages. Among them are the routine ones, of which only nodes or secrets
+	// change while a rollout runs.
+	urgent  map[resource.Key]bool
+	routine []resource.Key
+	// migrations are the credentials that must not change before their routes do.
+	migrations []impact.Migration
+}
+
+// divide returns the division of a request's prepared changes.
+func divide(g *state.Group, req *musterv1.CommitRequest, changes []*musterv1.Change) *division {
+	d := &division{group: g, changes: changes, urgent: map[resource.Key]bool{}}
+	after, err := state.Preview(g.Candidate(), &musterv1.CommitCommand{Changes: changes}, "", nil)
+	if d.invalid = err != nil; d.invalid {
+		return d
+	}
+	staged := stagedKeys(g)
+	for _, c := range after.Changes {
+		switch {
+		case staged[c.Key]:
+			d.staged = append(d.staged, c.Key)
+		case !c.Stageable():
+			d.urgent[c.Key] = true
+		case g.Rollout() != nil && isRoutine(g, c):
+			d.routine = append(d.routine, c.Key)
+		default:
+			d.stageable = append(d.stageable, c.Key)
+		}
+	}
+	if req.GetRollout() != "" && len(d.staged)+len(d.stageable) == 0 { // the plan was given for exactly these
+		d.stageable, d.routine = d.routine, nil
+	}
+	for _, key := range d.routine {
+		d.urgent[key] = true
+	}
+	// The stable side is what must keep working, so the running rollout's changes count too.
+	sides := impact.Difference{Before: g.Stable().View(), After: after.Group.View()}
+	for _, c := range slices.Concat(g.Staged(), after.Changes) {
+		c.Before, _ = sides.Before.Get(c.Key)
+		c.After, _ = sides.After.Get(c.Key)
+		sides.Changes = append(sides.Changes, c)
+	}
+	d.migrations = sides.Migrations(after.Changes)
+	return d
+}
+
+// isRoutine reports whether only the nodes or the secrets of an object change, and not to what a rollout has undone.
+func isRoutine(g *state.Group, c state.Change) bool {
+	if c.Before == nil || c.After == nil || c.Key.Kind == musterv1.Kind_KIND_XDS_RESOURCE {
+		return false
+	}
+	before, had := withoutNodes(c.Before.Resource)
+	after, has := withoutNodes(c.After.Resource)
+	if !bytes.Equal(resource.Digest(resource.Redact(before)), resource.Digest(resource.Redact(after))) {
+		return false
+	}
+	// Files keep a reverted change, and their next commit brings it along.
+	info, _ := g.RevisionInfo(c.Before.Revision)
+	ended := info.GetRollout().GetRollout()
+	view, kept := g.At(c.Before.Revision - 1)
+	if ended.GetEndedRevision() == 0 || !kept {
+		return true
+	}
+	undone, found := view.Get(c.Key)
+	if !found {
+		return true
+	}
+	_, tried := withoutNodes(undone.Resource)
+	return !bytes.Equal(resource.Digest(undone.Resource), resource.Digest(c.After.Resource)) &&
+		!slices.ContainsFunc(has, func(node string) bool { return slices.Contains(tried, node) && !slices.Contains(had, node) })
+}
+
+// withoutNodes returns a copy of an object without the nodes of its upstreams, and their addresses.
+func withoutNodes(r *musterv1.Resource) (_ *musterv1.Resource, nodes []string) {
+	r = proto.CloneOf(r)
+	inline := []*musterv1.Upstream{r.GetUpstream(), r.GetService().GetUpstream(), r.GetRoute().GetUpstream(), r.GetStreamRoute().GetUpstream()}
+	for _, u := range append(inline, r.GetService().GetUpstreams()...) {
+		for _, n := range u.GetNodes() {
+			nodes = append(nodes, fmt.Sprint(n.GetHost(), ":", n.GetPort()))
+		}
+		if u != nil {
+			u.Nodes = nil
+		}
+	}
+	return r, nodes
+}
+
+// urgentPart returns the changes that reach all data planes although the others are refused. If they are not valid by
+// themselves, that is only the deletions of consumers and credentials.
+func (d *division) urgentPart() []*musterv1.Change {
+	migrating := map[resource.Key]bool{}
+	for _, m := range d.migrations {
+		for _, key := range m.Keys {
+			migrating[key] = true
+		}
+	}
+	part := slices.DeleteFunc(slices.Clone(d.changes), func(c *musterv1.Change) bool { return !d.urgent[plan.Key(c)] || migrating[plan.Key(c)] })
+	if _, err := state.Preview(d.group, &musterv1.CommitCommand{Changes: part}, "", nil); err != nil {
+		return slices.DeleteFunc(part, func(c *musterv1.Change) bool { return c.GetDelete() == nil })
+	}
+	return part
+}
+
+func (d *division) refuse(waitFor uint64, format string, args ...any) error {
+	return &blockedError{&state.RolloutError{Group: d.group.ID(), Reason: fmt.Sprintf(format, args...)}, waitFor, len(d.urgentPart())}
+}
+
+// checkStart refuses the start of a rollout that would break clients, or for which noCohort says that it has no cohort.
+func (d *division) checkStart(noCohort *state.RolloutError) error {
+	if len(d.migrations) > 0 {
+		m := d.migrations[0]
+		return d.refuse(0, "consumer %q would lose its %s credential on all data planes at once, but only the cohort's routes accept its %s credential; "+
+			"keep both credentials until the rollout has finished, or apply the change with --now", m.Consumer, m.From, m.To)
+	}
+	if noCohort != nil && len(d.stageable) > 0 {
+		return d.refuse(0, "%s", noCohort.Reason)
+	}
+	return nil
+}
+
+// stageDuringRollout is stage for a group with a running rollout. A write that a plan covers replaces the rollout,
+// or is refused.
+func (s *Service) stageDuringRollout(draft *draft, g *state.Group, req *musterv1.CommitRequest, by string) error {
+	running, text := g.Rollout(), cmp.Or(req.GetRollout(), g.Meta().GetRollout())
+	d := divide(g, req, draft.commit.GetChanges())
+	covered := text != "" && (len(d.staged) > 0 || slices.ContainsFunc(d.stageable, func(key resource.Key) bool {
+		return req.GetRollout() != "" || key.Kind != musterv1.Kind_KIND_SSL
+	}))
+	const ways = "wait for it with --wait, abort it, or apply the change with --now"
+	switch {
+	case d.invalid: // the state machine says why; it refuses a second rollout too
+		draft.commit.Rollout = &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_START, Plan: running.GetPlan()}
+		return nil
+	case len(d.staged) > 0 && !covered:
+		return d.refuse(0, "%s is staged in rollout %d; wait for it, abort it, or apply the change with --now. Its author can replace it with --rollout", named(d.staged[0]), running.GetId())
+	case len(d.staged) > 0 && by != running.GetAuthor():
+		return d.refuse(running.GetId(), "%s is staged in rollout %d, which only its author %s can replace; %s", named(d.staged[0]), running.GetId(), running.GetAuthor(), ways)
+	case len(d.staged) == 0 && covered:
+		return d.refuse(running.GetId(), "rollout %d is still running, and the change of %s must be staged too; %s. With --rollout none it reaches all data planes at once",
+			running.GetId(), named(d.stageable[0]), ways)
+	case covered:
+		if err := s.start(draft, g, text); err != nil {
+			return err
+		}
+		draft.commit.Rollout.Id = running.GetId()
+		for _, key := range d.routine {
+			draft.commit.Rollout.Urgent = append(draft.commit.Rollout.Urgent, key.Proto())
+		}
+	}
+	if text != "" && len(d.routine) > 0 {
+		draft.warnings = append(draft.warnings, &musterv1.Warning{Message: fmt.Sprintf(
+			"during a rollout, changes of nodes and secrets alone are not staged: that of %s reaches all data planes at once", named(d.routine[0]))})
+	}
+	return d.checkStart(draft.startRefusal)
+}
+
+func named(key resource.Key) string { return fmt.Sprintf("%s %q", resource.KindName(key.Kind), key.ID) }

@@ -1,0 +1,112 @@
+package impact
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/musterhq/muster/internal/guard"
+	"github.com/musterhq/muster/internal/overlap"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
+)
+
+// Difference is two views of a group, and the changes that lead from one to the other.
+type Difference struct {
+	Before, After state.View
+	Changes       []state.Change
+}
+
+// routes returns the routes and stream routes that change, also through the objects that they use. follow selects
+// the changes of other objects that count. Before and After may be the same entry.
+func (d Difference) routes(follow func(state.Change) bool) (routes []state.Change) {
+	seen := map[resource.Key]bool{}
+	var add func(resource.Key)
+	add = func(key resource.Key) {
+		if seen[key] {
+			return
+		}
+		seen[key] = true
+		var users []*state.Entry
+		switch key.Kind {
+		case musterv1.Kind_KIND_ROUTE, musterv1.Kind_KIND_STREAM_ROUTE:
+			before, _ := d.Before.Get(key)
+			if after, _ := d.After.Get(key); before != nil || after != nil {
+				routes = append(routes, state.Change{Key: key, Before: before, After: after})
+			}
+		case musterv1.Kind_KIND_SERVICE:
+			users = slices.AppendSeq(slices.Collect(d.After.RoutesOf(key.ID)), d.After.StreamRoutesOf(key.ID))
+		case musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG:
+			users = slices.Collect(d.After.Referrers(key))
+		default:
+		}
+		for _, user := range users {
+			add(user.Key)
+		}
+	}
+	for _, c := range d.Changes {
+		if isRoute(c.Key.Kind) || follow(c) {
+			add(c.Key)
+		}
+	}
+	return routes
+}
+
+func isRoute(kind musterv1.Kind) bool {
+	return kind == musterv1.Kind_KIND_ROUTE || kind == musterv1.Kind_KIND_STREAM_ROUTE
+}
+
+// servesRoutes reports whether objects of a kind have an effect only through the routes that use them.
+func servesRoutes(kind musterv1.Kind) bool {
+	return kind == musterv1.Kind_KIND_SERVICE || kind == musterv1.Kind_KIND_UPSTREAM || kind == musterv1.Kind_KIND_PLUGIN_CONFIG
+}
+
+func resourceOf(e *state.Entry) *musterv1.Resource {
+	if e == nil {
+		return nil
+	}
+	return e.Resource
+}
+
+func get(view state.View, key resource.Key) *musterv1.Resource {
+	e, _ := view.Get(key)
+	return resourceOf(e)
+}
+
+// serviceOf returns the service of a route or stream route, or nil.
+func serviceOf(view state.View, e *state.Entry) *musterv1.Service {
+	id := cmp.Or(e.Resource.GetRoute().GetServiceId(), e.Resource.GetStreamRoute().GetServiceId())
+	return get(view, resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}).GetService()
+}
+
+// guardsOf returns the guards of an entry, which may be nil.
+func guardsOf(view state.View, e *state.Entry) guard.Set {
+	return guard.Of(resourceOf(e), func(key resource.Key) *musterv1.Resource { return get(view, key) })
+}
+
+func globalGuards(view state.View) guard.Set {
+	var rules []*musterv1.Resource
+	for e := range view.All(musterv1.Kind_KIND_GLOBAL_RULE) {
+		rules = append(rules, e.Resource)
+	}
+	return guard.Global(rules)
+}
+
+func (d Difference) changesGuards(c state.Change) bool {
+	return !guardsOf(d.Before, c.Before).Equal(guardsOf(d.After, c.After))
+}
+
+// moves reports whether a route is added or deleted, or matches other requests than before.
+func (d Difference) moves(c state.Change) bool {
+	return c.Key.Kind == musterv1.Kind_KIND_ROUTE && (c.Before == nil || c.After == nil ||
+		!overlap.SameRequests(c.Before.Resource.GetRoute(), serviceOf(d.Before, c.Before), c.After.Resource.GetRoute(), serviceOf(d.After, c.After)))
+}
+
+// takenBy returns the routes of the view before whose requests a route of the view after may take.
+func (d Difference) takenBy(index *overlap.Index, route *state.Entry) (taken []*state.Entry) {
+	for _, id := range index.TakenBy(route.Resource.GetRoute(), serviceOf(d.After, route)) {
+		e, _ := d.Before.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: id})
+		taken = append(taken, e)
+	}
+	return taken
+}

@@ -1,0 +1,165 @@
+package rollout
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/musterhq/muster/internal/traffic/counts"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+const (
+	// The gates also judge each window by itself, because hours of good traffic would hide a failure that begins late.
+	window = time.Minute
+	// pointEvery and maxPoints shape the chart.
+	pointEvery = 5 * time.Second
+	maxPoints  = 120
+)
+
+// tally is the traffic of a rollout's current step, and its baseline.
+type tally struct {
+	scope *scope
+	step  uint32 // from 1, as in reports
+	// apart is set if the data planes that the step adds are counted apart from the other members.
+	apart bool
+
+	before period
+	// whole is the traffic of the step, recent that of the window since opened, and closed the findings of the last one.
+	whole, recent period
+	opened        time.Time
+	closed        []finding
+	// next and stays are the parts of the step's rest that the next step adds, and leaves.
+	next, stays side
+
+	open   *musterv1.RolloutPoint
+	points []*musterv1.RolloutPoint
+}
+
+func newPoint() *musterv1.RolloutPoint {
+	return &musterv1.RolloutPoint{Cohort: &musterv1.RouteTraffic{}, Rest: &musterv1.RouteTraffic{}}
+}
+
+// begin starts the counts of a rollout's step afresh.
+func (t *tally) begin(r *musterv1.Rollout, before period) {
+	t.step, t.apart, t.before = r.GetStep()+1, len(r.GetMembers().GetCurrent()) > 0, before
+	t.whole, t.recent, t.opened, t.closed, t.next, t.stays = newPeriod(), newPeriod(), time.Time{}, nil, side{}, side{}
+}
+
+func (t *tally) add(report *musterv1.RolloutTraffic) {
+	count := func(traffic *musterv1.RouteTraffic, route string, sides ...side) {
+		names := []string{allRoutes}
+		if !isSum(route) {
+			names = append(names, route)
+		}
+		if t.scope.reached[route] && len(t.scope.reached) > 1 {
+			names = append(names, changedRoutes)
+		}
+		for _, s := range sides {
+			s.add(traffic, names...)
+		}
+	}
+	for _, traffic := range report.GetCohort() {
+		counts.Add(t.open.GetCohort(), traffic)
+		// A relay below level 5 passes on neither steps nor classes.
+		unknown := traffic.GetStep() == 0 && traffic.GetClassified() == 0 && traffic.GetRequests() > 0
+		if t.apart && (traffic.GetStep() == t.step || unknown) {
+			count(traffic, traffic.GetRoute(), t.whole.joining, t.recent.joining)
+		} else if traffic.GetStep() <= t.step {
+			count(traffic, traffic.GetRoute(), t.whole.earlier, t.recent.earlier)
+		}
+	}
+	for _, traffic := range report.GetRest() {
+		counts.Add(t.open.GetRest(), traffic)
+		switch route := cmp.Or(t.scope.Renamed[traffic.GetRoute()], traffic.GetRoute()); traffic.GetStep() {
+		case t.step:
+			count(traffic, route, t.before.joining)
+		case t.step + 1:
+			count(traffic, route, t.whole.rest, t.recent.rest, t.next)
+		default:
+			count(traffic, route, t.whole.rest, t.recent.rest, t.stays)
+		}
+	}
+}
+
+// firstBaseline returns the baseline of the first step, from the counts before it.
+func (t *tally) firstBaseline() period { return period{t.before.joining, side{}, t.whole.rest} }
+
+// nextBaseline returns the baseline of the next step. That is the traffic of this one, if the next adds data planes.
+func (t *tally) nextBaseline(r *musterv1.Rollout, adds bool) period {
+	if !adds && r.GetMembers() != nil {
+		return period{side{}, merged(t.before.joining, t.before.earlier), t.before.rest}
+	}
+	rest := t.stays
+	if rest.requests() == 0 && t.next.requests() == 0 { // this step had no rest either
+		rest = t.before.rest
+	}
+	if r.GetMembers() == nil { // nothing tells the next step's data planes from the others
+		return period{side{}, side{}, rest}
+	}
+	return period{t.next, merged(t.whole.joining, t.whole.earlier), rest}
+}
+
+// compare returns the comparisons of a period: that of the step's own data planes, and that of the other members.
+// Unless ownLeft, the step has no data planes of its own, and is judged on the others.
+func (t *tally) compare(p period, plan *musterv1.RolloutPlan, alone, ownLeft bool) (own, others comparison) {
+	own = comparison{p.joining, p.rest, t.before.joining, t.before.rest, alone, plan, t.scope}
+	others = comparison{p.earlier, p.rest, t.before.earlier, t.before.rest, alone, plan, t.scope}
+	if !t.apart || !ownLeft {
+		return others, own
+	}
+	return own, others
+}
+
+// findings returns the gates of the step, and the comparison of its own data planes. The other members and the last
+// window count only with what is clear.
+func (t *tally) findings(plan *musterv1.RolloutPlan, alone, ownLeft bool, now time.Time) ([]finding, comparison) {
+	override := func(gates, by []finding, least result) []finding {
+		for i, f := range by {
+			if f.result >= least && f.result > gates[i].result {
+				gates[i] = f
+			}
+		}
+		return gates
+	}
+	evaluate := func(p period) ([]finding, comparison) {
+		own, others := t.compare(p, plan, alone, ownLeft)
+		return override(own.evaluate(), others.evaluate(), failed), own
+	}
+	if now.Sub(t.opened) >= window {
+		if !t.opened.IsZero() {
+			t.closed, _ = evaluate(t.recent)
+			t.recent = newPeriod()
+		}
+		t.opened = now
+	}
+	gates, own := evaluate(t.whole)
+	if why := own.lacking(); why != "" {
+		witness := changedRoutes
+		if routes := t.scope.witnesses(); len(routes) == 1 {
+			witness = routes[0]
+		}
+		all := measures()
+		for i, f := range gates {
+			if f.result != passed {
+				continue
+			}
+			if m := slices.IndexFunc(all, func(m measure) bool { return m.gate == f.gate }); m >= 0 {
+				gates[i] = own.shown(all[m], witness)
+			}
+			gates[i].result, gates[i].why = undecided, why
+		}
+	}
+	return override(gates, t.closed, held), own
+}
+
+// chart closes the open point if it has reached an age, and returns the points, which are never modified.
+func (t *tally) chart(now time.Time, age time.Duration) []*musterv1.RolloutPoint {
+	if n := len(t.points); n == 0 || now.Sub(t.points[n-1].GetAt().AsTime()) >= age {
+		t.open.At = timestamppb.New(now)
+		t.points, t.open = append(slices.Clone(t.points[max(0, n+1-maxPoints):]), t.open), newPoint()
+	}
+	return t.points
+}

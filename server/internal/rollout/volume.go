@@ -1,0 +1,115 @@
+package rollout
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+const (
+	// volumeMargin is the share of a route's requests that may be missing. Traffic varies by itself.
+	volumeMargin = 0.4
+	// unroutedMargin is by how much the share of requests without a route may rise.
+	unroutedMargin = 0.01
+)
+
+// volume finds requests that no longer arrive, as after failed handshakes or the deletion of a route. That may be
+// intended, so it never fails.
+func (c comparison) volume() finding {
+	gate := finding{gate: gateVolume, route: allRoutes, result: passed}
+	gate.own.all, gate.reference.all = c.own.requests(), c.rest.requests()
+	if c.margin(gateVolume) == 0 {
+		gate.result = off
+		return gate
+	}
+	routes := slices.AppendSeq(slices.Collect(maps.Keys(c.rest)), maps.Keys(c.ownBefore))
+	routes = slices.DeleteFunc(routes, func(route string) bool { return route == "" || !c.scope.reaches(route) })
+	slices.Sort(routes)
+	routes = slices.Compact(routes)
+	for _, route := range routes {
+		n := len(routes)
+		if isSum(route) {
+			n = 1
+		}
+		gate = gate.worse(c.volumeOf(route, likely(n)))
+	}
+	return gate.worse(c.unrouted())
+}
+
+// unrouted finds more requests without a route while a changed or deleted route has none. They may be that route's,
+// even if it has too few elsewhere to tell.
+func (c comparison) unrouted() finding {
+	of := func(s side) share { return share{s[""].GetRequests(), s.requests()} }
+	f := finding{gate: gateVolume, result: passed, contrast: contrast{of(c.own), of(c.rest), false, of(c.ownBefore), of(c.restBefore)}}
+	if f.reference.all == 0 {
+		f.reference, f.past = f.ownBefore, true
+	}
+	if f.reference.all == 0 || !f.likelyRose(unroutedMargin, likely(1)) && !f.outgrew(unroutedMargin) {
+		return f
+	}
+	for _, route := range slices.Concat(c.scope.Deleted, c.scope.Changed) {
+		if c.own.sum(append([]string{route}, c.scope.takers[route]...)).GetRequests() == 0 {
+			f.route, f.result = route, undecided
+			f.why = fmt.Sprintf("route %s had no requests in the cohort, where %.1f%% of all have no route instead of %.1f%%", route, 100*f.own.value(), 100*f.reference.value())
+			break
+		}
+	}
+	return f
+}
+
+// volumeOf compares the requests of a route, and of the changed routes that may have taken them, with what is expected.
+func (c comparison) volumeOf(route string, z float64) finding {
+	routes := append([]string{route}, c.scope.takers[route]...)
+	own, rest, before := c.own.sum(routes), c.rest.sum(routes), c.ownBefore.sum(routes)
+	f := finding{gate: gateVolume, route: route, result: passed}
+	f.reference.all = rest.GetRequests()
+	// missing is asked for all requests and for the successful ones: refused requests that stay away are no loss,
+	// and the other gates judge those that still arrive.
+	var missing func(count func(*musterv1.RouteTraffic) uint64) (expected float64, clear bool)
+	switch {
+	case before != nil && c.ownBefore.micros() > 0 && c.own.micros() > 0:
+		missing = func(count func(*musterv1.RouteTraffic) uint64) (float64, bool) {
+			scale := c.own.micros() / c.ownBefore.micros() * c.trend(routes)
+			expected, now := scale*float64(count(before)), share{count(own), count(own) + count(before)}
+			return expected, float64(count(own)) < (1-volumeMargin)*expected && now.bound(z) < scale/(1+scale)
+		}
+	case rest != nil && c.own.requests() > 0 && !c.alwaysRare(routes):
+		missing = func(count func(*musterv1.RouteTraffic) uint64) (float64, bool) {
+			there := share{count(rest), c.rest.requests()}
+			return there.value() * float64(c.own.requests()), share{count(own), c.own.requests()}.bound(certain) < there.bound(-certain)/2
+		}
+	default:
+		return f
+	}
+	expected, fewer := missing((*musterv1.RouteTraffic).GetRequests)
+	if _, fewerSuccesses := missing(func(t *musterv1.RouteTraffic) uint64 { return unsuccessful(t).others().bad }); fewer && fewerSuccesses {
+		all := uint64(math.Round(expected))
+		f.result, f.own = held, share{all - min(all, own.GetRequests()), all}
+		f.weight = f.own.value()
+		f.why = fmt.Sprintf("%s had %d requests in the cohort instead of about %d", where(route), own.GetRequests(), all)
+	}
+	return f
+}
+
+// trend returns to which share of their baseline the requests of some routes have fallen in the rest; at most 1.
+func (c comparison) trend(routes []string) float64 {
+	before := float64(c.restBefore.sum(routes).GetRequests())
+	if before == 0 || c.rest.micros() == 0 || c.restBefore.micros() == 0 {
+		return 1
+	}
+	return min(1, float64(c.rest.sum(routes).GetRequests())/c.rest.micros()/(before/c.restBefore.micros()))
+}
+
+// alwaysRare reports whether the baseline shows that these data planes never had the rest's requests for some routes.
+func (c comparison) alwaysRare(routes []string) bool {
+	own, rest := share{c.ownBefore.sum(routes).GetRequests(), c.ownBefore.requests()}, share{c.rest.sum(routes).GetRequests(), c.rest.requests()}
+	return own.all > 0 && own.minus(rest, usual) < 0
+}
+
+// silent reports whether data planes that had requests before the step have none, although the rest has.
+func (c comparison) silent() bool {
+	return hasGates(c.plan) && c.scope.needsTraffic() && c.own.requests() == 0 && c.ownBefore.requests() >= fewRequests && (c.alone || c.rest.requests() > 0)
+}
