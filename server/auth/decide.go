@@ -74,9 +74,9 @@ func (c *call) authorizeMore(m any) error {
 	return c.check(needs[c.record.Method], m)
 }
 
-// check refuses a request that needs more than the caller holds.
+// check refuses a request that needs more than the caller holds, except the abort of the caller's own rollout.
 func (c *call) check(n need, req any) error {
-	if a, refused := n.refused(c.held, req); refused {
+	if a, refused := n.refused(c.held, req); refused && !c.abortsOwn(req) {
 		return denied(a, c.record.Caller.refusal(c.held, a, n.scope == inAll))
 	}
 	return nil

@@ -128,7 +128,7 @@ func (id Identity) grant() *musterv1.Grant {
 
 // identityOf returns the identity of a key with a grant.
 func identityOf(name string, g *musterv1.Grant) Identity {
-	id := Identity{Name: name, Grant: g}
+	id := Identity{Name: KeyAuthor(name), Grant: g}
 	if g.GetAllGroups() {
 		id.Role = Role(g.GetRole())
 	}

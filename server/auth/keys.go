@@ -59,7 +59,7 @@ func (k Key) identity() Identity {
 	if k.Grant != nil {
 		return identityOf(k.Name, k.Grant)
 	}
-	return Identity{Name: k.Name, Role: k.Role}
+	return Identity{Name: KeyAuthor(k.Name), Role: k.Role}
 }
 
 // Keys is a set of API keys. Its methods may be called concurrently.

@@ -12,6 +12,7 @@ import (
 	"github.com/musterhq/muster/internal/failover"
 	"github.com/musterhq/muster/internal/profile"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/server/auth"
 )
 
 // contextInfo is a context as commands show it, without its key.
@@ -240,7 +241,7 @@ func contextHolds(ctx context.Context, a *cmdline.App, c *client, keyName string
 	if t, err := a.Target(); err != nil || t.APIKey != saved.APIKey {
 		return ""
 	}
-	if me, err := c.Access.WhoAmI(ctx, &musterv1.WhoAmIRequest{}); err != nil || me.GetName() != keyName {
+	if me, err := c.Access.WhoAmI(ctx, &musterv1.WhoAmIRequest{}); err != nil || me.GetName() != auth.KeyAuthor(keyName) {
 		return ""
 	}
 	return saved.Name
