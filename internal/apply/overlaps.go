@@ -19,6 +19,15 @@ func (s *Source) Overlaps() resource.Problems {
 	return s.overlapsAmong(s.Resources, func(resource.Key) bool { return true })
 }
 
+// OverlapsOf warns of the overlaps that some routes and services have among the objects of a group.
+func OverlapsOf(written, group []*musterv1.Resource) resource.Problems {
+	keys := map[resource.Key]bool{}
+	for _, r := range written {
+		keys[resource.KeyOf(r)] = true
+	}
+	return new(Source).overlapsAmong(group, func(key resource.Key) bool { return keys[key] })
+}
+
 // overlapsAmong warns of the routes among objects that match the same requests, if one of the two routes or
 // of their services is written.
 func (s *Source) overlapsAmong(objects []*musterv1.Resource, written func(resource.Key) bool) resource.Problems {

@@ -1,10 +1,7 @@
 package cli
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -86,19 +83,14 @@ func (c *client) applyValid(ctx context.Context, src *apply.Source, opts apply.O
 		return err
 	}
 	cmdline.PrintProblems(c.App.Env.Stderr, done.Problems)
-	answer, err := cmdline.MessageJSON(done.Response)
-	if err != nil {
-		return err
-	}
-	more, err := json.Marshal(struct {
+	answer, err := responseJSON(done.Response, struct {
 		Skipped []problemJSON `json:"skipped"`
 		Closed  []string      `json:"closed"`
 	}{problemsJSON(done.Problems), each(done.Closed, resource.Key.String)})
 	if err != nil {
 		return err
 	}
-	answer = slices.Concat(bytes.TrimSuffix(answer, []byte("}")), []byte(","), more[1:])
-	err = c.App.Print(json.RawMessage(answer), func(t *cmdline.Table) {
+	err = c.App.Print(answer, func(t *cmdline.Table) {
 		changesTable(c.Group, done.Response, done.Names, w.dryRun)(t)
 		if done.Skipped > 0 {
 			t.Text("%s skipped", cmdline.Plural(done.Skipped, "resource"))

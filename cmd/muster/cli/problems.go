@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"slices"
 
@@ -41,6 +43,19 @@ func problemsJSON(ps resource.Problems) []problemJSON {
 	return out
 }
 
+// responseJSON returns the response to a transaction with the fields of a struct added.
+func responseJSON(resp *musterv1.CommitResponse, more any) (json.RawMessage, error) {
+	answer, err := cmdline.MessageJSON(resp)
+	if err != nil {
+		return nil, err
+	}
+	fields, err := json.Marshal(more)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(bytes.TrimSuffix(answer, []byte("}")), []byte(","), fields[1:]), nil
+}
+
 func objectName(k resource.Key) string {
 	if k == (resource.Key{}) {
 		return ""
@@ -71,4 +86,18 @@ func (c *client) warn(src *apply.Source, resp *musterv1.CommitResponse, changes 
 	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool { return slices.Contains(c.warned, p) })
 	cmdline.PrintProblems(c.App.Env.Stderr, apply.InOrder(fresh))
 	c.warned = warnings
+}
+
+// sayWarnings prints a server's warnings about a request from flags.
+func (c *client) sayWarnings(warnings []*musterv1.Warning) {
+	for _, w := range warnings {
+		c.App.Say("warning: %s", withHint(w.GetMessage(), w.GetHint()))
+	}
+}
+
+func withHint(message, hint string) string {
+	if hint == "" {
+		return message
+	}
+	return message + " (" + hint + ")"
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/cmd/muster/internal/promote"
@@ -26,9 +27,12 @@ type promotion struct {
 	only     []string
 	files    fileFlags
 	yes      bool
+	delete   bool
 	write    writeFlags
-	// warnings follow the diff.
-	warnings []string
+	// given are the objects of the files.
+	given []*musterv1.Resource
+	// partial is set if a group could be listed only without the kinds that a promotion does not need.
+	partial bool
 }
 
 func promoteCommand(a *cmdline.App) *cobra.Command {
@@ -38,7 +42,8 @@ func promoteCommand(a *cmdline.App) *cobra.Command {
 		Short: "Copy services, routes, plugin configs and global rules to another group",
 		Long: `Copy services, routes, plugin configs and global rules from one group to another, as one
 transaction whose message records the source revision. The command shows the changes and asks
-for confirmation. It deletes nothing.
+for confirmation. It lists what will still differ between the groups, and deletes nothing
+without --delete.
 
 The target keeps its own hosts, upstream nodes, secrets and the addresses that plugins call. An
 object for which it has none is refused until a file gives them: write the object there, and
@@ -46,6 +51,7 @@ only those fields are taken from it. The file may also add shared upstreams. Con
 credentials and certificates are never copied.`,
 		Example: `  muster promote --from staging --to production
   muster promote --from staging --to production --only service/shop --rollout 5%:2m,100%
+  muster promote --from staging --to production --delete --dry-run
   muster promote --from staging --to production -f production-nodes.yaml --yes`,
 		Args: cmdline.NoArgs,
 	}
@@ -53,6 +59,7 @@ credentials and certificates are never copied.`,
 	fl.StringVar(&p.from, "from", "", "the group to copy from")
 	fl.StringVar(&p.to, "to", "", "the group to change")
 	fl.StringSliceVar(&p.only, "only", nil, "copy only KIND/NAME, a service with its routes; may be repeated")
+	fl.BoolVar(&p.delete, "delete", false, "also delete the objects of these kinds that only the target has, within --only")
 	fl.BoolVarP(&p.yes, "yes", "y", false, "do not ask for confirmation")
 	p.files.add(cmd)
 	p.write.add(cmd)
@@ -62,15 +69,28 @@ credentials and certificates are never copied.`,
 		if p.from == "" || p.to == "" || p.from == p.to {
 			return cmdline.Usagef("--from and --to must name two groups")
 		}
+		if len(p.files.names) > 0 {
+			src, err := p.files.reader(p.Env).Read(p.files.names)
+			if err != nil {
+				return err
+			}
+			p.given = src.Resources
+		}
+		p.write.wholeGroup = p.delete && len(p.only) == 0
 		return p.run(cmd.Context(), c)
 	})
 	return cmd
 }
 
-// objects lists what a promotion reads of a group, with masked secrets.
-func (c *client) objects(ctx context.Context, group string) (promote.Objects, uint64, error) {
+// objects lists a group with masked secrets, and leaves it selected in c.
+func (p *promotion) objects(ctx context.Context, c *client, group string) (promote.Objects, uint64, error) {
 	c.Group = group
-	stored, revision, err := c.List(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
+	stored, revision, err := c.List(ctx, 0, false)
+	if status.Code(err) == codes.FailedPrecondition && !p.delete { // a newer release wrote an object, perhaps of another kind
+		p.Say("warning: the other kinds of group %s are not compared: %s", group, cmdline.Message(err))
+		p.partial = true
+		stored, revision, err = c.List(ctx, 0, false, append(promote.Kinds(), musterv1.Kind_KIND_UPSTREAM)...)
+	}
 	objects := promote.Objects{}
 	for key, sr := range plan.ByKey(stored) {
 		objects[key] = sr.GetResource()
@@ -78,8 +98,10 @@ func (c *client) objects(ctx context.Context, group string) (promote.Objects, ui
 	return objects, revision, err
 }
 
+// run reads, compares, confirms and commits. It may be called again.
 func (p *promotion) run(ctx context.Context, c *client) error {
-	source, sourceRevision, err := c.objects(ctx, p.from)
+	p.partial = false
+	source, sourceRevision, err := p.objects(ctx, c, p.from)
 	if err != nil {
 		return err
 	}
@@ -91,41 +113,40 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 	if r := newest.GetRollout(); r != nil && (r.GetEndedRevision() == 0 || r.GetEndedRevision() > sourceRevision) {
 		return &cmdline.Failure{Err: fmt.Errorf("group %s is in rollout %d, which may still be reverted", p.from, r.GetId()), Code: cmdline.ExitConflict, Try: "muster rollout status --watch -g " + cmdline.ShellQuote(p.from)}
 	}
-	named, err := p.named(ctx, c, sourceRevision, source)
+	target, seen, err := p.objects(ctx, c, p.to)
 	if err != nil {
 		return err
 	}
-	target, seen, err := c.objects(ctx, p.to)
+	called := apply.NamesOf(slices.Concat(p.given, slices.Collect(maps.Values(target)), slices.Collect(maps.Values(source))))
+	named, err := p.named(ctx, c, sourceRevision, seen)
 	if err != nil {
 		return err
 	}
-	changes, err := p.changes(promote.Select(source, named), source, target)
+	planned, err := p.plan(promote.Request{Source: source, Target: target, Named: named, Delete: p.delete, Name: called.Of})
 	if err != nil {
 		return err
 	}
-	expected, err := p.write.base(seen)
-	if err != nil {
-		return err
-	}
-	p.write.message = strings.TrimSuffix(fmt.Sprintf("promoted from %s %s: %s", p.from, rev(sourceRevision), p.write.message), ": ")
 	req := p.write.request()
-	req.Changes, req.ExpectedRevision, req.DryRun = changes, expected, true
-	preview, err := c.Transact(ctx, req, nil)
+	if req.ExpectedRevision, err = p.write.base(seen); err != nil {
+		return err
+	}
+	req.Message = strings.TrimSuffix(fmt.Sprintf("promoted from %s %s: %s", p.from, rev(sourceRevision), p.write.message), ": ")
+	for _, r := range planned.Puts {
+		req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
+	}
+	for _, key := range planned.Deletions {
+		req.Changes = append(req.Changes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
+	}
+	req.DryRun = true
+	resp, err := c.Transact(ctx, req, nil)
 	if err != nil {
 		return err
 	}
-	t := &cmdline.Table{Colour: p.Env.Colour()}
-	printDiff(t, preview.GetChanges())
-	if err := t.Flush(p.Env.Stderr); err != nil {
+	if err := p.review(resp.GetChanges(), planned, called); err != nil {
 		return err
 	}
-	for _, warning := range p.warnings {
-		p.Say("warning: %s", warning)
-	}
-	called := apply.Names{}.LearnChanges(preview.GetChanges())
-	resp := preview
-	if !p.write.dryRun && different(nil, preview.GetChanges()) != nil {
-		action := fmt.Sprintf("promote %s %s to group %s (%s)", p.from, rev(sourceRevision), p.to, summary(preview.GetChanges()))
+	if !p.write.dryRun && different(nil, resp.GetChanges()) != nil {
+		action := fmt.Sprintf("promote %s %s to group %s (%s)", p.from, rev(sourceRevision), p.to, summary(resp.GetChanges()))
 		if err := p.Confirm(p.yes, action, p.to, p.command()); err != nil {
 			return err
 		}
@@ -134,7 +155,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 			return err
 		}
 	}
-	if err := printChanges(p.App, p.to, resp, called, p.write.dryRun); err != nil {
+	if err := p.report(resp, planned.Differences, called); err != nil {
 		return err
 	}
 	return p.write.waitFor(ctx, c, resp)
@@ -149,70 +170,70 @@ func (p *promotion) command() string {
 	for _, file := range p.files.names {
 		line += " -f " + cmdline.ShellQuote(file)
 	}
+	if p.delete {
+		line += " --delete"
+	}
 	return line + p.write.rolloutFlags()
 }
 
-// named resolves --only in the source group.
-func (p *promotion) named(ctx context.Context, c *client, revision uint64, source promote.Objects) (keys []resource.Key, _ error) {
+// named resolves --only in the source, and with --delete also in the target. It leaves the target selected in c.
+func (p *promotion) named(ctx context.Context, c *client, sourceRevision, targetRevision uint64) (keys []resource.Key, _ error) {
+	defer func() { c.Group = p.to }()
 	for _, text := range p.only {
 		key, err := resource.ParseKey(text)
 		if err != nil {
 			return nil, cmdline.Usagef("--only: %s", err)
 		}
-		found, err := c.find(ctx, key, revision, false)
+		if !slices.Contains(promote.Kinds(), key.Kind) {
+			return nil, cmdline.Usagef("--only %s: only services, routes, plugin configs and global rules are promoted", text)
+		}
+		c.Group = p.from
+		found, err := c.find(ctx, key, sourceRevision, false)
+		if p.delete && status.Code(err) == codes.NotFound {
+			c.Group = p.to
+			found, err = c.find(ctx, key, targetRevision, false)
+		}
 		if err != nil {
 			return nil, c.noResource(err, key)
 		}
-		if key = resource.KeyOf(found.GetResource()); len(promote.Select(source, []resource.Key{key})) == 0 {
-			return nil, cmdline.Usagef("--only %s: only services, routes, plugin configs and global rules are promoted", text)
-		}
-		keys = append(keys, key)
+		keys = append(keys, resource.KeyOf(found.GetResource()))
 	}
 	return keys, nil
 }
 
-// changes returns the transaction for the target.
-func (p *promotion) changes(keys []resource.Key, source, target promote.Objects) ([]*musterv1.Change, error) {
-	given := promote.Objects{}
-	var puts []*musterv1.Resource
-	if len(p.files.names) > 0 {
-		src, err := p.files.reader(p.Env).Read(p.files.names)
-		if err != nil {
-			return nil, err
-		}
-		for _, r := range src.Resources {
-			resource.Normalize(r)
-			switch key := resource.KeyOf(r); {
-			case key.Kind == musterv1.Kind_KIND_UPSTREAM:
-				puts, given[key] = append(puts, r), r
-			case source[key] == nil && target[key] == nil: // a dump of the target is a valid file
-				return nil, cmdline.Usagef("the files have %s, which group %s does not promote", apply.NamesOf(src.Resources).Of(key), p.from)
-			default:
-				given[key] = r
-			}
-		}
+// plan adds the files to a request. It returns a plan whose problems are all warnings.
+func (p *promotion) plan(req promote.Request) (planned promote.Plan, _ error) {
+	if p.delete && len(req.Named) == 0 && len(promote.Select(req.Source, nil)) == 0 {
+		return planned, cmdline.Usagef("group %s has nothing to promote, and --delete would delete everything of these kinds in group %s", p.from, p.to)
 	}
-	promoted, problems := promote.Promote(keys, source, target, given)
-	called := apply.NamesOf(append(slices.Collect(maps.Values(target)), promoted...))
+	req.Given = promote.Objects{}
+	for _, r := range p.given {
+		r = proto.CloneOf(r)
+		resource.Normalize(r)
+		key := resource.KeyOf(r)
+		known := req.Source[key] != nil || req.Target[key] != nil // a dump of the target is a valid file
+		if key.Kind != musterv1.Kind_KIND_UPSTREAM && (!known || !slices.Contains(promote.Kinds(), key.Kind)) {
+			return planned, cmdline.Usagef("the files have %s, which group %s does not promote", req.Name(key), p.from)
+		}
+		req.Given[key] = r
+	}
+	planned = req.Plan()
+	if p.partial {
+		planned.Differences = slices.DeleteFunc(planned.Differences, func(d promote.Difference) bool { return !slices.Contains(promote.Kinds(), d.Key.Kind) })
+	}
 	var refusals []string
 	try := ""
-	for _, problem := range problems {
-		line := called.Of(problem.Object) + ": " + strings.TrimSpace(problem.Path+" "+problem.Message)
+	for _, problem := range planned.Problems {
 		if problem.Warning {
-			p.warnings = append(p.warnings, line)
 			continue
 		}
-		if refusals = append(refusals, line); problem.Code == resource.CodeRequired {
+		if refusals = append(refusals, problemLine(problem, req.Name)); problem.Code == resource.CodeRequired {
 			try = "-f FILE, with these objects and the target's values"
 		}
 	}
 	if len(refusals) > 0 {
 		err := fmt.Errorf("cannot promote to group %s; nothing was changed\n  %s", p.to, strings.Join(refusals, "\n  "))
-		return nil, &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: try}
+		return planned, &cmdline.Failure{Err: err, Code: cmdline.ExitInvalid, Try: try}
 	}
-	var changes []*musterv1.Change
-	for _, r := range append(puts, promoted...) {
-		changes = append(changes, &musterv1.Change{Action: &musterv1.Change_Put{Put: r}})
-	}
-	return changes, nil
+	return planned, nil
 }

@@ -19,7 +19,8 @@ func trafficPages() []page {
 			{match: "GRPC_XDS_BOOTSTRAP", poll: true}, // a call can time out on a busy machine
 		}},
 		{"docs/change/files.md", withDev, nil},
-		{"docs/change/rollouts.md", withStagingAndProduction, nil},
+		{"docs/change/rollouts.md", func(s *shell) { startDevWith(s, "2") }, nil},
+		{"docs/change/promotion.md", withStagingAndProduction, nil},
 		{"docs/moving/from-apisix.md", withDev, nil},
 		{"docs/moving/from-kong.md", withDev, nil},
 		{"docs/moving/from-ingress-nginx.md", nil, nil},
@@ -58,9 +59,9 @@ func withDevAndOpenSSL(s *shell) {
 	withDev(s)
 }
 
-// withStagingAndProduction starts two gateways, and adds two groups whose shops differ in a limit.
+// withStagingAndProduction adds two groups whose shops differ in a limit.
 func withStagingAndProduction(s *shell) {
-	startDevWith(s, "2")
+	withDev(s)
 	s.must("muster group create production && muster apply -g production examples/shop.yaml")
 	s.must("muster group create staging && sed 's/count: 100/count: 50/' examples/shop.yaml | muster apply -g staging -")
 }

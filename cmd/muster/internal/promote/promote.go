@@ -60,7 +60,7 @@ func Promote(keys []resource.Key, source, target, given Objects) (puts []*muster
 		}
 		puts = append(puts, r)
 	}
-	return puts, slices.Concat(problems, namesakes(keys, source, target), borrowed(given, foreign), openings(puts, source, target))
+	return puts, slices.Concat(problems, borrowed(given, foreign))
 }
 
 // borrowed warns of given objects with the source's own addresses, as in a copy of its file. The groups may share

@@ -1,0 +1,73 @@
+package promote
+
+import (
+	"maps"
+	"slices"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
+)
+
+// Request is a promotion.
+type Request struct {
+	// Source and Target are the groups, with masked secrets. Given are the objects of the files.
+	Source, Target, Given Objects
+	// Named limits the promotion, as in [Select].
+	Named []resource.Key
+	// Delete also deletes the selected objects that the source lacks, unless others still refer to them.
+	Delete bool
+	// Name returns how messages call an object.
+	Name func(resource.Key) string
+}
+
+// Plan is the transaction of a promotion, and its effect.
+type Plan struct {
+	Puts      []*musterv1.Resource
+	Deletions []resource.Key
+	// Problems that are warnings do not prevent the promotion.
+	Problems resource.Problems
+	// After is the target after the transaction, and Differences is how that differs from the source.
+	After       Objects
+	Differences []Difference
+}
+
+// Plan computes the promotion.
+func (r Request) Plan() Plan {
+	var p Plan
+	for _, key := range slices.SortedFunc(maps.Keys(r.Given), compareKeys) {
+		if key.Kind == musterv1.Kind_KIND_UPSTREAM {
+			p.Puts = append(p.Puts, r.Given[key])
+		}
+	}
+	copied, selected := Select(r.Source, r.Named), Select(r.Target, r.Named)
+	promoted, problems := Promote(copied, r.Source, r.Target, r.Given)
+	p.Puts, p.After = append(p.Puts, promoted...), Objects{}
+	maps.Copy(p.After, r.Target)
+	for _, put := range p.Puts {
+		p.After[resource.KeyOf(put)] = put
+	}
+	if r.Delete {
+		p.Deletions = unneeded(slices.DeleteFunc(slices.Clone(selected), func(key resource.Key) bool { return r.Source[key] != nil }), p.After)
+		p.After = p.After.without(p.Deletions)
+	}
+	// The routes that stay lose the plugins of a deleted global rule, as they would those of an emptied one.
+	effective := slices.Clone(promoted)
+	for _, key := range p.Deletions {
+		if key.Kind == musterv1.Kind_KIND_GLOBAL_RULE {
+			effective = append(effective, &musterv1.Resource{Kind: &musterv1.Resource_GlobalRule{GlobalRule: &musterv1.GlobalRule{Id: key.ID}}})
+		}
+	}
+	opened := slices.DeleteFunc(openings(effective, r.Source, r.Target), func(w resource.Problem) bool { return p.After[w.Object] == nil })
+	p.Problems = slices.Concat(problems, namesakes(copied, r.Source, r.Target.without(p.Deletions)), opened, exposures(p.Deletions, r.Target, p.After, r.Name))
+	p.Differences = differences(copied, selected, r.Source, p.After)
+	return p
+}
+
+// without returns a copy that lacks some keys.
+func (o Objects) without(keys []resource.Key) Objects {
+	rest := maps.Clone(o)
+	for _, key := range keys {
+		delete(rest, key)
+	}
+	return rest
+}
