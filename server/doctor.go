@@ -61,8 +61,10 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 			f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
 		}
 		for revision := range g.Revisions() {
-			if r := revision.GetRollout().GetRollout(); r.GetEndedRevision() != 0 {
-				f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
+			for _, r := range []*musterv1.Rollout{revision.GetRollout().GetRollout(), revision.GetRollout().GetReplaced()} {
+				if r.GetEndedRevision() != 0 {
+					f.Rollouts[g.ID()] = append(f.Rollouts[g.ID()], r)
+				}
 			}
 		}
 		if cost := s.pub.Cost(g); cost != nil {

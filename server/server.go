@@ -187,6 +187,7 @@ func New(cfg Config) (_ *Server, err error) {
 		CertificateLifetime: cfg.CertificateLifetime,
 		RolloutWebhookHosts: cfg.RolloutWebhookHosts,
 		RolloutProgress:     s.rollouts.progress,
+		APISIXAPI:           cfg.HTTP == nil,
 	})
 	guard.Store, guard.Quota = accessStore{s.store}, s.admin.GetQuota
 	s.auth = auth.New(guard)

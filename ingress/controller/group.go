@@ -183,6 +183,9 @@ func (g *group) claim(ctx context.Context, meta *musterv1.Group) error {
 		return fmt.Errorf("claim the group %s: %w", g.id, err)
 	}
 	g.log.Info("claimed the group", "group", g.id, "manager", g.manager)
+	if meta.GetRollout() != "" {
+		g.log.Warn("the group's rollout plan does not stage the controller's changes, which reach all data planes at once", "group", g.id)
+	}
 	return nil
 }
 

@@ -26,6 +26,7 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 	}
 	g := proto.CloneOf(req.GetGroup())
 	g.ChangedAt, g.RequestedAt, g.DataPlanes, g.Quota, g.ManagedBy = nil, nil, nil, nil, nil
+	g.Rollout = defaultPlan(g.GetRollout())
 	state.NormalizeGroup(g)
 	if err := s.checkKeysOfEarlier(ctx, g.GetId()); err != nil {
 		return nil, toStatus(err)
@@ -52,7 +53,7 @@ func (s *Service) CreateGroup(ctx context.Context, req *musterv1.CreateGroupRequ
 	if err != nil {
 		return nil, toStatus(underGroup(err))
 	}
-	return &musterv1.CreateGroupResponse{Group: withLevel(res.Group)}, nil
+	return &musterv1.CreateGroupResponse{Group: withLevel(res.Group), Warnings: s.planWarnings(ctx, res.Group)}, nil
 }
 
 // GetGroup implements AdminService.
@@ -111,7 +112,7 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	}
 	if err == nil && slices.Contains(fields, state.FieldRollout) {
 		if err = s.requireServers(ctx, level.Rollouts, "group."+state.FieldRollout); err == nil {
-			err = s.checkDefaultPlan(ctx, req.GetGroup().GetRollout())
+			err = s.checkDefaultPlan(ctx, defaultPlan(req.GetGroup().GetRollout()))
 		}
 	}
 	if err == nil && req.GetExpectedUpdatedAt() != nil {
@@ -132,7 +133,7 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	// The command has the immutable fields, too: the state machine refuses changes of them.
 	cmd := s.command(ctx, req.GetRequestId())
 	g := proto.CloneOf(req.GetGroup())
-	g.Id = s.groupID(g.GetId())
+	g.Id, g.Rollout = s.groupID(g.GetId()), defaultPlan(g.GetRollout())
 	if caller, _ := auth.FromContext(ctx); !caller.Allows(auth.Action{Verb: auth.Write, Kind: auth.KindGroup}, nil) {
 		if err := s.countChange(g.GetId()); err != nil { // this, too, is an entry in everybody's log
 			return nil, toStatus(err)
@@ -149,7 +150,11 @@ func (s *Service) UpdateGroup(ctx context.Context, req *musterv1.UpdateGroupRequ
 	if err != nil {
 		return nil, toStatus(underGroup(err))
 	}
-	return &musterv1.UpdateGroupResponse{Group: withLevel(res.Group)}, nil
+	resp := &musterv1.UpdateGroupResponse{Group: withLevel(res.Group)}
+	if slices.Contains(fields, state.FieldRollout) {
+		resp.Warnings = s.planWarnings(ctx, res.Group)
+	}
+	return resp, nil
 }
 
 // checkGroupName refuses names that look like others. The state machine accepts them, as

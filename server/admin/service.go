@@ -93,6 +93,8 @@ type Config struct {
 	RolloutWebhookHosts []string
 	// RolloutProgress returns the leader's view of a group's rollout, or nil. It may be nil.
 	RolloutProgress func(ctx context.Context, group string) *musterv1.RolloutProgress
+	// APISIXAPI says that the server has the APISIX Admin API, whose writes no plan stages.
+	APISIXAPI bool
 	// Now is the clock for revisions and for the validity of certificates.
 	Now func() time.Time
 	// ServerID, Version and XDS are returned by GetServerInfo.

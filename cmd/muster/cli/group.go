@@ -49,7 +49,7 @@ func (f *groupFields) add(cmd *cobra.Command) {
 	fl.StringVar(&f.imageTag, "image-tag", "", "data-plane version that the group should run")
 	fl.Uint32Var(&f.historyLimit, "history-limit", 0, "number of revisions retained for diff and rollback (default 200)")
 	fl.Uint32Var(&f.minDataPlanes, "min-data-planes", 0, "data planes that must be connected for --wait, wait and dp status --exit-code to succeed")
-	fl.StringVar(&f.rollout, "rollout", "", `plan that stages changes by default, such as 5%:2m,100%; "" removes it`)
+	fl.StringVar(&f.rollout, "rollout", "", `plan that stages changes by default, such as 5%:2m,100%; none or "" removes it`)
 	fl.Uint32Var(&f.level, "level", 0, "feature level: what objects may use and data planes must understand (see docs/reference/compatibility.md)")
 }
 
@@ -121,6 +121,7 @@ func groupCreateCommand(a *cmdline.App) *cobra.Command {
 			}
 			return fieldProblems(err)
 		}
+		c.sayWarnings(resp.GetWarnings())
 		return a.Print(resp.GetGroup(), func(t *cmdline.Table) {
 			t.Text("group/%s created", resp.GetGroup().GetId())
 		})
@@ -164,7 +165,7 @@ func groupGetCommand(a *cmdline.App) *cobra.Command {
 				t.Row("requires", cmdline.Plural(int(n), "data plane"))
 			}
 			if g.GetRollout() != "" {
-				t.Row("rollout plan", g.GetRollout())
+				t.Row("rollout plan", describePlan(g))
 			}
 			t.Row("level", level.OrOldest(g.GetLevel()).String())
 			t.Row("revision", rev(g.GetRevision()))
@@ -285,6 +286,7 @@ func groupUpdateCommand(a *cmdline.App) *cobra.Command {
 		if err != nil {
 			return fieldProblems(noGroup(err))
 		}
+		c.sayWarnings(resp.GetWarnings())
 		if !maps.Equal(got.GetGroup().GetLabels(), resp.GetGroup().GetLabels()) {
 			c.warnOfSelectors(cmd.Context(), resp.GetGroup().GetId())
 		}

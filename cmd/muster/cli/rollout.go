@@ -18,6 +18,7 @@ import (
 	"github.com/musterhq/muster/internal/level"
 	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -101,9 +102,44 @@ func (c *client) StagedDeletions(ctx context.Context, r *musterv1.Rollout, candi
 func (c *client) sayRollout(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	if r, _ := c.RunningRollout(ctx); r != nil {
+	if r, _ := c.RunningRollout(ctx); r != nil && len(r.GetCohort()) == 0 {
+		c.App.Say("Rollout %d is %s, and no data plane has its change yet; see muster rollout status.", r.GetId(), rolloutState(r))
+	} else if r != nil {
 		c.App.Say("Rollout %d is %s, and its change goes only to %s; see muster rollout status.", r.GetId(), rolloutState(r), firstFew(r.GetCohort()))
 	}
+}
+
+// namedRollout returns the rollout whose id is the argument. Without one it returns the newest, if there is any.
+func (c *client) namedRollout(ctx context.Context, args []string) (_ *musterv1.GetRolloutResponse, err error) {
+	var id uint64
+	if len(args) > 0 {
+		if id, err = parseRev(args[0]); err != nil || id == 0 {
+			return nil, cmdline.Usagef("%q is not the id of a rollout; muster history lists them", args[0])
+		}
+	}
+	if err := c.requireServer(ctx, level.Rollouts, "muster rollout"); err != nil {
+		return nil, err
+	}
+	resp, err := c.getRollout(ctx, id)
+	if err == nil && resp.GetRollout() == nil && id != 0 {
+		return nil, &cmdline.Failure{Err: fmt.Errorf("the history of group %s has no rollout %d", c.Group, id), Code: cmdline.ExitNotFound, Try: "muster history -g " + cmdline.ShellQuote(c.Group)}
+	}
+	return resp, err
+}
+
+// steeredRollout is namedRollout for a rollout that must be running or paused.
+func (c *client) steeredRollout(ctx context.Context, args []string) (*musterv1.Rollout, error) {
+	resp, err := c.namedRollout(ctx, args)
+	r := resp.GetRollout()
+	switch {
+	case err != nil || r != nil && r.GetEndedRevision() == 0:
+		return r, err
+	case len(args) == 0:
+		err = fmt.Errorf("group %s has no running rollout", c.Group)
+	default:
+		err = fmt.Errorf("rollout %d has ended, so nothing was changed: %s in %s: %s", r.GetId(), rolloutState(r), rev(r.GetEndedRevision()), cmdline.OrDash(c.rolloutNamer(ctx)(r, r.GetReason())))
+	}
+	return nil, &cmdline.Failure{Err: err, Code: cmdline.ExitConflict, Try: "muster rollout status -g " + cmdline.ShellQuote(c.Group)}
 }
 
 func rolloutStatusCommand(a *cmdline.App) *cobra.Command {
@@ -119,23 +155,11 @@ ends, and exits with 8 if it was reverted or aborted.`,
 	watch := cmd.Flags().BoolP("watch", "w", false, "follow the rollout until it ends")
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
-	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) (err error) {
-		var id uint64
-		if len(args) > 0 {
-			if id, err = parseRev(args[0]); err != nil || id == 0 {
-				return cmdline.Usagef("%q is not the id of a rollout; muster history lists them", args[0])
-			}
-		}
-		if err := c.requireServer(cmd.Context(), level.Rollouts, "muster rollout"); err != nil {
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
+		resp, err := c.namedRollout(cmd.Context(), args)
+		if err != nil {
 			return err
-		}
-		resp, err := c.getRollout(cmd.Context(), id)
-		switch {
-		case err != nil:
-			return err
-		case resp.GetRollout() == nil && id != 0:
-			return &cmdline.Failure{Err: fmt.Errorf("the history of group %s has no rollout %d", c.Group, id), Code: cmdline.ExitNotFound, Try: "muster history -g " + cmdline.ShellQuote(c.Group)}
-		case resp.GetRollout() == nil:
+		} else if resp.GetRollout() == nil {
 			return &cmdline.Failure{Err: fmt.Errorf("the history of group %s has no rollout", c.Group), Code: cmdline.ExitNotFound, Try: "muster apply FILE --rollout 5%:2m,100%"}
 		}
 		if *watch {
@@ -153,7 +177,13 @@ ends, and exits with 8 if it was reverted or aborted.`,
 
 func rolloutActionCommand(a *cmdline.App, action musterv1.RolloutAction, help string) *cobra.Command {
 	name := strings.ToLower(strings.TrimPrefix(action.String(), "ROLLOUT_ACTION_"))
-	cmd := &cobra.Command{Use: name, Short: help, Example: "  muster rollout " + name + " -g edge -m REASON", Args: cmdline.NoArgs}
+	cmd := &cobra.Command{
+		Use:     name + " [ID]",
+		Short:   help,
+		Long:    help + ".\n\nWith an id it fails if that rollout has ended, instead of acting on a later one.",
+		Example: "  muster rollout " + name + " -g edge -m REASON\n  muster rollout " + name + " 42",
+		Args:    cobra.MaximumNArgs(1),
+	}
 	message := cmd.Flags().StringP("message", "m", "", "reason for the history")
 	var step uint32
 	if action == musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE {
@@ -161,15 +191,10 @@ func rolloutActionCommand(a *cmdline.App, action musterv1.RolloutAction, help st
 	}
 	a.GroupFlag(cmd)
 	a.OutputFlag(cmd)
-	cmd.RunE = connected(a, func(cmd *cobra.Command, _ []string, c *client) error {
-		if err := c.requireServer(cmd.Context(), level.Rollouts, "muster rollout"); err != nil {
-			return err
-		}
-		r, err := c.RunningRollout(cmd.Context())
+	cmd.RunE = connected(a, func(cmd *cobra.Command, args []string, c *client) error {
+		r, err := c.steeredRollout(cmd.Context(), args)
 		if err != nil {
 			return err
-		} else if r == nil {
-			return &cmdline.Failure{Err: fmt.Errorf("group %s has no running rollout", c.Group), Code: cmdline.ExitConflict, Try: "muster rollout status -g " + cmdline.ShellQuote(c.Group)}
 		}
 		req := &musterv1.ChangeRolloutRequest{Group: c.Group, Id: r.GetId(), Action: action, Message: *message}
 		subject := fmt.Sprint("rollout ", r.GetId())
@@ -225,13 +250,75 @@ func rolloutState(r *musterv1.Rollout) string {
 // rolloutEvent describes a transition for the history.
 func rolloutEvent(e *musterv1.RolloutEvent) string {
 	action := strings.ToLower(strings.TrimPrefix(e.GetAction().String(), "ROLLOUT_ACTION_"))
+	if e.GetAction() == musterv1.RolloutAction_ROLLOUT_ACTION_HOLD {
+		action = "held for approval"
+	}
+	if replaced := e.GetReplaced(); replaced != nil {
+		action += fmt.Sprint(", replaces rollout ", replaced.GetId())
+	}
 	return fmt.Sprintf("rollout %d, step %d: %s", e.GetRollout().GetId(), e.GetRollout().GetStep()+1, action)
 }
+
+// describePlan returns a group's plan, and says if it misses the group's main writer.
+func describePlan(g *musterv1.Group) string {
+	if g.GetType() == state.TypeIngressController {
+		return g.GetRollout() + " (does not stage the changes of the Kubernetes controller)"
+	}
+	return g.GetRollout()
+}
+
+// replacements returns the ids of the rollout that r replaced and of the one that replaced r. Each is 0 if
+// there is none, or the history does not say.
+func (c *client) replacements(ctx context.Context, r *musterv1.Rollout) (replaces, replacedBy uint64) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	resp, _ := c.ListRevisions(ctx, &musterv1.ListRevisionsRequest{Group: c.Group, Stale: true, MaxChanges: new(uint32)})
+	return replacementsIn(resp.GetRevisions(), r.GetId())
+}
+
+func replacementsIn(revisions []*musterv1.Revision, id uint64) (replaces, replacedBy uint64) {
+	for _, revision := range revisions {
+		switch e := revision.GetRollout(); {
+		case e.GetReplaced() == nil:
+		case e.GetRollout().GetId() == id:
+			replaces = e.GetReplaced().GetId()
+		case e.GetReplaced().GetId() == id:
+			replacedBy = e.GetRollout().GetId()
+		}
+	}
+	return replaces, replacedBy
+}
+
+// fillWait adds why a running rollout needs an approval, and when it runs out of time.
+func fillWait(t *cmdline.Table, r *musterv1.Rollout, p *musterv1.RolloutProgress, now time.Time, named func(*musterv1.Rollout, string) string) {
+	if r.GetEndedRevision() != 0 {
+		return
+	}
+	if r.GetHeld() != "" && !r.GetApproved() {
+		t.Row("held", named(r, r.GetHeld()))
+	}
+	if (r.GetHeld() != "" || p.GetWaitsForApproval()) && !r.GetApproved() {
+		t.Row("needs", fmt.Sprint("muster rollout approve ", r.GetId()))
+	}
+	if at := r.GetDeadline(); at != nil {
+		t.Row("deadline", fmt.Sprintf("reverts in %s unless the step passes", cmdline.ShortDuration(max(at.AsTime().Sub(now), 0))))
+	}
+}
+
+// noCohort describes the cohort of a rollout that has not begun its first step.
+const noCohort = "none yet; the traffic before the first step is being counted"
 
 func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *musterv1.GetRolloutResponse) {
 	r, p, named := resp.GetRollout(), resp.GetProgress(), c.rolloutNamer(ctx)
 	t.Row("rollout", fmt.Sprintf("%d, %s", r.GetId(), rolloutState(r)))
 	t.Row("started", strings.TrimSuffix(fmt.Sprintf("%s by %s: %s", c.App.Env.Ago(r.GetStartedAt()), cmdline.OrDash(r.GetAuthor()), r.GetMessage()), ": "))
+	replaces, replacedBy := c.replacements(ctx, r)
+	if replaces != 0 {
+		t.Row("replaces", fmt.Sprint("rollout ", replaces))
+	}
+	if replacedBy != 0 {
+		t.Row("replaced by", fmt.Sprint("rollout ", replacedBy))
+	}
 	t.Row("plan", r.GetPlan().GetText())
 	t.Row("step", fmt.Sprintf("%d of %d, %s", r.GetStep()+1, len(r.GetPlan().GetSteps()), describeStep(r)))
 	switch {
@@ -239,7 +326,10 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 		t.Row("ended", rev(r.GetEndedRevision())+": "+cmdline.OrDash(named(r, r.GetReason())))
 	case p == nil:
 		t.Row("status", "unknown: no leader has looked at this step yet")
-		t.Row("cohort", firstFew(r.GetCohort()))
+		t.Row("cohort", cmp.Or(firstFew(r.GetCohort()), noCohort))
+	case len(r.GetCohort()) == 0:
+		t.Row("status", p.GetStatus())
+		t.Row("cohort", noCohort)
 	default:
 		t.Row("status", p.GetStatus())
 		t.Row("cohort", fmt.Sprintf("%d of %d have acknowledged: %s", p.GetAcked(), p.GetCohort(), firstFew(r.GetCohort())))
@@ -249,6 +339,7 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 		}
 		t.Row("rest", rest)
 	}
+	fillWait(t, r, p, c.App.Env.Now(), named)
 	if staged := r.GetStaged(); len(staged) > 0 {
 		t.Row("staged", named(r, firstFew(each(staged, func(k *musterv1.ResourceKey) string { return resource.KeyFromProto(k).String() }))))
 	}
@@ -260,11 +351,14 @@ func (c *client) fillRollout(ctx context.Context, t *cmdline.Table, resp *muster
 		t.Header("GATE", "RESULT", "ROUTE", "COHORT", "REST")
 	}
 	for _, g := range p.GetGates() {
-		t.Row(g.GetName(), g.GetResult(), cmdline.OrDash(g.GetRoute()), shareOf(g.GetCohortShare(), g.GetCohortRequests()), shareOf(g.GetRestShare(), g.GetRestRequests()))
+		t.Row(g.GetName(), g.GetResult(), cmdline.OrDash(g.GetRoute()), shareOf(g.GetName(), g.GetCohortShare(), g.GetCohortRequests()), shareOf(g.GetName(), g.GetRestShare(), g.GetRestRequests()))
 	}
 }
 
-func shareOf(share float64, requests uint64) string {
+func shareOf(gate string, share float64, requests uint64) string {
+	if gate == "volume" && (share > 0 || requests > 0) { // its share is of the expected requests
+		return fmt.Sprintf("%.1f%% missing, %d seen", 100*share, requests)
+	}
 	if requests == 0 {
 		return "no requests"
 	}

@@ -78,6 +78,14 @@ func staging(state musterv1.RolloutState, step *musterv1.RolloutStep, ago time.D
 	}
 }
 
+// waiting adds a running rollout whose only step, of a minute, began some time ago.
+func waiting(ago time.Duration, held string, deadline *timestamppb.Timestamp) func(*doctor.Facts) {
+	return func(f *doctor.Facts) {
+		staging(musterv1.RolloutState_ROLLOUT_STATE_RUNNING, &musterv1.RolloutStep{Hold: durationpb.New(time.Minute)}, ago)(f)
+		f.Rollouts["shop"][0].Held, f.Rollouts["shop"][0].Deadline = held, deadline
+	}
+}
+
 // lostAt loses the gateway at a revision, in a group whose rollout began an hour ago and has ended.
 func lostAt(revision uint64, ago time.Duration, state musterv1.RolloutState) func(*doctor.Facts) {
 	return func(f *doctor.Facts) {
@@ -108,6 +116,7 @@ func TestDiagnose(t *testing.T) {
 	const (
 		running, paused    = musterv1.RolloutState_ROLLOUT_STATE_RUNNING, musterv1.RolloutState_ROLLOUT_STATE_PAUSED
 		finished, reverted = musterv1.RolloutState_ROLLOUT_STATE_FINISHED, musterv1.RolloutState_ROLLOUT_STATE_REVERTED
+		briefly            = " at step 1 of 1, which began 10 minutes ago; until it ends, its objects cannot be changed"
 		stalled            = " at step 1 of 1, which began 3 hours ago; until it ends, its objects cannot be changed"
 		lost               = "FAILURE data-planes: 1 data plane (gw) lost"
 		cutOff             = "WARNING rollouts: 1 data plane (gw) lost during rollout 5, whose change was undone but may still be served there"
@@ -217,6 +226,10 @@ func TestDiagnose(t *testing.T) {
 		}},
 		{"a long step", staging(running, &musterv1.RolloutStep{Hold: durationpb.New(day)}, day), nil},
 		{"an overdue step", staging(running, &musterv1.RolloutStep{}, 3*time.Hour), []string{"WARNING rollouts: rollout 5 is overdue" + stalled}},
+		{"a distant deadline", waiting(10*time.Minute, "", in(day)), nil},
+		{"an overdue step with a deadline", waiting(3*time.Hour, "", in(21*time.Hour)), []string{"WARNING rollouts: rollout 5 is overdue" + stalled + "; it reverts in 21 hours"}},
+		{"a near deadline", waiting(10*time.Minute, "", in(20*time.Minute)), []string{"WARNING rollouts: rollout 5 is overdue" + briefly + "; it reverts in 20 minutes"}},
+		{"a held step", waiting(10*time.Minute, "a guard was removed", nil), []string{"WARNING rollouts: rollout 5 waits for approval" + briefly + "; it is held: a guard was removed"}},
 		{"a forgotten approval", staging(running, &musterv1.RolloutStep{Approve: true}, 3*time.Hour), []string{"WARNING rollouts: rollout 5 waits for approval" + stalled}},
 		{"a forgotten pause", staging(paused, &musterv1.RolloutStep{}, 3*time.Hour), []string{"WARNING rollouts: rollout 5 is paused" + stalled}},
 		{"a canary missed the revert", lostAt(5, time.Minute, reverted), []string{lost, cutOff}},

@@ -38,17 +38,27 @@ func (f *Facts) checkRollouts(out *findings) string {
 func (f *Facts) checkStep(out *findings, group string, r *musterv1.Rollout) {
 	steps := r.GetPlan().GetSteps()
 	step, age := steps[r.GetStep()], f.Now.Sub(r.GetStepStartedAt().AsTime())
-	if age < step.GetHold().AsDuration()+overdueAfter {
+	// A held step and a near deadline need somebody now.
+	held := r.GetHeld() != "" && !r.GetApproved()
+	left := r.GetDeadline().AsTime().Sub(f.Now)
+	expiring := r.GetDeadline() != nil && left < overdueAfter && age > step.GetHold().AsDuration()
+	if !held && !expiring && age < step.GetHold().AsDuration()+overdueAfter {
 		return
 	}
 	state, action := "is overdue", "muster rollout status -g %s says what it waits for; approve or abort it."
 	if r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_PAUSED {
 		state, action = "is paused", "Run muster rollout resume -g %s, or abort it."
-	} else if step.GetApprove() && !r.GetApproved() {
+	} else if held || step.GetApprove() && !r.GetApproved() {
 		state, action = "waits for approval", "Run muster rollout approve -g %s, or abort it."
 	}
-	out.add(warning, group, fmt.Sprintf(action, group), "rollout %d %s at step %d of %d, which began %s ago; until it ends, its objects cannot be changed",
-		r.GetId(), state, r.GetStep()+1, len(steps), span(age))
+	more := ""
+	if held {
+		more = "; it is held: " + r.GetHeld()
+	} else if r.GetDeadline() != nil {
+		more = "; it reverts in " + span(left)
+	}
+	out.add(warning, group, fmt.Sprintf(action, group), "rollout %d %s at step %d of %d, which began %s ago; until it ends, its objects cannot be changed%s",
+		r.GetId(), state, r.GetStep()+1, len(steps), span(age), more)
 }
 
 // missedUndo reports whether a data plane was lost between the start of a rollout and its abort. The history does
